@@ -1,7 +1,7 @@
-//! The lock on a data directory: one process at a time.
+//! The exclusive lock on a data directory.
 //!
-//! Two processes that write one log destroy it, so the lock is taken before anything is read. It
-//! is the kernel's (`flock`), so it ends with the process, however that ends.
+//! Two processes that write one log would destroy it, so the lock is taken before anything is read.
+//! It is an `flock`, which the kernel releases however the process exits.
 
 use std::fs::File;
 use std::io;
@@ -9,23 +9,23 @@ use std::os::unix::fs::FileExt;
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock, openat};
 
-/// The file that carries the lock.
+/// Name of the lock file, which contains the owner's process ID.
 pub const LOCK_FILE: &str = "lock";
 
-/// Longest process id read from a lock file.
+/// Maximum length of the process ID in a lock file.
 const HOLDER_BYTES_MAX: usize = 20;
 
-/// Held as long as it lives.
+/// The lock on a data directory. Dropping it releases the lock.
 #[derive(Debug)]
 pub struct DirectoryLock {
     _file: File,
 }
 
 impl DirectoryLock {
-    /// Locks the directory `root`; `shown` is its path for the error text.
+    /// Locks the directory `root`. `display_path` names it in error messages.
     ///
     /// # Errors
-    /// `ResourceBusy` where another process holds it, else the operating system's.
+    /// `ResourceBusy` if another process holds the lock, or any I/O error.
     pub fn take(root: &File, shown: &str) -> io::Result<Self> {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let file = File::from(openat(root, LOCK_FILE, flags, Mode::from_raw_mode(0o600))?);

@@ -1,8 +1,8 @@
-//! The port to the file system: what the log, the vote, the mark and snapshots are written through.
+//! The file system interface used by the log, the snapshots and the identity files.
 //!
-//! Paths are relative to the data directory and use `/`; the empty path is the directory itself.
-//! The real disk is [`RealDisk`]; tests and the simulation use `MemoryDisk`, which loses what was
-//! not synced when its power is cut.
+//! Paths are relative to the data directory and separated by `/`. The empty path is the data
+//! directory itself. Production uses [`RealDisk`]. Tests and the simulator use `MemoryDisk`, which
+//! loses unsynced data in a simulated power cut.
 
 mod files;
 #[cfg(any(test, feature = "testing"))]
@@ -22,100 +22,100 @@ use std::sync::Arc;
 /// How a file is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Open {
-    /// Must exist.
+    /// The file must exist.
     Existing,
-    /// Must not exist; made with mode 0600.
+    /// The file must not exist. It is created with mode 0600.
     New,
-    /// Either.
+    /// The file is created if it does not exist.
     Any,
 }
 
 /// A directory tree on which a node keeps its files.
 pub trait Disk: Send + Sync + 'static {
-    /// Names in a directory, sorted; `NotFound` where it does not exist.
+    /// The sorted names in a directory.
     ///
     /// # Errors
-    /// The operating system's.
+    /// `NotFound` if the directory does not exist, or any I/O error.
     fn list(&self, directory: &str) -> io::Result<Vec<String>>;
 
-    /// Makes a directory and its parents, mode 0700.
+    /// Creates a directory and its parents with mode 0700.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn create_dir(&self, directory: &str) -> io::Result<()>;
 
     /// Opens a file for reading and writing.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn File>>;
 
-    /// Renames a file over another. Durable only after [`Disk::sync_dir`].
+    /// Renames a file, replacing any file at `to`. Durable only after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
 
     /// Removes a file. Durable only after [`Disk::sync_dir`].
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn remove(&self, path: &str) -> io::Result<()>;
 
-    /// The space that files may still take.
+    /// The free space available for files.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn free_bytes(&self) -> io::Result<u64>;
 
     /// Makes the entries of a directory durable.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn sync_dir(&self, directory: &str) -> io::Result<()>;
 }
 
 /// An open file.
 #[expect(clippy::len_without_is_empty, reason = "asking for the length can fail, nobody asks more")]
 pub trait File: Send + Sync + 'static {
-    /// Fills `buffer` from `offset`; short only at the end of the file.
+    /// Reads into `buffer` from `offset`. The read is short only at the end of the file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize>;
 
     /// Writes all of `bytes` at `offset`.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()>;
 
     /// Makes the file's data and length durable.
     ///
     /// # Errors
-    /// The operating system's. After an error what was written is unknown: the process must end.
+    /// Any I/O error. The file's contents are then unknown, and the process must exit.
     fn sync(&self) -> io::Result<()>;
 
-    /// Lets go of what memory holds of the file, so that it is next read from the disk itself.
-    /// **Everything was synced.** A hint, which a disk may ignore.
+    /// Evicts the file from the page cache, so that the next read comes from the disk. **The file
+    /// must be synced.** This is a hint, which an implementation may ignore.
     fn drop_cache(&self) {}
 
-    /// Reserves space so that later writes below `bytes` cannot fail for want of it; the file has
-    /// at least that length afterwards, zero-filled.
+    /// Reserves space, so that writes below offset `bytes` cannot fail on a full disk. A shorter
+    /// file is extended with zeros.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn allocate(&self, bytes: u64) -> io::Result<()>;
 
-    /// Cuts or extends the file.
+    /// Truncates or extends the file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn set_len(&self, bytes: u64) -> io::Result<()>;
 
-    /// Its length.
+    /// The length of the file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     fn len(&self) -> io::Result<u64>;
 }

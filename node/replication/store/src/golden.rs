@@ -1,4 +1,4 @@
-//! Byte layouts that are for ever, kept as files in `tests/golden`: the reader of a diff decides.
+//! Golden tests for on-disk byte layouts, which must never change. The files are in `tests/golden`.
 
 use std::fmt::Write;
 use std::path::Path;
@@ -8,7 +8,7 @@ pub(crate) fn check(name: &str, bytes: &[u8]) {
     check_text(name, &hexadecimal(bytes));
 }
 
-/// Compares `shown` with the golden file `name`; with `UPDATE=1` in the environment writes it.
+/// Compares `actual` with the golden file `name`. With `UPDATE=1`, rewrites the file instead.
 pub(crate) fn check_text(name: &str, shown: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     if std::env::var_os("UPDATE").is_some_and(|value| value == "1") {
@@ -20,7 +20,7 @@ pub(crate) fn check_text(name: &str, shown: &str) {
     assert_eq!(shown, golden, "{} differs; UPDATE=1 rewrites it", path.display());
 }
 
-/// Sixteen bytes a line, runs of zero lines left out.
+/// A hex dump with 16 bytes per line. All-zero lines are omitted.
 fn hexadecimal(bytes: &[u8]) -> String {
     let mut text = String::new();
     for (number, line) in bytes.chunks(16).enumerate() {

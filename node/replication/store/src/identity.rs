@@ -1,16 +1,18 @@
-//! The small durable files that say who this node is.
+//! Small durable files: the node's identity, its boot counter, and its quarantine and seal flags.
 //!
 //! ```text
 //! node/identity            frame "CONCIDT1": Identity
 //! node/boot                frame "CONCBOT1": the boot counter
-//! node/out                 frame "CONCOUT1": why the node stays out of its cluster
-//! node/sealed-on-purpose   present: sealed by an operator, and to stay so
+//! node/out                 frame "CONCOUT1": why the node is quarantined
+//! node/sealed-on-purpose   exists if an operator sealed the node
 //! ```
 //!
-//! [`frame`] draws the frame; bodies are protobuf. Files are replaced whole ([`write_atomically`]).
-//! The boot counter has a file of its own, because it counts from the first start, when the node
-//! has no identity yet, and so that saving an identity cannot set it back. Who cannot tell what a
-//! mark says takes the safe side: a file that is there seals, and one that is there keeps out.
+//! Each frame ([`frame`]) has a protobuf body, and each file is replaced atomically. The boot
+//! counter has its own file because it starts before the node has an identity, and so that saving
+//! an identity cannot roll it back.
+//!
+//! The flags fail safe: if the file exists, the node stays sealed or quarantined, even if the
+//! contents are corrupt.
 
 pub(crate) mod frame;
 
@@ -22,36 +24,37 @@ use prost::Message;
 use crate::disk::{Disk, read_all, write_atomically};
 use frame::Place;
 
-/// Where the small files are.
+/// The subdirectory that holds these files.
 pub(crate) const DIRECTORY: &str = "node";
 const IDENTITY: Place = Place { path: "node/identity", name: *b"CONCIDT" };
 const BOOT: Place = Place { path: "node/boot", name: *b"CONCBOT" };
 const OUT: Place = Place { path: "node/out", name: *b"CONCOUT" };
 const SEALED_PATH: &str = "node/sealed-on-purpose";
-/// A text about why a node is out is cut at this length.
+/// A longer quarantine message is truncated.
 const OUT_TEXT_BYTES_MAX: usize = 4 << 10;
-/// The format of a data directory that this program writes and knows.
+/// The data directory format that this version reads and writes.
 pub const FORMAT_VERSION: u32 = 1;
 
-/// Who a node is in which cluster. Never changed once it is set, but for the name.
+/// Identifies a node and its cluster. Only the name may change once it is stored.
 #[derive(Clone, PartialEq, Message)]
 pub struct Identity {
-    /// The cluster it belongs to.
+    /// The ID of the node's cluster.
     #[prost(bytes = "bytes", tag = "1")]
     pub cluster_id: bytes::Bytes,
-    /// Its Raft id, allocated through the log and never given to another node.
+    /// The node's Raft ID. It is allocated through the log and never reused.
     #[prost(uint64, tag = "2")]
     pub node_id: u64,
-    /// What people call it.
+    /// The node's human-readable name.
     #[prost(string, tag = "3")]
     pub node_name: String,
-    /// The format of the data directory; [`IdentityStore::save`] fills it in.
+    /// The format of the data directory. [`IdentityStore::save`] sets it.
     #[prost(uint32, tag = "4")]
     pub format_version: u32,
-    /// The members that let it in: whom to greet, should the rest of its disk be gone.
+    /// The membership when the node joined. The start-up handshake contacts these members if the
+    /// rest of the node's data is lost.
     #[prost(message, optional, tag = "5")]
     pub joined: Option<crate::v1::Membership>,
-    /// The entry of the cluster's newest recovery when it let this node in, where there was one.
+    /// The log entry of the cluster's latest quorum recovery before the node joined, if any.
     #[prost(message, optional, tag = "6")]
     pub recovery: Option<crate::v1::LogId>,
 }
@@ -64,83 +67,83 @@ struct Boot {
 
 #[derive(Clone, PartialEq, Message)]
 struct OutRecord {
-    /// See [`Out::number`].
+    /// The code from [`Out::number`].
     #[prost(uint32, tag = "1")]
     reason: u32,
     #[prost(string, tag = "2")]
     text: String,
 }
 
-/// Why a node takes no part in its cluster any more. Only a wiped node, under a new id, comes back.
+/// Why a node is excluded from its cluster. It can return only with an empty disk and a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Out {
-    /// Its state differed from that of a majority.
+    /// Its state diverged from that of a majority.
     Quarantined,
-    /// Its peers saw more of it than it has: its disk went back in time.
+    /// Its disk was rolled back: peers have observed more progress than it has.
     RolledBack,
-    /// The cluster was recovered, restored or changed without it.
+    /// It missed a quorum recovery, a restore or a membership change.
     Fenced,
 }
 
 /// Why the identity files cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
-    /// The operating system's.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A file is not what was written.
+    /// A file is corrupt.
     #[error(
         "{file} is damaged: {what}: rejoin the node with `conclaved rejoin` or, if the quorum is lost, see `conclaved recover`"
     )]
     Damaged {
-        /// The path in the data directory.
+        /// The file's path in the data directory.
         file: &'static str,
         /// What is wrong.
         what: &'static str,
     },
-    /// A newer program wrote a file.
+    /// A newer version wrote a file.
     #[error(
         "{file} has format {found:?}, which this version does not support: run a newer version"
     )]
     NewerFile {
-        /// The path in the data directory.
+        /// The file's path in the data directory.
         file: &'static str,
-        /// Its format.
+        /// The file's format version.
         found: char,
     },
-    /// A newer program wrote the directory.
+    /// A newer version wrote the data directory.
     #[error(
         "the data directory has format {found} and this version supports {FORMAT_VERSION}: run a newer version"
     )]
     Newer {
-        /// Its format.
+        /// The directory's format version.
         found: u32,
     },
 }
 
-/// The identity files of a data directory. Clones are the same store.
+/// The identity files of a data directory. Clones share the same store.
 #[derive(Clone)]
 pub struct IdentityStore {
     disk: Arc<dyn Disk>,
     known: Arc<Mutex<Known>>,
 }
 
-/// What the files say.
+/// The cached contents of the files.
 struct Known {
     identity: Option<Identity>,
     boot_counter: u64,
     sealed_on_purpose: bool,
     out: Option<(Out, String)>,
-    /// Whether a file says so.
+    /// Whether the quarantine flag is on disk.
     out_saved: bool,
 }
 
 impl IdentityStore {
-    /// Reads the files of a data directory.
+    /// Reads the identity files of a data directory.
     ///
     /// # Errors
-    /// [`IdentityError::Damaged`], [`IdentityError::Newer`], [`IdentityError::NewerFile`], the
-    /// operating system's.
+    /// [`IdentityError::Damaged`], [`IdentityError::Newer`], [`IdentityError::NewerFile`], or any
+    /// I/O error.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, IdentityError> {
         disk.create_dir(DIRECTORY)?;
         disk.sync_dir("")?;
@@ -155,7 +158,7 @@ impl IdentityStore {
         let known = Known {
             identity,
             boot_counter: boot.map_or(0, |boot| boot.counter),
-            // Any file there counts, whatever is in it: staying sealed is the safe side.
+            // Fail safe: the file's existence keeps the node sealed, whatever it contains.
             sealed_on_purpose: read_all(disk.as_ref(), SEALED_PATH)?.is_some(),
             out_saved: out.is_some(),
             out,
@@ -163,7 +166,7 @@ impl IdentityStore {
         Ok(Self { disk, known: Arc::new(Mutex::new(known)) })
     }
 
-    /// The node's identity, None before it has one.
+    /// The node's identity. `None` until one is saved.
     #[must_use]
     pub fn load(&self) -> Option<Identity> {
         self.known().identity.clone()
@@ -172,7 +175,7 @@ impl IdentityStore {
     /// Stores the node's identity durably.
     ///
     /// # Errors
-    /// The operating system's; the old identity stands then.
+    /// Any I/O error. [`Self::load`] then still returns the old identity.
     pub fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
         let identity = Identity { format_version: FORMAT_VERSION, ..identity.clone() };
         let mut known = self.known();
@@ -181,10 +184,10 @@ impl IdentityStore {
         Ok(())
     }
 
-    /// Counts a start of this node and returns its number, from 1; durable on return.
+    /// Durably increments the boot counter and returns it. The first start is number 1.
     ///
     /// # Errors
-    /// The operating system's; `Damaged` where the counter is at its end.
+    /// [`IdentityError::Damaged`] if the counter overflows, or any I/O error.
     pub fn begin_boot(&self) -> Result<u64, IdentityError> {
         let mut known = self.known();
         let counter = known.boot_counter.checked_add(1).ok_or(IdentityError::Damaged {
@@ -202,23 +205,23 @@ impl IdentityStore {
         self.known().boot_counter
     }
 
-    /// Whether an operator sealed this node and it is to stay sealed.
+    /// Whether an operator sealed this node, so that it must not unseal automatically.
     #[must_use]
     pub fn sealed_on_purpose(&self) -> bool {
         self.known().sealed_on_purpose
     }
 
-    /// Why this node stays out of its cluster, and a sentence about it; for ever once set.
+    /// Why this node is quarantined, with a message for operators. It is never cleared.
     #[must_use]
     pub fn out(&self) -> Option<(Out, String)> {
         self.known().out.clone()
     }
 
-    /// Marks the node as staying out; durable on return. The first reason stands.
+    /// Durably quarantines the node. If it already is quarantined, the first reason is kept.
     ///
     /// # Errors
-    /// The operating system's; the node stays out until it ends even so, and another call tries
-    /// again to write the first reason.
+    /// Any I/O error. The node still stays quarantined until the process exits, and another call
+    /// retries writing the first reason.
     pub fn set_out(&self, why: Out, text: &str) -> Result<(), IdentityError> {
         let mut known = self.known();
         let text = &text[..text.floor_char_boundary(OUT_TEXT_BYTES_MAX)];
@@ -230,10 +233,10 @@ impl IdentityStore {
         Ok(())
     }
 
-    /// Sets or takes away the mark of [`Self::sealed_on_purpose`]; durable on return.
+    /// Durably sets or clears [`Self::sealed_on_purpose`].
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     pub fn set_sealed_on_purpose(&self, sealed: bool) -> Result<(), IdentityError> {
         let mut known = self.known();
         if sealed {
@@ -256,7 +259,7 @@ impl IdentityStore {
 impl Out {
     const ALL: [Self; 3] = [Self::Quarantined, Self::RolledBack, Self::Fenced];
 
-    /// What stands for it on disk, for ever.
+    /// The reason's code on disk. These values must never change.
     fn number(self) -> u32 {
         match self {
             Self::Quarantined => 1,
@@ -266,7 +269,8 @@ impl Out {
     }
 }
 
-/// A mark that cannot be read keeps the node out as well: whatever it said, it was that.
+/// Reads the quarantine flag. A corrupt or unsupported file also quarantines the node, because the
+/// file is written for no other purpose.
 fn read_out(disk: &dyn Disk) -> io::Result<Option<(Out, String)>> {
     let unreadable = |what: &str| {
         let text = format!(

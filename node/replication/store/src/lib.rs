@@ -1,9 +1,23 @@
-//! The data directory.
+//! A node's persistent storage: everything in its data directory.
 //!
-//! Owns everything a node keeps on disk: the Raft log and vote, the state machine, snapshots, and
-//! the small identity files. Its invariant: what it said is durable is read back after any crash or
-//! power cut as it was, or the node is told that it is damaged; never something else. It sees
-//! ciphertext only and knows no key, no consensus library and no network.
+//! | Module | Stores | Path | If it is corrupt |
+//! |---|---|---|---|
+//! | [`log`] | Raft entries and the vote | `log/` | The log does not open. |
+//! | [`state`] | The state machine | `state/` | It is rebuilt from a snapshot and the log. |
+//! | [`snapshot`] | The newest snapshots | `snapshots/` | An older one, or a peer's, is used. |
+//! | [`identity`] | Node ID, boot counter, flags | `node/` | The node does not start, or the flag counts as set. |
+//! | [`high_water`] | Peers' durable progress | `node/seen` | It is learned again. |
+//!
+//! Start with [`log`], which explains what makes a write durable. [`disk`] is the file system
+//! interface, with an in-memory implementation that simulates power cuts. [`directory`] locks the
+//! data directory against a second process.
+//!
+//! Invariant: after any crash or power cut, data that was acknowledged as durable either reads back
+//! unchanged or is reported as corrupt. The one exception is a rollback to a valid earlier state,
+//! such as an old copy of the directory. Only peers can detect that, from their high-water marks.
+//!
+//! This crate sees only ciphertext. It knows no encryption key, no consensus library and no
+//! network.
 
 pub mod directory;
 pub mod disk;

@@ -1,13 +1,14 @@
-//! What this node saw of its peers, so that one whose disk went back in time is told so when it
-//! starts.
+//! Peers' high-water marks: the highest durable progress that this node has observed for each peer.
+//! A peer that starts with less has a rolled-back disk.
 //!
 //! ```text
 //! node/seen    frame "CONCSEN1" (as in [`crate::identity`]): SeenPeers
 //! ```
 //!
-//! Its invariant: what it says of a peer never goes back. Kept in memory and written at most once a
-//! second by [`SeenStore::save`], so a crash forgets a second of it; a file that is lost or damaged
-//! means that nothing was seen. Both are only a guard less: nothing here says what was committed.
+//! Invariant: a high-water mark never decreases. The marks are kept in memory, and the caller saves
+//! them at most once a second, so a crash loses about a second of updates. A missing or corrupt
+//! file counts as empty. Either loss only weakens rollback detection, because nothing here
+//! determines what is committed.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,31 +19,31 @@ use crate::identity::{DIRECTORY, IdentityError, frame::Place};
 use crate::v1::{LogId, Seen, SeenPeers};
 
 const SEEN: Place = Place { path: "node/seen", name: *b"CONCSEN" };
-/// Peers that are remembered; more are not taken note of.
+/// Maximum number of tracked peers. Further peers are ignored.
 const PEERS_MAX: usize = 1_024;
 
-/// The highest seen of every peer. Clones are the same store.
+/// The high-water marks of all peers. Clones share the same store.
 #[derive(Clone)]
 pub struct SeenStore {
     disk: Arc<dyn Disk>,
     peers: Arc<Mutex<Peers>>,
-    /// The change up to which the file holds everything. Held while it is written, so that nobody
-    /// who takes note waits for the disk.
+    /// The value of `Peers::changes` at the last save. This lock is held during the write, so that
+    /// `peers` need not be and updates never wait for the disk.
     saved: Arc<Mutex<u64>>,
 }
 
 #[derive(Default)]
 struct Peers {
     by_id: BTreeMap<u64, Seen>,
-    /// Counts changes.
+    /// Incremented on every change.
     changes: u64,
 }
 
 impl SeenStore {
-    /// Reads what is kept in a data directory; nothing where it is absent or damaged.
+    /// Loads the high-water marks of a data directory. A missing or corrupt file counts as empty.
     ///
     /// # Errors
-    /// The operating system's; `Unsupported` where a newer program wrote the file.
+    /// `Unsupported` if a newer version wrote the file, or any I/O error.
     pub fn open(disk: Arc<dyn Disk>) -> io::Result<Self> {
         disk.create_dir(DIRECTORY)?;
         disk.sync_dir("")?;
@@ -64,18 +65,18 @@ impl SeenStore {
         Ok(Self { disk, peers: Arc::new(Mutex::new(peers)), saved: Arc::default() })
     }
 
-    /// Takes note of what a peer has on disk: each of its figures rises or stays.
+    /// Records a peer's durable progress. Each field keeps its own maximum.
     pub fn saw(&self, now: &Seen) {
         self.peers().note(now);
     }
 
-    /// The highest ever seen of a peer.
+    /// A peer's high-water mark.
     #[must_use]
     pub fn of(&self, node_id: u64) -> Option<Seen> {
         self.peers().by_id.get(&node_id).copied()
     }
 
-    /// Forgets all peers but these: members that were removed never come back.
+    /// Forgets all peers except these. That is safe because removed members never return.
     pub fn retain(&self, node_ids: &[u64]) {
         let mut peers = self.peers();
         let before = peers.by_id.len();
@@ -85,10 +86,10 @@ impl SeenStore {
         }
     }
 
-    /// Writes what changed since the last call, durably; where nothing did, it does nothing.
+    /// Durably saves the high-water marks if they have changed.
     ///
     /// # Errors
-    /// The operating system's; the next call tries again.
+    /// Any I/O error. The next call retries.
     pub fn save(&self) -> io::Result<()> {
         let mut saved = self.saved.lock().expect("no holder of the file panics");
         let (now, changes) = {
@@ -127,7 +128,7 @@ impl Peers {
     }
 }
 
-/// Entries are in the order of term, then index. Of two that are equal in that the known one stays.
+/// The later of two entries, by term and then index. A tie keeps `known`.
 fn later(known: Option<LogId>, now: Option<LogId>) -> Option<LogId> {
     let place = |id: Option<LogId>| id.map(|id| (id.term, id.index));
     if place(now) > place(known) { now } else { known }
@@ -272,7 +273,7 @@ mod tests {
         ]
     }
 
-    /// After a power cut the store says what the last good save said, or what a failed one wrote.
+    /// After a power cut, the store must match the last successful save or a later failed one.
     #[derive(Default)]
     struct Model {
         now: BTreeMap<u64, Seen>,

@@ -1,18 +1,17 @@
-//! Small files, read and replaced whole.
+//! Reads and atomically replaces small files.
 
 use std::io;
 
 use super::{Disk, Open, path};
 
-/// A file read whole is at most this long.
+/// Maximum size of a file that [`read_all`] reads.
 pub const READ_ALL_BYTES_MAX: u64 = 16 << 20;
 
-/// Replaces the file at `path`: after a crash or a power cut it holds all of the old bytes or all
-/// of the new ones, and the new ones once this returned. Two callers must not write one path at
-/// the same time.
+/// Atomically and durably replaces the file at `path`. A crash or power cut leaves either the old
+/// or the new contents. The same path must not be written concurrently.
 ///
 /// # Errors
-/// The operating system's; the old content stands then.
+/// Any I/O error. The old contents remain, unless only the final directory sync failed.
 pub fn write_atomically(disk: &dyn Disk, path: &str, bytes: &[u8]) -> io::Result<()> {
     let temporary = format!("{path}.tmp");
     let file = disk.open(&temporary, Open::Any)?;
@@ -24,10 +23,10 @@ pub fn write_atomically(disk: &dyn Disk, path: &str, bytes: &[u8]) -> io::Result
     disk.sync_dir(path::parent(path))
 }
 
-/// The whole file at `path`, None where there is none.
+/// Reads the whole file at `path`. `None` if it does not exist.
 ///
 /// # Errors
-/// The operating system's; `FileTooLarge` above [`READ_ALL_BYTES_MAX`].
+/// `FileTooLarge` above [`READ_ALL_BYTES_MAX`], or any I/O error.
 pub fn read_all(disk: &dyn Disk, path: &str) -> io::Result<Option<Vec<u8>>> {
     let file = match disk.open(path, Open::Existing) {
         Ok(file) => file,

@@ -1,16 +1,15 @@
-//! A disk in memory that knows what is durable. For tests and the simulation.
+//! An in-memory disk that tracks which data is durable, for tests and the simulator.
 //!
-//! A file's bytes are durable once the file was synced, a directory's entries once the directory
-//! was. [`MemoryDisk::power_cut`] keeps those and, of everything later, what chance leaves: nothing,
-//! a prefix that ends inside a write, or any subset of its sectors; likewise of directory changes.
-//! A file may also be left with its new length and zeros where the data was not yet.
-//! [`MemoryDisk::crash`] ends a process only: what was written stays. Both cut off every file that
-//! is open, as the end of a process does. Nothing here is random but the numbers that
-//! [`MemoryDisk::power_cut`] and [`MemoryDisk::damage`] are given.
+//! A file's bytes are durable once the file is synced, and a directory's entries once the directory
+//! is. [`MemoryDisk::power_cut`] keeps all durable data and a random part of the rest: nothing, a
+//! prefix that may end inside a write, or any subset of the sectors. Directory changes are treated
+//! alike. A file may also keep its new length with zeros in place of its data.
 //!
-//! What it can be told to do wrong: fail or skip syncs, all or of a kind ([`SyncKind`]); fail
-//! writes; run out of space and have some again; and damage what it keeps ([`DamageKind`]). It
-//! neither hangs nor is slow: who has a clock puts that in front of it.
+//! [`MemoryDisk::crash`] simulates only the death of the process, so all written data stays. Both
+//! disconnect open files. All randomness comes from the caller.
+//!
+//! The disk can fail or skip syncs ([`SyncKind`]), fail writes, run out of space, and corrupt files
+//! ([`DamageKind`]). It has no clock, so slow or hung I/O needs a wrapper.
 
 mod damage;
 mod directory;
@@ -29,7 +28,7 @@ use directory::Tree;
 use inode::Inode;
 use switches::{Switches, UNLIMITED};
 
-/// A disk in memory. Clones are the same disk.
+/// An in-memory disk. Clones share the same disk.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     tree: Arc<Mutex<Tree>>,
@@ -43,40 +42,40 @@ impl MemoryDisk {
         Self::default()
     }
 
-    /// Ends the process that uses the disk: what it wrote stays, synced or not; its open files
-    /// reach this disk no more.
+    /// Simulates a process crash. Written data stays, whether synced or not, and open files are
+    /// disconnected from the disk.
     pub fn crash(&self) {
         let mut tree = self.tree();
         tree.crash();
         self.recount(&tree);
     }
 
-    /// Cuts the power: what was synced stays, and of the rest what `random` leaves.
+    /// Simulates a power cut. Synced data stays, and `random` decides how much of the rest does.
     pub fn power_cut(&self, mut random: impl FnMut() -> u64) {
         let mut tree = self.tree();
         tree.power_cut(&mut random);
         self.recount(&tree);
     }
 
-    /// Plants a bug: all syncs succeed and make nothing durable.
+    /// Injects a bug: every sync succeeds without making anything durable.
     pub fn skip_fsync(&self, skip: bool) {
         self.skip_fsync_of(if skip { SyncKind::ALL } else { &[] });
     }
 
-    /// Plants a bug: syncs of these kinds succeed and make nothing durable, all others work. A
-    /// later sync of another kind makes durable what was skipped in the same file, as it would
-    /// where a program forgot a call.
+    /// Injects a bug: syncs of these kinds succeed without making anything durable. As with a
+    /// forgotten `fsync` call, a later sync of another kind on the same file covers the skipped
+    /// data.
     pub fn skip_fsync_of(&self, kinds: &[SyncKind]) {
         self.switches.skip(kinds);
     }
 
-    /// Makes every sync fail. What a file's failed sync was to make durable is readable and never
-    /// becomes durable, unless it is written again: the kernel takes such pages for clean.
+    /// Makes every sync fail. The affected data stays readable, but becomes durable only if it is
+    /// written again, because the kernel marks such pages clean.
     pub fn fail_syncs(&self, fail: bool) {
         self.fail_syncs_after(if fail { 0 } else { UNLIMITED });
     }
 
-    /// Makes every sync fail once so many more have succeeded.
+    /// Lets `good` more syncs succeed, and fails all later ones.
     pub fn fail_syncs_after(&self, good: u64) {
         self.switches.good_syncs.store(good, Ordering::Relaxed);
     }
@@ -86,30 +85,30 @@ impl MemoryDisk {
         self.switches.fail_writes.store(fail, Ordering::Relaxed);
     }
 
-    /// Makes every rename fail with `StorageFull`: a directory has no space for the new name.
+    /// Makes every rename fail with `StorageFull`, as if the directory had no room for the name.
     pub fn fail_renames_for_space(&self, fail: bool) {
         self.switches.fail_renames.store(fail, Ordering::Relaxed);
     }
 
-    /// Limits the space that files take in all: a write or an allocation that needs more does the
-    /// part that fits and fails with `StorageFull`. None takes the limit away.
+    /// Limits the total size of all files. A write or allocation beyond the limit is applied
+    /// partially and fails with `StorageFull`. `None` removes the limit.
     pub fn set_space_bytes_max(&self, bytes: Option<u64>) {
         self.switches.space_bytes_max.store(bytes.unwrap_or(UNLIMITED), Ordering::Relaxed);
     }
 
-    /// Bytes that files take in all.
+    /// The total size of all files.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
         self.switches.used_bytes.load(Ordering::Relaxed)
     }
 
-    /// Syncs of files and directories so far.
+    /// The number of file and directory syncs so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
         self.switches.syncs.load(Ordering::Relaxed)
     }
 
-    /// Every file with its bytes as a process would read them, by path.
+    /// The path and current contents of every file, including unsynced data.
     #[must_use]
     pub fn contents(&self) -> Vec<(String, Vec<u8>)> {
         self.tree().files().map(|(path, inode)| (path, inode.bytes())).collect()
@@ -170,7 +169,7 @@ impl Disk for MemoryDisk {
 
 struct MemoryFile {
     inode: Arc<Inode>,
-    /// The path it was opened at: its first part says what kind of file it is.
+    /// The path at which the file was opened, which determines its [`SyncKind`].
     place: String,
     switches: Arc<Switches>,
 }

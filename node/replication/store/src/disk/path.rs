@@ -1,4 +1,4 @@
-//! Which paths are taken: relative, without `..`, so that no caller can leave the data directory.
+//! Path validation. Paths must be relative and free of `..`, so they stay in the data directory.
 
 use std::io;
 

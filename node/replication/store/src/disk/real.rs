@@ -18,15 +18,14 @@ use crate::directory::DirectoryLock;
 
 const DIRECTORY_MODE: Mode = Mode::RWXU;
 const FILE_MODE: Mode = Mode::RUSR.union(Mode::WUSR);
-/// Zeros are written in pieces of this size where a file system cannot reserve space.
+/// Size of each write of zeros on file systems without `fallocate`.
 const ZEROS_BYTES: usize = 256 << 10;
 
-/// A data directory that this process owns. Everything is opened relative to one descriptor, so a
-/// directory that is moved or mounted over meanwhile does not split the node's files.
+/// A data directory that this process has locked. All files are opened relative to one descriptor,
+/// so they stay together if the directory is moved or mounted over.
 ///
-/// What it may take can be limited ([`RealDisk::set_bytes_max`]): whatever would make a file grow
-/// beyond that fails with `StorageFull`, as on a file system that is full, and what was allocated
-/// before stays writable.
+/// [`RealDisk::set_bytes_max`] limits its size. Growing a file beyond the limit fails with
+/// `StorageFull`, as on a full file system. Space that is already allocated stays writable.
 #[derive(Debug)]
 pub struct RealDisk {
     root: fs::File,
@@ -36,12 +35,12 @@ pub struct RealDisk {
 }
 
 impl RealDisk {
-    /// Makes the directory where it is absent (mode 0700), removes the permissions of group
-    /// and others if this user owns it, and locks it.
+    /// Creates the directory if necessary, sets its mode to 0700 if this user owns it, and locks
+    /// it.
     ///
     /// # Errors
-    /// `ResourceBusy` where another process uses it, else the operating system's; the text names
-    /// the directory.
+    /// `ResourceBusy` if another process has locked it, or any I/O error. The message names the
+    /// directory.
     pub fn open(root: &Path) -> io::Result<Self> {
         let explain = |error: io::Error| {
             io::Error::new(error.kind(), format!("data directory {}: {error}", root.display()))
@@ -55,27 +54,27 @@ impl RealDisk {
         Ok(Self { root: directory, usage, shown: root.to_owned(), _lock: lock })
     }
 
-    /// Limits what the data directory takes in all, whoever writes there; None takes the limit
-    /// away. Holds from the next write on.
+    /// Limits the total size of the data directory, including files not written through this type.
+    /// `None` removes the limit. It applies from the next write.
     pub fn set_bytes_max(&self, bytes: Option<u64>) {
         self.usage.set_bytes_max(bytes);
     }
 
-    /// The limit in force.
+    /// The current size limit.
     #[must_use]
     pub fn bytes_max(&self) -> Option<u64> {
         self.usage.bytes_max()
     }
 
-    /// What the data directory takes, as of a second ago at most.
+    /// The disk usage of the data directory, measured at most a second ago.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     pub fn used_bytes(&self) -> io::Result<u64> {
         self.usage.used_bytes()
     }
 
-    /// Where it is.
+    /// The path of the data directory.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.shown
@@ -92,7 +91,7 @@ impl RealDisk {
         let flags =
             OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let file = fs::File::from(openat(&self.root, path, flags, FILE_MODE)?);
-        // The umask may have taken bits away from the mode above.
+        // The umask may have cleared bits of the requested mode.
         fchmod(&file, FILE_MODE)?;
         Ok(file)
     }
@@ -172,7 +171,7 @@ impl Disk for RealDisk {
     }
 }
 
-/// Opens the data directory itself, making it and its parents where they are absent.
+/// Opens the data directory, creating it and its parents if necessary.
 fn open_root(root: &Path) -> io::Result<fs::File> {
     create_durably(root)?;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -191,8 +190,8 @@ fn open_root(root: &Path) -> io::Result<fs::File> {
     Ok(directory)
 }
 
-/// Makes a directory and its parents, and makes their names durable: a data directory that a
-/// power cut takes away takes acknowledged writes along.
+/// Creates a directory and its parents, and syncs their entries. Otherwise a power cut could lose
+/// the data directory, and acknowledged writes with it.
 fn create_durably(directory: &Path) -> io::Result<()> {
     let missing: Vec<_> = directory.ancestors().take_while(|place| !place.exists()).collect();
     fs::create_dir_all(directory)?;
@@ -209,9 +208,9 @@ struct RealFile {
 }
 
 impl RealFile {
-    /// Takes the space that the file needs to become `bytes` long.
+    /// Charges the file's growth to `bytes` against the size limit.
     fn grow(&self, bytes: u64) -> io::Result<()> {
-        // Asking for the length costs a call, so nobody asks while there is no limit.
+        // Without a limit, skip the system call that reads the length.
         if self.usage.bytes_max().is_none() {
             return Ok(());
         }
@@ -240,13 +239,13 @@ impl File for RealFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        // A second call after EINTR may report success for what the first one lost, so any error
-        // is final.
+        // Do not retry, even after EINTR: a second call may report success for data that the first
+        // one lost.
         Ok(fdatasync(&self.file)?)
     }
 
     fn drop_cache(&self) {
-        // A file system that cannot do it reads from memory again, as without the hint.
+        // This is only a hint. If it fails, later reads come from the page cache.
         let _ = fadvise(&self.file, 0, None, Advice::DontNeed);
     }
 
@@ -273,7 +272,7 @@ impl File for RealFile {
     }
 }
 
-/// Reserves space the slow way, from `from` up to `to`.
+/// Reserves the range `from..to` by writing zeros, for file systems without `fallocate`.
 fn write_zeros(file: &fs::File, from: u64, to: u64) -> io::Result<()> {
     let zeros = vec![0; ZEROS_BYTES];
     let mut at = from;
@@ -297,7 +296,7 @@ mod tests {
 
     const CHILD_ROOT: &str = "CONCLAVE_TEST_UMASK_ROOT";
 
-    /// The umask is the whole process's, so the test has a process of its own.
+    /// The umask is process-wide, so this test changes it in a child process.
     #[test]
     fn modes_do_not_depend_on_the_umask() {
         let place = tempfile::tempdir().unwrap();

@@ -1,9 +1,8 @@
-//! What a data directory takes on its file system, and the most it may take.
+//! Measures and limits the disk usage of a data directory.
 //!
-//! What stands in the directory is measured by a walk, at most once in [`WALK_MS_MIN`], because not
-//! everything there is written through this crate's port (the state is not). In between, what is
-//! allocated through the port is added, and what is given back is not taken away before the next
-//! walk: in between the figure is too high rather than too low.
+//! The state engine writes its files directly, so usage is measured by walking the directory, at
+//! most once per [`WALK_MS_MIN`]. Between walks, growth through [`Disk`](super::Disk) is added but
+//! deletions are not subtracted, so the estimate errs on the high side.
 
 use std::fs;
 use std::io;
@@ -14,23 +13,22 @@ use std::time::{Duration, Instant};
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, openat, statat};
 use rustix::io::Errno;
 
-/// A walk is this old at least before the next one.
+/// Minimum interval between two walks.
 const WALK_MS_MIN: u64 = 1_000;
-/// Where what was measured would refuse something, it may be measured again after this time.
+/// Minimum interval between two walks if the last result would reject a write.
 const WALK_FULL_MS_MIN: u64 = 50;
-/// The data directory is less deep.
+/// Recursion limit of a walk. A data directory is shallower.
 const DEPTH_MAX: usize = 8;
-/// No limit.
 const UNLIMITED: u64 = u64::MAX;
-/// The unit of `st_blocks`, whatever the file system's is.
+/// The unit of `st_blocks`, regardless of the file system's block size.
 const BLOCK_BYTES: u64 = 512;
 
-/// The account of one data directory.
+/// The disk usage and size limit of one data directory.
 #[derive(Debug)]
 pub(super) struct Usage {
     root: fs::File,
     bytes_max: AtomicU64,
-    /// Allocated since the walk began.
+    /// Bytes allocated since the last walk began.
     grown: AtomicU64,
     walk: Mutex<Option<Walk>>,
 }
@@ -53,7 +51,7 @@ impl Usage {
 
     pub(super) fn set_bytes_max(&self, bytes: Option<u64>) {
         self.bytes_max.store(bytes.unwrap_or(UNLIMITED), Ordering::Relaxed);
-        // Nothing was counted while there was no limit.
+        // Force a new walk, because growth is not counted while there is no limit.
         *self.walk.lock().expect("no holder of the walk panics") = None;
     }
 
@@ -61,13 +59,12 @@ impl Usage {
         Some(self.bytes_max.load(Ordering::Relaxed)).filter(|most| *most != UNLIMITED)
     }
 
-    /// What the directory takes.
     pub(super) fn used_bytes(&self) -> io::Result<u64> {
         self.measure(WALK_MS_MIN)
     }
 
-    /// Takes space that a file is about to grow by. `StorageFull` where the limit does not allow
-    /// it; nothing is taken then.
+    /// Reserves `bytes` for a growing file. Above the limit, it reserves nothing and fails with
+    /// `StorageFull`.
     pub(super) fn take(&self, bytes: u64) -> io::Result<()> {
         let Some(most) = self.bytes_max() else { return Ok(()) };
         let fits = |used: u64| used.saturating_add(bytes) <= most;
@@ -91,7 +88,7 @@ impl Usage {
         let bytes = match known {
             Some(walk) => walk.bytes,
             None => {
-                // What grows while it walks is counted twice until the next one.
+                // Growth during the walk may be counted twice until the next walk.
                 let grown = self.grown.load(Ordering::Relaxed);
                 let bytes = walk_directory(&self.root, DEPTH_MAX)?;
                 self.grown.fetch_sub(grown, Ordering::Relaxed);
@@ -108,8 +105,8 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// The blocks of everything below `directory`. Files that disappear meanwhile are not counted, nor
-/// are the contents of directories that this user cannot read, such as `lost+found`.
+/// The allocated size of everything below `directory`. It skips files that disappear during the
+/// walk, and the contents of unreadable directories such as `lost+found`.
 fn walk_directory(directory: &fs::File, depth: usize) -> io::Result<u64> {
     let mut bytes = 0_u64;
     for entry in Dir::read_from(directory)? {
@@ -153,7 +150,7 @@ mod tests {
         }
     }
 
-    /// Tries until a walk is allowed again.
+    /// Polls `done`, because a change becomes visible only with the next walk.
     fn wait_until(mut done: impl FnMut() -> bool) {
         for _ in 0..600 {
             if done() {
@@ -178,7 +175,7 @@ mod tests {
         assert_eq!(second.len().unwrap(), 0);
         assert!(full(second.set_len(2 * MIB)));
         assert!(full(second.write_at(0, &vec![1; 2 << 20])));
-        // What was allocated is there to be written, full or not.
+        // Allocated space stays writable when the disk is full.
         first.write_at(0, &vec![7; 3 << 20]).unwrap();
         disk.remove("log/first").unwrap();
         wait_until(|| !full(second.allocate(2 * MIB)));

@@ -1,11 +1,11 @@
-//! The frame around a small file's body.
+//! A small file with a checksummed header.
 //!
 //! ```text
-//! offset 0   name, 7 bytes | format, an ASCII digit | checksum u32 | body, to the end of the file
+//! magic, 7 bytes | format, an ASCII digit | checksum u32 | body, to the end of the file
 //! ```
 //!
-//! The checksum is CRC-32 over name, format and body, little-endian, in every format to come: so a
-//! newer format is told from a damaged byte.
+//! The checksum is a little-endian CRC-32 over magic, format and body. Future formats must keep it,
+//! so that a newer format can be distinguished from corruption.
 
 use std::io;
 
@@ -15,22 +15,22 @@ use super::IdentityError;
 use crate::disk::{Disk, read_all, write_atomically};
 
 const BODY_AT: usize = 12;
-/// The format of every small file that this program writes and knows.
+/// The format that this version reads and writes.
 const FORMAT: u8 = b'1';
 
-/// A small file: where it is and how it begins.
+/// The path and magic bytes of a framed file.
 pub(crate) struct Place {
     pub(crate) path: &'static str,
     pub(crate) name: [u8; 7],
 }
 
 impl Place {
-    /// Replaces the file, durably.
+    /// Replaces the file atomically and durably.
     pub(crate) fn write(&self, disk: &dyn Disk, message: &impl Message) -> io::Result<()> {
         write_atomically(disk, self.path, &self.to_bytes(FORMAT, &message.encode_to_vec()))
     }
 
-    /// Reads the file, None where there is none.
+    /// Reads and verifies the file. `None` if it does not exist.
     pub(crate) fn read<M: Message + Default>(
         &self,
         disk: &dyn Disk,

@@ -154,13 +154,13 @@ fn a_damaged_mark_keeps_the_node_out_and_says_so() {
     file.set_len(0).unwrap();
     let store = open(&disk);
     assert!(store.out().is_some());
-    // What is there already keeps it out: nothing is written over it.
+    // The corrupt file already quarantines the node, so it is not overwritten.
     store.set_out(Out::Fenced, "another").unwrap();
     assert!(open(&disk).out().unwrap().1.contains("cannot be read"));
 }
 
-/// Whatever sync fails, and whatever the power cut leaves: marked once it was said so, else not or
-/// marked with the reason that was given first.
+/// An acknowledged quarantine survives any failed sync and power cut. An unacknowledged one is
+/// either lost or has the first reason.
 #[test]
 fn the_mark_stands_over_power_cuts() {
     let mut unmarked = 0;

@@ -1,11 +1,10 @@
-//! The next segment, made before it is needed.
+//! Preallocates the next log segment and deletes old ones.
 //!
-//! Zeroing a segment while writers wait stalls them for as long as the disk needs for all of it.
-//! So while a thread runs the writer, a second one prepares the next file and removes old ones.
-//! Drivers without threads get the same work done on the spot.
+//! Zero-filling a segment on demand would stall all writes, so a background thread does it in
+//! advance. Without that thread, as in the simulator, the writer does the same work inline.
 //!
-//! That thread also lets go of the pages of segments that hardly anybody reads any more. The next file takes
-//! their place, and not that of what the state reads.
+//! The thread also evicts old segments from the page cache, so that new segments do not displace
+//! the state machine's pages.
 
 use std::collections::VecDeque;
 use std::io;
@@ -18,35 +17,34 @@ use super::DIRECTORY;
 use super::segment::Segment;
 use crate::disk::{Disk, File, Open};
 
-/// The prepared file, until it becomes a segment.
+/// Path of the preallocated file until it becomes a segment.
 pub(super) const NEXT_PATH: &str = "log/next";
-/// Jobs that wait for the second thread; the writer waits where there are more.
+/// Capacity of the background thread's queue. The writer blocks when it is full.
 const JOBS_MAX: usize = 16;
 const ZEROS_BYTES: usize = 32 << 10;
-/// Zeros between two syncs: the writer's own sync waits behind as many.
+/// Zeros written between two syncs. This bounds how long they delay the log writer's own sync.
 const SYNC_BYTES: u64 = 2 << 20;
-/// Between the removals of two segments. A disk that is told at once of a gigabyte that it may discard
-/// keeps the writer waiting.
+/// Delay between two segment deletions. Discarding a gigabyte at once stalls the disk, and with it
+/// the log writer.
 const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
 
-/// Prepares segments and removes old ones.
 pub(super) struct Ahead {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
     second: Option<Second>,
 }
 
-/// The second thread.
+/// The background thread.
 struct Second {
     jobs: SyncSender<Job>,
-    /// A file is prepared or being prepared there.
+    /// Whether a file was requested and has not been taken yet.
     under_way: bool,
     prepared: Receiver<io::Result<Arc<dyn File>>>,
     thread: JoinHandle<()>,
 }
 
 enum Job {
-    /// With the segment that was closed a moment ago.
+    /// Preallocates a file. Carries the segment that was just closed, for later cache eviction.
     Prepare(Weak<Segment>),
     Remove(Vec<String>),
 }
@@ -56,7 +54,7 @@ impl Ahead {
         Self { disk, segment_bytes, second: None }
     }
 
-    /// Hands the work to a second thread from now on.
+    /// Starts the background thread, which takes over preallocation and deletion.
     pub(super) fn start_thread(&mut self) -> io::Result<()> {
         let (jobs, queue) = sync_channel(JOBS_MAX);
         let (results, prepared) = sync_channel(1);
@@ -68,7 +66,6 @@ impl Ahead {
         Ok(())
     }
 
-    /// Ends the second thread.
     pub(super) fn stop_thread(&mut self) {
         if let Some(Second { jobs, prepared, thread, .. }) = self.second.take() {
             drop((jobs, prepared));
@@ -78,14 +75,14 @@ impl Ahead {
         }
     }
 
-    /// A zeroed, synced file at [`NEXT_PATH`] of at least `bytes`. Where there is no space for it
-    /// ([`is_full`]) it leaves nothing, and may be called again.
+    /// Returns a zeroed, synced file of at least `bytes` at [`NEXT_PATH`]. If the disk is full, it
+    /// leaves no file and may be retried.
     pub(super) fn take(&mut self, bytes: u64) -> io::Result<Arc<dyn File>> {
         if let Some(second) = self.second.as_mut().filter(|second| second.under_way) {
             second.under_way = false;
             match second.prepared.recv().map_err(|_| gone())? {
                 Ok(file) if bytes <= self.segment_bytes => return Ok(file),
-                // Too small for what comes, or there was no space then and may be some now.
+                // The file is too small, or the disk was full and may have space by now.
                 Ok(_) => {}
                 Err(error) if is_full(&error) => {}
                 Err(error) => return Err(error),
@@ -94,7 +91,7 @@ impl Ahead {
         prepare(self.disk.as_ref(), bytes.max(self.segment_bytes))
     }
 
-    /// Begins to prepare the next file, after the last one was renamed and took the place of `closed`.
+    /// Requests the next file. Call it after the previous one was renamed to succeed `closed`.
     pub(super) fn begin_next(&mut self, closed: Weak<Segment>) -> io::Result<()> {
         let Some(second) = &mut self.second else { return Ok(()) };
         second.jobs.send(Job::Prepare(closed)).map_err(|_| gone())?;
@@ -102,7 +99,7 @@ impl Ahead {
         Ok(())
     }
 
-    /// Removes files that nothing needs. Where that fails they stay until the next start.
+    /// Deletes obsolete segments. Any that cannot be deleted remain until the next start.
     pub(super) fn remove(&self, paths: Vec<String>) {
         let Some(second) = &self.second else { return remove_all(self.disk.as_ref(), &paths) };
         if second.jobs.send(Job::Remove(paths)).is_err() {
@@ -111,7 +108,7 @@ impl Ahead {
     }
 }
 
-/// The second thread. It removes a segment with each that it prepares, and more in its spare time.
+/// The background thread's loop. It deletes one old segment per job, and more when it is idle.
 fn work(
     disk: &dyn Disk,
     segment_bytes: u64,
@@ -119,7 +116,7 @@ fn work(
     prepared: &SyncSender<io::Result<Arc<dyn File>>>,
 ) {
     let mut old = VecDeque::new();
-    // A follower that is a little behind is still sent what stands in it.
+    // The last closed segment stays cached, because slightly lagging followers still read it.
     let mut last_closed = Weak::<Segment>::new();
     loop {
         match jobs.recv_timeout(if old.is_empty() { Duration::MAX } else { REMOVAL_PAUSE }) {
@@ -128,7 +125,7 @@ fn work(
                 if let Some(before) = std::mem::replace(&mut last_closed, closed).upgrade() {
                     before.file.drop_cache();
                 }
-                // Nobody takes it where the writer has ended, and then the jobs end, too.
+                // Sending fails only if the writer has stopped, which also closes the job queue.
                 drop(prepared.send(prepare(disk, segment_bytes)));
             }
             Err(RecvTimeoutError::Timeout) => {}
@@ -138,12 +135,12 @@ fn work(
     }
 }
 
-/// Whether an error says that there is no space, and nothing else.
+/// Whether an error means that the disk or the quota is full.
 pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// Makes the file at [`NEXT_PATH`], whatever stood there. Recovery does not look at that name.
+/// Creates or overwrites the zero-filled file at [`NEXT_PATH`]. Recovery ignores that path.
 fn prepare(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
     let prepared = zeroed(disk, bytes);
     if prepared.as_ref().is_err_and(is_full)
@@ -159,8 +156,7 @@ fn zeroed(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
     let file = disk.open(NEXT_PATH, Open::Any)?;
     file.set_len(0)?;
     file.allocate(bytes)?;
-    // Reserved blocks still cost a metadata write on first use; zeros that were really written
-    // do not.
+    // A block that is only reserved costs a metadata write on first use. A written one does not.
     let zeros = vec![0; ZEROS_BYTES];
     let mut at = 0;
     while at < bytes {
@@ -175,7 +171,7 @@ fn zeroed(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
     Ok(file)
 }
 
-/// Removes in the given order, oldest first.
+/// Deletes the files in the given order, which must be oldest first.
 fn remove_all(disk: &dyn Disk, paths: &[String]) {
     if paths.is_empty() {
         return;

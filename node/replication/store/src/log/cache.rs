@@ -1,4 +1,4 @@
-//! The newest entries in memory: what replication reads, and what is not on disk yet.
+//! The cache of recent log entries. It serves replication and holds entries not yet on disk.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::format::RECORD_HEADER_BYTES;
 use crate::v1::Entry;
 
-/// Consecutive entries that end with the newest one.
+/// Consecutive entries, ending with the newest entry of the log.
 #[derive(Default)]
 pub(super) struct Cache {
     entries: VecDeque<Cached>,
@@ -17,7 +17,7 @@ struct Cached {
     entry: Entry,
     index: u64,
     bytes: usize,
-    /// The operation that brought it.
+    /// The append operation that added the entry.
     ticket: u64,
 }
 
@@ -49,8 +49,8 @@ impl Cache {
         }
     }
 
-    /// Drops the oldest entries above `bytes_max`, but none that an operation after `written`
-    /// brought: those are nowhere else yet.
+    /// Evicts the oldest entries until the cache fits `bytes_max`. Entries added after the
+    /// operation `written` stay, because they are not on disk yet.
     pub(super) fn evict(&mut self, bytes_max: usize, written: u64) {
         while self.bytes > bytes_max {
             let Some(first) = self.entries.pop_front_if(|cached| cached.ticket <= written) else {
@@ -60,8 +60,8 @@ impl Cache {
         }
     }
 
-    /// Entries of `range`, which begins inside the cache, until `bytes_max` is used; with
-    /// `at_least_one`, not none.
+    /// Returns up to `bytes_max` of the entries in `range`, which must start inside the cache. With
+    /// `at_least_one`, the first entry may exceed the limit.
     pub(super) fn read(
         &self,
         range: Range<u64>,
@@ -82,7 +82,7 @@ impl Cache {
     }
 }
 
-/// What an entry counts for: its record on disk.
+/// Size on disk of a record whose body has `encoded` bytes.
 pub(super) fn weight(encoded: usize) -> usize {
     encoded + RECORD_HEADER_BYTES
 }

@@ -1,69 +1,69 @@
-//! What the log tells an observer.
+//! The log's events, progress and metrics.
 
 use crate::v1::LogId;
 
-/// Moments in the writer's work. An observer with a clock measures latency between them.
+/// A step of the log writer. An observer with a clock can measure the latency between steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogEvent {
-    /// A batch of so many bytes is about to be written.
+    /// A batch is about to be written.
     WriteBegins {
-        /// Its length.
+        /// The size of the batch.
         bytes: usize,
     },
     /// The batch was written and is about to be synced.
     SyncBegins,
     /// The sync returned.
     SyncEnded {
-        /// Whether it succeeded.
+        /// Whether the sync succeeded.
         succeeded: bool,
     },
-    /// A new segment took over.
+    /// The writer switched to a new segment.
     SegmentBegan {
-        /// Its number.
+        /// The segment's sequence number.
         sequence: u64,
     },
-    /// The operations of a group were answered.
+    /// The operations of a group commit were acknowledged.
     GroupEnded {
-        /// How many.
+        /// The number of operations.
         operations: usize,
     },
 }
 
-/// How far the disk is behind what was asked. Cheap enough to look at every heartbeat.
+/// How far the disk lags behind the submitted operations. Cheap enough to poll on every heartbeat.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct LogProgress {
-    /// The newest entry, queued or stored; as [`super::LogState::last`].
+    /// The newest entry, whether queued or on disk.
     pub last: Option<LogId>,
-    /// The newest entry that is on disk; see [`super::Log::synced`].
+    /// The newest durable entry, as [`super::Log::synced`] returns it.
     pub synced: Option<LogId>,
-    /// Operations asked for since the log was opened, of every kind.
+    /// Operations of any kind submitted since the log was opened.
     pub asked: u64,
-    /// How many of those were done. They are done in order, a group at a time: while this stands
-    /// still below `asked`, the disk is at work, or hangs, or is full.
+    /// Operations completed. They complete in order, a group at a time. While this count stays
+    /// below `asked`, the disk is busy, hung or full.
     pub answered: u64,
-    /// The writer waits for space on the disk.
+    /// Whether the writer is waiting for disk space.
     pub full: bool,
 }
 
-/// Counts since the log was opened, and sizes now.
+/// Counters since the log was opened, and current sizes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogFigures {
-    /// Groups answered.
+    /// Group commits completed.
     pub groups: u64,
-    /// Operations answered.
+    /// Operations completed.
     pub operations: u64,
     /// Entries written.
     pub entries: u64,
-    /// Batches written; each was synced once.
+    /// Batches written, each with one sync.
     pub syncs: u64,
-    /// Bytes of those batches.
+    /// Total size of the batches written.
     pub bytes: u64,
-    /// Segment files.
+    /// Current number of segment files.
     pub segments: u64,
-    /// Operations that wait.
+    /// Operations waiting in the queue.
     pub queued_operations: u64,
-    /// Bytes of those operations.
+    /// Total size of the queued operations.
     pub queued_bytes: u64,
-    /// Bytes of entries in memory.
+    /// Total size of the cached entries.
     pub cache_bytes: u64,
 }

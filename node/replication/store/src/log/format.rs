@@ -1,4 +1,4 @@
-//! The bytes of a batch and of its records.
+//! The byte layout of log batches and their records.
 //!
 //! ```text
 //! batch    magic "CBAT" | checksum u32 | number u64 | body length u32 | record count u32 | body
@@ -8,9 +8,9 @@
 //! kind 2   Truncated: the last kept kind 4   conclave.v1.Vote
 //! ```
 //!
-//! Numbers are little-endian. A checksum is CRC-32 over the segment's sequence number, the offset
-//! in the segment where the batch or record begins, and everything after the checksum (of a batch:
-//! of its header), so bytes that the disk put in another place are not valid there.
+//! Integers are little-endian. Each checksum is a CRC-32 that starts with the segment's sequence
+//! number and the offset of the batch or record, so a misdirected write is invalid. A batch's
+//! checksum then covers the rest of its header. A record's covers its length, kind and body.
 
 use bytes::Bytes;
 use prost::Message;
@@ -20,12 +20,12 @@ use crate::v1::LogId;
 const BATCH_MAGIC: [u8; 4] = *b"CBAT";
 pub(super) const BATCH_HEADER_BYTES: usize = 24;
 pub(super) const RECORD_HEADER_BYTES: usize = 9;
-/// Batches begin at multiples of this.
+/// Batches start at offsets that are multiples of this.
 pub(super) const ALIGNMENT: usize = 8;
-/// Memory that an empty batch keeps at most: enough for any group.
+/// Buffer capacity that a batch keeps for reuse. It is enough for any group.
 const KEPT_BYTES_MAX: usize = 2 * super::GROUP_BYTES_MAX;
 
-/// What a record says.
+/// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -35,7 +35,7 @@ pub(super) enum Kind {
     Vote = 4,
 }
 
-/// Every entry after `last` was dropped.
+/// A truncation record: every entry after `last` was dropped.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Truncated {
     #[prost(message, optional, tag = "1")]
@@ -50,7 +50,7 @@ impl Kind {
     }
 }
 
-/// A batch under construction for a place in a segment.
+/// A batch that is being built for a given offset of a segment.
 pub(super) struct Batch {
     bytes: Vec<u8>,
     sequence: u64,
@@ -58,7 +58,7 @@ pub(super) struct Batch {
     count: u32,
 }
 
-/// Where a record stands in its segment.
+/// The byte range of a record in its segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Extent {
     pub(super) from: u32,
@@ -66,14 +66,14 @@ pub(super) struct Extent {
 }
 
 impl Batch {
-    /// An empty batch for a place in a segment.
+    /// Starts an empty batch for `offset` in the segment `sequence`.
     pub(super) fn begin(sequence: u64, offset: u64) -> Self {
         let mut batch = Self { bytes: Vec::new(), sequence, offset, count: 0 };
         batch.begin_anew(sequence, offset);
         batch
     }
 
-    /// Empties it for another place. Its memory is kept, within a bound, to spare allocations.
+    /// Empties the batch for a new position, reusing its buffer.
     pub(super) fn begin_anew(&mut self, sequence: u64, offset: u64) {
         self.bytes.clear();
         self.bytes.shrink_to(KEPT_BYTES_MAX);
@@ -87,7 +87,7 @@ impl Batch {
         self.count == 0
     }
 
-    /// Its bytes so far, padding included.
+    /// The encoded size so far, including padding.
     pub(super) fn len(&self) -> usize {
         self.bytes.len().next_multiple_of(ALIGNMENT)
     }
@@ -108,7 +108,7 @@ impl Batch {
         Extent { from: narrow(from), to: narrow(self.offset + self.bytes.len() as u64) }
     }
 
-    /// Completes the header and the padding.
+    /// Fills in the header and the padding, and returns the bytes to write.
     pub(super) fn finish(&mut self, number: u64) -> &[u8] {
         self.bytes.resize(self.len(), 0);
         let body = u32::try_from(self.bytes.len() - BATCH_HEADER_BYTES)
@@ -124,11 +124,11 @@ impl Batch {
     }
 }
 
-/// A batch read back; every checksum held.
+/// A batch read from disk, with all checksums verified.
 pub(super) struct ReadBatch<'a> {
     pub(super) number: u64,
     pub(super) records: Vec<ReadRecord<'a>>,
-    /// Offset of the first byte after it.
+    /// Offset of the first byte after the batch.
     pub(super) end: usize,
 }
 
@@ -139,7 +139,7 @@ pub(super) struct ReadRecord<'a> {
 }
 
 impl<'a> ReadBatch<'a> {
-    /// Reads the batch at `offset` of a whole segment. None where there is no valid one.
+    /// Parses the batch at `offset`, given all bytes of its segment. `None` if it is not valid.
     pub(super) fn parse(segment: &'a [u8], sequence: u64, offset: usize) -> Option<Self> {
         let header = segment.get(offset..offset.checked_add(BATCH_HEADER_BYTES)?)?;
         if header[..4] != BATCH_MAGIC
@@ -161,8 +161,8 @@ impl<'a> ReadBatch<'a> {
     }
 }
 
-/// Whether bytes that are about to be written are a batch of votes and nothing else. For disks of
-/// tests, which treat the sync of a vote apart.
+/// Whether the bytes are a batch that contains only votes. The in-memory disk uses this to inject
+/// faults into the syncs of votes alone.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn is_votes_only(batch: &[u8]) -> bool {
     let mut at = BATCH_HEADER_BYTES;
@@ -180,7 +180,7 @@ pub(crate) fn is_votes_only(batch: &[u8]) -> bool {
     true
 }
 
-/// Finds a whole valid batch newer than `number` at or after `offset`.
+/// Searches from `offset` for a valid batch numbered above `number`, and returns its number.
 pub(super) fn find_later_batch(
     segment: &[u8],
     sequence: u64,
@@ -195,7 +195,8 @@ pub(super) fn find_later_batch(
         .find(|found| *found > number)
 }
 
-/// The body of the entry record that begins at `offset`, out of `bytes`, which begin at `base`.
+/// Verifies the entry record at segment offset `offset` and returns its body. `bytes` starts at
+/// segment offset `base`.
 pub(super) fn entry_body(bytes: &Bytes, base: u32, sequence: u64, offset: u32) -> Option<Bytes> {
     let start = offset.checked_sub(base)? as usize;
     let length = number_u32(bytes.get(start..)?, 0)? as usize;
@@ -220,7 +221,7 @@ fn record_checksum(sequence: u64, offset: u64, record: &[u8]) -> u32 {
     checksum(sequence, offset, &[&record[..4], &record[8..]])
 }
 
-/// CRC-32 over a place and `parts`.
+/// CRC-32 over a segment's sequence number, an offset and `parts`.
 pub(super) fn checksum(sequence: u64, offset: u64, parts: &[&[u8]]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&sequence.to_le_bytes());

@@ -1,27 +1,27 @@
-//! The operations that are written together, and how far their writing came.
+//! A group commit: operations that are written together.
 
 use std::io;
 
 use super::ahead::is_full;
 use super::shared::{Committed, Queued};
 
-/// A group on its way to the disk. Where the disk is full it stops before a record and goes on
-/// from there later; all before that record is on disk then.
+/// A group and its write progress. If the disk fills up, writing stops at a record boundary and
+/// resumes there later. All earlier records are durable at that point.
 pub(super) struct Group {
     pub(super) queued: Vec<Queued>,
     pub(super) committed: Committed,
-    /// Operations that were put into the journal.
+    /// Number of operations already added to the journal.
     pub(super) operations: usize,
-    /// Entries of the next operation that were put into the journal.
+    /// Number of the next operation's entries already added to the journal.
     pub(super) entries: usize,
 }
 
-/// Why a group is not on disk.
+/// Why a group could not be written.
 #[derive(Debug)]
 pub(super) enum Halt {
-    /// There is no space for another segment. The journal is whole and may be tried again.
+    /// There is no space for another segment. The journal is intact, and the write may be retried.
     Full(io::Error),
-    /// What is on disk is unknown. The journal must not be used again.
+    /// The contents of the disk are unknown. The journal must not be used again.
     Failed(io::Error),
 }
 
@@ -36,7 +36,7 @@ impl Group {
 }
 
 impl Halt {
-    /// An error of a step that may find no space, leaves nothing then, and may be repeated.
+    /// Classifies the error of a step that is safe to retry after the disk was full.
     pub(super) fn for_space(error: io::Error) -> Self {
         if is_full(&error) { Self::Full(error) } else { Self::Failed(error) }
     }

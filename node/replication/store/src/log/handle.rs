@@ -1,4 +1,4 @@
-//! The clonable face of the log.
+//! The log's public handle.
 
 use std::io;
 use std::ops::Range;
@@ -12,8 +12,8 @@ use super::{Done, LogConfig, LogError, LogState};
 use crate::disk::Disk;
 use crate::v1::{Entry, LogId, Vote};
 
-/// A clonable handle: operations are queued in order for one writer. Dropping the last one closes
-/// the log.
+/// A clonable handle that reads the log and queues operations, in order, for the writer. Dropping
+/// the last handle closes the log.
 #[derive(Clone)]
 pub struct Log {
     closer: Arc<Closer>,
@@ -24,11 +24,11 @@ struct Closer {
 }
 
 impl Log {
-    /// Opens the log of a data directory, or begins one. Reads all of it.
+    /// Opens or creates the log of a data directory. Reads and verifies all of it.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] where what was acknowledged cannot be read back; the node must not
-    /// vote then. The operating system's otherwise.
+    /// [`LogError::Damaged`] if acknowledged data cannot be read back, in which case the node must
+    /// not vote. Otherwise any I/O error.
     pub fn open(disk: Arc<dyn Disk>, config: LogConfig) -> Result<(Self, LogWriter), LogError> {
         let (journal, index) = recover(disk, &config)?;
         let shared = Arc::new(Shared::new(journal.standing(), index, config.cache_bytes_max));
@@ -36,7 +36,7 @@ impl Log {
         Ok((Self { closer: Arc::new(Closer { shared }) }, writer))
     }
 
-    /// The ends of the log, with everything that is queued.
+    /// The bounds of the log, including queued operations.
     #[must_use]
     pub fn state(&self) -> LogState {
         self.shared().standing().state()
@@ -48,9 +48,10 @@ impl Log {
         self.shared().standing().vote
     }
 
-    /// Entries are readable on return, durable when `done` is called. They must follow the last
-    /// one without a gap (the first one of a log that holds nothing and was never purged may have
-    /// any index), else `done` gets `InvalidInput` and nothing is appended.
+    /// Appends entries. They are readable on return, and durable when `done` is called.
+    ///
+    /// They must follow the last entry without a gap. Otherwise nothing is appended and `done`
+    /// receives `InvalidInput`. A log that is empty and was never purged may start at any index.
     pub fn append(&self, entries: Vec<Entry>, done: Done) {
         self.shared().append(entries, done);
     }
@@ -70,11 +71,11 @@ impl Log {
         self.shared().purge(through, done);
     }
 
-    /// Consecutive entries of the range, from its start, without holes; stops after `bytes_max` but
-    /// returns at least one where one exists. Empty where the start of the range is not stored.
+    /// Reads consecutive entries from the start of `range`, up to `bytes_max` but at least one. The
+    /// result is empty if the log does not contain the start of the range.
     ///
     /// # Errors
-    /// The operating system's; `InvalidData` where an entry does not read back.
+    /// `InvalidData` if an entry is corrupt, or any I/O error.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let found = self.shared().find(range, bytes_max);
         let mut entries = Vec::new();
@@ -85,10 +86,10 @@ impl Log {
         Ok(entries)
     }
 
-    /// Hands over the entries from `from` to the end of the log, reading some at a time.
+    /// Calls `visit` with each entry from index `from` to the end of the log, reading in chunks.
     ///
     /// # Errors
-    /// As [`Log::read`], or where one of them is not stored.
+    /// As [`Log::read`], or if an entry is not in the log.
     pub fn for_each_from(&self, mut from: u64, mut take: impl FnMut(Entry)) -> io::Result<()> {
         let end = self.state().last.map_or(0, |last| last.index + 1);
         while from < end {
@@ -102,20 +103,20 @@ impl Log {
         Ok(())
     }
 
-    /// The bytes that the entries of the range take on disk.
+    /// The size on disk of the entries in `range`.
     #[must_use]
     pub fn bytes_of(&self, range: Range<u64>) -> u64 {
         self.shared().bytes_of(&range)
     }
 
-    /// The newest entry that is on disk and that no truncation under way will drop. Behind
-    /// [`LogState::last`] as long as something waits for the disk.
+    /// The newest durable entry that no queued truncation will drop. It lags [`LogState::last`]
+    /// while appends wait for the disk.
     #[must_use]
     pub fn synced(&self) -> Option<LogId> {
         self.shared().synced()
     }
 
-    /// What was asked for and what of it is done, of one moment.
+    /// A consistent reading of the submitted and completed operations.
     #[must_use]
     pub fn progress(&self) -> LogProgress {
         self.shared().progress()
@@ -127,7 +128,7 @@ impl Log {
         self.shared().figures()
     }
 
-    /// Ends the writer once all that was queued is on disk. Later operations fail.
+    /// Stops the writer once all queued operations are durable. Later operations fail.
     pub fn close(&self) {
         self.shared().close();
     }
@@ -143,5 +144,5 @@ impl Drop for Closer {
     }
 }
 
-/// Read at once by who goes through the log.
+/// Bytes per read in [`Log::for_each_from`].
 const PART_BYTES: usize = 4 << 20;

@@ -1,5 +1,7 @@
-//! Where each entry stands on disk: per stretch of consecutive entries in one segment, a table of
-//! offsets, four bytes an entry.
+//! The in-memory index from log index to position on disk.
+//!
+//! A *run* is a sequence of consecutive entries in one segment. Each run has a table of offsets,
+//! which costs four bytes per entry.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,7 +15,7 @@ use super::format::{Extent, entry_body};
 use super::segment::Segment;
 use crate::v1::Entry;
 
-/// All entries that are on disk, as the journal has them.
+/// The positions of all entries on disk.
 #[derive(Default)]
 pub(super) struct Index {
     /// Consecutive, oldest first.
@@ -24,24 +26,24 @@ struct Run {
     segment: Arc<Segment>,
     first: u64,
     offsets: Vec<u32>,
-    /// End of the last record.
+    /// Offset at which the run's last record ends.
     end: u32,
 }
 
-/// A change of the index that a group brought.
+/// An update of the index, caused by a written record.
 pub(super) enum IndexChange {
     Entry {
         segment: Arc<Segment>,
         index: u64,
         extent: Extent,
     },
-    /// Entries from this index on are gone.
+    /// Drops the entries from this index on.
     Truncate(u64),
-    /// Entries below this index are gone.
+    /// Drops the entries below this index.
     Purge(u64),
 }
 
-/// A stretch to read from one segment.
+/// Consecutive entries that one read of a segment returns.
 pub(super) struct Piece {
     segment: Arc<Segment>,
     first: u64,
@@ -62,7 +64,7 @@ impl Index {
         }
     }
 
-    /// Whether it knows where every entry of `range` is, and none after it.
+    /// Whether the index contains every entry of `range`, and none after it.
     pub(super) fn covers(&self, range: &Range<u64>) -> bool {
         if range.is_empty() {
             return true;
@@ -79,13 +81,13 @@ impl Index {
         self.runs.iter().map(|run| run.segment.sequence).min()
     }
 
-    /// The bytes from the first entry of `range` to its last.
+    /// The bytes on disk that the entries of `range` span.
     pub(super) fn bytes_of(&self, range: &Range<u64>) -> u64 {
         self.runs.iter().map(|run| run.bytes_of(range)).sum()
     }
 
-    /// What to read for `range`: stops after `bytes_max`, but holds one entry at least. Returns
-    /// the bytes it takes too.
+    /// Plans the reads for `range`, up to `bytes_max` but for at least one entry. Also returns
+    /// their total size.
     pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> (Vec<Piece>, usize) {
         let (mut pieces, mut bytes, mut next) = (Vec::new(), 0, range.start);
         let start = self.runs.partition_point(|run| run.next() <= range.start);
@@ -141,7 +143,7 @@ impl Run {
         self.first + self.offsets.len() as u64
     }
 
-    /// The bytes of the part of `range` in this run.
+    /// The size on disk of the entries of `range` that are in this run.
     fn bytes_of(&self, range: &Range<u64>) -> u64 {
         let offset_of = |index: u64| {
             let place = usize::try_from(index.saturating_sub(self.first)).ok();
@@ -150,7 +152,8 @@ impl Run {
         u64::from(offset_of(range.end).saturating_sub(offset_of(range.start)))
     }
 
-    /// The part of `range` in this run that fits in `bytes_max`; with `at_least_one`, not empty.
+    /// The part of `range` in this run that fits `bytes_max`. With `at_least_one`, the first entry
+    /// may exceed the limit.
     fn piece(&self, range: Range<u64>, bytes_max: usize, at_least_one: bool) -> Piece {
         let from = usize::try_from(range.start - self.first).expect("inside the table");
         let to =
@@ -164,7 +167,7 @@ impl Run {
         Piece { segment: Arc::clone(&self.segment), first: range.start, offsets, end }
     }
 
-    /// Where the record at `place` ends at the latest.
+    /// An upper bound for the end offset of the run's record number `position`.
     fn end_of(&self, place: usize) -> u32 {
         self.offsets.get(place + 1).copied().unwrap_or(self.end)
     }
@@ -179,7 +182,7 @@ impl Piece {
         self.offsets.first().map_or(0, |first| (self.end - first) as usize)
     }
 
-    /// Reads the entries with one read of the file. Their payloads share its bytes.
+    /// Reads the entries with a single file read. Their payloads share its buffer.
     pub(super) fn read_into(&self, entries: &mut Vec<Entry>) -> io::Result<()> {
         let Some(base) = self.offsets.first().copied() else { return Ok(()) };
         let mut buffer = vec![0; self.bytes()];
@@ -194,8 +197,8 @@ impl Piece {
         Ok(())
     }
 
-    /// Decodes an entry and nothing else: a part of a later version is skipped by the decoder, so
-    /// what was read would encode shorter than what is there.
+    /// Decodes an entry and rejects unknown fields. The decoder skips such fields, so they show as
+    /// a re-encoded length that is shorter than the input.
     fn decode(&self, index: u64, body: Bytes) -> io::Result<Entry> {
         let length = body.len();
         let entry = Entry::decode(body)

@@ -1,4 +1,4 @@
-//! The journal on disk, open for writing at its end.
+//! Appends batches to the active segment, and rotates segments.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,27 +19,27 @@ use super::shared::{Committed, Operation};
 use super::standing::{Standing, Step};
 use crate::disk::Disk;
 
-/// A group that is longer becomes several batches.
+/// A larger group is split into several batches.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 
 type Observer<'a> = &'a dyn Fn(LogEvent);
 
-/// The writing end. After [`Halt::Failed`] it must not be used again.
+/// The write side of the journal. It must not be used after [`Halt::Failed`].
 pub(super) struct Journal {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) boot_id: Vec<u8>,
     pub(super) ahead: Ahead,
     pub(super) mark: MarkFile,
-    /// Numbers and paths, oldest first.
+    /// Sequence numbers and paths of the closed segments, oldest first.
     pub(super) closed: VecDeque<(u64, String)>,
     pub(super) active: Arc<Segment>,
     /// Length of the active segment.
     pub(super) length: u64,
-    /// Where the next batch begins.
+    /// Offset of the next batch in the active segment.
     pub(super) end: u64,
     pub(super) last_batch: u64,
     pub(super) standing: Standing,
-    /// What is not written yet; begins at `end`.
+    /// Records that are not written yet. They will start at `end`.
     pub(super) batch: Batch,
 }
 
@@ -48,7 +48,7 @@ impl Journal {
         self.standing
     }
 
-    /// Makes the rest of a group durable, in order.
+    /// Writes and syncs the remaining operations of a group, in order.
     pub(super) fn commit(&mut self, group: &mut Group, observer: Observer<'_>) -> Result<(), Halt> {
         while self.put_next(group, observer)? {}
         let committed = &mut group.committed;
@@ -60,7 +60,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Removes segments older than `oldest`, the oldest one that holds an entry (None: none does).
+    /// Deletes the closed segments before `oldest`, the oldest segment that holds an entry. `None`
+    /// deletes all closed segments.
     pub(super) fn remove_before(&mut self, oldest: Option<u64>) {
         let oldest = oldest.unwrap_or(self.active.sequence);
         let mut paths = Vec::new();
@@ -80,7 +81,7 @@ impl Journal {
         self.ahead.stop_thread();
     }
 
-    /// Says what is synced now.
+    /// Records the last synced batch in the sync mark.
     pub(super) fn write_mark(&mut self) -> io::Result<()> {
         self.mark.write(Mark {
             batch: self.last_batch,
@@ -92,7 +93,7 @@ impl Journal {
         })
     }
 
-    /// Puts the group's next operation; false where all are.
+    /// Adds the group's next operation to the journal. Returns false if none is left.
     fn put_next(&mut self, group: &mut Group, observer: Observer<'_>) -> Result<bool, Halt> {
         let Group { queued, committed, operations, entries } = group;
         let Some(next) = queued.get(*operations) else { return Ok(false) };
@@ -102,7 +103,8 @@ impl Journal {
         Ok(true)
     }
 
-    /// Puts an operation; of an append, what follows its first `entries`.
+    /// Adds an operation to the journal. An append skips its first `entries`, which were added by
+    /// an earlier attempt.
     fn put_operation(
         &mut self,
         operation: &Operation,
@@ -143,8 +145,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Puts a record into the batch, or into a new one where it does not fit. Where there is no
-    /// space for a new segment, nothing of the record was put and all before it is on disk.
+    /// Adds a record to the current batch, or to a new one if it does not fit. If there is no space
+    /// for a new segment, the record is not added and all earlier records are durable.
     fn put(
         &mut self,
         kind: Kind,
@@ -163,7 +165,7 @@ impl Journal {
         Ok(self.batch.put(kind, message))
     }
 
-    /// Writes and syncs the batch and begins the next.
+    /// Writes and syncs the current batch, updates the sync mark, and starts the next batch.
     fn flush(&mut self, committed: &mut Committed, observer: Observer<'_>) -> io::Result<()> {
         let number = self.last_batch + 1;
         let bytes = self.batch.finish(number);
@@ -181,7 +183,7 @@ impl Journal {
         self.write_mark()
     }
 
-    /// Goes on in a new segment that has room for `bytes` at least. **The batch is empty.**
+    /// Switches to a new segment with room for at least `bytes`. **The batch must be empty.**
     fn rotate(&mut self, bytes: usize, observer: Observer<'_>) -> Result<(), Halt> {
         let file = self.ahead.take((BATCHES_AT + bytes) as u64).map_err(Halt::for_space)?;
         let header = SegmentHeader {
@@ -196,14 +198,15 @@ impl Journal {
         self.closed.push_back((old.sequence, old.path.clone()));
         self.end = BATCHES_AT as u64;
         self.batch.begin_anew(self.active.sequence, self.end);
-        // Before anything in it is acknowledged: without it the log would end in one piece.
+        // Sync the mark before anything in the new segment is acknowledged. Otherwise, losing the
+        // segment would leave a shorter log that looks intact.
         self.write_mark()?;
         self.mark.sync()?;
         observer(LogEvent::SegmentBegan { sequence: header.sequence });
         Ok(self.ahead.begin_next(Arc::downgrade(&old))?)
     }
 
-    /// Whether so many bytes more fit in the segment.
+    /// Whether the active segment has room for the current batch plus `bytes`.
     fn has_room(&self, bytes: usize) -> bool {
         self.end.saturating_add((self.batch.len() + bytes) as u64) <= self.length
     }

@@ -1,14 +1,15 @@
-//! The mark: what was synced last, in a file that itself is synced only where a segment begins.
+//! The sync mark: a small file that records the last synced batch of the log.
 //!
 //! ```text
 //! offset 0 and 512, alternating   "CMRK" | checksum u32 | body length u32 | body
 //! ```
 //!
-//! It is written after each sync of the log and before anybody hears of it. Within one boot of the
-//! machine it is exact, because the page cache outlives the process. After a power cut it may be
-//! older, never newer than the log, and never older than the beginning of the newest segment: then
-//! it is synced, so that no segment can go missing unnoticed. There are two slots, so that a write
-//! torn by a power cut leaves the one before.
+//! The mark is written after each sync of the log, before the batch is acknowledged. Within one
+//! boot it is exact, because the page cache outlives the process. After a power cut it may lag the
+//! log, but is never ahead of it.
+//!
+//! The file is synced only when a segment starts, so that the loss of a whole segment is always
+//! detected. Writes alternate between two slots, so a torn write leaves the previous mark intact.
 
 use std::io;
 use std::sync::Arc;
@@ -25,10 +26,10 @@ const MAGIC: [u8; 4] = *b"CMRK";
 const SLOT_BYTES: usize = 512;
 const BODY_AT: usize = 12;
 
-/// What the mark says.
+/// The body of one slot.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Mark {
-    /// Counts the writes of the mark; the higher of the two slots holds.
+    /// Incremented on each write. The slot with the higher number is the current one.
     #[prost(uint64, tag = "1")]
     pub(super) sequence: u64,
     /// The newest batch that was synced.
@@ -38,25 +39,25 @@ pub(super) struct Mark {
     pub(super) last: Option<LogId>,
     #[prost(message, optional, tag = "4")]
     pub(super) vote: Option<Vote>,
-    /// The boot of the machine in which it was written.
+    /// The boot ID of the machine when the mark was written.
     #[prost(bytes = "vec", tag = "5")]
     pub(super) boot_id: Vec<u8>,
-    /// The format of the mark; absent in the first.
+    /// The format version. The current one is 0.
     #[prost(uint32, tag = "6")]
     pub(super) format: u32,
-    /// The newest segment's number; absent in marks of before it was noted.
+    /// The newest segment's sequence number. Older versions wrote marks without it.
     #[prost(uint64, tag = "7")]
     pub(super) segment: u64,
 }
 
-/// The mark file, open for writing.
+/// The sync mark's file, open for writing.
 pub(super) struct MarkFile {
     file: Arc<dyn File>,
     sequence: u64,
 }
 
 impl MarkFile {
-    /// Makes the file with a mark of nothing, durably.
+    /// Durably creates the file, with the mark of an empty log.
     pub(super) fn create(disk: &dyn Disk, boot_id: &[u8]) -> io::Result<Self> {
         let file = disk.open(PATH, Open::Any)?;
         file.set_len(0)?;
@@ -68,11 +69,11 @@ impl MarkFile {
         Ok(mark)
     }
 
-    /// Opens the file and reads the newer valid slot. None where there is no file, or one that was
-    /// never completed.
+    /// Opens the file and reads the newer valid slot. `None` if the file is missing or has no valid
+    /// slot.
     ///
     /// # Errors
-    /// [`LogError::Damaged`] where a newer program wrote it; the operating system's.
+    /// [`LogError::Damaged`] if a newer version wrote it, or any I/O error.
     pub(super) fn open(disk: &dyn Disk) -> Result<Option<(Self, Mark)>, LogError> {
         let file = match disk.open(PATH, Open::Existing) {
             Ok(file) => file,
@@ -99,13 +100,13 @@ impl MarkFile {
         self.file.write_at(slot, &to_bytes(&Mark { sequence: self.sequence, ..mark }))
     }
 
-    /// Makes the last mark that was written outlive a power cut.
+    /// Makes the last written mark durable.
     pub(super) fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }
 }
 
-/// What to say where a log exists and its mark does not.
+/// The error for a log that has segments but no sync mark.
 pub(super) fn missing() -> LogError {
     damaged(PATH, "it is missing or not valid, so the acknowledged entries are unknown")
 }
@@ -135,7 +136,7 @@ fn checksum(length: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Writes the next mark as a program would that knows another format, for tests.
+/// Rewrites the mark with another format version, as a newer release would.
 #[cfg(test)]
 pub(super) fn write_format(disk: &dyn Disk, format: u32) {
     let (mut file, mark) = MarkFile::open(disk).unwrap().unwrap();

@@ -1,62 +1,71 @@
-//! The Raft log and the vote.
+//! The Raft log and vote, stored in a write-ahead journal.
 //!
-//! # One journal
+//! # Write path
 //!
-//! Everything Raft wants kept goes through one queue, in order, to one writer, and from there into
-//! one append-only journal: entries, votes, and markers that say "all after this one is dropped"
-//! (truncation) or "all up to this one is dropped" (purge). Nothing is ever overwritten, so a power
-//! cut leaves a journal that ends earlier and never a mix of an old and a new tail. What the
-//! journal amounts to is found by replaying it.
+//! 1. A [`Log`] handle queues an *operation* with a [`Done`] callback. An operation appends
+//!    entries, saves a vote, truncates (drops a suffix of the log) or purges (drops a prefix).
+//! 2. The single [`LogWriter`] takes the queued operations, in order, as a *group*.
+//! 3. It appends their records to the journal as a *batch*, with one write and one `fdatasync`
+//!    (group commit). A group that is too large, or that crosses a segment boundary, takes several
+//!    batches. Batch numbers are consecutive over the life of the log.
+//! 4. It updates the *sync mark*, a small file that holds the number of the last synced batch and
+//!    the machine's boot ID.
+//! 5. It calls the callbacks.
 //!
-//! The journal is cut into segment files, zeroed ahead of use ([`segment`] draws the header,
-//! [`mod@format`] batches and records). A segment's header repeats the sum of everything before it
-//! (ends of the log, vote), so a segment whose entries were all purged or truncated can be removed,
-//! oldest first. A group of waiting operations is one *batch*: one write, one sync. Batches are
-//! numbered without gaps over the whole life of the log.
+//! The journal is append-only: truncations and purges are records too, and recovery replays them. A
+//! power cut can therefore shorten the journal, but cannot mix an old tail with a new one.
+//!
+//! # Files
+//!
+//! The journal is split into preallocated, zero-filled *segments*. Each segment's header summarizes
+//! the journal before it (the log's bounds and the vote). Segments can thus be deleted, oldest
+//! first, once all their entries are purged or truncated. The byte layouts are in [`segment`],
+//! [`mod@format`] and [`sync_mark`].
 //!
 //! # Invariants
 //!
-//! 1. *At most one batch is not durable*: a batch is written only once the one before was synced,
-//!    and a segment gets its name only once its header was synced. So a power cut can tear the
-//!    newest batch and nothing else.
-//! 2. *The mark is never ahead*: the mark file ([`mark`]) is written after the sync of a batch and
-//!    before anyone hears of that batch. It says which batch was synced last, in which boot. It is
-//!    synced itself where a segment begins, before anything in that segment is acknowledged.
-//! 3. *Nobody hears of what is not durable*: a `Done` is called with success after the sync and the
-//!    mark. What recovery finds behind the mark is written again and synced before it is shown,
-//!    because a process that died between write and sync, or of a sync that failed, left bytes that
-//!    no sync covers.
-//! 4. *Each `Done` is called exactly once*, also where the writer fails, panics or is dropped.
-//! 5. *The first error is the last*: after a failed write or sync nobody knows what is on disk, so
-//!    every operation of that group and all later ones fail, and the process must end. One thing
-//!    is no error: that there is no space for another segment. Segments are zeroed whole before
-//!    they get a name, so space is missing there or nowhere; nothing is answered then, in order,
-//!    until there is some.
-//! 6. *Bytes hold only in their place*: checksums cover segment and offset.
+//! 1. *At most one batch is unsynced.* A batch is written only after the previous one is synced,
+//!    and a segment gets its final name only after its header is synced. A power cut can tear only
+//!    the newest batch.
+//! 2. *The sync mark is never ahead of the journal.* It is written after a batch is synced and
+//!    before the batch is acknowledged. The mark itself is synced only when a segment starts,
+//!    before anything in that segment is acknowledged. It is therefore exact within one boot, but
+//!    may lag after a power cut.
+//! 3. *Only durable data is acknowledged.* A batch that recovery finds beyond the sync mark is
+//!    rewritten and synced before it is exposed, because the previous process may have died before
+//!    its sync succeeded.
+//! 4. *Each callback is called exactly once*, even if the writer fails, panics or is dropped.
+//! 5. *An I/O error is fatal.* After a failed write or sync the contents of the disk are unknown.
+//!    That group and all later operations fail, and the process must exit.
+//! 6. *A full disk is not fatal.* Segments are preallocated, so space can run out only while one is
+//!    created. The writer then acknowledges nothing until there is space, and resumes in order.
+//! 7. *Checksums cover the segment number and the offset*, so a misdirected write is detected.
 //!
-//! # What recovery accepts
+//! # Recovery
 //!
-//! Let E be the newest batch up to which the journal is valid without a gap.
+//! Recovery replays batches up to the last valid, consecutive one. Non-zero bytes after that batch
+//! are a *torn tail*, which is discarded by overwriting it with zeros:
 //!
-//! - The mark names a batch after E, or a segment after the newest: something acknowledged is gone.
-//!   Damage.
-//! - A valid batch stands after the first invalid place: by invariant 1 no power cut does that.
-//!   Damage. So is a segment that ends before the batch its successor begins with, a batch at
-//!   which the mark and the journal disagree about last entry or vote, an entry that is missing.
-//! - Something else than zeros follows E, the torn tail. In the boot that wrote the mark, it is the
-//!   batch that a process left unfinished: it is dropped if the mark names E itself, since the mark
-//!   is exact then; otherwise it is damage. In another boot the mark may be older than E, and the
-//!   tail is what a power cut left of the batch after E: it is dropped. Dropping means writing
-//!   zeros over it.
+//! - After a reboot, it is what a power cut left of an unacknowledged batch.
+//! - In the boot that wrote the sync mark, it is a batch that a crashed process did not finish. The
+//!   mark is exact in that case, so it must name the last valid batch. Otherwise the log is
+//!   corrupt.
 //!
-//! What stays unnoticed is a valid older end within the newest segment whose mark was set back as
-//! well: by a power cut, by damage to both, or by an older copy of the directory. Only peers can
-//! notice that (see [`crate::seen`]). A damaged log refuses to open: its node must not vote.
+//! A corrupt log does not open, because its node must not vote. The log is also corrupt if:
 //!
-//! # Reading
+//! - the sync mark names a batch or segment that does not exist, so acknowledged data is lost;
+//! - a valid batch follows an invalid one, which no power cut can cause (invariant 1);
+//! - a segment does not end where the next one starts, or an entry is missing;
+//! - the sync mark and the journal disagree about the last entry or the vote at the marked batch.
 //!
-//! An entry can be read as soon as it was appended. The newest entries are kept in memory, always
-//! including those not on disk yet; older ones are found through a table of offsets.
+//! Recovery cannot detect that the newest segment and the sync mark were both rolled back. An old
+//! copy of the directory has that effect, and so does corruption of the segment when a power cut or
+//! further corruption also reverts the mark. Peers detect it: see [`crate::high_water`].
+//!
+//! # Reads
+//!
+//! An entry is readable as soon as it is queued. The newest entries are cached in memory, including
+//! all that are not yet on disk. Older entries are located through an in-memory index of offsets.
 
 mod ahead;
 mod cache;
@@ -85,55 +94,56 @@ use std::io;
 
 use crate::v1::LogId;
 
-/// Called exactly once, from the writer, when the operation is on disk (or failed for good). Where
-/// the writer has ended already it is called at once, by whoever asks.
+/// The completion callback of an operation. The writer calls it exactly once, when the operation is
+/// durable or has failed permanently. If the log is already closed, the submitting thread calls it
+/// immediately.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// An operation that brings a record above this is refused.
+/// Maximum size of a record. An operation with a larger one is rejected.
 pub const RECORD_BYTES_MAX: usize = 64 << 20;
-/// Operations are grouped up to this many bytes; the rest waits for the next group.
+/// Maximum size of a group commit. Further operations wait for the next group.
 pub const GROUP_BYTES_MAX: usize = 4 << 20;
-/// Bounds of [`LogConfig::segment_bytes`]; a segment grows beyond for a record that needs it.
+/// Lower bound of [`LogConfig::segment_bytes`].
 pub const SEGMENT_BYTES_MIN: u64 = 4 << 10;
-/// See [`SEGMENT_BYTES_MIN`].
+/// Upper bound of [`LogConfig::segment_bytes`].
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// Where the log is kept.
+/// The log's subdirectory of the data directory.
 const DIRECTORY: &str = "log";
 const WAY_OUT: &str = "this node cannot vote with a damaged log: rejoin it with `conclaved rejoin` or, if the quorum is lost, see `conclaved recover`";
 
-/// How the log is kept.
+/// Settings of the log.
 #[derive(Debug, Clone)]
 pub struct LogConfig {
-    /// Size of a segment file; preallocated.
+    /// Preallocated size of a segment file. A record that does not fit gets a larger segment.
     pub segment_bytes: u64,
-    /// Entries kept in memory for replication, at most.
+    /// Size limit of the cache of recent entries, which serves replication.
     pub cache_bytes_max: usize,
-    /// Identifies this boot of the machine: only after another boot may a torn tail be dropped.
+    /// The machine's boot ID. Recovery uses it to tell a process crash from a possible power cut.
     pub boot_id: [u8; 16],
 }
 
-/// The ends of the log.
+/// The bounds of the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct LogState {
     /// The newest entry that was purged.
     pub purged: Option<LogId>,
-    /// The newest entry stored; equals `purged` where none is.
+    /// The newest entry. Equals `purged` if the log is empty.
     pub last: Option<LogId>,
 }
 
-/// Why a log does not open.
+/// Why the log could not be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The operating system's.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// Names the file and the way out.
+    /// A file is corrupt or has an unsupported format.
     #[error("{file} is damaged: {what}")]
     Damaged {
-        /// The path in the data directory.
+        /// The file's path in the data directory.
         file: String,
-        /// What is wrong, and what to do.
+        /// The problem and its remedy.
         what: String,
     },
 }

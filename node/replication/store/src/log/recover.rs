@@ -1,4 +1,6 @@
-//! Opens a journal: decides what of it holds. The rule is in the documentation of the log.
+//! Crash recovery: replays the segments, discards a torn tail, and rejects a corrupt log.
+//!
+//! The [parent module](super) states the rules.
 
 use std::collections::VecDeque;
 use std::io;
@@ -19,7 +21,7 @@ use super::{DIRECTORY, LogConfig, LogError, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN
 use crate::disk::{Disk, File, Open};
 use crate::v1::{LogId, Vote};
 
-/// Reads the journal, or begins one where there is none.
+/// Replays the journal, or creates one if there is none.
 pub(super) fn recover(
     disk: Arc<dyn Disk>,
     config: &LogConfig,
@@ -42,7 +44,8 @@ pub(super) fn recover(
     }
 }
 
-/// Begins the first segment. The mark comes first: a segment without it is damage.
+/// Creates an empty journal. The sync mark comes first, because a segment without one counts as
+/// corruption.
 fn begin(disk: Arc<dyn Disk>, config: &LogConfig) -> Result<(Journal, Index), LogError> {
     let mark = MarkFile::create(disk.as_ref(), &config.boot_id)?;
     let mut ahead = new_ahead(&disk, config);
@@ -77,7 +80,7 @@ fn resume(
     let same_boot = mark.boot_id == config.boot_id;
     let mut replay = Replay::new(mark);
     let mut newest = None;
-    // One buffer for all: two segments at once would be twice the memory.
+    // Reuse one buffer, so that only one segment is in memory at a time.
     let mut bytes = Vec::new();
     for (sequence, path) in &sequences {
         let file = disk.open(path, Open::Existing)?;
@@ -121,8 +124,9 @@ fn new_ahead(disk: &Arc<dyn Disk>, config: &LogConfig) -> Ahead {
     Ahead::new(Arc::clone(disk), bytes.next_multiple_of(8))
 }
 
-/// Keeps the segments that have no gap up to the newest one. Older ones beyond a gap are what a
-/// power cut left of a removal; whether any of them is needed shows at the end of the replay.
+/// Keeps the newest run of consecutively numbered segments, and returns the paths of older ones.
+/// Those remain from a deletion that a power cut interrupted. The replay fails later if one of them
+/// held needed entries.
 fn split_leftovers(sequences: &mut Vec<(u64, String)>) -> Result<Vec<String>, LogError> {
     let pairs = sequences.iter().zip(sequences.iter().skip(1));
     if let Some((_, (_, path))) = pairs.clone().find(|((a, _), (b, _))| a == b) {
@@ -133,7 +137,7 @@ fn split_leftovers(sequences: &mut Vec<(u64, String)>) -> Result<Vec<String>, Lo
     Ok(std::mem::replace(sequences, kept).into_iter().map(|(_, path)| path).collect())
 }
 
-/// Replaces `bytes` by those of a segment.
+/// Reads a whole segment into `bytes`.
 fn read_segment(segment: &Segment, bytes: &mut Vec<u8>) -> Result<(), LogError> {
     let length = segment.file.len()?;
     let Some(length) = u32::try_from(length).ok().map(|length| length as usize) else {
@@ -145,10 +149,10 @@ fn read_segment(segment: &Segment, bytes: &mut Vec<u8>) -> Result<(), LogError> 
     Ok(())
 }
 
-/// The sum of the segments read so far.
+/// The state after replaying the segments read so far.
 struct Replay<'a> {
     mark: &'a Mark,
-    /// None before the first segment.
+    /// Path of the previous segment, if any.
     previous: Option<String>,
     batch: u64,
     standing: Standing,
@@ -166,8 +170,8 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Reads the next segment. Returns where its last valid batch stands; its end is where the
-    /// next one would begin.
+    /// Replays the next segment and returns the byte range of its last valid batch. The next batch
+    /// belongs at the end of that range.
     fn read(&mut self, segment: &Arc<Segment>, bytes: &[u8]) -> Result<Range<usize>, LogError> {
         let header = SegmentHeader::parse(&segment.path, bytes)?;
         self.join(&header)?;
@@ -186,7 +190,7 @@ impl<'a> Replay<'a> {
         Ok(last)
     }
 
-    /// Checks that a segment goes on where the one before ended.
+    /// Checks that a segment continues where the previous one ended.
     fn join(&mut self, header: &SegmentHeader) -> Result<(), LogError> {
         let before = header.first_batch.saturating_sub(1);
         match self.previous.replace(header.path()) {
@@ -232,7 +236,8 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// At the batch that the mark names, both must say the same.
+    /// Checks that the log and the sync mark agree on the last entry and the vote at the marked
+    /// batch.
     fn check_mark(&self) -> Result<(), LogError> {
         let agrees = self.standing.last == self.mark.last && self.standing.vote == self.mark.vote;
         if self.batch == self.mark.batch && !agrees {
@@ -242,7 +247,7 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    /// Checks that everything acknowledged is there.
+    /// Checks that no acknowledged segment, batch or entry is missing.
     fn check_complete(&self, newest: &Segment) -> Result<(), LogError> {
         if newest.sequence < self.mark.segment {
             let what = format!("segment {} began after it, and is missing", self.mark.segment);
@@ -267,7 +272,7 @@ impl<'a> Replay<'a> {
 }
 
 fn parse_step(path: &str, record: &ReadRecord<'_>) -> Result<Step, LogError> {
-    /// The part of an entry that the log looks at.
+    /// An entry of which only the ID is decoded.
     #[derive(Clone, PartialEq, Message)]
     struct Identified {
         #[prost(message, optional, tag = "1")]
@@ -293,7 +298,8 @@ fn parse_step(path: &str, record: &ReadRecord<'_>) -> Result<Step, LogError> {
     })
 }
 
-/// The length of the torn tail after `end`, 0 where only zeros follow.
+/// The length of the torn tail after `end`, or 0 if only zeros follow. Fails if the tail is
+/// corruption rather than an interrupted write.
 fn torn_tail(
     replay: &Replay<'_>,
     newest: &Segment,
@@ -322,9 +328,9 @@ fn torn_tail(
     Ok(last + 1)
 }
 
-/// Writes `range` again and syncs: zeros over what was dropped, and the newest batch where nobody
-/// knows whether it was synced. Its process may have died before the sync, or because the sync
-/// failed; then the kernel takes the pages for clean, and a sync alone would write nothing.
+/// Rewrites `range` and syncs. The range covers the zeroed torn tail, and the newest batch if that
+/// may be unsynced. A sync alone is not enough: after a failed sync the kernel marks the pages
+/// clean and does not write them again.
 fn write_again(file: &dyn File, bytes: &[u8], range: Range<usize>) -> io::Result<()> {
     if !range.is_empty() {
         file.write_at(range.start as u64, &bytes[range])?;

@@ -1,13 +1,14 @@
-//! A segment file: its name and its header.
+//! The name and header of a log segment file.
 //!
 //! ```text
 //! offset 0    "CONCLOG1" | version u32 | body length u32 | checksum u32 | body | zeros
 //! offset 512  batches
 //! ```
 //!
-//! The body is a [`SegmentHeader`]; the checksum is CRC-32 over version, length and body. The name
-//! is `<sequence>-<next index>.log`: segments are in the order of their sequence numbers, which
-//! have no gaps; the index is that of the first entry the segment can hold.
+//! The body is a [`SegmentHeader`]. The checksum is a CRC-32 over version, length and body.
+//!
+//! The file name is `<sequence>-<next index>.log`. Sequence numbers are consecutive and order the
+//! segments. The index is the log's next index when the segment was created.
 
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ use crate::disk::{Disk, File};
 const MAGIC: [u8; 8] = *b"CONCLOG1";
 const VERSION: u32 = 1;
 const BODY_AT: usize = 20;
-/// Where the batches begin.
+/// Offset of the first batch.
 pub(super) const BATCHES_AT: usize = 512;
 
 /// An open segment.
@@ -32,12 +33,12 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn File>,
 }
 
-/// What a segment says about itself and everything before it.
+/// Identifies a segment and summarizes the journal before it.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct SegmentHeader {
     #[prost(uint64, tag = "1")]
     pub(super) sequence: u64,
-    /// The number of its first batch.
+    /// The number of the segment's first batch.
     #[prost(uint64, tag = "2")]
     pub(super) first_batch: u64,
     #[prost(message, optional, tag = "3")]
@@ -101,9 +102,9 @@ impl SegmentHeader {
 }
 
 impl Segment {
-    /// Makes a prepared file at `from` the segment of `header`. Once this returned, the segment
-    /// with its header is durable; before, it has no name that recovery looks at. A directory that
-    /// has no space for the name leaves the file where it was.
+    /// Turns the preallocated file at `from` into a segment: writes and syncs `header`, then
+    /// renames the file. Recovery ignores the file before the rename, and the segment is durable on
+    /// return. If the directory has no space for the new name, the file stays at `from`.
     pub(super) fn install(
         disk: &dyn Disk,
         file: Arc<dyn File>,
@@ -119,7 +120,7 @@ impl Segment {
     }
 }
 
-/// The sequence number in a segment's file name, None where it is not one.
+/// Parses the sequence number from a segment's file name. `None` for any other file.
 pub(super) fn sequence_of(name: &str) -> Option<u64> {
     let (sequence, index) = name.strip_suffix(".log")?.split_once('-')?;
     let digits = |text: &str| text.len() == 20 && text.bytes().all(|byte| byte.is_ascii_digit());
@@ -133,7 +134,7 @@ fn checksum(fixed: &[u8], body: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// Makes the checksum of a header right again, for tests that change it.
+/// Recomputes the checksum of a header that a test has modified.
 #[cfg(test)]
 pub(super) fn renew_checksum(bytes: &mut [u8]) {
     let length = number_u32(bytes, 12).expect("a segment has a header") as usize;

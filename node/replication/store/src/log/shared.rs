@@ -1,4 +1,4 @@
-//! What the handles and the writer share: the queue and what a reader may see.
+//! State shared by the log's handles and its writer: the queue, the cache and the index.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,17 +16,17 @@ use super::synced::Synced;
 use super::{Done, GROUP_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::v1::{Entry, LogId, Vote};
 
-/// What waits for the writer.
+/// An operation for the writer.
 pub(super) enum Operation {
     Append(Vec<Entry>),
     Vote(Vote),
     Truncate(Option<LogId>),
     Purge(LogId),
-    /// Cannot be done; only its caller hears of it.
+    /// An invalid operation. It writes nothing, and only its own callback receives the error.
     Refuse(io::Error),
 }
 
-/// An operation, its place in the order, and whom to tell.
+/// A queued operation with its sequence number and callback.
 pub(super) struct Queued {
     pub(super) ticket: u64,
     pub(super) operation: Operation,
@@ -34,10 +34,10 @@ pub(super) struct Queued {
     pub(super) callback: Callback,
 }
 
-/// Calls a [`Done`] exactly once: with an error where it is dropped uncalled.
+/// Calls a [`Done`] exactly once. If it is dropped first, it reports an error.
 pub(super) struct Callback(Option<Done>);
 
-/// Why the log takes no more operations. An [`io::Error`] that can be told many times.
+/// Why the log accepts no more operations. Unlike an [`io::Error`], it can be cloned.
 #[derive(Debug, Clone)]
 pub(super) struct Ending {
     kind: io::ErrorKind,
@@ -47,7 +47,7 @@ pub(super) struct Ending {
 /// What a group changed on disk.
 #[derive(Default)]
 pub(super) struct Committed {
-    /// The newest entry on disk after it.
+    /// The newest durable entry after the group.
     pub(super) last: Option<LogId>,
     pub(super) changes: Vec<IndexChange>,
     pub(super) entries: u64,
@@ -65,24 +65,24 @@ pub(super) struct Shared {
 }
 
 struct State {
-    /// Bounded by its callers: Raft has a bounded number of appends under way.
+    /// Needs no limit of its own, because Raft bounds its outstanding appends.
     queue: VecDeque<Queued>,
     queued_bytes: usize,
     ticket: u64,
-    /// With all queued operations applied.
+    /// Reflects all submitted operations, including queued ones.
     standing: Standing,
     cache: Cache,
-    /// With all answered operations applied.
+    /// Reflects only completed operations.
     index: Index,
     on_disk: Synced,
-    /// The writer waits for space.
+    /// Whether the writer is waiting for disk space.
     full: bool,
     ending: Option<Ending>,
     waker: Option<Waker>,
     figures: LogFigures,
 }
 
-/// What a read found: stretches on disk, then entries in memory.
+/// The sources of a read: spans on disk, followed by entries from the cache.
 pub(super) struct Found {
     pub(super) pieces: Vec<Piece>,
     pub(super) recent: Vec<Entry>,
@@ -140,7 +140,7 @@ impl Shared {
         });
     }
 
-    /// Finds the entries of `range`; see [`super::Log::read`].
+    /// Locates up to `bytes_max` of the entries in `range`, without any I/O.
     pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> Found {
         let state = self.state();
         let stored = state.standing.range();
@@ -197,7 +197,7 @@ impl Shared {
         }
     }
 
-    /// Takes no more operations.
+    /// Rejects further operations. Queued ones are still written.
     pub(super) fn close(&self) {
         let mut state = self.state();
         state.ending.get_or_insert_with(|| Ending {
@@ -209,7 +209,7 @@ impl Shared {
         self.wake(waker);
     }
 
-    /// Sleeps while nothing is queued. False once the log was closed and nothing is left.
+    /// Blocks until an operation is queued. Returns false once the log is closed and drained.
     pub(super) fn wait(&self) -> bool {
         let mut state = self.state();
         while state.queue.is_empty() && state.ending.is_none() {
@@ -218,7 +218,7 @@ impl Shared {
         !state.queue.is_empty()
     }
 
-    /// Sleeps for `pause`. False as soon as the log was closed.
+    /// Sleeps for `pause`. Returns false as soon as the log is closed.
     pub(super) fn pause(&self, pause: Duration) -> bool {
         let open = |state: &mut State| state.ending.is_none();
         let state = self.state();
@@ -233,7 +233,7 @@ impl Shared {
         self.state().full = full;
     }
 
-    /// Takes the operations of the next group.
+    /// Dequeues the operations of the next group commit.
     pub(super) fn take_group(&self) -> Vec<Queued> {
         let mut state = self.state();
         let mut bytes = 0;
@@ -248,7 +248,8 @@ impl Shared {
         group
     }
 
-    /// Makes known what a group changed. Returns the oldest segment that still holds an entry.
+    /// Applies a durable group to the index, the cache and the metrics. Returns the oldest segment
+    /// that still holds an entry.
     pub(super) fn settle(&self, group: &[Queued], committed: Committed) -> Option<u64> {
         let mut state = self.state();
         let figures = &mut state.figures;
@@ -268,7 +269,7 @@ impl Shared {
         state.index.oldest_segment()
     }
 
-    /// Ends the log for good and takes what still waits.
+    /// Closes the log permanently and returns the operations that are still queued.
     pub(super) fn fail(&self, ending: Ending) -> Vec<Queued> {
         let mut state = self.state();
         state.ending = Some(ending);
@@ -309,7 +310,8 @@ impl Shared {
 }
 
 impl State {
-    /// Makes entries readable, all or none.
+    /// Validates entries and adds all or none of them to the cache. Returns the operation to queue
+    /// and its size.
     fn append(&mut self, entries: Vec<Entry>, ticket: u64) -> (Operation, usize) {
         let mut standing = self.standing;
         let mut bytes = 0;

@@ -1,11 +1,11 @@
-//! What a journal amounts to: the ends of the log and the vote, without the entries.
+//! The summary of a journal: the log's bounds and the vote, without the entries.
 
 use prost::Message;
 
 use super::LogState;
 use crate::v1::{LogId, Vote};
 
-/// One step of the journal.
+/// A journal record, reduced to what affects the summary.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Step {
     Entry(LogId),
@@ -14,16 +14,17 @@ pub(super) enum Step {
     Vote(Vote),
 }
 
-/// The sum of all steps so far. Each segment begins with it, so that older ones can go.
+/// The result of all records so far. Each segment's header stores it, so that older segments can be
+/// deleted.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Standing {
     /// The newest entry that was purged.
     #[prost(message, optional, tag = "1")]
     pub(super) purged: Option<LogId>,
-    /// The newest entry; equals `purged` where there is none.
+    /// The newest entry. Equals `purged` if the log is empty.
     #[prost(message, optional, tag = "2")]
     pub(super) last: Option<LogId>,
-    /// The index of the oldest entry, None where there is none.
+    /// The index of the oldest entry. `None` if the log is empty.
     #[prost(uint64, optional, tag = "3")]
     pub(super) first_index: Option<u64>,
     #[prost(message, optional, tag = "4")]
@@ -35,8 +36,8 @@ impl Standing {
         LogState { purged: self.purged, last: self.last }
     }
 
-    /// Whether an entry with this index may come next. A log that is empty and was never purged
-    /// takes any but the highest, which no range could hold.
+    /// Whether an entry with this index may be appended. A log that is empty and was never purged
+    /// accepts any index except `u64::MAX`, which no half-open range can contain.
     pub(super) fn accepts(&self, index: u64) -> bool {
         index < u64::MAX && self.last.is_none_or(|last| last.index.checked_add(1) == Some(index))
     }
@@ -53,7 +54,7 @@ impl Standing {
         }
     }
 
-    /// The indexes of the entries.
+    /// The indexes of the entries in the log.
     pub(super) fn range(&self) -> std::ops::Range<u64> {
         match (self.first_index, self.last) {
             (Some(first), Some(last)) => first..last.index.saturating_add(1),
@@ -93,7 +94,7 @@ impl Standing {
     }
 }
 
-/// Number of entries up to and including `id`, counted from index 0; None is before index 0.
+/// The index after `id`. `None` sorts before every entry.
 fn index(id: Option<LogId>) -> Option<u64> {
     id.map(|id| id.index.saturating_add(1))
 }

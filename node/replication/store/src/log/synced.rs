@@ -1,16 +1,16 @@
-//! The newest entry that is on disk and still wanted.
+//! Tracks the newest durable entry of the log.
 
 use std::collections::VecDeque;
 
 use crate::v1::LogId;
 
-/// What the newest answered operation left on disk, less what truncations that wait will drop: an
-/// entry that is to be dropped must not stand for another one at its index.
+/// The newest entry on disk, capped by queued truncations. Without the cap, an entry that is about
+/// to be dropped would make its replacement at the same index look durable.
 pub(super) struct Synced {
     on_disk: Option<LogId>,
-    /// The newest answered operation.
+    /// The newest completed operation.
     ticket: u64,
-    /// Truncations that wait and the newest entry after each. As bounded as the queue.
+    /// Each queued truncation's operation ID and last kept entry. Bounded by the queue's length.
     cuts: VecDeque<(u64, Option<LogId>)>,
 }
 
@@ -31,12 +31,12 @@ impl Synced {
         )
     }
 
-    /// A truncation waits that leaves `last`.
+    /// Records a queued truncation that keeps the entries up to `last`.
     pub(super) fn cut(&mut self, ticket: u64, last: Option<LogId>) {
         self.cuts.push_back((ticket, last));
     }
 
-    /// Everything up to the operation `ticket` is on disk.
+    /// Records that all operations up to `operation_id` are durable.
     pub(super) fn settle(&mut self, ticket: u64, on_disk: Option<LogId>) {
         self.ticket = ticket;
         self.on_disk = on_disk;

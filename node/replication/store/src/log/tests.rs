@@ -14,7 +14,7 @@ mod damage;
 mod model;
 mod space;
 
-/// A log on a disk in memory, with its writer driven by hand.
+/// A log on an in-memory disk. The test drives its writer.
 struct Rig {
     disk: MemoryDisk,
     boot: u8,
@@ -22,7 +22,7 @@ struct Rig {
     writer: LogWriter,
 }
 
-/// What callbacks were told, in order: the operation's number and whether it succeeded.
+/// Callback results in call order: the operation's number and whether it succeeded.
 type Answers = Arc<Mutex<Vec<(usize, bool)>>>;
 
 fn config(boot: u8) -> LogConfig {
@@ -65,7 +65,7 @@ impl Rig {
         Self { disk, boot, log, writer }
     }
 
-    /// Ends the process and starts it again.
+    /// Simulates a process crash and reopens the log.
     fn restart(self) -> Self {
         self.disk.crash();
         Self::on(self.disk, self.boot)
@@ -124,7 +124,7 @@ fn recovery_syncs_what_it_shows() {
     rig.disk.fail_syncs(true);
     rig.append(1, 0..3, 10);
     rig.disk.fail_syncs(false);
-    // The sync failed and the process died of it: the bytes are there, no later sync covers them.
+    // The process died of the failed sync. The bytes are readable, but a later sync skips them.
     let rig = rig.restart();
     assert_eq!(rig.indexes(), [0, 1, 2]);
     rig.disk.power_cut(|| 0);
@@ -294,7 +294,7 @@ fn what_is_synced_follows_groups_truncations_and_restarts() {
     assert_eq!((rig.log.synced(), rig.log.state().last), (Some(id(1, 2)), Some(id(1, 4))));
     while rig.writer.drain() {}
     assert_eq!(rig.log.synced(), Some(id(1, 4)));
-    // What is to be dropped does not stand for what takes its place.
+    // Entries that await truncation must not make their replacements look durable.
     rig.log.truncate_after(Some(id(1, 1)), ignore());
     rig.log.append((2..9).map(|at| entry(2, at, 10)).collect(), ignore());
     assert_eq!(rig.log.synced(), Some(id(1, 1)));
@@ -369,7 +369,7 @@ fn the_waker_and_the_observer_are_called() {
     assert_eq!((figures.groups, figures.operations, figures.entries, figures.syncs), (1, 1, 2, 1));
 }
 
-/// The planted bug is visible: with it, an acknowledged entry is lost.
+/// Shows that the in-memory disk exposes a missing `fsync`.
 #[test]
 fn a_skipped_fsync_loses_acknowledged_entries() {
     let mut rig = Rig::new();
@@ -423,7 +423,7 @@ fn the_bytes_of_a_segment_and_a_mark_are_these() {
     assert_eq!(path, "log/00000000000000000001-00000000000000000000.log");
     crate::golden::check("log_segment.hex", &read_all(&rig.disk, &path).unwrap().unwrap());
     crate::golden::check("log_mark.hex", &read_all(&rig.disk, mark::PATH).unwrap().unwrap());
-    // A later segment, whose header has something to say.
+    // A later segment, whose header has a non-empty summary.
     let mut rig = rig;
     rig.append(3, 2..3, 5_000);
     let path = format!("{DIRECTORY}/{}", rig.segments()[1]);

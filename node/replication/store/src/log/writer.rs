@@ -1,4 +1,4 @@
-//! The one place that writes.
+//! The log's single writer, which performs group commits.
 
 use std::io;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use super::group::{Group, Halt};
 use super::journal::Journal;
 use super::shared::{Ending, Operation, Queued, Shared};
 
-/// Between two tries to find space.
+/// Retry interval while the disk is full.
 const SPACE_PAUSE: Duration = Duration::from_millis(200);
 
-/// The one place that writes. A thread runs [`LogWriter::run`]; the simulation drives
-/// [`LogWriter::drain`]. Once it is dropped every operation fails.
+/// The log's single writer. In production a thread calls [`LogWriter::run`]; the simulator calls
+/// [`LogWriter::drain`]. All operations fail once the writer is dropped.
 pub struct LogWriter {
     shared: Arc<Shared>,
     journal: Journal,
     observer: Box<dyn Fn(LogEvent) + Send>,
-    /// What stopped for want of space.
+    /// The group that is blocked by a full disk.
     waiting: Option<Group>,
-    /// What was last said about space.
+    /// Whether the disk was last reported as full.
     full: bool,
     failed: bool,
 }
@@ -37,10 +37,11 @@ impl LogWriter {
         }
     }
 
-    /// Writes and syncs all that is queued as one group (up to [`super::GROUP_BYTES_MAX`], then
-    /// the rest waits for the next call), then calls the callbacks. False where nothing was
-    /// queued, or where there is no space for it: [`Self::waits_for_space`] is true then, nothing
-    /// of the group is answered, and the next call tries again.
+    /// Writes and syncs up to [`super::GROUP_BYTES_MAX`] of queued operations as one group, then
+    /// calls their callbacks.
+    ///
+    /// Returns false if the queue was empty or the disk is full. In the latter case
+    /// [`Self::waits_for_space`] is true, no callback is called, and the next call retries.
     pub fn drain(&mut self) -> bool {
         let waiting = self.waiting.take();
         let mut group = waiting.unwrap_or_else(|| Group::new(self.shared.take_group()));
@@ -65,8 +66,8 @@ impl LogWriter {
         }
     }
 
-    /// Drains until the log is closed or fails, sleeping while nothing is queued. What waits for
-    /// space when the log is closed fails.
+    /// Writes groups until the log is closed or fails, blocking while the queue is empty.
+    /// Operations that are waiting for disk space when the log is closed fail.
     pub fn run(mut self) {
         if let Err(error) = self.journal.start_thread() {
             tracing::warn!(%error, "log segments are prepared by the writer itself, which is slower");
@@ -77,24 +78,25 @@ impl LogWriter {
         self.journal.stop_thread();
     }
 
-    /// Whether what is queued waits for space on the disk. Nobody wakes a driver without a thread
-    /// when there is some: it tries again after a while.
+    /// Whether a group is blocked by a full disk. The waker is not called when space becomes free,
+    /// so a caller of [`Self::drain`] must retry on a timer.
     #[must_use]
     pub fn waits_for_space(&self) -> bool {
         self.waiting.is_some()
     }
 
-    /// Called after an operation was queued; for drivers without a thread.
+    /// Sets a function that is called whenever an operation is queued, so that a caller without a
+    /// writer thread knows when to call [`Self::drain`].
     pub fn set_waker(&mut self, waker: Arc<dyn Fn() + Send + Sync>) {
         self.shared.set_waker(waker);
     }
 
-    /// Called at the moments that [`LogEvent`] names, from the writer; it must not wait.
+    /// Sets a function that the writer calls with each [`LogEvent`]. It must not block.
     pub fn set_observer(&mut self, observer: Box<dyn Fn(LogEvent) + Send>) {
         self.observer = observer;
     }
 
-    /// Whether a write or a sync failed. The process must end then.
+    /// Whether a write or a sync has failed. If so, the process must exit.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.failed
@@ -112,7 +114,7 @@ impl LogWriter {
         self.journal.remove_before(oldest);
     }
 
-    /// Logs once per change that space is missing, or is there again.
+    /// Records whether the disk is full, and logs each transition once.
     fn note_space(&mut self, missing: Option<&io::Error>) {
         if self.full == missing.is_some() {
             return;
@@ -142,7 +144,7 @@ impl LogWriter {
 impl Drop for LogWriter {
     fn drop(&mut self) {
         if !self.failed {
-            // Each callback is called with an error as it is dropped.
+            // Dropping the queued operations calls their callbacks with an error.
             drop(self.shared.fail(Ending::writer_gone()));
         }
     }

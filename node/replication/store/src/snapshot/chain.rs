@@ -1,4 +1,4 @@
-//! Follows the chunks of a snapshot: their numbers, the digest chain, the count, the set hash.
+//! Verifies a snapshot's chunks: their numbering, digest chain, record count and state hash.
 
 use super::frame::Trailer;
 use crate::state::{CHUNK_DIGEST_FIRST, ChunkDigest, SetHash, derive_chunk_digest};
@@ -8,29 +8,29 @@ pub(super) struct Chain {
     chunks: u64,
     records: u64,
     digest: ChunkDigest,
-    /// Whether digests are derived and compared, and not taken as they stand.
+    /// Whether chunk digests are recomputed and compared, rather than trusted.
     derives: bool,
     hash: Option<SetHash>,
 }
 
 impl Chain {
-    /// Checks the set hash too, which costs a SHA-512 a record.
+    /// A verifier that also checks the state hash, at the cost of one SHA-512 per record.
     pub(super) fn whole() -> Self {
         Self { hash: Some(SetHash::default()), ..Self::light() }
     }
 
-    /// Leaves the set hash out.
+    /// A verifier that checks everything except the state hash.
     pub(super) fn light() -> Self {
         Self { chunks: 0, records: 0, digest: CHUNK_DIGEST_FIRST, derives: true, hash: None }
     }
 
-    /// Takes the digests as they stand: **they were derived or compared a moment ago, or are next**. On the way to
-    /// the disk and back the checksums of frames cover them.
+    /// Trusts the chunks' digests. **The caller must have just computed or checked them, or check
+    /// them next.** Frame checksums protect them on disk.
     pub(super) fn trusting(self) -> Self {
         Self { derives: false, ..self }
     }
 
-    /// Takes the next chunk, or says why it cannot be the next.
+    /// Verifies the next chunk.
     pub(super) fn push(&mut self, chunk: &SnapshotChunk) -> Result<(), String> {
         if chunk.number != self.chunks {
             return Err(format!("chunk {} found where {} was expected", chunk.number, self.chunks));
@@ -56,7 +56,7 @@ impl Chain {
         Trailer { chunks: self.chunks, records: self.records, digest: self.digest.to_vec() }
     }
 
-    /// Checks that the chunks so far are all that the header promised.
+    /// Checks that the chunks so far match the header's record count and state hash.
     pub(super) fn finish(&self, header: &SnapshotHeader) -> Result<(), String> {
         if self.records != header.record_count {
             return Err(format!("it has {} records of {}", self.records, header.record_count));

@@ -1,4 +1,4 @@
-//! A snapshot being written.
+//! Writes a snapshot file and verifies it by reading it back.
 
 use std::sync::Arc;
 
@@ -12,20 +12,20 @@ use crate::disk::{File, Open};
 use crate::v1::{SnapshotChunk, SnapshotHeader};
 
 pub(super) const SUFFIX: &str = ".tmp";
-/// So much is written between two syncs. All of a large snapshot at once would keep the disk from
-/// everybody else, the log's writer first, and fill the memory that the kernel gives to pages.
+/// Bytes written between two syncs. Syncing a large snapshot at once would fill the page cache and
+/// stall other disk users, above all the log writer.
 const SYNC_BYTES: u64 = 4 << 20;
 
-/// A file under a temporary name. It is removed where it is dropped unfinished.
+/// A snapshot under a temporary name. Dropping it unfinished deletes the file.
 pub(super) struct Draft {
     store: SnapshotStore,
     path: String,
     name: Name,
     file: Arc<dyn File>,
     offset: u64,
-    /// Up to here it is on the disk, and reads back as it was.
+    /// The file is synced and verified up to this offset.
     synced: u64,
-    /// Reads it back. None before the first sync.
+    /// Verifies the synced part. `None` before the first sync.
     read_back: Option<SnapshotReader>,
     header: SnapshotHeader,
     chain: Chain,
@@ -33,7 +33,7 @@ pub(super) struct Draft {
 }
 
 impl Draft {
-    /// The set hash is checked when all of it is read back, so `chain` need not.
+    /// Creates the file. Reading it back checks the state hash, so `verifier` need not.
     pub(super) fn begin(
         store: &SnapshotStore,
         header: SnapshotHeader,
@@ -87,8 +87,8 @@ impl Draft {
         Ok(())
     }
 
-    /// Each part is read back at once: all of them at the end would keep a core and the disk from
-    /// everybody else.
+    /// Syncs the new data and reads it back from disk. Verifying it all at the end would cause a
+    /// burst of CPU and disk load.
     fn sync(&mut self) -> Result<(), SnapshotError> {
         self.file.sync()?;
         self.file.drop_cache();
@@ -112,7 +112,7 @@ impl Drop for Draft {
     }
 }
 
-/// Stores a snapshot that a peer sends. Dropped unfinished, it leaves nothing.
+/// Stores a snapshot received from a peer. Dropping it unfinished deletes the partial file.
 pub struct SnapshotReceiver {
     draft: Draft,
 }
@@ -122,20 +122,20 @@ impl SnapshotReceiver {
         Self { draft }
     }
 
-    /// Takes the next chunk.
+    /// Appends the next chunk.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`] where it does not follow the one before; the operating system's.
+    /// [`SnapshotError::Damaged`] if the chunk does not follow the previous one, or any I/O error.
     pub fn push(&mut self, chunk: SnapshotChunk) -> Result<(), SnapshotError> {
         self.draft.push(&chunk)
     }
 
-    /// Syncs, reads back, verifies count and set hash, and makes it the newest (where none with a
-    /// higher index is stored).
+    /// Syncs the file, verifies its record count and state hash, and adds it to the store. It
+    /// becomes the newest snapshot unless another has a higher index.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`] where something is missing or wrong; the operating system's.
-    /// Nothing is replaced then.
+    /// [`SnapshotError::Damaged`] if it is incomplete or corrupt, or any I/O error. The existing
+    /// snapshots are then unchanged.
     pub fn finish(self) -> Result<SnapshotReader, SnapshotError> {
         self.draft.finish()
     }

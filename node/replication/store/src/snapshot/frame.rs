@@ -1,4 +1,4 @@
-//! The bytes of a snapshot file.
+//! The byte layout of a snapshot file.
 //!
 //! ```text
 //! file     "CONCSNP1" | version u32 | checksum u32 | header frame | chunk frames | trailer frame
@@ -8,9 +8,9 @@
 //! kind 3   Trailer
 //! ```
 //!
-//! Numbers are little-endian. The file's checksum is CRC-32 over what stands before it, so that a
-//! newer version is told from a damaged one; a frame's is over the frame's offset (u64), length, kind
-//! and body. Nothing follows the trailer.
+//! Integers are little-endian. The file's checksum is a CRC-32 over the magic and the version,
+//! which distinguishes a newer version from corruption. A frame's checksum covers its offset (u64),
+//! length, kind and body. Nothing follows the trailer.
 
 use prost::Message;
 
@@ -21,7 +21,7 @@ const MAGIC: [u8; 8] = *b"CONCSNP1";
 const VERSION: u32 = 1;
 pub(super) const FILE_HEADER_BYTES: usize = 16;
 const FRAME_HEADER_BYTES: usize = 9;
-/// Longest body of a frame. A chunk has about 256 KiB, and a record more at most.
+/// Maximum size of a frame's body. A chunk exceeds 256 KiB by at most one record.
 pub const FRAME_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,23 +32,23 @@ pub(super) enum Kind {
     Trailer = 3,
 }
 
-/// The end of a snapshot.
+/// The last frame of a snapshot.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Trailer {
     #[prost(uint64, tag = "1")]
     pub(super) chunks: u64,
     #[prost(uint64, tag = "2")]
     pub(super) records: u64,
-    /// Of the last chunk.
+    /// The digest of the last chunk.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) digest: Vec<u8>,
 }
 
-/// A frame read back; its checksum held.
+/// A frame read from disk, with its checksum verified.
 pub(super) struct Frame {
     pub(super) kind: u8,
     pub(super) body: bytes::Bytes,
-    /// Offset of the next.
+    /// Offset of the next frame.
     pub(super) end: u64,
 }
 
@@ -61,7 +61,7 @@ pub(super) fn file_header() -> [u8; FILE_HEADER_BYTES] {
     bytes
 }
 
-/// Encodes a frame for `offset`. None where its body is too long.
+/// Encodes a frame that will be written at `offset`. `None` if its body is too large.
 pub(super) fn encode(kind: Kind, message: &impl Message, offset: u64) -> Option<Vec<u8>> {
     let length = message.encoded_len();
     if length > FRAME_BYTES_MAX {
@@ -76,7 +76,7 @@ pub(super) fn encode(kind: Kind, message: &impl Message, offset: u64) -> Option<
     Some(bytes)
 }
 
-/// Checks the start of a file.
+/// Checks the file's magic, checksum and version.
 pub(super) fn check_file_header(file: &dyn File, path: &str) -> Result<(), SnapshotError> {
     let bytes = read(file, path, 0, FILE_HEADER_BYTES)?;
     if bytes[..8] != MAGIC || bytes[12..] != crc32fast::hash(&bytes[..12]).to_le_bytes() {

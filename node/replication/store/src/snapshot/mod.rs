@@ -1,11 +1,12 @@
 //! Snapshot files.
 //!
-//! A snapshot is written to a temporary name, synced, read back and verified whole; then it is
-//! renamed and the directory synced. So a file with a snapshot's name was once complete and right,
-//! and the log may be purged behind it. [`frame`] draws the bytes. The newest
-//! [`SNAPSHOTS_KEPT`] stay. A file that is found damaged is set aside (`….damaged`), reported, and
-//! the older one takes its place; whether the log still reaches back that far is the caller's to
-//! see. Nothing here holds more than one chunk in memory.
+//! A snapshot is written under a temporary name, synced, read back and verified. Only then is it
+//! renamed and the directory synced. A file with a snapshot's name was therefore once complete and
+//! correct, and the log may be purged up to it. [`frame`] has the byte layout.
+//!
+//! The newest [`SNAPSHOTS_KEPT`] snapshots are kept. A corrupt one is reported and renamed to
+//! `*.damaged`, and the next older one is used. The caller must check that the log still reaches
+//! back to it. Reading or writing holds at most one chunk in memory.
 
 mod chain;
 mod draft;
@@ -31,11 +32,10 @@ use draft::Draft;
 const DIRECTORY: &str = "snapshots";
 const SUFFIX: &str = ".snapshot";
 const SET_ASIDE: &str = ".damaged";
-/// Snapshots that are kept, the newest ones.
+/// How many of the newest snapshots are kept.
 pub const SNAPSHOTS_KEPT: usize = 2;
 
-/// Snapshot files: written to a temporary name, synced, read back, then renamed and the directory
-/// synced. Clones are the same store.
+/// The snapshots of a data directory. Clones share the same store.
 #[derive(Clone)]
 pub struct SnapshotStore {
     disk: Arc<dyn Disk>,
@@ -45,26 +45,26 @@ pub struct SnapshotStore {
 /// Why a snapshot cannot be stored or read.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The operating system's.
+    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// The export failed.
+    /// Exporting the state machine failed.
     #[error(transparent)]
     State(#[from] StateError),
-    /// The file, or what a peer sent for it, is not a whole and right snapshot.
+    /// The file, or the data received from a peer, is incomplete or corrupt.
     #[error("{file} is damaged: {what}: fetch a snapshot from a peer")]
     Damaged {
-        /// The path in the data directory.
+        /// The file's path in the data directory.
         file: String,
         /// What is wrong.
         what: String,
     },
-    /// It is whole, but of a format that came later.
+    /// The snapshot is intact, but has a newer format.
     #[error("{file} has format {format}, which this version does not support: run a newer version")]
     Newer {
-        /// The path in the data directory.
+        /// The file's path in the data directory.
         file: String,
-        /// The format's number.
+        /// The format version.
         format: u32,
     },
 }
@@ -73,26 +73,28 @@ pub enum SnapshotError {
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "it is taken apart where it is made")]
 pub enum Newest {
-    /// No snapshot was ever stored.
+    /// There is no snapshot.
     None,
-    /// The newest one, verified whole.
+    /// The newest intact snapshot, fully verified.
     Snapshot(SnapshotReader),
-    /// Every one was damaged: the paths they were set aside to. A peer's takes their place.
+    /// All snapshots are corrupt, so one must be fetched from a peer. Holds their `*.damaged`
+    /// paths.
     Damaged(Vec<String>),
 }
 
-/// What the directory holds.
+/// The files in the snapshot directory.
 #[derive(Default)]
 struct Catalogue {
     names: BTreeSet<Name>,
-    /// Those that this process wrote or read whole.
+    /// Snapshots that this process has written or fully verified.
     verified: BTreeSet<Name>,
-    /// Paths set aside.
+    /// Paths of corrupt snapshots that were moved aside.
     damaged: Vec<String>,
     next_sequence: u64,
 }
 
-/// The newest snapshot is the one with the highest index, not the one stored last.
+/// A snapshot's file name. Names sort by log index first, so the newest snapshot is not always the
+/// one stored last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Name {
     index: u64,
@@ -100,10 +102,10 @@ struct Name {
 }
 
 impl SnapshotStore {
-    /// Opens the store of a data directory and removes what a crash left unfinished.
+    /// Opens the store of a data directory, and deletes temporary files left by a crash.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, SnapshotError> {
         disk.create_dir(DIRECTORY)?;
         disk.sync_dir("")?;
@@ -123,12 +125,11 @@ impl SnapshotStore {
         Ok(Self { disk, catalogue: Arc::new(Mutex::new(catalogue)) })
     }
 
-    /// Writes an export as the newest snapshot; returns its header as stored (read back and
-    /// verified).
+    /// Writes an export as a snapshot, verifies it, and returns a reader for it.
     ///
     /// # Errors
-    /// The operating system's, the state's, or [`SnapshotError::Damaged`] where it does not read
-    /// back as it was; nothing is replaced then.
+    /// An I/O or export error, or [`SnapshotError::Damaged`] if verification fails. The existing
+    /// snapshots are then unchanged.
     pub fn save(
         &self,
         mut export: Export,
@@ -148,21 +149,21 @@ impl SnapshotStore {
         draft.finish()
     }
 
-    /// Starts to store a snapshot that a peer sends.
+    /// Starts storing a snapshot received from a peer.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     pub fn receive(&self, header: SnapshotHeader) -> Result<SnapshotReceiver, SnapshotError> {
         let sequence = self.take_sequence();
         let draft = Draft::begin(self, header, sequence, Chain::light())?;
         Ok(SnapshotReceiver::new(draft))
     }
 
-    /// The newest stored snapshot, verified whole once in the life of the process. One that is
-    /// damaged is set aside, and the next older one is the newest.
+    /// The newest intact snapshot. Each file is fully verified once per process. A corrupt one is
+    /// moved aside, and the next older one is tried.
     ///
     /// # Errors
-    /// The operating system's; [`SnapshotError::Damaged`] where damaged ones are all there is.
+    /// [`SnapshotError::Damaged`] if all snapshots are corrupt, or any I/O error.
     pub fn latest(&self) -> Result<Option<SnapshotReader>, SnapshotError> {
         let mut damage = None;
         loop {
@@ -184,10 +185,10 @@ impl SnapshotStore {
         damage.or(again).map_or(Ok(None), Err)
     }
 
-    /// As [`SnapshotStore::latest`], where it matters that there was one.
+    /// Like [`SnapshotStore::latest`], but reports "all snapshots are corrupt" as a value.
     ///
     /// # Errors
-    /// The operating system's; [`SnapshotError::Newer`].
+    /// [`SnapshotError::Newer`], or any I/O error.
     pub fn newest(&self) -> Result<Newest, SnapshotError> {
         match self.latest() {
             Ok(None) => Ok(Newest::None),
@@ -197,8 +198,8 @@ impl SnapshotStore {
         }
     }
 
-    /// The headers of damaged snapshots, where those can still be read: a hint at who the members
-    /// are, and no more.
+    /// The headers of corrupt snapshots that are still readable. Use them only as a hint about the
+    /// cluster's membership.
     #[must_use]
     pub fn damaged_headers(&self) -> Vec<SnapshotHeader> {
         let header = |path: &String| {
@@ -208,22 +209,22 @@ impl SnapshotStore {
         self.damaged().iter().filter_map(header).collect()
     }
 
-    /// Makes [`SnapshotStore::latest`] verify the files again: for a caller whose reader met
-    /// damage.
+    /// Makes [`SnapshotStore::latest`] verify the files again. Call it after a reader has found
+    /// corruption.
     pub fn distrust(&self) {
         self.catalogue().verified.clear();
     }
 
-    /// Paths of damaged snapshots that were set aside, until a new one is stored.
+    /// Paths of corrupt snapshots that were moved aside. Storing a new snapshot deletes them.
     #[must_use]
     pub fn damaged(&self) -> Vec<String> {
         self.catalogue().damaged.clone()
     }
 
-    /// The space that is left for another.
+    /// Free disk space for another snapshot.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     pub fn free_bytes(&self) -> std::io::Result<u64> {
         self.disk.free_bytes()
     }
@@ -252,7 +253,7 @@ impl SnapshotStore {
         Ok(reader)
     }
 
-    /// Gives a complete, verified file its name.
+    /// Renames a complete, verified file to its final name, and deletes obsolete snapshots.
     fn adopt(&self, from: &str, name: Name) -> io::Result<()> {
         let mut catalogue = self.catalogue();
         self.disk.rename(from, &name.path())?;
@@ -272,7 +273,7 @@ impl SnapshotStore {
             catalogue.verified.remove(&name);
             let path = format!("{}{SET_ASIDE}", name.path());
             match self.disk.rename(&name.path(), &path) {
-                // Someone removed it: nothing is left to be set aside.
+                // The file was deleted externally, so there is nothing to move.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
                 renamed => renamed?,
             }
@@ -282,8 +283,8 @@ impl SnapshotStore {
         Ok(())
     }
 
-    /// Removes all but the newest snapshots, and never the newest that is known to be good: what
-    /// stands above it may be damaged. A reader keeps its file open, so it reads on.
+    /// Deletes the oldest snapshots beyond the limit. It spares the newest verified one, because
+    /// newer ones may be corrupt. Open readers keep their file and are unaffected.
     fn prune(&self, catalogue: &mut Catalogue) {
         while catalogue.names.len() > SNAPSHOTS_KEPT {
             let Some(good) = catalogue.verified.last().copied() else { return };
@@ -328,7 +329,7 @@ impl Name {
     }
 }
 
-/// Whether the disk cannot give back what was stored, or something else stands there.
+/// Whether an I/O error means that the file is missing, unreadable or replaced by a directory.
 fn is_damage(error: &io::Error) -> bool {
     let codes = [rustix::io::Errno::IO, rustix::io::Errno::ISDIR].map(|code| code.raw_os_error());
     error.kind() == io::ErrorKind::NotFound

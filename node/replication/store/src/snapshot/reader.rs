@@ -13,7 +13,7 @@ use crate::disk::File;
 use crate::state::SNAPSHOT_FORMAT;
 use crate::v1::{SnapshotChunk, SnapshotHeader};
 
-/// After so many bytes the pages that were read are let go of.
+/// The file is evicted from the page cache each time this many bytes have been read.
 const DROP_BYTES: u64 = 8 << 20;
 
 /// Reads a stored snapshot chunk by chunk.
@@ -55,31 +55,31 @@ impl SnapshotReader {
         })
     }
 
-    /// What it holds.
+    /// The snapshot's header.
     #[must_use]
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
-    /// The length of its file.
+    /// The size of the snapshot's file.
     ///
     /// # Errors
-    /// The operating system's.
+    /// Any I/O error.
     pub fn file_bytes(&self) -> std::io::Result<u64> {
         self.file.len()
     }
 
-    /// The next chunk, None at the end.
+    /// The next chunk, or `None` at the end.
     ///
     /// # Errors
-    /// [`SnapshotError::Damaged`] where the file is; the operating system's.
+    /// [`SnapshotError::Damaged`] if the file is corrupt, or any I/O error.
     pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
         if self.ended {
             return Ok(None);
         }
         let Frame { kind, body, end } = frame::decode(self.file.as_ref(), &self.path, self.offset)?;
         if self.offset / DROP_BYTES != end / DROP_BYTES {
-            // Nobody reads it twice: the memory is better used for what the state reads.
+            // A snapshot is read only once, so leave the page cache to the state machine.
             self.file.drop_cache();
         }
         self.offset = end;
@@ -127,19 +127,20 @@ impl SnapshotReader {
         Ok(found)
     }
 
-    /// The same for who compares the chunks' digests, as an import does; from the beginning.
+    /// Rewinds the reader and stops checking chunk digests. The caller must check them itself, as
+    /// an import does.
     #[must_use]
     pub fn danger_unchecked(self) -> Self {
         self.checking(Chain::light().trusting())
     }
 
-    /// The same, and what else `chain` checks; from the beginning.
+    /// Rewinds the reader and checks chunks with `verifier`.
     pub(super) fn checking(mut self, chain: Chain) -> Self {
         self.rewind(chain);
         self
     }
 
-    /// Reads the frames up to `end`, where one ends.
+    /// Reads and verifies the frames up to `end`, which must be a frame boundary.
     pub(super) fn read_to(&mut self, end: u64) -> Result<(), SnapshotError> {
         while self.offset < end {
             self.next_chunk()?;
@@ -147,7 +148,7 @@ impl SnapshotReader {
         Ok(())
     }
 
-    /// Reads all of it, then begins again.
+    /// Verifies the whole file, then rewinds.
     pub(super) fn verify(&mut self, chain: Chain) -> Result<(), SnapshotError> {
         self.rewind(chain);
         while self.next_chunk()?.is_some() {}

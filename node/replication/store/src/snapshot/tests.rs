@@ -11,7 +11,7 @@ use crate::state::{
 use crate::v1::entry::Payload;
 use crate::v1::{Blank, Command, Entry, Key, LogId, SnapshotChunk, SnapshotRecord, Write};
 
-/// What goes wrong on the way.
+/// Corrupts a snapshot in transit.
 type Spoil = fn(&mut Sent);
 
 /// A snapshot as a peer sends it.
@@ -135,7 +135,7 @@ fn the_newest_two_are_kept_and_the_highest_index_is_the_newest() {
     disk.power_cut(|| 0);
     let store = self::store(&disk);
     assert_eq!(latest(&store), Some(sent(9, &[10, 20])));
-    // The same index again: the one stored last.
+    // Of two snapshots with the same index, the one stored last wins.
     let again = Sent {
         header: SnapshotHeader { snapshot_id: "b".into(), ..sent(9, &[]).header },
         ..sent(9, &[])
@@ -165,7 +165,7 @@ fn an_unfinished_snapshot_leaves_nothing() {
     let leaked = disk.clone();
     drop(receiver);
     assert!(files(&disk).is_empty());
-    // One that a crash left.
+    // Opening the store deletes a temporary file left by a crash.
     leaked.open("snapshots/00000000000000000009.tmp", Open::New).unwrap();
     self::store(&disk);
     assert!(files(&disk).is_empty());
@@ -281,7 +281,7 @@ fn a_file_under_another_name_is_damage() {
     let first = store(&disk);
     receive(&first, &sent(1, &[10])).unwrap();
     receive(&first, &sent(2, &[10])).unwrap();
-    // An older copy put back under a newer name, and the two swapped.
+    // Copy an old snapshot to a newer name. Then swap the two real snapshots.
     let [older, newer] = [1, 2].map(|index| Name { index, sequence: index - 1 }.path());
     let bytes = read_all(&disk, &older).unwrap().unwrap();
     let forged = Name { index: 9, sequence: 7 }.path();
@@ -308,7 +308,7 @@ fn a_snapshot_that_is_deleted_or_spoilt_later_gives_way_to_the_older_one() {
     assert_eq!(latest(&store), Some(sent(2, &[10])));
     let path = Name { index: 2, sequence: 1 }.path();
     disk.open(&path, Open::Existing).unwrap().write_at(300, b"?").unwrap();
-    // It was verified in this process; a reader meets the damage, and says so.
+    // This process has already verified the file, so only a reader finds the corruption.
     assert!(read(store.latest().unwrap().unwrap()).is_err());
     store.distrust();
     assert!(matches!(store.newest().unwrap(), Newest::Damaged(_)));
@@ -330,7 +330,7 @@ fn a_newer_format_asks_for_the_newer_program() {
     disk.open(&path, Open::New).unwrap().write_at(0, &head).unwrap();
     let store = self::store(&disk);
     assert!(matches!(store.newest(), Err(SnapshotError::Newer { format: 2, .. })));
-    // It stays for that program.
+    // The file is kept for the newer version.
     assert_eq!(store.damaged(), [""; 0]);
     assert_eq!(files(&disk).len(), 1);
 }
@@ -358,7 +358,7 @@ fn the_longest_value_round_trips() {
     };
     apply(1, &longest);
     while from.flush().unwrap() {}
-    // One longer is refused before it is proposed, and does nothing where it was all the same.
+    // A larger value fails validation, and has no effect if it is committed anyway.
     let longer = command(VALUE_BYTES_MAX + 1);
     assert!(validate(&longer).is_err());
     assert_eq!(apply(2, &longer), crate::state::Outcome::ConditionFailed);
@@ -388,8 +388,8 @@ fn a_large_snapshot_is_synced_as_it_is_written() {
 }
 
 proptest! {
-    /// Wherever the power is cut, the newest snapshot is a whole one, and never older than one
-    /// whose storing returned.
+    /// After any power cut, the newest snapshot is intact and no older than the last acknowledged
+    /// one.
     #[test]
     fn a_power_cut_leaves_a_whole_snapshot(syncs in 0..8_u64, seed: u64, sizes in prop::collection::vec(0..900_usize, 0..6)) {
         let disk = MemoryDisk::new();

@@ -1,9 +1,14 @@
-//! The state machine: what an entry does.
+//! Applies a log entry to the state machine.
 //!
-//! In this order: stamped time moves, a restore left alone is given up, due sessions end, the request id is looked at, the
-//! conditions, the session change, the writes; then an executed request is remembered. Nothing
-//! here reads a clock or a random source, so every replica comes to the same outcome and the same
-//! state hash; an entry that this version does not understand whole stops the node.
+//! A command is applied in this order:
+//!
+//! 1. Advance the cluster time, abort an idle restore, and expire sessions.
+//! 2. Check the request ID for a retry, then check the conditions.
+//! 3. Apply the session change and the writes.
+//! 4. Store the request's result for retries.
+//!
+//! Nothing here reads a clock or a random source, so every replica computes the same outcome and
+//! state hash. An entry that this version does not fully understand stops the node.
 
 use bytes::Bytes;
 use prost::Message;
@@ -24,7 +29,6 @@ use crate::v1::entry::Payload;
 use crate::v1::{Command, Entry, LogId, StoredMembership};
 
 impl Shared {
-    /// Applies the entry after the last applied one.
     pub(crate) fn apply(&self, entry: &Entry) -> Result<Outcome, StateError> {
         let mut turn = self.apply_turn();
         self.make_room()?;
@@ -54,7 +58,8 @@ impl Shared {
         }
     }
 
-    /// Bounds what is held in memory, by work in proportion to what an entry adds.
+    /// Applies backpressure: flushes a full overlay and spills a full undo buffer. The work is
+    /// proportional to what entries add.
     fn make_room(&self) -> Result<(), StateError> {
         let (is_batch, is_full, must_spill) = {
             let memory = self.read();
@@ -73,7 +78,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The id of an entry that follows the last applied one; the first may have any index.
+    /// Returns the entry's ID if it follows the last applied entry. The first may have any index.
     fn next_id(&self, entry: &Entry) -> Result<LogId, StateError> {
         let unknown = |index, what: String| StateError::Unknown { index, what };
         let id = entry.id.ok_or_else(|| unknown(0, "it has no log id".into()))?;
@@ -132,12 +137,13 @@ impl Shared {
         Ok(outcome)
     }
 
-    /// Makes an entry's changes visible, all at once.
+    /// Makes an entry's changes visible atomically.
     fn install(&self, id: LogId, stamped_ms: u64, finished: Finished, effect: Effect) {
         let generation = |restore: &UnderWay| restore.as_ref().map(|restore| restore.generation());
         let before = generation(&self.read().position.restore);
         let given_up = before.filter(|before| generation(&effect.restore) != Some(*before));
-        // Nothing of it may be deleted before metadata that does not name it is written.
+        // Lock out the flusher. It must not delete an aborted restore's records before it has
+        // written metadata that no longer refers to them.
         let _flusher = given_up.map(|_| self.flush_turn());
         let mut memory = self.write();
         if let Some(generation) = given_up {
@@ -170,8 +176,8 @@ impl Shared {
         memory.remember_checkpoint();
     }
 
-    /// Makes a staged generation the state, in one step. Its metadata is written by the next
-    /// flush, and nothing of what it replaces is deleted before.
+    /// Atomically makes a restored generation the live state. The next flush writes its metadata,
+    /// and only then deletes the old generation.
     fn install_replacement(
         &self,
         id: LogId,
@@ -197,7 +203,7 @@ impl Shared {
         memory.remember_checkpoint();
     }
 
-    /// Moves on over an entry that changes no record.
+    /// Advances past an entry that changes no record.
     fn advance(&self, id: LogId, membership: Option<StoredMembership>) {
         let mut memory = self.write();
         memory.position.log_id = Some(id);
@@ -209,7 +215,8 @@ impl Shared {
     }
 }
 
-/// A version that knows the format stages what this one cannot read.
+/// Whether the command starts restoring a backup of a newer format. A newer replica would accept
+/// it, so rejecting it here would make the replicas diverge.
 fn restores_later_format(command: &Command) -> bool {
     let kind = command.cluster.as_ref().and_then(|change| change.kind.as_ref());
     let Some(ClusterKind::RestoreBegin(begin)) = kind else { return false };
@@ -247,8 +254,8 @@ fn execute(
     Ok(Outcome::Applied { revision: changes.revision() })
 }
 
-/// Decodes a command and nothing else: a field of a later version is skipped by the decoder, so
-/// what was read would encode shorter than what was there.
+/// Decodes a command and rejects unknown fields. The decoder skips such fields, so they show as a
+/// re-encoded length that is shorter than the input.
 fn decode(bytes: &Bytes) -> Result<Command, String> {
     let command = Command::decode(bytes.clone()).map_err(|error| error.to_string())?;
     if command.encoded_len() != bytes.len() {

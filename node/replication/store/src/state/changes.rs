@@ -1,4 +1,4 @@
-//! What one entry changes, gathered before any of it shows.
+//! Buffers one entry's changes until they are installed together.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
@@ -12,7 +12,7 @@ use super::revisions::Revisions;
 use super::shared::Shared;
 use super::types::StateError;
 
-/// The records an entry has looked at, as they were and as it leaves them.
+/// The records that an entry has read or written, with their versions before and after it.
 pub(crate) struct Changes<'a> {
     shared: &'a Shared,
     revision: u64,
@@ -22,12 +22,12 @@ pub(crate) struct Changes<'a> {
 pub(crate) struct Change {
     pub(crate) before: Option<Record>,
     pub(crate) after: Option<Record>,
-    /// Whether the entry wrote it; a record that was only looked at is not a change.
+    /// False if the entry only read the record.
     written: bool,
 }
 
 impl<'a> Changes<'a> {
-    /// **Only in the applier's turn.**
+    /// **The caller must hold the apply lock.**
     pub(crate) fn new(shared: &'a Shared, revision: u64) -> Self {
         Self { shared, revision, records: BTreeMap::new() }
     }
@@ -37,12 +37,12 @@ impl<'a> Changes<'a> {
         self.revision
     }
 
-    /// A record with what this entry changed so far.
+    /// Reads a record, including this entry's earlier writes.
     pub(crate) fn get(&mut self, key: &Bytes) -> Result<Option<&Record>, StateError> {
         Ok(self.slot(key)?.after.as_ref())
     }
 
-    /// Writes a record at this entry's revision; true where it was absent.
+    /// Writes a record at this entry's revision. Returns true if it is new.
     pub(crate) fn put(&mut self, key: &Bytes, value: Bytes) -> Result<bool, StateError> {
         let record = Record { revision: self.revision, value };
         let change = self.slot(key)?;
@@ -50,14 +50,14 @@ impl<'a> Changes<'a> {
         Ok(change.after.replace(record).is_none())
     }
 
-    /// Deletes a record; true where it was present.
+    /// Deletes a record. Returns true if it existed.
     pub(crate) fn delete(&mut self, key: &Bytes) -> Result<bool, StateError> {
         let change = self.slot(key)?;
         change.written = true;
         Ok(change.after.take().is_some())
     }
 
-    /// At most `limit` keys of a range as they stood **before** this entry, in order.
+    /// Up to `limit` keys in `range`, in order. This entry's own changes are **not** reflected.
     pub(crate) fn scan(
         &self,
         range: &Range<Bytes>,
@@ -75,8 +75,8 @@ impl<'a> Changes<'a> {
         Ok(keys)
     }
 
-    /// The changes in key order, with the hash and the number of records after them, and what
-    /// they add to the sum of the records below `scrubbed`. Tells `revisions` of them.
+    /// Collects the changes in key order, updates the state hash and record count, and updates the
+    /// revision cache. `scrubbed` is the cursor of the running scrub, if any.
     pub(crate) fn finish(
         self,
         revisions: &mut Revisions,
@@ -127,14 +127,14 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// What [`Changes::finish`] worked out.
+/// An entry's changes, with the state hash and record count after them.
 pub(crate) struct Finished {
     pub(crate) changed: Vec<(Bytes, Change)>,
     pub(crate) hash: SetHash,
     pub(crate) count: u64,
-    /// What the changes add to the sum of the records that a scrub has behind it.
+    /// The change to the hash of the records that the running scrub has already passed.
     pub(crate) below: SetHash,
 }
 
-/// A scan for one key reads on over a few that were deleted.
+/// Minimum page size, so that a scan for one key skips several deleted keys per page.
 const PAGE_MIN: usize = 16;

@@ -1,4 +1,4 @@
-//! What a cluster change does: a recovery, and the steps of a restore.
+//! Applies cluster changes: a quorum recovery, and the steps of a restore.
 
 use std::sync::Arc;
 
@@ -18,20 +18,20 @@ use crate::v1::{
     ClusterChange, EpochChange, LogId, Recovered, RestoreBegin, RestoreChunk, RestoreCommit,
 };
 
-/// What an entry leaves beside the records it changed.
+/// The results of an entry other than its changed records.
 pub(crate) struct Effect {
     pub(crate) outcome: Outcome,
-    /// The restore under way after it.
+    /// The restore in progress after the entry.
     pub(crate) restore: UnderWay,
-    /// Whether one of the core's rows may be among the changed.
+    /// Whether the entry may have written one of the core's rows, such as the mount table.
     pub(crate) writes_core: bool,
-    /// The epoch it raised the cluster to.
+    /// The new epoch, if the entry raised it.
     pub(crate) epoch: Option<u64>,
-    /// What takes the place of every record, changed ones included.
+    /// Set if the entry replaces the whole state. Its other changes are then discarded.
     pub(crate) replacement: Option<Replacement>,
 }
 
-/// A staged generation that becomes the state, with a record of the epochs that is not staged.
+/// A restored generation that becomes the live state. The epoch record is added separately.
 pub(crate) struct Replacement {
     pub(crate) generation: Generation,
     pub(crate) hash: SetHash,
@@ -49,18 +49,18 @@ impl Effect {
     }
 }
 
-/// A cluster change at work.
+/// The context for applying one cluster change.
 pub(crate) struct ClusterStep<'a, 'b> {
     pub(crate) shared: &'a Shared,
     pub(crate) changes: &'a mut Changes<'b>,
     pub(crate) id: LogId,
     pub(crate) now_ms: u64,
-    /// The restore under way before it.
+    /// The restore in progress before the entry.
     pub(crate) restore: UnderWay,
 }
 
 impl ClusterStep<'_, '_> {
-    /// **The change keeps the limits of its kind.**
+    /// **The change must have passed [`validate`](super::validate).**
     pub(crate) fn run(self, change: &ClusterChange) -> Result<Effect, StateError> {
         match &change.kind {
             None => Ok(Effect::only(Outcome::ConditionFailed, self.restore)),
@@ -141,7 +141,7 @@ impl ClusterStep<'_, '_> {
         self.restore.as_deref().filter(|restore| restore.restore_id == *restore_id)
     }
 
-    /// Another restore, if there is one, goes on.
+    /// Rejects a step with the wrong restore ID. The restore in progress, if any, continues.
     fn failed(self) -> Effect {
         Effect::only(Outcome::RestoreFailed, self.restore)
     }

@@ -1,10 +1,9 @@
-//! A state in a directory of its own, opened so that damage cannot keep a node from starting.
+//! Opens the state machine's directory so that corruption cannot prevent a node from starting.
 //!
-//! Damaged files can make an engine panic, which ends the process where panics abort, or hang for ever.
-//! So a marker stands in the directory while it is opened and scanned, and a watchdog ends the
-//! process where that takes too long. A start that finds the marker knows that the one before never
-//! got through. Then, as after any other failure, the directory is set aside and an empty state
-//! takes its place: it is derived, snapshot and log hold everything it held.
+//! Corrupt files can make an engine panic or hang. A marker file therefore exists while the state
+//! is opened and verified, and a watchdog exits the process if that takes too long. If a start
+//! finds the marker, the previous start failed there. In that case, as after any other failure, the
+//! directory is moved aside and replaced by an empty state. A snapshot and the log rebuild it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -17,22 +16,23 @@ use super::engine::EngineError;
 use super::types::{StateConfig, StateError};
 use super::{EngineKind, State};
 
-/// What was done about a state that could not be opened: it begins empty.
+/// Reports that the stored state could not be opened and was replaced by an empty one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rebuilt {
-    /// Why it could not be opened.
+    /// Why the state could not be opened.
     pub because: String,
-    /// Where its files are now. The next state that is set aside replaces them.
+    /// Where the old files were moved. The next rebuild overwrites them.
     pub set_aside: PathBuf,
 }
 
-/// Opens the state in `directory`, or an empty one where there is none. One that is damaged, that
-/// another engine kept, or whose opening ended the process the last time, is set aside as
-/// `<directory>.damaged`, and an empty one takes its place. An opening that hangs ends the process. Of
-/// its pages it keeps up to `cache_bytes` in memory.
+/// Opens or creates the state in `directory`, with a page cache of up to `cache_bytes`.
+///
+/// The directory is renamed to `<directory>.damaged` and replaced by an empty state if it is
+/// corrupt, belongs to another engine, or crashed the previous start. If opening hangs, the process
+/// exits.
 ///
 /// # Errors
-/// Where not even an empty state can be made there; what stood there stays then.
+/// If an empty state cannot be created either. The original directory is then left in place.
 pub fn open_directory(
     directory: &Path,
     kind: EngineKind,
@@ -67,7 +67,7 @@ fn open_or_set_aside<T>(
     match open_marked(directory, &open).map_err(StateError::from).flatten() {
         Ok(opened) => Ok((opened, Some(Rebuilt { because, set_aside }))),
         Err(error) => {
-            // The place is at fault (a full disk, say), and not what stood there.
+            // An empty state fails too, so the cause is the file system, such as a full disk.
             remove_directory(directory)?;
             move_directory(&set_aside, directory)?;
             Err(error)
@@ -75,8 +75,8 @@ fn open_or_set_aside<T>(
     }
 }
 
-/// Opens with the marker in place. It stays only where `open` never returns. The outer error is
-/// one of the place, and says nothing about the state.
+/// Calls `open` while the marker exists. The marker remains only if `open` never returns. The outer
+/// error concerns the file system and does not imply that the state is corrupt.
 fn open_marked<T>(
     directory: &Path,
     open: impl Fn() -> Result<T, StateError>,
@@ -112,14 +112,14 @@ fn parent(directory: &Path) -> &Path {
     directory.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
 }
 
-/// How long opening and scanning may take: forty times longer than a good disk was seen to need.
+/// The timeout for opening and verifying the state: 40 times what a healthy disk needed.
 fn opening_time_max(directory: &Path) -> Duration {
     let files = fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
     OPENING_TIME_MIN + Duration::from_secs(bytes / SCANNED_BYTES_PER_S_MIN)
 }
 
-/// Calls `expired` once `limit` has passed, unless what is returned is dropped before.
+/// Calls `expired` after `limit`, unless the returned guard is dropped first.
 fn watch(limit: Duration, expired: impl FnOnce() + Send + 'static) -> io::Result<Sender<()>> {
     let (watchdog, dropped) = mpsc::channel::<()>();
     std::thread::Builder::new().name("state-watchdog".to_owned()).spawn(move || {
@@ -143,7 +143,7 @@ impl From<io::Error> for StateError {
     }
 }
 
-/// In the directory while it is opened; engines leave files that they do not know alone.
+/// This file exists while the state is being opened. Engines ignore files that they do not know.
 const MARKER: &str = "opening";
 const OPENING_TIME_MIN: Duration = Duration::from_secs(120);
 const SCANNED_BYTES_PER_S_MIN: u64 = 4 << 20;

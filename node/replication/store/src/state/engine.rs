@@ -1,4 +1,4 @@
-//! The port to an ordered map that keeps the state on disk.
+//! The interface to the ordered key-value store that holds the state on disk.
 
 #[cfg(test)]
 pub(super) mod interrupted;
@@ -19,24 +19,23 @@ use bytes::Bytes;
 use self::redb::RedbEngine;
 use self::sled::SledEngine;
 
-/// Pairs to write; a value of none deletes.
+/// Key-value pairs to write. A value of `None` deletes the key.
 pub type Writes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
-/// The port to an ordered map that may lose, tear or roll back what was not flushed.
+/// An ordered key-value store that may lose, tear or roll back unflushed writes.
 ///
-/// Implementations: [`RedbEngine`] and [`SledEngine`], and `MemoryEngine` for
-/// simulation.
+/// It is implemented by [`RedbEngine`], [`SledEngine`] and, for the simulator, `MemoryEngine`.
 pub trait StateEngine: Send + Sync + 'static {
     /// The value of a key.
     ///
     /// # Errors
-    /// Where the engine cannot read.
+    /// If the engine cannot read.
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
     /// At most `limit` pairs with `from <= key < to`, ascending.
     ///
     /// # Errors
-    /// Where the engine cannot read.
+    /// If the engine cannot read.
     #[expect(clippy::type_complexity, reason = "pairs of key and value")]
     fn range(
         &self,
@@ -45,21 +44,20 @@ pub trait StateEngine: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<(Vec<u8>, Vec<u8>)>, EngineError>;
 
-    /// Applies all of `writes` (None deletes) as one batch: a crash leaves all of it or none, and a reader may see
-    /// some of it until this returns.
+    /// Applies `writes` as one batch, which is atomic across a process crash. Concurrent readers
+    /// may see part of it until this returns.
     ///
     /// # Errors
-    /// Where the engine cannot write; what it holds then is unknown.
+    /// If the engine cannot write. Its contents are then unknown.
     fn write(&self, writes: Writes) -> Result<(), EngineError>;
 
-    /// How much one batch is meant to write. More costs less for each pair, and whoever waits for the
-    /// batch waits longer.
+    /// The target size of a batch. Larger batches cost less per pair, but block waiters longer.
     fn batch_bytes(&self) -> usize {
         BATCH_BYTES
     }
 
-    /// As [`StateEngine::write`] for many pairs of which nothing counts before metadata names it:
-    /// in several batches.
+    /// Like [`StateEngine::write`], but in several batches and so not atomic. Use it for bulk data
+    /// that no metadata refers to yet.
     ///
     /// # Errors
     /// As [`StateEngine::write`].
@@ -80,66 +78,65 @@ pub trait StateEngine: Send + Sync + 'static {
         self.pace()
     }
 
-    /// Lets the disk catch up where it is far behind: the log has to get through to it, too. Promises
-    /// nothing of what is there after a power cut.
+    /// Throttles the writer until the disk has caught up, so that a backlog does not delay the Raft
+    /// log's syncs. It guarantees no durability.
     ///
     /// # Errors
-    /// Where the engine cannot write.
+    /// If the engine cannot write.
     fn pace(&self) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// Asks for what was written to reach the disk.
+    /// Requests that earlier writes reach the disk.
     ///
     /// # Errors
-    /// Where the engine cannot write.
+    /// If the engine cannot write.
     fn flush(&self) -> Result<(), EngineError>;
 
-    /// Checks the next part of what lies on the disk, and not of what is cached of it: about
-    /// `bytes_max`, going on where the last call ended. An engine without files has nothing to
-    /// check.
+    /// Verifies about `bytes_max` of the engine's files, bypassing caches. Each call continues
+    /// where the last one ended. An engine without files has nothing to verify.
     ///
     /// # Errors
-    /// Where the engine cannot read.
+    /// If the engine cannot read.
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
         let _ = bytes_max;
         Ok(Verified::Whole)
     }
 
-    /// Whether anything that was read since it was opened turned out not to be what was written, by
-    /// the engine's own checks. Then nothing that it holds is to be trusted at the next start.
+    /// Whether the engine's own checks have detected corruption since it was opened. If so, the
+    /// next start must not trust its contents.
     fn is_corrupted(&self) -> bool {
         false
     }
 
-    /// Forgets everything.
+    /// Deletes all data.
     ///
     /// # Errors
-    /// Where the engine cannot write.
+    /// If the engine cannot write.
     fn clear(&self) -> Result<(), EngineError>;
 
-    /// What it takes on disk.
+    /// The engine's size on disk.
     fn size_bytes(&self) -> u64;
 }
 
-/// The library that keeps a node's state on disk. Nodes of one cluster may have different ones.
+/// The storage engine for a node's state. Nodes of one cluster may use different engines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum EngineKind {
-    /// A B-tree that keeps to the memory it is given.
+    /// redb, a B-tree whose memory use is bounded by its cache size.
     #[default]
     Redb,
-    /// Its memory grows with the state.
+    /// sled, whose memory use grows with the state.
     Sled,
 }
 
 impl EngineKind {
-    /// Whose files a state's directory holds.
+    /// The engine whose files are in `directory`, if any.
     #[must_use]
     pub fn found_in(directory: &Path) -> Option<Self> {
         [Self::Redb, Self::Sled].into_iter().find(|kind| directory.join(kind.file()).exists())
     }
 
-    /// Where it keeps what it is given.
+    /// The name of the engine's main file.
     pub(super) fn file(self) -> &'static str {
         match self {
             Self::Redb => redb::FILE,
@@ -147,7 +144,7 @@ impl EngineKind {
         }
     }
 
-    /// Opens or makes a database in `directory`, which keeps up to `cache_bytes` of its pages in memory.
+    /// Opens or creates a database in `directory`, with a page cache of up to `cache_bytes`.
     pub(super) fn open(
         self,
         directory: &Path,
@@ -163,23 +160,23 @@ impl EngineKind {
     }
 }
 
-/// Little enough for every engine.
+/// The default batch size, which is small enough for every engine.
 const BATCH_BYTES: usize = 128 << 10;
-/// What a pair counts for at least: a deletion takes few bytes, and time all the same.
+/// Minimum weight of a pair in a batch. A deletion has few bytes, but still takes time.
 const PAIR_BYTES: usize = 512;
 
-/// What [`StateEngine::verify`] came to.
+/// The result of one [`StateEngine::verify`] step.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Verified {
-    /// Nothing wrong yet; there is more.
+    /// No corruption so far, and more remains to be verified.
     More,
-    /// Everything was checked once.
+    /// A full pass has completed without finding corruption.
     Whole,
-    /// This is not what was written.
+    /// Corruption was found, as described.
     Damaged(String),
 }
 
-/// An engine's failure, as text: no caller can tell engines apart.
+/// An engine failure. It is only a message, so callers do not depend on a specific engine.
 #[derive(Debug, thiserror::Error)]
 #[error("state engine: {0}; free disk space or rebuild the state")]
 pub struct EngineError(pub String);

@@ -1,8 +1,8 @@
-//! The cluster's epoch: which of its histories this is.
+//! The cluster's epoch, which distinguishes histories before and after a restore or quorum
+//! recovery.
 //!
-//! It rises where history does not simply go on, by the recovery of a lost quorum or a restore.
-//! The record is one of the state, so every replica and every snapshot agree on it, and nodes of
-//! an older epoch can be told apart and kept out.
+//! Each of those events raises the epoch. It is stored as a record of the state, so all replicas
+//! and snapshots agree on it, and nodes from an older epoch can be detected and fenced.
 
 use bytes::Bytes;
 use prost::Message;
@@ -14,35 +14,35 @@ use super::record::{Generation, Record};
 use super::types::StateError;
 use crate::v1::{EpochChange, EpochRecord};
 
-/// The epoch a cluster begins with; it has no record.
+/// A new cluster's epoch. No epoch record exists until the first change.
 pub(crate) const EPOCH_FIRST: u64 = 1;
-/// Changes that the record keeps, the newest ones.
+/// How many of the newest epoch changes are kept.
 pub const EPOCH_CHANGES_MAX: usize = 64;
 
-/// The epoch of a generation of records.
+/// Reads the epoch stored in a generation.
 pub(crate) fn load(engine: &dyn StateEngine, generation: Generation) -> Result<u64, StateError> {
     let record = generation.load(engine, &key::epoch())?;
     Ok(newest(&decode(record.as_ref())?))
 }
 
-/// The record as an entry finds it.
+/// Reads the epoch record while an entry is applied.
 pub(crate) fn present(changes: &mut Changes<'_>) -> Result<EpochRecord, StateError> {
     decode(changes.get(&key::epoch())?)
 }
 
-/// The record of these bytes; of none before the first change.
+/// Decodes the epoch record. An absent record has no changes.
 pub(crate) fn decode(record: Option<&Record>) -> Result<EpochRecord, StateError> {
     let Some(record) = record else { return Ok(EpochRecord::default()) };
     EpochRecord::decode(record.value.clone())
         .map_err(|_| StateError::Damaged("the record of the epochs is malformed".into()))
 }
 
-/// The epoch in force.
+/// The current epoch.
 pub(crate) fn newest(record: &EpochRecord) -> u64 {
     record.changes.last().map_or(EPOCH_FIRST, |change| change.epoch)
 }
 
-/// The record's value with one change more.
+/// Appends a change to the epoch record and returns its new encoding.
 pub(crate) fn raised(mut record: EpochRecord, change: EpochChange) -> Bytes {
     record.changes.push(change);
     let excess = record.changes.len().saturating_sub(EPOCH_CHANGES_MAX);

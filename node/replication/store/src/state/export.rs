@@ -1,8 +1,8 @@
-//! A consistent copy of the state, read while applies go on.
+//! Exports a consistent copy of the state while entries continue to be applied.
 //!
-//! An export is a view of every record in key order. The chunks' digests form a chain:
-//! `digest(n) = SHA-256(digest(n - 1) ‖ record ‖ …)`, each record encoded with its length before
-//! it, and 32 zero bytes before the first.
+//! An export reads every record from one view, in key order. Its chunks form a hash chain:
+//! `digest(n) = SHA-256(digest(n - 1) ‖ record ‖ …)`. Each record is length-prefixed, and the chain
+//! starts with 32 zero bytes.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -25,22 +25,22 @@ pub struct Export {
     shared: Arc<Shared>,
     view: View,
     header: SnapshotHeader,
-    /// What is not read yet; none at the end.
+    /// The keys that remain to be read. `None` at the end.
     rest: Option<Range<Bytes>>,
     ready: VecDeque<(Bytes, Found)>,
     number: u64,
     digest: ChunkDigest,
-    /// The applier's next one: whoever meets every key fills it on the way.
+    /// The next key filter. An export visits every key, so it fills the filter as a side effect.
     filter: Arc<KeyFilter>,
 }
 
-/// The digest of a chunk, in the chain of its snapshot.
+/// A chunk's digest in its snapshot's hash chain.
 pub type ChunkDigest = [u8; 32];
 
-/// What stands before the first chunk's digest in the chain.
+/// The initial value of the hash chain, before the first chunk.
 pub const CHUNK_DIGEST_FIRST: ChunkDigest = [0; 32];
 
-/// The digest of a chunk with these records after a chunk with the digest `previous`.
+/// The digest of a chunk with these records, given the previous chunk's digest.
 #[must_use]
 pub fn derive_chunk_digest(previous: &ChunkDigest, records: &[SnapshotRecord]) -> ChunkDigest {
     let mut context = digest::Context::new(&digest::SHA256);
@@ -58,7 +58,7 @@ pub fn derive_chunk_digest(previous: &ChunkDigest, records: &[SnapshotRecord]) -
 
 impl Export {
     pub(crate) fn begin(shared: &Arc<Shared>) -> Result<Self, StateError> {
-        // No entry may come between the view and the header that describes it.
+        // Block applies, so that the view and the header describe the same revision.
         let _applier = shared.apply_turn();
         if shared.read().position.restore.is_some() {
             return Err(StateError::Restoring);
@@ -91,17 +91,17 @@ impl Export {
         })
     }
 
-    /// `cluster_id` and `snapshot_id` are left empty for the caller to fill.
+    /// The snapshot's header. The caller must fill in `cluster_id` and `snapshot_id`.
     #[must_use]
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
-    /// The next chunk (about 256 KiB), None at the end.
+    /// The next chunk of about 256 KiB, or `None` at the end.
     ///
     /// # Errors
-    /// [`StateError::ViewExpired`] where applies overtook the copy by more than the undo's bound:
-    /// begin a new one. Otherwise where the engine cannot read what was written.
+    /// [`StateError::ViewExpired`] if the export's view has expired, in which case start a new
+    /// export. Otherwise an engine read error or corruption.
     pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, StateError> {
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -125,7 +125,8 @@ impl Export {
         while self.ready.is_empty()
             && let Some(range) = &self.rest
         {
-            // What cannot be read stays in the rest: an error must not look like the end.
+            // Advance `rest` only after a successful read, so that an error does not look like the
+            // end.
             let page = self.view.page(range, PAGE_RECORDS)?;
             self.ready.extend(page.found);
             self.rest = page.next.map(|next| next..range.end.clone());
@@ -139,5 +140,5 @@ impl Export {
 
 /// A chunk is closed once its records take this much.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Records per page: at most half a megabyte of heads in memory.
+/// Records per page. Their heads take at most 512 KiB of memory.
 const PAGE_RECORDS: usize = 128;

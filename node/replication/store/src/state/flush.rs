@@ -1,7 +1,7 @@
-//! Moves what was applied to the engine, in batches that end at an entry boundary.
+//! Flushes the overlay to the engine, in batches that end at entry boundaries.
 //!
-//! A batch carries the metadata of its boundary, so wherever a crash leaves the engine between two
-//! batches it says which entry it stands at, and Raft replays the rest.
+//! Each batch includes the metadata of its last entry. After a crash, the engine therefore knows
+//! which entry it reflects, and Raft replays the rest.
 
 use super::engine::Writes;
 use super::overlay::Frozen;
@@ -11,21 +11,21 @@ use super::types::StateError;
 use super::undo::Undo;
 
 impl Shared {
-    /// Moves everything applied so far; true where a whole batch was applied meanwhile, or where
-    /// remains of a replaced state or an ended copy are left to delete.
+    /// Flushes the whole overlay. Returns true if more work is ready: a new full batch, or garbage
+    /// from a replaced state or a finished export.
     pub(crate) fn flush(&self) -> Result<bool, StateError> {
         let mut turn = self.flush_turn();
         let batches = turn.batches_since_sync;
         self.flush_in(&mut turn)?;
-        // No further batch may come to bring the next sync about.
+        // The state is idle, so sync now instead of waiting for more batches.
         if batches > 0 && batches == turn.batches_since_sync {
             self.sync(&mut turn)?;
         }
         self.clear_up(&mut turn)
     }
 
-    /// As [`Self::flush`], but moves the oldest batch alone, unless something is left to delete: the
-    /// metadata of every batch but the newest may still name it.
+    /// Like [`Self::flush`], but writes only the oldest batch. If there is garbage to delete, it
+    /// writes all batches, because an older batch's metadata may still refer to that garbage.
     pub(crate) fn flush_batch(&self) -> Result<bool, StateError> {
         let mut turn = self.flush_turn();
         if self.read().garbage {
@@ -36,14 +36,14 @@ impl Shared {
         self.clear_up(&mut turn)
     }
 
-    /// The flush of an applier that filled the overlay: one batch, no clearing up.
+    /// Flushes one batch from the apply thread when the overlay is full. Skips maintenance.
     pub(crate) fn flush_inline(&self) -> Result<(), StateError> {
         let bytes_max = self.config.overlay_bytes_max;
         let turn = self.flush_turn_while(|memory| memory.overlay.bytes() >= bytes_max);
         turn.map_or(Ok(()), |mut turn| self.flush_oldest(&mut turn))
     }
 
-    /// Moves the oldest batch; where none is closed yet, what there is.
+    /// Writes the oldest frozen batch, or the active layer if none is frozen.
     fn flush_oldest(&self, turn: &mut FlushTurn) -> Result<(), StateError> {
         let frozen = {
             let mut memory = self.write();
@@ -55,7 +55,8 @@ impl Shared {
         frozen.map_or(Ok(()), |frozen| self.write_frozen(turn, &frozen))
     }
 
-    /// What a flusher does beside moving batches; true where it should be called again at once.
+    /// Runs a step of maintenance: spilling, garbage collection, syncing and pruning. Returns true
+    /// if more work is ready.
     fn clear_up(&self, turn: &mut FlushTurn) -> Result<bool, StateError> {
         let spilled = self.spill(Undo::is_half_full)?;
         let swept = self.sweep_garbage()?;
@@ -73,7 +74,7 @@ impl Shared {
         Ok(())
     }
 
-    /// The spill of an applier that filled the undo: until there is room.
+    /// Spills before-images from the apply thread until the undo buffer has room.
     pub(crate) fn spill_inline(&self) -> Result<(), StateError> {
         let Some(_turn) = self.flush_turn_while(|memory| memory.undo.must_spill()) else {
             return Ok(());
@@ -82,8 +83,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Moves everything applied and syncs, then marks the state as closed in good order. One that
-    /// turned out to be corrupted is in none, whatever is written to it.
+    /// Flushes and syncs everything, then records a clean shutdown. A corrupt state is never marked
+    /// clean, because the next start would skip verifying it.
     pub(crate) fn close(&self) -> Result<(), StateError> {
         if self.engine.is_corrupted() {
             return Err(StateError::Damaged(
@@ -102,7 +103,7 @@ impl Shared {
         self.write_meta(&meta)
     }
 
-    /// Writes metadata alone and syncs it.
+    /// Writes and syncs only the metadata.
     pub(crate) fn write_meta(&self, meta: &Meta) -> Result<(), StateError> {
         let mut writes = Writes::new();
         meta.write(&mut writes);
@@ -111,7 +112,7 @@ impl Shared {
     }
 
     pub(crate) fn flush_in(&self, turn: &mut FlushTurn) -> Result<(), StateError> {
-        // Batches that wait go first: the active layer builds on them.
+        // Earlier frozen batches must be written first, because the active layer builds on them.
         let until = {
             let mut memory = self.write();
             memory.freeze();
@@ -123,7 +124,8 @@ impl Shared {
                 return Ok(());
             };
             self.write_frozen(turn, &frozen)?;
-            // Applies go on meanwhile, and would else wait for all of these batches.
+            // Spill between batches. Otherwise concurrent applies could fill the undo buffer and
+            // wait for the whole flush.
             self.spill(Undo::is_half_full)?;
         }
     }
@@ -140,10 +142,10 @@ impl Shared {
         Ok(())
     }
 
-    /// Moves before-images that an open copy needs to the engine, in a generation of their own,
-    /// where `wanted` says so of the undo: however long the copy takes and whatever is written
-    /// meanwhile, it comes to an end in bounded memory. True where some were moved. **In the
-    /// flusher's turn.**
+    /// If `wanted` is true of the undo buffer, moves some of an export's before-images to a spill
+    /// generation in the engine. An export thus completes in bounded memory, however much is
+    /// written concurrently. Returns true if any were moved. **The caller must hold the flush
+    /// lock.**
     fn spill(&self, wanted: fn(&Undo) -> bool) -> Result<bool, StateError> {
         if !wanted(&self.read().undo) {
             return Ok(false);
@@ -164,7 +166,7 @@ impl Shared {
         Ok(is_open)
     }
 
-    /// A generation for before-images with nothing in it.
+    /// Finds an unused, empty spill generation.
     fn free_slot(&self) -> Result<Option<Generation>, StateError> {
         let taken = self.read().undo.slots();
         for number in SLOT_FIRST..=SLOT_LAST {
@@ -177,10 +179,10 @@ impl Shared {
         Ok(None)
     }
 
-    /// Deletes one batch of a generation that is neither in force nor being filled; true where
-    /// there was one.
+    /// Deletes one batch from a generation that is not live, staged or used for spilling. Returns
+    /// true if it deleted anything.
     pub(crate) fn sweep_garbage(&self) -> Result<bool, StateError> {
-        // Imports begin and end in the flusher's turn, so what is kept stays so.
+        // Imports start and end under the flush lock, so this set stays valid during the deletion.
         let kept = {
             let memory = self.read();
             if !memory.garbage {
@@ -206,7 +208,7 @@ impl Shared {
 
 /// Batches between two syncs: about a second's worth.
 const SYNC_BATCHES: u32 = 64;
-/// Before-images moved to the engine at once, by their bytes.
+/// Bytes of before-images per spill.
 const SPILL_BYTES: usize = 1 << 20;
-/// Pairs deleted at once of a state that was replaced.
+/// Pairs deleted per step of garbage collection.
 const GARBAGE_BATCH: usize = 1_024;

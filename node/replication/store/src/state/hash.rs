@@ -1,19 +1,19 @@
 //! The state hash: an order-independent hash of a set of records.
 //!
-//! `value = Σ SHA-512(label ‖ len32(key) ‖ key ‖ revision64 ‖ value) mod 2^512`, integers
-//! big-endian, the sum's limbs and each digest read as little-endian. A sum can be kept up to date
-//! record by record, whatever the order, and equal sets have equal sums.
+//! `value = Σ SHA-512(label ‖ len32(key) ‖ key ‖ revision64 ‖ value) mod 2^512`. The integers in a
+//! record are big-endian. Each digest and the sum are little-endian. The sum can be updated one
+//! record at a time in any order, and equal sets have equal sums.
 //!
-//! It finds what replicas and disks do wrong: lost, torn, stale or differing records collide with
-//! probability 2^-512. It is no proof against who may make up records at will: a set with a given
-//! sum is a generalised-birthday problem, about 2^45 steps and as much memory at 512 bits
-//! (D. Wagner, CRYPTO 2002). The barrier's authenticated encryption stands against those.
+//! It detects accidental faults: lost, torn, stale or diverging records collide with probability
+//! 2^-512. It does not resist an attacker who chooses records. Finding a set with a given sum is a
+//! generalized birthday problem, which takes about 2^45 time and memory at 512 bits (D. Wagner,
+//! CRYPTO 2002). The barrier's authenticated encryption protects against such attackers.
 
 use ring::digest;
 
 use crate::v1::SnapshotRecord;
 
-/// An order-independent hash of everything a snapshot carries.
+/// An order-independent hash of all records of the state.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct StateHash(pub [u8; 64]);
 
@@ -23,7 +23,7 @@ impl Default for StateHash {
     }
 }
 
-/// A running [`StateHash`].
+/// An incrementally updated [`StateHash`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct SetHash {
     /// The sum, least significant limb first.
@@ -31,7 +31,7 @@ pub struct SetHash {
 }
 
 impl SetHash {
-    /// The hash as it was stored.
+    /// Resumes from a stored hash.
     #[must_use]
     pub fn from_value(value: &StateHash) -> Self {
         Self { limbs: limbs(&value.0) }
@@ -58,7 +58,7 @@ impl SetHash {
         Self { limbs: derive_term(key, revision, value) }
     }
 
-    /// Adds the records of a set that shares none with this one.
+    /// Adds the records of a disjoint set.
     pub fn plus(&mut self, other: &Self) {
         let mut carry = false;
         for (sum, term) in self.limbs.iter_mut().zip(other.limbs) {
@@ -74,7 +74,7 @@ impl SetHash {
         self.minus(&Self::of(key, revision, value));
     }
 
-    /// Removes the records of a set that is part of this one.
+    /// Removes the records of a subset.
     pub fn minus(&mut self, other: &Self) {
         let mut borrow = false;
         for (sum, term) in self.limbs.iter_mut().zip(other.limbs) {
@@ -85,7 +85,7 @@ impl SetHash {
         }
     }
 
-    /// Adds a record as snapshots carry it.
+    /// Adds a snapshot's record.
     pub fn add_record(&mut self, record: &SnapshotRecord) {
         self.add(&record.key, record.revision, &record.value);
     }

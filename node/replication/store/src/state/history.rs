@@ -13,7 +13,7 @@ use super::record::Record;
 use super::types::{Row, StateError};
 use super::view::View;
 
-/// Which events are stored. Tags are never reused.
+/// The range of stored events. Tags are never reused.
 #[derive(Message)]
 struct Bounds {
     /// The sequence number of the oldest event.

@@ -1,9 +1,8 @@
-//! Replaces the state by a snapshot.
+//! Replaces the state with a snapshot.
 //!
-//! Chunks are staged in a generation of their own beside the state in force, so memory stays
-//! bounded and a crash, an error or a change of mind leaves the old state as it was. Once
-//! everything is verified one small write of metadata switches over; the old generation is deleted
-//! by later flushes.
+//! Chunks are staged in a separate generation (a key prefix in the engine) beside the live state.
+//! Memory stays bounded, and a crash, error or cancellation leaves the live state unchanged. After
+//! verification, one metadata write switches generations. Later flushes delete the old one.
 
 use std::sync::Arc;
 
@@ -22,7 +21,7 @@ use super::types::StateError;
 use super::undo::Undo;
 use crate::v1::{SnapshotChunk, SnapshotHeader, SnapshotRecord};
 
-/// A snapshot on its way in. Dropping it leaves the state as it was.
+/// An import in progress. Dropping it leaves the state unchanged.
 pub struct Import {
     shared: Arc<Shared>,
     header: SnapshotHeader,
@@ -32,9 +31,9 @@ pub struct Import {
     next_number: u64,
     digest: ChunkDigest,
     last_key: Bytes,
-    /// The epoch that its records say.
+    /// The epoch according to the imported records.
     epoch: u64,
-    /// The applier's next one.
+    /// The key filter for the imported state.
     filter: Arc<KeyFilter>,
 }
 
@@ -64,7 +63,7 @@ impl Import {
     /// Checks the chunk's number and digest, and stages its records.
     ///
     /// # Errors
-    /// [`StateError::Snapshot`] where the chunk does not follow the one before.
+    /// [`StateError::Snapshot`] if the chunk does not follow the previous one.
     pub fn push(&mut self, chunk: SnapshotChunk) -> Result<(), StateError> {
         if chunk.number != self.next_number {
             let what = format!("received chunk {} instead of {}", chunk.number, self.next_number);
@@ -85,11 +84,11 @@ impl Import {
         Ok(())
     }
 
-    /// Checks count and state hash, then replaces everything. Open views expire.
+    /// Verifies the record count, state hash and epoch, then replaces the state. Open views expire.
     ///
     /// # Errors
-    /// [`StateError::Snapshot`] where the records are not those the header promises; the state is
-    /// as it was then.
+    /// [`StateError::Snapshot`] if the records do not match the header. The state is then
+    /// unchanged.
     pub fn finish(self) -> Result<(), StateError> {
         if self.count != self.header.record_count {
             let what = format!("received {} of {} records", self.count, self.header.record_count);
@@ -126,7 +125,7 @@ impl Import {
     }
 
     fn switch(&self) -> Result<(), StateError> {
-        // Most of it reaches the disk before anyone has to wait.
+        // Flush most of the data before taking the locks that block applies.
         self.shared.engine.flush()?;
         let mut applier = self.shared.apply_turn();
         let _flusher = self.shared.flush_turn();
@@ -139,7 +138,7 @@ impl Import {
             epoch: self.epoch,
             restore: None,
         };
-        // What was staged goes to the disk before the metadata that makes it the state.
+        // The staged records must reach the disk before the metadata that makes them live.
         self.shared.engine.flush()?;
         self.shared.write_meta(&position.meta(self.generation))?;
 

@@ -1,23 +1,22 @@
-//! Logical keys: where each kind of record stands in the state's one ordered space.
+//! Logical keys: the layout of all record types in the state's single ordered key space.
 //!
 //! ```text
 //! 0x01 ‖ directory id (16) ‖ 0x01 ‖ name        row
-//! 0x01 ‖ directory id (16) ‖ 0x02 ‖ name        sub-directory
-//! 0x01 ‖ directory id (16) ‖ 0x03 ‖ name        flat row
+//! 0x01 ‖ directory id (16) ‖ 0x02 ‖ name        subdirectory
+//! 0x01 ‖ directory id (16) ‖ 0x03 ‖ name        flat row, which its directory does not count
 //! 0x02                                          the root directory
 //! 0x03 ‖ session (16)                           session
-//! 0x04 ‖ session (16) ‖ sequence (8)            remembered request
-//! 0x05 ‖ expiry in ms (8) ‖ session (16)        when to look at a session
-//! 0x06 ‖ owner                                  how many sessions an owner has
+//! 0x04 ‖ session (16) ‖ sequence (8)            a request's stored result
+//! 0x05 ‖ expiry in ms (8) ‖ session (16)        session expiry index
+//! 0x06 ‖ owner                                  an owner's session count
 //! 0x07                                          the cluster's epochs
 //! 0x08                                          the bounds of the change history
 //! 0x08 ‖ sequence (8)                           an event of the change history
 //! ```
 //!
-//! The directory id is the first half of
-//! `SHA-256("conclave/directory/1" ‖ len32(segment) ‖ segment ‖ …)` over the directory's path, so
-//! that the children of a directory are contiguous and a deep path costs no more than a shallow
-//! one. Integers are big-endian.
+//! The directory ID is the first half of `SHA-256("conclave/directory/1" ‖ len32(segment) ‖ segment
+//! ‖ …)` over the directory's path. A directory's children are thus contiguous, and a key's length
+//! does not depend on its depth. Integers are big-endian.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -75,7 +74,7 @@ fn encode_path(segments: &[Bytes]) -> Vec<u8> {
     path
 }
 
-/// Whether `path` is what [`encode_path`] makes of these segments.
+/// Whether `path` equals [`encode_path`] of `segments`. It does not allocate.
 fn encodes(path: &[u8], segments: &[Bytes]) -> bool {
     let rest = segments.iter().try_fold(path, |rest, segment| {
         rest.strip_prefix(&(segment.len() as u32).to_be_bytes())?.strip_prefix(&**segment)
@@ -87,15 +86,15 @@ thread_local! {
     static RECENT_IDS: RefCell<RecentIds> = const { RefCell::new(RecentIds(Vec::new())) };
 }
 
-/// What a thread derived lately. Every request reads in the same few directories, and its entry names
-/// them again on every node: hashing their paths each time costs more than finding the rows.
+/// A per-thread cache of directory IDs. Requests use the same few directories, and hashing their
+/// paths each time would cost more than finding the rows.
 struct RecentIds(Vec<Option<(Vec<u8>, DirectoryId)>>);
 
 impl RecentIds {
     fn of(&mut self, segments: &[Bytes]) -> DirectoryId {
         self.0.resize(RECENT_IDS_MAX, None);
-        // Sealed names look random, so the end of the last one says where a path's place is; whichever was
-        // asked for last has it.
+        // Encrypted names look random, so the last name's final bytes select the slot. The latest
+        // lookup replaces the slot's occupant.
         let end = segments.last().and_then(|name| name.last_chunk::<8>());
         let number = end.map_or(0, |end| u64::from_be_bytes(*end));
         let place = &mut self.0[number as usize % RECENT_IDS_MAX];
@@ -113,7 +112,7 @@ impl RecentIds {
     }
 }
 
-/// What stands in a directory.
+/// The type of a directory's child.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum ChildKind {
@@ -127,20 +126,20 @@ pub(crate) fn child_name(key: &Bytes) -> Bytes {
     key.slice(CHILD_PREFIX_BYTES.min(key.len())..)
 }
 
-/// A row's key; none where the path is empty.
+/// A row's logical key. `None` if the path is empty.
 pub(crate) fn row(key: &Key) -> Option<Bytes> {
     row_at(&key.segments, key.flat)
 }
 
-/// The same of a key's parts.
+/// Like [`row`], from a key's fields.
 pub(crate) fn row_at(segments: &[Bytes], flat: bool) -> Option<Bytes> {
     let (name, directory) = segments.split_last()?;
     let kind = if flat { ChildKind::Flat } else { ChildKind::Row };
     Some(DirectoryId::derive(directory).child(kind, name))
 }
 
-/// Whether a write may be to one of the core's rows. All that is known of them here is that their second
-/// segment is of zeros; what has none counts as one.
+/// Whether a write may affect one of the core's rows, such as the mount table. Their second path
+/// segment is all zeros. A path without a second segment is conservatively included.
 pub(crate) fn may_be_of_core(write: &Write) -> bool {
     let segment = write.key.as_ref().and_then(|key| key.segments.get(1));
     segment.is_none_or(|segment| segment.iter().all(|byte| *byte == 0))
@@ -154,12 +153,12 @@ pub(crate) fn directory(segments: &[Bytes]) -> Bytes {
     }
 }
 
-/// Identifies a session; chosen at random by whoever opens it.
+/// Identifies a session. It is chosen at random when the session is opened.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SessionId(pub(crate) [u8; SESSION_ID_BYTES]);
 
 impl SessionId {
-    /// None where `bytes` has another length.
+    /// `None` if `bytes` has the wrong length.
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
     }
@@ -172,11 +171,11 @@ impl SessionId {
         join(SPACE_REQUEST, &[&self.0, &sequence.to_be_bytes()])
     }
 
-    /// The remembered requests from a sequence to before another, or to the last.
+    /// The keys of the stored results with sequence numbers in `from..below`, or in `from..`.
     pub(crate) fn requests(self, from: u64, below: Option<u64>) -> Range<Bytes> {
         let end = match below {
             Some(sequence) => self.request(sequence),
-            // Longer than any key of this session and above all of them.
+            // This bound sorts after every request key of the session.
             None => join(SPACE_REQUEST, &[&self.0, &[0xff; 9]]),
         };
         self.request(from)..end
@@ -192,17 +191,17 @@ pub(crate) fn expiries_until(time_ms: u64) -> Range<Bytes> {
     join(SPACE_EXPIRY, &[])..after_expiry(time_ms)
 }
 
-/// The expiry index from a time on, without it.
+/// The expiry index strictly after a time.
 pub(crate) fn expiries_after(time_ms: u64) -> Range<Bytes> {
     after_expiry(time_ms)..Bytes::from_static(&[SPACE_EXPIRY + 1])
 }
 
-/// Longer than any key of this time and above all of them.
+/// A bound that sorts after every expiry key for `time_ms`.
 fn after_expiry(time_ms: u64) -> Bytes {
     join(SPACE_EXPIRY, &[&time_ms.to_be_bytes(), &[0xff; SESSION_ID_BYTES + 1]])
 }
 
-/// Takes a key of the expiry index apart.
+/// Parses an expiry index key into its time and session.
 pub(crate) fn parse_expiry(key: &[u8]) -> Option<(u64, SessionId)> {
     let (time, session) = key.strip_prefix(&[SPACE_EXPIRY])?.split_at_checked(8)?;
     Some((u64::from_be_bytes(time.try_into().ok()?), SessionId::parse(session)?))
@@ -228,13 +227,13 @@ pub(crate) fn event(sequence: u64) -> Bytes {
     join(SPACE_HISTORY, &[&sequence.to_be_bytes()])
 }
 
-/// Whether a record is one of rows and directories: what a restore brings back.
+/// Whether a key belongs to a row or directory. A restore keeps only those records.
 pub(crate) fn is_of_tree(key: &[u8]) -> bool {
     matches!(key.first(), Some(&(SPACE_TREE | SPACE_ROOT)))
 }
 
-/// Which of so many places is a key's. Keys hold hashes and ciphertext, so any mixture of their bytes
-/// spreads them.
+/// Maps a key to one of `slots` cache slots. Keys consist of hashes and ciphertext, so a CRC
+/// spreads them well enough.
 pub(crate) fn place_of(key: &[u8], places: usize) -> usize {
     crc32fast::hash(key) as usize % places
 }
@@ -244,7 +243,7 @@ pub(crate) fn everything() -> Range<Bytes> {
     Bytes::from_static(&[SPACE_TREE])..Bytes::from_static(&[SPACE_HISTORY + 1])
 }
 
-/// Whether a key could have been made here: what an import checks.
+/// Whether a key has a valid layout. Imports, restores and conditions are checked with it.
 pub(crate) fn is_plausible(key: &[u8]) -> bool {
     let Some((space, rest)) = key.split_first() else { return false };
     match *space {
@@ -288,9 +287,9 @@ const SPACE_OWNER: u8 = 0x06;
 const SPACE_EPOCH: u8 = 0x07;
 const SPACE_HISTORY: u8 = 0x08;
 const DIRECTORY_LABEL: &[u8] = b"conclave/directory/1";
-/// With [`RECENT_PATH_BYTES_MAX`] a quarter of a megabyte a thread at most.
+/// With [`RECENT_PATH_BYTES_MAX`], this bounds the cache to 256 KiB per thread.
 const RECENT_IDS_MAX: usize = 512;
-/// Deep paths are rarely what everybody reads.
+/// Longer paths are not cached, because they are rarely hot.
 const RECENT_PATH_BYTES_MAX: usize = 512;
 
 #[cfg(test)]
@@ -299,7 +298,7 @@ mod tests {
 
     #[test]
     fn what_was_derived_before_changes_no_id() {
-        // More paths than are remembered, some of them too long for it, some with one place.
+        // Use more paths than the cache holds. Some are too long to cache, and some share a slot.
         let names = (1..=2 * RECENT_IDS_MAX).flat_map(|length| {
             let mut random = vec![b'n'; length];
             random.extend_from_slice(&length.to_be_bytes());

@@ -1,19 +1,19 @@
-//! Which keys there may be, in two bytes each.
+//! A Bloom filter over the state's keys, at two bytes per key.
 //!
-//! Many of the rows that entries write are new, and to search the engine for what is not there costs as
-//! much as to find a row. A filter tells in a moment, and errs on one side only: what it does not hold is
-//! not there. It forgets nothing, so each copy of the state, which meets every key, fills a new one. So
-//! does a scrub where there is none.
+//! Many writes create new rows, and searching the engine for an absent key costs as much as finding
+//! one. The filter has no false negatives, so it lets apply skip most of those searches. Keys
+//! cannot be removed from it, so each export builds a fresh filter. A scrub builds one if there is
+//! none.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A Bloom filter that looks for a key in one word.
+/// A blocked Bloom filter: all bits of a key are in one 64-bit word.
 pub(crate) struct KeyFilter {
     words: Vec<AtomicU64>,
 }
 
 impl KeyFilter {
-    /// An empty one, for so many keys and as many that appear later.
+    /// An empty filter with room for `keys` keys, and for as many again that are added later.
     pub(crate) fn with_room(keys: u64) -> Self {
         let words = (keys / KEYS_PER_WORD).clamp(WORDS_MIN, WORDS_MAX);
         Self { words: (0..words).map(|_| AtomicU64::new(0)).collect() }
@@ -24,13 +24,13 @@ impl KeyFilter {
         word.fetch_or(bits, Ordering::Relaxed);
     }
 
-    /// False where the key was never added.
+    /// False only if the key was never added.
     pub(crate) fn may_hold(&self, key: &[u8]) -> bool {
         let (word, bits) = self.place(key);
         word.load(Ordering::Relaxed) & bits == bits
     }
 
-    /// A key's word, and its four bits there.
+    /// The word for a key, and the mask of its four bits.
     fn place(&self, key: &[u8]) -> (&AtomicU64, u64) {
         let mixed = u64::from(crc32fast::hash(key)).wrapping_mul(MIXER);
         let word = ((mixed >> 32) * self.words.len() as u64) >> 32;
@@ -40,9 +40,9 @@ impl KeyFilter {
 }
 
 const KEYS_PER_WORD: u64 = 4;
-/// Half a megabyte: room for what a small state grows by between two copies.
+/// 512 KiB, which leaves room for a small state to grow between two exports.
 const WORDS_MIN: u64 = 1 << 16;
-/// 32 MiB. What does not fit makes it hold more than there is, and cost more than it spares.
+/// 32 MiB. With more keys, false positives increase until the filter costs more than it saves.
 const WORDS_MAX: u64 = 1 << 22;
 /// 2^64 divided by the golden ratio: spreads a checksum's bits.
 const MIXER: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -1,8 +1,7 @@
-//! The limits of a command, checked by whoever proposes one.
+//! Validates a command against its limits before it is proposed.
 //!
-//! `apply` checks them again. An entry that breaks one was committed all the same, so it has an
-//! outcome, the same on every replica ([`Outcome::ConditionFailed`](super::Outcome)), and does not
-//! stop a node.
+//! Apply validates it again. An invalid command that was committed anyway does not stop the node.
+//! Its outcome is [`Outcome::ConditionFailed`](super::Outcome) on every replica.
 
 use std::collections::BTreeSet;
 
@@ -22,52 +21,52 @@ use crate::v1::{
 /// Why a command cannot be proposed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidCommand {
-    /// The whole of it is too long.
+    /// The encoded command is too large.
     #[error("the command has {bytes} bytes; split it below {COMMAND_BYTES_MAX}")]
     CommandTooLong {
-        /// Its encoded length.
+        /// The command's encoded size.
         bytes: usize,
     },
     /// A value is too long.
     #[error("a value has {bytes} bytes; keep it within {VALUE_BYTES_MAX}")]
     ValueTooLong {
-        /// Its length.
+        /// The value's size.
         bytes: usize,
     },
     /// Too many writes.
     #[error("the command has {count} writes; split it below {WRITES_MAX}")]
     TooManyWrites {
-        /// How many.
+        /// The number of writes.
         count: usize,
     },
-    /// A path that names no row.
+    /// A key is missing, empty or malformed.
     #[error("a key is missing or has no segment; name a row")]
     NoKey,
     /// A path that is too deep.
     #[error("a path has {count} segments; keep it within {SEGMENTS_MAX}")]
     TooDeep {
-        /// How many.
+        /// The number of segments.
         count: usize,
     },
     /// A segment that is empty or too long.
     #[error("a segment has {bytes} bytes; keep it between 1 and {SEGMENT_BYTES_MAX}")]
     SegmentLength {
-        /// Its length.
+        /// The segment's length.
         bytes: usize,
     },
     /// Two writes of one row.
     #[error("a key is written twice; keep the last write only")]
     WrittenTwice,
-    /// A condition, session change or cluster change that says nothing.
+    /// A condition, session change or cluster change has no kind.
     #[error("a condition, session change or cluster change has no kind; leave it out")]
     NoKind,
-    /// A session id, owner, time to live, sequence, fingerprint or reply out of its bounds.
+    /// A session ID, owner, TTL, sequence number, fingerprint or reply is out of bounds.
     #[error("the {part} of a request id or session is out of bounds; see the limits in its schema")]
     Session {
-        /// Which.
+        /// The invalid field.
         part: &'static str,
     },
-    /// A cluster change in company, or a part of it that is missing or out of its bounds.
+    /// A cluster change is combined with other operations, or has a missing or invalid field.
     #[error("the cluster change's {part}; see the limits in its schema")]
     Cluster {
         /// What is wrong with it.
@@ -75,10 +74,10 @@ pub enum InvalidCommand {
     },
 }
 
-/// Checks every limit of a command; `bytes` is its encoded length.
+/// Checks every limit of a command. `bytes` is its encoded length.
 ///
 /// # Errors
-/// The first limit it breaks.
+/// The first limit that the command violates.
 pub fn validate(command: &Command, bytes: usize) -> Result<(), InvalidCommand> {
     if bytes > COMMAND_BYTES_MAX {
         return Err(InvalidCommand::CommandTooLong { bytes });
@@ -109,7 +108,7 @@ fn validate_writes(command: &Command) -> Result<(), InvalidCommand> {
         if bytes > VALUE_BYTES_MAX {
             return Err(InvalidCommand::ValueTooLong { bytes });
         }
-        // Paths begin alike: their last names tell them apart soonest.
+        // Paths share prefixes, so comparing the last segment first is faster.
         if count > 1 && !seen.insert((key.segments.last(), key.flat, &key.segments)) {
             return Err(InvalidCommand::WrittenTwice);
         }
@@ -167,7 +166,7 @@ fn validate_session(change: &SessionChange) -> Result<(), InvalidCommand> {
     }
 }
 
-/// A cluster change excludes everything but the stamped time.
+/// A command with a cluster change must contain nothing else except its timestamp.
 fn validate_alone(command: &Command) -> Result<(), InvalidCommand> {
     let alone = command.request_id.is_none()
         && command.conditions.is_empty()
@@ -207,7 +206,7 @@ fn validate_chunk(restore: &RestoreChunk) -> Result<(), InvalidCommand> {
     let missing = InvalidCommand::Cluster { part: "chunk is missing" };
     let chunk = restore.chunk.as_ref().ok_or(missing)?;
     check_cluster(!chunk.records.is_empty(), "chunk is empty")?;
-    // One record may be longer than chunks are: a value of the greatest length.
+    // A chunk with a single record may exceed the limit, so that the largest value fits.
     let short = chunk.encoded_len() <= RESTORE_CHUNK_BYTES_MAX || chunk.records.len() == 1;
     check_cluster(short, "chunk is too long")?;
     for record in &chunk.records {
@@ -235,31 +234,31 @@ fn check(holds: bool, part: &'static str) -> Result<(), InvalidCommand> {
     if holds { Ok(()) } else { Err(InvalidCommand::Session { part }) }
 }
 
-/// Longest value of a row: a secret of 1 MiB, what stands around it, and the seal.
+/// Maximum size of a row's value: a 1 MiB secret plus its metadata and encryption overhead.
 pub const VALUE_BYTES_MAX: usize = (1 << 20) + (64 << 10);
-/// Longest encoded command.
+/// Maximum size of an encoded command.
 pub const COMMAND_BYTES_MAX: usize = (1 << 20) + (256 << 10);
-/// Longest segment: the longest padded name with its encryption's overhead.
+/// Maximum size of a path segment: the longest padded name plus its encryption overhead.
 pub const SEGMENT_BYTES_MAX: usize = 1_100;
-/// Deepest path.
+/// Maximum number of segments in a path.
 pub const SEGMENTS_MAX: usize = 128;
-/// Most writes of one command.
+/// Maximum number of writes in a command.
 pub const WRITES_MAX: usize = 10_000;
-/// Sessions that one owner may have open.
+/// Maximum number of open sessions per owner.
 pub const SESSIONS_PER_OWNER_MAX: u32 = 64;
-/// Requests that one session remembers.
+/// Maximum number of stored request results per session.
 pub const REQUESTS_PER_SESSION_MAX: u32 = 1_024;
-/// Longest time to live of a session: seven days.
+/// Maximum TTL of a session: seven days.
 pub const SESSION_TTL_MS_MAX: u64 = 7 * 24 * 3_600 * 1_000;
-/// Longest sealed reply: 4 KiB of response and the sealing's overhead.
+/// Maximum size of a stored reply: a 4 KiB response plus its encryption overhead.
 pub const REPLY_BYTES_MAX: usize = (4 << 10) + 256;
-/// Longest fingerprint of a request.
+/// Maximum size of a request's fingerprint.
 pub const FINGERPRINT_BYTES_MAX: usize = 64;
-/// Length of a restore's id.
+/// Size of a restore ID.
 pub const RESTORE_ID_BYTES: usize = 16;
-/// Longest header of a backup that is restored.
+/// Maximum size of a restored backup's header.
 pub const RESTORE_HEADER_BYTES_MAX: usize = 64 << 10;
-/// Longest encoded chunk of a restore, unless it is of one record.
+/// Maximum encoded size of a restore chunk that has more than one record.
 pub const RESTORE_CHUNK_BYTES_MAX: usize = 512 << 10;
-/// Longest owner of a session.
+/// Maximum size of a session's owner ID.
 pub const OWNER_BYTES_MAX: usize = 64;

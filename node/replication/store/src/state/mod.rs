@@ -1,16 +1,26 @@
-//! The state machine: rows, directories, sessions and remembered requests over an ordered map.
+//! The replicated state machine: rows, directories and idempotency sessions, stored as *records* in
+//! an ordered key-value engine.
 //!
-//! It owns what applied entries add up to, and hands out views of it at one revision. Its state is
-//! derived: whatever the engine loses is rebuilt from a snapshot and the log, so nothing here
-//! waits for a disk. The invariant: after the same entries every replica has the same set hash,
-//! and a view shows exactly the entries up to its revision, whatever is applied, flushed or
-//! exported meanwhile. It never knows a key or a plaintext, a clock or a random source, nor what
-//! the consensus library is.
+//! The state is derived data. A snapshot and the log can rebuild whatever the engine loses, so no
+//! acknowledgement waits for the engine to sync. A record's *revision* is the index of the entry
+//! that wrote it.
 //!
-//! From an entry to the disk: [`State::apply`] works out an entry's changes (`apply`, `tree`,
-//! `session`, `changes`), installs them at once in the overlay, and leaves before-images in the
-//! undo while views are open; [`State::flush`] moves the overlay to the engine. A reader looks in
-//! the undo, the overlay and the engine, in this order (`shared`).
+//! # Invariants
+//!
+//! - After the same entries, every replica has the same state hash.
+//! - A [`View`] shows exactly the entries up to its revision, whatever is applied, flushed or
+//!   exported concurrently.
+//! - Applying an entry uses no encryption key, plaintext, clock, randomness or consensus library.
+//!   The only time is the *cluster time*, which the leader stamps into each command.
+//!
+//! # Data flow
+//!
+//! 1. [`State::apply`] computes an entry's changes and installs them atomically in the *overlay*,
+//!    an in-memory write buffer.
+//! 2. Replaced versions that open views still need (*before-images*) go to the *undo buffer*.
+//! 3. [`State::flush`] writes the overlay to the engine.
+//!
+//! A read checks the undo buffer, the overlay and the engine, in that order.
 
 mod apply;
 mod changes;
@@ -69,14 +79,14 @@ pub use view::View;
 use crate::v1::{Entry, LogId, SnapshotHeader};
 use shared::Shared;
 
-/// The state machine of a node. Clones are handles to the same one.
+/// A node's state machine. Clones share the same state.
 #[derive(Clone)]
 pub struct State {
     shared: Arc<Shared>,
 }
 
 impl State {
-    /// Opens what the engine holds. As [`State::open_in_boot`] where boots are not told apart.
+    /// Like [`State::open_in_boot`], with a constant boot ID.
     ///
     /// # Errors
     /// As [`State::open_in_boot`].
@@ -84,12 +94,11 @@ impl State {
         Self::open_in_boot(engine, config, [0; 16])
     }
 
-    /// Opens what the engine holds, checking all of it unless it was closed in good order in this
-    /// boot of the machine. [`State::applied`] then says after which entry to go on.
+    /// Opens the state stored in `engine`. Verifies every record, unless the state was closed
+    /// cleanly during this boot of the machine. Resume applying after [`State::applied`].
     ///
     /// # Errors
-    /// [`StateError::Damaged`] where it is not what was written: clear the engine, open again and
-    /// rebuild.
+    /// [`StateError::Damaged`] if the state is corrupt. Clear the engine, reopen it and rebuild.
     pub fn open_in_boot(
         engine: Arc<dyn StateEngine>,
         config: StateConfig,
@@ -98,67 +107,70 @@ impl State {
         Ok(Self { shared: Arc::new(open::open(engine, config, boot_id)?) })
     }
 
-    /// Flushes everything and marks the state as closed in good order. **Nothing is applied
-    /// afterwards.**
+    /// Flushes everything and records a clean shutdown. **Nothing may be applied afterwards.**
     ///
     /// # Errors
-    /// [`StateError::Damaged`] where the engine met corruption since it was opened: nothing is
-    /// marked then, and the owner sets the state aside. Else where the engine cannot write.
+    /// An engine write error, or [`StateError::Damaged`] if the engine has detected corruption
+    /// since it was opened. No clean shutdown is recorded then, and the caller must discard the
+    /// state.
     pub fn close(&self) -> Result<(), StateError> {
         self.shared.close()
     }
 
-    /// Where the state stands.
+    /// The newest applied entry, with the membership, cluster time, state hash and epoch after it.
     #[must_use]
     pub fn applied(&self) -> Applied {
         self.shared.read().position.applied()
     }
 
-    /// The newest applied entry: [`State::applied`] without its clone of the membership.
+    /// The newest applied entry. Cheaper than [`State::applied`], which clones the membership.
     #[must_use]
     pub fn applied_id(&self) -> Option<LogId> {
         self.shared.read().position.log_id
     }
 
-    /// Stamped time and epoch at that entry, likewise.
+    /// The cluster time in milliseconds and the epoch, as of the newest applied entry.
     #[must_use]
     pub fn moment(&self) -> (u64, u64) {
         let memory = self.shared.read();
         (memory.position.stamped_ms, memory.position.epoch())
     }
 
-    /// The [`View::core_revision`] of a view that is opened now.
+    /// The current [`View::core_revision`], without opening a view.
     #[must_use]
     pub fn core_revision(&self) -> u64 {
         self.shared.read().core_revision
     }
 
-    /// Applies the entry after the last applied one.
+    /// Applies the next log entry.
     ///
     /// # Errors
-    /// Every error ends the node: [`StateError::Unknown`] for an entry this version does not
-    /// understand or that does not follow, otherwise what the engine met. Nothing was applied.
+    /// [`StateError::Unknown`] if the entry is out of order or this version does not support it, or
+    /// an engine error. The entry is then not applied, and the node must stop.
     pub fn apply(&self, entry: &Entry) -> Result<Outcome, StateError> {
         self.shared.apply(entry)
     }
 
-    /// Everything at the newest applied revision.
+    /// Opens a view at the newest applied revision.
     #[must_use]
     pub fn view(&self) -> View {
         View::open(&self.shared)
     }
 
-    /// Moves everything applied so far from the overlay to the engine; true where it should be called
-    /// again at once. A batch costs the engine much however little is in it: it is meant to be called
-    /// about twice a second, and [`State::flush_batch`] as soon as [`State::has_batch`].
+    /// Writes the whole overlay to the engine. Returns true if it should be called again
+    /// immediately.
+    ///
+    /// Each batch has a high fixed cost. Call this about twice a second, and call
+    /// [`State::flush_batch`] whenever [`State::has_batch`] is true.
     ///
     /// # Errors
-    /// Where the engine cannot write; what waits is kept for another try.
+    /// An engine write error. The unwritten data stays in the overlay for a retry.
     pub fn flush(&self) -> Result<bool, StateError> {
         self.shared.flush()
     }
 
-    /// As [`State::flush`], but for one batch: what was applied after it goes with what comes.
+    /// Like [`State::flush`], but writes only the oldest batch. Later changes wait for the next
+    /// one.
     ///
     /// # Errors
     /// As [`State::flush`].
@@ -166,19 +178,20 @@ impl State {
         self.shared.flush_batch()
     }
 
-    /// Whether so much waits in the overlay that it fills a batch.
+    /// Whether the overlay holds at least a full batch.
     #[must_use]
     pub fn has_batch(&self) -> bool {
         self.shared.read().overlay.has_batch()
     }
 
-    /// Whether the engine is so far behind that [`State::apply`] will soon have to wait for it.
+    /// Whether the overlay is so full that [`State::apply`] will soon block on the engine.
     #[must_use]
     pub fn is_congested(&self) -> bool {
         self.overlay_bytes() > self.shared.config.overlay_bytes_max / 4 * 3
     }
 
-    /// The state hash at a checkpoint index (every 1,024 entries), where still known.
+    /// The state hash at a recent checkpoint. Checkpoints are taken at multiples of
+    /// [`StateConfig::checkpoint_entries`].
     #[must_use]
     pub fn hash_at(&self, index: u64) -> Option<StateHash> {
         let memory = self.shared.read();
@@ -186,62 +199,63 @@ impl State {
         checkpoints.find(|(at, _)| *at == index).map(|(_, hash)| *hash)
     }
 
-    /// The cluster's epochs after the first, oldest first; the newest 64 of them.
+    /// The cluster's last 64 epoch changes, oldest first. The first epoch has none.
     ///
     /// # Errors
-    /// Where the engine cannot read.
+    /// An engine read error.
     pub fn epochs(&self) -> Result<Vec<crate::v1::EpochChange>, StateError> {
         let record = self.view().record(&key::epoch())?;
         Ok(epoch::decode(record.as_ref())?.changes)
     }
 
-    /// Whether a restore is staged: no snapshot is built meanwhile.
+    /// Whether a restore is in progress. No snapshot can be taken until it ends.
     #[must_use]
     pub fn is_restoring(&self) -> bool {
         self.shared.read().position.restore.is_some()
     }
 
-    /// Checks the next records that the engine holds, `records_max` at most, against their
-    /// checksums and, once around, the set hash; then what of its files lies on the disk, half a
-    /// megabyte at most. True where the round ended. No apply waits for what it reads.
+    /// Runs one step of a scrub, and returns true when the round is complete. Its reads do not
+    /// block [`State::apply`].
+    ///
+    /// A step verifies the checksums of up to `records_max` records, and up to 512 KiB of the
+    /// engine's files. The last step of a round also verifies the state hash.
     ///
     /// # Errors
-    /// [`StateError::Damaged`] where the engine or its files no longer hold what was written;
-    /// otherwise where the engine cannot read.
+    /// [`StateError::Damaged`] if a record or file is corrupt, or an engine read error.
     pub fn scrub(&self, scrub: &mut Scrub, records_max: usize) -> Result<bool, StateError> {
         self.shared.scrub(scrub, records_max)
     }
 
-    /// The newest checkpoint.
+    /// The index and state hash of the newest checkpoint.
     #[must_use]
     pub fn checkpoint(&self) -> Option<(u64, StateHash)> {
         self.shared.read().checkpoints.back().copied()
     }
 
-    /// A consistent copy at the newest applied revision, to be read chunk by chunk while applies
-    /// go on.
+    /// Starts a consistent export of the newest applied revision. Entries can still be applied
+    /// while it is read.
     ///
     /// # Errors
-    /// [`StateError::Restoring`] while a restore is staged.
+    /// [`StateError::Restoring`] while a restore is in progress.
     pub fn export(&self) -> Result<Export, StateError> {
         Export::begin(&self.shared)
     }
 
-    /// Begins to replace everything; nothing changes before [`Import::finish`].
+    /// Starts replacing the state with a snapshot. Nothing changes before [`Import::finish`].
     ///
     /// # Errors
-    /// [`StateError::Snapshot`] for a format that this version does not know.
+    /// [`StateError::Snapshot`] if this version does not support the snapshot's format.
     pub fn import(&self, header: SnapshotHeader) -> Result<Import, StateError> {
         Import::begin(&self.shared, header)
     }
 
-    /// Memory held by what the engine does not hold yet.
+    /// Memory used by changes that are not yet written to the engine.
     #[must_use]
     pub fn overlay_bytes(&self) -> usize {
         self.shared.read().overlay.bytes()
     }
 
-    /// What the engine takes on disk.
+    /// The engine's size on disk.
     #[must_use]
     pub fn engine_bytes(&self) -> u64 {
         self.shared.engine.size_bytes()

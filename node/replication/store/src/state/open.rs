@@ -1,4 +1,4 @@
-//! Finds out what the engine holds, and whether it is what was written.
+//! Loads the state's metadata from the engine and verifies the records.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -14,8 +14,8 @@ use super::restore::Restore;
 use super::shared::{Position, Shared};
 use super::types::{StateConfig, StateError};
 
-/// Opens a state. Unless it was closed in good order in this boot, every record is read and
-/// checked, and their set hash compared with the one that the last batch carried.
+/// Opens a state. Unless it was closed cleanly during this boot, every record is verified and the
+/// state hash is compared with the one in the metadata.
 pub(crate) fn open(
     engine: Arc<dyn StateEngine>,
     config: StateConfig,
@@ -42,7 +42,7 @@ pub(crate) fn open(
     let closed = meta.closed_in_boot.is_some();
     let shared = Shared::new(engine, config, boot_id, generation, position, garbage);
     if closed {
-        // From here on only another close makes the mark good again.
+        // Clear the clean-shutdown flag, so that a later crash is detected.
         shared.write_meta(&Meta { closed_in_boot: None, ..meta })?;
     }
     Ok(shared)
@@ -71,8 +71,9 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
     Ok((Generation(generation), position))
 }
 
-/// Checks what is staged of a restore, and deletes what lies beyond. The log writes later chunks again;
-/// what a torn batch has left of entries after the restore would be taken for part of the backup.
+/// Verifies an unfinished restore's staged records, and deletes those beyond its last key.
+/// Replaying the log stages later chunks again. Without the deletion, records that a torn batch
+/// left from entries after the restore would become part of the backup.
 fn settle_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
     let damaged = || StateError::Damaged("the metadata describes no restore".into());
     let (count, hash, last_key) = restore.staged().ok_or_else(damaged)?;
@@ -89,7 +90,7 @@ fn settle_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), Stat
     }
 }
 
-/// Reads every record of a range and compares with what the metadata says.
+/// Verifies every record in `range`, and compares their count and hash with the expected ones.
 fn scan(
     engine: &dyn StateEngine,
     generation: Generation,
@@ -122,7 +123,7 @@ fn scan(
     Ok(())
 }
 
-/// Whether an import that ended early, or a state that was replaced, left records behind.
+/// Whether an unfinished import or a replaced state left records in another generation.
 fn has_garbage(engine: &dyn StateEngine, current: Generation) -> Result<bool, StateError> {
     let below = engine.range(&[1], &[current.0], 1)?;
     let above = engine.range(&[current.0 + 1], &[u8::MAX], 1)?;

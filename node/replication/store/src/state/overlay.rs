@@ -1,9 +1,9 @@
-//! Applied records that the engine does not hold yet.
+//! The overlay: an in-memory buffer of applied changes that the engine does not hold yet.
 //!
-//! Layers: `active` takes what is applied, `frozen` are the batches on their way to the engine,
-//! oldest first. Freezing is a swap at an entry boundary, so neither apply nor a reader waits for the
-//! engine's write, and a record is found in one of them until the engine holds it. Batches are
-//! bounded, so an applier that has to wait for one never waits for long.
+//! Changes go to the *active* layer. At an entry boundary, that layer is *frozen* into a batch for
+//! the engine. Freezing is a swap, so neither apply nor readers wait for the engine, and a record
+//! stays readable here until it is written. Batches are bounded, so apply never waits long when the
+//! overlay is full.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -13,11 +13,11 @@ use bytes::Bytes;
 
 use super::record::{Generation, Meta, Record, Stored};
 
-/// A record waiting for the engine; none is a deletion.
+/// An unflushed record. `None` is a deletion.
 #[derive(Clone, Debug)]
 pub(crate) struct Pending {
     pub(crate) record: Option<Record>,
-    /// What the engine holds of it once the batches before are written.
+    /// The version that the engine will hold once all earlier batches are written.
     stored: Option<Stored>,
 }
 
@@ -31,9 +31,9 @@ pub(crate) struct Frozen {
     bytes: usize,
 }
 
-/// All layers.
+/// The active layer and the frozen batches, oldest first.
 pub(crate) struct Overlay {
-    /// A batch is closed once its records take this much.
+    /// The active layer is frozen once it reaches this size.
     batch_bytes: usize,
     active: Layer,
     active_bytes: usize,
@@ -49,25 +49,27 @@ impl Overlay {
         self.batch_bytes
     }
 
-    /// The newest state of a record, where it waits here.
+    /// The newest unflushed version of a record, if any. An inner `None` is a deletion.
     pub(crate) fn get(&self, key: &[u8]) -> Option<&Option<Record>> {
         let frozen = || self.frozen.iter().rev().find_map(|frozen| frozen.layer.get(key));
         let pending = self.active.get(key).or_else(frozen);
         pending.map(|pending| &pending.record)
     }
 
-    /// Replaces `before`, the newest state of a record, by `after`.
+    /// Replaces `before`, the newest version of a record, with `after`.
     pub(crate) fn put(&mut self, key: Bytes, before: Option<&Record>, after: Option<Record>) {
         self.active_bytes += cost(&key, after.as_ref());
         match self.active.entry(key) {
-            // The newest state is frozen or stored: by the next flush the engine has it.
+            // `before` is frozen or already stored, so the engine holds it when this layer is
+            // written.
             Entry::Vacant(place) => {
                 place.insert(Pending { record: after, stored: before.map(Record::stored) });
             }
             Entry::Occupied(mut place) => {
                 self.active_bytes -= cost(place.key(), place.get().record.as_ref());
                 if after.is_none() && place.get().stored.is_none() {
-                    // It came and went since the last batch: nobody below knows of it.
+                    // The record was created and deleted within this layer, so nothing needs
+                    // writing.
                     self.active_bytes -= cost(&place.remove_entry().0, None);
                 } else {
                     place.get_mut().record = after;
@@ -76,8 +78,8 @@ impl Overlay {
         }
     }
 
-    /// Up to `limit` records of each layer from `from` to before `to`, the newest winning, and
-    /// the last key up to which they are complete (none: up to `to`).
+    /// Merges up to `limit` records in `from..to` from each layer. Newer layers win. The result is
+    /// complete up to its `last` key, or up to `to` if that is `None`.
     pub(crate) fn page(&self, from: &[u8], to: &[u8], limit: usize) -> OverlayPage {
         let mut page = OverlayPage { records: BTreeMap::new(), last: None };
         for frozen in &self.frozen {
@@ -87,17 +89,17 @@ impl Overlay {
         page
     }
 
-    /// The batch that the engine takes next.
+    /// The oldest frozen batch, which is written next.
     pub(crate) fn frozen(&self) -> Option<Arc<Frozen>> {
         self.frozen.front().cloned()
     }
 
-    /// Whether what waits fills a batch.
+    /// Whether all layers together hold at least a full batch.
     pub(crate) fn has_batch(&self) -> bool {
         self.bytes() >= self.batch_bytes
     }
 
-    /// Whether the active layer is as long as a batch may be.
+    /// Whether the active layer has reached the batch size.
     pub(crate) fn is_batch(&self) -> bool {
         self.active_bytes >= self.batch_bytes
     }
@@ -109,19 +111,19 @@ impl Overlay {
         self.frozen.push_back(Arc::new(Frozen { layer, generation, meta, bytes }));
     }
 
-    /// The engine holds the oldest batch now.
+    /// Drops the oldest frozen batch, after the engine has stored it.
     pub(crate) fn thaw(&mut self) {
         self.frozen.pop_front();
     }
 
-    /// Memory held, about.
+    /// Approximate memory use.
     pub(crate) fn bytes(&self) -> usize {
         self.active_bytes + self.frozen.iter().map(|frozen| frozen.bytes).sum::<usize>()
     }
 }
 
 impl Frozen {
-    /// The entry it ends at.
+    /// The index of the batch's last entry.
     pub(crate) fn index(&self) -> u64 {
         self.meta.log_id.map_or(0, |id| id.index)
     }
@@ -155,7 +157,7 @@ impl OverlayPage {
     }
 }
 
-/// `from..to` for maps keyed by byte strings; empty where they are crossed.
+/// `from..to` as bounds for a map with byte string keys. Empty if `to` is below `from`.
 pub(crate) fn bounds<'a>(
     from: &'a [u8],
     to: &'a [u8],
@@ -168,7 +170,7 @@ pub(crate) fn successor(key: &[u8]) -> Bytes {
     [key, &[0]].concat().into()
 }
 
-/// What a record costs in memory beside its bytes: map node, two headers, reference counts.
+/// Memory overhead of a record: its map node, two buffer headers and reference counts.
 pub(crate) const RECORD_OVERHEAD_BYTES: usize = 160;
 
 fn cost(key: &Bytes, record: Option<&Record>) -> usize {

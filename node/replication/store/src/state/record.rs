@@ -1,4 +1,4 @@
-//! How records and metadata lie in the engine.
+//! The layout of records and metadata in the engine.
 //!
 //! ```text
 //! 0x00 ‖ "meta"                                         metadata: crc32 ‖ protobuf
@@ -6,10 +6,12 @@
 //! generation ‖ 0x02 ‖ len16(key) ‖ key ‖ revision64 ‖ i16   part i (i ≥ 1) of a long value
 //! ```
 //!
-//! Integers are big-endian; the CRC-32 covers `len32(key) ‖ key ‖ revision64 ‖ value`. Part 0 is at
-//! most [`HEAD_PART_BYTES`], every other at most [`PART_BYTES`], so that a pair fits an engine's page
-//! of 4 KiB. Parts stand apart from heads, so a scan over a directory meets one pair per child, and
-//! they are keyed by revision, so a reader never joins parts of two versions.
+//! Integers are big-endian. The CRC-32 covers `len32(key) ‖ key ‖ revision64 ‖ value`.
+//!
+//! Values are split into parts so that each pair fits a 4 KiB page: at most [`HEAD_PART_BYTES`] in
+//! the head, and [`PART_BYTES`] in each later part. Later parts have their own key range, so a
+//! directory scan reads one pair per child. Their keys include the revision, so a reader never
+//! combines parts of two versions.
 
 use bytes::Bytes;
 use prost::Message;
@@ -21,7 +23,7 @@ use super::restore::Restore;
 use super::types::StateError;
 use crate::v1::{LogId, StoredMembership};
 
-/// A record of the state machine, whatever its kind.
+/// A record of any type in the state machine.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Record {
     /// The index of the entry that wrote it.
@@ -29,7 +31,7 @@ pub(crate) struct Record {
     pub(crate) value: Bytes,
 }
 
-/// Which version of a record the engine holds: enough to delete its parts.
+/// The revision and size of a stored record, from which the keys of its parts can be derived.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Stored {
     revision: u64,
@@ -41,17 +43,17 @@ impl Record {
         Stored { revision: self.revision, bytes: self.value.len() }
     }
 
-    /// What it adds to the state hash.
+    /// The record's contribution to the state hash.
     pub(crate) fn share(&self, key: &[u8]) -> SetHash {
         SetHash::of(key, self.revision, &self.value)
     }
 }
 
-/// The first part of a record, as scans meet it.
+/// A record's header and the first part of its value. Scans read only heads.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Head {
     pub(crate) revision: u64,
-    /// Of the whole value.
+    /// The size of the whole value.
     pub(crate) bytes: usize,
     crc: u32,
     part: Bytes,
@@ -74,7 +76,7 @@ impl Head {
         self.part.len() < self.bytes
     }
 
-    /// The record of a value of one part, checked.
+    /// Verifies a single-part record and returns it.
     pub(crate) fn into_record(self, key: &[u8]) -> Result<Record, StateError> {
         self.check(key, self.part.clone())
     }
@@ -87,8 +89,8 @@ impl Head {
     }
 }
 
-/// One generation of records in an engine. An import fills the next generation beside the one in
-/// force; one small write of metadata then switches over.
+/// A one-byte key prefix under which the engine holds a complete set of records. An import or
+/// restore fills a new generation beside the live one. One metadata write then switches to it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Generation(pub(crate) u8);
 
@@ -100,7 +102,7 @@ impl Generation {
         at
     }
 
-    /// The logical key of a pair from the head area.
+    /// Strips the prefix from a head's engine key, leaving the logical key.
     pub(crate) fn logical(engine_key: Vec<u8>) -> Bytes {
         Bytes::from(engine_key).slice(2..)
     }
@@ -120,7 +122,7 @@ impl Generation {
         }
     }
 
-    /// Reads the other parts of a record and checks it.
+    /// Reads a record's remaining parts and verifies its checksum.
     pub(crate) fn complete(
         self,
         engine: &dyn StateEngine,
@@ -141,7 +143,7 @@ impl Generation {
         head.check(key, Bytes::from(value))
     }
 
-    /// Replaces the `stored` version of a record by `record`; none deletes it.
+    /// Adds the writes that replace the `stored` version with `record`. `None` deletes the record.
     pub(crate) fn write(
         self,
         writes: &mut Writes,
@@ -185,7 +187,7 @@ impl Generation {
     }
 }
 
-/// Whether a key of the engine is that of a record's head.
+/// Whether an engine key belongs to a record's head.
 pub(crate) fn is_head(engine_key: &[u8]) -> bool {
     engine_key.get(1) == Some(&AREA_HEAD)
 }
@@ -205,7 +207,7 @@ fn derive_crc(key: &[u8], revision: u64, value: &[u8]) -> u32 {
     crc.finalize()
 }
 
-/// The one metadata record: at which entry boundary the engine stands.
+/// The engine's metadata, which describes the last entry that its records reflect.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Meta {
     #[prost(uint32, tag = "1")]
@@ -222,10 +224,10 @@ pub(crate) struct Meta {
     pub(crate) state_hash: Bytes,
     #[prost(uint64, tag = "7")]
     pub(crate) record_count: u64,
-    /// The boot in which the state was closed in good order; absent while it is open.
+    /// The boot ID at the last clean shutdown. Absent while the state is open.
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub(crate) closed_in_boot: Option<Bytes>,
-    /// The restore under way, and what is staged of it.
+    /// The restore in progress, if any.
     #[prost(message, optional, tag = "9")]
     pub(crate) restore: Option<Restore>,
 }
@@ -254,15 +256,15 @@ impl Meta {
     }
 }
 
-/// How this version lays records out in an engine. A state of another layout is built anew.
+/// The version of this layout. A state with another layout is rebuilt.
 pub(crate) const LAYOUT: u32 = 2;
-/// The format of snapshots.
+/// The format version of snapshots.
 pub const SNAPSHOT_FORMAT: u32 = 1;
 /// The generation of a state that was never replaced.
 pub(crate) const GENERATION_FIRST: Generation = Generation(1);
-/// Generations are reused in a circle up to this one.
+/// The highest generation that holds a state. Numbers wrap around and are reused.
 pub(crate) const GENERATION_MAX: u8 = 250;
-/// Generations from here to [`SLOT_LAST`] hold before-images for open copies.
+/// Generations from here to [`SLOT_LAST`] hold before-images spilled for running exports.
 pub(crate) const SLOT_FIRST: u8 = 251;
 pub(crate) const SLOT_LAST: u8 = 253;
 
@@ -270,9 +272,9 @@ const META_KEY: &[u8] = b"\0meta";
 const AREA_HEAD: u8 = 0x01;
 const AREA_PART: u8 = 0x02;
 const HEAD_BYTES: usize = 16;
-/// With the longest usual key and what an engine adds it still fits a page.
+/// Maximum size of a part. With a typical key and the engine's overhead, it fits a 4 KiB page.
 pub(crate) const PART_BYTES: usize = 4_000;
 const HEAD_PART_BYTES: usize = PART_BYTES - HEAD_BYTES;
-/// A damaged length must not make a reader reserve gigabytes.
+/// Caps preallocation, so that a corrupt length cannot make a reader reserve gigabytes.
 const VALUE_BYTES_SANE: usize = 2 * super::limits::VALUE_BYTES_MAX;
 const _: () = assert!(key::KEY_BYTES_MAX <= u16::MAX as usize, "a part's key length has 16 bits");

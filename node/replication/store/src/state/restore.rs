@@ -1,14 +1,16 @@
-//! A backup on its way in through the log.
+//! Restores a backup through the Raft log.
 //!
-//! Its records are staged in a generation of their own beside the state in force, as an import's
-//! are, and the commit entry makes that generation the state. What is known of it, [`Restore`],
-//! lies in the metadata, so it is written with the batch whose index it describes. A chunk's
-//! records are handed to the engine **before** its entry counts as applied: wherever a crash leaves
-//! the engine, its metadata never names a record that is not there, and what lies beyond is
-//! deleted at the next start and written again when the log is replayed.
+//! The backup's records are staged in a separate generation, and the commit entry makes that
+//! generation live. The progress, [`Restore`], is part of the metadata, so it is written atomically
+//! with each batch.
 //!
-//! Two sums run: over the records as the backup has them, to be compared with its header; and over
-//! those that are kept, at the revision of the entry that began the restore, to be the state hash.
+//! A chunk's records are written to the engine **before** its entry counts as applied. After a
+//! crash, the metadata therefore never refers to a missing record. Records beyond the metadata are
+//! deleted at the next start, and staged again when the log is replayed.
+//!
+//! Two hashes are accumulated. One covers the records as received, and must match the backup's
+//! header. The other covers the staged rows and directories at their new revision, and becomes the
+//! state hash.
 
 use std::sync::Arc;
 
@@ -24,44 +26,44 @@ use super::record::{GENERATION_MAX, Generation, Record};
 use super::types::StateError;
 use crate::v1::{RestoreBegin, SnapshotChunk, SnapshotRecord};
 
-/// A restore without a step for this long, in stamped time, is given up.
+/// A restore is aborted after this much cluster time without a step.
 pub const RESTORE_IDLE_MS_MAX: u64 = 60_000;
 
-/// How far a restore has come.
+/// The progress of a restore.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Restore {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) restore_id: Bytes,
     #[prost(uint32, tag = "2")]
     generation: u32,
-    /// The entry that began it: the revision of every record it stages.
+    /// The index of the restore's first entry, which becomes the revision of every staged record.
     #[prost(uint64, tag = "3")]
     begun_at: u64,
-    /// Stamped time of the last step.
+    /// Cluster time of the last step.
     #[prost(uint64, tag = "4")]
     stepped_ms: u64,
     #[prost(uint64, tag = "5")]
     next_number: u64,
     #[prost(bytes = "bytes", tag = "6")]
     digest: Bytes,
-    /// Records up to this key are staged; empty before the first.
+    /// The last key received. Empty before the first chunk.
     #[prost(bytes = "bytes", tag = "7")]
     last_key: Bytes,
-    /// What the header promises.
+    /// The totals in the backup's header.
     #[prost(message, required, tag = "8")]
     promised: Sum,
-    /// The newest entry of the backup: no record of it is newer.
+    /// The backup's last log index. No record may have a higher revision.
     #[prost(uint64, tag = "9")]
     newest: u64,
-    /// What came.
+    /// The totals of the records received so far.
     #[prost(message, required, tag = "10")]
     came: Sum,
-    /// What is staged.
+    /// The totals of the records staged so far.
     #[prost(message, required, tag = "11")]
     kept: Sum,
 }
 
-/// A number of records and their set hash.
+/// The count and hash of a set of records.
 #[derive(Clone, PartialEq, Message)]
 struct Sum {
     #[prost(uint64, tag = "1")]
@@ -70,18 +72,18 @@ struct Sum {
     hash: Bytes,
 }
 
-/// What became of a step.
+/// The result of applying a chunk.
 pub(crate) enum Step {
-    /// It was taken, and these pairs are to be written before it counts.
+    /// The chunk is valid. The writes must reach the engine before the entry counts as applied.
     Taken(Arc<Restore>, Writes),
-    /// It was taken before: its proposer did not hear of it.
+    /// The chunk repeats the previous one, because its proposer retried.
     Again,
-    /// It does not follow what came before, so the restore cannot succeed.
+    /// The chunk is invalid or out of order, so the restore cannot succeed.
     Misfit,
 }
 
 impl Restore {
-    /// **The begin entry keeps the limits of its kind.**
+    /// **`begin` must have passed [`validate`](super::validate).**
     pub(crate) fn begin(
         begin: &RestoreBegin,
         generation: Generation,
@@ -108,7 +110,7 @@ impl Restore {
         Generation(u8::try_from(self.generation).expect("checked when it was read or made"))
     }
 
-    /// Whether metadata can hold this.
+    /// Whether progress that was loaded from metadata is well-formed.
     pub(crate) fn is_plausible(&self) -> bool {
         (1..=u32::from(GENERATION_MAX)).contains(&self.generation)
             && self.digest.len() == size_of::<ChunkDigest>()
@@ -116,12 +118,12 @@ impl Restore {
             && self.kept.set_hash().is_some()
     }
 
-    /// Whether it was left alone for too long.
+    /// Whether the restore has been idle for longer than [`RESTORE_IDLE_MS_MAX`].
     pub(crate) fn has_lapsed(&self, now_ms: u64) -> bool {
         now_ms > self.stepped_ms.saturating_add(RESTORE_IDLE_MS_MAX)
     }
 
-    /// Takes the next chunk.
+    /// Verifies the next chunk and prepares its writes.
     pub(crate) fn step(&self, chunk: &SnapshotChunk, now_ms: u64) -> Step {
         if chunk.number.checked_add(1) == Some(self.next_number) && chunk.digest == self.digest {
             return Step::Again;
@@ -156,7 +158,7 @@ impl Restore {
             stepped_ms: now_ms,
             next_number: self.next_number + 1,
             digest: Bytes::copy_from_slice(&digest),
-            // Not a slice of the chunk's: that would keep all of it in memory.
+            // Copy the key, because a slice would keep the whole chunk in memory.
             last_key: Bytes::copy_from_slice(&last_key),
             came,
             kept: Sum::of(kept_count, &kept),
@@ -165,7 +167,7 @@ impl Restore {
         Some((next, writes))
     }
 
-    /// Number and set hash of the staged records, where they are all that was promised.
+    /// The count and hash of the staged records, if the received records match the backup's header.
     pub(crate) fn whole(&self) -> Option<(u64, SetHash)> {
         if self.came != self.promised {
             return None;
@@ -173,7 +175,7 @@ impl Restore {
         Some((self.kept.records, self.kept.set_hash()?))
     }
 
-    /// Number and set hash of the records staged so far, and the last key.
+    /// The count and hash of the records staged so far, and the last key received.
     pub(crate) fn staged(&self) -> Option<(u64, SetHash, &Bytes)> {
         Some((self.kept.records, self.kept.set_hash()?, &self.last_key))
     }
@@ -194,8 +196,8 @@ impl Sum {
     }
 }
 
-/// Whether a record can follow one with the key `last` (empty: none) in a snapshot whose newest
-/// entry is `newest`.
+/// Checks a snapshot record's key, order, size and revision. `last` is the previous key, or empty
+/// for the first record. `newest` is the snapshot's last log index.
 pub(crate) fn check_record(
     last: &[u8],
     newest: u64,
@@ -210,7 +212,7 @@ pub(crate) fn check_record(
     Ok(())
 }
 
-/// A generation with nothing in it, apart from those taken.
+/// Finds an empty generation that is neither `current` nor `taken`.
 pub(crate) fn free_generation(
     engine: &dyn StateEngine,
     current: Generation,
@@ -226,5 +228,5 @@ pub(crate) fn free_generation(
     Ok(None)
 }
 
-/// The restore under way, shared with whoever writes metadata.
+/// The restore in progress, if any.
 pub(crate) type UnderWay = Option<Arc<Restore>>;

@@ -1,40 +1,39 @@
-//! The revisions that entries rely on, and what stands at them.
+//! A cache of recently used records' revisions and hashes, for applying entries.
 //!
-//! Nearly every entry has conditions about the same few rows: the mount table, its caller's token, what
-//! that may do. All it asks of them is whether they have changed, so the applier has their revisions at
-//! hand and searches neither overlay nor engine for the records. And what is written often need not be
-//! hashed again each time to be taken out of the state hash.
+//! Nearly every entry has conditions on the same few rows: the mount table, the caller's token and
+//! its policies. A condition needs only the revision, so a hit avoids reading the overlay and the
+//! engine. The cached hash avoids rehashing a record's old value when it is overwritten.
 
 use bytes::Bytes;
 
 use super::hash::SetHash;
 use super::key::place_of;
 
-/// What entries were about lately. The invariant: a revision that stands here is the newest one.
+/// A direct-mapped cache. Invariant: a cached revision is always the record's newest.
 #[derive(Default)]
 pub(crate) struct Revisions(Vec<Option<Newest>>);
 
 #[derive(Clone)]
 struct Newest {
     key: Bytes,
-    /// 0 where the record is absent.
+    /// 0 if the record is absent.
     revision: u64,
-    /// What the record adds to the state hash, where that was worked out.
+    /// The record's contribution to the state hash, if it has been computed.
     share: Option<SetHash>,
 }
 
 impl Revisions {
-    /// When a record was written, 0 where it is absent; none where that is not known here.
+    /// A record's revision, which is 0 if it is absent. `None` on a cache miss.
     pub(crate) fn get(&self, key: &[u8]) -> Option<u64> {
         self.newest(key).map(|newest| newest.revision)
     }
 
-    /// What a record adds to the state hash at this revision.
+    /// The cached contribution to the state hash of the record at `revision`.
     pub(crate) fn share(&self, key: &[u8], revision: u64) -> Option<SetHash> {
         self.newest(key).filter(|newest| newest.revision == revision)?.share
     }
 
-    /// Whoever was asked about or written last has the place. **To be told of every change.**
+    /// Caches a record's revision, replacing the slot's occupant. **Call this for every change.**
     pub(crate) fn remember(&mut self, key: Bytes, revision: u64, share: Option<SetHash>) {
         self.0.resize(PLACES, None);
         let place = place_of(&key, PLACES);
@@ -46,5 +45,5 @@ impl Revisions {
     }
 }
 
-/// Two hundred bytes each.
+/// Each slot takes about 200 bytes.
 const PLACES: usize = 2_048;

@@ -1,14 +1,15 @@
-//! The slow scrub: does the engine still hold what was written to it?
+//! The scrub: a background check that the engine's data is not corrupt.
 //!
-//! A round walks every record in key order, a stretch at a time, checks its checksum and adds it to
-//! a sum; at the end the sum must be the state hash. Entries go on being applied, and none waits for
-//! what the scrub reads. Between two of them the cursor moves past the next stretch and a view is
-//! opened: the stretch is added as that view shows it, and the applier carries every later change
-//! behind the cursor into the sum. What still waits in the overlay is taken from there; the engine's
-//! copy of it is about to be replaced.
+//! A *round* reads all records in key order, one range at a time. It verifies their checksums and
+//! sums their hashes, and the total must equal the state hash.
 //!
-//! An engine answers from its cache what its files may have lost, so beside the records its files
-//! are checked by themselves ([`StateEngine::verify`](super::StateEngine::verify)).
+//! Entries are applied concurrently, and never wait for the scrub's reads. Between two entries, the
+//! scrub moves its cursor past the next range and opens a view. It sums the range as that view
+//! shows it, and apply adds every later change below the cursor to the sum. Unflushed records are
+//! read from the overlay, because the engine's copies are about to be replaced.
+//!
+//! An engine's cache can hide corruption on disk, so its files are also verified directly
+//! ([`StateEngine::verify`](super::StateEngine::verify)).
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -23,27 +24,27 @@ use super::shared::{Memory, Shared};
 use super::types::StateError;
 use super::view::View;
 
-/// Where a scrub stands. One round checks everything once.
+/// The progress of a scrub. Each round verifies all records and files once.
 #[derive(Default)]
 pub struct Scrub {
-    /// The round it has begun.
+    /// The number of the round in progress.
     round: Option<u64>,
-    /// Behind the cursor and not in the sum: it could not be read, and is tried again.
+    /// A range that the cursor has passed but that failed to read. The next step retries it.
     unread: Option<Stretch>,
     records_done: bool,
     files_done: bool,
 }
 
-/// The records behind the cursor, and their sum.
+/// A round's cursor, and the summed hash of the records below it.
 pub(crate) struct Round {
     number: u64,
     pub(crate) cursor: Bytes,
     pub(crate) sum: SetHash,
-    /// Filled on the way where the state has none.
+    /// A key filter that the round builds if the state has none.
     filter: Option<Arc<KeyFilter>>,
 }
 
-/// Records as they were when the cursor moved past them.
+/// A range of keys, with a view from when the cursor moved past it.
 struct Stretch {
     view: View,
     keys: Range<Bytes>,
@@ -76,8 +77,8 @@ impl Shared {
         Ok(ended)
     }
 
-    /// Checks a stretch of records; true after the last one. After [`StateError::ViewExpired`] the
-    /// round is lost.
+    /// Verifies the next range of records, and returns true after the last one. After
+    /// [`StateError::ViewExpired`], the round must restart.
     fn scrub_records(
         self: &Arc<Self>,
         scrub: &mut Scrub,
@@ -115,7 +116,8 @@ impl Shared {
         number
     }
 
-    /// Moves the cursor past about `limit` records, or [`RECORD_BYTES`] of them.
+    /// Moves the cursor past about `limit` records, or past [`RECORD_BYTES`] of values if that is
+    /// less.
     fn next_stretch(self: &Arc<Self>, number: u64, limit: usize) -> Result<Stretch, StateError> {
         let rest = self.write().round(number)?.cursor.clone()..key::everything().end;
         let page = View::open(self).page(&rest, limit)?;
@@ -139,7 +141,7 @@ impl Shared {
 }
 
 impl Memory {
-    /// A round ends with the views where everything is replaced.
+    /// The round with this number. Like a view, it expires when the state is replaced.
     fn round(&mut self, number: u64) -> Result<&mut Round, StateError> {
         self.scrub.as_mut().filter(|round| round.number == number).ok_or(StateError::ViewExpired)
     }
@@ -160,7 +162,7 @@ impl Stretch {
     }
 }
 
-/// Records read in one step, by bytes.
+/// Bytes of records read per step.
 const RECORD_BYTES: usize = 1 << 20;
-/// What of the engine's files is read in one step.
+/// Bytes of the engine's files read per step.
 const FILE_BYTES: usize = 512 << 10;

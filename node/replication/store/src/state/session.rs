@@ -1,9 +1,11 @@
-//! Idempotency: sessions, and the requests they remember.
+//! Idempotency sessions, which store request results so that a retry is not executed twice.
 //!
-//! A session is opened through the log, lives while it is used, and remembers what each executed
-//! request was answered until the client says that it need not. Time is stamped time. An index
-//! entry says when to look at a session; using the session does not move it, looking does, so a
-//! request costs one session record.
+//! A session is opened through the log, and each use extends its TTL, measured in cluster time. It
+//! stores each executed request's response until the client's low-water mark passes it.
+//!
+//! An expiry index schedules each session's next check. Using a session does not update the index,
+//! so a request rewrites only the session's record. The sweep reschedules sessions that turn out to
+//! have been extended.
 
 use bytes::Bytes;
 use prost::Message;
@@ -30,7 +32,7 @@ pub(crate) struct Session {
     pub(crate) remembered: u32,
 }
 
-/// Value of a remembered request's record.
+/// The stored result of an executed request.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Remembered {
     #[prost(bytes = "bytes", tag = "1")]
@@ -39,7 +41,8 @@ pub(crate) struct Remembered {
     pub(crate) reply: Bytes,
 }
 
-/// Looks at a request id before anything else: an outcome where the command must not be executed.
+/// Checks a request ID and extends its session. Returns an outcome if the command must not be
+/// executed, as for a retry.
 pub(crate) fn admit(
     changes: &mut Changes<'_>,
     request: &RequestId,
@@ -73,7 +76,7 @@ pub(crate) fn admit(
     Ok(outcome)
 }
 
-/// Remembers an executed request, unless it ended its own session.
+/// Stores an executed request's result, unless the request closed its own session.
 pub(crate) fn remember(changes: &mut Changes<'_>, request: &RequestId) -> Result<(), StateError> {
     let Some(id) = SessionId::parse(&request.session) else { return Ok(()) };
     let Some(mut session) = load(changes, id)? else { return Ok(()) };
@@ -84,7 +87,7 @@ pub(crate) fn remember(changes: &mut Changes<'_>, request: &RequestId) -> Result
     store(changes, id, &session)
 }
 
-/// Opens or closes a session: an outcome where that cannot be.
+/// Opens or closes a session. Returns an outcome if the change is rejected.
 pub(crate) fn change(
     changes: &mut Changes<'_>,
     change: &SessionChange,
@@ -94,7 +97,7 @@ pub(crate) fn change(
         None => Ok(Some(Outcome::ConditionFailed)),
         Some(Kind::Open(open)) => self::open(changes, open, now_ms),
         Some(Kind::Close(session)) => {
-            // Closing what has ended already is no error: the caller wanted it gone.
+            // Closing a session that no longer exists succeeds.
             if let Some(id) = SessionId::parse(session) {
                 end(changes, id, REQUESTS_PER_SESSION_MAX as usize + 1)?;
             }
@@ -103,8 +106,8 @@ pub(crate) fn change(
     }
 }
 
-/// Ends sessions that are due at `now_ms`, a bounded number per entry. Takes and returns the time
-/// before which none is due; 0 where the next entry must look.
+/// Deletes a bounded number of sessions that have expired by `now_ms`. Takes and returns the
+/// earliest time at which one can expire. 0 makes the next entry check again.
 pub(crate) fn sweep(
     changes: &mut Changes<'_>,
     next_expiry_ms: u64,
@@ -151,13 +154,14 @@ fn open(
     };
     match load(changes, id)? {
         Some(session) if session.expiry_ms <= now_ms => {
-            // Whether it was swept already must not show.
+            // Delete it now, so that the outcome does not depend on whether the sweep has reached
+            // it.
             end(changes, id, REQUESTS_PER_SESSION_MAX as usize + 1)?;
         }
         Some(session) if session.owner != open.owner => return Ok(Some(Outcome::SessionUnknown)),
         Some(session) => {
-            // A repeated open is the retry of one whose answer was lost. The time to live stays,
-            // so the session's one index entry is early enough and no other is added.
+            // This is a retry of an open whose response was lost. The TTL is unchanged, so the
+            // existing index entry is still early enough.
             let expiry_ms = now_ms.saturating_add(session.ttl_ms);
             store(changes, id, &Session { expiry_ms, ..session })?;
             return Ok(None);
@@ -177,8 +181,8 @@ fn open(
     Ok(None)
 }
 
-/// Deletes a session's requests, at most `limit`, and the session once none is left. Returns
-/// whether it has gone, and how many requests were deleted.
+/// Deletes up to `limit` of a session's stored results, and the session once none is left. Returns
+/// whether the session is gone, and the number of results deleted.
 fn end(
     changes: &mut Changes<'_>,
     id: SessionId,
@@ -200,7 +204,7 @@ fn end(
     Ok((true, deleted))
 }
 
-/// Forgets what the client says it need not remember.
+/// Deletes the stored results below the client's new low-water mark.
 fn raise_low_water(
     changes: &mut Changes<'_>,
     id: SessionId,
@@ -214,7 +218,7 @@ fn raise_low_water(
     if session.remembered == 0 {
         return Ok(());
     }
-    // Nothing is remembered below the mark of before, and most clients move it by one request.
+    // No result exists below the previous mark, and most clients advance it by one request.
     let requests = if low_water - from <= NAMED_REQUESTS_MAX {
         (from..low_water).map(|sequence| id.request(sequence)).collect()
     } else {
@@ -223,7 +227,7 @@ fn raise_low_water(
     forget(changes, session, &requests).map(|_| ())
 }
 
-/// Deletes requests of a session, and says how many of them there were.
+/// Deletes stored results of a session, and returns how many existed.
 fn forget(
     changes: &mut Changes<'_>,
     session: &mut Session,
@@ -276,9 +280,9 @@ fn decode<M: Message + Default>(value: &Bytes) -> Result<M, StateError> {
         .map_err(|_| StateError::Damaged("a session or remembered request is malformed".into()))
 }
 
-/// So many requests that may have to be forgotten are looked for one by one; more, by a scan.
+/// If the low-water mark advances by at most this much, results are looked up by key, not scanned.
 const NAMED_REQUESTS_MAX: u64 = 16;
-/// Sessions looked at per entry.
+/// Maximum number of sessions that the sweep checks per entry.
 const SWEPT_SESSIONS_MAX: usize = 16;
-/// Remembered requests deleted per entry.
+/// Maximum number of stored results that the sweep deletes per entry.
 const SWEPT_REQUESTS_MAX: usize = 256;

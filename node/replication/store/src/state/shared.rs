@@ -1,7 +1,7 @@
-//! What the applier, the flusher and the readers share, and how each finds a record.
+//! State shared by apply, flush and readers, and the read path across its layers.
 //!
-//! One applier at a time holds `apply_turn`, one flusher `flush_turn` (taken after the former);
-//! `memory` is locked last and only for moments, never across an engine call.
+//! The lock order is `apply_turn`, `flush_turn`, `memory`. The `memory` lock is held briefly, and
+//! never across an engine call.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
@@ -32,48 +32,49 @@ pub(crate) struct Shared {
     memory: RwLock<Memory>,
 }
 
-/// What only the applier needs.
+/// State guarded by the apply lock.
 #[derive(Default)]
 pub(crate) struct ApplyTurn {
-    /// Before this stamped time no session can be due. A hint: 0 makes the applier look.
+    /// No session expires before this cluster time. 0 forces a check.
     pub(crate) next_expiry_ms: u64,
     pub(crate) revisions: Revisions,
 }
 
-/// What only the flusher needs.
+/// State guarded by the flush lock.
 #[derive(Default)]
 pub(crate) struct FlushTurn {
     pub(crate) batches_since_sync: u32,
 }
 
 pub(crate) struct Memory {
-    /// Counts how often everything was replaced: a view opened before has expired.
+    /// Incremented whenever the whole state is replaced, which expires all open views.
     pub(crate) replaced: u64,
     pub(crate) generation: Generation,
     pub(crate) position: Position,
-    /// The newest entry that may have written a row of the core: see [`super::View::core_revision`].
+    /// The newest entry that may have written one of the core's rows, such as the mount table.
     pub(crate) core_revision: u64,
     /// Whether something was applied since the overlay was last frozen.
     pub(crate) unflushed: bool,
     pub(crate) overlay: Overlay,
-    /// Holds the key of every record; none where a state was opened, and neither copied nor scrubbed yet.
+    /// A Bloom filter over all keys. After a restart, it is `None` until an export or scrub
+    /// completes.
     pub(crate) filter: Option<Arc<KeyFilter>>,
-    /// The next one, which the newest copy of the state is filling, or a scrub.
+    /// The replacement filter, which the newest export or a scrub is building.
     pub(crate) next_filter: Option<Arc<KeyFilter>>,
     pub(crate) undo: Undo,
     pub(crate) checkpoint_entries: u64,
     pub(crate) checkpoints: VecDeque<(u64, StateHash)>,
     /// Generations that imports and a restore are filling.
     pub(crate) staging: BTreeSet<Generation>,
-    /// Whether generations that nobody needs may be left in the engine.
+    /// Whether the engine may contain obsolete generations.
     pub(crate) garbage: bool,
-    /// The scrub under way.
+    /// The scrub round in progress.
     pub(crate) scrub: Option<Round>,
-    /// Rounds begun so far.
+    /// The number of scrub rounds started.
     pub(crate) scrubs: u64,
 }
 
-/// Where the newest applied entry left the state.
+/// A summary of the state after the newest applied entry.
 #[derive(Clone, Default)]
 pub(crate) struct Position {
     pub(crate) log_id: Option<LogId>,
@@ -81,7 +82,7 @@ pub(crate) struct Position {
     pub(crate) stamped_ms: u64,
     pub(crate) hash: SetHash,
     pub(crate) record_count: u64,
-    /// The cluster's epoch; 0 stands for the first.
+    /// The cluster's epoch. 0 means the first epoch.
     pub(crate) epoch: u64,
     pub(crate) restore: UnderWay,
 }
@@ -120,16 +121,16 @@ impl Position {
     }
 }
 
-/// At which revision a reader looks.
+/// The revision at which a reader sees the state.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ticket {
     pub(crate) replaced: u64,
     pub(crate) revision: u64,
-    /// Whether before-images may have been moved to the engine for this reader.
+    /// Whether the reader is an export, whose before-images may be spilled to the engine.
     pub(crate) exported: bool,
 }
 
-/// A record met by a scan; the engine's long values are not joined yet.
+/// A scan result: a complete record from memory, or only a record's head from the engine.
 pub(crate) enum Found {
     Record(Record),
     Head(Head),
@@ -144,10 +145,10 @@ impl Found {
     }
 }
 
-/// A stretch of the state in key order.
+/// One page of a scan, in key order.
 pub(crate) struct Page {
     pub(crate) found: Vec<(Bytes, Found)>,
-    /// Where the next page begins; none at the end. A page may be empty and not the last.
+    /// The start of the next page, or `None` at the end. An empty page need not be the last.
     pub(crate) next: Option<Bytes>,
 }
 
@@ -197,8 +198,8 @@ impl Shared {
         self.flush_turn.lock().expect("no flusher panics in its turn")
     }
 
-    /// The same for an applier that has no room; none as soon as the flusher has made some. One that is
-    /// behind goes from batch to batch, so who waited for the lock would wait for all of them.
+    /// Takes the flush lock for an apply that needs room. Returns `None` as soon as the flusher has
+    /// made room. It polls, because a lagging flusher holds the lock across many batches.
     pub(crate) fn flush_turn_while(
         &self,
         is_full: impl Fn(&Memory) -> bool,
@@ -220,7 +221,7 @@ impl Shared {
         self.memory.write().expect("nothing panics while the state is locked")
     }
 
-    /// The newest state of a record. **Only in the applier's turn**: nothing else changes records.
+    /// The newest version of a record. **The caller must hold the apply lock.**
     pub(crate) fn newest(&self, key: &[u8]) -> Result<Option<Record>, StateError> {
         let generation = {
             let memory = self.read();
@@ -232,26 +233,26 @@ impl Shared {
             }
             memory.generation
         };
-        // Only the applier adds to the overlay, so the engine's record is the newest one.
+        // Only apply adds to the overlay, so the engine's version is the newest.
         generation.load(&*self.engine, key)
     }
 
-    /// A record as it was at the ticket's revision.
+    /// Reads a record as of the read point's revision.
     pub(crate) fn record_at(
         &self,
         ticket: Ticket,
         key: &[u8],
     ) -> Result<Option<Record>, StateError> {
         let found = self.unspilled_record_at(ticket, key);
-        // A spilled image is looked for last, so that one on its way is not missed.
+        // Check the spilled before-images last, so that one that is being spilled is not missed.
         let Some(slot) = self.slot(ticket)? else { return found };
         let spilled = slot.load(&*self.engine, key);
-        // What an expired copy had spilled may be gone.
+        // If the export has expired, its spilled before-images may have been deleted.
         self.read().check(ticket)?;
         spilled?.map_or(found, |record| Ok(Some(record)))
     }
 
-    /// Where before-images for this reader may have been moved to.
+    /// The generation that holds this reader's spilled before-images, if any.
     fn slot(&self, ticket: Ticket) -> Result<Option<Generation>, StateError> {
         if !ticket.exported {
             return Ok(None);
@@ -281,13 +282,14 @@ impl Shared {
         if let Ok(Some(_)) = loaded {
             return loaded;
         }
-        // Absent, newer or broken: unless this record changed while we read, that is the truth.
+        // The engine's record is absent, newer or unreadable. If a concurrent write caused that,
+        // the undo buffer has the right version.
         let memory = self.read();
         memory.check(ticket)?;
         memory.undo.before(ticket.revision, key).map_or(loaded, |record| Ok(Some(record.clone())))
     }
 
-    /// The engine's record, unless a later entry than the ticket's wrote it.
+    /// Reads a record from the engine. `None` if it is absent or newer than the read point.
     fn load_at(
         &self,
         ticket: Ticket,
@@ -299,7 +301,8 @@ impl Shared {
         head.map(|head| generation.complete(&*self.engine, key, head)).transpose()
     }
 
-    /// The same of a head. A damaged revision would make its record look absent, so it is checked.
+    /// Parses a head, and returns `None` if it is newer than the read point. Such a head is still
+    /// verified, because a corrupt revision would make the record look absent.
     fn head_at(
         &self,
         ticket: Ticket,
@@ -314,14 +317,15 @@ impl Shared {
         if head.revision > self.read().position.index() {
             return Err(damaged("a record's revision is above every applied entry"));
         }
-        // The other parts of a long one may have gone already; it is left to the engine's checksums and the scrub.
+        // A multi-part record's other parts may already be deleted. The engine's checksums and the
+        // scrub cover that case.
         if !head.is_long() {
             head.into_record(key)?;
         }
         Ok(None)
     }
 
-    /// Reserves a generation with nothing in it.
+    /// Reserves an empty generation for an import or restore.
     pub(crate) fn reserve_generation(&self) -> Result<Generation, StateError> {
         let mut flusher = self.flush_turn();
         loop {
@@ -333,7 +337,7 @@ impl Shared {
                 self.write().staging.insert(free);
                 return Ok(free);
             }
-            // Every one holds something; what is left of replaced states is in the way.
+            // No generation is empty. Delete the garbage of replaced states, and retry.
             if !self.read().garbage {
                 return Err(StateError::Snapshot("too many imports are in progress".into()));
             }
@@ -342,9 +346,10 @@ impl Shared {
         }
     }
 
-    /// About `limit` records from `from` to before `to`, at the ticket's revision. The order of
-    /// the three looks matters: what the overlay does not hold at the first, the engine holds at
-    /// the second, unless it changed meanwhile, which the third finds in the undo.
+    /// Reads about `limit` records in `from..to` as of the read point's revision.
+    ///
+    /// The order of the reads matters: overlay, engine, undo buffer. A record that has left the
+    /// overlay is in the engine, and one that changed during the scan is in the undo buffer.
     pub(crate) fn page_at(
         &self,
         ticket: Ticket,
@@ -407,8 +412,8 @@ impl Shared {
         Ok(Page { found, next: end.filter(|end| end.as_ref() < to) })
     }
 
-    /// Puts before-images that were moved to the engine in the place of what a page found, and
-    /// ends the page at the last one where there are too many.
+    /// Merges spilled before-images into a page, overriding other versions. If there are `limit` of
+    /// them, the page ends at the last one.
     fn merge_spilled(
         &self,
         ticket: Ticket,
@@ -433,14 +438,15 @@ impl Shared {
     }
 }
 
-/// What a scan met before it is known whether the undo overrides it.
+/// A scanned version of a record, which a before-image may still override.
 enum Candidate {
     Record(Record),
     Engine(Vec<u8>),
 }
 
 impl Memory {
-    /// A ticket for the newest revision that keeps no undo: **only in the applier's turn**.
+    /// A read point for the newest revision, which retains no before-images. **The caller must hold
+    /// the apply lock.**
     pub(crate) fn newest(&self) -> Ticket {
         Ticket { replaced: self.replaced, revision: u64::MAX, exported: false }
     }
@@ -452,7 +458,7 @@ impl Memory {
         Ok(())
     }
 
-    /// Makes the newest state of a record visible.
+    /// Makes a new version of a record visible.
     pub(crate) fn put(&mut self, key: Bytes, before: Option<&Record>, after: Option<Record>) {
         if before.is_none() {
             self.filter.iter().chain(&self.next_filter).for_each(|filter| filter.add(&key));
@@ -460,29 +466,30 @@ impl Memory {
         self.overlay.put(key, before, after);
     }
 
-    /// An empty filter for whoever is about to meet every key. What appears meanwhile is added to it.
+    /// Starts a new key filter, to which the caller must add every existing key. Keys that are
+    /// created concurrently are added automatically.
     pub(crate) fn begin_filter(&mut self) -> Arc<KeyFilter> {
         let filter = Arc::new(KeyFilter::with_room(self.position.record_count));
         self.next_filter = Some(Arc::clone(&filter));
         filter
     }
 
-    /// Takes a filter that was filled, unless another was begun or everything replaced since.
+    /// Activates a completed filter, unless a newer one was started or the state was replaced.
     pub(crate) fn adopt_filter(&mut self, filled: &Arc<KeyFilter>) {
         if self.next_filter.as_ref().is_some_and(|next| Arc::ptr_eq(next, filled)) {
             self.filter = self.next_filter.take();
         }
     }
 
-    /// Closes the active layer as a batch that ends with the newest entry.
+    /// Freezes the overlay's active layer into a batch that ends with the newest entry.
     pub(crate) fn freeze(&mut self) {
         if std::mem::take(&mut self.unflushed) {
             self.overlay.freeze(self.generation, self.position.meta(self.generation));
         }
     }
 
-    /// Makes a generation that holds all of it the state. **In the applier's and the flusher's
-    /// turn.** Open views expire.
+    /// Makes a fully staged generation the live state. Open views expire. **The caller must hold
+    /// the apply and flush locks.**
     pub(crate) fn replace(&mut self, generation: Generation, position: Position, undo: Undo) {
         self.replaced += 1;
         if let Some(restore) = &self.position.restore {
@@ -511,8 +518,8 @@ impl Memory {
     }
 }
 
-/// Replicas compare their hashes at multiples of this index, unless a simulation wants it sooner.
+/// Default interval, in entries, at which replicas compare state hashes. Simulations use less.
 pub const CHECKPOINT_ENTRIES: u64 = 1_024;
 const CHECKPOINTS_MAX: usize = 64;
-/// Between two looks whether there is room.
+/// Polling interval while apply waits for the flusher to make room.
 const ROOM_PAUSE: Duration = Duration::from_millis(1);

@@ -1,8 +1,8 @@
-//! Rows and the directories they make.
+//! Rows and their implicit directories.
 //!
-//! A directory exists while it has a child. Its record stands in its parent and holds the revision
-//! at which a child last appeared or went, and how many there are. Overwriting a row changes no
-//! directory; neither does a change below a child directory that stays.
+//! A directory exists while it has a child. Its record is stored under its parent and holds the
+//! number of children. Its revision is that of the last entry that added or removed a direct child.
+//! Overwriting a row therefore changes no directory.
 
 use std::collections::BTreeMap;
 
@@ -21,14 +21,15 @@ pub fn row_record_key(segments: &[Bytes], flat: bool) -> Bytes {
     key::row_at(segments, flat).unwrap_or_default()
 }
 
-/// That a row has this revision; 0 for absent.
+/// A condition that a row has this revision. 0 requires that it is absent.
 #[must_use]
 pub fn row_condition(segments: &[Bytes], flat: bool, revision: u64) -> Condition {
-    // A path without a segment names no row, and the limits refuse a condition without a key.
+    // An empty path gives an empty key, which validation rejects.
     record_condition(row_record_key(segments, flat), revision)
 }
 
-/// That no child of a directory appeared or went after this revision; 0 for "has no child".
+/// A condition that a directory's children last changed at this revision. 0 requires that it has no
+/// children.
 #[must_use]
 pub fn directory_condition(segments: &[Bytes], revision: u64) -> Condition {
     record_condition(key::directory(segments), revision)
@@ -56,15 +57,15 @@ pub(crate) fn holds(
     if let Some(revision) = revisions.get(&at) {
         return Ok(revision == expected);
     }
-    // A copy, because what is remembered must not hold on to the whole entry.
+    // Copy the key, because a cached slice would keep the whole entry in memory.
     let at = Bytes::copy_from_slice(&at);
     let revision = changes.get(&at)?.map_or(0, |record| record.revision);
     revisions.remember(at, revision, None);
     Ok(revision == expected)
 }
 
-/// Executes the writes. What they do to a directory is summed up first, so that their order within
-/// a command does not show.
+/// Applies a command's writes. Their effects on each directory are summed first, so the result does
+/// not depend on their order.
 pub(crate) fn write(changes: &mut Changes<'_>, writes: &[Write]) -> Result<(), StateError> {
     let mut touched = Touched::new();
     for write in writes {
@@ -79,7 +80,7 @@ pub(crate) fn write(changes: &mut Changes<'_>, writes: &[Write]) -> Result<(), S
             *touched.entry((parent, &row.segments[..parent])).or_default() += change;
         }
     }
-    // Deepest first: a directory that appears or goes is a change to its parent.
+    // Go deepest first, because creating or removing a directory changes its parent.
     while let Some(((depth, path), change)) = touched.pop_last() {
         let appeared = update_directory(changes, path, change)?;
         if appeared != 0 && depth > 0 {
@@ -89,10 +90,10 @@ pub(crate) fn write(changes: &mut Changes<'_>, writes: &[Write]) -> Result<(), S
     Ok(())
 }
 
-/// Directories whose children changed, by depth and path, with the change of their number.
+/// The net change in the child count of each modified directory, by depth and path.
 type Touched<'a> = BTreeMap<(usize, &'a [Bytes]), i64>;
 
-/// 1 where the directory appeared, -1 where it went, 0 where it stays.
+/// Adjusts a directory's child count. Returns 1 if that created it, -1 if it removed it, or 0.
 fn update_directory(
     changes: &mut Changes<'_>,
     path: &[Bytes],

@@ -1,4 +1,4 @@
-//! What the face of the state machine speaks in.
+//! The types of the state machine's public interface.
 
 use bytes::Bytes;
 
@@ -6,90 +6,90 @@ use super::engine::EngineError;
 use super::hash::StateHash;
 use crate::v1::{LogId, StoredMembership};
 
-/// The memory the state machine may use beside its engine.
+/// The state machine's memory limits, excluding the engine, and its checkpoint interval.
 #[derive(Debug, Clone)]
 pub struct StateConfig {
-    /// Writes held in memory above this make `apply` flush first.
+    /// When unflushed changes reach this size, `apply` flushes before it continues.
     pub overlay_bytes_max: usize,
-    /// Before-images held for open views above this expire the oldest view.
+    /// When the old versions retained for open views exceed this size, the oldest view expires.
     pub undo_bytes_max: usize,
-    /// Replicas compare their hashes at multiples of this index: all must have the same.
+    /// Replicas compare state hashes at multiples of this index. It must be equal on all of them.
     pub checkpoint_entries: u64,
 }
 
-/// Where the state machine stands.
+/// A summary of the state after the newest applied entry.
 #[derive(Debug, Clone, Default)]
 pub struct Applied {
-    /// The newest applied entry; none before the first.
+    /// The newest applied entry, if any.
     pub log_id: Option<LogId>,
-    /// The membership in force and the entry that set it.
+    /// The current membership and the entry that set it.
     pub membership: Option<StoredMembership>,
-    /// Stamped time, milliseconds since the Unix epoch; never goes back.
+    /// The cluster time, in milliseconds since the Unix epoch. It never decreases.
     pub stamped_ms: u64,
-    /// The set hash after that entry.
+    /// The hash of all records.
     pub state_hash: StateHash,
-    /// Rises where history does not simply go on: a recovery, a restore. 1 at first.
+    /// The cluster's epoch. It starts at 1 and rises with each quorum recovery or restore.
     pub epoch: u64,
 }
 
-/// What applying an entry did. Deterministic: every replica computes the same.
+/// The result of applying an entry. It is the same on every replica.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Outcome {
     /// A blank or membership entry.
     Nothing,
     /// A command was executed.
     Applied {
-        /// The index of its entry, the revision of all that it wrote.
+        /// The entry's index, which is the revision of everything that it wrote.
         revision: u64,
     },
-    /// A condition did not hold, or the command breaks a limit of
-    /// [`validate`](super::validate): nothing was written.
+    /// A condition failed, or [`validate`](super::validate) rejected the command. Nothing was
+    /// written.
     ConditionFailed,
-    /// The same request was executed before.
+    /// The command is a retry of a request that was already executed.
     Replayed {
-        /// The revision it was executed at.
+        /// The revision of the original execution.
         revision: u64,
-        /// The sealed response it was remembered with.
+        /// The encrypted response of the original execution.
         reply: Bytes,
     },
     /// This request id was used for another request.
     RequestConflict,
-    /// The session does not exist or has ended, or has forgotten this sequence: whether the
-    /// request was executed is unknown.
+    /// The session does not exist, has expired, or has discarded this sequence number's result.
+    /// Whether the request was executed earlier is unknown.
     SessionUnknown,
-    /// The owner has too many sessions, or the session remembers too many requests.
+    /// The owner has too many sessions, or the session has too many stored results.
     SessionLimit,
-    /// No such restore is under way, or what was staged is not what its header promises: it was
-    /// given up and nothing changed.
+    /// No such restore is in progress, or its data is invalid and it was aborted. The live state is
+    /// unchanged.
     RestoreFailed,
 }
 
-/// Why the state machine could not do what was asked.
+/// Why an operation on the state machine failed.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// The engine failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// What the engine holds is not what was written to it.
+    /// The stored state is corrupt.
     #[error("the state is damaged: {0}; set it aside and rebuild it from a snapshot and the log")]
     Damaged(String),
-    /// This entry cannot be understood by this version: the node must stop, never skip it.
+    /// This version cannot apply the entry. The node must stop rather than skip it.
     #[error(
         "entry {index} cannot be applied: {what}; stop this node and run a version that supports it"
     )]
     Unknown {
-        /// The entry's index; 0 where it has none.
+        /// The entry's index, or 0 if it has none.
         index: u64,
-        /// What is not understood.
+        /// Why the entry cannot be applied.
         what: String,
     },
-    /// The before-images that this view needs are no longer held.
+    /// The old record versions that this view needs have been discarded.
     #[error("the view is too old; open a new one")]
     ViewExpired,
-    /// A restore is staged: a copy would lack what its later entries build on.
+    /// A restore is in progress. A snapshot would lack the staged records that later entries need.
     #[error("a restore is in progress; try again when it has finished")]
     Restoring,
-    /// A chunk or its header does not fit.
+    /// A snapshot's header or chunk is invalid.
     #[error("the snapshot is not valid: {0}; fetch it again from another peer")]
     Snapshot(String),
 }
@@ -103,11 +103,11 @@ pub struct Row {
     pub value: Bytes,
 }
 
-/// What stands in a directory: a row or a directory, by its last segment. A row and a directory
-/// of one name are two children, the row first.
+/// A row or subdirectory in a directory listing. A row and a directory with the same name are two
+/// children, and the row sorts first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Child {
-    /// The last segment.
+    /// The last segment of the child's path.
     pub name: Bytes,
     /// Whether it is a directory.
     pub directory: bool,

@@ -1,13 +1,16 @@
-//! What open views still need of the past: before-images of records that changed since.
+//! The undo buffer: old record versions (*before-images*) that open views still need.
 //!
-//! A version of a record lives from the entry that wrote it to before the one that replaces or deletes it. It
-//! is kept exactly as long as a view within that life is open. A view that finds no image reads the newest
-//! version, and where that is of a later entry the record was absent: so new records cost nothing here.
+//! A version is visible from the revision that wrote it until the one that replaces or deletes it.
+//! It is retained while a view in that range is open. A view that finds no before-image reads the
+//! newest version. If that is newer than the view, the record did not exist yet, so inserts need no
+//! before-image.
 //!
-//! Each image has a *keeper*, the newest view that needs it. When that ends, the next older one takes it over,
-//! or it is dropped. Above the byte bound the oldest views expire; but what a copy keeps is moved to the engine
-//! before, so that a copy comes to its end however much is written meanwhile, unless another view stays open
-//! for as much as the bound holds.
+//! Each before-image is owned by the newest view that needs it. When that view closes, the next
+//! older one that needs it inherits it. Otherwise it is dropped.
+//!
+//! Above the size limit, the oldest views expire. An export's before-images are spilled to the
+//! engine first. An export therefore completes under any write load, unless another open view
+//! retains enough to fill the buffer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -17,43 +20,43 @@ use bytes::Bytes;
 use super::overlay::{RECORD_OVERHEAD_BYTES, bounds};
 use super::record::{Generation, Record};
 
-/// The before-images, and the views that keep them.
+/// The before-images, and the open views that own them.
 #[derive(Default)]
 pub(crate) struct Undo {
     open: BTreeMap<u64, Views>,
     /// Views below this revision have expired.
     floor: u64,
-    /// Per key, oldest first.
+    /// The before-images of each key, oldest first.
     images: BTreeMap<Bytes, Vec<Image>>,
-    /// The entry that left the newest of them.
+    /// The revision of the last entry that added a before-image.
     changed_at: u64,
-    /// What ended views have kept, and nobody has looked at since.
+    /// Before-images of closed views, waiting to be inherited or dropped.
     left: VecDeque<Kept>,
     bytes: usize,
     bytes_max: usize,
 }
 
-/// Those that are open at one revision.
+/// The views that are open at one revision.
 #[derive(Default)]
 struct Views {
     count: usize,
-    /// How many of them are copies, whose images may be moved to the engine.
+    /// How many of the views are exports, whose before-images may be spilled to the engine.
     copies: usize,
-    /// Where to.
+    /// The generation that holds their spilled before-images.
     slot: Option<Generation>,
     kept: VecDeque<Kept>,
 }
 
 struct Image {
     record: Record,
-    /// The entry that replaced it.
+    /// The revision that replaced this version.
     until: u64,
 }
 
-/// Names an image.
+/// A reference to a before-image.
 struct Kept {
     key: Bytes,
-    /// The revisions that read it here.
+    /// The revisions whose views read this before-image from memory.
     life: Range<u64>,
 }
 
@@ -83,8 +86,8 @@ impl Undo {
         revision < self.floor
     }
 
-    /// Keeps what open views need of the records that the entry at `revision` replaces. True where a copy
-    /// expired.
+    /// Retains the versions that the entry at `revision` replaces, if open views need them. Returns
+    /// true if the size limit made an export expire.
     pub(crate) fn keep<'a>(
         &mut self,
         revision: u64,
@@ -102,7 +105,7 @@ impl Undo {
             added += 1;
         }
         let mut copy_expired = false;
-        // More than was added, so that what an ended view leaves behind becomes less.
+        // Prune more than was added, so that the backlog from closed views shrinks.
         while !self.prune(PRUNED_AT_ONCE.max(2 * added))
             && self.bytes > self.bytes_max
             && let Some((oldest, views)) = self.open.pop_first()
@@ -114,12 +117,12 @@ impl Undo {
         copy_expired
     }
 
-    /// What a view at `revision` sees of a record that it had, and that was replaced or deleted since.
+    /// The before-image that a view at `revision` sees, if the record has changed since.
     pub(crate) fn before(&self, revision: u64, key: &[u8]) -> Option<&Record> {
         alive_at(self.images.get(key)?, revision)
     }
 
-    /// As [`Undo::before`], for every key from `from` to before `to`.
+    /// Like [`Undo::before`], for every key in `from..to`.
     pub(crate) fn range(
         &self,
         revision: u64,
@@ -131,8 +134,8 @@ impl Undo {
             .filter_map(move |(key, images)| Some((key, alive_at(images, revision)?)))
     }
 
-    /// Goes through some of what ended views have left; true where there is more. Applies wait meanwhile, so a
-    /// long copy is not forgotten at once.
+    /// Prunes a bounded number of closed views' before-images, because apply is blocked meanwhile.
+    /// Returns true if more remain.
     pub(crate) fn prune_some(&mut self) -> bool {
         self.prune(PRUNED_AT_ONCE)
     }
@@ -148,7 +151,7 @@ impl Undo {
         !self.left.is_empty()
     }
 
-    /// Finds an image its keeper, or drops it.
+    /// Passes a before-image to the newest view that needs it, or drops it.
     fn hand_on(&mut self, kept: Kept) {
         if let Some(keeper) = self.keeper(&kept.life) {
             return keeper.kept.push_back(kept);
@@ -166,18 +169,18 @@ impl Undo {
         life.contains(newest).then_some(views)
     }
 
-    /// Whether the flusher should move images to the engine.
+    /// Whether the flusher should spill before-images to the engine.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes > self.bytes_max / 2
     }
 
-    /// Whether the applier cannot go on before some are moved.
+    /// Whether apply must wait until before-images are spilled.
     pub(crate) fn must_spill(&self) -> bool {
         self.bytes > self.bytes_max / 4 * 3 && self.exports().next().is_some()
     }
 
-    /// The copies that have images to move, newest first, and where they have moved some. Any other view of the
-    /// same revision needs them here.
+    /// The revision and spill generation of each export that has before-images to spill, newest
+    /// first. It skips revisions that also have an ordinary view, which needs them in memory.
     pub(crate) fn exports(&self) -> impl Iterator<Item = (u64, Option<Generation>)> {
         let can_spill = |views: &Views| views.copies == views.count && !views.kept.is_empty();
         let copies = self.open.iter().rev().filter(move |(_, views)| can_spill(views));
@@ -192,7 +195,8 @@ impl Undo {
         self.open.values().filter_map(|views| views.slot).collect()
     }
 
-    /// About `bytes_max` of the images that the copy at `revision` keeps. From now on it looks in `slot`, too.
+    /// Returns about `bytes_max` of the before-images owned by the export at `revision`. From now
+    /// on, that export also reads from the generation `slot`.
     pub(crate) fn begin_spill(
         &mut self,
         revision: u64,
@@ -213,7 +217,8 @@ impl Undo {
         spilled
     }
 
-    /// The engine holds so many of them now; they stay only for older views. False where the copy has ended.
+    /// Releases `count` spilled before-images, which stay in memory only if older views need them.
+    /// Returns false if the export has ended.
     pub(crate) fn end_spill(&mut self, revision: u64, count: usize) -> bool {
         let Some(views) = self.open.get_mut(&revision) else { return false };
         for Kept { key, life } in views.kept.drain(..count).collect::<Vec<_>>() {
@@ -237,5 +242,5 @@ fn cost(key: &Bytes, record: &Record) -> usize {
     key.len() + record.value.len() + RECORD_OVERHEAD_BYTES
 }
 
-/// Images looked at in one go: some two milliseconds' worth.
+/// Before-images pruned per step, which takes about 2 ms.
 const PRUNED_AT_ONCE: usize = 1_024;

@@ -1,4 +1,4 @@
-//! The state at one revision, while applies go on.
+//! Consistent reads at one revision, while entries continue to be applied.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -13,8 +13,8 @@ use super::tree;
 use super::types::{Child, Row, StateError};
 use crate::v1::Key;
 
-/// The state at one revision. While it is open, what changes leaves before-images in memory; above
-/// their bound the oldest views expire.
+/// A read-only view of the state at one revision. While it is open, the old versions of changed
+/// records stay in memory. If they exceed their size limit, the oldest views expire.
 pub struct View {
     shared: Arc<Shared>,
     ticket: Ticket,
@@ -27,8 +27,8 @@ impl View {
         Self::open_as(shared, false)
     }
 
-    /// A view whose before-images may be moved to the engine, so that it never expires because
-    /// too much was written.
+    /// Opens a view for an export. Its before-images may be spilled to the engine, so write volume
+    /// alone does not expire it.
     pub(crate) fn open_exported(shared: &Arc<Shared>) -> Self {
         Self::open_as(shared, true)
     }
@@ -43,34 +43,35 @@ impl View {
         Self { shared: Arc::clone(shared), ticket, stamped_ms, core_revision }
     }
 
-    /// The index of the newest entry it sees.
+    /// The index of the newest entry that the view reflects.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.ticket.revision
     }
 
-    /// The newest entry it sees that may have written one of the core's rows, whose second segment is of
-    /// zeros. Two views that say the same have the same such rows.
+    /// The newest entry in this view that may have written one of the core's rows, such as the
+    /// mount table. Those rows have an all-zero second path segment. Views with the same core
+    /// revision have the same core rows, so callers can use it to validate caches.
     #[must_use]
     pub fn core_revision(&self) -> u64 {
         self.core_revision
     }
 
-    /// Stamped time at that entry.
+    /// The cluster time at the view's revision.
     #[must_use]
     pub fn stamped_ms(&self) -> u64 {
         self.stamped_ms
     }
 
-    /// The row of a key, if it is there.
+    /// Reads a row.
     ///
     /// # Errors
-    /// [`StateError::ViewExpired`], or where the engine cannot read what was written.
+    /// [`StateError::ViewExpired`], an engine read error, or corruption.
     pub fn get(&self, key: &Key) -> Result<Option<Row>, StateError> {
         self.get_at(&key.segments, key.flat)
     }
 
-    /// The same for whoever has the parts of a key.
+    /// Like [`View::get`], from a key's fields.
     ///
     /// # Errors
     /// As [`View::get`].
@@ -80,7 +81,8 @@ impl View {
         Ok(record.map(|record| Row { revision: record.revision, value: record.value }))
     }
 
-    /// When a child of the directory last appeared or went; 0 where it has no child.
+    /// The revision at which a child of the directory was last added or removed, or 0 if it has
+    /// none.
     ///
     /// # Errors
     /// As [`View::get`].
@@ -139,8 +141,8 @@ impl View {
         Ok(found)
     }
 
-    /// How many rows stand in a directory, and the names of the directories in it, in order. The cost
-    /// is that of the directories.
+    /// The number of rows in a directory, and the sorted names of its subdirectories. The cost
+    /// depends only on the number of subdirectories.
     ///
     /// # Errors
     /// As [`View::get`].
@@ -162,11 +164,11 @@ impl View {
         self.shared.page_at(self.ticket, &range.start, &range.end, limit)
     }
 
-    /// All of a record that a page met, checked.
+    /// Turns a scan result into a complete, verified record.
     pub(crate) fn complete(&self, key: &[u8], found: Found) -> Result<Record, StateError> {
         match found {
             Found::Record(record) => Ok(record),
-            // Its other parts may have been replaced since the page was read.
+            // Read it again, because its other parts may have been replaced since the scan.
             Found::Head(head) if head.is_long() => self
                 .record(key)?
                 .ok_or_else(|| StateError::Damaged("a large record is missing".into())),
@@ -195,7 +197,7 @@ struct Names<'a> {
     view: &'a View,
     page: usize,
     ready: VecDeque<Bytes>,
-    /// What is not read yet; none at the end.
+    /// The keys that remain to be read. `None` at the end.
     rest: Option<Range<Bytes>>,
 }
 
@@ -210,7 +212,7 @@ impl<'a> Names<'a> {
         let mut rest = directory.children(kind);
         if let Some(after) = after {
             let mut start = directory.child(kind, &after.name).to_vec();
-            // A row and a directory of one name: the row comes first.
+            // Skip the name `after`, except for a directory that follows a row of the same name.
             if after.directory || kind != ChildKind::Directory {
                 start.push(0);
             }

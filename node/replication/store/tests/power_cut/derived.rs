@@ -1,4 +1,5 @@
-//! The state's directory after a power cut. It is derived, so it is left in any state.
+//! Simulates what a power cut does to the state directory. The state is derived data, so the node
+//! must recover from any outcome.
 
 use std::fs;
 use std::io;
@@ -6,12 +7,12 @@ use std::path::Path;
 
 const PAGE_BYTES: usize = 4_096;
 
-/// What became of it.
+/// The condition of the state directory after a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Left {
     AsItWas,
     Cut,
-    /// Each page is the newer or the older one.
+    /// Each page comes from either the current or an older copy.
     Mixed,
     Older,
     Deleted,
@@ -21,7 +22,7 @@ impl Left {
     pub(crate) const ALL: [Self; 5] =
         [Self::AsItWas, Self::Cut, Self::Mixed, Self::Older, Self::Deleted];
 
-    /// Makes the directory `to` out of what stood in `from`, and in `older` a while before.
+    /// Creates the directory `to` from the current state `from` and its earlier copy `older`.
     pub(crate) fn make(
         self,
         from: &Path,
@@ -48,7 +49,7 @@ impl Left {
     }
 }
 
-/// Copies a directory as it is at this moment, while others may write to it.
+/// Copies a directory, tolerating concurrent writes and deletions.
 pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     fs::create_dir_all(to)?;
     if !from.exists() {

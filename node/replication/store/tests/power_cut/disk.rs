@@ -1,9 +1,9 @@
-//! A disk that writes real files and keeps a model of what of them is durable.
+//! A disk that writes real files and tracks which data is durable.
 //!
-//! Every operation is done twice: on a [`RealDisk`], by the kernel, and on a [`MemoryDisk`], which
-//! knows what a power cut may take away. At a chosen moment the power is cut: the operation is not
-//! done, or done and not answered, and everything later fails. What the cut left is then asked of
-//! the model and written to a new directory.
+//! Every operation runs on both a [`RealDisk`] and a [`MemoryDisk`], which models what a power cut
+//! may lose. The power is cut at a planned operation. That operation fails, either before or after
+//! it takes effect, and so do all later ones. The model's surviving data is then written to a new
+//! directory.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use conclave_store::disk::{Disk, File, MemoryDisk, Open, RealDisk};
 
-/// What the disk, or the node above it, is in the middle of.
+/// A kind of operation at which the power can be cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Moment {
     Append,
@@ -28,7 +28,7 @@ pub(crate) enum Moment {
     Recovery,
 }
 
-/// What the node does; it tells the disk.
+/// The node's current activity, which the disk uses to classify operations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Work {
     Opening,
@@ -39,7 +39,8 @@ pub(crate) enum Work {
     Other,
 }
 
-/// Cuts the power at the moment after `later` more of its kind, before or after what is done then.
+/// A planned power cut. It skips `skip` operations of the kind `point`, and hits the next one
+/// before or after that takes effect.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) moment: Moment,
@@ -47,7 +48,7 @@ pub(crate) struct Plan {
     pub(crate) done: bool,
 }
 
-/// Clones are the same disk.
+/// A real disk paired with its model. Clones share the same disk.
 #[derive(Clone)]
 pub(crate) struct TracedDisk {
     shared: Arc<Shared>,
@@ -70,7 +71,7 @@ struct TracedFile {
     path: String,
     real: Arc<dyn File>,
     model: Arc<dyn File>,
-    /// What was written last: what a sync is about.
+    /// The kind of the last write, which also classifies the next sync.
     last: Mutex<Moment>,
 }
 
@@ -102,7 +103,7 @@ impl Plan {
 }
 
 impl TracedDisk {
-    /// Writes what `model` holds to the directory `root`, and goes on there.
+    /// Creates a disk in the directory `root`, with the files that `model` holds.
     pub(crate) fn new(root: &Path, model: MemoryDisk, plan: Option<Plan>) -> io::Result<Self> {
         let real = RealDisk::open(root)?;
         for (path, bytes) in model.contents() {
@@ -120,7 +121,7 @@ impl TracedDisk {
         self.shared.tracer().work = work;
     }
 
-    /// A moment that is none of the disk's own.
+    /// Passes a cut point that is not an operation of this disk, such as an engine flush.
     pub(crate) fn meet(&self, moment: Moment) {
         let _ = self.shared.step(moment, || Ok(()));
     }
@@ -153,7 +154,7 @@ impl Shared {
         Err(cut())
     }
 
-    /// Both disks must say the same.
+    /// Asserts that the real disk and the model returned the same result.
     fn both<T: PartialEq + std::fmt::Debug>(
         &self,
         path: &str,
@@ -170,7 +171,7 @@ impl Shared {
 }
 
 impl Tracer {
-    /// The plan where its moment is now.
+    /// Counts an operation, and returns the plan if the power must be cut at it.
     fn meet(&mut self, moment: Moment) -> Option<Plan> {
         let moment = if self.work == Work::Opening { Moment::Recovery } else { moment };
         let plan = self.plan.as_mut().filter(|plan| plan.moment == moment)?;
@@ -181,7 +182,7 @@ impl Tracer {
         None
     }
 
-    /// What a change of names in the directory of `path` is about.
+    /// Classifies a directory operation on `path`.
     fn of_names(&self, path: &str) -> Moment {
         match path.split('/').next() {
             Some("log") if self.work == Work::Purge => Moment::Purge,
@@ -191,7 +192,7 @@ impl Tracer {
         }
     }
 
-    /// What a write to the file at `path` is about.
+    /// Classifies a write to the file at `path`.
     fn of_write(&self, path: &str, bytes: &[u8]) -> Moment {
         match (path.split('/').next(), path) {
             (Some("snapshots"), _) => Moment::SnapshotWrite,

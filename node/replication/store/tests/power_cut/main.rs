@@ -1,12 +1,14 @@
-//! Power cuts of a whole store on real files.
+//! Power cut tests of a whole store on real files.
 //!
-//! A node's log, vote, mark, snapshots and small files are written through a disk that knows what
-//! of them is durable ([`disk`]); its state is a real directory, of redb or for every other seed of
-//! sled, which is derived and is left in any state ([`derived`]). At seeded moments the power is cut and the directory is made anew as
-//! the cut could have left it. Then everything must open, everything acknowledged must be there
-//! ([`model`]), and the state, opened or rebuilt, must have the right hash ([`node`]).
+//! The log, snapshots and identity files are written through a disk that tracks durability
+//! ([`disk`]). The state machine uses a real directory, with redb for even seeds and sled for odd
+//! ones, and a power cut may leave it in any condition ([`derived`]).
 //!
-//! `POWER_CUT_SEED` runs one seed alone, `POWER_CUT_SEEDS` as many as it says.
+//! The power is cut at seeded points, and the data directory is recreated as the cut could have
+//! left it. The store must then open and contain all acknowledged data ([`model`]). The reopened or
+//! rebuilt state must have the right hash ([`node`]).
+//!
+//! `POWER_CUT_SEED` runs a single seed. `POWER_CUT_SEEDS` sets the number of seeds.
 
 #![allow(unreachable_pub, missing_docs, reason = "a test has no users")]
 
@@ -27,33 +29,33 @@ use disk::{Moment, Plan, TracedDisk};
 use model::Model;
 use node::Node;
 
-/// Power cuts of one seed.
+/// Power cuts per seed.
 const CUTS: u64 = 3;
-/// Seeds of a run: at least 200 power cuts.
+/// The default number of seeds, which gives at least 200 power cuts.
 const SEEDS: u64 = 77;
-/// What a boot does at most before its power is cut.
+/// Maximum number of operations per boot.
 const STEPS_MAX: u64 = 150;
 
-/// What a run met.
+/// Counts the situations that a run has exercised.
 #[derive(Debug, Default)]
 struct Coverage {
     cuts: u64,
     at: BTreeMap<Moment, u64>,
     left: BTreeMap<Left, u64>,
-    /// States that were set aside, that were good, and that came from the snapshot.
+    /// Boots in which the state was discarded, was reused, or was installed from a snapshot.
     rebuilt: u64,
     resumed: u64,
     installed: u64,
 }
 
-/// One node's life under one seed.
+/// One node's sequence of boots for one seed.
 struct Life {
     engine: EngineKind,
     memory: MemoryDisk,
     model: Model,
     random: Box<dyn FnMut() -> u64>,
     boot: u8,
-    /// The directory of the boot before, and of the state in it a while before its end.
+    /// The previous boot's data directory, and an earlier copy of its state directory.
     before: Option<(TempDir, TempDir)>,
 }
 
@@ -83,7 +85,7 @@ impl Life {
         disk.cut();
         self.memory.power_cut(&mut self.random);
         self.before = Some((place, older));
-        // After the cut everything fails, as it does in a process that is gone.
+        // Ignore errors after the power cut, which makes every operation fail.
         if dead { Ok(()) } else { ended }
     }
 
@@ -112,9 +114,9 @@ impl Life {
                 worked?;
             }
         }
-        // The answers that came before the power was cut.
+        // Collect the acknowledgements from before the power cut.
         node.drain(&mut self.model);
-        // A copy before the node is dropped: nothing is tidied up after a power cut.
+        // Copy the state before dropping the node, because a power cut runs no destructors.
         let kept = state.with_extension("kept");
         derived::copy(state, &kept).map_err(|error| error.to_string())
     }
@@ -130,7 +132,7 @@ impl Life {
     }
 }
 
-/// A life of `CUTS` power cuts and a last start.
+/// Runs `CUTS` boots that end in power cuts, and one final boot.
 fn live(seed: u64, skipped: &[SyncKind], coverage: &mut Coverage) -> Result<(), String> {
     let mut life = Life::new(seed, skipped);
     for cut in 0..CUTS {
@@ -175,7 +177,7 @@ fn what_was_acknowledged_outlives_every_power_cut() {
     }
 }
 
-/// With each of these bugs in the model of the disk, some seed loses something.
+/// Tests the test: skipping any kind of sync must make some seed fail.
 #[test]
 fn a_forgotten_sync_is_found() {
     let kinds =

@@ -1,5 +1,5 @@
-//! What a node must still have after a power cut: all that was acknowledged, and nothing that was
-//! never asked for.
+//! The expected data after a power cut: everything acknowledged, and nothing that was never
+//! submitted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ pub(crate) const STATE: StateConfig = StateConfig {
     checkpoint_entries: 1_024,
 };
 
-/// What a log amounts to.
+/// The content of a log.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(crate) struct Content {
     pub(crate) purged: Option<LogId>,
@@ -26,7 +26,7 @@ pub(crate) struct Content {
     pub(crate) vote: Option<Vote>,
 }
 
-/// One change of a log, as it was asked for.
+/// A submitted change of the log.
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
     Entry(Entry),
@@ -35,28 +35,28 @@ pub(crate) enum Change {
     Vote(Vote),
 }
 
-/// Something small that is replaced whole: what it was when it was last acknowledged, and what may
-/// stand there since.
+/// The possible values of an atomically replaced file: the last acknowledged one, and any written
+/// since.
 pub(crate) struct Register<T> {
     possible: Vec<T>,
 }
 
-/// What must hold.
+/// The expected state of a node.
 pub(crate) struct Model {
     /// The log when it was last opened.
     base: Content,
     changes: Vec<Change>,
-    /// Changes of `changes` that were acknowledged.
+    /// How many of `changes` were acknowledged.
     pub(crate) acknowledged: usize,
     pub(crate) term: u64,
-    /// Everything up to this index is committed: never truncated, and applied in its order.
+    /// The commit index. Entries up to it are never truncated, and are applied in order.
     pub(crate) committed: u64,
     reference: State,
     /// The state hash after each committed entry.
     hashes: BTreeMap<u64, StateHash>,
-    /// The newest snapshot that was said to be stored.
+    /// The index of the newest acknowledged snapshot.
     pub(crate) snapshot: u64,
-    /// The highest number that a start was given.
+    /// The highest acknowledged boot counter.
     pub(crate) boot_counter: u64,
     pub(crate) identity: Register<Option<Identity>>,
     pub(crate) seen: Register<Option<Seen>>,
@@ -102,7 +102,7 @@ impl<T: Clone + PartialEq + std::fmt::Debug> Register<T> {
         Self { possible: vec![value] }
     }
 
-    /// It was asked to become `value`, and said that it did or not.
+    /// Records an attempt to write `value`, and whether it was acknowledged.
     pub(crate) fn set(&mut self, value: T, acknowledged: bool) {
         if acknowledged {
             self.possible.clear();
@@ -110,7 +110,7 @@ impl<T: Clone + PartialEq + std::fmt::Debug> Register<T> {
         self.possible.push(value);
     }
 
-    /// What was asked for last.
+    /// The value of the last attempted write.
     pub(crate) fn newest(&self) -> &T {
         self.possible.last().expect("there is always one")
     }
@@ -143,13 +143,13 @@ impl Model {
         }
     }
 
-    /// A change of the log is asked for. Returns the number of changes with it.
+    /// Records a submitted change, and returns the number of changes so far.
     pub(crate) fn ask(&mut self, change: Change) -> usize {
         self.changes.push(change);
         self.changes.len()
     }
 
-    /// The log with all that was asked for.
+    /// The log after all submitted changes.
     pub(crate) fn asked(&self) -> Content {
         self.after(self.changes.len())
     }
@@ -165,7 +165,7 @@ impl Model {
         content
     }
 
-    /// Everything up to `index` is committed. **It was acknowledged.**
+    /// Commits the entries up to `index`. **They must have been acknowledged.**
     pub(crate) fn commit(&mut self, index: u64) {
         let content = self.asked();
         for (_, entry) in content.entries.range(self.committed + 1..index + 1) {
@@ -179,7 +179,7 @@ impl Model {
         self.hashes.get(&index).copied().unwrap_or_default()
     }
 
-    /// Takes what a log holds after a power cut as what it is from now on.
+    /// Checks the log that was recovered after a power cut, and continues from its content.
     pub(crate) fn adopt_log(&mut self, log: &Log) -> Result<(), String> {
         let found = Content::of_log(log)?;
         let kept = (self.acknowledged..=self.changes.len())
@@ -198,7 +198,7 @@ impl Model {
         Ok(())
     }
 
-    /// Takes what the small files say.
+    /// Checks the recovered identity, high-water mark and quarantine flag, and continues from them.
     pub(crate) fn adopt_files(
         &mut self,
         identity: Option<Identity>,
@@ -215,7 +215,7 @@ fn index_of(entry: &Entry) -> u64 {
     entry.id.map_or(0, |id| id.index)
 }
 
-/// An entry that puts `values` long values, and deletes every third time.
+/// An entry with one write per size in `values`. Every third write is a deletion.
 pub(crate) fn entry(term: u64, index: u64, values: &[usize]) -> Entry {
     let key = |place: usize| Key {
         segments: vec![

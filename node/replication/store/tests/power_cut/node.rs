@@ -1,4 +1,4 @@
-//! What a node keeps, opened, checked and worked with.
+//! Opens a node's stores, checks them against the model, and runs random operations on them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::disk::{Moment, TracedDisk, Work};
 use crate::model::{Change, Model, STATE, entry};
 
 const PEER: u64 = 2;
-/// What an engine keeps in memory of its pages.
+/// The engine's page cache size.
 const CACHE_BYTES: u64 = 16 << 20;
 
 pub(crate) struct Node {
@@ -28,18 +28,18 @@ pub(crate) struct Node {
     state: State,
     identity: IdentityStore,
     seen: SeenStore,
-    /// Numbers of changes that were acknowledged.
+    /// The numbers of the acknowledged changes.
     answers: Arc<Mutex<Vec<usize>>>,
-    /// Whether the state was set aside and begun anew.
+    /// Whether the state directory was discarded.
     pub(crate) rebuilt: bool,
-    /// Whether the state's directory held something that was good.
+    /// Whether the state directory held a usable, non-empty state.
     pub(crate) resumed: bool,
     /// Whether the state was installed from the snapshot.
     pub(crate) installed: bool,
 }
 
 impl Node {
-    /// Opens everything as a start of a node does.
+    /// Opens all stores, as a starting node does.
     pub(crate) fn open(
         disk: &TracedDisk,
         engine: EngineKind,
@@ -71,7 +71,7 @@ impl Node {
         })
     }
 
-    /// Compares what was found with what must be there, and rebuilds the state as far as needed.
+    /// Checks the recovered data against the model, and rebuilds the state if necessary.
     pub(crate) fn check(&mut self, model: &mut Model) -> Result<(), String> {
         model.adopt_log(&self.log)?;
         model.adopt_files(self.identity.load(), self.seen.of(PEER), self.identity.out())?;
@@ -108,7 +108,7 @@ impl Node {
         Ok(())
     }
 
-    /// From what the state's directory held, or the snapshot, to everything committed.
+    /// Brings the state up to the commit index, installing a snapshot first if necessary.
     fn rebuild(&mut self, model: &Model) -> Result<(), String> {
         let purged = self.log.state().purged.map_or(0, |purged| purged.index);
         let applied = self.applied();
@@ -153,7 +153,7 @@ impl Node {
         Ok(())
     }
 
-    /// Does one thing, chosen by `random`. An error is one only while the power is on.
+    /// Runs one random operation. The caller ignores errors after the power cut.
     pub(crate) fn work(
         &mut self,
         model: &mut Model,
@@ -165,7 +165,7 @@ impl Node {
             10 | 11 => self.truncate(model, random),
             12..15 => {
                 self.disk.begin(Work::Other);
-                // What a truncation that waits will drop must not be committed.
+                // Do not commit entries that a queued truncation will drop.
                 let synced = self.log.synced().map_or(0, |id| id.index);
                 let durable = model.durable().min(synced);
                 let open = durable.saturating_sub(model.committed);
@@ -226,7 +226,7 @@ impl Node {
         self.log.save_vote(vote, self.done(number));
     }
 
-    /// Drops some of what is not committed.
+    /// Truncates a random number of uncommitted entries.
     fn truncate(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
         self.disk.begin(Work::Truncate);
         let content = model.asked();
@@ -237,7 +237,7 @@ impl Node {
         self.log.truncate_after(last, self.done(number));
     }
 
-    /// Drops some of what the newest stored snapshot holds.
+    /// Purges a random number of the entries that the newest snapshot covers.
     fn purge(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
         self.disk.begin(Work::Purge);
         let content = model.asked();
@@ -300,8 +300,8 @@ impl Node {
     }
 }
 
-/// Opens the state. Where an engine panics, the process would have ended: the next start finds the
-/// marker and begins anew.
+/// Opens the state. An engine panic counts as a crash and restart, which finds the marker file and
+/// discards the state.
 fn open_state(
     engine: EngineKind,
     directory: &Path,

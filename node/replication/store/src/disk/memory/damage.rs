@@ -1,5 +1,5 @@
-//! What goes wrong with bytes that were durable: a disk that errs, an operator who restores the
-//! wrong thing. Done to the files behind everybody's back, open ones included.
+//! Injects corruption of durable data, as a faulty disk or a mistaken restore would cause it. Open
+//! files are affected too.
 
 use std::io;
 
@@ -8,31 +8,31 @@ use super::directory::Random;
 
 const PAGE_BYTES: usize = 4_096;
 
-/// A kind of damage.
+/// A kind of corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DamageKind {
-    /// One bit has another value.
+    /// One bit is flipped.
     Flip,
-    /// A page of 4 KiB, or what of one there is, holds zeros.
+    /// One 4 KiB page is zeroed.
     ZeroPage,
-    /// A file ends earlier.
+    /// A file is truncated.
     Truncate,
-    /// Two files have each other's bytes.
+    /// The contents of two files are swapped.
     Swap,
-    /// A file is gone.
+    /// A file is deleted.
     Delete,
-    /// A file is what it was earlier.
+    /// A file is replaced by an older copy.
     OlderCopy,
 }
 
-/// What was done.
+/// A report of injected corruption.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Damage {
-    /// What kind.
+    /// The kind of corruption.
     pub kind: DamageKind,
-    /// The file, or the first of two.
+    /// The affected file, or the first of two.
     pub path: String,
-    /// A sentence about it.
+    /// A readable description.
     pub what: String,
 }
 
@@ -43,9 +43,9 @@ impl DamageKind {
 }
 
 impl MemoryDisk {
-    /// Damages a file whose path begins with `prefix`, as the numbers of `random` say. `older` is
-    /// what [`MemoryDisk::contents`] said earlier, for [`DamageKind::OlderCopy`]. None where no
-    /// file can be damaged so, or where nothing would differ.
+    /// Corrupts a random file whose path starts with `prefix`. [`DamageKind::OlderCopy`] takes the
+    /// file from `older`, an earlier result of [`MemoryDisk::contents`]. Returns `None` if the
+    /// corruption does not apply or would change nothing.
     pub fn damage(
         &self,
         kind: DamageKind,
@@ -84,10 +84,10 @@ impl MemoryDisk {
         Some(Damage { kind, path: path.clone(), what })
     }
 
-    /// Makes the durable bytes of a file these; it is made where it is absent.
+    /// Durably sets a file's contents, creating the file if necessary.
     ///
     /// # Errors
-    /// Where its directory does not exist.
+    /// If its directory does not exist.
     pub fn replace(&self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let mut tree = self.tree();
         tree.replace(path, bytes)?;
@@ -95,10 +95,10 @@ impl MemoryDisk {
         Ok(())
     }
 
-    /// Removes a file for good.
+    /// Durably deletes a file.
     ///
     /// # Errors
-    /// Where it does not exist.
+    /// If it does not exist.
     pub fn delete(&self, path: &str) -> io::Result<()> {
         let mut tree = self.tree();
         tree.delete(path)?;
@@ -106,11 +106,11 @@ impl MemoryDisk {
         Ok(())
     }
 
-    /// Puts everything back to what [`MemoryDisk::contents`] said earlier, as an operator does who
-    /// restores a copy of the data directory.
+    /// Restores an earlier result of [`MemoryDisk::contents`], like an operator who restores a copy
+    /// of the data directory.
     ///
     /// # Errors
-    /// Where a directory of `older` does not exist any more.
+    /// If a directory of `older` no longer exists.
     pub fn roll_back(&self, older: &[(String, Vec<u8>)]) -> io::Result<()> {
         for (path, _) in self.contents() {
             self.delete(&path)?;
@@ -146,7 +146,7 @@ fn pick<'a>(
     files.get(draw(random, files.len())?)
 }
 
-/// A number below `end`, None where there is none.
+/// A random number below `end`. `None` if `end` is 0.
 fn draw(random: &mut Random<'_>, end: usize) -> Option<usize> {
     let end = u64::try_from(end).ok().filter(|end| *end > 0)?;
     usize::try_from(random() % end).ok()

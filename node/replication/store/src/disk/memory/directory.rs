@@ -1,4 +1,4 @@
-//! The names of the disk: as a process sees them, as they are durable, and what lies between.
+//! The in-memory disk's directories: their visible entries, durable entries and unsynced changes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -10,11 +10,11 @@ use crate::disk::{Open, path};
 /// A source of random numbers.
 pub(super) type Random<'a> = dyn FnMut() -> u64 + 'a;
 
-/// What a power cut leaves of a list of changes.
+/// Which unsynced changes survive a power cut.
 pub(super) enum Fate {
-    /// The first so many.
+    /// The first `n` changes survive.
     Prefix(usize),
-    /// Each with even chance.
+    /// Each change survives with probability 1/2.
     Subset,
 }
 
@@ -31,7 +31,7 @@ impl Fate {
         }
     }
 
-    /// Whether the next change stays.
+    /// Whether the next change survives.
     pub(super) fn keeps(&mut self, random: &mut Random<'_>) -> bool {
         match self {
             Self::Prefix(0) => false,
@@ -53,7 +53,7 @@ pub(super) struct Tree {
 struct Directory {
     live: BTreeMap<String, Node>,
     durable: BTreeMap<String, Node>,
-    /// Turns `durable` into `live`, in order.
+    /// Unsynced changes. Applied in order, they turn `durable` into `live`.
     pending: Vec<Change>,
 }
 
@@ -151,7 +151,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Makes the file at `path` these bytes, durably, for those who have it open too.
+    /// Durably sets the contents of the file at `path`. Open handles see the change.
     pub(super) fn replace(&mut self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let inode = self.open(path, Open::Any)?;
         inode.replace(bytes);
@@ -168,7 +168,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Every file by path.
+    /// Every file with its path.
     pub(super) fn files(&self) -> impl Iterator<Item = (String, &Inode)> {
         self.directories.iter().flat_map(|(parent, directory)| {
             directory.live.iter().filter_map(move |(name, node)| match node {
@@ -178,7 +178,7 @@ impl Tree {
         })
     }
 
-    /// Gives every file to new openers only.
+    /// Replaces every inode by a copy, which disconnects open handles.
     pub(super) fn crash(&mut self) {
         for directory in self.directories.values_mut() {
             let mut moved: Vec<(*const Inode, Arc<Inode>)> = Vec::new();
@@ -210,7 +210,7 @@ impl Tree {
                 self.directories.insert(place, directory.after_power_cut(random));
             }
         }
-        // A directory whose own creation outlived its content is empty, not absent.
+        // If a directory's entry survived but its contents did not, it exists and is empty.
         let places: Vec<_> = self
             .directories
             .iter()
@@ -259,7 +259,7 @@ impl Directory {
         self.pending.push(change);
     }
 
-    /// Makes a change durable at once. What else is pending stays so.
+    /// Applies a change durably, without syncing other pending changes.
     fn settle(&mut self, change: &Change) {
         change.apply(&mut self.live);
         change.apply(&mut self.durable);

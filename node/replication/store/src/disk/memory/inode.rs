@@ -1,10 +1,10 @@
-//! One file's bytes: as a process reads them, as they are durable, and what lies between.
+//! An in-memory file: its visible bytes, durable bytes and unsynced changes.
 
 use std::sync::{Mutex, MutexGuard};
 
 use super::directory::{Fate, Random};
 
-/// What a disk writes whole.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
 #[derive(Default)]
@@ -16,7 +16,7 @@ pub(super) struct Inode {
 struct Data {
     live: Vec<u8>,
     durable: Vec<u8>,
-    /// Turns `durable` into `live`, in order.
+    /// Unsynced changes. Applied in order, they turn `durable` into `live`.
     pending: Vec<Change>,
 }
 
@@ -59,7 +59,7 @@ impl Inode {
         }
     }
 
-    /// The bytes of each write that is pending.
+    /// The bytes of each unsynced write.
     pub(super) fn pending_writes(&self) -> Vec<Vec<u8>> {
         let data = self.data();
         let writes = data.pending.iter().filter_map(|change| match change {
@@ -69,17 +69,17 @@ impl Inode {
         writes.collect()
     }
 
-    /// Makes it these bytes, durably.
+    /// Durably sets the file's contents.
     pub(super) fn replace(&self, bytes: &[u8]) {
         *self.data() = Data { live: bytes.to_vec(), durable: bytes.to_vec(), pending: Vec::new() };
     }
 
-    /// What is pending stays readable and will not become durable.
+    /// Simulates a failed sync: unsynced data stays readable, but never becomes durable.
     pub(super) fn forget_pending(&self) {
         self.data().pending.clear();
     }
 
-    /// The same file without its openers.
+    /// A copy of the file that open handles do not refer to.
     pub(super) fn copy(&self) -> Self {
         Self { data: Mutex::new(self.data().clone()) }
     }
@@ -128,7 +128,7 @@ impl Change {
         }
     }
 
-    /// The change cut at sector boundaries.
+    /// Splits the change at sector boundaries.
     fn sectors(&self) -> Vec<Self> {
         let Self::Write { offset, bytes } = self else { return vec![self.clone()] };
         let mut pieces = Vec::new();

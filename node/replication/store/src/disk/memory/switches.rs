@@ -1,4 +1,4 @@
-//! What the disk is told to do wrong, and what it counts.
+//! The in-memory disk's injected faults and counters.
 
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -6,26 +6,25 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 /// No limit on space or syncs.
 pub(super) const UNLIMITED: u64 = u64::MAX;
 
-/// What a sync makes durable, told from the file's place in the data directory.
+/// What a sync makes durable, derived from the file's path and its unsynced writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SyncKind {
-    /// A log segment, of which more than votes was written since its last sync.
+    /// A log segment with unsynced data other than votes.
     Log,
-    /// A log segment, of which nothing but votes was written since its last sync: the sync that
-    /// stands between a vote and its answer.
+    /// A log segment whose only unsynced data is votes. This sync must precede the vote response.
     Vote,
     /// A snapshot file.
     Snapshot,
-    /// A directory, whichever.
+    /// Any directory.
     Directory,
     /// Any other file.
     Other,
 }
 
 pub(super) struct Switches {
-    /// A bit for each kind of sync that does nothing.
+    /// Bit set of the [`SyncKind`]s that are skipped.
     skipped: AtomicU32,
-    /// Syncs that succeed before all others fail.
+    /// How many more syncs succeed before all fail.
     pub(super) good_syncs: AtomicU64,
     pub(super) fail_writes: AtomicBool,
     pub(super) fail_renames: AtomicBool,
@@ -38,7 +37,7 @@ impl SyncKind {
     /// Every kind.
     pub const ALL: &[Self] = &[Self::Log, Self::Vote, Self::Snapshot, Self::Directory, Self::Other];
 
-    /// The kind of a sync of the file at `path`, to which `pending` was written.
+    /// Classifies a sync of the file at `path`. `pending` returns the file's unsynced writes.
     pub(super) fn of_file(path: &str, pending: impl FnOnce() -> Vec<Vec<u8>>) -> Self {
         match path.split_once('/') {
             Some(("snapshots", _)) => Self::Snapshot,
@@ -77,7 +76,7 @@ impl Switches {
         self.skipped.store(bits, Ordering::Relaxed);
     }
 
-    /// True where the sync is to make something durable.
+    /// Counts a sync and injects its faults. Returns false if the sync must be skipped.
     pub(super) fn begin_sync(&self, kind: SyncKind) -> io::Result<bool> {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let good = self.good_syncs.load(Ordering::Relaxed);
@@ -90,8 +89,8 @@ impl Switches {
         Ok(self.skipped.load(Ordering::Relaxed) & kind.bit() == 0)
     }
 
-    /// Takes the space by which a file of `length` grows to `end`. Returns up to where it may be
-    /// written: less than `end` where there is no space for all of it.
+    /// Reserves space for a file to grow from `length` to `end`. Returns the offset up to which it
+    /// may be written, which is below `end` if the disk is full.
     pub(super) fn begin_write(&self, length: u64, end: u64) -> io::Result<u64> {
         if self.fail_writes.load(Ordering::Relaxed) {
             return Err(io::Error::other("this disk was told to fail writes"));

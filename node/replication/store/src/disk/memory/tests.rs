@@ -94,7 +94,7 @@ fn a_full_disk_refuses_growth_and_heals() {
     file.allocate(8).unwrap();
     file.write_at(0, &[1; 8]).unwrap();
     assert_eq!(file.write_at(8, &[1; 8]).unwrap_err().kind(), io::ErrorKind::StorageFull);
-    // As much as fitted was written.
+    // The part that fit was written.
     assert_eq!((disk.used_bytes(), file.len().unwrap()), (10, 10));
     file.set_len(0).unwrap();
     assert_eq!(disk.used_bytes(), 0);
@@ -137,7 +137,7 @@ fn directories_are_skipped_alone() {
     assert_eq!(read(&disk, "x"), None);
 }
 
-/// The sync of a group of votes is skipped; the one of anything else is not.
+/// A batch with a vote and a purge is synced, but a batch of votes alone is not.
 #[test]
 fn a_skipped_sync_of_votes_forgets_votes_only() {
     let disk = MemoryDisk::new();
@@ -209,7 +209,7 @@ fn each_kind_of_damage_does_what_it_says_and_outlives_a_power_cut() {
 }
 
 proptest! {
-    /// Whatever the numbers, the same numbers leave the same disk, and synced files are whole.
+    /// The same random numbers must leave the same disk.
     #[test]
     fn a_power_cut_is_deterministic(seed: u64, writes in prop::collection::vec((0_u64..4096, 1_usize..3000, any::<u8>()), 1..12)) {
         let run = || {

@@ -1,4 +1,4 @@
-//! Damaged files: the log refuses or is right, and never panics.
+//! Corrupt files: the log either refuses to open or has the right content. It never panics.
 
 use prost::Message;
 
@@ -10,15 +10,15 @@ use crate::v1::Blank;
 /// Paths and bytes.
 type Files = Vec<(String, Vec<u8>)>;
 
-/// What a log holds.
+/// A log's bounds, vote and entries.
 type Held = (LogState, Option<Vote>, Vec<Entry>);
 
-/// Several segments, purged and truncated, everything acknowledged.
+/// A log with several segments, a purge and a truncation, all acknowledged.
 fn rich() -> Rig {
     rich_at_each_step(&mut |_| {})
 }
 
-/// Each step is a batch of one record.
+/// Builds that log with one record per batch, and calls `step` after each batch.
 fn rich_at_each_step(step: &mut dyn FnMut(&Rig)) -> Rig {
     let mut rig = Rig::new();
     let mut end = |rig: &mut Rig| {
@@ -46,7 +46,7 @@ fn rich_at_each_step(step: &mut dyn FnMut(&Rig)) -> Rig {
     rig
 }
 
-/// The files and the content after each step.
+/// The files and the log's content after each step.
 fn moments() -> Vec<(Files, Held)> {
     let mut moments = Vec::new();
     rich_at_each_step(&mut |rig| moments.push((rig.disk.contents(), content(&rig.log))));
@@ -67,7 +67,8 @@ fn copy_of(files: &[(String, Vec<u8>)]) -> MemoryDisk {
     disk
 }
 
-/// Opens a damaged copy in the same and in another boot. Refused, or all that was acknowledged.
+/// Opens corrupt files in the same boot and in a later one. The log must refuse to open or contain
+/// all acknowledged data. Returns the number of refusals.
 fn check(files: &[(String, Vec<u8>)], what: &str) -> usize {
     let expected = content(&rich_log());
     let mut refused = 0;
@@ -100,7 +101,7 @@ fn a_flipped_byte_is_refused_or_harmless() {
     let mut refused = 0;
     for (number, (path, bytes)) in files.iter().enumerate() {
         for (offset, byte) in bytes.iter().enumerate() {
-            // Zeros to the right of the last batch matter too, but not each of them.
+            // Corrupt only a sample of the zero bytes, most of which follow the last batch.
             if *byte == 0 && offset % 16 != 0 {
                 continue;
             }
@@ -162,8 +163,8 @@ fn swapped_files_are_refused_or_harmless() {
     }
 }
 
-/// Two damages at once, drawn by seed. Where one of them sets the mark back, the other may leave a
-/// whole older log, as a power cut leaves one: that is what only peers can notice.
+/// Applies two random corruptions. If one rolls the sync mark back, the other may leave a valid
+/// older log, which only peers can detect.
 #[test]
 fn several_damages_are_refused_or_harmless_or_leave_a_whole_older_log() {
     let moments = moments();
@@ -204,10 +205,9 @@ fn several_damages_are_refused_or_harmless_or_leave_a_whole_older_log() {
     assert!(refused > 1_500 && older < 100 && all_done, "{refused} {older} {done:?}");
 }
 
-/// All subsets of files put back to what they were at earlier moments, with and without the files
-/// that came later. Whatever opens is a whole log of now or of an earlier moment, never a mix; and
-/// an earlier one only where the mark was put back too. A mark and segments of one moment are a
-/// valid older log: that is what only peers can notice, by what they saw of this node.
+/// Rolls every subset of the files back to each earlier step, with and without the newer files. A
+/// log that opens must match exactly one step, never a mix. It may match an earlier step only if
+/// the sync mark was rolled back too, which only peers can detect.
 #[test]
 fn older_copies_are_refused_or_harmless_or_a_whole_older_log() {
     let moments = moments();
@@ -266,7 +266,7 @@ fn a_newer_segment_or_mark_stops_this_program_and_says_so() {
 
 #[test]
 fn an_entry_with_an_unknown_part_is_not_read_without_it() {
-    /// A blank entry with one field more.
+    /// A blank entry with an additional field.
     #[derive(Clone, PartialEq, Message)]
     struct Later {
         #[prost(message, optional, tag = "1")]
@@ -296,7 +296,8 @@ fn an_entry_with_an_unknown_part_is_not_read_without_it() {
     }
 }
 
-/// Two acknowledged batches and the mark as it was after the first.
+/// Three acknowledged batches, with the sync mark rolled back to the first. Returns the files, the
+/// segment's path, and the end offsets of the first two batches.
 fn two_batches() -> (Vec<(String, Vec<u8>)>, String, usize, usize) {
     let mut rig = Rig::new();
     rig.append(1, 0..2, 40);
@@ -330,7 +331,7 @@ fn a_torn_tail_is_dropped_after_another_boot_only() {
     let (log, writer) = open(&torn, 2).unwrap();
     assert_eq!(log.state().last, Some(id(1, 3)));
     drop((log, writer));
-    // What was dropped is zeroed, so what comes next stands alone.
+    // The torn tail was zeroed, so none of it remains after a shorter batch.
     let mut rig = Rig::on(torn, 2);
     rig.append(2, 4..5, 1);
     assert_eq!(rig.restart().indexes(), [0, 1, 2, 3, 4]);
@@ -385,8 +386,8 @@ fn a_log_behind_its_mark_is_damage_in_any_boot() {
     }
 }
 
-/// Found by the simulation (seeds 493 and 798): a power cut sets the mark back, and the segment that
-/// held what was acknowledged is gone; what is left looks like a whole log that ends earlier.
+/// Regression test for simulation seeds 493 and 798. A power cut rolls the sync mark back, and the
+/// newest segment is lost. The remaining segments look like an intact, shorter log.
 #[test]
 fn the_newest_segment_is_missed_although_a_power_cut_set_the_mark_back() {
     for boot in [1, 2] {
@@ -414,7 +415,7 @@ fn a_record_of_a_later_version_stops_this_one() {
     batch.put(format::Kind::Vote, &vote(1));
     let batch = batch.finish(1);
     bytes[BATCHES_AT..BATCHES_AT + batch.len()].copy_from_slice(batch);
-    // Another kind, with its checksum made right.
+    // Change the record to an unknown kind, and recompute its checksum.
     let record = BATCHES_AT + format::BATCH_HEADER_BYTES;
     bytes[record + 8] = 200;
     let end = record + format::RECORD_HEADER_BYTES + prost::Message::encoded_len(&vote(1));

@@ -1,4 +1,4 @@
-//! Random operations, crashes and power cuts against a model.
+//! Checks random operations, crashes and power cuts against a model of the log.
 
 use std::cell::Cell;
 
@@ -14,7 +14,7 @@ enum Action {
         bytes: usize,
     },
     Vote,
-    /// Keeps so many of a thousandth of the entries.
+    /// Keeps this many thousandths of the entries.
     Truncate(usize),
     Purge(usize),
     PurgeBeyond,
@@ -24,11 +24,11 @@ enum Action {
         bytes_max: usize,
     },
     Restart,
-    /// Leaves space for so many bytes more, or takes the limit away.
+    /// Limits the free disk space to this many bytes, or removes the limit.
     Space(Option<u64>),
-    /// Ends the process after so many syncs of a drain.
+    /// Crashes the process after this many syncs.
     CrashWithin(u64),
-    /// Cuts the power after so many syncs of a drain.
+    /// Cuts the power after this many syncs. The second field seeds the data loss.
     CutWithin(u64, u64),
 }
 
@@ -40,7 +40,7 @@ enum Change {
     Vote(Vote),
 }
 
-/// What a log must say.
+/// The expected content of the log.
 #[derive(Debug, Clone, Default, PartialEq)]
 struct Content {
     purged: Option<LogId>,
@@ -89,7 +89,7 @@ impl Content {
 struct Model {
     rig: Option<Rig>,
     changes: Vec<Change>,
-    /// Per operation: the number of changes after it.
+    /// For each operation, the length of `changes` after it.
     ends: Vec<usize>,
     answers: Answers,
     term: u64,
@@ -157,7 +157,7 @@ impl Model {
         self.rig().log.purge(through, done);
     }
 
-    /// An entry's id at a share of the log, or what stands before the first.
+    /// The ID of the entry `share` thousandths into the log. The lowest shares give the purged ID.
     fn pick(&self, share: usize) -> Option<LogId> {
         let content = self.content();
         let place = share * (content.entries.len() + 1) / 1_000;
@@ -180,7 +180,7 @@ impl Model {
         assert!(found.iter().eq(expected));
     }
 
-    /// Ends the process, perhaps within a drain, perhaps with a power cut, and starts it again.
+    /// Crashes and reopens the log, optionally during a write and optionally with a power cut.
     fn end(&mut self, good_syncs: Option<u64>, cut: Option<u64>) {
         let Rig { disk, boot, log, mut writer } = self.rig.take().unwrap();
         assert_eq!(Content::of_log(&log), self.content());
@@ -191,7 +191,7 @@ impl Model {
         }
         drop((log, writer));
         let boot = interrupt(&disk, boot, cut);
-        // A recovery may be interrupted too.
+        // Recovery may be interrupted too.
         disk.fail_syncs_after(cut.unwrap_or(0) % 5);
         let interrupted = open(&disk, boot).is_err();
         disk.fail_syncs(false);
@@ -201,7 +201,7 @@ impl Model {
         self.adopt();
     }
 
-    /// What the log says is on disk is a part of what was asked, and all of it where nothing waits.
+    /// Checks that the synced entry is in the model, and is its last entry if nothing is queued.
     fn check_synced(&self) {
         let Some(Rig { log, .. }) = &self.rig else { return };
         let (content, progress) = (self.content(), log.progress());
@@ -217,7 +217,7 @@ impl Model {
         }
     }
 
-    /// There is space again: all that was asked is done.
+    /// Frees disk space and checks that every submitted operation succeeds.
     fn heal(&mut self) {
         self.rig().disk.set_space_bytes_max(None);
         while self.rig().writer.drain() {}
@@ -227,7 +227,7 @@ impl Model {
         self.check_synced();
     }
 
-    /// Every operation was answered exactly once, in order as far as it succeeded.
+    /// Checks that every callback was called exactly once, and the successful ones in order.
     fn check_answers(&self) {
         let answers = self.answers.lock().unwrap();
         let mut numbers: Vec<_> = answers.iter().map(|(number, _)| *number).collect();
@@ -238,7 +238,8 @@ impl Model {
         assert!(good.iter().copied().eq(0..good.len()));
     }
 
-    /// What is there now is a prefix of what was asked, and everything acknowledged is in it.
+    /// Checks that the recovered log is a prefix of the submitted changes that includes all
+    /// acknowledged ones. The model continues from that prefix.
     fn adopt(&mut self) {
         let good = self.answers.lock().unwrap().iter().filter(|(_, good)| *good).count();
         let acknowledged = good.checked_sub(1).map_or(0, |last| self.ends[last]);
@@ -253,7 +254,7 @@ impl Model {
     }
 }
 
-/// Ends the process or cuts the power. Returns the boot that comes next.
+/// Crashes the process, or cuts the power if `cut` has a seed. Returns the next boot ID.
 fn interrupt(disk: &MemoryDisk, boot: u8, cut: Option<u64>) -> u8 {
     let Some(seed) = cut else {
         disk.crash();
@@ -285,7 +286,7 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// `PROPTEST_CASES` in the environment asks for more.
+/// At least 400 cases. Set `PROPTEST_CASES` for more.
 fn cases() -> u32 {
     ProptestConfig::default().cases.max(400)
 }

@@ -1,4 +1,4 @@
-//! A disk without space: the log waits, answers nothing meanwhile, and goes on.
+//! A full disk: the log waits without acknowledging anything, and resumes when there is space.
 
 use super::*;
 
@@ -12,7 +12,7 @@ fn a_full_disk_answers_nothing_and_heals() {
     rig.append(1, 0..2, 100);
     let answers = Answers::default();
     fill(&rig);
-    // A part of it fits in the segment that is there, and is not acknowledged either.
+    // Some entries fit in the current segment, but they are not acknowledged either.
     rig.log.append((2..9).map(|at| entry(1, at, 1_000)).collect(), note(&answers, 0));
     rig.log.save_vote(vote(3), note(&answers, 1));
     rig.log.truncate_after(Some(id(1, 7)), note(&answers, 2));
@@ -89,7 +89,7 @@ fn a_failed_sync_while_space_is_missing_ends_the_log() {
     assert_eq!(*answers.lock().unwrap(), [(0, false)]);
 }
 
-/// A writer with its threads on real files: it waits, heals by itself, and ends when closed.
+/// With threads and real files, the writer waits for space, resumes by itself, and stops on close.
 #[test]
 fn the_thread_waits_heals_and_ends() {
     for close_while_full in [false, true] {

@@ -28,7 +28,7 @@ impl Place {
         open_directory(&self.directory, kind, CACHE_BYTES, CONFIG, [1; 16]).unwrap()
     }
 
-    /// A state at entry 1, opened and closed.
+    /// A cleanly closed state with one applied entry.
     fn filled() -> Self {
         let place = Self::new();
         let (state, rebuilt) = place.open();

@@ -1,4 +1,4 @@
-//! An engine for tests of what may happen while somebody reads.
+//! A test engine that runs a hook in the middle of each read, to provoke races.
 
 use std::sync::Mutex;
 
@@ -16,7 +16,8 @@ pub(crate) struct InterruptedEngine {
 }
 
 impl InterruptedEngine {
-    /// From now on this comes between every reader's look and its return, but for its own.
+    /// Runs `by` after each later read has its result, before it returns. The hook's own reads do
+    /// not trigger it.
     pub(crate) fn interrupt(&self, by: impl FnMut() -> Result<(), EngineError> + Send + 'static) {
         *self.interruption.lock().unwrap() = Some(Box::new(by));
     }

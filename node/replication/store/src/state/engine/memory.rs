@@ -1,4 +1,4 @@
-//! The engine of simulated nodes: it fails the way a disk does, and the same way for one seed.
+//! The simulator's in-memory engine, with deterministic data loss and corruption.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::{EngineError, StateEngine, Writes};
 
-/// An ordered map in memory that remembers what was not flushed yet.
+/// An in-memory engine that tracks unflushed writes, so that it can simulate a power cut.
 #[derive(Default)]
 pub struct MemoryEngine {
     inner: Mutex<Inner>,
@@ -16,7 +16,7 @@ pub struct MemoryEngine {
 #[derive(Default)]
 struct Inner {
     pairs: BTreeMap<Vec<u8>, Vec<u8>>,
-    /// Batches since the last flush, oldest first, each with what stood before.
+    /// Batches since the last flush, oldest first, with the previous values.
     unflushed: Vec<Vec<Change>>,
     bytes: u64,
 }
@@ -30,11 +30,11 @@ struct Change {
 /// What a power cut does to batches that were not flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
-    /// Every one is lost.
+    /// All unflushed batches are lost.
     All,
-    /// The newest ones are lost, down to a random one: the state is an older one.
+    /// A random number of the newest batches is lost, which leaves an older state.
     Suffix,
-    /// As `Suffix`, and of the newest that survives only some pairs do.
+    /// Like `Suffix`, but only a random subset of the newest surviving batch is kept.
     Torn,
 }
 
@@ -45,7 +45,7 @@ impl MemoryEngine {
         Self::default()
     }
 
-    /// Cuts the power. `rng` decides how far the loss goes; nothing flushed is touched.
+    /// Simulates a power cut. `rng` decides how much unflushed data is lost.
     pub fn crash(&self, loss: Loss, rng: &mut dyn FnMut() -> u64) {
         let mut inner = self.lock();
         let batches = std::mem::take(&mut inner.unflushed);
@@ -66,7 +66,7 @@ impl MemoryEngine {
         }
     }
 
-    /// Flips one bit of one stored value; false where nothing is stored.
+    /// Flips one bit of a random value. Returns false if there is no non-empty value.
     pub fn damage(&self, rng: &mut dyn FnMut() -> u64) -> bool {
         let mut inner = self.lock();
         let candidates = inner.pairs.values().filter(|value| !value.is_empty()).count();
@@ -87,7 +87,7 @@ impl MemoryEngine {
 }
 
 impl Inner {
-    /// Sets or removes a pair and returns what stood before.
+    /// Sets or removes a key and returns its previous value.
     fn set(&mut self, key: &[u8], value: Option<Vec<u8>>) -> Option<Vec<u8>> {
         let added = value.as_ref().map_or(0, |value| key.len() + value.len());
         let before = match value {

@@ -1,9 +1,8 @@
-//! A file that notices when its pages are no longer what was written.
+//! A file that detects corrupt pages.
 //!
-//! redb compares its own checksums when it opens a file, not each time it reads. So here the checksum of
-//! every page is remembered, in four bytes, from when it was written or first read, and compared whenever
-//! it is read again; and now and then all of them are read from the disk, whatever the
-//! engine keeps in memory.
+//! redb verifies its checksums when it opens a file, but not on each read. This wrapper keeps a
+//! CRC-32 of every page in memory, taken when the page is written or first read, and checks it on
+//! each later read. The scrub also rereads all pages from disk, bypassing caches.
 
 use std::fs::File;
 use std::io;
@@ -16,20 +15,23 @@ use rustix::fs::{Advice, fadvise};
 
 use super::Verified;
 
-/// Its invariant: nobody reads a page that differs from what was written since the file was opened.
-/// **The engine reads no page while it writes it**, so a write that waits for the disk holds up no reader.
+/// Invariant: a read never returns a page that has changed on disk since this process wrote or
+/// first read it.
+///
+/// **The engine must not read a page while it writes that page.** Reads then need not wait for
+/// writes that are blocked on the disk.
 #[derive(Debug)]
 pub(super) struct PageFile {
     file: File,
-    /// Held by who writes, and by [`PageFile::verify`], which reads any page.
+    /// Held by writers, and by [`PageFile::verify`] because it may read any page.
     turn: Mutex<()>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
-    /// 0 where a page is not known yet.
+    /// One checksum per page, or 0 if it is not known yet.
     checksums: RwLock<Vec<AtomicU32>>,
-    /// Set by the first page that is not what was written.
+    /// Set once a page fails its checksum.
     damaged: AtomicBool,
-    /// Where [`PageFile::verify`] goes on.
+    /// The offset at which [`PageFile::verify`] continues.
     next: AtomicU64,
 }
 
@@ -51,7 +53,7 @@ impl PageFile {
         Ok(self.file.metadata()?.len())
     }
 
-    /// What it takes on disk: it has holes.
+    /// The space allocated on disk. The file is sparse, so this may be less than its length.
     pub(super) fn allocated_bytes(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.blocks() * 512)
     }
@@ -88,7 +90,7 @@ impl PageFile {
         Ok(())
     }
 
-    /// Waits for the disk where more than `bytes_max` were written since it last did.
+    /// Syncs the file if more than `bytes_max` were written since the last sync.
     pub(super) fn sync_above(&self, bytes_max: u64) -> io::Result<()> {
         if self.unsynced.load(Ordering::Relaxed) <= bytes_max {
             return Ok(());
@@ -97,7 +99,7 @@ impl PageFile {
         self.file.sync_data()
     }
 
-    /// Reads the next pages from the disk, about `bytes_max`, and compares them.
+    /// Reads about the next `bytes_max` from disk and verifies their checksums.
     pub(super) fn verify(&self, bytes_max: usize) -> io::Result<Verified> {
         let mut buffer = vec![0; STRETCH_BYTES];
         for _ in 0..(bytes_max / STRETCH_BYTES).max(1) {
@@ -120,7 +122,8 @@ impl PageFile {
         self.damaged.load(Ordering::Acquire)
     }
 
-    /// What is wrong with the pages in `bytes`. Those that are new are remembered.
+    /// Verifies the pages in `bytes` and describes the first corrupt one. Records the checksums of
+    /// pages that have none yet.
     fn compare(&self, offset: u64, bytes: &[u8]) -> Option<String> {
         let checksums = self.checksums();
         for (page, bytes) in whole_pages(offset, bytes) {
@@ -148,9 +151,10 @@ impl PageFile {
     }
 }
 
-/// Reads as much as there is; what is clean not from what the operating system remembers.
+/// Reads until `buffer` is full or the file ends. Clean pages are first evicted from the page
+/// cache, so that they come from the disk.
 pub(super) fn read_from_disk(file: &File, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-    // A file system that cannot do it reads from memory, as without the hint.
+    // This is only a hint. If it fails, the read comes from the page cache.
     let _ = fadvise(file, offset, NonZeroU64::new(buffer.len() as u64), Advice::DontNeed);
     let mut got = 0;
     while got < buffer.len() {
@@ -162,7 +166,7 @@ pub(super) fn read_from_disk(file: &File, offset: u64, buffer: &mut [u8]) -> io:
     Ok(got)
 }
 
-/// The pages that `bytes`, from `offset` of the file, hold from beginning to end.
+/// The number and contents of each complete page in `bytes`, which start at file offset `offset`.
 fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
     let skipped = (offset.next_multiple_of(PAGE_BYTES) - offset) as usize;
     let first = offset.div_ceil(PAGE_BYTES) as usize;
@@ -170,9 +174,9 @@ fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])
     (first..).zip(aligned.chunks_exact(PAGE_BYTES as usize))
 }
 
-/// redb's, and the kernel's.
+/// The page size of both redb and the kernel.
 pub(super) const PAGE_BYTES: u64 = 4 << 10;
-/// Read at once by [`PageFile::verify`]: nothing is written meanwhile.
+/// Size of each read in [`PageFile::verify`], which blocks writes while it runs.
 const STRETCH_BYTES: usize = 64 << 10;
 
 #[cfg(test)]

@@ -1,8 +1,7 @@
-//! What was read from an engine a moment ago.
+//! A read cache in front of the state engine.
 //!
-//! Every request reads the same few records: the mount table, its token, what the token may do. The
-//! conditions of every entry name them again, on every node. An engine searches a tree for each; here
-//! a record that was asked for lately is found at once.
+//! Every request reads the same few records: the mount table, its token and its policies. Every
+//! node reads them again to check the entry's conditions. The cache saves a tree search for each.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,15 +12,15 @@ use super::super::key::place_of;
 use super::super::record;
 use super::{EngineError, StateEngine, Verified, Writes};
 
-/// An engine that remembers short heads of records, and which were not there.
+/// An engine wrapper that caches small records, and also the absence of a record.
 ///
-/// Its invariant: once a write has returned, nobody gets what stood there before. Parts of long values
-/// always come from the engine: the scrub reads them through here and must see what is there.
+/// Invariant: once a write has returned, no read returns the previous value. The later parts of a
+/// large value are never cached, because the scrub reads them here and must see the stored bytes.
 pub(crate) struct RecentEngine {
     engine: Arc<dyn StateEngine>,
-    /// A record's place follows from its key; whoever was read last has it.
+    /// Direct-mapped: a key's hash selects its slot, and the latest read replaces the occupant.
     places: Vec<Mutex<Option<Seen>>>,
-    /// Counts the writes: what was read before one is not remembered after it.
+    /// Incremented by each write, so that a value read before a write is not cached after it.
     writes: AtomicU64,
 }
 
@@ -46,7 +45,8 @@ impl RecentEngine {
         }
         let seen = Seen { key: key.to_vec(), value: value.cloned() };
         let mut place = self.at(place_of(key, PLACES));
-        // A write that came between counts itself before it takes the place.
+        // A concurrent write increments the counter before it clears the slot, so a stale value is
+        // either rejected here or cleared there.
         if self.writes.load(Ordering::Acquire) == writes {
             *place = Some(seen);
         }
@@ -121,10 +121,10 @@ impl StateEngine for RecentEngine {
     }
 }
 
-/// With [`VALUE_BYTES_MAX`] 8 MiB at most.
+/// With [`VALUE_BYTES_MAX`], this bounds the cache to 8 MiB.
 const PLACES: usize = 2048;
-/// Every record that is one piece to the engine, such as a small secret with all its versions. The head of
-/// one in several pieces is longer, and rarely what everybody reads.
+/// Admits every record stored as a single part, such as a small secret with all its versions. The
+/// head of a multi-part record is larger, and rarely hot.
 const VALUE_BYTES_MAX: usize = record::PART_BYTES - 1;
 
 #[cfg(test)]
@@ -152,7 +152,7 @@ mod tests {
         let recent = Arc::new(RecentEngine::new(raw.clone()));
         let (overtaking, at) = (recent.clone(), key.clone());
         raw.interrupt(move || overtaking.write(put(&at, "three")));
-        // It looked before the write, so it may find what stood there; nobody after it may.
+        // This read began before the write, so it may return the old value. Later reads may not.
         assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"two"[..]));
         assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"three"[..]));
         recent.clear().unwrap();

@@ -1,13 +1,14 @@
-//! The engine that nodes have by default: keys in a redb tree, long values in a log beside it.
+//! The default engine: a redb B-tree, with large values in a separate value log.
 //!
-//! A B-tree copies a page for each pair that changes. With long values in it there is a page for nearly every
-//! pair, and few of them in memory. So those are appended to a [`value_log`], and the [`tree`] holds their places
-//! (L. Lu et al., *WiscKey*, FAST 2016). While many long values come, batches are *gathered* in memory and
-//! committed together: then a page of places is copied once for several of them.
+//! A copy-on-write B-tree copies a page for each changed pair. With large values inline, nearly
+//! every pair has its own page, and few pages fit in memory. Large values are therefore appended to
+//! a [`value_log`], and the [`tree`] stores pointers to them (L. Lu et al., *WiscKey*, FAST 2016).
+//! While many large values arrive, batches are buffered in memory and committed together, so that
+//! several pointers share one page copy.
 //!
-//! What it holds is derived state, so nothing relies on a sync. A process that is killed loses what was gathered,
-//! and the engine stands at the end of an earlier batch. After a machine that ended, whoever opens the state
-//! checks all of it against the set hash.
+//! The state is derived data, so nothing relies on a sync. A killed process loses the buffered
+//! batches, which leaves the engine at an earlier batch boundary. After a machine crash, opening
+//! the state verifies every record against the state hash.
 
 mod held;
 mod tree;
@@ -28,45 +29,48 @@ use self::value_log::ValueLog;
 use super::super::overlay::{bounds, successor};
 use super::{EngineError, StateEngine, Verified, Writes};
 
-/// redb and a value log in a directory of their own.
+/// A redb tree and a value log in one directory.
 ///
-/// Its invariant: what is gathered goes before what the tree holds, and neither has a place in a segment that was
-/// removed. No lock that a reader takes is held while a file is written.
+/// Invariant: a buffered pair takes precedence over the tree, and neither points into a deleted
+/// segment. No lock that readers need is held while a file is written.
 pub(crate) struct RedbEngine {
     tree: Tree,
     values: ValueLog,
     gathered: RwLock<Pairs>,
     writer: Mutex<Writer>,
-    /// Whether [`StateEngine::verify`] is past the tree.
+    /// Whether [`StateEngine::verify`] has finished the tree and moved on to the value log.
     tree_verified: AtomicBool,
 }
 
-/// None is a deletion.
+/// Pairs to commit. `None` is a deletion.
 type Pairs = BTreeMap<Vec<u8>, Option<Held>>;
 
-/// What only the one who writes needs.
+/// State guarded by the write lock.
 #[derive(Default)]
 struct Writer {
-    /// Memory that gathered pairs take, at most.
+    /// An upper bound for the memory used by buffered pairs.
     gathered_bytes: usize,
     compaction: Option<Compaction>,
-    /// Why nothing more is written: each new try of a batch would append it again.
+    /// The first write error. Later writes fail too, because each retry would append its values
+    /// again.
     failure: Option<String>,
 }
 
-/// A walk through the tree that moves what is live in some segments to the log's end, a step with each batch.
-/// Steps are in proportion to what batches append: deleting takes next to no space, so that a full disk allows it.
+/// An incremental scan of the tree that moves the live values of some segments to the end of the
+/// value log. Each batch advances it in proportion to the bytes that the batch appends. Deletions
+/// thus need almost no space, and still work on a full disk.
 struct Compaction {
     segments: BTreeSet<u32>,
     next: Vec<u8>,
 }
 
 impl RedbEngine {
-    /// Opens or makes its files in `directory`, which is there, and checks all that they hold. It keeps up to
-    /// `cache_bytes` of the tree in memory.
+    /// Opens or creates the engine in the existing `directory`, and verifies all its data. The
+    /// tree's cache holds up to `cache_bytes`.
     ///
     /// # Errors
-    /// Where they are not what was written. Damaged files may make redb panic: the owner watches a crash marker.
+    /// If the files are corrupt. Corrupt files can also make redb panic, which the caller must
+    /// detect with a marker file.
     pub(crate) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
         let engine = Self {
             tree: Tree::open(directory, cache_bytes)?,
@@ -93,7 +97,7 @@ impl RedbEngine {
         gathered.map_or_else(|| self.tree.get(key), Ok)
     }
 
-    /// The value of a key under which `held` was found a moment ago.
+    /// Resolves `stored`, the result of a recent lookup of `key`, to the value.
     fn value(&self, key: &[u8], mut held: Option<Held>) -> Result<Option<Bytes>, EngineError> {
         loop {
             let place = match held {
@@ -104,8 +108,8 @@ impl RedbEngine {
             if let Some(value) = self.values.read(place).map_err(failure)? {
                 return Ok(Some(value.into()));
             }
-            // Its segment has gone since, so it was replaced or moved.
-            // This is repeated only where a whole segment comes and goes each time.
+            // The segment was deleted after the lookup, so the value was replaced or moved. Each
+            // further retry needs another whole segment to be created and deleted.
             held = self.held(key)?;
             if held == Some(Held::Long(place)) {
                 return Err(failure(self.values.note_damage(place.segment)));
@@ -113,14 +117,15 @@ impl RedbEngine {
         }
     }
 
-    /// For whoever knows that nobody else writes.
+    /// Reads a value from the value log. **No other thread may be writing.**
     fn live_value(&self, place: Place) -> Result<Vec<u8>, EngineError> {
         let value = self.values.read(place).map_err(failure)?;
         value.ok_or_else(|| failure(self.values.note_damage(place.segment)))
     }
 
-    /// Up to `limit` pairs from `from` on, deletions among them, and the key to go on from where there may be more
-    /// before `to`. What is not gathered at the first look, the tree holds at the second.
+    /// Up to `limit` pairs in `from..to`, including deletions, and the key to continue from if
+    /// there may be more. The buffer is read before the tree, so a concurrent commit cannot hide a
+    /// pair.
     fn page(
         &self,
         from: &[u8],
@@ -133,7 +138,7 @@ impl RedbEngine {
         let stored = self.tree.range(from, to, limit)?;
         let mut pairs: Pairs = stored.into_iter().map(|(key, held)| (key, Some(held))).collect();
         pairs.append(&mut gathered);
-        // The first `limit` keys of both are among the first `limit` of each.
+        // The first `limit` keys of the union are among the first `limit` keys of each source.
         let next = pairs.keys().nth(limit - 1).map(|last| Vec::from(successor(last)));
         if let Some(next) = &next {
             pairs.split_off(next);
@@ -141,7 +146,8 @@ impl RedbEngine {
         Ok((pairs, next))
     }
 
-    /// Appends the long values and shows all pairs. Returns how much longer the log is.
+    /// Appends the large values to the value log and buffers all pairs, which makes them readable.
+    /// Returns the number of bytes appended.
     fn gather(&self, writer: &mut Writer, writes: Writes) -> Result<usize, EngineError> {
         let is_long = |value: &[u8]| value.len() > SHORT_BYTES_MAX;
         let values = writes.iter().filter_map(|(_, value)| value.as_deref());
@@ -162,7 +168,7 @@ impl RedbEngine {
         Ok((self.values.bytes() - bytes_before) as usize)
     }
 
-    /// Takes a step of the compaction under way, worth about `bytes_max`; true where it was the last.
+    /// Advances the running compaction by about `bytes_max`. Returns true if that completed it.
     fn compact(&self, writer: &mut Writer, bytes_max: usize) -> Result<bool, EngineError> {
         let Some(Compaction { segments, next }) = writer.compaction.take() else {
             return Ok(false);
@@ -188,7 +194,8 @@ impl RedbEngine {
         Ok(writer.compaction.is_none())
     }
 
-    /// Moves what is gathered into the tree. Only now it is known what is live in each segment.
+    /// Commits the buffered pairs to the tree. Only then is each segment's live size known, so this
+    /// also deletes dead segments and may start a compaction.
     fn commit(&self, writer: &mut Writer) -> Result<(), EngineError> {
         if self.gathered().is_empty() {
             return Ok(());
@@ -206,7 +213,8 @@ impl RedbEngine {
         Ok(())
     }
 
-    /// Writes as the only one. The first error is the last: the engine has to be opened again.
+    /// Runs `write` under the write lock. After an error, all writes fail until the engine is
+    /// reopened.
     fn in_turn(
         &self,
         write: impl FnOnce(&mut Writer) -> Result<(), EngineError>,
@@ -317,23 +325,28 @@ fn failure(error: impl std::fmt::Display) -> EngineError {
     EngineError(error.to_string())
 }
 
-/// Several of such values share a page of the tree, and a scan reads them with their keys.
+/// Values up to this size are stored in the tree. Several share a page, and scans read them with
+/// their keys.
 const SHORT_BYTES_MAX: usize = 512;
-/// Neighbours share the copy of a page, and what is written often goes down once.
+/// In a large batch, adjacent keys share a page copy and a hot key is written only once.
 const BATCH_BYTES: usize = 1 << 20;
-/// A batch with less of long values is committed at once: few writes, or short ones, gain nothing by waiting.
+/// A batch that appends less to the value log is committed immediately, because small writes gain
+/// nothing from buffering.
 const GATHERING_BYTES_MIN: usize = 256 << 10;
-/// Some 20,000 places.
+/// Room for about 20,000 value pointers.
 const GATHERED_BYTES_MAX: usize = 3 << 20;
-/// What a gathered pair costs in memory beside its bytes.
+/// Memory overhead of a buffered pair.
 const GATHERED_OVERHEAD_BYTES: usize = 96;
-/// A compaction moves so many times what batches append: it has to outrun them.
+/// Bytes that compaction moves per byte appended. It must outrun the appends.
 const MOVED_FACTOR: usize = 2;
-/// What looking at a stretch of the tree counts for beside that: a long walk lets 64 bytes a pair pile up.
+/// The compaction budget charged for scanning one page of keys. At this rate, 64 bytes per pair are
+/// appended during a full scan.
 const STRETCH_WORTH_BYTES: usize = 128 << 10;
-/// The operating system would keep half a minute's writes, and then keep the disk from the log.
+/// Limit of unsynced data. The kernel would otherwise buffer 30 seconds of writes, and then stall
+/// the Raft log while it writes them back.
 const UNSYNCED_BYTES_MAX: u64 = 2 << 20;
-/// Of such files it can keep little: what is written often goes down once, or never.
+/// Smaller files are not synced after a write. They cannot build a large backlog, and a hot page
+/// reaches the disk once or never.
 const SMALL_FILES_BYTES: u64 = 256 << 20;
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
-//! The engine that the project was begun with, for nodes that are told to use it.
+//! The optional sled engine.
 //!
-//! sled holds derived state only: its `flush` is no fsync and a power cut can tear it, so whoever
-//! opens it scans it against the set hash, and nothing is purged because sled flushed. Its mode
-//! stays the default one, because the crash measurements this use rests on were made with it.
+//! sled's `flush` is not an fsync, and a power cut can tear its data. Opening the state therefore
+//! verifies it against the state hash, and the log is never purged because sled has flushed. sled
+//! runs in its default mode, because its crash behavior was measured in that mode.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -16,24 +16,24 @@ use super::sled_files::SledFiles;
 use super::sled_watch::{SledWatch, end_process};
 use super::{EngineError, StateEngine, Verified, Writes};
 
-/// sled in a directory of its own.
+/// A sled database in one directory.
 pub(crate) struct SledEngine {
     db: sled::Db,
     files: SledFiles,
     watch: SledWatch,
-    /// One batch at a time, see [`SledWatch`].
+    /// Serializes batches, to avoid a deadlock in sled's thread pool.
     turn: Mutex<()>,
-    /// Set by the first page that sled's own checksum refuses.
+    /// Set once a page fails sled's own checksum.
     corrupted: AtomicBool,
 }
 
 impl SledEngine {
-    /// Opens or makes the database in `path`. It keeps pages in memory, up to `cache_bytes`, where
-    /// each counts as the next power of two.
+    /// Opens or creates the database in `path`, with a page cache of up to `cache_bytes`. sled
+    /// rounds each page's size up to a power of two.
     ///
     /// # Errors
-    /// Where sled refuses. Damaged files can make it panic, which is an error here where panics
-    /// unwind, and can make it hang: the owner watches a deadline and a crash marker.
+    /// If sled fails or, in a build that unwinds, panics. Corrupt files can also make it hang, so
+    /// the caller needs a timeout and a marker file.
     pub(crate) fn open(path: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
         let config = sled::Config::new()
             .path(path)
@@ -50,8 +50,8 @@ impl SledEngine {
                     let (files, turn) = (SledFiles::new(path), Mutex::default());
                     return Ok(Self { db, files, watch, turn, corrupted: AtomicBool::new(false) });
                 }
-                // Whoever held the files a moment ago, or a child it is just starting, still has
-                // sled's lock; that the directory is ours the data directory's own lock says.
+                // The previous owner, or a child that it has just forked, may briefly still hold
+                // sled's lock. The data directory's lock already guarantees exclusive access.
                 Ok(Err(error)) if is_locked(&error) && tries < LOCK_TRIES_MAX => {
                     tries += 1;
                     std::thread::sleep(LOCK_PAUSE);
@@ -64,12 +64,12 @@ impl SledEngine {
 }
 
 impl SledEngine {
-    /// Looks at a key once for every [`TOUCH_BYTES`] that were read or written there.
+    /// Reads `key` once per [`TOUCH_BYTES`] accessed, to make sled enforce its cache limit.
     ///
-    /// sled takes notice of what was used only when 64 uses have queued in one of 256 queues, and
-    /// its leaves hold up to 16 items whatever their size. So 16,384 leaves that were used once
-    /// stay in memory, half a gigabyte of long values, however small the cache is meant to be.
-    /// More uses of the same leaf fill its queue sooner: the longer the values, the more.
+    /// sled updates its LRU only when one of 256 queues holds 64 accesses, and a leaf has up to 16
+    /// items of any size. So 16,384 leaves that were accessed once stay in memory regardless of the
+    /// cache size: 512 MiB with large values. Extra accesses fill the queues sooner, in proportion
+    /// to the values' size.
     fn touch(&self, key: &[u8], bytes: &mut usize) -> Result<(), EngineError> {
         while *bytes >= TOUCH_BYTES {
             *bytes -= TOUCH_BYTES;
@@ -142,7 +142,7 @@ impl StateEngine for SledEngine {
         let _turn = self.turn.lock().expect("sled's panics end the process");
         let _writing = self.watch.writing();
         self.db.apply_batch(batch).map_err(|error| self.failure(&error))?;
-        // Before the next batch sled's pool is idle again.
+        // Flush, so that sled's thread pool is idle before the next batch.
         self.db.flush().map_err(|error| self.failure(&error))?;
         touches.into_iter().try_for_each(|(key, mut bytes)| self.touch(&key, &mut bytes))
     }
@@ -176,15 +176,16 @@ fn failure(error: &sled::Error) -> EngineError {
     EngineError(error.to_string())
 }
 
-/// Forty times longer than any write was seen to take on a slow disk.
+/// The write timeout: 40 times the longest write measured on a slow disk.
 const PATIENCE: Duration = Duration::from_secs(120);
-/// Where sled keeps what it is given.
+/// The name of sled's main file.
 pub(super) const FILE: &str = "db";
-/// sled's own choice, said aloud because its files are read without it.
+/// sled's default segment size. It is set explicitly because [`SledFiles`] parses the segments.
 pub(super) const SEGMENT_BYTES: usize = 512 << 10;
-/// A part of a long value has four times this.
+/// Bytes per extra access. One part of a large value is about four times this size.
 const TOUCH_BYTES: usize = 1 << 10;
-/// To write a value uses its leaf twice, to read it once: often enough for what is shorter.
+/// Writing a smaller value needs no extra access, because a write already accesses its leaf twice
+/// (a read does so once).
 const SHORT_BYTES: usize = 2 * TOUCH_BYTES;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);

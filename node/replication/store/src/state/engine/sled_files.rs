@@ -1,22 +1,23 @@
-//! Reads sled's files without sled, to see what lies on the disk.
+//! Verifies sled's files by parsing them directly.
 //!
-//! sled answers from its cache for as long as the process lives, so a bit that flips in its files
-//! shows only at the next start. Its log file is made of segments whose messages carry checksums:
+//! sled serves reads from its cache, so corruption on disk would otherwise show only at the next
+//! start. Its log file consists of segments of checksummed messages:
 //!
 //! ```text
 //! segment  crc32 u32 | lsn i64 | stable lsn i64 | messages …       (half a megabyte)
 //! message  crc32 u32 | kind u8 | length | segment number | page | body
 //! ```
 //!
-//! Numbers are little-endian, those of a message's header variable in length; checksums and the
-//! header's sequence numbers are stored inverted. A segment is appended to until it is full, then
-//! it stays as it is until it is used anew with a higher number. From this follow the rules that
-//! damage breaks: a segment does not go back to an older number and its good messages do not
-//! become fewer; one whose end was stable when a later segment began is good to its end.
+//! Integers are little-endian, and variable-length in a message's header. Checksums and the segment
+//! header's log sequence numbers (LSNs) are stored inverted. A segment is appended to until it is
+//! full, and is then immutable until it is reused with a higher LSN. A segment is therefore corrupt
+//! if:
 //!
-//! sled writes the parts of a segment in any order, its header last perhaps. So what looks wrong is
-//! looked at again after sled was asked to write all that it holds back; only what is still
-//! wrong, and the same twice, is damage.
+//! - its LSN decreases, or it loses valid messages at the same LSN; or
+//! - it has an invalid message although it was entirely stable when a later segment began.
+//!
+//! sled writes the parts of a segment in any order, possibly the header last. A suspect segment is
+//! therefore reread after a flush. It counts as corrupt only if two reads return the same bytes.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -30,7 +31,7 @@ use super::Verified;
 use super::page_file::read_from_disk;
 use super::sled::{FILE, SEGMENT_BYTES};
 
-/// The files of one database.
+/// Verifies the files of one sled database.
 pub(super) struct SledFiles {
     directory: PathBuf,
     progress: Mutex<Progress>,
@@ -38,25 +39,25 @@ pub(super) struct SledFiles {
 
 #[derive(Default)]
 struct Progress {
-    /// Where the next segment to look at begins.
+    /// Offset of the next segment to verify.
     offset: u64,
-    /// What was there at the last look, by offset.
+    /// Each segment as it was when it last passed verification, by offset.
     segments: BTreeMap<u64, Segment>,
-    /// Everything up to here was on the disk when some segment began.
+    /// The highest LSN that any segment header reports as being on disk.
     stable_lsn: i64,
-    /// Checksums of the small files, which never change.
+    /// Checksums of sled's immutable files: its settings and page table snapshots.
     small: BTreeMap<PathBuf, u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct Segment {
     lsn: i64,
-    /// Bytes up to the end of the last good message.
+    /// Offset of the end of the last valid message.
     good: usize,
     whole: bool,
 }
 
-/// How segments are read.
+/// Reads segments from disk.
 struct Look<'a> {
     file: &'a File,
     buffer: Vec<u8>,
@@ -64,7 +65,7 @@ struct Look<'a> {
 }
 
 impl Look<'_> {
-    /// Reads as much of a segment as there is, and leaves nothing of it in the system's memory.
+    /// Reads a segment, which may be partial, and evicts it from the page cache.
     fn read(&mut self, offset: u64) -> io::Result<&[u8]> {
         let got = read_from_disk(self.file, offset, &mut self.buffer)?;
         let length = std::num::NonZeroU64::new(SEGMENT_BYTES as u64);
@@ -78,8 +79,9 @@ impl SledFiles {
         Self { directory: directory.to_owned(), progress: Mutex::default() }
     }
 
-    /// Checks the next segments, `bytes_max` or one at least; after the last one the small files.
-    /// `settle` returns once everything that sled was given before is in its files.
+    /// Verifies the next `bytes_max` of segments, but at least one. After the last segment, it
+    /// verifies the immutable files. `flush` must return once all earlier writes are in sled's
+    /// files.
     pub(super) fn verify(
         &self,
         bytes_max: usize,
@@ -97,7 +99,7 @@ impl SledFiles {
         for _ in 0..(bytes_max / SEGMENT_BYTES).max(1) {
             let length = file.metadata()?.len();
             if progress.offset >= length {
-                // sled cuts free segments off.
+                // sled truncates free segments from the end of the file.
                 progress.segments.split_off(&length);
                 progress.offset = 0;
                 return self.verify_small(&mut progress);
@@ -109,7 +111,8 @@ impl SledFiles {
         Ok(Verified::More)
     }
 
-    /// sled never rewrites a snapshot of its page table or its settings under the same name.
+    /// Checks that sled's settings and page table snapshots are unchanged. sled never rewrites them
+    /// under the same name.
     fn verify_small(&self, progress: &mut Progress) -> io::Result<Verified> {
         let mut small = BTreeMap::new();
         for entry in fs::read_dir(&self.directory)? {
@@ -137,7 +140,7 @@ impl SledFiles {
 }
 
 impl Progress {
-    /// Judges the segment at `offset` and moves on.
+    /// Verifies the segment at `offset` and advances to the next one.
     fn take(&mut self, look: &mut Look<'_>) -> io::Result<Option<Verified>> {
         let mut before = None;
         for _ in 0..LOOKS_MAX {
@@ -155,11 +158,11 @@ impl Progress {
         Ok(None)
     }
 
-    /// What is wrong with a segment; one that is good is remembered.
+    /// Returns a segment's defect, if any. Records a valid segment for the next pass.
     fn judge(&mut self, bytes: &[u8]) -> Option<&'static str> {
         if bytes.iter().all(|byte| *byte == 0) {
-            // Free: sled cuts free segments off the file on several threads, so a later cut may
-            // make the file longer again.
+            // A free segment. sled truncates the file from several threads, so a late truncation
+            // can extend it with zeros again.
             self.segments.remove(&self.offset);
             return None;
         }
@@ -191,7 +194,7 @@ impl Progress {
     }
 }
 
-/// A segment with a good header, and up to where all was stable when it began.
+/// Parses a segment, and the stable LSN in its header. `None` if the header is invalid.
 fn parse(bytes: &[u8]) -> Option<(Segment, i64)> {
     let header = bytes.get(..SEGMENT_HEADER_BYTES)?;
     let crc = u32::from_le_bytes(header[..4].try_into().ok()?);
@@ -208,7 +211,7 @@ fn parse(bytes: &[u8]) -> Option<(Segment, i64)> {
     Some((Segment { lsn, good, whole }, stable_lsn))
 }
 
-/// How far the messages of a segment are good, and whether that is all of it.
+/// Returns the offset at which a segment's valid messages end, and whether they fill the segment.
 fn walk(bytes: &[u8], segment_number: u64) -> (usize, bool) {
     let mut at = SEGMENT_HEADER_BYTES;
     while SEGMENT_BYTES - at >= MESSAGE_HEADER_BYTES_MAX {
@@ -223,7 +226,7 @@ fn walk(bytes: &[u8], segment_number: u64) -> (usize, bool) {
     (at, true)
 }
 
-/// The kind and the length of the good message that `bytes` begin with.
+/// The kind and length of the message at the start of `bytes`. `None` if it is invalid.
 fn message(bytes: &[u8], segment_number: u64) -> Option<(u8, usize)> {
     let crc = u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?);
     let kind = *bytes.get(4)?;
@@ -239,7 +242,7 @@ fn message(bytes: &[u8], segment_number: u64) -> Option<(u8, usize)> {
     good.then_some((kind, header + length))
 }
 
-/// A number of variable length.
+/// Consumes one of sled's variable-length integers.
 fn number(bytes: &mut &[u8]) -> Option<u64> {
     let (first, rest) = bytes.split_first()?;
     let (value, length) = match *first {
@@ -257,7 +260,7 @@ fn number(bytes: &mut &[u8]) -> Option<u64> {
     Some(value)
 }
 
-/// None where it has gone meanwhile.
+/// Reads a whole file. `None` if it has been deleted since it was listed.
 fn read_small(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
@@ -266,11 +269,11 @@ fn read_small(path: &Path) -> io::Result<Option<Vec<u8>>> {
     }
 }
 
-/// Looks at a segment that seems wrong; one that is different every time is being written.
+/// Maximum reads of a suspect segment. If it differs each time, sled is still writing it.
 const LOOKS_MAX: u32 = 4;
 const SETTINGS_FILE: &str = "conf";
 const SNAPSHOT_PREFIX: &str = "snap.";
 const SEGMENT_HEADER_BYTES: usize = 20;
 const MESSAGE_HEADER_BYTES_MAX: usize = 32;
-/// The filling at the end of a segment.
+/// The kind of the message that pads the end of a segment.
 const KIND_CAP: u8 = 2;

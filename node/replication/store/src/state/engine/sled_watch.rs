@@ -1,12 +1,13 @@
-//! Ends the process where sled does not come back from a write.
+//! A watchdog that exits the process if a sled write hangs.
 //!
-//! sled 0.34 has a deadlock. A writer that needs a new segment holds the segment accountant's lock
-//! while it waits for the file to be cut, a job of sled's pool of seven threads; where all of them
-//! are at that lock, for segments that were filled before, none is left for the cut. The pool does
-//! not grow (it counts its idle threads below zero, which is more than enough). So no more than a
-//! few segments are ever written at once ([`BATCH_BYTES`](super::BATCH_BYTES) and a flush after each
-//! batch see to it), and for what is left there is this watch: the next start opens or rebuilds the
-//! state.
+//! sled 0.34 can deadlock. A writer that needs a new segment holds the segment accountant's lock
+//! while it waits for sled's pool of seven threads to truncate the file. If all seven are waiting
+//! for that lock on behalf of earlier segments, none is left to truncate. The pool does not grow,
+//! because its count of idle threads underflows.
+//!
+//! Small batches ([`BATCH_BYTES`](super::BATCH_BYTES)) and a flush after each keep the number of
+//! segments in flight low. The watchdog covers the remaining risk. The next start reopens or
+//! rebuilds the state.
 
 use std::io;
 use std::sync::Arc;
@@ -17,22 +18,23 @@ use std::time::Duration;
 /// Watches the writes of one database.
 pub(super) struct SledWatch {
     writes: Arc<Writes>,
-    /// Dropped to end the watch.
+    /// Dropping this stops the watchdog thread.
     _alive: Sender<()>,
 }
 
-/// Writes begun and ended so far. Where both stand still and differ, one is stuck.
+/// Counts of started and finished writes. If they differ and neither advances, a write is stuck.
 #[derive(Default)]
 struct Writes {
     begun: AtomicU64,
     ended: AtomicU64,
 }
 
-/// A write on its way.
+/// A guard for a write in progress.
 pub(super) struct Writing<'a>(&'a Writes);
 
 impl SledWatch {
-    /// `stuck` is called once, after a write took `patience` to twice that.
+    /// Starts the watchdog. It calls `stuck` once, when a write has taken between one and two times
+    /// `timeout`.
     pub(super) fn start(
         patience: Duration,
         stuck: impl FnOnce() + Send + 'static,
@@ -53,7 +55,7 @@ impl SledWatch {
         Ok(Self { writes, _alive: alive })
     }
 
-    /// To be held while sled writes.
+    /// Returns a guard that must be held while sled writes.
     pub(super) fn writing(&self) -> Writing<'_> {
         self.writes.begun.fetch_add(1, Ordering::AcqRel);
         Writing(&self.writes)
@@ -72,7 +74,7 @@ impl Drop for Writing<'_> {
     }
 }
 
-/// What a stuck write leads to.
+/// Logs the stuck write and exits the process.
 pub(super) fn end_process() {
     tracing::error!(
         "a write to the state engine timed out and the process will exit; restart it to reopen or rebuild the state"

@@ -1,9 +1,9 @@
-//! What the applier takes for absent without a search is absent.
+//! The key filter never reports an existing key as absent.
 
 use super::*;
 use crate::state::record::GENERATION_FIRST;
 
-/// Writes, overwrites and deletes among 600 names, half of which are there.
+/// A random write or deletion of one of 600 keys, about half of which exist.
 fn change(rng: &mut impl FnMut() -> u64) -> Command {
     let name = format!("d{}/k{}", rng() % 6, rng() % 100);
     let value = vec![rng() as u8; 3_000];
@@ -52,7 +52,7 @@ fn searches_no_more_after(meets_every_key: impl FnOnce(&State)) {
     let state = open(&engine).unwrap();
     assert!(state.shared.read().filter.is_none());
     meets_every_key(&state);
-    // Whoever searched would stumble over this.
+    // Store a corrupt record under the new key, so that searching the engine for it would fail.
     let at = crate::state::key::row(&key("d/new")).unwrap();
     engine.write(vec![(GENERATION_FIRST.head(&at), Some(vec![0]))]).unwrap();
     assert_eq!(run(&state, &writes(vec![put("d/new", "v")])), Outcome::Applied { revision: 2 });

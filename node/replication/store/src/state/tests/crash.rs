@@ -1,8 +1,9 @@
-//! What a crash, a power cut or a flipped bit leaves is either an entry boundary or refused.
+//! After a crash, power cut or bit flip, the state opens at an entry boundary or reports
+//! corruption.
 
 use super::*;
 
-/// Entries that write, overwrite and delete, long values among them.
+/// Random entries that write, overwrite and delete rows, including multi-part values.
 fn entries(seed: u64, count: u64) -> Vec<Entry> {
     let mut rng = numbers(seed);
     let mut entries = Vec::new();
@@ -111,7 +112,7 @@ fn only_a_close_in_this_boot_spares_the_scan() {
         let engine = Arc::clone(&engine) as Arc<dyn StateEngine>;
         State::open_in_boot(engine, ROOMY, boot)
     };
-    // The value damage that only a scan can see: any value but the metadata's.
+    // Flips a bit in a record, not in the metadata, so that only a full scan detects it.
     let damage = || {
         let mut pairs = engine.range(&[1], &[255], 1_000).unwrap();
         let (at, mut value) = pairs.pop().unwrap();
@@ -127,7 +128,7 @@ fn only_a_close_in_this_boot_spares_the_scan() {
     let state = open(boot).expect("closed in this boot: not scanned");
     assert_eq!(state.applied().log_id, applied.log_id);
     assert_eq!(state.applied().state_hash, applied.state_hash);
-    // The mark is used up: this time it was not closed.
+    // The previous open cleared the clean-shutdown flag, so this one scans.
     assert!(matches!(open(boot), Err(StateError::Damaged(_))));
     damage();
     open(boot).unwrap().close().unwrap();
@@ -163,7 +164,7 @@ fn keeps_it_in_files(kind: EngineKind) {
         assert!(state.engine_bytes() > 0);
     }
     let engine = on_disk(kind, &directory);
-    // Another boot: scanned.
+    // A different boot ID forces a full scan.
     let open = || State::open_in_boot(Arc::clone(&engine), ROOMY, [9; 16]);
     let state = open().unwrap();
     assert_eq!(state.applied().state_hash, expected);

@@ -1,4 +1,4 @@
-//! Keys, records and metadata as they lie in the engine.
+//! Golden test of the layout of keys, records and metadata in the engine.
 
 use std::fmt::Write as _;
 
@@ -8,7 +8,7 @@ use crate::state::record::{GENERATION_FIRST, Record};
 
 fn hex(bytes: &[u8]) -> String {
     let mut text = String::new();
-    // The middle of a long value says nothing.
+    // Abbreviate large values, which are only filler.
     let shown = if bytes.len() > 300 { &bytes[..24] } else { bytes };
     shown.iter().for_each(|byte| write!(text, "{byte:02x}").unwrap());
     if shown.len() < bytes.len() {
@@ -50,7 +50,7 @@ fn records(text: &mut String) {
     }
 }
 
-/// What a state writes, as a whole.
+/// Dumps every pair that a small state writes to its engine.
 fn engine(text: &mut String) {
     let store = Arc::new(MemoryEngine::new());
     let state = open(&store).unwrap();

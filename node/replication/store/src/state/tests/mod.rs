@@ -1,4 +1,4 @@
-//! The state machine against a naive model, on engines that fail, and under threads.
+//! Tests of the state machine: against a simple model, with failing engines, and with threads.
 
 mod absence;
 mod crash;
@@ -32,7 +32,7 @@ const ROOMY: StateConfig = StateConfig {
     checkpoint_entries: 1_024,
 };
 
-/// What an engine keeps in memory of its pages.
+/// The engine's page cache size.
 const CACHE_BYTES: u64 = 16 << 20;
 const KINDS: [EngineKind; 2] = [EngineKind::Redb, EngineKind::Sled];
 
@@ -139,7 +139,7 @@ fn restore(state: &State, header: SnapshotHeader, chunks: Vec<SnapshotChunk>) {
     import.finish().unwrap();
 }
 
-/// A small generator for tests that need the same numbers every time (xorshift64*).
+/// A deterministic random number generator (xorshift64*).
 pub(super) fn numbers(seed: u64) -> impl FnMut() -> u64 {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     move || {

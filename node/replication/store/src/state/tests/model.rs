@@ -1,4 +1,4 @@
-//! Rows, directories, conditions and old views against a model that copies everything.
+//! Checks rows, directories, conditions and old views against a model that copies every version.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ impl Model {
         }
     }
 
-    /// The set hash, worked out from nothing.
+    /// The state hash, computed from scratch.
     fn hash(&self) -> StateHash {
         let mut hash = SetHash::default();
         for (flat, rows) in [(false, &self.rows), (true, &self.flat)] {
@@ -112,7 +112,7 @@ enum Step {
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
-    // Long values cross the engine's parts.
+    // Include values that the engine stores in several parts.
     let length = prop_oneof![4 => 0usize..40, 1 => Just(4_080), 1 => Just(4_081), 1 => Just(9_000)];
     let writes =
         proptest::collection::vec((any::<usize>(), proptest::option::weighted(0.6, length)), 0..5);
@@ -128,7 +128,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..60)
 }
 
-/// The real command of a step, and whether the model says it must be executed.
+/// Builds a step's command, and returns whether the model expects it to be executed.
 fn command(
     model: &Model,
     index: u64,
@@ -171,7 +171,7 @@ fn check_view(view: &View, model: &Model) {
         let directories: Vec<_> = directories.map(|child| child.name.clone()).collect();
         let rows = (expected.len() - directories.len()) as u64;
         assert_eq!(view.tally(&directory).unwrap(), (rows, directories));
-        // The same one by one.
+        // List the children again, one per page.
         let mut after: Option<Child> = None;
         for child in &expected {
             let page = view.children(&directory, after.as_ref(), 1).unwrap();
@@ -182,7 +182,7 @@ fn check_view(view: &View, model: &Model) {
     }
 }
 
-/// Runs the steps; `flush_apart` makes flushes of this state differ from another's.
+/// Runs the steps and returns the state hash after each. `skip_flushes` ignores the flush steps.
 fn play(state: &State, steps: &[Step], flush_apart: bool) -> Vec<StateHash> {
     let mut versions = vec![Model::default()];
     let mut views = Vec::new();
@@ -238,12 +238,12 @@ proptest! {
     fn behaves_as_the_model_whenever_it_flushes(steps in steps()) {
         let engine = Arc::new(MemoryEngine::new());
         let first = play(&open(&engine).unwrap(), &steps, false);
-        // No room in the overlay: every apply flushes.
+        // With no room in the overlay, every apply flushes.
         let tight = StateConfig { overlay_bytes_max: 1, ..ROOMY };
         let tight = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
         prop_assert_eq!(&first, &play(&tight, &steps, true));
 
-        // A copy of it is equal, and is found whole when it is opened again.
+        // An imported copy has the same hash, and passes verification when it is reopened.
         let (header, chunks) = chunks(&tight);
         let engine = Arc::new(MemoryEngine::new());
         let copy = open(&engine).unwrap();
@@ -273,7 +273,7 @@ fn the_order_of_writes_within_a_command_does_not_show() {
     run(&one, &writes(vec![delete("d/x"), put("d/y", "2")]));
     run(&other, &writes(vec![put("d/y", "2"), delete("d/x")]));
     assert_eq!(one.applied().state_hash, other.applied().state_hash);
-    // The directory stayed, so its parent did not change.
+    // The directory existed throughout, so its parent did not change.
     assert_eq!(one.view().directory_revision(&[]).unwrap(), 1);
     assert_eq!(one.view().directory_revision(&path("d")).unwrap(), 2);
 }

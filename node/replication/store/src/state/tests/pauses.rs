@@ -1,4 +1,4 @@
-//! Copies beside constant writes: they end, memory stays bounded, and applies do not wait long.
+//! Exports under constant writes: they complete, memory stays bounded, and applies barely wait.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ pub(super) fn fill(state: &State, rows: u64, bytes: usize) {
     while state.flush().unwrap() {}
 }
 
-/// Overwrites every record again and again while a copy is read with pauses; the undo holds a
-/// small part of what changes.
+/// Repeatedly overwrites the records between an export's chunks. The undo buffer is much smaller
+/// than the changes.
 fn copy_under_writes(engine: Arc<dyn StateEngine>, rows: u64) {
     let tight = StateConfig { undo_bytes_max: 256 << 10, ..ROOMY };
     let state = State::open(engine, tight).unwrap();
@@ -35,7 +35,7 @@ fn copy_under_writes(engine: Arc<dyn StateEngine>, rows: u64) {
             run(&state, &writes(vec![write]));
             assert!(state.shared.read().undo.bytes() <= 256 << 10);
         }
-        // Reads beside it see the newest state.
+        // Concurrent readers still see the newest state.
         assert_eq!(state.view().revision(), state.applied_id().unwrap().index);
     }
     assert_eq!(*export.header(), expected_header);
@@ -74,7 +74,7 @@ fn what_a_crash_leaves_of_a_copy_is_swept() {
     assert!(engine.range(&[251], &[255], 1).unwrap().is_empty());
 }
 
-/// A flusher that is behind does not let go of its turn, as this test does not.
+/// The test holds the flush lock throughout, as a lagging flusher does.
 #[test]
 fn an_applier_without_room_waits_for_room_and_not_for_the_flusher() {
     let tight = StateConfig { overlay_bytes_max: 10_000, ..ROOMY };
@@ -95,7 +95,7 @@ fn an_applier_without_room_waits_for_room_and_not_for_the_flusher() {
     });
 }
 
-/// Applies wait while a page is looked for, so it must not grow by what has changed since.
+/// Reading the undo buffer blocks applies, so a page must stay small however much has changed.
 #[test]
 fn what_changed_since_a_copy_began_comes_in_pages() {
     let state = fresh();
@@ -115,7 +115,7 @@ fn what_changed_since_a_copy_began_comes_in_pages() {
     assert_eq!(found as u64, count);
 }
 
-/// Requests overlap, and each adds a row to one directory, whose record changes every time.
+/// Requests overlap, and each adds a row to the same directory, which rewrites its record.
 #[test]
 fn a_copy_keeps_nothing_that_only_ended_requests_needed() {
     let tight = StateConfig { undo_bytes_max: 20_000, ..ROOMY };

@@ -1,4 +1,4 @@
-//! Exports and imports: verified whole, or nothing changes.
+//! Exports and imports. An import is fully verified, or changes nothing.
 
 use super::*;
 
@@ -40,7 +40,7 @@ fn a_copy_behaves_as_the_original() {
     drop(old_view);
 }
 
-/// Whoever has kept something of the core's rows asks for no more than this before relying on it.
+/// Caches of the core's rows rely on this revision alone for invalidation.
 #[test]
 fn whatever_may_change_the_cores_rows_raises_their_revision() {
     let state = fresh();
@@ -119,7 +119,7 @@ fn what_does_not_fit_is_refused_and_changes_nothing() {
     let mut edited = chunks.clone();
     edited[1].records[0].revision += 1;
     refused(&header, &edited);
-    // The same with digests that fit: the state hash finds it.
+    // With recomputed digests, the state hash still detects the edit.
     let mut digest = CHUNK_DIGEST_FIRST;
     for chunk in &mut edited {
         digest = derive_chunk_digest(&digest, &chunk.records);
@@ -134,7 +134,7 @@ fn what_does_not_fit_is_refused_and_changes_nothing() {
     refused(&header, &doubled);
     assert!(state.import(SnapshotHeader { format: 2, ..header }).is_err());
 
-    // Nothing is left of the attempts, on disk either.
+    // The failed imports leave nothing in the engine.
     while state.flush().unwrap() {}
     assert!(engine.range(&[2], &[255], 1).unwrap().is_empty());
     assert_eq!(open(&engine).unwrap().applied().state_hash, before.state_hash);
@@ -156,14 +156,14 @@ fn a_crash_leaves_the_old_state_or_the_new_one() {
             import.finish().unwrap();
             engine.crash(Loss::Torn, &mut numbers(3));
         } else {
-            // The process dies: no destructor runs.
+            // Simulate a crash, in which no destructor runs.
             std::mem::forget(import);
             engine.crash(Loss::Suffix, &mut numbers(4));
         }
         let state = open(&engine).unwrap();
         let expected = if finished { &header.state_hash[..] } else { &old.0[..] };
         assert_eq!(&state.applied().state_hash.0[..], expected);
-        // What is not in force is deleted by and by.
+        // Later flushes delete every generation except the live one.
         while state.flush().unwrap() {}
         let generation = state.shared.read().generation.0;
         assert!(engine.range(&[1], &[generation], 1).unwrap().is_empty());

@@ -1,5 +1,4 @@
-//! A backup restored through the log, against a model, with crashes, and beside replicas that did
-//! not crash.
+//! Restores through the log, checked against a model and against a replica that did not crash.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +46,7 @@ fn at_time(command: Command, stamped_ms: u64) -> Command {
     Command { stamped_ms, ..command }
 }
 
-/// A backup in chunks of a few records each.
+/// Splits a backup into chunks of `records` records each.
 fn cut(header: &SnapshotHeader, chunks: &[SnapshotChunk], records: usize) -> Vec<SnapshotChunk> {
     let all: Vec<SnapshotRecord> =
         chunks.iter().flat_map(|chunk| chunk.records.iter().cloned()).collect();
@@ -61,7 +60,8 @@ fn cut(header: &SnapshotHeader, chunks: &[SnapshotChunk], records: usize) -> Vec
     all.chunks(records).enumerate().map(chunk).collect()
 }
 
-/// A state to be backed up: rows, long ones too, a session with requests, an epoch.
+/// A state to back up, with small and large rows, a session with stored results, and a second
+/// epoch.
 fn original(seed: u64, rows: u64) -> State {
     let state = fresh();
     let mut rng = numbers(seed);
@@ -76,7 +76,7 @@ fn original(seed: u64, rows: u64) -> State {
     state
 }
 
-/// What a state holds, but for revisions, sessions and epochs.
+/// A state's rows and directories, without their revisions.
 fn tree(state: &State) -> BTreeMap<Bytes, Bytes> {
     let (_, chunks) = chunks(state);
     let records = chunks.into_iter().flat_map(|chunk| chunk.records);
@@ -110,7 +110,7 @@ fn a_recovery_raises_the_epoch_and_is_kept() {
     for state in [&state, &open(&engine).unwrap()] {
         assert_eq!((state.applied().epoch, state.epochs().unwrap().len()), (9, 2));
     }
-    // Snapshots carry it.
+    // Snapshots include the epoch.
     let (header, chunks) = chunks(&state);
     assert_eq!(header.epoch, 9);
     let copy = fresh();
@@ -149,7 +149,7 @@ fn a_backup_replaces_everything_in_one_step() {
     for part in &parts {
         let revision = next_index(&state);
         assert_eq!(run(&state, &chunk(7, part)), Outcome::Applied { revision });
-        // A repeated one changes nothing, and what is in force is served and changed meanwhile.
+        // A repeated chunk changes nothing, and the live state still accepts writes.
         run(&state, &chunk(7, part));
         run(&state, &writes(vec![put("mine", "y")]));
     }
@@ -161,7 +161,7 @@ fn a_backup_replaces_everything_in_one_step() {
     assert!(!state.is_restoring());
     assert_eq!(tree(&state), tree(&from));
     assert_eq!(state.view().get(&key("mine")).unwrap(), None);
-    // Conditions are about what there is now, and not what they were about before.
+    // Conditions must see the restored state, not revisions cached before it.
     let absent = Command { conditions: vec![if_key(key("mine"), 0)], ..Command::default() };
     assert_eq!(run(&state, &absent), Outcome::Applied { revision: revision + 1 });
     let epochs: Vec<_> =
@@ -214,7 +214,7 @@ fn what_does_not_fit_gives_the_restore_up() {
         assert_eq!(run(&state, &commit(1)), Outcome::RestoreFailed, "case {case}");
         assert!(!state.is_restoring());
         assert_eq!((state.applied().state_hash, state.applied().epoch), (hash, 1));
-        // Nothing is left of it.
+        // The failed restore leaves nothing in the engine.
         while state.flush().unwrap() {}
         assert!(engine.range(&[2], &[255], 1).unwrap().is_empty());
         assert_eq!(open(&engine).unwrap().applied().state_hash, hash);
@@ -231,7 +231,7 @@ fn another_begin_an_abort_or_a_minute_ends_it() {
         run(&state, &begin(number, &header));
         run(&state, &chunk(number, &parts[0]));
     }
-    // The first has ended; its steps do not disturb the second.
+    // The second restore replaced the first, whose late steps must not affect it.
     for command in [chunk(1, &parts[1]), commit(1), abort(1)] {
         assert_eq!(run(&state, &command), Outcome::RestoreFailed);
         assert!(state.is_restoring());
@@ -244,7 +244,7 @@ fn another_begin_an_abort_or_a_minute_ends_it() {
     run(&state, &at_time(writes(vec![put("k", "v")]), 5_001 + 2 * RESTORE_IDLE_MS_MAX));
     assert!(!state.is_restoring());
     assert_eq!(run(&state, &commit(3)), Outcome::RestoreFailed);
-    // An imported snapshot ends it too.
+    // Importing a snapshot also aborts a restore.
     run(&state, &begin(4, &header));
     restore(&state, header, chunks);
     assert!(!state.is_restoring());
@@ -296,8 +296,8 @@ fn malformed_cluster_changes_do_nothing_and_unknown_ones_stop_the_node() {
     }
 }
 
-/// What was staged before the first metadata was written is no damage: found by the test below
-/// (seed 12291697194654139855).
+/// Regression test for proptest seed 12291697194654139855. Records staged before the first metadata
+/// write are not corruption.
 #[test]
 fn a_crash_before_the_first_batch_leaves_an_empty_state() {
     let (header, chunks) = chunks(&original(5, 10));
@@ -312,7 +312,7 @@ fn a_crash_before_the_first_batch_leaves_an_empty_state() {
     assert!(engine.range(&[0], &[255], 1).unwrap().is_empty());
 }
 
-/// Found by the simulation: the replica's state differed from its peers' afterwards.
+/// Regression test for a replica divergence that the simulator found.
 #[test]
 fn what_a_torn_batch_leaves_of_later_entries_is_no_part_of_a_restore() {
     let (header, chunks) = chunks(&original(6, 10));
@@ -329,7 +329,7 @@ fn what_a_torn_batch_leaves_of_later_entries_is_no_part_of_a_restore() {
         state.applied().state_hash
     };
     let expected = go_on(&state);
-    // Of the last batch all is there but its metadata.
+    // Simulate a torn batch: its records are stored, but its metadata is not.
     engine.write(before.into_iter().map(|(key, value)| (key, Some(value))).collect()).unwrap();
     let state = open(&engine).unwrap();
     assert!(state.is_restoring());
@@ -343,16 +343,16 @@ fn nothing_of_a_restore_is_deleted_while_metadata_on_its_way_names_it() {
     let state = open(&engine).unwrap();
     run(&state, &begin(1, &header));
     run(&state, &chunk(1, &chunks[0]));
-    // Fills a batch, which the next entry closes: the restore is under way at its end.
+    // Fill a batch. The next entry freezes it with metadata that still refers to the restore.
     let long = vec![0_u8; MemoryEngine::new().batch_bytes()];
     run(&state, &writes(vec![put("long", long)]));
     run(&state, &abort(1));
     state.flush_batch().unwrap();
-    // After a crash here the state is whole.
+    // The state must open after a crash at this point.
     assert!(!open(&engine).unwrap().is_restoring());
 }
 
-/// A log with restores among ordinary commands, and what must come of it.
+/// A random log that interleaves restores with ordinary commands.
 fn log(seed: u64) -> Vec<Entry> {
     let mut rng = numbers(seed);
     let backups: Vec<_> = (0..2)
@@ -390,11 +390,11 @@ fn log(seed: u64) -> Vec<Entry> {
     (1..).zip(&commands).map(|(index, command)| entry_at(index, command)).collect()
 }
 
-/// What the log adds up to, worked out without staging: outcomes by entry, and the tree at the end.
+/// Computes each entry's outcome, the final rows and the final epoch, without staging.
 fn model(entries: &[Entry]) -> (Vec<Outcome>, BTreeMap<Vec<Bytes>, Bytes>, u64) {
     let mut rows: BTreeMap<Vec<Bytes>, Bytes> = BTreeMap::new();
     let mut epoch = 1;
-    // Id, records so far, records promised, time of the last step.
+    // The restore ID, the records so far, the expected record count, and the last step's time.
     let mut under_way: Option<(Bytes, Vec<SnapshotRecord>, u64, u64)> = None;
     let mut outcomes = Vec::new();
     for entry in entries {
@@ -533,7 +533,7 @@ proptest! {
         prop_assert_eq!(state.applied().state_hash, expected.state_hash);
         prop_assert_eq!(state.applied().epoch, expected.epoch);
         state.flush().unwrap();
-        // Found whole once more, and nothing but the state in force and what is staged remains.
+        // The state passes verification again, and only the live and staged generations remain.
         let again = open(&engine).unwrap();
         prop_assert_eq!(again.applied().state_hash, expected.state_hash);
         while again.flush().unwrap() {}

@@ -1,4 +1,4 @@
-//! Entries that stop a node, commands that are refused, bounds that hold.
+//! Entries that stop a node, invalid commands, conditions and memory limits.
 
 use super::*;
 use crate::v1::{
@@ -23,9 +23,9 @@ fn what_is_not_understood_whole_stops_the_node() {
     assert!(unknown(state.apply(&Entry { id: None, ..good.clone() })));
     assert!(unknown(state.apply(&with(vec![0xff; 9]))));
     assert!(unknown(state.apply(&with(command[..command.len() - 1].to_vec()))));
-    // Field 100, which a later version may mean something by.
+    // Field 100, which a later version might define.
     assert!(unknown(state.apply(&with([&command[..], &[0xa0, 0x06, 0x01]].concat()))));
-    // A condition of a later kind: field 4 inside a condition.
+    // A condition of an unknown kind: field 4 inside a condition.
     assert!(unknown(state.apply(&with([&command[..], &[0x12, 0x02, 0x22, 0x00]].concat()))));
     let zero = Some(LogId { term: 0, leader_id: 0, index: 0 });
     assert!(unknown(state.apply(&Entry { id: zero, ..good.clone() })));
@@ -87,7 +87,7 @@ fn what_was_known_of_a_state_is_forgotten_with_it() {
     run(&other, &writes(vec![put("d/k", "other")]));
     let (header, copied) = chunks(&other);
     restore(&one, header, copied);
-    // The same row at the same revision, with another value.
+    // The row has the same revision as before the import, but another value.
     for state in [&one, &other] {
         run(state, &writes(vec![put("d/k", "new")]));
     }
@@ -167,7 +167,7 @@ fn a_command_that_breaks_a_limit_has_an_outcome() {
         about(None),
         record(b""),
         record(b"\x01too short for a row"),
-        // A session's: no path leads there.
+        // A session's key, which conditions must not refer to.
         record(b"\x03sixteen bytes id"),
         no_session,
         no_ttl,
@@ -213,7 +213,7 @@ fn the_oldest_view_expires_when_the_undo_is_full() {
     let state = State::open(Arc::new(MemoryEngine::new()), config).unwrap();
     run(&state, &writes(vec![put("k", vec![0; 5_000])]));
     let old = state.view();
-    // One record that changes often costs an open view one image.
+    // A frequently overwritten record costs an open view only one before-image.
     for _ in 0..100 {
         run(&state, &writes(vec![put("k", vec![1; 5_000])]));
     }

@@ -1,4 +1,4 @@
-//! The scrub: it finds what is damaged, and nothing else, whatever is applied meanwhile.
+//! The scrub detects corruption without false alarms, while entries are applied concurrently.
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
@@ -9,7 +9,7 @@ use super::*;
 use crate::state::EngineError;
 use crate::state::engine::interrupted::InterruptedEngine;
 
-/// Writes, overwrites and deletes among 4 × 60 names, long values among them.
+/// Random writes and deletions among 240 keys, including multi-part values.
 fn change(rng: &mut impl FnMut() -> u64) -> Command {
     let mut command = writes(Vec::new());
     for slot in 0..1 + rng() % 4 {
@@ -57,7 +57,7 @@ fn interruptible(seed: u64) -> (Arc<InterruptedEngine>, State) {
     (engine, state)
 }
 
-/// Of a large state each of its reads waits for the disk.
+/// In a large state, each of the scrub's reads waits for the disk, so it must not block applies.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a scrub that hangs must not hang the test")]
 fn entries_are_applied_in_the_midst_of_each_of_its_reads() {
@@ -117,7 +117,7 @@ fn every_flipped_bit_and_every_lost_record_is_found() {
         (0..40).for_each(|_| drop(run(&state, &change(&mut rng))));
         state.flush().unwrap();
         round(&state, 10).unwrap();
-        // Any pair but the metadata, which is written anew all the time.
+        // Corrupt any pair except the metadata, which every batch rewrites.
         let pairs = engine.range(&[1], &[255], 10_000).unwrap();
         let (at, mut value) = pairs[(rng() % pairs.len() as u64) as usize].clone();
         let bit = rng() as usize % (value.len() * 8);
@@ -128,7 +128,7 @@ fn every_flipped_bit_and_every_lost_record_is_found() {
     }
 }
 
-/// An engine's files under constant writes: never a false alarm.
+/// Verifying the engine's files under constant writes raises no false alarm.
 #[test]
 fn files_are_read_while_the_engine_writes_them() {
     KINDS.into_iter().for_each(read_while_written);
@@ -157,8 +157,8 @@ fn read_while_written(kind: EngineKind) {
     });
 }
 
-/// A bit that flips in the file of a running engine is found within a round, or it lies where it
-/// does not matter: the state opens as it was.
+/// A bit flip in a running engine's file is either detected within one round or harmless, in which
+/// case the state reopens unchanged.
 #[test]
 fn a_bit_that_flips_in_a_file_is_found_or_does_not_matter() {
     KINDS.into_iter().for_each(flip_bits);
@@ -203,8 +203,8 @@ fn flip_bits(kind: EngineKind) {
     assert!(found >= 12, "found {found}, harmless {harmless}");
 }
 
-/// A state that was closed in good order is not scanned by the next start of the same boot. What an
-/// engine cannot read then must not be closed in good order once more: every start would meet it.
+/// A start skips verification after a clean shutdown in the same boot. A corrupt state must
+/// therefore not be marked clean, or every restart would hit the corruption again.
 #[test]
 fn a_state_that_cannot_be_read_is_not_closed_in_good_order() {
     KINDS.into_iter().for_each(damage_unscanned);
@@ -223,7 +223,7 @@ fn damage_unscanned(kind: EngineKind) {
     }
     state.close().unwrap();
     drop(state);
-    // What is read for opening is whole; what is read later is not.
+    // Corrupt the files after opening, so that only later reads fail.
     let state = open().unwrap();
     let paths = std::fs::read_dir(&directory).unwrap().map(|file| file.unwrap().path());
     for path in paths.filter(|path| path.is_file()) {

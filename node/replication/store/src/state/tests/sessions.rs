@@ -1,4 +1,4 @@
-//! Idempotency against a naive model, and its bounds.
+//! Checks idempotency sessions against a simple model, and tests their limits.
 
 use std::collections::BTreeMap;
 
@@ -40,11 +40,11 @@ fn steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
         ),
         1 => Just(Step::Flush),
     ];
-    // Now and then the stamped time goes back: apply must not.
+    // The jitter sometimes moves a timestamp backwards. The cluster time must not follow.
     proptest::collection::vec((0..200u64, step), 1..80)
 }
 
-/// Near the others, or far above them.
+/// A sequence number: usually small, occasionally far ahead.
 fn sequence() -> impl Strategy<Value = u64> {
     prop_oneof![20 => 0..6u64, 1 => 0..100u64]
 }
@@ -124,7 +124,7 @@ proptest! {
         for (jitter, step) in steps {
             let index = next_index(&state);
             if let Step::Flush = step {
-                // As a restart would: what is known by heart must not matter.
+                // Restart, to show that outcomes do not depend on cached state.
                 state.flush().unwrap();
                 state = open(&engine).unwrap();
                 continue;
@@ -134,7 +134,7 @@ proptest! {
             prop_assert_eq!(run(&state, &real(stamped_ms, &step)), expected, "step {:?}", step);
             prop_assert_eq!(state.applied().stamped_ms, model.now_ms);
         }
-        // Once every session is over nothing is left of any of them.
+        // Once all sessions have expired, no record remains.
         let far = Command { stamped_ms: 1 << 40, ..Command::default() };
         run(&state, &far);
         run(&state, &far);
@@ -154,7 +154,7 @@ fn an_owner_has_a_bounded_number_of_sessions() {
     }
     assert_eq!(open(200, "one"), Outcome::SessionLimit);
     assert!(matches!(open(201, "two"), Outcome::Applied { .. }));
-    // A retry of an open that was applied is no new session.
+    // Retrying an open does not count as a new session.
     assert!(matches!(open(3, "one"), Outcome::Applied { .. }));
     let session = close_session(3);
     run(&state, &Command { session, ..Command::default() });
@@ -192,7 +192,7 @@ fn a_full_session_forgets_nothing_and_is_swept_in_bounded_steps() {
     assert!(matches!(ask(5_000, 1), Outcome::Applied { .. }), "the mark made room");
     assert_eq!(ask(0, 0), Outcome::SessionUnknown, "below the mark");
 
-    // Expired, it is unknown at once, though it takes several entries to delete it.
+    // An expired session is unknown immediately, although deleting it takes several entries.
     let late = 1 << 40;
     let request_id = request(1, 5_000, 1, "f");
     let command = Command { request_id, stamped_ms: late, ..Command::default() };

@@ -1,4 +1,4 @@
-//! Readers and exports beside an applier and a flusher, on real threads.
+//! Runs readers, exports, apply and flush concurrently on real threads.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -9,8 +9,7 @@ use super::*;
 const ENTRIES: u64 = 3_000;
 const NAMES: u64 = 24;
 
-/// After entry `revision`, `d` holds exactly the names whose bit is set in this mask; each was
-/// written by the last entry that had its turn.
+/// Whether the row `name` exists in `d` after entry `revision`. Every entry rewrites all rows.
 fn present(revision: u64, name: u64) -> bool {
     revision >= 1 && (revision * 7 + name * 13) % 5 < 3
 }
@@ -19,7 +18,7 @@ fn command(revision: u64) -> Command {
     let mut command = writes(vec![put("d/same", revision.to_string())]);
     for name in 0..NAMES {
         let at = format!("d/n{name:02}");
-        // Some values are long, so that parts are replaced under readers too.
+        // Include multi-part values, so that parts are also replaced during reads.
         let value = revision.to_string().repeat(if name % 8 == 0 { 3_000 } else { 1 });
         command.writes.push(if present(revision, name) { put(&at, value) } else { delete(&at) });
     }
@@ -56,7 +55,7 @@ fn check(view: &View, page: usize) -> Result<(), StateError> {
     Ok(())
 }
 
-/// Ends the other threads' loops, whether the applier finished or failed.
+/// Stops the other threads when the apply thread finishes or panics.
 struct Done<'a>(&'a AtomicBool);
 
 impl Drop for Done<'_> {
@@ -79,7 +78,8 @@ fn stress(engine: Arc<dyn StateEngine>, entries: u64) {
         scope.spawn(|| {
             let _done = Done(done);
             for revision in 1..=entries {
-                // The hash is known before anyone can export at this revision.
+                // Lock first, so that the export thread cannot look for this revision's hash too
+                // early.
                 let mut hashes = hashes.lock().unwrap();
                 run(&state, &command(revision));
                 hashes.insert(revision, state.applied().state_hash);

@@ -11,7 +11,7 @@ fn now() -> std::time::Instant {
     std::time::Instant::now()
 }
 
-/// The longest apply while a copy is made under constant writes.
+/// The longest latency of an apply during an export under constant writes.
 fn longest_apply(state: &State, rows: u64) -> Duration {
     let (done, longest) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
@@ -38,7 +38,8 @@ fn longest_apply(state: &State, rows: u64) -> Duration {
         });
         let mut export = state.export().unwrap();
         while export.next_chunk().unwrap().is_some() {
-            // A snapshot's disk takes its time. Whoever waited for all of it would wait too long.
+            // Simulate a slow snapshot disk. An apply that waited for the whole export would exceed
+            // the threshold.
             std::thread::sleep(Duration::from_millis(5));
         }
         drop(export);
@@ -47,7 +48,7 @@ fn longest_apply(state: &State, rows: u64) -> Duration {
     Duration::from_micros(longest.into_inner())
 }
 
-/// With an undo that holds all that changes, and with one that has to be written down.
+/// Runs once with an undo buffer that holds all changes, and once with one that must spill.
 #[test]
 fn applies_do_not_wait_for_a_copy() {
     const ROWS: u64 = 16 << 10;
@@ -59,7 +60,8 @@ fn applies_do_not_wait_for_a_copy() {
         let engine = on_disk(kind, &directory);
         let state = State::open(engine, StateConfig { undo_bytes_max, ..ROOMY }).unwrap();
         fill(&state, ROWS, 1_000);
-        // Other tests want the processors, too. A pause that the copy makes is there each time.
+        // One fast run is enough. Other tests compete for the CPU, but a pause caused by the export
+        // would occur in every run.
         let longest: Vec<Duration> = (0..5).map(|_| longest_apply(&state, ROWS)).collect();
         println!("{kind:?}, undo {undo_bytes_max}: {longest:?}");
         assert!(longest.iter().any(|pause| *pause < Duration::from_millis(100)), "{longest:?}");

@@ -1,25 +1,25 @@
-//! What the tree holds under a key.
+//! The encoding of a value in the redb tree.
 //!
 //! ```text
-//! 0x00 ‖ value                                       a short value
-//! 0x01 ‖ segment32 ‖ offset32 ‖ length32 ‖ crc32     where a long one stands in the value log
+//! 0x00 ‖ value                                       an inline value
+//! 0x01 ‖ segment32 ‖ offset32 ‖ length32 ‖ crc32     a pointer into the value log
 //! ```
 //!
-//! Integers are big-endian; the CRC-32 is that of the value.
+//! Integers are big-endian. The CRC-32 covers the value.
 
 use bytes::Bytes;
 
 use super::super::EngineError;
 use super::failure;
 
-/// A value, or the way to it.
+/// A small value, or a pointer to a large one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Held {
     Short(Bytes),
     Long(Place),
 }
 
-/// Where a value stands in the value log.
+/// The position and checksum of a value in the value log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Place {
     pub(super) segment: u32,
@@ -57,7 +57,7 @@ impl Held {
 }
 
 impl Place {
-    /// Of an encoded [`Held`] that is long.
+    /// Decodes a [`Held`]. `None` unless it is a valid pointer.
     pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
         let (numbers, []) = encoded.strip_prefix(&[LONG])?.as_chunks() else { return None };
         let [segment, offset, bytes, crc] =

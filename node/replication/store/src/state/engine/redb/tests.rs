@@ -1,4 +1,4 @@
-//! Against a map in memory, through compactions, kills and damage.
+//! Checks the redb engine against an in-memory map, across compactions, crashes and corruption.
 
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -19,12 +19,13 @@ fn key(number: u64) -> Vec<u8> {
     number.to_be_bytes().to_vec()
 }
 
-/// No two are alike, and each says whose it is.
+/// A unique value that starts with its key.
 fn value(number: u64, version: u64, bytes: usize) -> Vec<u8> {
     [key(number), key(version)].concat().repeat(bytes / 16)
 }
 
-/// Short and long values and deletions among `keys`, some of one key; most batches are worth gathering.
+/// A random batch of small values, large values and deletions. A key may repeat. Most batches are
+/// large enough to be buffered.
 fn batch(rng: &mut impl FnMut() -> u64, keys: u64) -> Writes {
     let pairs = if rng().is_multiple_of(5) { 3 } else { 250 };
     let write = |_| {
@@ -49,7 +50,7 @@ fn everything(engine: &RedbEngine) -> Model {
     engine.range(&[], &[u8::MAX], usize::MAX).unwrap().into_iter().collect()
 }
 
-/// Those of the value log, the oldest first.
+/// The value log's segment files, oldest first.
 fn segments(directory: &TempDir) -> Vec<PathBuf> {
     let files = fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| !path.ends_with(FILE)).collect::<BTreeSet<_>>().into_iter().collect()
@@ -111,7 +112,8 @@ fn a_kill_leaves_the_end_of_a_batch_and_all_that_was_flushed() {
     assert!(lost > 5, "something was gathered: {lost}");
 }
 
-/// Each batch leaves one value for good, so no segment dies by itself; and most pairs are none of the log's.
+/// Each batch writes one value that is never overwritten, so only compaction can free a segment.
+/// Most pairs in the tree are inline values, which compaction must scan past.
 #[test]
 fn the_log_stays_short_however_much_is_written() {
     let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
@@ -188,7 +190,7 @@ fn readers_miss_nothing_while_it_is_written() {
     });
 }
 
-/// An engine with two segments, and the first of them.
+/// An engine with two segments, and the path of the first.
 fn filled(directory: &TempDir) -> (RedbEngine, PathBuf) {
     let engine = open(directory).unwrap();
     for number in 0..6 {

@@ -1,7 +1,7 @@
-//! The keys in order, each with what is held of its value.
+//! The redb tree, which maps each key to an inline value or a pointer into the value log.
 //!
-//! redb is a copy-on-write B-tree in one file. It keeps as much in memory as it is told to, however
-//! much there is. No commit waits for the disk, and a process that ends loses none.
+//! redb is a copy-on-write B-tree in one file. Its memory use is bounded by its cache size. Commits
+//! are not synced, so they survive a process crash but not necessarily a power cut.
 
 use std::fs::File;
 use std::path::Path;
@@ -20,32 +20,33 @@ use super::super::page_file::PageFile;
 use super::held::{Held, Place};
 use super::{Pairs, failure, open_or_make};
 
-/// A database of one table. **One at a time writes.**
+/// A redb database with one table. **Writes must not be concurrent.**
 pub(super) struct Tree {
     db: Database,
-    /// As the last write left it: to find the table anew for each reader costs more than the reading.
+    /// The table as of the last commit. Opening it for each read would cost more than the read.
     pairs: RwLock<Arc<Table>>,
     pub(super) file: Arc<PageFile>,
 }
 
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
-/// The long values among some pairs.
+/// The value pointers found in a range of keys.
 pub(super) struct Stretch {
     pub(super) places: Vec<(Vec<u8>, Place)>,
-    /// The key of the next pair; none after the last.
+    /// The key at which to continue. `None` at the end of the tree.
     pub(super) next: Option<Vec<u8>>,
 }
 
 impl Tree {
-    /// Opens or makes the database in `directory`, which is there. It keeps up to `cache_bytes` of it in memory.
+    /// Opens or creates the database in the existing `directory`, with a cache of up to
+    /// `cache_bytes`.
     pub(super) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
         let file = open_or_make(&directory.join(FILE)).map_err(failure)?;
         lock(&file)?;
         let file = Arc::new(PageFile::new(file).map_err(failure)?);
         let mut builder = Builder::new();
         builder.set_cache_size(usize::try_from(cache_bytes).unwrap_or(usize::MAX));
-        // Also where it was closed: what was damaged since would be taken for good.
+        // Check even after a clean shutdown, because the file may have been corrupted since.
         builder.set_check_integrity_on_open(true);
         let db = builder.create_with_backend(Unsynced(Arc::clone(&file))).map_err(failure)?;
         let transaction = db.begin_write().map_err(failure)?;
@@ -77,7 +78,7 @@ impl Tree {
         Ok(found)
     }
 
-    /// Looks at [`STRETCH_PAIRS`] from `from` on.
+    /// Collects the value pointers among the next [`STRETCH_PAIRS`] pairs, starting at `from`.
     pub(super) fn stretch(&self, from: &[u8]) -> Result<Stretch, EngineError> {
         let (pairs, mut places) = (self.pairs(), Vec::new());
         for (number, pair) in pairs.range(from..).map_err(failure)?.enumerate() {
@@ -90,7 +91,7 @@ impl Tree {
         Ok(Stretch { places, next: None })
     }
 
-    /// Writes all or nothing; none deletes. Returns the places that it no longer holds.
+    /// Commits the pairs atomically. Returns the pointers that were overwritten or deleted.
     pub(super) fn write(&self, writes: &Pairs) -> Result<Vec<Place>, EngineError> {
         let transaction = self.db.begin_write().map_err(failure)?;
         let mut pairs = transaction.open_table(PAIRS).map_err(failure)?;
@@ -103,7 +104,8 @@ impl Tree {
             };
             let before = before.map_err(failure)?.map(|before| Place::decode(before.value()));
             let was_short = before.is_some_and(|place| place.is_none());
-            // A place is shorter, and redb joins pages that are nearly empty only when it removes a pair.
+            // A pointer is shorter than the inline value that it replaces, but redb merges nearly
+            // empty pages only on removal.
             if let (true, Some(Held::Long(_)), Some(encoded)) = (was_short, held, &encoded) {
                 pairs.remove(&key[..]).map_err(failure)?;
                 pairs.insert(&key[..], &encoded[..]).map_err(failure)?;
@@ -135,8 +137,9 @@ impl Tree {
     }
 }
 
-/// Whoever held the files a moment ago, or a child it is just starting, may still have the lock. That the
-/// directory is ours the data directory's own lock says.
+/// Locks the file, with retries. Its previous owner, or a child that the owner has just forked, may
+/// briefly still hold the lock. Exclusive access is already guaranteed by the data directory's
+/// lock.
 fn lock(file: &File) -> Result<(), EngineError> {
     for _ in 0..LOCK_TRIES_MAX {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
@@ -151,8 +154,7 @@ fn newest(db: &Database) -> Result<Table, EngineError> {
     db.begin_read().map_err(failure)?.open_table(PAIRS).map_err(failure)
 }
 
-/// The file as redb writes it, but for the waiting: what is asked to reach the disk gets there when the
-/// operating system writes it.
+/// A redb backend that ignores syncs and leaves writeback to the kernel.
 #[derive(Debug)]
 struct Unsynced(Arc<PageFile>);
 
@@ -180,7 +182,7 @@ impl StorageBackend for Unsynced {
 
 const PAIRS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("held");
 pub(in super::super) const FILE: &str = "pairs.redb";
-/// Bounds how long a walk holds one state of the tree, and the places that it has in memory.
+/// Pairs per scan step. This bounds how long a scan pins a version of the tree, and its memory use.
 const STRETCH_PAIRS: usize = 8_192;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_PAUSE: Duration = Duration::from_millis(20);

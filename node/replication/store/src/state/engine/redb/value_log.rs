@@ -1,8 +1,9 @@
-//! Long values, one after the other in the order they were written.
+//! The value log: append-only storage for large values.
 //!
-//! A *segment* is a file `<number>.values` of nothing but values, and zeros up to the next page after each
-//! append. Only the tree knows where one begins and whose it is. The newest segment is appended to; any other is
-//! removed once no value in it is *live*, that is: held by the tree.
+//! A *segment* is a file named `<number>.values`. It contains only values, padded with zeros to a
+//! page boundary after each append. Their keys and offsets are stored in the tree. A value is
+//! *live* while the tree points to it. Appends go to the newest segment, and any other segment is
+//! deleted once it has no live value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,14 +16,14 @@ use super::super::page_file::{PAGE_BYTES, PageFile};
 use super::held::Place;
 use super::open_or_make;
 
-/// Its invariant: no place is given out twice while it is open. **One at a time appends, counts and removes**;
-/// anybody reads meanwhile.
+/// Invariant: a position is never reused while the log is open. **Only one thread at a time may
+/// append, update live sizes or delete segments.** Reads may be concurrent.
 pub(super) struct ValueLog {
     directory: PathBuf,
     segments: RwLock<Segments>,
-    /// [`ValueLog::verify`] goes on below this segment.
+    /// [`ValueLog::verify`] continues with the newest segment below this number.
     verified_from: AtomicU32,
-    /// Set by the first value or page that is not what was written.
+    /// Set once a value or page fails its checksum.
     damaged: AtomicBool,
 }
 
@@ -30,13 +31,13 @@ type Segments = BTreeMap<u32, Arc<Segment>>;
 
 struct Segment {
     file: PageFile,
-    /// Where the next append begins.
+    /// Offset of the next append.
     bytes: AtomicU64,
     live_bytes: AtomicU64,
 }
 
 impl ValueLog {
-    /// Opens the segments in `directory`. Nothing in them counts as live yet.
+    /// Opens the segments in `directory`. Their live sizes start at zero.
     pub(super) fn open(directory: &Path) -> io::Result<Self> {
         let mut segments = Segments::new();
         for file in fs::read_dir(directory)? {
@@ -54,7 +55,7 @@ impl ValueLog {
         })
     }
 
-    /// The value at a place, checked; none where there is no such segment.
+    /// Reads and verifies a value. `None` if its segment does not exist.
     pub(super) fn read(&self, place: Place) -> io::Result<Option<Vec<u8>>> {
         let Some(segment) = self.segments().get(&place.segment).cloned() else { return Ok(None) };
         let mut value = vec![0; place.bytes as usize];
@@ -65,7 +66,7 @@ impl ValueLog {
         }
     }
 
-    /// Writes these values at once, and says where each stands.
+    /// Appends the values with one write, and returns a pointer to each.
     pub(super) fn append(&self, values: &[&[u8]]) -> io::Result<Vec<Place>> {
         if values.is_empty() {
             return Ok(Vec::new());
@@ -87,7 +88,7 @@ impl ValueLog {
         Ok(places)
     }
 
-    /// Counts what the tree has come to hold, and what it no longer does.
+    /// Updates the segments' live sizes for pointers that the tree gained and lost.
     pub(super) fn count(&self, held: impl Iterator<Item = Place>, replaced: &[Place]) {
         let segments = self.segments();
         for place in held {
@@ -98,12 +99,13 @@ impl ValueLog {
         }
     }
 
-    /// The tree holds nothing any more.
+    /// Resets all live sizes, after the tree was cleared.
     pub(super) fn count_none(&self) {
         self.segments().values().for_each(|segment| segment.live_bytes.store(0, Ordering::Relaxed));
     }
 
-    /// Removes the segments in which nothing is live. **All that was appended is counted by now, or given up.**
+    /// Deletes the closed segments that have no live value. **The live sizes must include every
+    /// appended value that is still needed.**
     pub(super) fn remove_dead(&self) -> io::Result<()> {
         for (number, _) in self.closed().iter().filter(|(_, closed)| load(&closed.live_bytes) == 0)
         {
@@ -113,7 +115,8 @@ impl ValueLog {
         Ok(())
     }
 
-    /// Where less than half of the log is live: the segments that cost least to empty. Else none.
+    /// Selects the segments that are cheapest to compact, or none if at least half of the log is
+    /// live.
     pub(super) fn sparsest(&self) -> BTreeSet<u32> {
         let mut closed = self.closed();
         let is_sparse = |live_bytes: u64, bytes| 2 * live_bytes < bytes;
@@ -126,14 +129,15 @@ impl ValueLog {
         closed.into_iter().map(|(number, _)| number).take(EMPTIED_SEGMENTS_MAX).collect()
     }
 
-    /// Waits for the disk where the newest segment has more than `bytes_max` that it has not seen, or the one before any.
+    /// Syncs the most recently closed segment if it has unsynced data, and the newest segment if it
+    /// has more than `bytes_max`.
     pub(super) fn sync_above(&self, bytes_max: u64) -> io::Result<()> {
         self.closed().first().map_or(Ok(()), |(_, segment)| segment.file.sync_above(0))?;
         self.newest().map_or(Ok(()), |(_, segment)| segment.file.sync_above(bytes_max))
     }
 
-    /// Reads the next pages from the disk, about `bytes_max`, and compares them. It goes from the newest segment to
-    /// the oldest, and so comes to an end however much is appended meanwhile.
+    /// Reads about the next `bytes_max` from disk and verifies them. It goes from the newest
+    /// segment to the oldest, so a pass ends however much is appended concurrently.
     pub(super) fn verify(&self, bytes_max: usize) -> io::Result<Verified> {
         let below = self.verified_from.load(Ordering::Relaxed);
         let next = self.segments().range(..below).next_back().map(owned);
@@ -150,7 +154,7 @@ impl ValueLog {
         Ok(Verified::More)
     }
 
-    /// Remembers that a segment is not what was written, and says so.
+    /// Marks the log as corrupt, and returns an error message that names the segment.
     pub(super) fn note_damage(&self, number: u32) -> String {
         self.damaged.store(true, Ordering::Release);
         format!("the engine's file {} is corrupt", path("".as_ref(), number).display())
@@ -160,7 +164,7 @@ impl ValueLog {
         self.damaged.load(Ordering::Acquire)
     }
 
-    /// What it takes on disk.
+    /// The total size of all segments.
     pub(super) fn bytes(&self) -> u64 {
         self.segments().values().map(|segment| load(&segment.bytes)).sum()
     }
@@ -183,7 +187,7 @@ impl ValueLog {
         self.segments().last_key_value().map(owned)
     }
 
-    /// All but the newest, the oldest last.
+    /// All segments except the newest, from newest to oldest.
     fn closed(&self) -> Vec<(u32, Arc<Segment>)> {
         self.segments().iter().rev().skip(1).map(owned).collect()
     }
@@ -218,10 +222,11 @@ fn load(count: &AtomicU64) -> u64 {
 }
 
 const SUFFIX: &str = ".values";
-/// A segment is closed at this share of the log, so that a long log has few files.
+/// A segment is closed at 1/32 of the log's size, so that a large log has few files.
 const SEGMENT_SHARE: u64 = 32;
 const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 /// Offsets have 32 bits.
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
-/// What is moved out of them stands twice until they are empty: a sixteenth of a long log at most.
+/// Segments per compaction. Moved values exist twice until it ends, which costs at most 1/16 of a
+/// large log.
 const EMPTIED_SEGMENTS_MAX: usize = 4;

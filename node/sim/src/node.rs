@@ -10,7 +10,7 @@ use conclave_ports::Spawn;
 use conclave_proto::v1;
 use conclave_raft::StaysOut;
 use conclave_store::disk::MemoryDisk;
-use conclave_store::identity::{Identity, IdentityStore, Out};
+use conclave_store::identity::{Identity, IdentityStore, QuarantineReason};
 use conclave_store::log::LogWriter;
 use conclave_store::state::{Loss, MemoryEngine};
 use futures::FutureExt;
@@ -539,9 +539,9 @@ impl Machine {
             self.world.report(Violation::new("a node with intact data participates", detail));
         }
         self.world.count(|coverage| match out.why {
-            Out::RolledBack => coverage.told_rolled_back += 1,
-            Out::Fenced => coverage.told_fenced += 1,
-            Out::Quarantined => {}
+            QuarantineReason::RolledBack => coverage.told_rolled_back += 1,
+            QuarantineReason::Fenced => coverage.told_fenced += 1,
+            QuarantineReason::Quarantined => {}
         });
     }
 

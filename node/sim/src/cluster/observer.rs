@@ -105,7 +105,7 @@ impl Cluster {
 
     fn observe_time(&self, observer: &mut Observer, running: &Running) -> Result<(), Violation> {
         let true_ms = self.world.clock.true_ms();
-        let stamped_ms = i64::try_from(running.state.moment().0).unwrap_or(i64::MAX);
+        let stamped_ms = i64::try_from(running.state.time_and_epoch().0).unwrap_or(i64::MAX);
         let now = self.world.clock.elapsed();
         let voters = observer.memberships.voters();
         observer

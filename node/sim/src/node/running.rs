@@ -16,9 +16,9 @@ use conclave_ports::{Ports, Spawn};
 use conclave_raft::{Raft, Readiness};
 use conclave_runtime::ledger::RaftLedger;
 use conclave_store::disk::Disk;
+use conclave_store::high_water::HighWaterStore;
 use conclave_store::identity::IdentityStore;
 use conclave_store::log::{Log, LogWriter};
-use conclave_store::seen::SeenStore;
 use conclave_store::state::State;
 use futures::FutureExt;
 
@@ -43,7 +43,7 @@ pub(crate) struct Running {
     pub(crate) raft: Raft,
     pub(crate) state: State,
     pub(crate) log: Log,
-    pub(crate) seen: SeenStore,
+    pub(crate) high_water: HighWaterStore,
     pub(crate) ledger: Arc<dyn Ledger>,
     pub(crate) ports: Ports,
     world: Arc<World>,
@@ -76,7 +76,7 @@ impl Running {
             raft,
             state: files.state,
             log: files.log,
-            seen: files.seen,
+            high_water: files.high_water,
             ledger,
             ports: parts.ports,
             world: parts.world,
@@ -210,7 +210,7 @@ impl Running {
     }
 
     async fn maintain(&self, core: &Arc<Core>) {
-        if let Err(error) = core.barrier().follow(&*self.ledger.view()) {
+        if let Err(error) = core.barrier().refresh_keys(&*self.ledger.view()) {
             self.report_unexpected("the keyring", &error);
         }
         if !self.raft.status().is_leader {

@@ -8,9 +8,9 @@ use conclave_ports::{Ports, Spawn};
 use conclave_proto::v1;
 use conclave_raft::{Greeter, RaftConfig, RaftParts, StaysOut};
 use conclave_store::disk::Disk;
+use conclave_store::high_water::HighWaterStore;
 use conclave_store::identity::IdentityStore;
 use conclave_store::log::{Log, LogConfig, LogError, LogState, LogWriter};
-use conclave_store::seen::SeenStore;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{MemoryEngine, State, StateConfig, StateEngine, StateError};
 use futures::FutureExt;
@@ -87,7 +87,7 @@ impl Opened {
             log: files.log.clone(),
             state: files.state.clone(),
             snapshots: files.snapshots.clone(),
-            seen: files.seen.clone(),
+            seen: files.high_water.clone(),
             boot_counter: files.boot_counter,
             joined: files.joined.clone(),
             transport: parts.network.transport(files.node_id, parts.process.clone()),
@@ -132,7 +132,7 @@ pub(super) struct Files {
     pub(super) log: Log,
     pub(super) writer: Arc<Mutex<LogWriter>>,
     snapshots: SnapshotStore,
-    pub(super) seen: SeenStore,
+    pub(super) high_water: HighWaterStore,
     pub(super) state: State,
 }
 
@@ -146,7 +146,7 @@ impl Files {
         let (log, writer) = open_log(parts).map_err(|e| open_error("the log", e))?;
         let snapshots =
             SnapshotStore::open(parts.disk.clone()).map_err(|e| open_error("the snapshots", e))?;
-        let seen = SeenStore::open(parts.disk.clone())
+        let high_water = HighWaterStore::open(parts.disk.clone())
             .map_err(|e| open_error("the peer progress file", e))?;
         let state = open_state(parts).map_err(|e| open_error("the state", e))?;
         Ok(Self {
@@ -158,7 +158,7 @@ impl Files {
             log,
             writer: Arc::new(Mutex::new(writer)),
             snapshots,
-            seen,
+            high_water,
             state,
         })
     }

@@ -165,12 +165,12 @@ impl Network {
         let inner = self.lock();
         let others = inner.endpoints.values().filter(|endpoint| endpoint.node_id != node_id);
         let others: Vec<_> = others.filter(|endpoint| endpoint.running.get().is_some()).collect();
-        let seen = others.iter().filter_map(|it| it.running.get()).map(|running| {
-            let durable = running.seen.of(node_id).and_then(|seen| seen.durable);
+        let indexes = others.iter().filter_map(|it| it.running.get()).map(|running| {
+            let durable = running.high_water.get(node_id).and_then(|mark| mark.durable);
             durable.map_or(0, |id| id.index)
         });
         let processes = others.iter().map(|endpoint| endpoint.process.clone()).collect();
-        if others.len() < 2 { None } else { Some((seen.min()?, processes)) }
+        if others.len() < 2 { None } else { Some((indexes.min()?, processes)) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {

@@ -1,4 +1,24 @@
-//! Finds, installs and runs the external programs that tests need.
+//! The harness for tests and benchmarks that run real processes.
+//!
+//! - [`Cluster`] runs `conclaved dev`.
+//! - [`Node`] is one server process, either of a [`Cluster`] or with its own configuration.
+//! - [`Api`] is a blocking HTTP client. [`exchange`] sends arbitrary bytes.
+//! - [`program`] finds or installs a third-party program, and [`Service`] runs it.
+//!
+//! Everything is synchronous and links none of Conclave's code. Starting, stopping and sending
+//! return errors. The shorthands that assert or wait for an outcome panic instead.
+
+mod cluster;
+mod node;
+
+mod api;
+mod http;
+#[cfg(feature = "tls")]
+mod tls;
+
+mod ports;
+mod process;
+mod wait;
 
 mod moto;
 mod npm;
@@ -6,10 +26,22 @@ mod postgres;
 mod programs;
 mod service;
 mod slapd;
+mod vault;
 
+pub use api::Api;
+pub use cluster::Cluster;
+pub use http::{Response, Stream, exchange};
 pub use moto::Moto;
+pub use node::Node;
 pub use npm::{has_node_modules, install_node_modules};
+pub use ports::{free_port, free_ports, is_free};
 pub use postgres::Postgres;
+pub use process::{built, run, signal};
 pub use programs::{Package, find, install, package_of, program, tools_directory};
-pub use service::{Service, free_port, unprivileged, wait_for};
+pub use rustix::process::Signal;
+pub use service::{Service, unprivileged};
 pub use slapd::Slapd;
+#[cfg(feature = "tls")]
+pub use tls::tls_config;
+pub use vault::start_vault;
+pub use wait::{poll, wait_for, wait_until};

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{Service, free_port, tools_directory};
+use crate::{Service, free_port, run, tools_directory};
 
 /// IAM, STS, EC2, KMS and S3 of account 123456789012, on a loopback port.
 pub struct Moto {
@@ -80,12 +80,6 @@ fn installed() -> PathBuf {
         fs::write(marker, "").expect("the tools directory is writable");
     }
     environment
-}
-
-fn run(command: &mut Command) -> String {
-    let output = command.output().unwrap_or_else(|error| panic!("{command:?}: {error}"));
-    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8_lossy(&output.stdout).trim_end().to_owned()
 }
 
 const PACKAGES: [&str; 5] =

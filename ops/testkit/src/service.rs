@@ -1,12 +1,13 @@
 //! Servers that live as long as a test.
 
 use std::fs::File;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+
+use crate::wait_for;
 
 /// A server in a process group of its own. Dropping it kills the group.
 pub struct Service(Child);
@@ -43,29 +44,6 @@ impl Drop for Service {
         self.signal("KILL");
         let _ = self.0.wait();
     }
-}
-
-/// Returns a loopback port that was free a moment ago.
-///
-/// # Panics
-/// If the system has none.
-pub fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-    listener.local_addr().expect("a bound socket has an address").port()
-}
-
-/// Polls until `probe` returns a value.
-///
-/// # Panics
-/// After two minutes.
-pub fn wait_for<T>(what: &str, mut probe: impl FnMut() -> Option<T>) -> T {
-    for _ in 0..1200 {
-        if let Some(value) = probe() {
-            return value;
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
-    panic!("timed out waiting for {what}");
 }
 
 /// A command for a program that refuses to run as root. It runs in `directory`; under root, it runs

@@ -1,0 +1,255 @@
+//! A development cluster: `conclaved dev` and its nodes.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+use std::{fs, io};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::node::strings;
+use crate::process::{self, CLOUD_METADATA};
+use crate::{Api, Node, Postgres, built, free_ports, poll};
+
+/// A running `conclaved dev`: initialized, unsealed, and with KV version 2 at `secret/`. Dropping it
+/// stops every node.
+pub struct Cluster {
+    /// The nodes, with root clients. [`kill_leader`](Self::kill_leader) removes one.
+    pub nodes: Vec<Node>,
+    /// The CA of the listeners, unless they serve plain HTTP.
+    pub ca_file: Option<PathBuf>,
+    /// The content of `--ready-file`.
+    pub ready: Value,
+    supervisor: Child,
+    directory: PathBuf,
+    /// The last field, so that the nodes can still read their logs when they are dropped.
+    temporary: Option<TempDir>,
+}
+
+impl Cluster {
+    /// The root token, except after [`launch`](Self::launch).
+    pub const TOKEN: &str = "test-root-token";
+
+    /// Starts 1, 3 or 5 nodes that serve plain HTTP, in a temporary directory.
+    pub fn start(nodes: u8) -> Self {
+        Self::start_program(&built("conclaved"), nodes)
+    }
+
+    /// Like [`start`](Self::start), with another build of `conclaved`.
+    pub fn start_program(program: &Path, nodes: u8) -> Self {
+        Self::start_temporary(Command::new(program), nodes, &["--plain-http"], "")
+    }
+
+    /// Starts nodes with extra `flags` for `conclaved dev`, and extra HCL `config` for each node.
+    /// They use TLS unless a flag turns it off.
+    pub fn start_with(nodes: u8, flags: &[&str], config: &str) -> Self {
+        Self::start_in(&[], nodes, flags, config)
+    }
+
+    /// Like [`start_with`](Self::start_with), with extra environment variables.
+    pub fn start_in(environment: &[(&str, &str)], nodes: u8, flags: &[&str], config: &str) -> Self {
+        let mut command = Command::new(built("conclaved"));
+        command.envs(environment.iter().copied());
+        Self::start_temporary(command, nodes, flags, config)
+    }
+
+    fn start_temporary(command: Command, nodes: u8, flags: &[&str], config: &str) -> Self {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let (nodes, file) = (nodes.to_string(), directory.path().join("extra.hcl"));
+        let mut flags = [&["--nodes", &nodes, "--root-token", Self::TOKEN], flags].concat();
+        if !config.is_empty() {
+            fs::write(&file, config).expect("the configuration is written");
+            flags.extend(["--config", file.to_str().expect("a UTF-8 path")]);
+        }
+        let cluster = Self::launch(command, &flags, directory.path());
+        let mut cluster = cluster.unwrap_or_else(|error| panic!("{error}"));
+        cluster.temporary = Some(directory);
+        cluster
+    }
+
+    /// Runs `COMMAND dev FLAGS` and waits until the cluster is ready. By default it has three nodes,
+    /// TLS and a random root token.
+    ///
+    /// The caller owns `directory`, which receives `cluster/`, `ready.json` and `dev.log`. A second
+    /// launch there restarts the same cluster. If `command` starts with a wrapper, set each node's
+    /// [`program`](Node::program) before restarting it.
+    ///
+    /// # Errors
+    /// With the log, if the cluster does not become ready.
+    pub fn launch(mut command: Command, flags: &[&str], directory: &Path) -> io::Result<Self> {
+        let (data, ready_file) = (directory.join("cluster"), directory.join("ready.json"));
+        command.arg("dev").args(flags).arg("--data-dir").arg(&data);
+        command.arg("--ready-file").arg(&ready_file);
+        if !data.exists() {
+            command.args(["--listen-base-port", &free_ports(PORTS_MAX)?.to_string()]);
+        }
+        let _ = fs::remove_file(&ready_file);
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            ca_file: None,
+            ready: Value::Null,
+            supervisor: process::spawn(&mut command, &directory.join(LOG))?,
+            directory: directory.to_owned(),
+            temporary: None,
+        };
+        let waited = poll("the cluster", START_MAX, || {
+            (ready_file.exists() || !matches!(cluster.supervisor.try_wait(), Ok(None)))
+                .then_some(())
+        });
+        let ready = waited.and_then(|()| fs::read(&ready_file)).map_err(|_| {
+            io::Error::other(format!("the cluster did not start:\n{}", cluster.output()))
+        })?;
+        cluster.ready = serde_json::from_slice(&ready)?;
+        cluster.ca_file = cluster.ready["ca_file"].as_str().map(PathBuf::from);
+        cluster.nodes = parse_nodes(&cluster.ready, Path::new(command.get_program()))
+            .ok_or_else(|| io::Error::other("the ready file is incomplete"))?;
+        Ok(cluster)
+    }
+
+    /// The root token.
+    pub fn root_token(&self) -> &str {
+        self.ready["root_token"].as_str().unwrap_or_default()
+    }
+
+    /// The unseal or recovery shares, in hex.
+    pub fn unseal_keys(&self) -> Vec<String> {
+        strings(&self.ready["unseal_keys"])
+    }
+
+    /// A root client of the first node.
+    pub fn api(&self) -> Api {
+        self.nodes[0].api.clone()
+    }
+
+    /// Waits for a leader, and returns its index in [`nodes`](Self::nodes).
+    #[track_caller]
+    pub fn leader(&self) -> usize {
+        Node::leader(&self.nodes)
+    }
+
+    /// A root client of a node that is not the leader.
+    pub fn follower(&self) -> Api {
+        self.nodes[(self.leader() + 1) % self.nodes.len()].api.clone()
+    }
+
+    /// Kills the leader, removes it from [`nodes`](Self::nodes) and waits for its successor.
+    ///
+    /// # Panics
+    /// If there is no leader.
+    pub fn kill_leader(&mut self) {
+        self.nodes.remove(self.leader()).signal(Signal::KILL).expect("the leader is running");
+        self.leader();
+    }
+
+    /// Stops all nodes with `SIGTERM`, and keeps their files.
+    ///
+    /// # Errors
+    /// A process does not exit in time.
+    pub fn stop(&mut self) -> io::Result<()> {
+        self.nodes.iter_mut().try_for_each(Node::stop_child)?;
+        process::terminate(&mut self.supervisor).map(drop)
+    }
+
+    /// The cluster's directory, which tests may use for their own files.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// What `conclaved dev` itself has printed.
+    pub fn output(&self) -> String {
+        process::read_log(&self.directory.join(LOG), 0)
+    }
+
+    /// The [`output`](Self::output), followed by the complete log of each original node.
+    pub fn log(&self) -> String {
+        let nodes = parse_nodes(&self.ready, Path::new("")).unwrap_or_default();
+        nodes.iter().fold(self.output(), |log, node| log + &node.log())
+    }
+
+    /// `conclave` with these arguments, set up as by [`command`](Self::command).
+    pub fn cli(&self, arguments: &[&str]) -> Command {
+        let mut command = self.command(built("conclave"));
+        command.args(arguments);
+        command
+    }
+
+    /// A program that runs in the cluster's directory, which is also its home. Its environment holds
+    /// only the `VAULT_` variables for the first node, and a `PATH` that includes `conclave`.
+    pub fn command(&self, program: impl AsRef<Path>) -> Command {
+        let path = format!("{}:{}", built("").display(), std::env::var("PATH").unwrap_or_default());
+        let mut command = Command::new(program.as_ref());
+        command.current_dir(self.directory()).env_clear().env(CLOUD_METADATA, "off");
+        command.env("HOME", self.directory()).env("PATH", path);
+        command.env("VAULT_ADDR", self.api().address).env("VAULT_TOKEN", self.root_token());
+        command.envs(self.ca_file.iter().map(|file| ("VAULT_CACERT", file)));
+        command
+    }
+
+    /// Makes `database/creds/app` issue accounts with this TTL, through the connection `main`.
+    pub fn mount_database(&self, postgres: &Postgres, ttl: &str) {
+        let connection = json!({
+            "plugin_name": "postgresql-database-plugin", "allowed_roles": "*",
+            "connection_url": postgres.connection_url(),
+            "username": Postgres::SUPERUSER, "password": Postgres::PASSWORD,
+        });
+        let role = json!({
+            "db_name": "main", "default_ttl": ttl,
+            "creation_statements": r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"#,
+        });
+        self.api().post("sys/mounts/database", json!({"type": "database"}));
+        self.api().post("database/config/main", connection);
+        self.api().post("database/roles/app", role);
+    }
+}
+
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // Before the nodes log their shutdown, which would push the cause out of view.
+        if std::thread::panicking() {
+            self.nodes.clear();
+        }
+        let _ = process::terminate(&mut self.supervisor);
+    }
+}
+
+fn parse_nodes(ready: &Value, program: &Path) -> Option<Vec<Node>> {
+    let (token, ca_file) = (ready["root_token"].as_str()?, ready["ca_file"].as_str());
+    let parse = |entry: &Value| {
+        let directory = Path::new(entry["config"].as_str()?).parent()?;
+        let name = directory.file_name()?.to_str()?;
+        let api = Api::new(entry["api_addr"].as_str()?, token, ca_file.map(Path::new));
+        let cluster_address = entry["cluster_addr"].as_str()?.to_owned();
+        let mut node = Node::existing(program, directory, name, api, cluster_address);
+        node.pid = entry["pid"].as_u64()?.try_into().ok().filter(|pid| *pid != 0)?;
+        Some(node)
+    };
+    ready["nodes"].as_array()?.iter().map(parse).collect()
+}
+
+const LOG: &str = "dev.log";
+/// Two for each of five nodes.
+const PORTS_MAX: u16 = 10;
+const START_MAX: Duration = Duration::from_secs(300);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ready_file_yields_nodes_with_root_clients() {
+        let mut ready = json!({"ca_file": "/ca.pem", "root_token": "r", "nodes": [{
+            "id": 1, "pid": 7, "api_addr": "https://127.0.0.1:1", "cluster_addr": "127.0.0.1:2",
+            "config": "/cluster/node-1/config.json",
+        }]});
+        let node = parse_nodes(&ready, Path::new("conclaved")).unwrap().remove(0);
+        assert_eq!((node.api.ca_file(), node.api.token()), (Some(Path::new("/ca.pem")), "r"));
+        assert_eq!(
+            (&*node.api.address, &*node.name, node.pid),
+            ("https://127.0.0.1:1", "node-1", 7)
+        );
+        ready["nodes"][0]["pid"] = 0.into();
+        assert!(parse_nodes(&ready, Path::new("conclaved")).is_none());
+    }
+}

@@ -1,17 +1,19 @@
-//! AES-256-GCM with one frame and one shape of associated data for every record.
+//! The AES-256-GCM format of every encrypted record.
 //!
 //! ```text
-//! sealed record:  format 1 │ key term u32 BE │ nonce 12 │ ciphertext │ tag 16
+//! record:  format 1 │ key term u32 BE │ nonce 12 │ ciphertext │ tag 16
 //!
 //! associated data, each field as  length u32 BE │ bytes :
 //!   format 1 · cluster id 16 · key term 4 · namespace 16 · mount 16 · name · record kind 1
 //!   name = each encrypted segment below the mount as  length u32 BE │ bytes
 //! ```
 //!
-//! The key is chosen by the term in the header and that term is part of the associated data; keys
-//! are never tried in turn, because GCM does not commit to its key. Term 0 is a key derived from
-//! the root or a seal key, every other a data key of the keyring. Root keys have no terms and are the one
-//! exception (`root`): those that are tried are the cluster's own, random, and of nobody's choice.
+//! The term in the header selects the key, and is authenticated as associated data. Term 0 means a
+//! key derived from the root key or a seal key. Any other term is a data key in the keyring.
+//!
+//! GCM is not key-committing, so a reader must not try one key after another. Root keys are the one
+//! exception, because they have no terms. That is safe: the cluster generated each of them at
+//! random, so an attacker cannot choose one.
 
 use bytes::Bytes;
 use conclave_memory::{Locked, SecretKey};
@@ -19,44 +21,46 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 
 use crate::path::{MountId, NamespaceId};
 
-/// The first byte of every sealed record.
+/// The format version, which is the first byte of every record.
 pub(crate) const FORMAT: u8 = 1;
-/// The term of keys that stand above the keyring.
+/// The key term of records that are encrypted with the root key or a seal key.
 pub(crate) const TERM_ROOT: u32 = 0;
 
 const NONCE_BYTES: usize = 12;
 const TAG_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + 4 + NONCE_BYTES;
-/// What sealing adds to a record.
+/// How much longer a record is than its plaintext.
 pub(crate) const OVERHEAD_BYTES: usize = HEADER_BYTES + TAG_BYTES;
 
-/// A nonce of AES-GCM: 96 random bits, used once.
+/// An AES-GCM nonce: 96 random bits, used once.
 pub(crate) type NonceBytes = [u8; NONCE_BYTES];
 
-/// What a sealed record is. The numbers are for ever.
+/// The type of a record. The numbers are part of the associated data and must never change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum RecordKind {
     /// An ordinary row.
     Row = 1,
-    /// A flat row: it may have the same name as an ordinary one.
+    /// A row in a directory without a revision. It may have the same path as an ordinary row.
     FlatRow = 2,
-    /// A remembered response; its name is session, sequence and fingerprint.
+    /// The stored response of an idempotent request, named by session, sequence number and
+    /// fingerprint.
     Reply = 3,
     /// The keyring.
     Keyring = 4,
-    /// How many messages of a term are reserved.
+    /// The number of messages reserved for one data key.
     Count = 5,
-    /// The root key under a seal key; its name is the recipient's kind, shares and threshold.
+    /// The root key wrapped with a seal key, named by the seal's kind, share count and threshold.
     RootKey = 6,
-    /// A root key under the one before it.
-    HandOver = 7,
-    /// The events of one commit; it has no name.
+    /// A new root key encrypted with the previous one.
+    Handover = 7,
+    /// The change events of one commit. This record has no name.
     Event = 8,
 }
 
-/// Where a record belongs. It opens there and nowhere else.
-pub(crate) struct Place<'a> {
+/// The location and type of a record. Decryption fails in any other context, so a ciphertext cannot
+/// be moved.
+pub(crate) struct RecordContext<'a> {
     pub(crate) cluster_id: &'a [u8; 16],
     pub(crate) namespace: NamespaceId,
     pub(crate) mount: MountId,
@@ -64,8 +68,8 @@ pub(crate) struct Place<'a> {
     pub(crate) kind: RecordKind,
 }
 
-impl Place<'_> {
-    /// The associated data that binds a record to this place; see the head of this file.
+impl RecordContext<'_> {
+    /// `A = format · cluster id · term · namespace · mount · name · kind`, each length-prefixed.
     pub(crate) fn associated_data(&self, term: u32) -> Vec<u8> {
         let name_bytes: usize = self.name.iter().map(|segment| 4 + segment.len()).sum();
         let mut data = Vec::with_capacity(96 + name_bytes);
@@ -83,7 +87,7 @@ impl Place<'_> {
     }
 }
 
-/// Appends a field with its length before it, so that no two lists of fields read the same.
+/// Appends a length-prefixed field, so that different lists of fields never encode alike.
 pub(crate) fn push_field(data: &mut Vec<u8>, field: &[u8]) {
     data.extend_from_slice(&length(field.len()));
     data.extend_from_slice(field);
@@ -93,11 +97,11 @@ fn length(bytes: usize) -> [u8; 4] {
     u32::try_from(bytes).expect("a name is far below 4 GiB").to_be_bytes()
 }
 
-/// A record did not open: wrong key, wrong place, damage, or not a record at all.
+/// Decryption failed: the key or context is wrong, or the record is corrupt or malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Unopened;
+pub(crate) struct DecryptError;
 
-/// A key for AES-256-GCM, expanded, in locked memory. Each purpose wraps it in a type of its own.
+/// An expanded AES-256-GCM key in locked memory. Each purpose wraps it in its own type.
 pub(crate) struct AeadKey(Locked<LessSafeKey>);
 
 impl AeadKey {
@@ -108,14 +112,14 @@ impl AeadKey {
         }))
     }
 
-    /// `header ‖ AES-256-GCM(K, N, A = place ‖ term, P)` (NIST SP 800-38D).
+    /// `header ‖ AES-256-GCM(K, N = nonce, A = context and term, P)` (NIST SP 800-38D).
     ///
     /// **`nonce` must never have been used with this key before.**
-    pub(crate) fn seal(
+    pub(crate) fn encrypt(
         &self,
         term: u32,
         nonce: NonceBytes,
-        place: &Place<'_>,
+        context: &RecordContext<'_>,
         plaintext: &[u8],
     ) -> Bytes {
         let mut record = Vec::with_capacity(plaintext.len() + OVERHEAD_BYTES);
@@ -123,7 +127,7 @@ impl AeadKey {
         record.extend_from_slice(&term.to_be_bytes());
         record.extend_from_slice(&nonce);
         record.extend_from_slice(plaintext);
-        let aad = Aad::from(place.associated_data(term));
+        let aad = Aad::from(context.associated_data(term));
         let tag = self
             .0
             .expose()
@@ -137,33 +141,34 @@ impl AeadKey {
         record.into()
     }
 
-    /// The inverse of [`Self::seal`], for a record whose header names `term`.
+    /// The inverse of [`Self::encrypt`]. Fails unless the record's header has this `term`.
     ///
-    /// The plaintext comes in a buffer of exactly its size plus the tag, never reallocated, so that
-    /// a caller may wipe it.
-    pub(crate) fn open(
+    /// The plaintext is decrypted in one buffer that is never reallocated, so the caller can wipe
+    /// the only copy.
+    pub(crate) fn decrypt(
         &self,
         term: u32,
-        place: &Place<'_>,
+        context: &RecordContext<'_>,
         record: &[u8],
-    ) -> Result<Vec<u8>, Unopened> {
+    ) -> Result<Vec<u8>, DecryptError> {
         if term_of(record)? != term {
-            return Err(Unopened);
+            return Err(DecryptError);
         }
         let nonce = Nonce::try_assume_unique_for_key(&record[5..HEADER_BYTES]);
         let mut body = record[HEADER_BYTES..].to_vec();
-        let aad = Aad::from(place.associated_data(term));
-        let opened = self.0.expose().open_in_place(nonce.map_err(|_| Unopened)?, aad, &mut body);
-        let len = opened.map_err(|_| Unopened)?.len();
+        let aad = Aad::from(context.associated_data(term));
+        let decrypted =
+            self.0.expose().open_in_place(nonce.map_err(|_| DecryptError)?, aad, &mut body);
+        let len = decrypted.map_err(|_| DecryptError)?.len();
         body.truncate(len);
         Ok(body)
     }
 }
 
-/// The key term a record names, before anything of it is trusted.
-pub(crate) fn term_of(record: &[u8]) -> Result<u32, Unopened> {
+/// Reads the key term from a record's header. The term is not authenticated yet.
+pub(crate) fn term_of(record: &[u8]) -> Result<u32, DecryptError> {
     if record.len() < OVERHEAD_BYTES || record[0] != FORMAT {
-        return Err(Unopened);
+        return Err(DecryptError);
     }
     Ok(u32::from_be_bytes(record[1..5].try_into().expect("four bytes")))
 }

@@ -1,73 +1,75 @@
-//! Committing: what a transaction planned, sealed into one batch.
+//! Encrypts a transaction's writes and commits them as one log entry.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::aead::{OVERHEAD_BYTES, Place, RecordKind};
+use crate::aead::{OVERHEAD_BYTES, RecordContext, RecordKind};
 use crate::barrier::Barrier;
 use crate::error::BarrierError;
 use crate::event::PendingEvent;
 use crate::keyring::Keyring;
 use crate::ledger::{Batch, Committed, Condition, Key, LedgerError, RequestId, Write};
 use crate::path::{MountId, NamespaceId};
-use crate::places;
-use crate::transaction::{Pending, Transaction};
+use crate::system_rows;
+use crate::transaction::{PendingWrite, Transaction};
 
-/// What one log entry may have: a value of the largest size and a good deal beside it.
+/// The size limit of one log entry: the largest value, with room for other writes.
 const BATCH_BYTES_MAX: usize = (1 << 20) + (256 << 10);
-/// The largest response kept for a replay.
+/// The largest response that is stored for replay to a retried request.
 const REPLY_BYTES_MAX: usize = 4096;
 
-/// A request id before its reply is sealed.
+/// The ID and plaintext response of an idempotent request.
 #[derive(Debug, Clone)]
 pub struct RequestTag {
-    /// Which session.
+    /// The ID of the client's session.
     pub session: Bytes,
-    /// The request's number in it.
+    /// The request's sequence number within the session.
     pub sequence: u64,
-    /// The lowest number the client still asks about.
+    /// The lowest sequence number that the client may still retry.
     pub low_water: u64,
-    /// What the request says, under [`crate::HashPurpose::Fingerprint`].
+    /// The keyed hash of the request, under [`crate::HashPurpose::Fingerprint`].
     pub fingerprint: [u8; 32],
-    /// The response to seal for a replay. One above 4 KiB is not kept: a replay then says
-    /// that the request was applied, with an empty reply.
+    /// The response to replay to a retry. One above 4 KiB is not stored, and the retry gets an
+    /// empty reply.
     pub reply: Bytes,
 }
 
-/// What became of a transaction.
+/// The result of committing a transaction.
 #[derive(Debug)]
 pub enum CommitOutcome {
-    /// It took effect.
+    /// The transaction was applied.
     Applied {
-        /// The log index; the view's revision where there was nothing to write.
+        /// The log index, or the view's revision if there was nothing to write.
         revision: u64,
     },
-    /// Lost a race: run the request again on a new view.
+    /// Something that the transaction read has changed. Retry the request on a new view.
     ConditionFailed,
-    /// The same request took effect before.
+    /// The request is a retry of one that was already applied.
     Replayed {
-        /// At this revision.
+        /// The revision at which it was first applied.
         revision: u64,
-        /// The opened reply of the first run; empty where it was too long to keep.
+        /// The decrypted original response; empty if it was too long to store.
         reply: Bytes,
     },
-    /// The request id was used for another request.
+    /// The request ID was already used for a different request.
     RequestConflict,
-    /// The session is unknown or ended: whether the request ran before is unknown.
+    /// The session is unknown or has ended, so the ledger cannot tell whether this is a retry.
     SessionUnknown,
-    /// The owner has too many sessions.
+    /// The session's owner has too many open sessions.
     SessionLimit,
 }
 
 impl Transaction {
-    /// Seals and commits all of it as one entry. Without a write and without a tag there is no
-    /// entry, and so no condition is checked: whoever answers needs a read barrier instead. A tag
-    /// alone makes an entry, because only the ledger knows whether the same request ran before.
+    /// Encrypts the writes and commits them atomically as one log entry.
+    ///
+    /// With no writes and no `tag`, no entry is proposed and the reads are not validated, so the
+    /// caller needs a read barrier before it responds. A `tag` alone does produce an entry, because
+    /// only the ledger can tell whether the request is a retry.
     ///
     /// # Errors
-    /// `Ledger`, with `TooLarge` before anything is sealed; `Damaged` where a replayed reply does
-    /// not open.
+    /// `Ledger`, including `TooLarge` before anything is encrypted; `Damaged` if a replayed
+    /// response cannot be decrypted.
     pub async fn commit(self, tag: Option<RequestTag>) -> Result<CommitOutcome, BarrierError> {
         if self.is_empty() && tag.is_none() {
             return Ok(CommitOutcome::Applied { revision: self.view.revision() });
@@ -75,52 +77,54 @@ impl Transaction {
         let tag = tag.as_ref();
         self.check_size(tag)?;
         let barrier = Arc::clone(&self.barrier);
-        // A restore may have put another keyring into this view: looking for the view's own follows
-        // it. What was planned on an older view than the keyring's fails by its conditions.
-        let names = self.keyring()?.name_secrets.last_turn;
+        // Loading the view's keyring also refreshes the barrier's keys, which a restore may have
+        // replaced. If the view is older than a restore, the transaction's conditions fail.
+        let rotation = self.keyring()?.path_secrets.last_rotation;
         let keyring = match self.messages(tag) {
             0 => barrier.keyring(),
             messages => barrier.take_messages(messages).await?,
         };
-        if keyring.name_secrets.last_turn != names {
-            // Names are spelled anew since: nobody looked for what has a new one.
+        if keyring.path_secrets.last_rotation != rotation {
+            // The path secrets changed after the view was taken, so the reads may have missed rows
+            // at their new encrypted paths.
             return Ok(CommitOutcome::ConditionFailed);
         }
-        let mut batch = self.seal(&keyring, tag);
-        // It must be the keyring still when the entry is applied: others may begin to spell names anew, and
-        // a restore takes the key away that this is sealed under.
-        let key = places::keyring();
+        let mut batch = self.into_batch(&keyring, tag);
+        // The keyring must be unchanged when the entry is applied. Otherwise a path-key rotation
+        // may have started, or a restore may have removed the data key that encrypts this batch.
+        let key = system_rows::keyring();
         batch.conditions.push(Condition::Key { key, revision: keyring.revision });
         drop(keyring);
         let committed = barrier.ledger.commit(batch).await?;
         barrier.outcome(committed, tag)
     }
 
-    /// How many messages [`Self::seal`] seals: what must be counted before.
+    /// How many messages [`Self::into_batch`] will encrypt. They must be reserved first.
     pub(crate) fn messages(&self, tag: Option<&RequestTag>) -> u64 {
         let puts = self.writes.values().filter(|pending| pending.value.is_some()).count();
         puts as u64
             + u64::from(self.event.is_some())
-            + u64::from(tag.is_some_and(|tag| !kept(&tag.reply).is_empty()))
+            + u64::from(tag.is_some_and(|tag| !stored_reply(&tag.reply).is_empty()))
     }
 
-    /// All of it as one batch. The view is given up: an open one keeps undo records alive below.
-    pub(crate) fn seal(self, keyring: &Keyring, tag: Option<&RequestTag>) -> Batch {
+    /// Encrypts the transaction into a batch. This releases the view, which would otherwise keep
+    /// the store's undo records alive.
+    pub(crate) fn into_batch(self, keyring: &Keyring, tag: Option<&RequestTag>) -> Batch {
         let Self {
             barrier,
             view: _,
             keyring: _,
-            home: _,
+            namespace_keys: _,
             rows,
-            relied_on,
+            core_reads,
             directories,
             writes,
             erased,
             session,
             event,
         } = self;
-        let looked_at = rows.into_iter().map(|seen| (seen.key, seen.revision));
-        let mut rows: Vec<_> = looked_at.chain(relied_on).collect();
+        let reads = rows.into_iter().map(|read| (read.key, read.revision));
+        let mut rows: Vec<_> = reads.chain(core_reads).collect();
         rows.sort_unstable();
         rows.dedup();
         let rows = rows.into_iter().map(|(key, revision)| Condition::Key { key, revision });
@@ -128,14 +132,14 @@ impl Transaction {
             .into_iter()
             .map(|(directory, revision)| Condition::Children { directory, revision });
         Batch {
-            request_id: tag.map(|tag| barrier.seal_tag(keyring, tag)),
+            request_id: tag.map(|tag| barrier.encrypt_tag(keyring, tag)),
             conditions: rows.chain(directories).collect(),
             writes: writes
                 .into_iter()
-                .map(|(key, pending)| barrier.seal_write(keyring, key, &pending))
+                .map(|(key, pending)| barrier.encrypt_write(keyring, key, &pending))
                 .chain(erased.into_iter().map(|key| Write { key, value: None }))
                 .collect(),
-            event: event.map(|event| event.seal(&barrier, keyring)),
+            event: event.map(|event| event.encrypt(&barrier, keyring)),
             session,
         }
     }
@@ -151,7 +155,7 @@ impl Transaction {
         let erased = self.erased.iter().map(name_bytes);
         let bytes =
             writes.chain(erased).chain(self.event.as_ref().map(PendingEvent::bytes)).sum::<usize>()
-                + tag.map_or(0, |tag| kept(&tag.reply).len());
+                + tag.map_or(0, |tag| stored_reply(&tag.reply).len());
         if bytes > BATCH_BYTES_MAX {
             return Err(LedgerError::TooLarge { bytes, bytes_max: BATCH_BYTES_MAX }.into());
         }
@@ -160,29 +164,35 @@ impl Transaction {
 }
 
 impl Barrier {
-    fn seal_write(&self, keyring: &Keyring, key: Key, pending: &Pending) -> Write {
+    fn encrypt_write(&self, keyring: &Keyring, key: Key, pending: &PendingWrite) -> Write {
         let value = pending.value.as_ref().map(|value| {
-            let (home, place) = (pending.home.as_deref(), pending.place(&self.cluster_id, &key));
-            keyring.sealing_key(home).seal(keyring.term, self.make_nonce(), &place, value)
+            let (namespace_keys, context) =
+                (pending.namespace_keys.as_deref(), pending.context(&self.cluster_id, &key));
+            keyring.active_key(namespace_keys).encrypt(
+                keyring.term,
+                self.make_nonce(),
+                &context,
+                value,
+            )
         });
         Write { key, value }
     }
 
-    fn seal_tag(&self, keyring: &Keyring, tag: &RequestTag) -> RequestId {
-        let reply = kept(&tag.reply);
-        let sealed = if reply.is_empty() {
+    fn encrypt_tag(&self, keyring: &Keyring, tag: &RequestTag) -> RequestId {
+        let reply = stored_reply(&tag.reply);
+        let ciphertext = if reply.is_empty() {
             Bytes::new()
         } else {
             let name = reply_name(tag);
-            let place = reply_place(&self.cluster_id, &name);
-            keyring.sealing_key(None).seal(keyring.term, self.make_nonce(), &place, reply)
+            let context = reply_context(&self.cluster_id, &name);
+            keyring.active_key(None).encrypt(keyring.term, self.make_nonce(), &context, reply)
         };
         RequestId {
             session: tag.session.clone(),
             sequence: tag.sequence,
             low_water: tag.low_water,
             fingerprint: Bytes::copy_from_slice(&tag.fingerprint),
-            reply: sealed,
+            reply: ciphertext,
         }
     }
 
@@ -198,28 +208,32 @@ impl Barrier {
             Committed::SessionUnknown => CommitOutcome::SessionUnknown,
             Committed::SessionLimit => CommitOutcome::SessionLimit,
             Committed::Replayed { revision, reply } => {
-                let reply = self.open_reply(tag, &reply)?;
+                let reply = self.decrypt_reply(tag, &reply)?;
                 CommitOutcome::Replayed { revision, reply }
             }
         })
     }
 
-    fn open_reply(&self, tag: Option<&RequestTag>, reply: &Bytes) -> Result<Bytes, BarrierError> {
+    fn decrypt_reply(
+        &self,
+        tag: Option<&RequestTag>,
+        reply: &Bytes,
+    ) -> Result<Bytes, BarrierError> {
         let Some(tag) = tag.filter(|_| !reply.is_empty()) else {
             return Ok(Bytes::new());
         };
         let name = reply_name(tag);
         let view = self.ledger.view();
-        self.open_record(&*view, None, &reply_place(&self.cluster_id, &name), reply)
+        self.decrypt_record(&*view, None, &reply_context(&self.cluster_id, &name), reply)
     }
 }
 
-/// The reply as it is kept: whole or not at all.
-fn kept(reply: &Bytes) -> &[u8] {
+/// The response to store: empty if it exceeds the limit, never truncated.
+fn stored_reply(reply: &Bytes) -> &[u8] {
     if reply.len() > REPLY_BYTES_MAX { &[] } else { reply }
 }
 
-/// A reply is bound to the request it answers.
+/// The name in a stored response's associated data, which binds the response to its request.
 fn reply_name(tag: &RequestTag) -> [Bytes; 3] {
     [
         tag.session.clone(),
@@ -228,13 +242,13 @@ fn reply_name(tag: &RequestTag) -> [Bytes; 3] {
     ]
 }
 
-fn reply_place<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes; 3]) -> Place<'a> {
+fn reply_context<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes; 3]) -> RecordContext<'a> {
     let (namespace, mount) = (NamespaceId::ROOT, MountId::CORE);
-    Place { cluster_id, namespace, mount, name, kind: RecordKind::Reply }
+    RecordContext { cluster_id, namespace, mount, name, kind: RecordKind::Reply }
 }
 
-/// What a row's name takes in the entry, about: enough to refuse a batch before sealing it. The
-/// ledger checks the exact size.
+/// Estimates the size of a key in the log entry, to reject an oversized batch before encrypting it.
+/// The ledger checks the exact size.
 fn name_bytes(key: &Key) -> usize {
     key.segments.iter().map(|segment| segment.len() + 2).sum()
 }

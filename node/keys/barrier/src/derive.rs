@@ -1,4 +1,4 @@
-//! HKDF: one secret, many keys, each with its own label.
+//! Key derivation with HKDF. Each purpose has its own label.
 
 use conclave_memory::SecretKey;
 use ring::hkdf::{HKDF_SHA256, KeyType, Salt};
@@ -6,9 +6,9 @@ use ring::hkdf::{HKDF_SHA256, KeyType, Salt};
 use crate::aead::push_field;
 
 /// `K = HKDF-Expand(HKDF-Extract(salt = cluster id, IKM = secret), info = label ‖ context, N)` with
-/// SHA-256 (RFC 5869), label and context length-prefixed.
+/// SHA-256 (RFC 5869). The label and each context field are length-prefixed.
 ///
-/// The cluster id as salt makes the same static key, used for two clusters by mistake, two keys.
+/// The salt gives two clusters different keys even if they share a static seal key by mistake.
 pub(crate) fn derive_key<const M: usize, const N: usize>(
     secret: &SecretKey<M>,
     cluster_id: &[u8; 16],
@@ -58,7 +58,7 @@ mod tests {
         }
     }
 
-    /// RFC 5869, A.1: the implementation below us is HKDF-SHA256.
+    /// Checks the library against test vector A.1 of RFC 5869.
     #[test]
     fn rfc5869_a1() {
         let salt = hex::decode("000102030405060708090a0b0c").unwrap();

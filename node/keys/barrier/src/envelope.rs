@@ -1,5 +1,5 @@
-//! Envelopes: what one unsealed member hands to another, readable by nobody without the keyring,
-//! not even by who reads inside TLS.
+//! Encrypts requests and replies between unsealed nodes. Reading one requires the keyring, even
+//! with access to the inside of the TLS connection.
 //!
 //! ```text
 //! envelope:  format 1 │ salt 16 │ counter u64 BE │ ciphertext │ tag 16
@@ -13,11 +13,11 @@
 //!   and for a reply, of its request:  · salt 16 · counter u64 BE
 //! ```
 //!
-//! Each opening of the barrier draws a salt of its own and counts from 0, so no key ever sees a
-//! nonce twice, nothing of it has to be reserved through the log, and a rotation of the data keys
-//! changes nothing. Envelopes live as long as a message does: nothing stored depends on them.
+//! A node draws a random salt each time it unseals, and counts from 0. Nonces therefore never
+//! repeat under a key, need no reservation through the log, and are unaffected by data key
+//! rotation. Envelopes are never stored.
 //!
-//! What they do not stop is a message delivered twice; TLS and the request's own id do.
+//! Envelopes do not prevent replay. TLS and the request's own ID do.
 
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
@@ -32,50 +32,50 @@ use zeroize::Zeroizing;
 use crate::aead::push_field;
 use crate::derive::derive_key;
 
-/// From whom to whom this one envelope goes, by Raft id: a reply's is its request's turned round.
+/// The sender and recipient of an envelope, by Raft ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Route {
-    /// Who seals.
+    /// The node that encrypts.
     pub from: u64,
-    /// Who opens.
+    /// The node that decrypts.
     pub to: u64,
 }
 
 impl Route {
-    /// The way back.
+    /// The reverse route, which a reply takes.
     #[must_use]
     pub fn back(self) -> Self {
         Self { from: self.to, to: self.from }
     }
 }
 
-/// Names one sealed request among all of a cluster, so that a reply can be bound to it.
+/// Identifies an encrypted request within the cluster, so that a reply can be bound to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EnvelopeId {
     salt: Salt,
     counter: u64,
 }
 
-/// Why an envelope was not sealed or opened.
+/// An envelope could not be encrypted or decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
-    /// It was sealed by another cluster, for another member, as something else, or was changed.
+    /// Decryption failed: the envelope was modified, or is for another cluster, route or purpose.
     #[error("cannot decrypt a peer message; check that both nodes belong to this cluster")]
     Unopened,
-    /// This key has sealed all that one key may.
-    #[error("this node has sealed too many messages under one key; restart it")]
+    /// This node's key has reached its message limit.
+    #[error("this node has encrypted too many messages under one key; restart it")]
     Exhausted,
 }
 
-/// Seals and opens what this node and its peers hand each other while both are unsealed.
-pub struct PeerSealer {
+/// Encrypts and decrypts the requests and replies that unsealed nodes exchange.
+pub struct PeerCipher {
     cluster_id: [u8; 16],
     requests: Keys<Request>,
     replies: Keys<Reply>,
 }
 
-impl PeerSealer {
-    /// **`salt` is random and drawn for this sealer alone.**
+impl PeerCipher {
+    /// **`salt` must be random and unique to this instance**, because the nonces count from 0.
     pub(crate) fn new(secret: &EnvelopeSecret, cluster_id: [u8; 16], salt: [u8; 16]) -> Self {
         Self {
             cluster_id,
@@ -84,7 +84,8 @@ impl PeerSealer {
         }
     }
 
-    /// A sealer apart from any barrier, for tests of what is sealed. **Nodes take their barrier's.**
+    /// Creates a cipher without a barrier, for tests. **Nodes must use
+    /// [`Barrier::peer_cipher`](crate::Barrier::peer_cipher).**
     #[must_use]
     pub fn danger_from_secret(
         secret: &SecretKey<32>,
@@ -94,60 +95,61 @@ impl PeerSealer {
         Self::new(&EnvelopeSecret::derive(secret, &cluster_id), cluster_id, salt)
     }
 
-    /// Seals a request; the id is what opens its reply.
+    /// Encrypts a request. The returned ID is needed to decrypt the reply.
     ///
     /// # Errors
     /// `Exhausted`.
-    pub fn seal_request(
+    pub fn encrypt_request(
         &self,
         route: Route,
         plaintext: &[u8],
     ) -> Result<(Bytes, EnvelopeId), EnvelopeError> {
-        self.requests.seal(self.associated_data::<Request>(route, None), plaintext)
+        self.requests.encrypt(self.associated_data::<Request>(route, None), plaintext)
     }
 
-    /// Opens a request that `route.from` sealed for `route.to`; the id is what its reply is bound
-    /// to.
+    /// Decrypts a request from `route.from` to `route.to`. The returned ID is needed to encrypt the
+    /// reply.
     ///
     /// # Errors
     /// `Unopened`.
-    pub fn open_request(
+    pub fn decrypt_request(
         &self,
         route: Route,
         envelope: &[u8],
     ) -> Result<(Zeroizing<Vec<u8>>, EnvelopeId), EnvelopeError> {
-        self.requests.open(self.associated_data::<Request>(route, None), envelope)
+        self.requests.decrypt(self.associated_data::<Request>(route, None), envelope)
     }
 
-    /// Seals the reply to a request.
+    /// Encrypts a reply and binds it to `request`.
     ///
     /// # Errors
     /// `Exhausted`.
-    pub fn seal_reply(
+    pub fn encrypt_reply(
         &self,
         route: Route,
         request: EnvelopeId,
         plaintext: &[u8],
     ) -> Result<Bytes, EnvelopeError> {
         let data = self.associated_data::<Reply>(route, Some(request));
-        self.replies.seal(data, plaintext).map(|(envelope, _)| envelope)
+        self.replies.encrypt(data, plaintext).map(|(envelope, _)| envelope)
     }
 
-    /// Opens the reply to this request and to no other.
+    /// Decrypts the reply to `request`.
     ///
     /// # Errors
-    /// `Unopened`.
-    pub fn open_reply(
+    /// `Unopened`, also for the reply to another request.
+    pub fn decrypt_reply(
         &self,
         route: Route,
         request: EnvelopeId,
         envelope: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, EnvelopeError> {
         let data = self.associated_data::<Reply>(route, Some(request));
-        self.replies.open(data, envelope).map(|(plaintext, _)| plaintext)
+        self.replies.decrypt(data, envelope).map(|(plaintext, _)| plaintext)
     }
 
-    /// What an envelope is bound to; see the head of this file.
+    /// `A = format · cluster id · purpose · from · to`, and for a reply the request's salt and
+    /// counter. Each field is length-prefixed.
     fn associated_data<P: Purpose>(&self, route: Route, request: Option<EnvelopeId>) -> Vec<u8> {
         let mut data = Vec::with_capacity(ASSOCIATED_BYTES_MAX);
         push_field(&mut data, &[FORMAT]);
@@ -163,7 +165,7 @@ impl PeerSealer {
     }
 }
 
-/// What all keys of envelopes are derived from.
+/// The secret from which all envelope keys are derived.
 pub(crate) struct EnvelopeSecret(SecretKey<32>);
 
 impl EnvelopeSecret {
@@ -173,7 +175,8 @@ impl EnvelopeSecret {
     }
 }
 
-/// What a key seals. The names are for ever: they are part of the derivation.
+/// Separates request keys from reply keys. `NAME` is part of the key derivation and must never
+/// change.
 trait Purpose {
     const NAME: &'static str;
 }
@@ -190,7 +193,7 @@ impl Purpose for Reply {
     const NAME: &'static str = "reply";
 }
 
-/// The keys of one purpose: this node's own, which seals, and those of its peers.
+/// The keys of one purpose: this node's key, which encrypts, and its peers' keys, which decrypt.
 struct Keys<P> {
     secret: SecretKey<32>,
     cluster_id: [u8; 16],
@@ -198,7 +201,8 @@ struct Keys<P> {
     own: Arc<Key<P>>,
     /// The counter of the next envelope.
     next: AtomicU64,
-    /// Bounded by [`PEER_KEYS_MAX`]; only keys that opened something come in.
+    /// Cached keys by salt. A key is added only after it has decrypted a message, so forged salts
+    /// evict nothing.
     peers: Mutex<BTreeMap<Salt, Arc<Key<P>>>>,
 }
 
@@ -209,7 +213,7 @@ impl<P: Purpose> Keys<P> {
         Self { secret: secret.0.duplicate(), cluster_id, salt, own, next, peers }
     }
 
-    fn seal(
+    fn encrypt(
         &self,
         associated_data: Vec<u8>,
         plaintext: &[u8],
@@ -220,11 +224,11 @@ impl<P: Purpose> Keys<P> {
         envelope.extend_from_slice(&id.salt);
         envelope.extend_from_slice(&id.counter.to_be_bytes());
         envelope.extend_from_slice(plaintext);
-        self.own.seal(id.counter, associated_data, &mut envelope);
+        self.own.encrypt(id.counter, associated_data, &mut envelope);
         Ok((envelope.into(), id))
     }
 
-    /// Each number once. At the limit the counter stands still, so nothing wraps round.
+    /// Returns each counter value once. The counter stops at the limit instead of wrapping.
     fn take_counter(&self) -> Result<u64, EnvelopeError> {
         self.next
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |next| {
@@ -233,21 +237,21 @@ impl<P: Purpose> Keys<P> {
             .map_err(|_| EnvelopeError::Exhausted)
     }
 
-    fn open(
+    fn decrypt(
         &self,
         associated_data: Vec<u8>,
         envelope: &[u8],
     ) -> Result<(Zeroizing<Vec<u8>>, EnvelopeId), EnvelopeError> {
         let id = id_of(envelope)?;
         let (key, known) = self.key_of(&id.salt);
-        let plaintext = key.open(id.counter, associated_data, &envelope[HEADER_BYTES..])?;
+        let plaintext = key.decrypt(id.counter, associated_data, &envelope[HEADER_BYTES..])?;
         if !known {
             self.remember(id.salt, key);
         }
         Ok((plaintext, id))
     }
 
-    /// The key of a salt, and whether it was known already.
+    /// The key for a salt, and whether it was already cached.
     fn key_of(&self, salt: &Salt) -> (Arc<Key<P>>, bool) {
         if *salt == self.salt {
             return (Arc::clone(&self.own), true);
@@ -263,14 +267,15 @@ impl<P: Purpose> Keys<P> {
     fn remember(&self, salt: Salt, key: Arc<Key<P>>) {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         if peers.len() >= PEER_KEYS_MAX {
-            // Most are of processes that ended. Dropping a live one costs deriving it again.
+            // Most entries belong to processes that have exited. An evicted live key is derived
+            // again.
             peers.pop_first();
         }
         peers.insert(salt, key);
     }
 }
 
-/// The key of one purpose and one salt, expanded, in locked memory.
+/// The expanded AES-256-GCM key of one purpose and one salt, in locked memory.
 struct Key<P>(Locked<LessSafeKey>, PhantomData<fn() -> P>);
 
 impl<P: Purpose> Key<P> {
@@ -287,10 +292,10 @@ impl<P: Purpose> Key<P> {
     }
 
     /// `header ‖ AES-256-GCM(K, N = counter, A, P)` (NIST SP 800-38D §8.2.1, the deterministic
-    /// construction), in place, behind the header.
+    /// construction). Encrypts the bytes after the header in place.
     ///
     /// **`counter` must never have been used with this key before.**
-    fn seal(&self, counter: u64, associated_data: Vec<u8>, envelope: &mut Vec<u8>) {
+    fn encrypt(&self, counter: u64, associated_data: Vec<u8>, envelope: &mut Vec<u8>) {
         let tag = self
             .0
             .expose()
@@ -303,26 +308,26 @@ impl<P: Purpose> Key<P> {
         envelope.extend_from_slice(tag.as_ref());
     }
 
-    /// The inverse of [`Self::seal`], of what stands behind the header.
-    fn open(
+    /// The inverse of [`Self::encrypt`]. `ciphertext` excludes the header.
+    fn decrypt(
         &self,
         counter: u64,
         associated_data: Vec<u8>,
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<Zeroizing<Vec<u8>>, EnvelopeError> {
-        let mut body = Zeroizing::new(sealed.to_vec());
-        let opened = self.0.expose().open_in_place(
+        let mut body = Zeroizing::new(ciphertext.to_vec());
+        let decrypted = self.0.expose().open_in_place(
             nonce(counter),
             Aad::from(associated_data),
             body.as_mut_slice(),
         );
-        let len = opened.map_err(|_| EnvelopeError::Unopened)?.len();
+        let len = decrypted.map_err(|_| EnvelopeError::Unopened)?.len();
         body.truncate(len);
         Ok(body)
     }
 }
 
-/// Salt and counter that an envelope names, before anything of it is trusted.
+/// Reads the salt and counter from an envelope's header. They are not authenticated yet.
 fn id_of(envelope: &[u8]) -> Result<EnvelopeId, EnvelopeError> {
     if envelope.len() < OVERHEAD_BYTES || envelope[0] != FORMAT {
         return Err(EnvelopeError::Unopened);
@@ -340,16 +345,16 @@ fn nonce(counter: u64) -> Nonce {
 
 type Salt = [u8; SALT_BYTES];
 
-/// The first byte of every envelope.
+/// The format version, which is the first byte of every envelope.
 const FORMAT: u8 = 1;
 const SALT_BYTES: usize = 16;
 const HEADER_BYTES: usize = 1 + SALT_BYTES + 8;
-/// What sealing adds.
+/// The header and the authentication tag.
 const OVERHEAD_BYTES: usize = HEADER_BYTES + 16;
 const ASSOCIATED_BYTES_MAX: usize = 128;
-/// A million a second for nine years, and of 1 MiB each still far from where GCM wears out.
+/// Enough for a million messages a second for nine years.
 const ENVELOPES_PER_KEY_MAX: u64 = 1 << 48;
-/// Peers' keys that are kept derived; each takes a locked page.
+/// The most peer keys to cache. Each takes a locked page.
 const PEER_KEYS_MAX: usize = 64;
 
 #[cfg(test)]

@@ -1,34 +1,35 @@
-//! What can go wrong at the line.
+//! The barrier's errors.
 
 use crate::ledger::LedgerError;
 
-/// Why the barrier refused or failed. No variant carries a name, a value or a key.
+/// A barrier operation failed. No variant contains a name, a value or a key.
 #[derive(Debug, thiserror::Error)]
 pub enum BarrierError {
-    /// What lies below the line could not answer.
+    /// The ledger failed or rejected the operation.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// The key given does not open the root key or the keyring.
+    /// The key does not decrypt the root key or the keyring.
     #[error("the key does not unseal this cluster")]
     WrongKey,
     /// There is no seal record yet.
     #[error("this cluster is not initialized")]
     NotInitialized,
-    /// There is a seal record, or at least some data.
+    /// The ledger already has a seal record or other data.
     #[error("this cluster is already initialized")]
     AlreadyInitialized,
-    /// A record does not open in its place: it was moved, damaged or written under a lost key.
+    /// A record cannot be decrypted or parsed: it was moved, corrupted or encrypted with a lost
+    /// key.
     #[error("cannot decrypt a record: {0}")]
     Damaged(String),
-    /// An empty, over-long or otherwise impossible name.
+    /// A path is empty, too long or otherwise invalid.
     #[error("{0}")]
     BadName(String),
-    /// A value above the limit.
+    /// A value exceeds the size limit.
     #[error("the value has {bytes} bytes, the limit is {bytes_max}")]
     TooLarge {
-        /// What it has.
+        /// The size of the value.
         bytes: usize,
-        /// What it may have.
+        /// The limit.
         bytes_max: usize,
     },
 }

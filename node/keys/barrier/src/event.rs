@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::aead::{OVERHEAD_BYTES, Place, RecordKind};
+use crate::aead::{OVERHEAD_BYTES, RecordContext, RecordKind};
 use crate::barrier::Barrier;
 use crate::error::BarrierError;
 use crate::keyring::Keyring;
@@ -27,7 +27,8 @@ impl Transaction {
     /// # Errors
     /// `TooLarge` if the event no longer fits into one record.
     pub fn append_event(&mut self, bytes: &[u8]) -> Result<(), BarrierError> {
-        let empty = || PendingEvent { home: self.home.clone(), plaintext: Vec::new() };
+        let empty =
+            || PendingEvent { namespace_keys: self.namespace_keys.clone(), plaintext: Vec::new() };
         let event = self.event.get_or_insert_with(empty);
         event.plaintext.extend_from_slice(bytes);
         match event.bytes() {
@@ -36,19 +37,19 @@ impl Transaction {
         }
     }
 
-    /// Decrypts a stored event of the namespace that the transaction is in.
+    /// Decrypts a stored event of the transaction's current namespace.
     ///
     /// # Errors
     /// `Damaged`, also for an event of another namespace.
-    pub fn open_event(&self, event: &[u8]) -> Result<Bytes, BarrierError> {
+    pub fn decrypt_event(&self, event: &[u8]) -> Result<Bytes, BarrierError> {
         let record = event.get(size_of::<NamespaceId>()..).unwrap_or_default();
-        let place = place(&self.barrier, self.namespace());
-        self.barrier.open_record(&*self.view, self.home.as_deref(), &place, record)
+        let context = context(&self.barrier, self.namespace());
+        self.barrier.decrypt_record(&*self.view, self.namespace_keys.as_deref(), &context, record)
     }
 }
 
 pub(crate) struct PendingEvent {
-    home: Option<Arc<NamespaceKeys>>,
+    namespace_keys: Option<Arc<NamespaceKeys>>,
     plaintext: Vec<u8>,
 }
 
@@ -58,16 +59,22 @@ impl PendingEvent {
         size_of::<NamespaceId>() + OVERHEAD_BYTES + self.plaintext.len()
     }
 
-    pub(crate) fn seal(&self, barrier: &Barrier, keyring: &Keyring) -> Bytes {
-        let home = self.home.as_deref();
-        let place = place(barrier, namespace::id_of(home));
-        let key = keyring.sealing_key(home);
-        let record = key.seal(keyring.term, barrier.make_nonce(), &place, &self.plaintext);
-        [&place.namespace.0[..], &record].concat().into()
+    pub(crate) fn encrypt(&self, barrier: &Barrier, keyring: &Keyring) -> Bytes {
+        let namespace_keys = self.namespace_keys.as_deref();
+        let context = context(barrier, namespace::id_of(namespace_keys));
+        let key = keyring.active_key(namespace_keys);
+        let record = key.encrypt(keyring.term, barrier.make_nonce(), &context, &self.plaintext);
+        [&context.namespace.0[..], &record].concat().into()
     }
 }
 
-fn place(barrier: &Barrier, namespace: NamespaceId) -> Place<'_> {
+fn context(barrier: &Barrier, namespace: NamespaceId) -> RecordContext<'_> {
     let cluster_id = &barrier.cluster_id;
-    Place { cluster_id, namespace, mount: MountId::CORE, name: &[], kind: RecordKind::Event }
+    RecordContext {
+        cluster_id,
+        namespace,
+        mount: MountId::CORE,
+        name: &[],
+        kind: RecordKind::Event,
+    }
 }

@@ -1,4 +1,4 @@
-//! The keyring in memory: the keys of one revision of the keyring row.
+//! The decrypted keyring: the data keys, path secrets and hash keys of one revision.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -10,41 +10,44 @@ use prost::Message;
 use ring::hmac;
 use zeroize::Zeroizing;
 
-use crate::aead::{AeadKey, FORMAT, NonceBytes, Place, RecordKind, TERM_ROOT, Unopened};
+use crate::aead::{
+    AeadKey, DecryptError, FORMAT, NonceBytes, RecordContext, RecordKind, TERM_ROOT,
+};
 use crate::derive::derive_key;
 use crate::envelope::EnvelopeSecret;
 use crate::error::{BarrierError, damaged};
 use crate::ledger::{Key, Row};
-use crate::name_secrets::{NameScope, NameSecrets};
-use crate::names::NameKey;
 use crate::namespace::NamespaceKeys;
 use crate::path::{MountId, NamespaceId};
-use crate::places;
-use crate::records::keyring::{DataKeyRow, KeyringRow, NameKeyRow};
+use crate::path_key::PathKey;
+use crate::path_secrets::{NameScope, PathSecrets};
+use crate::records::keyring::{DataKeyRow, KeyringRow, PathKeyRow};
 use crate::seal_record::RootKey;
+use crate::system_rows;
 
-/// Mounts whose name keys are kept derived; each takes a locked page.
-const NAME_KEYS_MAX: usize = 512;
+/// The most derived path keys to cache. Each takes a locked page.
+const PATH_KEYS_MAX: usize = 512;
 
-/// Keeps out versions that take the secret of names with the highest id for everybody's.
+/// The keyring format with scoped path secrets. It locks out older versions, which would use the
+/// secret with the highest ID for every mount.
 const FORMAT_SCOPES: u32 = 2;
 
-/// What keyed hashes are for; each has its own key.
+/// The purpose of a keyed hash. Each purpose has its own key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HashPurpose {
-    /// Looking tokens up without storing them.
+    /// Looking up a token without storing it.
     Token,
-    /// Looking accessors up.
+    /// Looking up a token accessor.
     Accessor,
     /// Hiding values in the audit log.
     Audit,
-    /// Ids and owners of sessions.
+    /// The IDs and owners of sessions.
     Session,
-    /// What an idempotent request says.
+    /// The fingerprint of an idempotent request.
     Fingerprint,
-    /// Keys of batch tokens, one each.
+    /// Deriving the key of each batch token.
     BatchToken,
-    /// Where failed logins of a name are counted.
+    /// Choosing the bucket that counts a user's failed logins.
     LockOut,
 }
 
@@ -59,7 +62,7 @@ impl HashPurpose {
         Self::LockOut,
     ];
 
-    /// For ever: it is part of the derivation.
+    /// The label is part of the key derivation and must never change.
     fn label(self) -> &'static str {
         match self {
             Self::Token => "token",
@@ -73,7 +76,8 @@ impl HashPurpose {
     }
 }
 
-/// Seals the barrier's own rows: the keyring, the counts and the hand-over.
+/// The key, derived from the root key, that encrypts the keyring, message counts and handover
+/// links.
 pub(crate) struct KeyringKey(AeadKey);
 
 impl KeyringKey {
@@ -83,8 +87,8 @@ impl KeyringKey {
         Self(AeadKey::new(&key))
     }
 
-    /// `AES-256-GCM(K, N, A = the row's place, P)` for one of the rows of [`places`].
-    pub(crate) fn seal(
+    /// `AES-256-GCM(K, N, A = the row's context, P)`, for the system row at `key`.
+    pub(crate) fn encrypt(
         &self,
         cluster_id: &[u8; 16],
         key: &Key,
@@ -92,23 +96,23 @@ impl KeyringKey {
         nonce: NonceBytes,
         plaintext: &[u8],
     ) -> Bytes {
-        self.0.seal(TERM_ROOT, nonce, &places::bound(cluster_id, key, kind), plaintext)
+        self.0.encrypt(TERM_ROOT, nonce, &system_rows::context(cluster_id, key, kind), plaintext)
     }
 
-    /// The inverse of [`Self::seal`].
-    pub(crate) fn open(
+    /// The inverse of [`Self::encrypt`].
+    pub(crate) fn decrypt(
         &self,
         cluster_id: &[u8; 16],
         key: &Key,
         kind: RecordKind,
         record: &[u8],
-    ) -> Result<Zeroizing<Vec<u8>>, Unopened> {
-        let place = places::bound(cluster_id, key, kind);
-        self.0.open(TERM_ROOT, &place, record).map(Zeroizing::new)
+    ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+        let context = system_rows::context(cluster_id, key, kind);
+        self.0.decrypt(TERM_ROOT, &context, record).map(Zeroizing::new)
     }
 }
 
-/// Seals rows and replies under one term.
+/// The key of one term, which encrypts values, events and stored responses.
 pub(crate) struct DataKey(AeadKey);
 
 impl DataKey {
@@ -116,52 +120,52 @@ impl DataKey {
         Self(AeadKey::new(key))
     }
 
-    /// `AES-256-GCM(K of term, N, A = place ‖ term, P)`: see [`AeadKey::seal`].
+    /// `AES-256-GCM(K, N, A = context and term, P)`.
     ///
-    /// **The message must be counted against the reservation of this term.**
-    pub(crate) fn seal(
+    /// **The message must already be deducted from this node's reservation for the term.**
+    pub(crate) fn encrypt(
         &self,
         term: u32,
         nonce: NonceBytes,
-        place: &Place<'_>,
+        context: &RecordContext<'_>,
         plaintext: &[u8],
     ) -> Bytes {
-        self.0.seal(term, nonce, place, plaintext)
+        self.0.encrypt(term, nonce, context, plaintext)
     }
 
-    /// The inverse of [`Self::seal`].
-    pub(crate) fn open(
+    /// The inverse of [`Self::encrypt`].
+    pub(crate) fn decrypt(
         &self,
         term: u32,
-        place: &Place<'_>,
+        context: &RecordContext<'_>,
         record: &[u8],
-    ) -> Result<Vec<u8>, Unopened> {
-        self.0.open(term, place, record)
+    ) -> Result<Vec<u8>, DecryptError> {
+        self.0.decrypt(term, context, record)
     }
 }
 
-/// All keys below the root key, as of one revision.
+/// All keys that the root key protects, as of one revision.
 pub(crate) struct Keyring {
-    /// Of the keyring row; 0 before the first was read.
+    /// The revision of the keyring row; 0 until a new cluster's keyring is committed.
     pub(crate) revision: u64,
-    /// The term that seals.
+    /// The term of the active data key, which encrypts new records.
     pub(crate) term: u32,
-    /// The epoch that the key of this term was made in.
-    pub(crate) made_in: u64,
-    /// The cluster's epoch when this row was read.
+    /// The epoch in which the active data key was generated.
+    pub(crate) key_epoch: u64,
+    /// The cluster's epoch when the row was read. A restore or a quorum recovery increments it.
     pub(crate) epoch: u64,
     data_keys: BTreeMap<u32, Arc<DataKey>>,
-    /// What the data keys were expanded from: those of namespaces derive from it.
+    /// The raw data keys, from which the data keys of child namespaces are derived.
     data_secrets: BTreeMap<u32, SecretKey<32>>,
-    pub(crate) name_secrets: NameSecrets,
-    /// Bounded by [`NAME_KEYS_MAX`]; refilled at will, since it is derived.
-    name_keys: RwLock<BTreeMap<(u8, MountId), Arc<NameKey>>>,
+    pub(crate) path_secrets: PathSecrets,
+    /// A cache of the root namespace's derived path keys, by secret ID and mount.
+    path_keys: RwLock<BTreeMap<(u8, MountId), Arc<PathKey>>>,
     hash_keys: [Locked<hmac::Key>; HashPurpose::ALL.len()],
     cluster_id: [u8; 16],
 }
 
 impl Keyring {
-    /// Builds the keys that an opened row holds.
+    /// Builds the keys from a decrypted keyring row.
     pub(crate) fn new(
         row: &KeyringRow,
         revision: u64,
@@ -175,84 +179,94 @@ impl Keyring {
             data_secrets.insert(key.term, secret);
         }
         let newest = row.data_keys.iter().max_by_key(|key| key.term);
-        let made_in = newest.map_or(0, |key| key.epoch);
-        let name_secrets = NameSecrets::new(&row.name_keys)?;
+        let key_epoch = newest.map_or(0, |key| key.epoch);
+        let path_secrets = PathSecrets::new(&row.path_keys)?;
         let term = *data_keys.last_key_value().ok_or_else(wrong_keyring)?.0;
         if data_keys.contains_key(&TERM_ROOT) {
             return Err(wrong_keyring());
         }
         let hash_keys = hash_keys(&secret(&row.hash_secret)?, &cluster_id);
-        let name_keys = RwLock::default();
+        let path_keys = RwLock::default();
         Ok(Self {
             revision,
             term,
-            made_in,
+            key_epoch,
             epoch,
             data_keys,
             data_secrets,
-            name_secrets,
-            name_keys,
+            path_secrets,
+            path_keys,
             hash_keys,
             cluster_id,
         })
     }
 
-    /// Whether the key that would seal is of an earlier epoch. Its message count may have gone back
-    /// with the state, so it seals nothing more.
+    /// Whether the active data key is from an earlier epoch. A restore may have lowered its message
+    /// count, so it must not encrypt any more.
     pub(crate) fn is_outdated(&self) -> bool {
-        self.made_in < self.epoch
+        self.key_epoch < self.epoch
     }
 
-    /// The data key of a term in a namespace (none: the root), if this keyring has the term.
-    pub(crate) fn data_key(&self, term: u32, home: Option<&NamespaceKeys>) -> Option<Arc<DataKey>> {
-        let Some(home) = home else { return self.data_keys.get(&term).cloned() };
+    /// The data key of `term` for a namespace (`None` for the root), if the keyring has that term.
+    pub(crate) fn data_key(
+        &self,
+        term: u32,
+        namespace_keys: Option<&NamespaceKeys>,
+    ) -> Option<Arc<DataKey>> {
+        let Some(namespace_keys) = namespace_keys else {
+            return self.data_keys.get(&term).cloned();
+        };
         let secret = self.data_secrets.get(&term)?;
-        Some(home.data_key(self.revision, (term, secret), &self.cluster_id))
+        Some(namespace_keys.data_key(self.revision, (term, secret), &self.cluster_id))
     }
 
-    /// The data key that seals in a namespace, of [`Self::term`].
-    pub(crate) fn sealing_key(&self, home: Option<&NamespaceKeys>) -> Arc<DataKey> {
-        self.data_key(self.term, home).expect("the term is one of the keys'")
+    /// The data key that encrypts new records in a namespace (`None` for the root).
+    pub(crate) fn active_key(&self, namespace_keys: Option<&NamespaceKeys>) -> Arc<DataKey> {
+        self.data_key(self.term, namespace_keys).expect("the keyring has its active term")
     }
 
-    /// The name key of an id, if this keyring has it.
-    pub(crate) fn name_key(
+    /// The path key of a mount, derived from the path secret `id`, if the mount uses that secret.
+    pub(crate) fn path_key(
         &self,
         id: u8,
-        home: Option<&NamespaceKeys>,
+        namespace_keys: Option<&NamespaceKeys>,
         mount: MountId,
-    ) -> Option<Arc<NameKey>> {
-        if let Some(home) = home {
-            let secret = self.name_secrets.by_id(id, home.id(), mount)?;
-            return Some(home.name_key(self.revision, (id, secret), &self.cluster_id, mount));
+    ) -> Option<Arc<PathKey>> {
+        if let Some(namespace_keys) = namespace_keys {
+            let secret = self.path_secrets.by_id(id, namespace_keys.id(), mount)?;
+            return Some(namespace_keys.path_key(
+                self.revision,
+                (id, secret),
+                &self.cluster_id,
+                mount,
+            ));
         }
-        let place = (id, mount);
-        let read = self.name_keys.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(key) = read.get(&place) {
+        let cache_key = (id, mount);
+        let read = self.path_keys.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(key) = read.get(&cache_key) {
             return Some(Arc::clone(key));
         }
         drop(read);
-        let secret = self.name_secrets.by_id(id, NamespaceId::ROOT, mount)?;
-        let key = Arc::new(NameKey::derive(secret, id, &self.cluster_id, NamespaceId::ROOT, mount));
-        let mut write = self.name_keys.write().unwrap_or_else(PoisonError::into_inner);
-        if write.len() >= NAME_KEYS_MAX {
-            // Which one goes does not matter for correctness; with more mounts than this, deriving
-            // again costs three microseconds.
+        let secret = self.path_secrets.by_id(id, NamespaceId::ROOT, mount)?;
+        let key = Arc::new(PathKey::derive(secret, id, &self.cluster_id, NamespaceId::ROOT, mount));
+        let mut write = self.path_keys.write().unwrap_or_else(PoisonError::into_inner);
+        if write.len() >= PATH_KEYS_MAX {
+            // Evict an arbitrary key: deriving it again takes three microseconds.
             write.pop_first();
         }
-        write.insert(place, Arc::clone(&key));
+        write.insert(cache_key, Arc::clone(&key));
         Some(key)
     }
 
-    /// `HMAC-SHA-256(K of purpose, data)` (RFC 2104).
+    /// `HMAC-SHA-256(K, data)` (RFC 2104), with a separate key `K` for each purpose.
     pub(crate) fn hash(&self, purpose: HashPurpose, data: &[u8]) -> [u8; 32] {
         let key = self.hash_keys[purpose as usize].expose();
         hmac::sign(key, data).as_ref().try_into().expect("SHA-256 gives 32 bytes")
     }
 }
 
-/// The secret of envelopes between members: the same in all terms, so members whose keyrings differ
-/// in age understand each other.
+/// The secret for messages between nodes. It is never rotated, so nodes with different keyring
+/// revisions can communicate.
 pub(crate) fn envelope_secret(
     row: &KeyringRow,
     cluster_id: &[u8; 16],
@@ -260,7 +274,7 @@ pub(crate) fn envelope_secret(
     Ok(EnvelopeSecret::derive(&secret(&row.hash_secret)?, cluster_id))
 }
 
-/// `K of purpose = HKDF(hash secret, "conclave v1 hash", purpose)` (RFC 5869).
+/// `K = HKDF(hash secret, "conclave v1 hash", purpose)` (RFC 5869), for each purpose.
 fn hash_keys(
     secret: &SecretKey<32>,
     cluster_id: &[u8; 16],
@@ -272,30 +286,35 @@ fn hash_keys(
     })
 }
 
-/// The first keyring of a cluster.
+/// Generates the keyring of a new cluster.
 pub(crate) fn make_keyring(ports: &Ports, now_ms: u64, epoch: u64) -> KeyringRow {
     KeyringRow {
         format: FORMAT.into(),
         data_keys: vec![make_data_key(ports, 1, now_ms, epoch)],
-        name_keys: vec![make_name_key(ports, NameScope::Cluster, 1, 0)],
+        path_keys: vec![make_path_secret(ports, NameScope::Cluster, 1, 0)],
         hash_secret: make_secret(ports),
         former_root_keys: Vec::new(),
     }
 }
 
-/// A data key for a new term.
+/// Generates the data key of a new term.
 pub(crate) fn make_data_key(ports: &Ports, term: u32, now_ms: u64, epoch: u64) -> DataKeyRow {
     DataKeyRow { term, key: make_secret(ports), installed_ms: now_ms, epoch }
 }
 
-/// A secret for names of a new generation.
-pub(crate) fn make_name_key(ports: &Ports, scope: NameScope, id: u32, now_ms: u64) -> NameKeyRow {
+/// Generates a path secret for `scope`.
+pub(crate) fn make_path_secret(
+    ports: &Ports,
+    scope: NameScope,
+    id: u32,
+    now_ms: u64,
+) -> PathKeyRow {
     let (secret, scope) = (make_secret(ports), scope.encode());
-    NameKeyRow { id, secret, installed_ms: now_ms, scope, settled: false }
+    PathKeyRow { id, secret, installed_ms: now_ms, scope, settled: false }
 }
 
-/// The lowest format that holds these secrets of names.
-pub(crate) fn format_for(names: &[NameKeyRow]) -> u32 {
+/// The oldest keyring format that can represent these path secrets.
+pub(crate) fn format_for(names: &[PathKeyRow]) -> u32 {
     let all_of_cluster = names.iter().all(|key| key.scope.is_empty());
     if all_of_cluster && names.is_sorted_by_key(|key| key.id) {
         FORMAT.into()
@@ -310,20 +329,22 @@ fn make_secret(ports: &Ports) -> Vec<u8> {
     secret
 }
 
-/// The keyring row's plaintext.
+/// Encodes the keyring row's plaintext.
 pub(crate) fn encode(row: &KeyringRow) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(row.encode_to_vec())
 }
 
-/// Opens and reads a keyring row. `WrongKey` where the root key is not its key.
+/// Decrypts and parses a keyring row. Returns `WrongKey` if decryption fails.
 pub(crate) fn decode(
     key: &KeyringKey,
     cluster_id: &[u8; 16],
     row: &Row,
 ) -> Result<KeyringRow, BarrierError> {
-    let opened = key.open(cluster_id, &places::keyring(), RecordKind::Keyring, &row.value);
-    let plaintext = opened.map_err(|_| BarrierError::WrongKey)?;
-    // prost slices an owner without copying it, and the owner is wiped when the last slice goes.
+    let decrypted =
+        key.decrypt(cluster_id, &system_rows::keyring(), RecordKind::Keyring, &row.value);
+    let plaintext = decrypted.map_err(|_| BarrierError::WrongKey)?;
+    // prost slices this buffer without copying it, and the buffer is wiped when the last slice is
+    // dropped.
     let keyring = KeyringRow::decode(Bytes::from_owner(plaintext)).map_err(|_| wrong_keyring())?;
     if ![FORMAT.into(), FORMAT_SCOPES].contains(&keyring.format) {
         return Err(damaged("the keyring has an unknown format; run a newer version"));

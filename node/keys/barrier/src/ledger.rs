@@ -1,7 +1,7 @@
-//! The port to what lies below the ciphertext line.
+//! The interface to the storage below the barrier: a replicated, ordered map from encrypted paths
+//! to encrypted values.
 //!
-//! The barrier sees an ordered, replicated map from encrypted names to ciphertext. It never learns
-//! how that map is replicated or stored; the composition root adapts Raft and the store to this.
+//! The node implements it with Raft and the store. A *revision* is the index of a log entry.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -9,24 +9,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-/// A boxed future, as `futures::future::BoxFuture`: this crate links no async library.
+/// The same as `futures::future::BoxFuture`, so that this crate needs no async library.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A row's place: encrypted segments, outermost first. See `Key` in `storage.proto`.
+/// The encrypted path of a row.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
-    /// The encrypted segments.
+    /// The namespace ID, the mount ID, and then the encrypted segments, outermost first.
     pub segments: Arc<[Bytes]>,
-    /// Whether its directory keeps no revision.
+    /// Whether the row's directory has no revision. Such a directory cannot be a condition, and its
+    /// rows are distinct from ordinary rows with the same segments.
     pub flat: bool,
 }
 
-/// A row as the ledger holds it.
+/// A row as the ledger stores it.
 #[derive(Debug, Clone)]
 pub struct Row {
-    /// Ciphertext.
+    /// The ciphertext.
     pub value: Bytes,
-    /// Of the write that put it there.
+    /// The revision at which the row was last written.
     pub revision: u64,
 }
 
@@ -44,220 +45,226 @@ pub struct EventPage {
 pub struct Child {
     /// The encrypted segment.
     pub name: Bytes,
-    /// A name can be a row, a directory, or both; then it is listed twice, the row first.
+    /// Whether the child is a directory. A name that is both a row and a directory is listed twice,
+    /// the row first.
     pub directory: bool,
 }
 
-/// What must hold when the batch is applied.
+/// A precondition that the ledger checks when it applies a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
-    /// The row has this revision; 0 for absent.
+    /// Requires a row to be unchanged.
     Key {
-        /// The row.
+        /// The row's path.
         key: Key,
-        /// Its revision.
+        /// Its expected revision; 0 requires it to be absent.
         revision: u64,
     },
-    /// The directory has this revision; 0 for "has no child".
+    /// Requires that no child was added to or removed from a directory.
     Children {
         /// The directory's segments; empty for the root.
         directory: Vec<Bytes>,
-        /// Its revision.
+        /// Its expected revision; 0 requires it to be empty.
         revision: u64,
     },
 }
 
-/// A put, or a delete where `value` is `None`.
+/// A put or a delete of one row.
 #[derive(Debug, Clone)]
 pub struct Write {
-    /// The row.
+    /// The row's path.
     pub key: Key,
-    /// The ciphertext.
+    /// The ciphertext, or `None` to delete the row.
     pub value: Option<Bytes>,
 }
 
-/// Makes a batch idempotent; see `RequestId` in `storage.proto`.
+/// Makes a batch idempotent: a retry with the same ID is not applied again.
 #[derive(Debug, Clone)]
 pub struct RequestId {
-    /// Which session.
+    /// The ID of the client's session.
     pub session: Bytes,
-    /// The request's number in it.
+    /// The request's sequence number within the session.
     pub sequence: u64,
-    /// The lowest number the client still asks about.
+    /// The lowest sequence number that the client may still retry.
     pub low_water: u64,
-    /// HMAC over what the request says.
+    /// An HMAC of the request, which detects an ID that is reused for a different request.
     pub fingerprint: Bytes,
-    /// The sealed response for a replay.
+    /// The encrypted response to replay to a retry.
     pub reply: Bytes,
 }
 
-/// Opens or closes a session.
+/// Opens or closes a session, within which the ledger remembers request IDs.
 #[derive(Debug, Clone)]
 pub enum SessionChange {
-    /// Opens it.
+    /// Opens a session.
     Open {
-        /// Its id.
+        /// The session ID.
         session: Bytes,
-        /// Who it belongs to: an HMAC.
+        /// An HMAC that identifies the session's owner.
         owner: Bytes,
-        /// How long it lives without a request.
+        /// How long the session lasts without a request.
         ttl_ms: u64,
     },
-    /// Closes it.
+    /// Closes a session.
     Close {
-        /// Its id.
+        /// The session ID.
         session: Bytes,
     },
 }
 
-/// One log entry: conditions, then writes, all or nothing. The ledger stamps the time.
+/// One log entry. Its writes are applied atomically if all its conditions hold. The ledger adds the
+/// timestamp.
 #[derive(Debug, Clone, Default)]
 pub struct Batch {
-    /// The request it answers.
+    /// The ID of the request, if it is idempotent.
     pub request_id: Option<RequestId>,
-    /// What must hold.
+    /// The preconditions.
     pub conditions: Vec<Condition>,
-    /// What is written.
+    /// The puts and deletes.
     pub writes: Vec<Write>,
-    /// A sealed descriptor for watchers.
+    /// The encrypted change events for watchers.
     pub event: Option<Bytes>,
     /// A session to open or close.
     pub session: Option<SessionChange>,
 }
 
-/// What became of a batch that reached the log.
+/// The result of a batch that was committed to the log.
 #[derive(Debug, Clone)]
 pub enum Committed {
-    /// It was applied at this revision.
+    /// The batch was applied.
     Applied {
         /// The log index.
         revision: u64,
     },
     /// A condition did not hold; nothing was written.
     ConditionFailed,
-    /// The same request was applied before.
+    /// The request is a retry of one that was already applied.
     Replayed {
-        /// At this revision.
+        /// The revision at which it was first applied.
         revision: u64,
-        /// With this sealed response.
+        /// The encrypted original response.
         reply: Bytes,
     },
-    /// The request id was used for another request.
+    /// The request ID was already used for a different request.
     RequestConflict,
-    /// The session is unknown or ended: whether the request ran before is unknown.
+    /// The session is unknown or has ended, so the ledger cannot tell whether this is a retry.
     SessionUnknown,
-    /// The owner has too many sessions.
+    /// The session's owner has too many open sessions.
     SessionLimit,
 }
 
-/// Why a batch or a read did not get an answer.
+/// A commit or a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LedgerError {
-    /// This node does not lead; nothing was proposed.
+    /// This node is not the leader; nothing was proposed.
     #[error("this node is not the leader")]
     NotLeader,
-    /// Too much waits already; nothing was proposed.
+    /// Too many requests are queued; nothing was proposed.
     #[error("too many requests are waiting")]
     Busy,
     /// No node that could lead has disk space; nothing was proposed.
     #[error("the disk is full")]
     DiskFull,
-    /// No quorum answered in time; nothing was proposed.
+    /// No quorum responded in time; nothing was proposed.
     #[error("no quorum")]
     Unavailable,
-    /// The batch may or may not be applied.
+    /// The batch may or may not have been applied.
     #[error("the outcome is unknown")]
     OutcomeUnknown,
-    /// The batch or a value in it is above the limit; nothing was proposed.
+    /// The batch or one of its values exceeds the size limit; nothing was proposed.
     #[error("the batch has {bytes} bytes, the limit is {bytes_max}")]
     TooLarge {
-        /// What it has.
+        /// The size of the batch or value.
         bytes: usize,
-        /// What it may have.
+        /// The limit.
         bytes_max: usize,
     },
-    /// The batch breaks a rule of the ledger, which is named; nothing was proposed.
+    /// The batch is malformed, for the given reason; nothing was proposed.
     #[error("the batch is not valid: {0}")]
     Invalid(String),
-    /// The view is too old to be kept; take a new one.
+    /// The ledger no longer retains the view's revision. Take a new view.
     #[error("the view is too old")]
     ViewExpired,
-    /// A record below the line is damaged.
+    /// A stored record is corrupt.
     #[error("storage is damaged: {0}")]
     Damaged(String),
 }
 
-/// The point that a linearizable read waits for.
+/// The revision and time at which a request starts.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadPoint {
-    /// This node has applied at least this.
+    /// This node has applied at least this revision.
     pub revision: u64,
-    /// The leader's stamped time.
+    /// The cluster time at the leader, in Unix milliseconds.
     pub leader_ms: u64,
 }
 
 /// The replicated map.
 pub trait Ledger: Send + Sync + 'static {
-    /// Everything as it stood at this node's newest applied revision.
+    /// A snapshot of the map at this node's newest applied revision.
     fn view(&self) -> Arc<dyn LedgerView>;
 
-    /// The [`LedgerView::core_revision`] of a view that is opened now.
+    /// The [`LedgerView::core_revision`] of the newest view.
     fn core_revision(&self) -> u64 {
         self.view().core_revision()
     }
 
-    /// Waits until this node has applied all that was acknowledged anywhere before the call.
+    /// Waits until this node has applied every write that any node acknowledged before the call.
     fn read_barrier(&self) -> BoxFuture<'_, Result<ReadPoint, LedgerError>>;
 
-    /// A point to begin a write at, where this node leads as far as it knows. Views from here on may
-    /// be older than what another leader has acknowledged: what is read in them counts only once
-    /// [`commit`](Self::commit) has found all of it unchanged, and else a barrier must come first.
+    /// The starting point for a write, without a read barrier. `None` unless this node believes
+    /// that it is the leader.
+    ///
+    /// A deposed leader's views may be stale. The caller may rely on what it read only after
+    /// [`commit`](Self::commit) has validated the reads, or after a read barrier.
     fn write_point(&self) -> Option<ReadPoint>;
 
-    /// Whether this node knows that it does not lead, so that a commit here would come to nothing.
+    /// Whether this node knows that it is not the leader, so that a commit would fail.
     fn follows(&self) -> bool {
         false
     }
 
-    /// Completes once this node has applied `revision`. A ledger without a history never does.
+    /// Completes once this node has applied `revision`. The default, for a ledger without a change
+    /// history, never completes.
     fn wait_applied(&self, _revision: u64) -> BoxFuture<'_, ()> {
         Box::pin(std::future::pending())
     }
 
-    /// Proposes `batch` and waits until it is applied here. Works on the leader only.
+    /// Proposes `batch` and waits until this node has applied it. Only the leader can commit.
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>>;
 }
 
-/// The map at one revision. Reads never block on the network.
+/// A snapshot of the map at one revision. Reads never wait for the network.
 pub trait LedgerView: Send + Sync {
-    /// The revision.
+    /// The revision of the snapshot.
     fn revision(&self) -> u64;
 
-    /// When a row below [`MountId::CORE`](crate::MountId::CORE) was written last, or later. Two views that
-    /// say the same have the same such rows: what was read there holds until this rises.
+    /// A revision at or after the last write under [`MountId::CORE`](crate::MountId::CORE). Views
+    /// with the same core revision have identical core rows, so it can validate a cache of them.
     fn core_revision(&self) -> u64 {
         self.revision()
     }
 
-    /// The cluster's stamped time at that revision.
+    /// The cluster time at the view's revision, in Unix milliseconds.
     fn stamped_ms(&self) -> u64;
 
-    /// Rises where history does not simply go on: a recovery, a restore. 1 at first.
+    /// The epoch, which starts at 1. Each restore and each quorum recovery increments it.
     fn epoch(&self) -> u64;
 
-    /// A row.
+    /// Reads a row.
     ///
     /// # Errors
     /// `ViewExpired`, `Damaged`.
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError>;
 
-    /// A directory's revision: when a child last appeared or went; 0 where it has none.
+    /// The revision at which a child of `directory` was last added or removed; 0 if it is empty.
     ///
     /// # Errors
     /// `ViewExpired`, `Damaged`.
     fn directory_revision(&self, directory: &[Bytes]) -> Result<u64, LedgerError>;
 
-    /// At most `limit` names of a directory's flat rows, in order, those after `after`.
+    /// Up to `limit` encrypted names of the [flat](Key::flat) rows in `directory`, in order,
+    /// starting after `after`.
     ///
     /// # Errors
     /// `ViewExpired`, `Damaged`.
@@ -268,7 +275,7 @@ pub trait LedgerView: Send + Sync {
         limit: usize,
     ) -> Result<Vec<Bytes>, LedgerError>;
 
-    /// At most `limit` children in the order of their encrypted names, those after `after`.
+    /// Up to `limit` children of `directory`, ordered by encrypted name, starting after `after`.
     ///
     /// # Errors
     /// `ViewExpired`, `Damaged`.
@@ -287,8 +294,8 @@ pub trait LedgerView: Send + Sync {
         Ok(None)
     }
 
-    /// How many rows stand in a directory, and the names of the directories in it. A real ledger knows
-    /// the number and reads no row's name.
+    /// The number of rows directly in `directory`, and the encrypted names of its subdirectories.
+    /// The default lists all children; the real ledger stores the count.
     ///
     /// # Errors
     /// `ViewExpired`, `Damaged`.

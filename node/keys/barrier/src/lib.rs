@@ -1,101 +1,128 @@
-//! The ciphertext line: everything below it is opaque, everything above it is in clear.
+//! The encryption barrier. Code above it sees plaintext; replication and storage, below it, see
+//! only ciphertext.
 //!
-//! This crate owns the keys, and with them the only way across. The invariant: what it hands to the
-//! [`ledger`] is a sealed name or a sealed record that opens in its own place only, and no data key
-//! seals more messages than were reserved through the log. It must never know how the ledger
-//! replicates or stores, nor what a value means.
+//! This crate owns the cluster's keys. It turns reads and writes of plaintext rows into operations
+//! on the [`ledger`], a replicated map from encrypted paths to encrypted values. It never knows how
+//! the ledger is replicated or stored, or what a value means.
+//!
+//! # Key hierarchy
 //!
 //! ```text
-//!  Shamir shares      static key           (recipients: each opens the root key alone)
-//!        │ combine         │
-//!     seal key          seal key
-//!        │ HKDF            │ HKDF
-//!     AES-256-GCM       AES-256-GCM
-//!        └───────┬─────────┘
-//!             root key 256 bit                               row "seal": wrapped copies, readable
-//!                │ HKDF
-//!             AES-256-GCM                                    rows "count": reserved messages
-//!                │                                           row "keyring"
-//!     ┌──────────┴────┬─────────────────────────────┐
-//!  data key        name secret                    hash secret
-//!  of each term    of each scope                    │ HKDF with each purpose
-//!     │               │ HKDF with namespace, mount  ├─────────────────┐
-//!  AES-256-GCM     AES-256-SIV                    HMAC-SHA-256      envelope secret
-//!  values,         each segment, bound to         tokens, accessors,  │ HKDF with purpose, salt
-//!  replies         its parent directory           audit, sessions,  AES-256-GCM
-//!                                                 fingerprints      requests between members
+//! seal key          from Shamir shares, a static key or a key service; not stored here
+//! └─ root key       stored in the seal record, wrapped once for each seal key
+//!    └─ keyring     one row, encrypted with the root key
+//!       ├─ data keys       AES-256-GCM    values, events and stored responses
+//!       ├─ path secrets    AES-256-SIV    path segments, with one derived key per mount
+//!       └─ hash secret     HMAC-SHA-256   tokens, accessors, sessions and audited values
+//!          └─ peer keys    AES-256-GCM    requests that one node forwards to another
 //! ```
 //!
-//! Two sealings never share a key: each purpose has a type of its own, each derivation a label.
-//! A transaction collects reads and writes over one view ([`Transaction`]); all it read becomes a
-//! condition of the one batch it commits.
+//! To unseal, a node calls [`unwrap_root_key`] and then [`Barrier::open`]. To seal, it drops the
+//! [`Barrier`], which wipes the keys.
 //!
-//! Suggested reading order: [`Path`], `aead` (frame and associated data), `names`, `keyring`,
-//! [`Barrier`], [`Transaction`], `commit`, `count`, [`NewBarrier`], `respelling`; [`PeerSealer`] stands
-//! apart.
+//! Each purpose has its own key type and HKDF-SHA256 label, so no key serves two purposes. A child
+//! namespace mixes its own secret into its data keys and path keys ([`NamespaceKeys`]).
 //!
-//! A namespace below the root has keys of its own, derived of these and of a secret that the layer
-//! above keeps ([`NamespaceKeys`]).
-
-pub mod ledger;
+//! # Transactions
+//!
+//! A [`Transaction`] reads from a *view*, a snapshot of the ledger at one revision, and buffers its
+//! writes. [`Transaction::commit`] encrypts the writes and proposes them as one log entry. Every
+//! row read and every directory listed becomes a *condition* of that entry. If any of them has
+//! changed, nothing is written, and the caller retries on a new view.
+//!
+//! # Key rotation
+//!
+//! | Key | Function | Effect on stored rows |
+//! |---|---|---|
+//! | Seal key | [`Barrier::rewrap_root_key`] | None |
+//! | Root key | [`Barrier::replace_root_key`] | The keyring is re-encrypted |
+//! | Data key | [`Barrier::rotate`] | None; the keyring keeps the old keys |
+//! | Path secret | [`Barrier::begin_path_key_rotation`] | Each row moves to a new encrypted path |
+//!
+//! Data keys are numbered by *term*, which is unrelated to Raft's term. The highest term encrypts.
+//!
+//! # Invariants
+//!
+//! 1. The names and values of a transaction reach the ledger only as ciphertext. Namespace and
+//!    mount IDs, the shape of the directory tree and approximate lengths remain visible.
+//! 2. A value is bound to its cluster, namespace, mount and path. It does not decrypt if it is
+//!    moved.
+//! 3. A data key encrypts only as many messages as nodes have reserved through the log, so it stays
+//!    within AES-GCM's limit for random nonces across crashes and leader changes.
+//!
+//! # Reading order
+//!
+//! Start with the two interfaces: [`Path`] for callers and [`ledger`] for storage. `aead` and
+//! `path_key` define the ciphertext formats. Then read `keyring`, `barrier`, `transaction` and
+//! `commit`, which serve a request.
 
 mod error;
+pub mod ledger;
 mod path;
 
+// Primitives and stored formats.
 mod aead;
 mod derive;
-mod names;
 mod nonce;
-mod spellings;
-
-mod places;
+mod path_key;
 mod records;
+mod system_rows;
 
+// Keys.
 mod keyring;
-mod name_secrets;
 mod namespace;
+mod path_secrets;
+mod root;
 mod seal_record;
 
+// An unsealed node and its transactions.
 mod barrier;
-mod core_rows;
-mod root;
+mod commit;
+mod event;
+mod scan;
 mod transaction;
 
-mod commit;
-mod count;
-mod event;
+// Caches.
+mod core_cache;
 mod listing;
-mod survey;
+mod path_cache;
 
-mod hand_over;
+// Initialization and key rotation.
+mod handover;
+mod key_usage;
 mod new_barrier;
+mod path_rotation;
 mod rekey;
-mod respelling;
 mod rewrap;
 
+// Messages between nodes.
 mod envelope;
 
+mod deprecated;
 #[cfg(test)]
 mod testing;
 
 pub use barrier::Barrier;
 pub use commit::{CommitOutcome, RequestTag};
-pub use count::{KeyStatus, MessageLimits};
-pub use envelope::{EnvelopeError, EnvelopeId, PeerSealer, Route};
+pub use envelope::{EnvelopeError, EnvelopeId, PeerCipher, Route};
 pub use error::BarrierError;
 pub use event::event_namespace;
+pub use key_usage::{KeyStatus, MessageLimits};
 pub use keyring::HashPurpose;
 pub use listing::Names;
-pub use name_secrets::NameScope;
 pub use namespace::NamespaceKeys;
 pub use new_barrier::NewBarrier;
 pub use path::{MountId, NamespaceId, Owner, Path};
+pub use path_rotation::{PathKeyRotation, RotationStart};
+pub use path_secrets::NameScope;
 pub use rekey::{NewRoot, Rekeyed};
-pub use respelling::{Beginning, Respelling};
 pub use rewrap::BackupSeal;
+pub use scan::ScanCursor;
 pub use seal_record::{
     NewRecipient, Recipient, RootKey, SealKey, SealRecord, make_recipient, seal_record,
     unwrap_root_key,
 };
-pub use survey::SurveyMark;
 pub use transaction::{Plain, Transaction, VALUE_BYTES_MAX};
+
+#[doc(hidden)]
+pub use deprecated::*;

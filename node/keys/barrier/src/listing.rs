@@ -1,4 +1,4 @@
-//! Listing: names decrypted, sorted, cut to what was asked for.
+//! Sorting, pagination and caching of a directory's decrypted names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,32 +7,32 @@ use bytes::Bytes;
 
 use crate::path::NamespaceId;
 
-/// All sorted names kept, in bytes. Unit tests reach the bound with fewer rows.
+/// The size limit of the listing cache. It is lower in unit tests, which then need fewer rows.
 const LISTING_BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 64 << 20 };
-/// One directory may take half. Of a larger one, the cache keeps a window.
+/// One directory may fill half of the cache. For a larger one, the cache keeps a window of names.
 pub(crate) const DIRECTORY_BYTES_MAX: usize = LISTING_BYTES_MAX / 2;
-/// What a name costs besides its letters: string header and allocation.
+/// The memory that a name takes beyond its bytes: the `String` and its allocation.
 const NAME_OVERHEAD_BYTES: usize = 40;
 
-/// Names of one directory's children.
+/// One page of a directory's children.
 #[derive(Debug, Default)]
 pub struct Names {
-    /// Sorted; directories end in `/`.
+    /// The names; a directory's ends in `/`. Sorted if they come from `list`, but not from `scan`.
     pub names: Vec<String>,
-    /// Whether there are names after the last one.
+    /// Whether more names follow.
     pub more: bool,
 }
 
-/// What a name counts for in the bounds above.
+/// The memory that a name takes in the cache.
 fn name_bytes(name: &str) -> usize {
     name.len() + NAME_OVERHEAD_BYTES
 }
 
-/// Collects the `limit` smallest names after `after`, in memory for `limit` names.
+/// Selects the `limit` smallest names after `after`, holding only that many in memory.
 pub(crate) struct Selection<'a> {
     after: Option<&'a str>,
     limit: usize,
-    /// Each once, though it may be offered twice while names are spelled anew.
+    /// A set, because a path-key rotation can yield the same name under two keys.
     smallest: BTreeSet<String>,
     more: bool,
 }
@@ -42,7 +42,7 @@ impl<'a> Selection<'a> {
         Self { after, limit, smallest: BTreeSet::new(), more: false }
     }
 
-    /// Offers a name.
+    /// Adds a name if it is among the smallest so far.
     pub(crate) fn push(&mut self, name: &str) {
         if self.after.is_some_and(|after| name <= after) {
             return;
@@ -58,13 +58,13 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Whether neither `name` nor any larger one can get in any more.
+    /// Whether the selection is full of names that sort at or before `name`.
     pub(crate) fn is_full_below(&self, name: &str) -> bool {
         self.smallest.len() >= self.limit
             && self.smallest.last().is_none_or(|largest| name >= largest.as_str())
     }
 
-    /// Offers names that ascend, and stops at the first that cannot get in.
+    /// Adds names that arrive in ascending order, and stops once no later one can be selected.
     pub(crate) fn push_sorted<'n>(&mut self, names: impl Iterator<Item = &'n str>) {
         for name in names {
             self.push(name);
@@ -94,8 +94,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Sorts `all`. If they exceed the bound, keeps a window of at least `needed` names that follow
-    /// `after`.
+    /// Sorts `all`. If the names exceed the size limit, keeps a window of at least `needed` names
+    /// that follow `after`.
     pub(crate) fn collect<E>(
         all: impl Iterator<Item = Result<String, E>>,
         after: Option<&str>,
@@ -119,18 +119,19 @@ impl Listing {
         Ok(listing)
     }
 
-    /// Whether it has the `needed` names that follow `after`, or all that do.
+    /// Whether the window has the `needed` names that follow `after`, or reaches the directory's
+    /// end.
     pub(crate) fn covers(&self, after: Option<&str>, needed: usize) -> bool {
         self.after.as_deref() <= after
             && (self.end.is_none() || self.following(after).len() >= needed)
     }
 
-    /// Its names that sort after `after`.
+    /// The names that sort after `after`.
     pub(crate) fn following(&self, after: Option<&str>) -> &[String] {
         &self.names[self.names.partition_point(|name| Some(name.as_str()) <= after)..]
     }
 
-    /// Shrinks to half the bound, so that sorting is rare.
+    /// Shrinks the window to half the size limit, so that sorting is rare.
     fn narrow(&mut self, after: Option<&str>, needed: usize) {
         self.after = after.map(str::to_owned);
         self.names.retain(|name| Some(name.as_str()) > after);
@@ -143,13 +144,14 @@ impl Listing {
     }
 }
 
-/// Sorted names of directories, by directory and its revision; the least recently used go first.
+/// An LRU cache of sorted directory listings.
 ///
-/// A revision names one set of children for ever, so an entry is never wrong, only old.
+/// A directory's revision changes whenever its children do. Entries are looked up by revision, so
+/// they need no invalidation.
 #[derive(Default)]
 pub(crate) struct ListingCache {
     entries: BTreeMap<Vec<Bytes>, Entry>,
-    /// When each entry was last used, oldest first.
+    /// The directories by the tick of their last use, oldest first.
     uses: BTreeMap<u64, Vec<Bytes>>,
     bytes: usize,
     ticks: u64,
@@ -173,7 +175,7 @@ impl ListingCache {
         Some(Arc::clone(&entry.names))
     }
 
-    /// Keeps a directory's names, unless they exceed the bound or newer ones are kept already.
+    /// Caches a listing, unless it exceeds the size limit or a newer revision is cached.
     pub(crate) fn put(&mut self, directory: &[Bytes], revision: u64, names: Arc<Listing>) {
         let is_outdated =
             self.entries.get(directory).is_some_and(|entry| entry.revision > revision);
@@ -181,8 +183,8 @@ impl ListingCache {
             return;
         }
         self.remove(directory);
-        let place: usize = directory.iter().map(Bytes::len).sum();
-        let bytes = 2 * place + names.bytes;
+        let key_bytes: usize = directory.iter().map(Bytes::len).sum();
+        let bytes = 2 * key_bytes + names.bytes;
         self.ticks += 1;
         let entry = Entry { revision, names, bytes, used: self.ticks };
         self.uses.insert(self.ticks, directory.to_vec());
@@ -195,11 +197,11 @@ impl ListingCache {
         }
     }
 
-    /// Forgets every directory of a namespace.
+    /// Evicts every directory of a namespace.
     pub(crate) fn forget_namespace(&mut self, id: NamespaceId) {
-        let is_its =
+        let is_in_namespace =
             |directory: &&Vec<Bytes>| directory.first().is_some_and(|first| **first == id.0);
-        let found: Vec<_> = self.entries.keys().filter(is_its).cloned().collect();
+        let found: Vec<_> = self.entries.keys().filter(is_in_namespace).cloned().collect();
         found.iter().for_each(|directory| self.remove(directory));
     }
 

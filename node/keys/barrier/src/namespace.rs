@@ -1,14 +1,14 @@
-//! The keys of a namespace below the root.
+//! The keys of a child namespace.
 //!
 //! ```text
-//! S: 32 random bytes, which the layer above keeps in a row of the parent namespace
+//! S = 32 random bytes, which the kernel stores in a row of the parent namespace
 //!
-//! data key of a term  = HKDF(data key of the cluster ‖ S, "conclave v1 namespace data", namespace)
-//! key of names        = HKDF(name secret of the cluster ‖ S, "conclave v1 names", …), see `names`
+//! data key = HKDF(cluster's data key ‖ S, "conclave v1 namespace data", namespace)
+//! path key = HKDF(path secret ‖ S, "conclave v1 names", id · namespace · mount)
 //! ```
 //!
-//! So whatever rotates the cluster's keys rotates those of every namespace, and nothing of a namespace
-//! opens without its secret: who deletes the row that holds it has deleted the namespace.
+//! Rotating the cluster's keys therefore rotates those of every namespace. Nothing in a namespace
+//! can be decrypted without `S`, so deleting that row erases the namespace cryptographically.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -17,37 +17,38 @@ use conclave_memory::SecretKey;
 
 use crate::derive::derive_key;
 use crate::keyring::DataKey;
-use crate::names::NameKey;
 use crate::path::{MountId, NamespaceId};
+use crate::path_key::PathKey;
 
-/// Keys of one kind that are kept derived; each takes a locked page.
+/// The most derived keys of each kind to cache per namespace. Each takes a locked page.
 const KEYS_MAX: usize = 64;
 
-/// What a transaction needs to be in a namespace.
+/// A namespace's secret and the keys derived from it. Pass it to
+/// [`Transaction::enter`](crate::Transaction::enter).
 pub struct NamespaceKeys {
     id: NamespaceId,
     secret: SecretKey<32>,
     data: Derived<u32, DataKey>,
-    names: Derived<(u8, MountId), NameKey>,
+    names: Derived<(u8, MountId), PathKey>,
 }
 
 impl NamespaceKeys {
-    /// Bytes of a namespace's secret.
+    /// The length of a namespace's secret.
     pub const SECRET_BYTES: usize = 32;
 
-    /// Of the namespace with this id. **Each namespace has a random secret of its own.**
+    /// The keys of namespace `id`. **`secret` must be random and unique to the namespace.**
     #[must_use]
     pub fn new(id: NamespaceId, secret: &[u8; Self::SECRET_BYTES]) -> Self {
         let secret = SecretKey::fill_with(|key| key.copy_from_slice(secret));
         Self { id, secret, data: Derived::default(), names: Derived::default() }
     }
 
-    /// The namespace.
+    /// The namespace ID.
     pub fn id(&self) -> NamespaceId {
         self.id
     }
 
-    /// The key in the place of the cluster's data key of this term.
+    /// `K = HKDF(cluster key ‖ namespace secret, "conclave v1 namespace data", namespace)`.
     pub(crate) fn data_key(
         &self,
         keyring: u64,
@@ -61,20 +62,20 @@ impl NamespaceKeys {
         })
     }
 
-    /// The key of a mount's names, of this generation.
-    pub(crate) fn name_key(
+    /// `K = HKDF(path secret ‖ namespace secret, "conclave v1 names", id · namespace · mount)`.
+    pub(crate) fn path_key(
         &self,
         keyring: u64,
         (id, cluster_secret): (u8, &SecretKey<32>),
         cluster_id: &[u8; 16],
         mount: MountId,
-    ) -> Arc<NameKey> {
+    ) -> Arc<PathKey> {
         self.names.get(keyring, (id, mount), || {
-            NameKey::derive(&self.joined(cluster_secret), id, cluster_id, self.id, mount)
+            PathKey::derive(&self.joined(cluster_secret), id, cluster_id, self.id, mount)
         })
     }
 
-    /// Both are needed for whatever is derived of it.
+    /// `cluster ‖ namespace secret`, so that a derived key depends on both.
     fn joined(&self, cluster: &SecretKey<32>) -> SecretKey<64> {
         SecretKey::fill_with(|both| {
             both[..32].copy_from_slice(cluster.expose());
@@ -83,12 +84,12 @@ impl NamespaceKeys {
     }
 }
 
-/// The namespace that keys stand for; without any, the root.
-pub(crate) fn id_of(home: Option<&NamespaceKeys>) -> NamespaceId {
-    home.map_or(NamespaceId::ROOT, NamespaceKeys::id)
+/// The ID of the namespace that has these keys. `None` means the root namespace.
+pub(crate) fn id_of(namespace_keys: Option<&NamespaceKeys>) -> NamespaceId {
+    namespace_keys.map_or(NamespaceId::ROOT, NamespaceKeys::id)
 }
 
-/// Keys that were derived under one revision of the keyring.
+/// A cache of derived keys that is valid for one revision of the keyring.
 struct Derived<N, K>(RwLock<(u64, BTreeMap<N, Arc<K>>)>);
 
 impl<N, K> Default for Derived<N, K> {
@@ -106,7 +107,7 @@ impl<N: Ord, K> Derived<N, K> {
         drop(held);
         let key = Arc::new(derive());
         let mut held = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        // Deriving again costs a few microseconds, so which ones go does not matter.
+        // Clear the whole cache: deriving a key again takes only a few microseconds.
         if held.0 < keyring || held.1.len() >= KEYS_MAX {
             *held = (keyring, BTreeMap::new());
         }

@@ -1,4 +1,4 @@
-//! A barrier that no ledger holds yet, and the one entry by which a cluster begins.
+//! Cluster initialization: generates the first keys and commits them in one log entry.
 
 use std::sync::Arc;
 
@@ -9,12 +9,12 @@ use crate::barrier::Barrier;
 use crate::error::BarrierError;
 use crate::keyring;
 use crate::ledger::{Committed, Condition, Ledger, Write};
-use crate::places;
 use crate::records::keyring::KeyringRow;
 use crate::seal_record::{self, NewRecipient, Recipient, RootKey, seal_record, wrap_root_key};
+use crate::system_rows;
 use crate::transaction::Transaction;
 
-/// Keys that were just made. Dropped before [`Self::commit`], they leave no trace.
+/// The keys of a cluster that is being initialized. Nothing is stored before [`Self::commit`].
 pub struct NewBarrier {
     barrier: Arc<Barrier>,
     seal_row: Write,
@@ -22,12 +22,13 @@ pub struct NewBarrier {
 }
 
 impl NewBarrier {
-    /// Makes the keys of a new cluster.
-    ///
-    /// **There is at least one recipient**: a root key that nothing wraps would be lost.
+    /// Generates the keys of a new cluster, and wraps the root key for each recipient.
     ///
     /// # Errors
     /// `AlreadyInitialized`, `Ledger`.
+    ///
+    /// # Panics
+    /// If there is no recipient, because the root key would be lost.
     pub fn make(
         ledger: Arc<dyn Ledger>,
         ports: Ports,
@@ -41,7 +42,8 @@ impl NewBarrier {
         Self::with_root_key(ledger, ports, cluster_id, cluster_name, root_key, recipients)
     }
 
-    /// Like [`Self::make`], with a root key that the caller made. **The recipients wrap that key.**
+    /// Like [`Self::make`], with a root key that the caller generated. **The recipients must wrap
+    /// that key.**
     ///
     /// # Errors
     /// `AlreadyInitialized`, `Ledger`.
@@ -63,41 +65,42 @@ impl NewBarrier {
         let read = (&keyring, 0, view.epoch());
         drop(view);
         let barrier = Barrier::with_keyring(ledger, ports, cluster_id, root_key, read)?;
-        let seal_row = Write { key: places::seal(), value: Some(seal_row) };
+        let seal_row = Write { key: system_rows::seal(), value: Some(seal_row) };
         Ok(Self { barrier: Arc::new(barrier), seal_row, keyring })
     }
 
-    /// The barrier that the ledger will hold.
+    /// The barrier with the uncommitted keys.
     pub fn barrier(&self) -> &Arc<Barrier> {
         &self.barrier
     }
 
-    /// The cluster's time where none was stamped yet: since when its first data key seals.
+    /// Sets the installation time of the first data key. An empty ledger has no cluster time to
+    /// use.
     pub fn begins_at(&mut self, now_ms: u64) {
         self.keyring.data_keys.iter_mut().for_each(|key| key.installed_ms = now_ms);
     }
 
-    /// A transaction for what the cluster begins with.
+    /// Starts the transaction that writes the cluster's initial rows.
     pub fn transaction(&self) -> Transaction {
         self.barrier.transaction(self.barrier.ledger.view())
     }
 
-    /// Writes seal record, keyring and what `first` holds in one batch that requires an empty
-    /// ledger: a cluster has all of it or was never made.
+    /// Atomically writes the seal record, the keyring and the rows of `first`, provided that the
+    /// ledger is empty.
     ///
     /// # Errors
-    /// `AlreadyInitialized`; `Ledger`, where `OutcomeUnknown` means that the keys just made may or
-    /// may not be the cluster's.
+    /// `AlreadyInitialized`; `Ledger`. After `OutcomeUnknown`, the cluster may or may not have
+    /// these keys.
     pub async fn commit(self, first: Transaction) -> Result<Arc<Barrier>, BarrierError> {
         let Self { barrier, seal_row, keyring: row } = self;
         let row = keyring::encode(&row);
-        let (keyring, root) = barrier.in_force();
-        let row = barrier.own_write(&root, places::keyring(), RecordKind::Keyring, &row);
+        let (keyring, root) = barrier.current_keys();
+        let row = barrier.system_write(&root, system_rows::keyring(), RecordKind::Keyring, &row);
         let messages = first.messages(None);
-        let mut batch = first.seal(&keyring, None);
+        let mut batch = first.into_batch(&keyring, None);
         batch.conditions.extend([
-            Condition::Key { key: places::seal(), revision: 0 },
-            Condition::Key { key: places::keyring(), revision: 0 },
+            Condition::Key { key: system_rows::seal(), revision: 0 },
+            Condition::Key { key: system_rows::keyring(), revision: 0 },
             Condition::Children { directory: Vec::new(), revision: 0 },
         ]);
         batch.writes.extend([seal_row, row]);
@@ -106,7 +109,7 @@ impl NewBarrier {
         }
         drop(keyring);
         match barrier.ledger.commit(batch).await? {
-            Committed::Applied { .. } => barrier.follow(&*barrier.ledger.view())?,
+            Committed::Applied { .. } => barrier.refresh_keys(&*barrier.ledger.view())?,
             _ => return Err(BarrierError::AlreadyInitialized),
         }
         Ok(barrier)
@@ -126,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_begins_with_all_it_is_given_in_one_entry() {
+    fn initialization_writes_keys_and_initial_rows_in_one_entry() {
         let ledger = MemoryLedger::new();
         let new = new_barrier(&ledger);
         let mut first = new.transaction();
@@ -142,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_were_not_committed_leave_no_trace() {
+    fn uncommitted_keys_are_not_stored() {
         let ledger = MemoryLedger::new();
         drop(new_barrier(&ledger));
         assert!(ledger.log().is_empty());

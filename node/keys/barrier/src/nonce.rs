@@ -1,4 +1,5 @@
-//! Random nonces, drawn in blocks: asking the system for 12 bytes costs more than the sealing.
+//! Random nonces. They are drawn in blocks, because a system call for 12 bytes costs more than the
+//! encryption.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -8,7 +9,7 @@ use crate::aead::NonceBytes;
 
 const BLOCK_NONCES: usize = 256;
 
-/// Hands out random nonces, each once.
+/// A buffer of random nonces, each returned once.
 pub(crate) struct NonceSource(Mutex<Block>);
 
 struct Block {
@@ -22,9 +23,9 @@ impl NonceSource {
         Self(Mutex::new(Block { nonces, used: BLOCK_NONCES }))
     }
 
-    /// `N` from {0,1}⁹⁶ uniform (SP 800-38D §8.2.2, the RBG-based construction).
+    /// `N` uniform in {0,1}⁹⁶ (SP 800-38D §8.2.2, the RBG-based construction).
     pub(crate) fn make(&self, rng: &dyn Rng) -> NonceBytes {
-        // A nonce is taken or not: a panic of another holder leaves the block whole.
+        // Poisoning is harmless: a panic cannot make the block return a nonce twice.
         let mut block = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if block.used == BLOCK_NONCES {
             rng.fill(block.nonces.as_flattened_mut());

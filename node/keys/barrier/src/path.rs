@@ -1,48 +1,51 @@
-//! Logical places: what the layers above name.
+//! The plaintext paths by which callers address rows and directories.
 
-/// A namespace's stable id. Never reused.
+/// A namespace's permanent ID. It is never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NamespaceId(pub [u8; 16]);
 
-/// A mount's stable id. Never reused, so a remount moves no row.
+/// A mount's permanent ID. It is never reused, and rows are stored under it, so a remount moves no
+/// row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MountId(pub [u8; 16]);
 
 impl NamespaceId {
-    /// The namespace that all others descend from.
+    /// The root namespace, from which all others descend.
     pub const ROOT: Self = Self([0; 16]);
 }
 
 impl MountId {
-    /// The core's own rows. By the zeros the state tells writes to them from all others.
+    /// The reserved mount of the core rows, such as tokens, policies and the mount table. The state
+    /// machine recognizes writes to them by this all-zero ID.
     pub const CORE: Self = Self([0; 16]);
 }
 
-/// Whose a row is.
+/// Selects the namespace in which a [`Path`] is resolved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
-    /// The cluster's: it is the same row whichever namespace a transaction is in.
+    /// The root namespace, whichever namespace the transaction is in.
     Cluster,
-    /// That of the namespace that the transaction is in.
+    /// The transaction's current namespace.
     Namespace,
 }
 
-/// A logical row or directory: names in clear, encrypted by the transaction.
+/// The plaintext path of a row or directory. A transaction encrypts it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Path {
-    /// Whose row.
+    /// The namespace that contains it.
     pub owner: Owner,
-    /// Under which mount of it.
+    /// The mount that contains it.
     pub mount: MountId,
-    /// Not empty for a row; may be empty for a directory (the mount's root).
+    /// The names below the mount. Empty only for the mount's root directory.
     pub segments: Vec<String>,
-    /// Whether its directory keeps no revision: see [`crate::ledger::Key::flat`].
+    /// Whether the row's directory has no revision. Such a directory can be scanned, but not listed
+    /// with [`Transaction::list`](crate::Transaction::list).
     pub flat: bool,
 }
 
 impl Path {
-    /// Whether this row lies in or below the directory `directory` of the same namespace. Flat rows
-    /// lie in no directory that can be listed.
+    /// Whether this row is in `directory` or one of its subdirectories, assuming the same
+    /// namespace. False for a flat row, which listings never include.
     pub(crate) fn is_below(&self, directory: &Self) -> bool {
         !self.flat
             && self.mount == directory.mount
@@ -50,7 +53,7 @@ impl Path {
             && self.segments.starts_with(&directory.segments)
     }
 
-    /// The directory `name` of this directory.
+    /// The path of the child `name`.
     pub(crate) fn child(&self, name: String) -> Self {
         let mut child = self.clone();
         child.segments.push(name);

@@ -1,6 +1,6 @@
-//! What the barrier's own rows hold: one file a record, tags never reused.
+//! The stored formats of the barrier's own rows, one per file. Protobuf tags are never reused.
 
 pub(crate) mod count;
-pub(crate) mod hand_over;
+pub(crate) mod handover;
 pub(crate) mod keyring;
 pub(crate) mod seal;

@@ -1,10 +1,10 @@
-//! Rekeying: another root key takes the place of the old one, by one entry (decision 0022).
+//! Root key rotation (decision 0022). One log entry writes four rows:
 //!
 //! ```text
-//! seal record   every recipient wraps the new root key
-//! keyring       sealed under it, with a new data key that the old one never sealed
-//! count         of that data key, sealed under it; those of earlier terms are never read again
-//! hand-over     the new root key under the old one, for a short while
+//! seal record    the new root key, wrapped for every seal
+//! keyring        encrypted with the new root key, with a data key that the old one never protected
+//! message count  of that data key; the counts of earlier terms are never read again
+//! handover       the new root key encrypted with the old one, kept for two minutes
 //! ```
 
 use std::sync::Arc;
@@ -12,56 +12,56 @@ use std::sync::Arc;
 use zeroize::Zeroize;
 
 use crate::barrier::Barrier;
-use crate::count::ATTEMPTS_MAX;
 use crate::error::BarrierError;
+use crate::key_usage::ATTEMPTS_MAX;
 use crate::ledger::{Batch, Condition, LedgerError, LedgerView, Write};
-use crate::places;
 use crate::root::Root;
 use crate::seal_record::{self, Recipient, RootKey, SealRecord, seal_record};
+use crate::system_rows;
 
-/// Former root keys that the keyring keeps, for older views and backups.
+/// How many former root keys the keyring keeps, to read older views and backups.
 const FORMER_KEYS_MAX: usize = 16;
 
-/// A root key that is to take force.
+/// A root key to install.
 pub struct NewRoot {
-    /// The key.
+    /// The new root key.
     pub key: RootKey,
-    /// **Each wraps this key.**
+    /// The recipients of the new seal record. **Each must wrap `key`.**
     pub recipients: Vec<Recipient>,
-    /// Of the seal record that is to be replaced.
+    /// The revision of the seal record to replace.
     pub revision: u64,
 }
 
-/// What became of a [`NewRoot`].
+/// The result of a root key rotation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Rekeyed {
-    /// It is the cluster's.
+    /// The new root key is installed.
     InForce,
-    /// The seal record is another one by now. Nothing changed.
+    /// The seal record was replaced concurrently. Nothing changed.
     Overtaken,
-    /// The recipient of this kind would have been locked out. Nothing changed.
+    /// The new recipients omit the seal of this kind, which would be locked out. Nothing changed.
     Lacks(String),
 }
 
 impl Barrier {
-    /// Puts a root key in force by one entry: before it the old recipients open the cluster, after it
-    /// the new ones, at no time both or none.
+    /// Installs a new root key atomically. The old recipients unseal the cluster before the log
+    /// entry and the new ones after it, never both or neither.
     ///
-    /// May be called again where an outcome was unknown: a record that has the key is success.
+    /// The call is idempotent: it succeeds if the key is already installed.
     ///
     /// # Errors
-    /// `Ledger`, where `OutcomeUnknown` means that either key may be the one in force;
-    /// `NotInitialized`, `WrongKey`, `Damaged`.
+    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`. After `OutcomeUnknown`, either key may be
+    /// the current one.
     pub async fn replace_root_key(&self, new: &NewRoot) -> Result<Rekeyed, BarrierError> {
         for _ in 0..ATTEMPTS_MAX {
             match self.replace_once(new).await {
                 Ok(Some(outcome)) => return Ok(outcome),
                 Ok(None) => {}
-                // Another leader may have taken over with the entry or without it, which a read barrier
-                // tells; and new shares must not be lost while they are the ones that open.
+                // A new leader may have committed the entry. Find out behind a read barrier,
+                // because the new shares must not be lost if they are the only ones that unseal.
                 Err(BarrierError::Ledger(LedgerError::OutcomeUnknown)) => {
-                    let asked = self.ledger.read_barrier().await;
-                    asked.map_err(|_| LedgerError::OutcomeUnknown)?;
+                    let confirmed = self.ledger.read_barrier().await;
+                    confirmed.map_err(|_| LedgerError::OutcomeUnknown)?;
                     let seal = record(&*self.ledger.view()).ok();
                     let outcome = seal.and_then(|seal| new.outcome(&seal));
                     let known = outcome.filter(|outcome| *outcome == Rekeyed::InForce);
@@ -73,22 +73,22 @@ impl Barrier {
         Err(LedgerError::Busy.into())
     }
 
-    /// None where the race was lost.
+    /// Makes one attempt. Returns `None` after a conflict.
     async fn replace_once(&self, new: &NewRoot) -> Result<Option<Rekeyed>, BarrierError> {
         let view = self.ledger.view();
         let seal = record(&*view)?;
         if let Some(outcome) = new.outcome(&seal) {
             return Ok(Some(outcome));
         }
-        // The view's own time stands still in a cluster that writes nothing.
+        // The view's timestamp does not advance in an idle cluster, so get the leader's time.
         let now_ms = self.ledger.read_barrier().await?.leader_ms;
-        let mut keyring = self.open_keyring(&*view)?;
+        let mut keyring = self.decrypt_keyring(&*view)?;
         let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, new.recipients.clone());
         let batch = Batch {
-            conditions: vec![Condition::Key { key: places::seal(), revision: new.revision }],
+            conditions: vec![Condition::Key { key: system_rows::seal(), revision: new.revision }],
             writes: vec![
-                Write { key: places::seal(), value: Some(row) },
-                self.hand_over_write(&*view, (&keyring.root, &new.key), now_ms)?,
+                Write { key: system_rows::seal(), value: Some(row) },
+                self.handover_write(&*view, (&keyring.root, &new.key), now_ms)?,
             ],
             ..Batch::default()
         };
@@ -102,9 +102,9 @@ impl Barrier {
 }
 
 impl NewRoot {
-    /// What is decided already where this is the seal record.
+    /// The outcome if `record` already decides it, or `None` if the rotation can proceed.
     fn outcome(&self, record: &SealRecord) -> Option<Rekeyed> {
-        // Who asks again may have wrapped it anew for some.
+        // One match is enough: a retry may have wrapped the same key afresh for some recipients.
         if self.recipients.iter().any(|new| record.recipients.contains(new)) {
             return Some(Rekeyed::InForce);
         }

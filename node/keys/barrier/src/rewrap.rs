@@ -1,4 +1,4 @@
-//! Replaces a seal key while the root key stays, and checks which keys open a backup.
+//! Seal key rotation, which keeps the root key, and inspection of a backup's seal.
 
 use bytes::Bytes;
 
@@ -6,26 +6,26 @@ use crate::barrier::Barrier;
 use crate::error::BarrierError;
 use crate::keyring::{self, KeyringKey};
 use crate::ledger::{Batch, Committed, Condition, Key, Row, Write};
-use crate::places;
 use crate::seal_record::{self, NewRecipient, RootKey, SealRecord, make_recipient, seal_record};
+use crate::system_rows;
 
 /// How a backup is sealed.
 pub struct BackupSeal {
-    /// The seal record that a restore would put in force.
+    /// The seal record that a restore would install.
     pub record: SealRecord,
     /// Whether unsealed nodes hold the backup's root key, and so stay unsealed until they restart.
     pub root_key_known: bool,
 }
 
 impl BackupSeal {
-    /// The rows whose values [`Barrier::backup_seal`] takes.
+    /// The paths of the seal record and the keyring, whose values [`Barrier::backup_seal`] takes.
     pub fn rows() -> [Key; 2] {
-        [places::seal(), places::keyring()]
+        [system_rows::seal(), system_rows::keyring()]
     }
 }
 
 impl Barrier {
-    /// Wraps the root key for `new` in place of the recipients of the same kind. Returns false, and
+    /// Wraps the root key for `new`, replacing the recipients of the same kind. Returns false, and
     /// changes nothing, if the seal record no longer has this `revision`.
     ///
     /// # Errors
@@ -52,11 +52,11 @@ impl Barrier {
     pub fn current_seal(&self) -> Result<(SealRecord, RootKey), BarrierError> {
         let view = self.ledger.view();
         let seal = seal_record(&*view)?.ok_or(BarrierError::NotInitialized)?;
-        Ok((seal, self.open_keyring(&*view)?.root.key.danger_copy()))
+        Ok((seal, self.decrypt_keyring(&*view)?.root.key.danger_copy()))
     }
 
-    /// Stores `seal` with one entry. Returns false, and changes nothing, if the stored record no
-    /// longer has its revision. **Its recipients wrap the root key of that revision.**
+    /// Stores `seal` in one log entry. Returns false, and changes nothing, if the stored record no
+    /// longer has `seal.revision`. **The recipients must wrap the root key of that revision.**
     ///
     /// # Errors
     /// `Ledger`.
@@ -65,8 +65,8 @@ impl Barrier {
         let revision = seal.revision;
         let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, seal.recipients);
         let batch = Batch {
-            conditions: vec![Condition::Key { key: places::seal(), revision }],
-            writes: vec![Write { key: places::seal(), value: Some(row) }],
+            conditions: vec![Condition::Key { key: system_rows::seal(), revision }],
+            writes: vec![Write { key: system_rows::seal(), value: Some(row) }],
             ..Batch::default()
         };
         Ok(matches!(self.ledger.commit(batch).await?, Committed::Applied { .. }))
@@ -77,7 +77,7 @@ impl Barrier {
     /// # Errors
     /// `Damaged` if the first is not a seal record.
     pub fn backup_seal(&self, [seal, keyring]: [Bytes; 2]) -> Result<BackupSeal, BarrierError> {
-        let (id, root) = (&self.cluster_id, self.in_force().1);
+        let (id, root) = (&self.cluster_id, self.current_keys().1);
         let row = Row { value: keyring, revision: 0 };
         let opens = |key| keyring::decode(&KeyringKey::derive(key, id), id, &row).is_ok();
         let root_key_known = std::iter::once(&root.key).chain(&root.former).any(opens);
@@ -92,7 +92,7 @@ mod tests {
     use crate::testing::{MemoryLedger, block_on, initialised, ports, static_recipient};
 
     #[test]
-    fn only_the_new_key_opens_the_same_root_key() {
+    fn only_the_new_seal_key_unwraps_the_unchanged_root_key() {
         let ledger = MemoryLedger::new();
         let barrier = initialised(&ledger);
         let record = || seal_record(&*ledger.port().view()).unwrap().unwrap();

@@ -1,27 +1,27 @@
-//! The root key in force, and how a node finds the one of another view: a later one by the hand-over,
-//! an earlier one among the former keys that the keyring keeps.
+//! The current root key, and how a node finds the root key of another view. A newer key comes from
+//! the handover record, and an older one from the former keys in the keyring.
 
 use std::sync::Arc;
 
 use crate::barrier::Barrier;
 use crate::error::{BarrierError, damaged};
-use crate::hand_over;
+use crate::handover;
 use crate::keyring::{self, KeyringKey};
 use crate::ledger::LedgerView;
-use crate::places;
 use crate::records::keyring::KeyringRow;
 use crate::seal_record::{RootKey, root_key};
+use crate::system_rows;
 
-/// A root key and what goes with it.
+/// A root key, the keyring key derived from it, and its predecessors.
 pub(crate) struct Root {
     pub(crate) key: RootKey,
     pub(crate) keyring_key: KeyringKey,
-    /// Those before it, newest first.
+    /// The previous root keys, newest first.
     pub(crate) former: Vec<RootKey>,
 }
 
 impl Root {
-    /// `keyring` is one that this key seals.
+    /// `keyring` must be a keyring that was encrypted with `key`.
     pub(crate) fn new(
         key: RootKey,
         keyring: &KeyringRow,
@@ -33,35 +33,39 @@ impl Root {
     }
 }
 
-/// The keyring of one view, to be looked at or changed.
-pub(crate) struct OpenKeyring {
+/// The decrypted keyring row of one view.
+pub(crate) struct DecryptedKeyring {
     pub(crate) record: KeyringRow,
-    /// Of its row.
+    /// The revision of the keyring row.
     pub(crate) revision: u64,
-    /// What seals it, and the count of its newest term.
+    /// The root key that encrypts the keyring and the active data key's message count.
     pub(crate) root: Arc<Root>,
 }
 
 impl Barrier {
-    /// Opens the keyring of a view, whichever root key was in force there. `WrongKey` where this node
-    /// has no way to that key.
-    pub(crate) fn open_keyring(&self, view: &dyn LedgerView) -> Result<OpenKeyring, BarrierError> {
-        let row = view.get(&places::keyring())?.ok_or(BarrierError::NotInitialized)?;
-        let ((known, root), revision, id) = (self.in_force(), row.revision, &self.cluster_id);
+    /// Decrypts the keyring of `view` with the root key that was current in that view. Returns
+    /// `WrongKey` if this node cannot obtain that key.
+    pub(crate) fn decrypt_keyring(
+        &self,
+        view: &dyn LedgerView,
+    ) -> Result<DecryptedKeyring, BarrierError> {
+        let row = view.get(&system_rows::keyring())?.ok_or(BarrierError::NotInitialized)?;
+        let ((known, root), revision, id) = (self.current_keys(), row.revision, &self.cluster_id);
         match keyring::decode(&root.keyring_key, id, &row) {
             Err(BarrierError::WrongKey) => {}
-            opened => return Ok(OpenKeyring { record: opened?, revision, root }),
+            decrypted => return Ok(DecryptedKeyring { record: decrypted?, revision, root }),
         }
-        // Only a restore puts a former key in force again: its holder must not bring in a keyring.
-        let is_of_the_past = revision < known.revision || view.epoch() > known.epoch;
-        let former = root.former.iter().filter(|_| is_of_the_past);
-        for key in hand_over::take(view, &root.key, id)?.iter().chain(former) {
+        // Try former root keys only for an older view or after a restore. Otherwise an attacker who
+        // holds one could install a forged keyring.
+        let is_older_or_restored = revision < known.revision || view.epoch() > known.epoch;
+        let former = root.former.iter().filter(|_| is_older_or_restored);
+        for key in handover::newest_root_key(view, &root.key, id)?.iter().chain(former) {
             let record = match keyring::decode(&KeyringKey::derive(key, id), id, &row) {
                 Err(BarrierError::WrongKey) => continue,
-                opened => opened?,
+                decrypted => decrypted?,
             };
             let root = Arc::new(Root::new(key.danger_copy(), &record, id)?);
-            return Ok(OpenKeyring { record, revision, root });
+            return Ok(DecryptedKeyring { record, revision, root });
         }
         Err(BarrierError::WrongKey)
     }

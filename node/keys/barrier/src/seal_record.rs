@@ -1,4 +1,4 @@
-//! From a seal key to the root key.
+//! The seal record, and the wrapping of the root key with seal keys.
 
 use bytes::Bytes;
 use conclave_memory::SecretKey;
@@ -6,15 +6,15 @@ use conclave_ports::Rng;
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::aead::{AeadKey, FORMAT, NonceBytes, Place, RecordKind, TERM_ROOT};
+use crate::aead::{AeadKey, FORMAT, NonceBytes, RecordContext, RecordKind, TERM_ROOT};
 use crate::derive::derive_key;
 use crate::error::{BarrierError, damaged};
 use crate::ledger::LedgerView;
 use crate::path::{MountId, NamespaceId};
-use crate::places;
 use crate::records::seal::{RecipientRow, SealRow};
+use crate::system_rows;
 
-/// The key at the top: 256 bits, known only to unsealed nodes.
+/// The 256-bit key that protects the keyring. Only unsealed nodes know it.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
@@ -30,7 +30,7 @@ use crate::records::seal::{RecipientRow, SealRow};
 /// ```
 pub struct RootKey(SecretKey<32>);
 
-/// A key that wraps the root key: of a Shamir set, or a static one.
+/// A key that wraps the root key. It comes from Shamir shares, a static key or a key service.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
@@ -47,23 +47,23 @@ pub struct RootKey(SecretKey<32>);
 pub struct SealKey(SecretKey<32>);
 
 impl RootKey {
-    /// The key that a peer handed over, or that was unwrapped.
+    /// A root key that was unwrapped or received from a peer.
     pub fn new(key: SecretKey<32>) -> Self {
         Self(key)
     }
 
-    /// A key that nothing is sealed under yet.
+    /// Generates a random root key.
     pub fn make(rng: &dyn Rng) -> Self {
         Self(SecretKey::fill_with(|key| rng.fill(key)))
     }
 
-    /// The same key once more. Sealing a node does not wipe it: whoever holds it does.
+    /// Copies the key. Sealing the node does not wipe the copy; the caller must drop it.
     #[must_use]
     pub fn danger_copy(&self) -> Self {
         Self(SecretKey::fill_with(|key| key.copy_from_slice(self.0.expose())))
     }
 
-    /// The key itself, to be sealed for a peer or under another root key.
+    /// The raw key, to be encrypted for a peer or with another key.
     pub fn danger_expose(&self) -> &[u8; 32] {
         self.0.expose()
     }
@@ -74,84 +74,87 @@ impl RootKey {
 }
 
 impl SealKey {
-    /// The key that shares gave, or that the operator configured.
+    /// A seal key that was combined from shares or configured by the operator.
     pub fn new(key: SecretKey<32>) -> Self {
         Self(key)
     }
 
-    /// Identifies the key within one cluster without revealing it.
+    /// `HKDF(seal key, "conclave v1 seal key fingerprint")` (RFC 5869). Identifies the key within
+    /// one cluster without revealing it.
     pub fn fingerprint(&self, cluster_id: &[u8; 16]) -> [u8; 16] {
         *derive_key(&self.0, cluster_id, "conclave v1 seal key fingerprint", &[]).expose()
     }
 }
 
-/// One independent way to the root key, as the seal record stores it (readable without any key).
+/// One wrapped copy of the root key in the seal record, and the seal that unwraps it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Recipient {
     /// `shamir`, `static`, or seal types joined by `+`.
     pub kind: String,
-    /// How many shares were handed out.
+    /// The number of shares that were issued.
     pub shares: u8,
-    /// How many of them are needed.
+    /// The number of shares needed to unseal.
     pub threshold: u8,
-    /// AEAD of the root key under the seal key; authenticates kind, shares, threshold, cluster id.
+    /// The root key, encrypted with the seal key. The other fields and the cluster ID are its
+    /// associated data.
     pub wrapped_root_key: Bytes,
 }
 
-/// The seal configuration in force.
+/// The cluster's seal configuration. It is stored unencrypted, so a sealed node can read it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct SealRecord {
-    /// The cluster's id, for ever.
+    /// The cluster's permanent ID.
     pub cluster_id: [u8; 16],
-    /// The cluster's name, for people.
+    /// The cluster's display name.
     pub cluster_name: String,
-    /// The ways to the root key.
+    /// The wrapped copies of the root key.
     pub recipients: Vec<Recipient>,
-    /// Of the write that put the record there.
+    /// The revision at which the record was written.
     pub revision: u64,
 }
 
-/// A seal key with what its recipient record will say.
+/// A seal key, with the settings to store in its [`Recipient`].
 pub struct NewRecipient {
-    /// `shamir` or `static`.
+    /// `shamir`, `static`, or seal types joined by `+`.
     pub kind: String,
-    /// How many shares were handed out.
+    /// The number of shares that were issued.
     pub shares: u8,
-    /// How many of them are needed.
+    /// The number of shares needed to unseal.
     pub threshold: u8,
-    /// The key that wraps.
+    /// The key that will wrap the root key.
     pub key: SealKey,
 }
 
-/// Reads the seal record, which is not encrypted. None where the cluster is not initialised.
+/// Reads the seal record, which needs no key. Returns `None` if the cluster is not initialized.
 ///
 /// # Errors
-/// `Ledger`; `Damaged` where the row is not a seal record of a format known here.
+/// `Ledger`; `Damaged` if the row is malformed or has an unknown format.
 pub fn seal_record(view: &dyn LedgerView) -> Result<Option<SealRecord>, BarrierError> {
-    view.get(&places::seal())?.map(|row| decode(&row.value, row.revision)).transpose()
+    view.get(&system_rows::seal())?.map(|row| decode(&row.value, row.revision)).transpose()
 }
 
-/// Opens a recipient's wrapped root key:
-/// `root key = AES-256-GCM-Open(HKDF(seal key), A = kind ‖ shares ‖ threshold ‖ cluster id)`.
+/// `root key = AES-256-GCM-Decrypt(HKDF(seal key), A = cluster id · kind · shares · threshold)`.
+///
+/// Unwraps the root key of the recipient at this index.
 ///
 /// # Errors
-/// `WrongKey` where the key is not the recipient's or the recipient's record was changed; `Damaged`
-/// where there is no such recipient.
+/// `WrongKey` if the key is wrong or the recipient was modified; `Damaged` if the index is out of
+/// range.
 pub fn unwrap_root_key(
     record: &SealRecord,
     recipient: usize,
     key: &SealKey,
 ) -> Result<RootKey, BarrierError> {
     let recipient = record.recipients.get(recipient).ok_or_else(|| damaged("no such recipient"))?;
-    let name = bound_name(&recipient.kind, recipient.shares, recipient.threshold);
-    let opened = WrapKey::derive(key, &record.cluster_id)
+    let name = recipient_name(&recipient.kind, recipient.shares, recipient.threshold);
+    let decrypted = WrapKey::derive(key, &record.cluster_id)
         .0
-        .open(TERM_ROOT, &place(&record.cluster_id, &name), &recipient.wrapped_root_key)
+        .decrypt(TERM_ROOT, &context(&record.cluster_id, &name), &recipient.wrapped_root_key)
         .map_err(|_| BarrierError::WrongKey)?;
-    root_key(&Zeroizing::new(opened)).ok_or_else(|| damaged("a root key of a wrong length"))
+    root_key(&Zeroizing::new(decrypted)).ok_or_else(|| damaged("a root key of a wrong length"))
 }
 
-/// Wraps the root key for one more recipient, which no record holds yet.
+/// Wraps the root key for a new recipient, with a random nonce. Nothing is stored.
 pub fn make_recipient(
     root_key: &RootKey,
     cluster_id: &[u8; 16],
@@ -163,7 +166,7 @@ pub fn make_recipient(
     wrap_root_key(root_key, cluster_id, recipient, nonce)
 }
 
-/// The inverse of [`unwrap_root_key`].
+/// `AES-256-GCM(HKDF(seal key), N, A = cluster id · kind · shares · threshold, P = root key)`.
 pub(crate) fn wrap_root_key(
     root_key: &RootKey,
     cluster_id: &[u8; 16],
@@ -171,17 +174,17 @@ pub(crate) fn wrap_root_key(
     nonce: NonceBytes,
 ) -> Recipient {
     let NewRecipient { kind, shares, threshold, key } = recipient;
-    let name = bound_name(kind, *shares, *threshold);
-    let wrapped_root_key = WrapKey::derive(key, cluster_id).0.seal(
+    let name = recipient_name(kind, *shares, *threshold);
+    let wrapped_root_key = WrapKey::derive(key, cluster_id).0.encrypt(
         TERM_ROOT,
         nonce,
-        &place(cluster_id, &name),
+        &context(cluster_id, &name),
         root_key.0.expose(),
     );
     Recipient { kind: kind.clone(), shares: *shares, threshold: *threshold, wrapped_root_key }
 }
 
-/// Wraps the root key, nothing else.
+/// The key, derived from a seal key, that encrypts the root key and nothing else.
 struct WrapKey(AeadKey);
 
 impl WrapKey {
@@ -191,14 +194,14 @@ impl WrapKey {
     }
 }
 
-fn bound_name(kind: &str, shares: u8, threshold: u8) -> [Bytes; 3] {
+fn recipient_name(kind: &str, shares: u8, threshold: u8) -> [Bytes; 3] {
     let byte = |byte: u8| Bytes::copy_from_slice(&[byte]);
     [Bytes::copy_from_slice(kind.as_bytes()), byte(shares), byte(threshold)]
 }
 
-fn place<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes; 3]) -> Place<'a> {
+fn context<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes; 3]) -> RecordContext<'a> {
     let (namespace, mount) = (NamespaceId::ROOT, MountId::CORE);
-    Place { cluster_id, namespace, mount, name, kind: RecordKind::RootKey }
+    RecordContext { cluster_id, namespace, mount, name, kind: RecordKind::RootKey }
 }
 
 pub(crate) fn root_key(bytes: &[u8]) -> Option<RootKey> {

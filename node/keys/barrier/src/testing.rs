@@ -1,4 +1,4 @@
-//! What tests need of the outside world: a seeded source, a ledger in memory, golden files.
+//! Test support: a seeded random source, an in-memory ledger and golden files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, RwLock};
@@ -17,7 +17,7 @@ use crate::{Barrier, MountId, NewRecipient, Owner, Path, SealKey, Transaction};
 
 pub(crate) const CLUSTER_ID: [u8; 16] = [0xc1; 16];
 
-/// A seeded source (SplitMix64). Good enough to be different each time, and nothing more.
+/// A seeded SplitMix64 generator. It is not cryptographically secure.
 pub(crate) struct TestRng(Mutex<u64>);
 
 impl TestRng {
@@ -39,7 +39,7 @@ impl Rng for TestRng {
     }
 }
 
-/// The barrier neither waits nor starts tasks.
+/// A clock and a spawner that panic, because the barrier must use neither.
 struct Unused;
 
 impl Clock for Unused {
@@ -74,18 +74,19 @@ pub(crate) fn static_recipient(byte: u8) -> NewRecipient {
     NewRecipient { kind: "static".to_owned(), shares: 1, threshold: 1, key }
 }
 
-/// Nothing here ever waits, so a future is done at its first poll; unlike an executor, this nests.
+/// Polls a future once, which is enough because the in-memory ledger never waits. Unlike an
+/// executor's `block_on`, it can be nested.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
-    future.now_or_never().expect("the ledger in memory answers at once")
+    future.now_or_never().expect("the in-memory ledger never waits")
 }
 
-/// A cluster with a static seal of bytes 7.
+/// Initializes a cluster whose static seal key is 32 bytes of 7.
 pub(crate) fn initialised(ledger: &Arc<MemoryLedger>) -> Barrier {
     let recipients = vec![static_recipient(7)];
     block_on(Barrier::initialise(ledger.port(), ports(42), CLUSTER_ID, "test", recipients)).unwrap()
 }
 
-/// A node that leads alone.
+/// A single-node cluster.
 pub(crate) struct Cluster {
     pub(crate) ledger: Arc<MemoryLedger>,
     pub(crate) barrier: Arc<Barrier>,
@@ -103,18 +104,18 @@ impl Cluster {
     }
 }
 
-/// Another node of the same cluster, or the same one after a restart.
+/// Unseals another node of the same cluster, or the same node after a restart.
 pub(crate) fn opened(ledger: &Arc<MemoryLedger>, barrier: &Barrier, seed: u64) -> Barrier {
     Barrier::open(ledger.port(), ports(seed), barrier.root_key()).unwrap()
 }
 
-/// A path in the root namespace's mount of bytes 3.
+/// A path in the root namespace, in the mount whose ID is 16 bytes of 3.
 pub(crate) fn path(text: &str) -> Path {
     let segments = text.split('/').filter(|name| !name.is_empty()).map(str::to_owned).collect();
     Path { owner: Owner::Cluster, mount: MountId([3; 16]), segments, flat: false }
 }
 
-/// Compares with `tests/golden/<name>.txt`; `UPDATE=1` rewrites the file.
+/// Compares `lines` with `tests/golden/<name>`. `UPDATE=1` rewrites the file.
 pub(crate) fn golden(name: &str, lines: &[(&str, &[u8])]) {
     let file = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name);
     let text: String =
@@ -124,7 +125,7 @@ pub(crate) fn golden(name: &str, lines: &[(&str, &[u8])]) {
         std::fs::write(&file, &text).unwrap();
     }
     let golden = std::fs::read_to_string(&file).unwrap();
-    assert_eq!(text, golden, "{name} changed: data written before would not open any more");
+    assert_eq!(text, golden, "{name} changed: existing data could no longer be decrypted");
 }
 
 #[derive(Clone, Default)]
@@ -138,22 +139,22 @@ struct State {
     requests: BTreeMap<(Bytes, u64), (Bytes, u64, Bytes)>,
 }
 
-/// Made by [`MemoryLedger::backup`].
+/// A snapshot from [`MemoryLedger::backup`].
 pub(crate) struct Backup(Arc<State>);
 
 type Hook = Box<dyn FnOnce(&MemoryLedger) + Send>;
 
-/// The ledger's contract in memory, without any network.
+/// An in-memory ledger with fault injection.
 #[derive(Default)]
 pub(crate) struct MemoryLedger {
     state: RwLock<Arc<State>>,
     log: Mutex<Vec<Batch>>,
-    /// Runs before the next commit, once: another node's turn.
+    /// Runs once before the next commit, to simulate a concurrent write.
     before_commit: Mutex<Option<Hook>>,
-    /// What the next commit answers instead of doing anything.
+    /// Makes the next commit fail with this error, without applying it.
     next_error: Mutex<Option<LedgerError>>,
-    /// Whether the next commit takes effect and does not say so.
-    loses_answer: Mutex<bool>,
+    /// Makes the next commit apply but return `OutcomeUnknown`.
+    loses_response: Mutex<bool>,
 }
 
 impl MemoryLedger {
@@ -178,12 +179,12 @@ impl MemoryLedger {
         *self.next_error.lock().unwrap() = Some(error);
     }
 
-    pub(crate) fn lose_next_answer(&self) {
-        *self.loses_answer.lock().unwrap() = true;
+    pub(crate) fn lose_next_response(&self) {
+        *self.loses_response.lock().unwrap() = true;
     }
 
-    /// Time is the revision here.
-    pub(crate) fn pass(&self, ms: u64) {
+    /// Advances the cluster time, which this ledger derives from the revision.
+    pub(crate) fn advance_time(&self, ms: u64) {
         Arc::make_mut(&mut self.state.write().unwrap()).revision += ms;
     }
 
@@ -195,7 +196,7 @@ impl MemoryLedger {
         self.snapshot().rows[key].value.clone()
     }
 
-    /// What somebody with the disk could do.
+    /// Overwrites a row directly, as an attacker with access to the disk could.
     pub(crate) fn tamper(&self, key: Key, value: Bytes) {
         let mut state = self.state.write().unwrap();
         let state = Arc::make_mut(&mut state);
@@ -204,12 +205,12 @@ impl MemoryLedger {
         state.rows.insert(key, Row { value, revision: state.revision });
     }
 
-    /// Everything as it is now.
+    /// Takes a snapshot of the current state.
     pub(crate) fn backup(&self) -> Backup {
         Backup(self.snapshot())
     }
 
-    /// As a committed restore: the backup's rows, all of one new revision, in a new epoch.
+    /// Simulates a restore: the backup's rows get one new revision, in a new epoch.
     pub(crate) fn restore(&self, backup: &Backup) {
         let mut state = self.state.write().unwrap();
         let mut restored = State::clone(&backup.0);
@@ -231,7 +232,7 @@ impl MemoryLedger {
     fn commit_now(&self, batch: Batch) -> Result<Committed, LedgerError> {
         let hook = self.before_commit.lock().unwrap().take();
         if let Some(hook) = hook {
-            // Outside the lock: the hook commits, too.
+            // The lock is released by now, so the hook can commit too.
             hook(self);
         }
         if let Some(error) = self.next_error.lock().unwrap().take() {
@@ -243,7 +244,7 @@ impl MemoryLedger {
         if matches!(committed, Committed::Applied { .. }) {
             self.log.lock().unwrap().push(batch);
         }
-        if std::mem::take(&mut *self.loses_answer.lock().unwrap()) {
+        if std::mem::take(&mut *self.loses_response.lock().unwrap()) {
             return Err(LedgerError::OutcomeUnknown);
         }
         Ok(committed)
@@ -409,7 +410,7 @@ impl State {
         }
     }
 
-    /// For each ancestor directory, whether the child that leads to `key` is there.
+    /// For each ancestor directory of `key`, whether its child on the path to `key` exists.
     fn listed_as(&self, key: &Key) -> Vec<bool> {
         let depths = if key.flat { 0 } else { key.segments.len() };
         (0..depths)

@@ -1,46 +1,47 @@
-//! Reads of one view plus own writes; every row and directory read becomes a condition.
+//! Optimistic transactions: snapshot reads, buffered writes, and the read set that the commit
+//! validates.
 
-use std::collections::btree_map::Entry;
+mod list;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::aead::{OVERHEAD_BYTES, Place, RecordKind};
+use crate::aead::{OVERHEAD_BYTES, RecordContext, RecordKind};
 use crate::barrier::Barrier;
 use crate::error::{BarrierError, damaged};
 use crate::event::PendingEvent;
 use crate::keyring::Keyring;
-use crate::ledger::{Child, Key, LedgerView, SessionChange};
-use crate::listing::{Listing, Names, Selection};
-use crate::names::NameKey;
+use crate::ledger::{Key, LedgerView, SessionChange};
 use crate::namespace::{self, NamespaceKeys};
 use crate::path::{MountId, NamespaceId, Owner, Path};
-use crate::places;
-use crate::spellings::SealedPath;
+use crate::path_cache::EncryptedPath;
+use crate::path_key::PathKey;
 
-/// The largest value: sealed, it is what a row of the ledger takes.
+/// The size limit of a value: the ledger's limit, minus the encryption overhead.
 pub const VALUE_BYTES_MAX: usize = (1 << 20) + (64 << 10) - OVERHEAD_BYTES;
-/// The deepest path below a mount; with its clear segments it is what the ledger takes.
+/// The depth limit of a path below its mount: the ledger's limit, minus the namespace and mount
+/// IDs.
 const NAMES_PER_PATH_MAX: usize = 126;
-/// How many rows a transaction knows again: one that reads many looks at each once.
-const KNOWN_MAX: usize = 16;
-/// How many children are fetched at a time.
+/// A transaction caches only its first reads, because one that reads many rows rarely repeats any.
+const CACHED_READS_MAX: usize = 16;
+/// How many children are fetched from the ledger at a time.
 pub(crate) const PAGE_CHILDREN: usize = 1024;
-/// Namespace and mount, which stand in clear before the sealed segments.
-pub(crate) const CLEAR_SEGMENTS: usize = 2;
+/// The unencrypted segments at the start of every ledger key: the namespace ID and the mount ID.
+pub(crate) const PLAINTEXT_SEGMENTS: usize = 2;
 
-/// An opened row.
+/// A decrypted row.
 #[derive(Clone)]
 pub struct Plain {
-    /// The value in clear.
+    /// The plaintext value.
     pub value: Bytes,
-    /// Of the write that put it there; 0 for a value that this transaction put itself.
+    /// The revision at which the row was written; 0 for the transaction's own uncommitted write.
     pub revision: u64,
 }
 
-/// Tells the size of the value, which is secret.
+/// Shows only the size of the value, because the value is secret.
 impl fmt::Debug for Plain {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Plain")
@@ -50,45 +51,47 @@ impl fmt::Debug for Plain {
     }
 }
 
-/// A row that this transaction has looked at, whether it is there or not.
-pub(crate) struct Seen {
+/// A row in the read set. It may be absent.
+pub(crate) struct ReadRow {
     pub(crate) key: Key,
-    /// 0 where it is not there.
+    /// 0 if the row is absent.
     pub(crate) revision: u64,
-    /// Until somebody asks what it says.
-    sealed: Bytes,
-    /// From then on, where the row is known again.
+    /// The stored value. It is dropped after decryption.
+    ciphertext: Bytes,
+    /// The decrypted value, kept only for the first [`CACHED_READS_MAX`] reads.
     value: Option<Bytes>,
 }
 
-/// What this transaction does to one row.
-pub(crate) struct Pending {
+/// A buffered put or delete of one row.
+pub(crate) struct PendingWrite {
     path: Path,
-    /// Of the namespace whose row it is.
-    pub(crate) home: Option<Arc<NamespaceKeys>>,
-    /// None deletes.
+    /// The keys of the row's namespace; `None` for the root.
+    pub(crate) namespace_keys: Option<Arc<NamespaceKeys>>,
+    /// `None` deletes the row.
     pub(crate) value: Option<Bytes>,
 }
 
-/// Reads of one view plus its own writes; every row and directory read becomes a condition.
+/// A transaction. It reads one view of the ledger and its own buffered writes.
 ///
-/// A transaction that is dropped leaves no trace.
+/// Every row that it reads and every directory that it lists becomes a condition of
+/// [`Self::commit`]. Dropping it discards the writes.
 pub struct Transaction {
     pub(crate) barrier: Arc<Barrier>,
     pub(crate) view: Arc<dyn LedgerView>,
-    /// As it is in the view.
+    /// The view's keyring, loaded on first use.
     pub(crate) keyring: OnceLock<Arc<Keyring>>,
-    /// Of the namespace that it is in; none in the root.
-    pub(crate) home: Option<Arc<NamespaceKeys>>,
-    /// In the order of being looked at. The first of them are known again: what a request is decided by,
-    /// it looks at more than once.
-    pub(crate) rows: Vec<Seen>,
-    /// Rows of the core that were not looked at, because their revisions are known by heart.
-    pub(crate) relied_on: Vec<(Key, u64)>,
-    /// The directories listed, with their revisions.
+    /// The keys of the current namespace; `None` for the root.
+    pub(crate) namespace_keys: Option<Arc<NamespaceKeys>>,
+    /// The read set. Its first [`CACHED_READS_MAX`] entries also serve as a cache, because a
+    /// request reads its first rows, such as its token, more than once.
+    pub(crate) rows: Vec<ReadRow>,
+    /// Further rows of the read set, whose revisions came from the cache of core rows.
+    pub(crate) core_reads: Vec<(Key, u64)>,
+    /// The directories that were listed, with their revisions.
     pub(crate) directories: BTreeMap<Vec<Bytes>, u64>,
-    pub(crate) writes: BTreeMap<Key, Pending>,
-    /// Rows that go by their sealed names: those of [`Self::erase`], and old spellings of what is written.
+    pub(crate) writes: BTreeMap<Key, PendingWrite>,
+    /// Deletes by encrypted path: the rows of [`Self::erase`] and, during a path-key rotation, the
+    /// old paths of written rows.
     pub(crate) erased: BTreeSet<Key>,
     pub(crate) session: Option<SessionChange>,
     pub(crate) event: Option<PendingEvent>,
@@ -100,9 +103,9 @@ impl Transaction {
             barrier,
             view,
             keyring: OnceLock::new(),
-            home: None,
+            namespace_keys: None,
             rows: Vec::new(),
-            relied_on: Vec::new(),
+            core_reads: Vec::new(),
             directories: BTreeMap::new(),
             writes: BTreeMap::new(),
             erased: BTreeSet::new(),
@@ -111,26 +114,29 @@ impl Transaction {
         }
     }
 
-    /// The view all reads are of.
+    /// The view that this transaction reads.
     pub fn view(&self) -> &Arc<dyn LedgerView> {
         &self.view
     }
 
-    /// Goes into another namespace, or to the root without keys. What was read and written before
-    /// stays part of the commit. Returns where it was.
-    pub fn enter(&mut self, home: Option<Arc<NamespaceKeys>>) -> Option<Arc<NamespaceKeys>> {
-        std::mem::replace(&mut self.home, home)
+    /// Switches to another namespace, or to the root with `None`, and returns the previous one.
+    /// Earlier reads and writes remain part of the commit.
+    pub fn enter(
+        &mut self,
+        namespace_keys: Option<Arc<NamespaceKeys>>,
+    ) -> Option<Arc<NamespaceKeys>> {
+        std::mem::replace(&mut self.namespace_keys, namespace_keys)
     }
 
-    /// The namespace that it is in.
+    /// The current namespace.
     pub fn namespace(&self) -> NamespaceId {
-        namespace::id_of(self.home.as_deref())
+        namespace::id_of(self.namespace_keys.as_deref())
     }
 
-    /// A row: this transaction's own write, else the view's.
+    /// Reads a row: the transaction's own write if there is one, and otherwise the view's row.
     ///
     /// # Errors
-    /// `BadName`; `Damaged` where the row does not open in this place; `WrongKey`; `Ledger`.
+    /// `BadName`; `Damaged` if the row cannot be decrypted; `WrongKey`; `Ledger`.
     pub fn get(&mut self, path: &Path) -> Result<Option<Plain>, BarrierError> {
         let key = self.row_key(path)?;
         if let Some(pending) = self.writes.get(&key) {
@@ -138,33 +144,36 @@ impl Transaction {
             return Ok(pending.value.as_ref().map(own));
         }
         let Some(at) = self.find(path, key)? else { return Ok(None) };
-        let Seen { key, revision, sealed, value } = &self.rows[at];
+        let ReadRow { key, revision, ciphertext, value } = &self.rows[at];
         let revision = *revision;
         if let Some(value) = value {
             return Ok(Some(Plain { value: value.clone(), revision }));
         }
-        let home = self.home_of(path).map(Arc::as_ref);
-        let place = row_place(&self.barrier.cluster_id, namespace::id_of(home), path, key);
-        let value = self.barrier.open_record(&*self.view, home, &place, sealed)?;
-        let seen = &mut self.rows[at];
-        seen.sealed = Bytes::new();
-        seen.value = (at < KNOWN_MAX).then(|| value.clone());
+        let namespace_keys = self.keys_for(path).map(Arc::as_ref);
+        let context =
+            row_context(&self.barrier.cluster_id, namespace::id_of(namespace_keys), path, key);
+        let value =
+            self.barrier.decrypt_record(&*self.view, namespace_keys, &context, ciphertext)?;
+        let read = &mut self.rows[at];
+        read.ciphertext = Bytes::new();
+        read.value = (at < CACHED_READS_MAX).then(|| value.clone());
         Ok(Some(Plain { value, revision }))
     }
 
-    /// When a row was written, which is enough for whoever has kept what it says: it is a condition as if
-    /// it were read. 0 where it is not there, and for what this transaction puts itself.
+    /// The revision of a row, without decrypting it, to validate a cached copy. The row becomes a
+    /// condition as if it were read. Returns 0 for an absent row, or one that this transaction
+    /// wrote.
     ///
     /// # Errors
     /// `BadName`; `Ledger`.
     pub fn revision_of(&mut self, path: &Path) -> Result<u64, BarrierError> {
-        let is_of_core = path.mount == MountId::CORE && self.home_of(path).is_none();
-        let changed = self.view.core_revision();
-        if is_of_core
+        let is_core_row = path.mount == MountId::CORE && self.keys_for(path).is_none();
+        let core_revision = self.view.core_revision();
+        if is_core_row
             && self.writes.is_empty()
-            && let Some((key, revision)) = self.barrier.core_rows.get(changed, path)
+            && let Some((key, revision)) = self.barrier.core_cache.get(core_revision, path)
         {
-            self.relied_on.push((key, revision));
+            self.core_reads.push((key, revision));
             return Ok(revision);
         }
         let key = self.row_key(path)?;
@@ -172,15 +181,15 @@ impl Transaction {
             return Ok(0);
         }
         let revision = self.find(path, key.clone())?.map_or(0, |at| self.rows[at].revision);
-        // A row that may have either of two names is looked for under both.
-        if is_of_core && self.key_ids(path)?.old.is_none() {
-            self.barrier.core_rows.keep(changed, path, key, revision);
+        // Do not cache during a path-key rotation: the row may be at either of two encrypted paths.
+        if is_core_row && self.key_ids(path)?.old.is_none() {
+            self.barrier.core_cache.insert(core_revision, path, key, revision);
         }
         Ok(revision)
     }
 
-    /// Where a row of the view is among those looked at. `key` is its newest name; while names are spelled
-    /// anew it may still have the old one.
+    /// Looks up a row and returns its index in the read set, or `None` if it is absent. During a
+    /// path-key rotation, a row that is not at `key` is also looked up at its old path.
     fn find(&mut self, path: &Path, key: Key) -> Result<Option<usize>, BarrierError> {
         let mut at = self.look_up(key)?;
         if self.rows[at].revision == 0
@@ -191,25 +200,28 @@ impl Transaction {
         Ok((self.rows[at].revision > 0).then_some(at))
     }
 
-    /// What the view has under a sealed name; that becomes a condition.
+    /// Adds the view's row at `key` to the read set unless it is cached there, and returns its
+    /// index.
     fn look_up(&mut self, key: Key) -> Result<usize, BarrierError> {
-        let known = self.rows.iter().take(KNOWN_MAX).position(|seen| seen.key == key);
-        if let Some(at) = known {
+        let cached = self.rows.iter().take(CACHED_READS_MAX).position(|read| read.key == key);
+        if let Some(at) = cached {
             return Ok(at);
         }
         let row = self.view.get(&key)?;
-        let (revision, sealed) = row.map_or((0, Bytes::new()), |row| (row.revision, row.value));
-        if self.rows.len() > KNOWN_MAX && self.rows.len() == self.rows.capacity() {
-            // Those that are not known again stand here as often as they were asked for.
-            self.rows[KNOWN_MAX..].sort_unstable_by(|one, other| one.key.cmp(&other.key));
+        let (revision, ciphertext) = row.map_or((0, Bytes::new()), |row| (row.revision, row.value));
+        if self.rows.len() > CACHED_READS_MAX && self.rows.len() == self.rows.capacity() {
+            // Uncached rows are appended on every read, so remove duplicates before the vector
+            // grows.
+            self.rows[CACHED_READS_MAX..].sort_unstable_by(|one, other| one.key.cmp(&other.key));
             self.rows.dedup_by(|one, other| one.key == other.key);
             self.rows.reserve(self.rows.len());
         }
-        self.rows.push(Seen { key, revision, sealed, value: None });
+        self.rows.push(ReadRow { key, revision, ciphertext, value: None });
         Ok(self.rows.len() - 1)
     }
 
-    /// Puts a row. Alone it is no condition: a blind write wins over whatever stands there.
+    /// Buffers a write. It adds no condition, so without a prior read it overwrites any concurrent
+    /// write.
     ///
     /// # Errors
     /// `BadName`, `TooLarge`.
@@ -220,7 +232,7 @@ impl Transaction {
         self.write(path, Some(value))
     }
 
-    /// Deletes a row, present or not.
+    /// Buffers the deletion of a row, whether or not the row exists.
     ///
     /// # Errors
     /// `BadName`.
@@ -228,49 +240,15 @@ impl Transaction {
         self.write(path, None)
     }
 
-    /// Children of a directory, sorted by clear name (bytewise, a directory with its `/`): at most
-    /// `limit`, those after `after`. This transaction's own writes are in.
-    ///
-    /// # Errors
-    /// `BadName`, also for a flat directory, which has no revision to hold the list to; `Damaged`;
-    /// `Ledger`.
-    pub fn list(
-        &mut self,
-        directory: &Path,
-        after: Option<&str>,
-        limit: usize,
-    ) -> Result<Names, BarrierError> {
-        if directory.flat {
-            let why = "a flat directory cannot be listed in a transaction; read its rows by name";
-            return Err(BarrierError::BadName(why.to_owned()));
-        }
-        let own = self.own_children(directory)?;
-        let mut selection = Selection::new(after, limit);
-        for (name, present) in &own {
-            if *present {
-                selection.push(name);
-            }
-        }
-        // Own writes may hide names, and one more name shows whether any follow.
-        let needed = limit.saturating_add(own.len() + 1);
-        for (_, segments) in self.spellings(directory)? {
-            let revision = self.note_directory(&segments)?;
-            let listing = self.listing(directory, &segments, revision, after, needed)?;
-            let names = listing.following(after).iter().map(String::as_str);
-            selection.push_sorted(names.filter(|name| !own.contains_key(*name)));
-        }
-        Ok(selection.finish())
-    }
-
-    /// Deletes with the commit up to `limit` rows of a namespace, whatever they are called and whether
-    /// anybody still has its keys. How many were found; with fewer than `limit`, they were the last.
-    /// Flat rows are not among them, and a namespace below the root has none.
+    /// Deletes up to `limit` rows of a namespace at commit, without needing its keys. Returns their
+    /// number; fewer than `limit` means that none remain. Flat rows are skipped, but only the root
+    /// namespace has any.
     ///
     /// # Errors
     /// `Ledger`.
     ///
     /// # Panics
-    /// Where it is asked to erase the root namespace.
+    /// If `namespace` is the root.
     pub fn erase(&mut self, namespace: NamespaceId, limit: usize) -> Result<usize, BarrierError> {
         assert!(namespace != NamespaceId::ROOT, "the root namespace is the cluster itself");
         let mut rest = vec![vec![Bytes::copy_from_slice(&namespace.0)]];
@@ -292,19 +270,19 @@ impl Transaction {
         Ok(found)
     }
 
-    /// Opens a session with the commit. A transaction opens or closes at most one; the last call
-    /// counts.
+    /// Opens a session at commit. A transaction opens or closes at most one session; the last call
+    /// wins.
     pub fn open_session(&mut self, session: Bytes, owner: [u8; 32], ttl_ms: u64) {
         let owner = Bytes::copy_from_slice(&owner);
         self.session = Some(SessionChange::Open { session, owner, ttl_ms });
     }
 
-    /// Closes a session with the commit.
+    /// Closes a session at commit.
     pub fn close_session(&mut self, session: Bytes) {
         self.session = Some(SessionChange::Close { session });
     }
 
-    /// Whether a commit would write nothing: no row and no session.
+    /// Whether the transaction changes no row and no session.
     pub fn is_empty(&self) -> bool {
         self.writes.is_empty() && self.erased.is_empty() && self.session.is_none()
     }
@@ -312,8 +290,8 @@ impl Transaction {
     fn write(&mut self, path: &Path, value: Option<Bytes>) -> Result<(), BarrierError> {
         let key = self.row_key(path)?;
         self.erased.extend(self.old_row_key(path)?);
-        let home = self.home_of(path).cloned();
-        self.writes.insert(key, Pending { path: path.clone(), home, value });
+        let namespace_keys = self.keys_for(path).cloned();
+        self.writes.insert(key, PendingWrite { path: path.clone(), namespace_keys, value });
         Ok(())
     }
 
@@ -323,16 +301,16 @@ impl Transaction {
             return Err(BarrierError::BadName(why.to_owned()));
         }
         let key_id = self.key_ids(path)?.newest;
-        Ok(Key { segments: self.spelled(path, key_id)?, flat: path.flat })
+        Ok(Key { segments: self.encrypt_path(path, key_id)?, flat: path.flat })
     }
 
-    /// The name that a row may still have while names are spelled anew.
+    /// The row's encrypted path under the outgoing secret, if a path-key rotation is in progress.
     fn old_row_key(&self, path: &Path) -> Result<Option<Key>, BarrierError> {
         let Some(key_id) = self.key_ids(path)?.old else { return Ok(None) };
-        Ok(Some(Key { segments: self.spelled(path, key_id)?, flat: path.flat }))
+        Ok(Some(Key { segments: self.encrypt_path(path, key_id)?, flat: path.flat }))
     }
 
-    /// The keyring of the view.
+    /// The keyring as of the transaction's view.
     pub(crate) fn keyring(&self) -> Result<&Arc<Keyring>, BarrierError> {
         if let Some(keyring) = self.keyring.get() {
             return Ok(keyring);
@@ -341,238 +319,110 @@ impl Transaction {
         Ok(self.keyring.get_or_init(|| keyring))
     }
 
-    /// The keys of the namespace whose a row is; none for the root's and the cluster's.
-    pub(crate) fn home_of(&self, path: &Path) -> Option<&Arc<NamespaceKeys>> {
+    /// The keys of the namespace that contains `path`; `None` for the root.
+    pub(crate) fn keys_for(&self, path: &Path) -> Option<&Arc<NamespaceKeys>> {
         match path.owner {
             Owner::Cluster => None,
-            Owner::Namespace => self.home.as_ref(),
+            Owner::Namespace => self.namespace_keys.as_ref(),
         }
     }
 
-    pub(crate) fn name_opener(&self, directory: &Path) -> Result<NameOpener, BarrierError> {
-        let (keyring, home) = (Arc::clone(self.keyring()?), self.home_of(directory).cloned());
-        Ok(NameOpener { keyring, home, mount: directory.mount, last: None })
+    pub(crate) fn name_decryptor(&self, directory: &Path) -> Result<NameDecryptor, BarrierError> {
+        let (keyring, namespace_keys) =
+            (Arc::clone(self.keyring()?), self.keys_for(directory).cloned());
+        Ok(NameDecryptor { keyring, namespace_keys, mount: directory.mount, last: None })
     }
 
-    /// A directory as the ledger has it, by the id of the key that spells it: the newest first. There are
-    /// two while names are spelled anew.
-    pub(crate) fn spellings(
+    /// A directory's encrypted paths with their key IDs, newest first. There are two during a
+    /// path-key rotation.
+    pub(crate) fn encrypted_paths(
         &self,
         directory: &Path,
-    ) -> Result<Vec<(u8, SealedPath)>, BarrierError> {
+    ) -> Result<Vec<(u8, EncryptedPath)>, BarrierError> {
         let ids = self.key_ids(directory)?;
         let ids = [Some(ids.newest), ids.old];
-        // A mount's own directory has no name: what is in it may be spelled either way.
+        // A mount's root has no encrypted segment, so its one path holds the children of both
+        // secrets.
         let ids = ids.into_iter().flatten().take(if directory.segments.is_empty() { 1 } else { 2 });
-        ids.map(|key_id| Ok((key_id, self.spelled(directory, key_id)?))).collect()
+        ids.map(|key_id| Ok((key_id, self.encrypt_path(directory, key_id)?))).collect()
     }
 
-    /// All segments of a path under the key with this id.
-    pub(crate) fn spelled(&self, path: &Path, key_id: u8) -> Result<SealedPath, BarrierError> {
+    /// Encrypts `path` with the path secret `key_id`.
+    pub(crate) fn encrypt_path(
+        &self,
+        path: &Path,
+        key_id: u8,
+    ) -> Result<EncryptedPath, BarrierError> {
         let depth = path.segments.len();
         if depth > NAMES_PER_PATH_MAX {
             return Err(BarrierError::BadName(format!(
                 "a path has {depth} segments, the limit is {NAMES_PER_PATH_MAX}; use a shorter one"
             )));
         }
-        let home = self.home_of(path).map(Arc::as_ref);
-        let key = self.keyring()?.name_key(key_id, home, path.mount);
+        let namespace_keys = self.keys_for(path).map(Arc::as_ref);
+        let key = self.keyring()?.path_key(key_id, namespace_keys, path.mount);
         let key = key.ok_or_else(|| damaged("the keyring lacks a name encryption key"))?;
-        self.barrier.spellings.of(&key, &path.segments)
+        self.barrier.path_cache.encrypt(&key, &path.segments)
     }
 
-    /// A listed directory becomes a condition.
-    pub(crate) fn note_directory(&mut self, segments: &[Bytes]) -> Result<u64, BarrierError> {
+    /// Makes a directory's revision a condition of the commit, and returns it.
+    pub(crate) fn require_unchanged(&mut self, segments: &[Bytes]) -> Result<u64, BarrierError> {
         let revision = self.view.directory_revision(segments)?;
         self.directories.insert(segments.to_vec(), revision);
         Ok(revision)
     }
-
-    /// The view's names of a directory, from the cache or decrypted now. They include the `needed`
-    /// names that follow `after`.
-    fn listing(
-        &self,
-        directory: &Path,
-        segments: &[Bytes],
-        revision: u64,
-        after: Option<&str>,
-        needed: usize,
-    ) -> Result<Arc<Listing>, BarrierError> {
-        if revision == 0 {
-            return Ok(Arc::default());
-        }
-        let cache = &self.barrier.listings;
-        let cached = cache.lock().unwrap_or_else(PoisonError::into_inner).get(segments, revision);
-        if let Some(cached) = cached.filter(|cached| cached.covers(after, needed)) {
-            return Ok(cached);
-        }
-        let names = self.children(directory, segments)?.map(|child| child.map(|(name, _)| name));
-        let listing = Arc::new(Listing::collect(names, after, needed)?);
-        let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
-        cache.put(segments, revision, Arc::clone(&listing));
-        Ok(listing)
-    }
-
-    /// The view's children of a directory in the order of their sealed names, each with its name in
-    /// clear, a directory's with `/`.
-    fn children<'a>(
-        &'a self,
-        directory: &Path,
-        segments: &'a [Bytes],
-    ) -> Result<impl Iterator<Item = Result<(String, Child), BarrierError>> + use<'a>, BarrierError>
-    {
-        let mut opener = self.name_opener(directory)?;
-        let mut pages = Pages { view: &*self.view, segments, last: None, done: false };
-        let children = std::iter::from_fn(move || pages.next_page().transpose())
-            .flat_map(|page| match page {
-                Ok(page) => page.into_iter().map(Ok).collect(),
-                Err(error) => vec![Err(error)],
-            })
-            .filter(|child| !child.as_ref().is_ok_and(|child| places::is_own(&child.name)))
-            .map(move |child| {
-                let child = child?;
-                let mut name = opener.open(&segments[CLEAR_SEGMENTS..], &child.name)?;
-                if child.directory {
-                    name.push('/');
-                }
-                Ok((name, child))
-            });
-        Ok(children)
-    }
-
-    /// What this transaction's writes make of a directory's children: present or gone.
-    fn own_children(&mut self, directory: &Path) -> Result<BTreeMap<String, bool>, BarrierError> {
-        let depth = directory.segments.len();
-        let home = namespace::id_of(self.home_of(directory).map(Arc::as_ref));
-        let (mut own, mut thinned) = (BTreeMap::new(), Vec::new());
-        for pending in self.writes.values().filter(|pending| pending.is_below(home, directory)) {
-            let (mut name, present) =
-                (pending.path.segments[depth].clone(), pending.value.is_some());
-            if pending.path.segments.len() == depth + 1 {
-                own.insert(name, present);
-            } else {
-                name.push('/');
-                if present {
-                    own.insert(name, true);
-                } else {
-                    thinned.push(pending.path.segments[depth].clone());
-                }
-            }
-        }
-        // Deletes below a child directory may have emptied it.
-        for name in thinned {
-            if let Entry::Vacant(entry) = own.entry(format!("{name}/")) {
-                entry.insert(self.has_rows(&directory.child(name))?);
-            }
-        }
-        Ok(own)
-    }
-
-    /// Whether any row is left in or below a directory of the view once this transaction's deletes
-    /// are done. What it looks at becomes a condition.
-    fn has_rows(&mut self, directory: &Path) -> Result<bool, BarrierError> {
-        let home = namespace::id_of(self.home_of(directory).map(Arc::as_ref));
-        let mut thinned = Vec::new();
-        for (_, segments) in self.spellings(directory)? {
-            self.note_directory(&segments)?;
-            for child in self.children(directory, &segments)? {
-                let (mut name, child) = child?;
-                if child.directory {
-                    name.pop();
-                    let below = directory.child(name);
-                    if !self.writes.values().any(|pending| pending.is_below(home, &below)) {
-                        return Ok(true);
-                    }
-                    thinned.push(below);
-                } else {
-                    let segments = [&segments[..], &[child.name]].concat().into();
-                    let row = Key { segments, flat: false };
-                    if !self.writes.contains_key(&row) && !self.erased.contains(&row) {
-                        return Ok(true);
-                    }
-                }
-            }
-        }
-        for below in thinned {
-            if self.has_rows(&below)? {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
 }
 
-/// The place a row is bound to.
-pub(crate) fn row_place<'a>(
+/// The context that binds a row's ciphertext to its path.
+pub(crate) fn row_context<'a>(
     cluster_id: &'a [u8; 16],
     namespace: NamespaceId,
     path: &Path,
     key: &'a Key,
-) -> Place<'a> {
-    Place {
+) -> RecordContext<'a> {
+    RecordContext {
         cluster_id,
         namespace,
         mount: path.mount,
-        name: &key.segments[CLEAR_SEGMENTS..],
+        name: &key.segments[PLAINTEXT_SEGMENTS..],
         kind: if key.flat { RecordKind::FlatRow } else { RecordKind::Row },
     }
 }
 
-impl Pending {
-    pub(crate) fn place<'a>(&self, cluster_id: &'a [u8; 16], key: &'a Key) -> Place<'a> {
-        row_place(cluster_id, namespace::id_of(self.home.as_deref()), &self.path, key)
+impl PendingWrite {
+    pub(crate) fn context<'a>(&self, cluster_id: &'a [u8; 16], key: &'a Key) -> RecordContext<'a> {
+        row_context(cluster_id, namespace::id_of(self.namespace_keys.as_deref()), &self.path, key)
     }
 
     fn is_below(&self, namespace: NamespaceId, directory: &Path) -> bool {
-        namespace::id_of(self.home.as_deref()) == namespace && self.path.is_below(directory)
+        namespace::id_of(self.namespace_keys.as_deref()) == namespace
+            && self.path.is_below(directory)
     }
 }
 
-/// Opens names of one mount, whatever key id they carry.
-pub(crate) struct NameOpener {
+/// Decrypts the names of one mount, choosing the path key by each name's key ID.
+pub(crate) struct NameDecryptor {
     keyring: Arc<Keyring>,
-    home: Option<Arc<NamespaceKeys>>,
+    namespace_keys: Option<Arc<NamespaceKeys>>,
     mount: MountId,
-    last: Option<(u8, Arc<NameKey>)>,
+    last: Option<(u8, Arc<PathKey>)>,
 }
 
-impl NameOpener {
-    pub(crate) fn open(
+impl NameDecryptor {
+    pub(crate) fn decrypt(
         &mut self,
         parent: &[Bytes],
         segment: &[u8],
     ) -> Result<String, BarrierError> {
         let id = *segment.first().ok_or_else(|| damaged("an empty name"))?;
         if self.last.as_ref().is_none_or(|(last, _)| *last != id) {
-            let key = self.keyring.name_key(id, self.home.as_deref(), self.mount);
+            let key = self.keyring.path_key(id, self.namespace_keys.as_deref(), self.mount);
             let key =
                 key.ok_or_else(|| damaged("a name under a key that is not in the keyring"))?;
             self.last = Some((id, key));
         }
         let (_, key) = self.last.as_ref().expect("set above");
-        key.open(parent, segment)
-    }
-}
-
-/// Fetches a directory's children page by page.
-struct Pages<'a> {
-    view: &'a dyn LedgerView,
-    segments: &'a [Bytes],
-    last: Option<Child>,
-    done: bool,
-}
-
-impl Pages<'_> {
-    fn next_page(&mut self) -> Result<Option<Vec<Child>>, BarrierError> {
-        if self.done {
-            return Ok(None);
-        }
-        // An error or a short page is the last one.
-        self.done = true;
-        let page = self.view.children(self.segments, self.last.as_ref(), PAGE_CHILDREN)?;
-        self.done = page.len() < PAGE_CHILDREN;
-        self.last = page.last().cloned();
-        Ok(Some(page))
+        key.decrypt(parent, segment)
     }
 }
 

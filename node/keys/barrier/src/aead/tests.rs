@@ -6,12 +6,12 @@ fn names(names: &[&'static [u8]]) -> Vec<Bytes> {
     names.iter().map(|name| Bytes::from_static(name)).collect()
 }
 
-fn place<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes]) -> Place<'a> {
+fn context<'a>(cluster_id: &'a [u8; 16], name: &'a [Bytes]) -> RecordContext<'a> {
     let (namespace, mount) = (NamespaceId([2; 16]), MountId([3; 16]));
-    Place { cluster_id, namespace, mount, name, kind: RecordKind::Row }
+    RecordContext { cluster_id, namespace, mount, name, kind: RecordKind::Row }
 }
 
-/// NIST's GCM specification, appendix B, test case 16: the implementation below us is AES-256-GCM.
+/// Checks the library against test case 16 in appendix B of the GCM specification.
 #[test]
 fn gcm_test_case_16() {
     let key = hex::decode("feffe9928665731c6d6a8f9467308308".repeat(2)).unwrap();
@@ -36,97 +36,101 @@ fn gcm_test_case_16() {
 }
 
 #[test]
-fn the_layout_is_as_drawn() {
+fn the_format_matches_its_golden_vectors() {
     let cluster_id = [1; 16];
     let name = names(&[b"first", b"second"]);
-    let place = place(&cluster_id, &name);
+    let context = context(&cluster_id, &name);
     let key = AeadKey::new(&key32(9));
     golden(
         "record.txt",
         &[
             ("key", &[9; 32]),
             ("plaintext", b"a value"),
-            ("associated data", &place.associated_data(5)),
-            ("sealed record", &key.seal(5, [4; 12], &place, b"a value")),
-            ("sealed empty", &key.seal(5, [4; 12], &place, b"")),
+            ("associated data", &context.associated_data(5)),
+            ("sealed record", &key.encrypt(5, [4; 12], &context, b"a value")),
+            ("sealed empty", &key.encrypt(5, [4; 12], &context, b"")),
         ],
     );
 }
 
 #[test]
-fn kinds_keep_their_numbers() {
+fn record_kind_numbers_are_stable() {
     use RecordKind::*;
-    let kinds = [Row, FlatRow, Reply, Keyring, Count, RootKey, HandOver].map(|kind| kind as u8);
+    let kinds = [Row, FlatRow, Reply, Keyring, Count, RootKey, Handover].map(|kind| kind as u8);
     assert_eq!(kinds, [1, 2, 3, 4, 5, 6, 7]);
 }
 
 #[test]
-fn a_record_opens_in_no_other_place() {
+fn a_record_decrypts_only_in_its_own_context() {
     let (cluster_id, other_cluster) = ([1; 16], [0xff; 16]);
     let (name, other_name) = (names(&[b"a", b"bc"]), names(&[b"ab", b"c"]));
     let (joined, shorter) = (names(&[b"abc"]), names(&[b"a"]));
     let key = AeadKey::new(&key32(9));
-    let here = || place(&cluster_id, &name);
-    let record = key.seal(1, [4; 12], &here(), b"secret");
-    assert_eq!(key.open(1, &here(), &record).unwrap(), b"secret");
+    let here = || context(&cluster_id, &name);
+    let record = key.encrypt(1, [4; 12], &here(), b"secret");
+    assert_eq!(key.decrypt(1, &here(), &record).unwrap(), b"secret");
     let elsewhere = [
-        place(&other_cluster, &name),
-        place(&cluster_id, &other_name),
-        place(&cluster_id, &joined),
-        place(&cluster_id, &shorter),
-        Place { namespace: NamespaceId([9; 16]), ..here() },
-        Place { mount: MountId([9; 16]), ..here() },
-        Place { namespace: NamespaceId([3; 16]), mount: MountId([2; 16]), ..here() },
-        Place { kind: RecordKind::FlatRow, ..here() },
-        Place { kind: RecordKind::Reply, ..here() },
+        context(&other_cluster, &name),
+        context(&cluster_id, &other_name),
+        context(&cluster_id, &joined),
+        context(&cluster_id, &shorter),
+        RecordContext { namespace: NamespaceId([9; 16]), ..here() },
+        RecordContext { mount: MountId([9; 16]), ..here() },
+        RecordContext { namespace: NamespaceId([3; 16]), mount: MountId([2; 16]), ..here() },
+        RecordContext { kind: RecordKind::FlatRow, ..here() },
+        RecordContext { kind: RecordKind::Reply, ..here() },
     ];
-    for (at, place) in elsewhere.iter().enumerate() {
-        assert_eq!(key.open(1, place, &record), Err(Unopened), "place {at}");
+    for (at, context) in elsewhere.iter().enumerate() {
+        assert_eq!(key.decrypt(1, context, &record), Err(DecryptError), "context {at}");
     }
-    assert_eq!(key.open(2, &here(), &record), Err(Unopened), "the term is the caller's choice");
+    assert_eq!(
+        key.decrypt(2, &here(), &record),
+        Err(DecryptError),
+        "the term is the caller's choice"
+    );
     let other_key = AeadKey::new(&key32(8));
-    assert_eq!(other_key.open(1, &here(), &record), Err(Unopened));
+    assert_eq!(other_key.decrypt(1, &here(), &record), Err(DecryptError));
 }
 
-/// The header's term is authenticated: relabelling a record does not make it another term's.
+/// The term in the header is authenticated, so changing it makes decryption fail.
 #[test]
-fn a_relabelled_term_does_not_open() {
+fn a_modified_term_fails_decryption() {
     let (cluster_id, name) = ([1; 16], names(&[b"a"]));
-    let (key, here) = (AeadKey::new(&key32(9)), place(&cluster_id, &name));
-    let mut record = key.seal(1, [4; 12], &here, b"secret").to_vec();
+    let (key, here) = (AeadKey::new(&key32(9)), context(&cluster_id, &name));
+    let mut record = key.encrypt(1, [4; 12], &here, b"secret").to_vec();
     record[4] = 2;
     assert_eq!(term_of(&record), Ok(2));
-    assert_eq!(key.open(2, &here, &record), Err(Unopened));
+    assert_eq!(key.decrypt(2, &here, &record), Err(DecryptError));
 }
 
 proptest! {
     #[test]
-    fn every_flipped_bit_is_noticed(
+    fn every_flipped_bit_is_detected(
         plaintext in prop::collection::vec(any::<u8>(), 0..200),
         at in any::<prop::sample::Index>(),
         bit in 0..8_u32,
     ) {
         let (cluster_id, name) = ([1; 16], names(&[b"a"]));
-        let (key, here) = (AeadKey::new(&key32(9)), place(&cluster_id, &name));
-        let mut record = key.seal(7, [4; 12], &here, &plaintext).to_vec();
-        prop_assert_eq!(key.open(7, &here, &record), Ok(plaintext));
+        let (key, here) = (AeadKey::new(&key32(9)), context(&cluster_id, &name));
+        let mut record = key.encrypt(7, [4; 12], &here, &plaintext).to_vec();
+        prop_assert_eq!(key.decrypt(7, &here, &record), Ok(plaintext));
         let at = at.index(record.len());
         record[at] ^= 1 << bit;
-        prop_assert_eq!(key.open(7, &here, &record), Err(Unopened));
+        prop_assert_eq!(key.decrypt(7, &here, &record), Err(DecryptError));
     }
 
     #[test]
-    fn cut_or_arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
+    fn truncated_or_arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..80)) {
         let (cluster_id, name) = ([1; 16], names(&[b"a"]));
-        let (key, here) = (AeadKey::new(&key32(9)), place(&cluster_id, &name));
-        let record = key.seal(7, [4; 12], &here, b"value");
+        let (key, here) = (AeadKey::new(&key32(9)), context(&cluster_id, &name));
+        let record = key.encrypt(7, [4; 12], &here, b"value");
         for len in 0..record.len() {
-            prop_assert_eq!(key.open(7, &here, &record[..len]), Err(Unopened));
+            prop_assert_eq!(key.decrypt(7, &here, &record[..len]), Err(DecryptError));
         }
-        prop_assert_eq!(key.open(7, &here, &bytes), Err(Unopened));
+        prop_assert_eq!(key.decrypt(7, &here, &bytes), Err(DecryptError));
     }
 
-    /// No two different places have the same associated data.
+    /// Different paths never have the same associated data.
     #[test]
     fn associated_data_is_unambiguous(
         one in prop::collection::vec(prop::collection::vec(0..3_u8, 0..6), 0..4),
@@ -136,7 +140,7 @@ proptest! {
         let bytes = |names: &[Vec<u8>]| -> Vec<Bytes> {
             names.iter().map(|name| Bytes::copy_from_slice(name)).collect()
         };
-        let data = |names: &[Vec<u8>]| place(&cluster_id, &bytes(names)).associated_data(1);
+        let data = |names: &[Vec<u8>]| context(&cluster_id, &bytes(names)).associated_data(1);
         prop_assert_eq!(data(&one) == data(&two), one == two);
     }
 }

@@ -67,7 +67,7 @@ fn reads_become_conditions_once_each() {
 }
 
 #[test]
-fn a_lost_race_writes_nothing() {
+fn a_conflicting_commit_writes_nothing() {
     let (ledger, barrier) = cluster();
     put(&ledger, &barrier, None).unwrap();
     let mut tx = barrier.transaction(ledger.view());
@@ -78,9 +78,9 @@ fn a_lost_race_writes_nothing() {
     assert!(barrier.transaction(ledger.view()).get(&path("b")).unwrap().is_none());
 }
 
-/// A row that was absent when read must still be absent; a directory that was listed, unchanged.
+/// A row that was absent must still be absent at commit, and a listed directory must be unchanged.
 #[test]
-fn absence_and_listings_are_guarded() {
+fn absent_rows_and_listings_are_conditions() {
     let (ledger, barrier) = cluster();
     let mut absent = barrier.transaction(ledger.view());
     assert!(absent.get(&path("a")).unwrap().is_none());
@@ -91,7 +91,7 @@ fn absence_and_listings_are_guarded() {
         tx.put(&path("b"), Bytes::new()).unwrap();
         assert!(matches!(block_on(tx.commit(None)), Ok(CommitOutcome::ConditionFailed)));
     }
-    // Overwriting a row does not disturb who listed its directory.
+    // Overwriting a row does not conflict with a listing of its directory.
     let mut tx = barrier.transaction(ledger.view());
     tx.list(&path(""), None, 9).unwrap();
     tx.put(&path("c"), Bytes::new()).unwrap();
@@ -99,9 +99,10 @@ fn absence_and_listings_are_guarded() {
     assert!(matches!(block_on(tx.commit(None)), Ok(CommitOutcome::Applied { .. })));
 }
 
-/// A directory that only deletes below it made look empty is guarded too.
+/// A subdirectory that looks empty only because of the transaction's own deletes is a condition
+/// too.
 #[test]
-fn a_directory_looked_into_is_guarded() {
+fn a_directory_emptied_by_own_deletes_is_a_condition() {
     let (ledger, barrier) = cluster();
     let mut tx = barrier.transaction(ledger.view());
     tx.put(&path("d/x"), Bytes::new()).unwrap();
@@ -123,7 +124,7 @@ fn a_replay_gets_the_first_reply_on_any_node() {
     block_on(barrier.rotate()).unwrap();
     let first = put(&ledger, &barrier, Some(tag(1, b"the reply"))).unwrap();
     let CommitOutcome::Applied { revision } = first else { panic!("{first:?}") };
-    // The follower has not heard of the rotation; a race lost meanwhile does not matter either.
+    // The replay succeeds although the follower has not loaded the rotated key yet.
     let again = put(&ledger, &follower, Some(tag(1, b"another reply"))).unwrap();
     let CommitOutcome::Replayed { revision: at, reply } = again else { panic!("{again:?}") };
     assert_eq!((at, reply.as_ref()), (revision, &b"the reply"[..]));
@@ -132,30 +133,30 @@ fn a_replay_gets_the_first_reply_on_any_node() {
     assert!(matches!(conflict, CommitOutcome::RequestConflict));
     let batches = ledger.log();
     let stored = batches.iter().find_map(|batch| batch.request_id.as_ref()).unwrap();
-    assert!(!stored.reply.windows(5).any(|window| window == b"reply"), "the reply is sealed");
+    assert!(!stored.reply.windows(5).any(|window| window == b"reply"), "the reply is encrypted");
 }
 
 #[test]
-fn a_reply_belongs_to_its_request() {
+fn a_stored_reply_is_bound_to_its_request() {
     let (ledger, barrier) = cluster();
     open_session(&ledger, &barrier);
     put(&ledger, &barrier, Some(tag(1, b"one"))).unwrap();
     let batches = ledger.log();
-    let sealed = batches.iter().find_map(|batch| batch.request_id.as_ref()).unwrap();
+    let stored = batches.iter().find_map(|batch| batch.request_id.as_ref()).unwrap();
     let others = [
         tag(2, b""),
         RequestTag { session: Bytes::from_static(b"other"), ..tag(1, b"") },
         RequestTag { fingerprint: [6; 32], ..tag(1, b"") },
     ];
     for other in &others {
-        let moved = barrier.open_reply(Some(other), &sealed.reply);
+        let moved = barrier.decrypt_reply(Some(other), &stored.reply);
         assert!(matches!(moved, Err(BarrierError::Damaged(_))));
     }
-    assert_eq!(barrier.open_reply(Some(&tag(1, b"")), &sealed.reply).unwrap(), "one");
+    assert_eq!(barrier.decrypt_reply(Some(&tag(1, b"")), &stored.reply).unwrap(), "one");
 }
 
 #[test]
-fn a_long_reply_is_not_kept() {
+fn an_oversized_reply_is_not_stored() {
     let (ledger, barrier) = cluster();
     open_session(&ledger, &barrier);
     for (sequence, len, kept) in [(1, 4096, 4096), (2, 4097, 0), (3, 0, 0)] {
@@ -186,7 +187,7 @@ fn sessions_open_and_close_with_the_commit() {
 }
 
 #[test]
-fn an_entry_has_a_limit() {
+fn an_oversized_batch_is_rejected() {
     let (ledger, barrier) = cluster();
     let mut tx = barrier.transaction(ledger.view());
     for row in 0..3 {
@@ -200,11 +201,11 @@ fn an_entry_has_a_limit() {
     tx.put(&path("row"), vec![0; crate::VALUE_BYTES_MAX].into()).unwrap();
     block_on(tx.commit(None)).unwrap();
     let largest = ledger.log().pop().unwrap().writes.remove(0).value.unwrap();
-    assert_eq!(largest.len(), (1 << 20) + (64 << 10), "sealed, it is what the ledger takes");
+    assert_eq!(largest.len(), (1 << 20) + (64 << 10), "encrypted, it is the ledger's limit");
 }
 
 #[test]
-fn errors_of_the_ledger_are_handed_on() {
+fn ledger_errors_are_propagated() {
     let (ledger, barrier) = cluster();
     for error in [LedgerError::NotLeader, LedgerError::OutcomeUnknown, LedgerError::Busy] {
         ledger.fail_next(error.clone());
@@ -214,17 +215,17 @@ fn errors_of_the_ledger_are_handed_on() {
 }
 
 #[test]
-fn the_layout_is_as_drawn() {
+fn the_format_matches_its_golden_vectors() {
     let (_, barrier) = cluster();
     let tag = tag(3, b"reply");
     let name = reply_name(&tag);
-    let place = reply_place(&barrier.cluster_id, &name);
-    golden("reply.txt", &[("associated data", &place.associated_data(1))]);
+    let context = reply_context(&barrier.cluster_id, &name);
+    golden("reply.txt", &[("associated data", &context.associated_data(1))]);
 }
 
-/// A multi-threaded runtime may run it.
+/// The futures are `Send`, so a multi-threaded runtime can run them.
 #[test]
-fn a_commit_may_move_between_threads() {
+fn commit_futures_are_send() {
     fn assert_send(_: impl Send) {}
     let (ledger, barrier) = cluster();
     assert_send(barrier.transaction(ledger.view()).commit(None));
@@ -232,9 +233,9 @@ fn a_commit_may_move_between_threads() {
     assert_send(barrier.rotate());
 }
 
-/// Two clients that count up one row, each on its own view, lose no increment.
+/// Concurrent increments of one row, each on its own view, lose no update.
 #[test]
-fn racing_increments_all_count() {
+fn concurrent_increments_lose_no_update() {
     let (ledger, barrier) = cluster();
     let plan = || {
         let mut tx = barrier.transaction(ledger.view());
@@ -257,9 +258,9 @@ fn racing_increments_all_count() {
     assert_eq!(tx.get(&path("count")).unwrap().unwrap().value[0], 100);
 }
 
-/// Whether the same request ran before is known below only.
+/// Only the ledger can tell whether a request is a retry, so a request ID always needs an entry.
 #[test]
-fn a_tag_alone_makes_an_entry_and_nothing_at_all_makes_none() {
+fn an_empty_transaction_needs_an_entry_only_with_a_request_id() {
     let (ledger, barrier) = cluster();
     open_session(&ledger, &barrier);
     let entries = ledger.log().len();

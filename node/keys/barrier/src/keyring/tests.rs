@@ -8,7 +8,7 @@ fn row() -> KeyringRow {
             DataKeyRow { term: 1, key: vec![0xa1; 32], installed_ms: 1000, epoch: 1 },
             DataKeyRow { term: 2, key: vec![0xa2; 32], installed_ms: 2000, epoch: 1 },
         ],
-        name_keys: vec![NameKeyRow {
+        path_keys: vec![PathKeyRow {
             installed_ms: 0,
             id: 1,
             secret: vec![0xb1; 32],
@@ -28,7 +28,7 @@ fn root() -> KeyringKey {
     KeyringKey::derive(&RootKey::new(key32(0x11)), &CLUSTER_ID)
 }
 
-/// RFC 4231, test cases 1, 2 and 6: the implementation below us is HMAC-SHA-256.
+/// Checks the library against test cases 1, 2 and 6 of RFC 4231.
 #[test]
 fn rfc4231() {
     let long = b"Test Using Larger Than Block-Size Key - Hash Key First";
@@ -52,20 +52,20 @@ fn rfc4231() {
 }
 
 #[test]
-fn the_layout_is_as_drawn() {
+fn the_format_matches_its_golden_vectors() {
     let plaintext = encode(&row());
-    let key = places::keyring();
-    let sealed = root().seal(&CLUSTER_ID, &key, RecordKind::Keyring, [3; 12], &plaintext);
+    let key = system_rows::keyring();
+    let ciphertext = root().encrypt(&CLUSTER_ID, &key, RecordKind::Keyring, [3; 12], &plaintext);
     golden(
         "keyring.txt",
-        &[("root key", &[0x11; 32]), ("row", &plaintext), ("sealed row", &sealed)],
+        &[("root key", &[0x11; 32]), ("row", &plaintext), ("sealed row", &ciphertext)],
     );
-    let opened = decode(&root(), &CLUSTER_ID, &Row { value: sealed, revision: 1 }).unwrap();
-    assert_eq!(encode(&opened), plaintext);
+    let decrypted = decode(&root(), &CLUSTER_ID, &Row { value: ciphertext, revision: 1 }).unwrap();
+    assert_eq!(encode(&decrypted), plaintext);
 }
 
 #[test]
-fn the_hashes_are_for_ever() {
+fn keyed_hashes_match_their_golden_vectors() {
     let keyring = keyring();
     let hashes = HashPurpose::ALL.map(|purpose| keyring.hash(purpose, b"data"));
     for (at, hash) in hashes.iter().enumerate() {
@@ -78,21 +78,21 @@ fn the_hashes_are_for_ever() {
 }
 
 #[test]
-fn the_newest_term_seals_and_all_terms_open() {
+fn the_newest_term_is_active_and_each_term_has_its_own_key() {
     let keyring = keyring();
     assert_eq!(keyring.term, 2);
-    let key = places::seal();
-    let place = places::bound(&CLUSTER_ID, &key, RecordKind::Row);
-    let sealed = keyring.sealing_key(None).seal(2, [0; 12], &place, b"x");
-    assert_eq!(keyring.data_key(2, None).unwrap().open(2, &place, &sealed).unwrap(), b"x");
-    assert!(keyring.data_key(1, None).unwrap().open(1, &place, &sealed).is_err());
+    let key = system_rows::seal();
+    let context = system_rows::context(&CLUSTER_ID, &key, RecordKind::Row);
+    let ciphertext = keyring.active_key(None).encrypt(2, [0; 12], &context, b"x");
+    assert_eq!(keyring.data_key(2, None).unwrap().decrypt(2, &context, &ciphertext).unwrap(), b"x");
+    assert!(keyring.data_key(1, None).unwrap().decrypt(1, &context, &ciphertext).is_err());
     assert!(keyring.data_key(3, None).is_none());
 }
 
 #[test]
-fn a_wrong_root_key_is_not_damage() {
-    let key = places::keyring();
-    let value = root().seal(&CLUSTER_ID, &key, RecordKind::Keyring, [3; 12], &encode(&row()));
+fn a_wrong_root_key_is_not_reported_as_corruption() {
+    let key = system_rows::keyring();
+    let value = root().encrypt(&CLUSTER_ID, &key, RecordKind::Keyring, [3; 12], &encode(&row()));
     let other = KeyringKey::derive(&RootKey::new(key32(0x12)), &CLUSTER_ID);
     let row = Row { value, revision: 1 };
     assert!(matches!(decode(&other, &CLUSTER_ID, &row), Err(BarrierError::WrongKey)));
@@ -100,17 +100,17 @@ fn a_wrong_root_key_is_not_damage() {
 }
 
 #[test]
-fn a_senseless_keyring_is_refused() {
+fn a_malformed_keyring_is_refused() {
     let edits: [fn(&mut KeyringRow); 9] = [
         |row| row.data_keys.clear(),
-        |row| row.name_keys.clear(),
+        |row| row.path_keys.clear(),
         |row| row.hash_secret.clear(),
         |row| row.data_keys[0].term = 0,
         |row| row.data_keys[1].key.truncate(31),
-        |row| row.name_keys[0].id = 0,
-        |row| row.name_keys[0].id = 256,
-        |row| row.name_keys[0].scope = vec![1; 15],
-        |row| row.name_keys[0].scope = vec![1; 16],
+        |row| row.path_keys[0].id = 0,
+        |row| row.path_keys[0].id = 256,
+        |row| row.path_keys[0].scope = vec![1; 15],
+        |row| row.path_keys[0].scope = vec![1; 16],
     ];
     for (at, edit) in edits.iter().enumerate() {
         let mut row = row();
@@ -121,48 +121,48 @@ fn a_senseless_keyring_is_refused() {
 }
 
 #[test]
-fn a_made_keyring_has_different_keys() {
+fn a_generated_keyring_has_distinct_keys() {
     let made = make_keyring(&ports(1), 5, 1);
-    let keys = [&made.data_keys[0].key, &made.name_keys[0].secret, &made.hash_secret];
+    let keys = [&made.data_keys[0].key, &made.path_keys[0].secret, &made.hash_secret];
     assert!(keys.iter().all(|key| key.len() == 32));
     assert!(keys[0] != keys[1] && keys[1] != keys[2] && keys[0] != keys[2]);
     assert_eq!((made.data_keys[0].term, made.data_keys[0].installed_ms), (1, 5));
 }
 
 #[test]
-fn derived_name_keys_are_bounded_and_stay_the_same() {
+fn the_path_key_cache_is_bounded_and_rederives_the_same_keys() {
     let keyring = keyring();
     let mount = |at: usize| MountId((at as u128).to_be_bytes());
-    let seal = |at| {
-        let key = keyring.name_key(1, None, mount(at)).unwrap();
-        key.seal(&[], "name").unwrap()
+    let encrypt = |at| {
+        let key = keyring.path_key(1, None, mount(at)).unwrap();
+        key.encrypt(&[], "name").unwrap()
     };
-    let first = seal(0);
-    for at in 1..=NAME_KEYS_MAX {
-        assert_ne!(seal(at), first);
+    let first = encrypt(0);
+    for at in 1..=PATH_KEYS_MAX {
+        assert_ne!(encrypt(at), first);
     }
-    assert_eq!(keyring.name_keys.read().unwrap().len(), NAME_KEYS_MAX);
-    assert_eq!(seal(0), first);
-    assert!(keyring.name_key(2, None, mount(0)).is_none());
+    assert_eq!(keyring.path_keys.read().unwrap().len(), PATH_KEYS_MAX);
+    assert_eq!(encrypt(0), first);
+    assert!(keyring.path_key(2, None, mount(0)).is_none());
 }
 
-/// Format 1 has no word for it but that there are two secrets.
+/// In keyring format 1, the only sign of a path-key rotation is a second path secret.
 #[test]
-fn a_turn_that_an_older_version_began_goes_on() {
+fn a_rotation_begun_by_an_older_version_continues() {
     let mut row = row();
     let second = [&[0x08, 2, 0x12, 32][..], &[0xb2; 32], &[0x18, 9]].concat();
-    row.name_keys.push(NameKeyRow::decode(&second[..]).unwrap());
-    let secrets = NameSecrets::new(&row.name_keys).unwrap();
+    row.path_keys.push(PathKeyRow::decode(&second[..]).unwrap());
+    let secrets = PathSecrets::new(&row.path_keys).unwrap();
     let (newest, old) = secrets.of(NamespaceId([1; 16]), MountId([2; 16]));
-    assert_eq!((newest.id, old.unwrap().id, format_for(&row.name_keys)), (2, 1, 1));
-    row.name_keys[0].id = 255;
-    assert_eq!(format_for(&row.name_keys), 2, "it would take the old secret for the new");
+    assert_eq!((newest.id, old.unwrap().id, format_for(&row.path_keys)), (2, 1, 1));
+    row.path_keys[0].id = 255;
+    assert_eq!(format_for(&row.path_keys), 2, "an older version would use the old secret");
 }
 
 #[test]
-fn the_layout_of_a_mounts_secret_is_as_drawn() {
+fn the_encoding_of_a_mount_secret_is_stable() {
     let scope = NameScope::Mount(NamespaceId([1; 16]), MountId([2; 16])).encode();
-    let key = NameKeyRow { id: 2, secret: Vec::new(), installed_ms: 0, scope, settled: true };
+    let key = PathKeyRow { id: 2, secret: Vec::new(), installed_ms: 0, scope, settled: true };
     let drawn = [&[0x08, 2, 0x22, 32][..], &[1; 16], &[2; 16], &[0x28, 1]].concat();
     assert_eq!(key.encode_to_vec(), drawn);
     assert_eq!(format_for(&[key]), 2);

@@ -15,7 +15,7 @@ fn names(count: usize, letters: usize) -> Arc<Listing> {
 
 #[test]
 fn paging_beyond_the_bound_reads_the_directory_once_per_window() {
-    // Three times the bound, in an order that is not the sorted one.
+    // Three times the size limit of one directory, in unsorted order.
     let count = 3 * DIRECTORY_BYTES_MAX / 1000;
     let name = |at: usize| format!("{at:06}{}", "n".repeat(1000 - NAME_OVERHEAD_BYTES - 6));
     let stored = || (0..count).map(|at| Ok::<_, ()>(name(at * 7919 % count)));
@@ -40,13 +40,13 @@ fn paging_beyond_the_bound_reads_the_directory_once_per_window() {
 }
 
 #[test]
-fn the_cache_answers_for_one_revision() {
+fn the_cache_serves_only_the_exact_revision() {
     let mut cache = ListingCache::default();
     cache.put(&directory(1), 5, names(2, 1));
     assert_eq!(cache.get(&directory(1), 5).unwrap().names.len(), 2);
     assert!(cache.get(&directory(1), 4).is_none());
     assert!(cache.get(&directory(2), 5).is_none());
-    // An old view lists after a new one.
+    // A listing from an older view must not replace the newer one.
     cache.put(&directory(1), 4, names(9, 1));
     assert_eq!(cache.get(&directory(1), 5).unwrap().names.len(), 2);
     cache.put(&directory(1), 6, names(3, 1));
@@ -56,9 +56,9 @@ fn the_cache_answers_for_one_revision() {
 }
 
 #[test]
-fn the_cache_is_bounded_and_keeps_what_is_used() {
+fn the_cache_evicts_the_least_recently_used_listing() {
     let mut cache = ListingCache::default();
-    // Each takes a fifth of the room.
+    // Each listing takes a fifth of the cache.
     let names = names(LISTING_BYTES_MAX / 5 / 1000, 1000 - NAME_OVERHEAD_BYTES);
     for number in 0..20 {
         cache.put(&directory(number), 1, Arc::clone(&names));
@@ -96,7 +96,7 @@ proptest! {
         prop_assert_eq!(streamed.names.iter().collect::<Vec<_>>(), expected.clone());
         prop_assert_eq!(streamed.more, rest.len() > limit);
 
-        // Some names first, as own writes, the others in order.
+        // Add some names out of order, like a transaction's own writes, and then the rest in order.
         let (first, _) = shuffled.split_at(own.min(shuffled.len()));
         let mut merged = Selection::new(after, limit);
         first.iter().for_each(|name| merged.push(name));

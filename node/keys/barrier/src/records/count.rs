@@ -1,9 +1,9 @@
-//! The record of reserved messages.
+//! The stored message count of a data key.
 
 /// ```text
-/// protobuf, sealed under a key derived from the root key; one row for each data key's term:
+/// protobuf, encrypted with a key derived from the root key; one row per data key:
 ///   1 format    uint32, 1
-///   2 reserved  uint64, messages that nodes may have sealed under the key; never goes down
+///   2 reserved  uint64, an upper bound on the messages that the key has encrypted; never decreases
 /// ```
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct CountRow {

@@ -1,13 +1,14 @@
-//! The keyring's record, as it is before sealing: every field is a secret or next to one.
+//! The plaintext format of the keyring. It contains secrets, so the types have no `Debug` and are
+//! wiped on drop.
 
 use zeroize::Zeroize;
 
 /// ```text
-/// protobuf, sealed under a key derived from the root key:
-///   1 format       uint32, 1; 2 while a secret of names has a scope, or their ids do not ascend
-///   2 data_keys    repeated DataKeyRow, ascending by term; the last one seals
-///   3 name_keys    repeated NameKeyRow, the oldest first
-///   4 hash_secret  32 bytes; the keys of all keyed hashes derive from it
+/// protobuf, encrypted with a key derived from the root key:
+///   1 format            uint32, 1; 2 if a path secret has a scope, or their IDs do not ascend
+///   2 data_keys         repeated DataKeyRow, ascending by term; the last one is active
+///   3 path_keys         repeated PathKeyRow, oldest first
+///   4 hash_secret       32 bytes, from which the keys of all keyed hashes are derived
 ///   5 former_root_keys  repeated 32 bytes, newest first
 /// ```
 #[derive(prost::Message)]
@@ -18,7 +19,7 @@ pub(crate) struct KeyringRow {
     #[prost(message, repeated, tag = "2")]
     pub(crate) data_keys: Vec<DataKeyRow>,
     #[prost(message, repeated, tag = "3")]
-    pub(crate) name_keys: Vec<NameKeyRow>,
+    pub(crate) path_keys: Vec<PathKeyRow>,
     #[prost(bytes = "vec", tag = "4")]
     pub(crate) hash_secret: Vec<u8>,
     #[prost(bytes = "vec", repeated, tag = "5")]
@@ -28,8 +29,8 @@ pub(crate) struct KeyringRow {
 /// ```text
 ///   1 term          uint32, from 1
 ///   2 key           32 bytes, AES-256-GCM
-///   3 installed_ms  uint64, the cluster's stamped time when the key was made
-///   4 epoch         uint64, the cluster's epoch then; it seals in no later one
+///   3 installed_ms  uint64, the cluster time at which the key was generated
+///   4 epoch         uint64, the cluster's epoch at that time; in later epochs the key only decrypts
 /// ```
 #[derive(prost::Message)]
 #[prost(skip_debug)]
@@ -46,14 +47,14 @@ pub(crate) struct DataKeyRow {
 
 /// ```text
 ///   1 id            uint32, 1..=255
-///   2 secret        32 bytes; the keys of the names of all mounts in its scope derive from it
-///   3 installed_ms  uint64, the cluster's stamped time when it was made; 0 for the first
-///   4 scope         nothing: the cluster; a namespace's id; or that and a mount's id
-///   5 settled       bool, all rows in its scope have moved to it; a lone secret need not say so
+///   2 secret        32 bytes, from which the path keys of all mounts in the scope are derived
+///   3 installed_ms  uint64, the cluster time at which it was generated; 0 for the first secret
+///   4 scope         empty for the cluster; a namespace ID; or a namespace ID and a mount ID
+///   5 settled       bool, all rows in the scope use this secret; implied if it is the only secret
 /// ```
 #[derive(prost::Message)]
 #[prost(skip_debug)]
-pub(crate) struct NameKeyRow {
+pub(crate) struct PathKeyRow {
     #[prost(uint32, tag = "1")]
     pub(crate) id: u32,
     #[prost(bytes = "vec", tag = "2")]
@@ -79,7 +80,7 @@ impl Drop for DataKeyRow {
     }
 }
 
-impl Drop for NameKeyRow {
+impl Drop for PathKeyRow {
     fn drop(&mut self) {
         self.secret.zeroize();
     }

@@ -1,7 +1,7 @@
-//! The seal record: how to get at the root key.
+//! The stored seal record: the root key, wrapped once for each seal.
 
 /// ```text
-/// protobuf, in clear:
+/// protobuf, not encrypted:
 ///   1 format           uint32, 1
 ///   2 cluster_id       16 bytes
 ///   3 cluster_name     string
@@ -23,8 +23,8 @@ pub(crate) struct SealRow {
 ///   1 kind              string
 ///   2 shares            uint32, 1..=255
 ///   3 threshold         uint32, 1..=255
-///   4 wrapped_root_key  sealed record of 65 bytes, see `aead`; `conclave-seal` defines the layout
-///                       for seals with a key service
+///   4 wrapped_root_key  AES-GCM record of 65 bytes; `conclave-seal` defines the layout for seals
+///                       with a key service
 /// ```
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct RecipientRow {

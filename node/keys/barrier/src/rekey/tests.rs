@@ -2,25 +2,25 @@ use bytes::Bytes;
 
 use super::*;
 use crate::CommitOutcome;
-use crate::hand_over::{KEPT_MS, LINKS_MAX};
+use crate::handover::{LINKS_MAX, RETENTION_MS};
 use crate::ledger::Ledger as _;
 use crate::seal_record::{SealKey, make_recipient, unwrap_root_key};
 use crate::testing::{
     CLUSTER_ID, Cluster, block_on, golden, key32, opened, path, ports, static_recipient,
 };
 
-/// The seal key that a cluster begins with.
+/// The byte that fills the cluster's initial seal key.
 const FIRST: u8 = 7;
 
-/// A cluster that holds the row `old`, and a second node of it.
-fn begun() -> (Cluster, Arc<Barrier>) {
+/// A cluster with the row `old`, and a second unsealed node.
+fn two_nodes() -> (Cluster, Arc<Barrier>) {
     let cluster = Cluster::new();
     write(&cluster.barrier, "old");
     let follower = Arc::new(opened(&cluster.ledger, &cluster.barrier, 77));
     (cluster, follower)
 }
 
-/// A root key under the seal key of this byte.
+/// A new root key, wrapped with the static seal key that is filled with `byte`.
 fn new_root(cluster: &Cluster, byte: u8) -> NewRoot {
     let rng = ports(1000 + u64::from(byte)).rng;
     let key = RootKey::make(&*rng);
@@ -48,11 +48,11 @@ fn read(node: &Arc<Barrier>, name: &str) {
 }
 
 fn must_seal(node: &Barrier) -> bool {
-    matches!(node.follow(&*node.ledger.view()), Err(BarrierError::WrongKey))
+    matches!(node.refresh_keys(&*node.ledger.view()), Err(BarrierError::WrongKey))
 }
 
-/// The seal keys by which a node that starts now comes to read and write.
-fn opening(cluster: &Cluster) -> Vec<u8> {
+/// The seal keys with which a restarted node can unseal, read and write.
+fn working_seal_keys(cluster: &Cluster) -> Vec<u8> {
     let record = record(&*cluster.ledger.view()).unwrap();
     let opens = |byte: &u8| {
         let Ok(key) = unwrap_root_key(&record, 0, &SealKey::new(key32(*byte))) else {
@@ -67,47 +67,47 @@ fn opening(cluster: &Cluster) -> Vec<u8> {
 }
 
 #[test]
-fn one_entry_ends_the_old_root_key_and_its_data_key() {
-    let (cluster, follower) = begun();
+fn one_entry_replaces_the_root_key_and_the_data_key() {
+    let (cluster, follower) = two_nodes();
     let (new, entries) = (new_root(&cluster, 21), cluster.ledger.log().len());
-    for _asked_again in 0..2 {
+    for _retry in 0..2 {
         assert_eq!(replace(&cluster, &new), Rekeyed::InForce);
         assert_eq!(cluster.ledger.log().len(), entries + 1);
     }
-    assert_eq!(opening(&cluster), [21]);
+    assert_eq!(working_seal_keys(&cluster), [21]);
     assert_eq!((follower.term(), cluster.barrier.term()), (1, 2));
     let by_old = Barrier::open(cluster.ledger.port(), ports(5), follower.root_key());
     assert!(matches!(by_old, Err(BarrierError::WrongKey)));
 }
 
 #[test]
-fn a_crash_at_each_step_leaves_one_key_that_opens() {
-    let (cluster, follower) = begun();
+fn a_crash_at_any_step_leaves_exactly_one_working_seal_key() {
+    let (cluster, follower) = two_nodes();
     let new = new_root(&cluster, 21);
     for error in [LedgerError::NotLeader, LedgerError::OutcomeUnknown] {
         cluster.ledger.fail_next(error);
         assert!(block_on(cluster.barrier.replace_root_key(&new)).is_err());
-        assert_eq!(opening(&cluster), [FIRST]);
+        assert_eq!(working_seal_keys(&cluster), [FIRST]);
         write(&cluster.barrier, "it goes on");
     }
-    cluster.ledger.lose_next_answer();
-    assert_eq!(replace(&cluster, &new), Rekeyed::InForce, "it is looked up");
-    assert_eq!(opening(&cluster), [21]);
+    cluster.ledger.lose_next_response();
+    assert_eq!(replace(&cluster, &new), Rekeyed::InForce, "the outcome is read back");
+    assert_eq!(working_seal_keys(&cluster), [21]);
 
-    // Another node leads from here on.
+    // The follower becomes the leader, and deletes the handover record.
     write(&follower, "new");
-    cluster.ledger.pass(KEPT_MS);
+    cluster.ledger.advance_time(RETENTION_MS);
     cluster.ledger.fail_next(LedgerError::OutcomeUnknown);
     assert!(block_on(follower.maintain()).is_err());
-    assert_eq!(opening(&cluster), [21]);
+    assert_eq!(working_seal_keys(&cluster), [21]);
     block_on(follower.maintain()).unwrap();
-    assert!(!cluster.ledger.keys().contains(&places::hand_over()));
-    assert_eq!(opening(&cluster), [21]);
+    assert!(!cluster.ledger.keys().contains(&system_rows::handover()));
+    assert_eq!(working_seal_keys(&cluster), [21]);
 }
 
 #[test]
-fn requests_that_began_before_come_to_their_end() {
-    let (cluster, _) = begun();
+fn transactions_on_older_views_survive_a_rekey() {
+    let (cluster, _) = two_nodes();
     let view = cluster.ledger.view();
     rekey(&cluster, 21);
     rekey(&cluster, 22);
@@ -120,36 +120,36 @@ fn requests_that_began_before_come_to_their_end() {
 }
 
 #[test]
-fn a_node_follows_while_the_hand_over_stands_and_not_later() {
-    let (cluster, early) = begun();
+fn a_node_gets_the_new_root_key_only_until_the_handover_expires() {
+    let (cluster, early) = two_nodes();
     let late = opened(&cluster.ledger, &early, 78);
     rekey(&cluster, 21);
     write(&cluster.barrier, "new");
-    cluster.ledger.pass(KEPT_MS / 2);
+    cluster.ledger.advance_time(RETENTION_MS / 2);
     block_on(cluster.barrier.maintain()).unwrap();
     read(&early, "new");
     assert_eq!(early.root_key().danger_expose(), cluster.barrier.root_key().danger_expose());
-    cluster.ledger.pass(KEPT_MS / 2);
+    cluster.ledger.advance_time(RETENTION_MS / 2);
     block_on(cluster.barrier.maintain()).unwrap();
     assert!(must_seal(&late) && !must_seal(&early));
 }
 
 #[test]
-fn a_kept_key_opens_while_the_hand_over_stands_and_not_later() {
-    let (cluster, halted) = begun();
+fn a_retained_root_key_unseals_only_until_the_handover_expires() {
+    let (cluster, halted) = two_nodes();
     let reopen = || Barrier::reopen(cluster.ledger.port(), ports(5), halted.root_key());
     read(&Arc::new(reopen().unwrap()), "old");
     rekey(&cluster, 21);
     write(&cluster.barrier, "new");
     read(&Arc::new(reopen().unwrap()), "new");
-    cluster.ledger.pass(KEPT_MS);
+    cluster.ledger.advance_time(RETENTION_MS);
     block_on(cluster.barrier.maintain()).unwrap();
     assert!(matches!(reopen(), Err(BarrierError::WrongKey)));
 }
 
 #[test]
-fn a_node_may_miss_so_many_rotations_in_a_row() {
-    let (cluster, late) = begun();
+fn the_handover_covers_a_bounded_number_of_rotations() {
+    let (cluster, late) = two_nodes();
     rekey(&cluster, 21);
     let in_time = Arc::new(opened(&cluster.ledger, &cluster.barrier, 78));
     (22..).take(LINKS_MAX).for_each(|byte| rekey(&cluster, byte));
@@ -158,17 +158,17 @@ fn a_node_may_miss_so_many_rotations_in_a_row() {
 }
 
 #[test]
-fn of_two_rivals_one_wins() {
-    let (cluster, follower) = begun();
+fn only_one_of_two_concurrent_rekeys_succeeds() {
+    let (cluster, follower) = two_nodes();
     let (first, second) = (new_root(&cluster, 21), new_root(&cluster, 22));
     cluster.ledger.before_commit(move |_| drop(block_on(follower.replace_root_key(&first))));
     assert_eq!(replace(&cluster, &second), Rekeyed::Overtaken);
-    assert_eq!(opening(&cluster), [21]);
+    assert_eq!(working_seal_keys(&cluster), [21]);
 }
 
 #[test]
-fn a_data_key_that_came_meanwhile_is_kept() {
-    let (cluster, follower) = begun();
+fn a_concurrently_added_data_key_is_kept() {
+    let (cluster, follower) = two_nodes();
     cluster.ledger.before_commit(move |_| {
         block_on(follower.rotate()).unwrap();
         write(&follower, "meanwhile");
@@ -179,35 +179,36 @@ fn a_data_key_that_came_meanwhile_is_kept() {
 }
 
 #[test]
-fn no_recipient_is_left_behind() {
-    let (cluster, _) = begun();
+fn a_rekey_that_omits_a_seal_is_refused() {
+    let (cluster, _) = two_nodes();
     let mut new = new_root(&cluster, 21);
     new.recipients[0].kind = "shamir".into();
     assert_eq!(replace(&cluster, &new), Rekeyed::Lacks("static".into()));
-    assert_eq!(opening(&cluster), [FIRST]);
+    assert_eq!(working_seal_keys(&cluster), [FIRST]);
 }
 
 #[test]
-fn a_restore_brings_a_former_root_key_back_and_nothing_else_does() {
+fn only_a_restore_reinstates_a_former_root_key() {
     for (rekeys, stays_open) in [(FORMER_KEYS_MAX, true), (FORMER_KEYS_MAX + 1, false)] {
-        let (cluster, _) = begun();
-        let (backup, keyring) = (cluster.ledger.backup(), cluster.ledger.value(&places::keyring()));
+        let (cluster, _) = two_nodes();
+        let (backup, keyring) =
+            (cluster.ledger.backup(), cluster.ledger.value(&system_rows::keyring()));
         (21..).take(rekeys).for_each(|byte| rekey(&cluster, byte));
         let node = opened(&cluster.ledger, &cluster.barrier, 78);
-        cluster.ledger.tamper(places::keyring(), keyring);
+        cluster.ledger.tamper(system_rows::keyring(), keyring);
         assert!(must_seal(&node));
         cluster.ledger.restore(&backup);
         assert_eq!(block_on(node.maintain()).is_ok(), stays_open);
-        assert_eq!(opening(&cluster), [FIRST]);
+        assert_eq!(working_seal_keys(&cluster), [FIRST]);
     }
 }
 
 #[test]
-fn golden_hand_over() {
+fn the_handover_matches_its_golden_vectors() {
     let cluster = Cluster::new();
     let node = opened(&cluster.ledger, &cluster.barrier, 1);
     let old = Root::new(RootKey::new(key32(0x11)), &Default::default(), &CLUSTER_ID).unwrap();
     let keys = (&old, &RootKey::new(key32(0x12)));
-    let row = node.hand_over_write(&*cluster.ledger.view(), keys, 1000).unwrap().value.unwrap();
+    let row = node.handover_write(&*cluster.ledger.view(), keys, 1000).unwrap().value.unwrap();
     golden("hand_over.txt", &[("old key", &[0x11; 32]), ("new key", &[0x12; 32]), ("row", &row)]);
 }

@@ -19,7 +19,7 @@ fn seal_key(byte: u8) -> SealKey {
 }
 
 #[test]
-fn the_layout_is_as_drawn() {
+fn the_format_matches_its_golden_vectors() {
     let record = record();
     golden(
         "seal_record.txt",
@@ -35,7 +35,7 @@ fn the_layout_is_as_drawn() {
 }
 
 #[test]
-fn each_recipient_opens_the_root_key_alone() {
+fn each_recipient_unwraps_the_root_key_independently() {
     let record = record();
     assert_eq!((record.cluster_id, record.revision), (CLUSTER_ID, 9));
     assert_eq!(record.cluster_name, "cluster");
@@ -49,7 +49,7 @@ fn each_recipient_opens_the_root_key_alone() {
 }
 
 #[test]
-fn an_edited_recipient_does_not_open() {
+fn a_modified_recipient_fails_to_unwrap() {
     let edits: [fn(&mut SealRecord); 6] = [
         |record| record.recipients[1].kind.push('x'),
         |record| record.recipients[1].shares = 4,

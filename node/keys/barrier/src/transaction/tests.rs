@@ -3,27 +3,16 @@ use std::collections::BTreeSet;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ledger::{Condition, Ledger, Row};
+use crate::ledger::{Child, Condition, Ledger, LedgerError, Row};
 use crate::listing::DIRECTORY_BYTES_MAX;
-use crate::testing::{MemoryLedger, block_on, initialised, opened, path, ports, static_recipient};
-use crate::{CommitOutcome, HashPurpose, RootKey, SealKey, seal_record, unwrap_root_key};
-
-struct Cluster {
-    ledger: Arc<MemoryLedger>,
-    barrier: Arc<Barrier>,
-}
-
-fn cluster() -> Cluster {
-    let ledger = MemoryLedger::new();
-    let barrier = Arc::new(initialised(&ledger));
-    Cluster { ledger, barrier }
-}
+use crate::testing::{
+    Cluster, MemoryLedger, block_on, initialised, opened, path, ports, static_recipient,
+};
+use crate::{
+    CommitOutcome, HashPurpose, RootKey, SealKey, seal_record, system_rows, unwrap_root_key,
+};
 
 impl Cluster {
-    fn begin(&self) -> Transaction {
-        self.barrier.transaction(self.ledger.view())
-    }
-
     fn put(&self, names: &[&str]) {
         let mut tx = self.begin();
         for name in names {
@@ -36,7 +25,7 @@ impl Cluster {
         self.begin().list(&path(directory), None, usize::MAX).unwrap().names
     }
 
-    /// The row's place in the ledger.
+    /// The encrypted path of a row.
     fn key(&self, name: &str) -> Key {
         self.begin().row_key(&path(name)).unwrap()
     }
@@ -47,7 +36,7 @@ fn damaged<T>(result: Result<T, BarrierError>) -> bool {
 }
 
 #[test]
-fn a_fresh_cluster_opens_with_its_seal_key_only() {
+fn a_new_cluster_unseals_only_with_its_seal_key() {
     let ledger = MemoryLedger::new();
     assert!(seal_record(&*ledger.view()).unwrap().is_none());
     let nobody = RootKey::new(crate::testing::key32(1));
@@ -90,17 +79,17 @@ fn a_second_initialisation_is_refused_also_in_a_race() {
         assert!(matches!(outcome, Err(BarrierError::AlreadyInitialized)));
     }
     let record = seal_record(&*ledger.view()).unwrap().unwrap();
-    assert_eq!(record.cluster_name, "test", "the winner's record stands");
+    assert_eq!(record.cluster_name, "test", "the winner's record remains");
 }
 
 #[test]
-fn values_come_back_with_their_revision() {
-    let cluster = cluster();
+fn reads_return_the_value_and_its_revision() {
+    let cluster = Cluster::new();
     cluster.put(&["a/b"]);
     let mut tx = cluster.begin();
     let plain = tx.get(&path("a/b")).unwrap().unwrap();
     assert_eq!((plain.value.as_ref(), plain.revision), (&b"a/b"[..], tx.view().revision()));
-    assert!(tx.get(&path("a")).unwrap().is_none(), "a/ is a directory, a is no row");
+    assert!(tx.get(&path("a")).unwrap().is_none(), "a/ is a directory, not a row");
     assert!(tx.get(&path("a/c")).unwrap().is_none());
     let elsewhere = Path { mount: MountId([4; 16]), ..path("a/b") };
     assert!(tx.get(&elsewhere).unwrap().is_none());
@@ -109,8 +98,8 @@ fn values_come_back_with_their_revision() {
 }
 
 #[test]
-fn own_writes_are_read_and_nobody_else_sees_them_before_the_commit() {
-    let cluster = cluster();
+fn buffered_writes_are_visible_only_to_their_transaction() {
+    let cluster = Cluster::new();
     cluster.put(&["old"]);
     let mut tx = cluster.begin();
     tx.put(&path("new"), Bytes::from_static(b"1")).unwrap();
@@ -120,17 +109,18 @@ fn own_writes_are_read_and_nobody_else_sees_them_before_the_commit() {
     assert_eq!((own.value.as_ref(), own.revision), (&b"2"[..], 0));
     assert!(tx.get(&path("old")).unwrap().is_none());
     assert!(cluster.begin().get(&path("new")).unwrap().is_none());
-    assert!(tx.rows.is_empty(), "own writes are no conditions");
+    assert!(tx.rows.is_empty(), "own writes add no conditions");
     assert!(!tx.is_empty());
     block_on(tx.commit(None)).unwrap();
     assert_eq!(cluster.list(""), ["new"]);
     assert_eq!(cluster.begin().get(&path("new")).unwrap().unwrap().value, "2");
 }
 
-/// Who has kept what a row says asks for no more, and relies on it as if the row were read.
+/// A caller with a cached value reads only the revision, which must guard the commit like a full
+/// read.
 #[test]
-fn a_revision_tells_every_change_and_is_a_condition() {
-    let cluster = cluster();
+fn revision_of_reflects_every_write_and_is_a_condition() {
+    let cluster = Cluster::new();
     cluster.put(&["there"]);
     for name in ["there", "absent"] {
         let mut tx = cluster.begin();
@@ -138,7 +128,7 @@ fn a_revision_tells_every_change_and_is_a_condition() {
         let row = tx.get(&path(name)).unwrap();
         assert_eq!(before, row.map_or(0, |row| row.revision));
         assert_eq!(tx.revision_of(&path(name)).unwrap(), before);
-        assert_eq!(tx.rows.len(), 1, "it is looked at once");
+        assert_eq!(tx.rows.len(), 1, "the row is read once");
         tx.put(&path("own"), Bytes::new()).unwrap();
         assert_eq!(tx.revision_of(&path("own")).unwrap(), 0);
         cluster.put(&[name]);
@@ -147,10 +137,10 @@ fn a_revision_tells_every_change_and_is_a_condition() {
     }
 }
 
-/// A revoked token's row is of the core: whoever knows it by heart must hear of that at once.
+/// Tokens are core rows, so a stale cache entry would accept a revoked token.
 #[test]
-fn rows_of_the_core_are_looked_for_after_any_was_written_and_are_conditions_all_the_same() {
-    let cluster = cluster();
+fn cached_core_revisions_are_conditions_and_core_writes_invalidate_them() {
+    let cluster = Cluster::new();
     let put = |path: &Path| {
         let mut tx = cluster.begin();
         tx.put(path, Bytes::new()).unwrap();
@@ -163,7 +153,7 @@ fn rows_of_the_core_are_looked_for_after_any_was_written_and_are_conditions_all_
         cluster.put(&["secret"]);
         let mut tx = cluster.begin();
         assert_eq!(tx.revision_of(row).unwrap(), before);
-        assert!(tx.rows.is_empty(), "it is known by heart");
+        assert!(tx.rows.is_empty(), "the revision is cached");
         tx.put(row, Bytes::new()).unwrap();
         assert_eq!(tx.revision_of(row).unwrap(), 0, "an own write");
         put(row);
@@ -173,16 +163,16 @@ fn rows_of_the_core_are_looked_for_after_any_was_written_and_are_conditions_all_
 }
 
 #[test]
-fn values_have_a_limit() {
-    let mut tx = cluster().begin();
+fn an_oversized_value_is_rejected() {
+    let mut tx = Cluster::new().begin();
     let refused = tx.put(&path("a"), vec![0; VALUE_BYTES_MAX + 1].into());
     assert!(matches!(refused, Err(BarrierError::TooLarge { bytes_max: VALUE_BYTES_MAX, .. })));
     tx.put(&path("a"), vec![0; VALUE_BYTES_MAX].into()).unwrap();
 }
 
 #[test]
-fn impossible_paths_are_refused_everywhere() {
-    let mut tx = cluster().begin();
+fn every_operation_refuses_invalid_paths() {
+    let mut tx = Cluster::new().begin();
     let segments = |names: &[&str]| Path {
         segments: names.iter().map(|name| (*name).to_owned()).collect(),
         ..path("")
@@ -200,8 +190,8 @@ fn impossible_paths_are_refused_everywhere() {
 }
 
 #[test]
-fn flat_rows_are_rows_of_their_own() {
-    let cluster = cluster();
+fn flat_rows_are_distinct_from_ordinary_rows() {
+    let cluster = Cluster::new();
     cluster.put(&["t/x"]);
     let flat = Path { flat: true, ..path("t/x") };
     let mut tx = cluster.begin();
@@ -215,7 +205,7 @@ fn flat_rows_are_rows_of_their_own() {
             .conditions
             .iter()
             .any(|condition| matches!(condition, Condition::Key { key, revision: 0 } if key.flat)),
-        "a flat row read is a condition as any other"
+        "reading a flat row adds a condition"
     );
     let mut tx = cluster.begin();
     assert_eq!(tx.get(&flat).unwrap().unwrap().value, "flat");
@@ -223,8 +213,8 @@ fn flat_rows_are_rows_of_their_own() {
 }
 
 #[test]
-fn listing_sorts_cuts_and_tells_directories() {
-    let cluster = cluster();
+fn a_listing_is_sorted_and_paginated_and_marks_directories() {
+    let cluster = Cluster::new();
     cluster.put(&["b", "a/x", "a/y", "c/d/e", "a", "B", "é"]);
     assert_eq!(cluster.list(""), ["B", "a", "a/", "b", "c/", "é"]);
     assert_eq!(cluster.list("a"), ["x", "y"]);
@@ -239,10 +229,10 @@ fn listing_sorts_cuts_and_tells_directories() {
     assert_eq!((names.names.len(), names.more), (0, true));
 }
 
-/// A walk in pieces meets every name once, whatever else comes and goes meanwhile.
+/// A paginated scan returns every name once, despite writes elsewhere between its pages.
 #[test]
-fn a_survey_in_pieces_meets_every_name_once() {
-    let cluster = cluster();
+fn a_paginated_scan_returns_every_name_once() {
+    let cluster = Cluster::new();
     let names: Vec<String> = (0..10).map(|number| format!("n{number}")).collect();
     let mut tx = cluster.begin();
     for name in &names {
@@ -251,28 +241,28 @@ fn a_survey_in_pieces_meets_every_name_once() {
     }
     block_on(tx.commit(None)).unwrap();
     for (directory, slash) in [(path("d"), "/"), (Path { flat: true, ..path("f") }, "")] {
-        let (mut met, mut mark) = (Vec::new(), None);
+        let (mut found, mut cursor) = (Vec::new(), None);
         loop {
-            let piece = cluster.begin().survey_piece(&directory, mark.as_ref(), 3).unwrap();
-            met.extend(piece.0);
-            cluster.put(&[&format!("other/{}", met.len())]);
-            mark = piece.1;
-            if mark.is_none() {
+            let page = cluster.begin().scan_page(&directory, cursor.as_ref(), 3).unwrap();
+            found.extend(page.0);
+            cluster.put(&[&format!("other/{}", found.len())]);
+            cursor = page.1;
+            if cursor.is_none() {
                 break;
             }
         }
-        met.sort_unstable();
+        found.sort_unstable();
         let expected: Vec<_> = names.iter().map(|name| [name, slash].concat()).collect();
-        assert_eq!(met, expected);
+        assert_eq!(found, expected);
     }
-    let (none, mark) = cluster.begin().survey_piece(&path("none"), None, 3).unwrap();
-    assert!(none.is_empty() && mark.is_none());
+    let (none, cursor) = cluster.begin().scan_page(&path("none"), None, 3).unwrap();
+    assert!(none.is_empty() && cursor.is_none());
 }
 
-/// With `exactly`, whatever comes or goes anywhere below loses the race.
+/// With `exactly`, a new row anywhere below the directory makes the commit fail.
 #[test]
 fn rows_are_counted_below_a_directory() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     cluster.put(&["a/b/c", "a/b/d", "a/e", "a/f/g/h", "b/i"]);
     let count = |at: &str| cluster.begin().count(&path(at), false).unwrap();
     assert_eq!(["a", "a/b", "a/e", "x"].map(count), [4, 2, 0, 0]);
@@ -288,10 +278,10 @@ fn rows_are_counted_below_a_directory() {
     }
 }
 
-/// Deleting the last row of a directory takes the directory away, in the transaction as after it.
+/// Deleting a directory's last row removes the directory, both within the transaction and after it.
 #[test]
-fn a_directory_goes_with_its_last_row() {
-    let cluster = cluster();
+fn a_directory_disappears_with_its_last_row() {
+    let cluster = Cluster::new();
     cluster.put(&["a/b/c", "a/b/d", "a/e/f"]);
     let mut tx = cluster.begin();
     tx.delete(&path("a/b/c")).unwrap();
@@ -308,7 +298,7 @@ fn a_directory_goes_with_its_last_row() {
 
 #[test]
 fn the_barriers_own_rows_are_not_listed() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     let core = Path { mount: MountId::CORE, ..path("") };
     let mut tx = cluster.begin();
     assert_eq!(tx.list(&core, None, 9).unwrap().names, Vec::<String>::new());
@@ -318,10 +308,10 @@ fn the_barriers_own_rows_are_not_listed() {
     assert!(seal_record(&*cluster.ledger.view()).unwrap().is_some(), "no name collides with it");
 }
 
-/// The cache is asked by revision: a view sees its own list, before and after a change.
+/// The listing cache is keyed by revision, so an old view never sees a newer listing.
 #[test]
 fn every_view_has_its_own_listing() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     cluster.put(&["a", "b"]);
     let old = cluster.ledger.view();
     assert_eq!(cluster.list(""), ["a", "b"]);
@@ -332,10 +322,10 @@ fn every_view_has_its_own_listing() {
     assert_eq!(cluster.list(""), ["a", "b", "c"]);
 }
 
-/// A directory above the cache's budget is streamed, and gives the same pages.
+/// A directory that exceeds the cache's size limit still yields correct pages.
 #[test]
 fn a_directory_beyond_the_cache_is_listed_through_windows() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     let long = "n".repeat(900);
     let count = DIRECTORY_BYTES_MAX / 900 + 50;
     let names: Vec<String> = (0..count).map(|at| format!("{at:06}{long}")).collect();
@@ -351,7 +341,7 @@ fn a_directory_beyond_the_cache_is_listed_through_windows() {
     let last = tx.list(&path(""), Some(&names[count - 2]), 3).unwrap();
     assert_eq!(last.names, [&*names[count - 1], "zzz"]);
     assert!(!last.more);
-    let segments = tx.spelled(&path(""), 1).unwrap();
+    let segments = tx.encrypt_path(&path(""), 1).unwrap();
     let revision = tx.view.directory_revision(&segments).unwrap();
     let window = cluster.barrier.listings.lock().unwrap().get(&segments, revision).unwrap();
     assert_eq!(window.following(None), &names[count - 1..]);
@@ -359,8 +349,8 @@ fn a_directory_beyond_the_cache_is_listed_through_windows() {
 }
 
 #[test]
-fn moved_swapped_and_edited_rows_do_not_open() {
-    let cluster = cluster();
+fn moved_swapped_and_truncated_rows_fail_decryption() {
+    let cluster = Cluster::new();
     cluster.put(&["a", "b", "d/a"]);
     let (a, b) = (cluster.key("a"), cluster.key("b"));
     let (value_a, value_b) = (cluster.ledger.value(&a), cluster.ledger.value(&b));
@@ -383,20 +373,20 @@ fn moved_swapped_and_edited_rows_do_not_open() {
 
 #[test]
 fn a_name_put_into_another_directory_fails_the_list() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     cluster.put(&["d/a"]);
     let row = cluster.key("d/a");
     let segments = row.segments.iter().enumerate().filter(|(depth, _)| *depth != 2);
     let segments = segments.map(|(_, segment)| segment.clone()).collect();
     cluster.ledger.tamper(Key { segments, flat: false }, cluster.ledger.value(&row));
-    // The store would keep the directory's revision; in this one, a write beside it does.
+    // Tampering did not update the directory's revision, so write another row in it.
     cluster.put(&["x"]);
     assert!(damaged(cluster.begin().list(&path(""), None, 9)));
 }
 
 #[test]
 fn a_follower_learns_a_rotation_from_the_view_it_reads() {
-    let cluster = cluster();
+    let cluster = Cluster::new();
     let follower = Arc::new(opened(&cluster.ledger, &cluster.barrier, 77));
     cluster.put(&["before"]);
     assert_eq!(block_on(cluster.barrier.rotate()).unwrap(), 2);
@@ -406,35 +396,35 @@ fn a_follower_learns_a_rotation_from_the_view_it_reads() {
     assert_eq!(tx.get(&path("after")).unwrap().unwrap().value, "after");
     assert_eq!(tx.get(&path("before")).unwrap().unwrap().value, "before");
     assert_eq!(follower.term(), 2);
-    // An older view does not take it back.
+    // Refreshing again leaves the term unchanged.
     let cluster_view = cluster.ledger.view();
-    follower.follow(&*cluster_view).unwrap();
+    follower.refresh_keys(&*cluster_view).unwrap();
     assert_eq!(follower.term(), 2);
 }
 
 #[test]
-fn a_keyring_that_does_not_open_is_a_wrong_key() {
-    let cluster = cluster();
-    let key = places::keyring();
+fn an_undecryptable_keyring_is_reported_as_a_wrong_key() {
+    let cluster = Cluster::new();
+    let key = system_rows::keyring();
     let mut value = cluster.ledger.value(&key).to_vec();
     *value.last_mut().unwrap() ^= 1;
     cluster.ledger.tamper(key, value.into());
-    let refused = cluster.barrier.follow(&*cluster.ledger.view());
+    let refused = cluster.barrier.refresh_keys(&*cluster.ledger.view());
     assert!(matches!(refused, Err(BarrierError::WrongKey)));
 }
 
 #[test]
-fn an_old_keyring_put_back_is_noticed() {
-    let cluster = cluster();
-    let old = cluster.ledger.value(&places::keyring());
+fn a_keyring_rollback_is_detected() {
+    let cluster = Cluster::new();
+    let old = cluster.ledger.value(&system_rows::keyring());
     block_on(cluster.barrier.rotate()).unwrap();
-    cluster.ledger.tamper(places::keyring(), old);
-    assert!(damaged(cluster.barrier.follow(&*cluster.ledger.view())));
+    cluster.ledger.tamper(system_rows::keyring(), old);
+    assert!(damaged(cluster.barrier.refresh_keys(&*cluster.ledger.view())));
 }
 
 #[test]
-fn a_record_of_a_lost_term_says_which() {
-    let cluster = cluster();
+fn the_error_names_a_missing_key_term() {
+    let cluster = Cluster::new();
     cluster.put(&["a"]);
     let key = cluster.key("a");
     let mut value = cluster.ledger.value(&key).to_vec();
@@ -444,10 +434,10 @@ fn a_record_of_a_lost_term_says_which() {
     assert!(error.to_string().contains("term 9"), "{error}");
 }
 
-/// Canaries as path, mount and value: none is in what goes below the line.
+/// No name or value that contains the canary may appear in a batch sent to the ledger.
 #[test]
-fn no_name_and_no_value_crosses_the_line_in_clear() {
-    let cluster = cluster();
+fn no_plaintext_name_or_value_reaches_the_ledger() {
+    let cluster = Cluster::new();
     cluster.put(&["canary-directory/canary-row"]);
     let mut tx = cluster.begin();
     tx.list(&path("canary-directory"), None, 9).unwrap();
@@ -461,16 +451,16 @@ fn no_name_and_no_value_crosses_the_line_in_clear() {
     assert!(cluster.ledger.keys().len() > 3);
 }
 
-/// Equal values and equal rewrites never look alike, and nonces never repeat under a term.
+/// Rewriting equal values never repeats a nonce under one data key.
 #[test]
-fn equal_values_are_sealed_differently() {
-    let cluster = cluster();
+fn equal_values_are_encrypted_with_distinct_nonces() {
+    let cluster = Cluster::new();
     for _ in 0..200 {
         cluster.put(&["a", "b"]);
     }
     let mut nonces = BTreeSet::new();
     for write in cluster.ledger.log().iter().flat_map(|batch| &batch.writes) {
-        let Some(value) = write.value.as_ref().filter(|_| write.key != places::seal()) else {
+        let Some(value) = write.value.as_ref().filter(|_| write.key != system_rows::seal()) else {
             continue;
         };
         assert!(nonces.insert(value.slice(..17)), "a nonce repeats");
@@ -478,7 +468,7 @@ fn equal_values_are_sealed_differently() {
     assert!(nonces.len() > 400);
 }
 
-/// What a proptest does to a transaction, on a few colliding names.
+/// A transaction operation. The generator uses few names, so that they collide.
 #[derive(Debug, Clone)]
 enum Step {
     Put(String),
@@ -499,7 +489,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A directory's names, from all rows' names.
+/// The expected listing of `directory`, computed from the paths of all rows.
 fn model_list(rows: &BTreeSet<String>, directory: &str) -> Vec<String> {
     let prefix = if directory.is_empty() { String::new() } else { format!("{directory}/") };
     let below = rows.iter().filter_map(|row| row.strip_prefix(&prefix));
@@ -513,7 +503,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
     fn a_transaction_reads_as_a_plain_map(steps in prop::collection::vec(step(), 1..40)) {
-        let cluster = cluster();
+        let cluster = Cluster::new();
         let mut rows = BTreeSet::new();
         let mut tx = cluster.begin();
         for step in steps {
@@ -547,7 +537,7 @@ proptest! {
     }
 }
 
-/// A view that fails, for the paths that a good ledger never takes.
+/// A view whose reads fail with `ViewExpired`.
 struct BrokenView;
 
 impl LedgerView for BrokenView {
@@ -560,10 +550,10 @@ impl LedgerView for BrokenView {
     fn epoch(&self) -> u64 {
         1
     }
-    fn get(&self, _: &Key) -> Result<Option<Row>, crate::ledger::LedgerError> {
-        Err(crate::ledger::LedgerError::ViewExpired)
+    fn get(&self, _: &Key) -> Result<Option<Row>, LedgerError> {
+        Err(LedgerError::ViewExpired)
     }
-    fn directory_revision(&self, _: &[Bytes]) -> Result<u64, crate::ledger::LedgerError> {
+    fn directory_revision(&self, _: &[Bytes]) -> Result<u64, LedgerError> {
         Ok(1)
     }
     fn flat_names(
@@ -571,27 +561,26 @@ impl LedgerView for BrokenView {
         _: &[Bytes],
         _: Option<&Bytes>,
         _: usize,
-    ) -> Result<Vec<Bytes>, crate::ledger::LedgerError> {
-        Err(crate::ledger::LedgerError::ViewExpired)
+    ) -> Result<Vec<Bytes>, LedgerError> {
+        Err(LedgerError::ViewExpired)
     }
     fn children(
         &self,
         _: &[Bytes],
         _: Option<&Child>,
         _: usize,
-    ) -> Result<Vec<Child>, crate::ledger::LedgerError> {
-        Err(crate::ledger::LedgerError::ViewExpired)
+    ) -> Result<Vec<Child>, LedgerError> {
+        Err(LedgerError::ViewExpired)
     }
 }
 
 #[test]
-fn an_expired_view_is_told() {
-    let cluster = cluster();
+fn an_expired_view_is_reported() {
+    let cluster = Cluster::new();
     let mut tx = cluster.barrier.transaction(Arc::new(BrokenView));
-    let expired = |result: BarrierError| {
-        matches!(result, BarrierError::Ledger(crate::ledger::LedgerError::ViewExpired))
-    };
+    let expired =
+        |result: BarrierError| matches!(result, BarrierError::Ledger(LedgerError::ViewExpired));
     assert!(expired(tx.get(&path("a")).unwrap_err()));
     assert!(expired(tx.list(&path(""), None, 9).unwrap_err()));
-    assert!(expired(cluster.barrier.follow(&BrokenView).unwrap_err()));
+    assert!(expired(cluster.barrier.refresh_keys(&BrokenView).unwrap_err()));
 }

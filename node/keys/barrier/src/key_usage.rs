@@ -1,11 +1,12 @@
-//! Message counts: no data key seals more than its share.
+//! Limits the number of messages that each data key encrypts, and rotates data keys.
 //!
-//! GCM with random nonces allows 2³² messages a key (SP 800-38D §8.3). Counting each through the log
-//! would cost an entry each, so a node reserves messages in blocks: one entry raises the term's
-//! count row by a block, and whoever's entry was applied owns that block. What a crash leaves of a
-//! block is never used again, so the row counts at least what was sealed, whoever led and however
-//! often it fell. A key whose next block would pass the limit is replaced first. A new epoch may have
-//! put an older count back (a restore does), so a key made in an earlier one is replaced as well.
+//! GCM with random nonces allows 2³² messages per key (SP 800-38D §8.3). Logging every message
+//! would be too slow, so a node reserves a block of messages with one log entry, which raises the
+//! key's count row. The unused part of a block is lost in a crash. The count is therefore an upper
+//! bound on the key's use, whichever nodes led or crashed.
+//!
+//! A key is rotated before its next block would exceed the limit. It is also rotated in a new
+//! epoch, because a restore may have brought back an older count.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -16,23 +17,24 @@ use crate::barrier::Barrier;
 use crate::error::{BarrierError, damaged};
 use crate::keyring::{self, Keyring};
 use crate::ledger::{Batch, Committed, Condition, Key, LedgerError, LedgerView, Write};
-use crate::places;
 use crate::records::count::CountRow;
-use crate::root::{OpenKeyring, Root};
+use crate::root::{DecryptedKeyring, Root};
+use crate::system_rows;
 
-/// Half of what SP 800-38D allows, so that a rotation is never a matter of hours.
+/// Half of the limit in SP 800-38D, so that a rotation is never urgent.
 const MESSAGES_PER_KEY_MAX: u64 = 1 << 31;
-/// One entry for about a million messages, and at most that many lost by a crash.
+/// One log entry reserves about a million messages, and a crash wastes at most one block.
 const BLOCK_MESSAGES: u64 = 1 << 20;
-/// How often a reservation or a change of the keyring that lost a race is planned again.
+/// How many times a reservation or a keyring update is attempted if its commit conflicts.
 pub(crate) const ATTEMPTS_MAX: usize = 8;
 
-/// How many messages a data key seals, and how many a node reserves at a time.
+/// How many messages a data key may encrypt, and how many a node reserves at a time.
 #[derive(Debug, Clone, Copy)]
 pub struct MessageLimits {
-    /// A key is replaced before it would seal more.
+    /// A key is rotated before it would encrypt more than this.
     pub messages_per_key_max: u64,
-    /// What one entry reserves. At most the limit, and at least what one transaction writes.
+    /// How many messages one log entry reserves. A larger transaction reserves as many as it needs.
+    /// Must not exceed `messages_per_key_max`.
     pub block_messages: u64,
 }
 
@@ -42,27 +44,27 @@ impl Default for MessageLimits {
     }
 }
 
-/// The data key that seals.
+/// The status of the active data key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyStatus {
-    /// Its term.
+    /// The key's term.
     pub term: u32,
-    /// The cluster's time when it was made.
+    /// The cluster time at which the key was generated.
     pub installed_ms: u64,
-    /// At least as many as it has sealed: what was reserved under it, but for what this node still
-    /// has left of that.
+    /// An upper bound on the messages that it has encrypted: all reservations, minus this node's
+    /// unused part.
     pub messages: u64,
 }
 
-/// What this node may still seal under one term.
+/// The reserved messages that this node has not used yet, all for one data key.
 #[derive(Default)]
 pub(crate) struct Reservation {
     key: KeyId,
     messages: u64,
 }
 
-/// The epoch a data key was made in, then its term: which key is the newer one. After a restore a
-/// term can come again, with another key.
+/// Identifies and orders data keys: the epoch in which the key was generated, then its term. The
+/// term alone is ambiguous, because it can recur with another key after a restore.
 type KeyId = (u64, u32);
 
 impl Reservation {
@@ -74,8 +76,8 @@ impl Reservation {
         enough
     }
 
-    /// A reservation for a newer key replaces the old one: nobody seals under an old key. One for
-    /// an older key comes late, after another task's rotation, and is left unused.
+    /// Adds reserved messages. Only the newest key encrypts, so a block for a newer key replaces
+    /// the reservation. A block for an older key lost a race with a rotation, and is discarded.
     fn add(&mut self, key: KeyId, messages: u64) {
         if key < self.key {
             return;
@@ -90,10 +92,10 @@ impl Reservation {
 }
 
 impl Barrier {
-    /// Adds a new data key term and makes it the one that seals. One log entry.
+    /// Generates a new active data key in one log entry, and returns its term.
     ///
     /// # Errors
-    /// `Ledger`, with `Busy` where others rotate all the time; `WrongKey`, `Damaged`.
+    /// `Ledger`, with `Busy` if every attempt conflicts; `WrongKey`, `Damaged`.
     pub async fn rotate(&self) -> Result<u32, BarrierError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.ledger.view();
@@ -104,15 +106,15 @@ impl Barrier {
         Err(LedgerError::Busy.into())
     }
 
-    /// Reserves message counts, and rotates where a key nears its limit or is of an earlier epoch;
-    /// called by the leader's background task and before a reservation runs out. Ends the hand-over of
-    /// a root key, too.
+    /// The leader's periodic key maintenance. It reserves messages before a write has to wait for
+    /// them, rotates a data key that is near its limit or from an earlier epoch, and deletes an
+    /// expired root key handover.
     ///
     /// # Errors
     /// As [`Self::rotate`].
     pub async fn maintain(&self) -> Result<(), BarrierError> {
-        self.follow(&*self.ledger.view())?;
-        self.end_hand_over().await?;
+        self.refresh_keys(&*self.ledger.view())?;
+        self.expire_handover().await?;
         let keyring = self.keyring();
         let reserved = self.reservation().remaining(key_id(&keyring));
         if !keyring.is_outdated() && reserved >= self.limits.block_messages / 2 {
@@ -122,12 +124,12 @@ impl Barrier {
         self.reserve_once(1).await
     }
 
-    /// The data key that seals as of this view.
+    /// The status of the data key that is active in `view`.
     ///
     /// # Errors
     /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
     pub fn key_status(&self, view: &dyn LedgerView) -> Result<KeyStatus, BarrierError> {
-        let OpenKeyring { record, root, .. } = self.open_keyring(view)?;
+        let DecryptedKeyring { record, root, .. } = self.decrypt_keyring(view)?;
         let newest = record.data_keys.iter().max_by_key(|key| key.term);
         let newest = newest.ok_or_else(|| damaged("the keyring has no data key"))?;
         let (reserved, _) = self.read_count(view, &root, newest.term)?;
@@ -136,8 +138,8 @@ impl Barrier {
         Ok(KeyStatus { term: newest.term, installed_ms: newest.installed_ms, messages })
     }
 
-    /// Takes `messages` off this node's reservation and gives the keyring whose term they are for.
-    /// Reserves first where too few are left, as an entry of its own.
+    /// Deducts `messages` from this node's reservation, and returns the keyring whose active key
+    /// they belong to. If too few are left, it first reserves more in a separate log entry.
     pub(crate) async fn take_messages(&self, messages: u64) -> Result<Arc<Keyring>, BarrierError> {
         for _ in 0..=ATTEMPTS_MAX {
             let keyring = self.keyring();
@@ -149,12 +151,12 @@ impl Barrier {
         Err(LedgerError::Busy.into())
     }
 
-    /// One attempt to own a block of at least `messages` more. A lost race is no error: the caller
-    /// looks again whether it still lacks any.
+    /// Makes one attempt to reserve at least `messages`, rotating the key if necessary. A conflict
+    /// is not an error: the caller checks its reservation again.
     async fn reserve_once(&self, messages: u64) -> Result<(), BarrierError> {
         let view = self.ledger.view();
-        self.follow(&*view)?;
-        let (keyring, root) = self.in_force();
+        self.refresh_keys(&*view)?;
+        let (keyring, root) = self.current_keys();
         if keyring.is_outdated() {
             return self.rotate_once(view).await.map(drop);
         }
@@ -164,12 +166,12 @@ impl Barrier {
             return self.rotate_once(view).await.map(drop);
         }
         drop(view);
-        let key = places::count(keyring.term);
+        let key = system_rows::count(keyring.term);
         let batch = Batch {
             conditions: vec![
                 Condition::Key { key: key.clone(), revision },
-                // A term that was replaced meanwhile seals nothing more.
-                Condition::Key { key: places::keyring(), revision: keyring.revision },
+                // Reserve nothing for a key that was rotated meanwhile.
+                Condition::Key { key: system_rows::keyring(), revision: keyring.revision },
             ],
             writes: vec![self.count_write(&root, keyring.term, reserved + block)],
             ..Batch::default()
@@ -180,18 +182,19 @@ impl Barrier {
         Ok(())
     }
 
-    /// One attempt to add a term, with a first block of it for this node. None where the race was
-    /// lost.
+    /// Makes one attempt to add a data key and reserve its first block for this node. Returns the
+    /// new term, or `None` after a conflict.
     async fn rotate_once(&self, view: Arc<dyn LedgerView>) -> Result<Option<u32>, BarrierError> {
-        let keyring = self.open_keyring(&*view)?;
+        let keyring = self.decrypt_keyring(&*view)?;
         self.add_term(view, keyring, Batch::default()).await
     }
 
-    /// The same for a keyring of this view that is open already, in one entry with `batch`.
+    /// Like [`Self::rotate_once`], for a keyring already decrypted from `view`. `batch` is
+    /// committed in the same log entry.
     pub(crate) async fn add_term(
         &self,
         view: Arc<dyn LedgerView>,
-        OpenKeyring { mut record, revision, root }: OpenKeyring,
+        DecryptedKeyring { mut record, revision, root }: DecryptedKeyring,
         mut batch: Batch,
     ) -> Result<Option<u32>, BarrierError> {
         let newest = record.data_keys.iter().map(|key| key.term).max().unwrap_or(0);
@@ -200,13 +203,13 @@ impl Barrier {
         record.data_keys.push(keyring::make_data_key(&self.ports, term, view.stamped_ms(), epoch));
         drop(view);
         batch.conditions.extend([
-            Condition::Key { key: places::keyring(), revision },
-            Condition::Key { key: places::count(term), revision: 0 },
+            Condition::Key { key: system_rows::keyring(), revision },
+            Condition::Key { key: system_rows::count(term), revision: 0 },
         ]);
         batch.writes.extend([
-            self.own_write(
+            self.system_write(
                 &root,
-                places::keyring(),
+                system_rows::keyring(),
                 RecordKind::Keyring,
                 &keyring::encode(&record),
             ),
@@ -217,26 +220,27 @@ impl Barrier {
             return Ok(None);
         }
         self.reservation().add((epoch, term), self.limits.block_messages);
-        // The entry is in force whether or not this node can read it now, and new shares hang on that
-        // answer. Whoever seals next follows first, and is told the error.
-        drop(self.follow(&*self.ledger.view()));
+        // The entry is committed, so report success even if the refresh fails: a rekey returns its
+        // new shares only on success. The next write refreshes the keys again and gets the error.
+        drop(self.refresh_keys(&*self.ledger.view()));
         Ok(Some(term))
     }
 
-    /// What is reserved under `term`, and the row's revision.
+    /// The number of messages reserved for `term`, and the revision of its count row.
     fn read_count(
         &self,
         view: &dyn LedgerView,
         root: &Root,
         term: u32,
     ) -> Result<(u64, u64), BarrierError> {
-        let key = places::count(term);
+        let key = system_rows::count(term);
         let Some(row) = view.get(&key)? else {
             return Ok((0, 0));
         };
         let wrong = || damaged("a message count; rotate the data key after restoring a backup");
-        let opened = root.keyring_key.open(&self.cluster_id, &key, RecordKind::Count, &row.value);
-        let record = CountRow::decode(opened.map_err(|_| wrong())?.as_slice());
+        let decrypted =
+            root.keyring_key.decrypt(&self.cluster_id, &key, RecordKind::Count, &row.value);
+        let record = CountRow::decode(decrypted.map_err(|_| wrong())?.as_slice());
         let record = record.map_err(|_| wrong())?;
         if record.format != FORMAT.into() {
             return Err(damaged("a message count has an unknown format; run a newer version"));
@@ -246,10 +250,15 @@ impl Barrier {
 
     pub(crate) fn count_write(&self, root: &Root, term: u32, reserved: u64) -> Write {
         let record = CountRow { format: FORMAT.into(), reserved };
-        self.own_write(root, places::count(term), RecordKind::Count, &record.encode_to_vec())
+        self.system_write(
+            root,
+            system_rows::count(term),
+            RecordKind::Count,
+            &record.encode_to_vec(),
+        )
     }
 
-    pub(crate) fn own_write(
+    pub(crate) fn system_write(
         &self,
         root: &Root,
         key: Key,
@@ -257,7 +266,7 @@ impl Barrier {
         plaintext: &[u8],
     ) -> Write {
         let nonce = self.make_nonce();
-        let value = root.keyring_key.seal(&self.cluster_id, &key, kind, nonce, plaintext);
+        let value = root.keyring_key.encrypt(&self.cluster_id, &key, kind, nonce, plaintext);
         Write { key, value: Some(value) }
     }
 
@@ -266,17 +275,17 @@ impl Barrier {
     }
 }
 
-/// Names the key that seals.
+/// The ID of the keyring's active data key.
 fn key_id(keyring: &Keyring) -> KeyId {
-    (keyring.made_in, keyring.term)
+    (keyring.key_epoch, keyring.term)
 }
 
-/// Whether the batch took effect; false where it lost a race.
+/// Whether the batch was applied; false if a condition failed.
 fn applied(committed: Committed) -> Result<bool, BarrierError> {
     match committed {
         Committed::Applied { .. } => Ok(true),
         Committed::ConditionFailed => Ok(false),
-        // Without a request id and a session the ledger has no reason for these.
+        // These outcomes require a request ID or a session, and the batch has neither.
         Committed::Replayed { .. }
         | Committed::RequestConflict
         | Committed::SessionUnknown
@@ -286,8 +295,8 @@ fn applied(committed: Committed) -> Result<bool, BarrierError> {
     }
 }
 
-/// A reservation whose outcome is unknown costs at most a block; the transaction that waited for it
-/// was not proposed, and its client may simply try again.
+/// Reports a reservation with an unknown outcome as `Unavailable`. At worst a block is wasted. The
+/// waiting transaction was never proposed, so its client can safely retry.
 fn nothing_proposed(error: BarrierError) -> BarrierError {
     match error {
         BarrierError::Ledger(LedgerError::OutcomeUnknown) => LedgerError::Unavailable.into(),

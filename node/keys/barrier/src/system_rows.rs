@@ -1,5 +1,5 @@
-//! The barrier's own rows, at places that are not encrypted, because they are read before any key
-//! is known.
+//! The paths of the barrier's own rows. They are not encrypted, because a node reads these rows
+//! before it has any key.
 //!
 //! ```text
 //! ROOT namespace 16 × 0 │ CORE mount 16 × 0 │ "\0barrier" │ "seal"
@@ -8,52 +8,56 @@
 //!                                                         │ "count" ‖ key term u32 BE
 //! ```
 //!
-//! A sealed name begins with its key id, which is never 0, so no name can come to stand here. A
-//! listing of the core's root leaves `"\0barrier"` out.
+//! An encrypted segment starts with a key ID, which is never 0, so no caller's path collides with
+//! these. Listings of the core mount omit `"\0barrier"`.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use crate::aead::{Place, RecordKind};
+use crate::aead::{RecordContext, RecordKind};
 use crate::ledger::Key;
 use crate::path::{MountId, NamespaceId};
 
 const DIRECTORY: &[u8] = b"\0barrier";
 const SEAL: &[u8] = b"seal";
 const KEYRING: &[u8] = b"keyring";
-const HAND_OVER: &[u8] = b"hand-over";
+const HANDOVER: &[u8] = b"hand-over";
 const COUNT: &[u8] = b"count";
 
-/// The row that tells how the root key is wrapped; readable without any key.
+/// The seal record, which holds the wrapped root key. Reading it needs no key.
 pub(crate) fn seal() -> Key {
     key(Bytes::from_static(SEAL))
 }
 
-/// The keyring, sealed under the root key.
+/// The keyring, encrypted with the root key.
 pub(crate) fn keyring() -> Key {
     key(Bytes::from_static(KEYRING))
 }
 
-/// New root keys under those before them, for a short while.
-pub(crate) fn hand_over() -> Key {
-    key(Bytes::from_static(HAND_OVER))
+/// The handover record: recent root keys, each encrypted with its predecessor.
+pub(crate) fn handover() -> Key {
+    key(Bytes::from_static(HANDOVER))
 }
 
-/// How many messages are reserved under the data key of `term`, sealed under the root key.
+/// The number of messages reserved for the data key of `term`, encrypted with the root key.
 pub(crate) fn count(term: u32) -> Key {
     key([COUNT, &term.to_be_bytes()].concat().into())
 }
 
-/// Whether a segment is none of the layers above.
-pub(crate) fn is_own(segment: &[u8]) -> bool {
+/// Whether a segment names the barrier's own directory rather than an encrypted name.
+pub(crate) fn is_system(segment: &[u8]) -> bool {
     segment.first() == Some(&0)
 }
 
-/// The place that a row of this file is bound to.
-pub(crate) fn bound<'a>(cluster_id: &'a [u8; 16], key: &'a Key, kind: RecordKind) -> Place<'a> {
+/// The context that binds the ciphertext of a system row to its path.
+pub(crate) fn context<'a>(
+    cluster_id: &'a [u8; 16],
+    key: &'a Key,
+    kind: RecordKind,
+) -> RecordContext<'a> {
     let (namespace, mount) = (NamespaceId::ROOT, MountId::CORE);
-    Place { cluster_id, namespace, mount, name: &key.segments[2..], kind }
+    RecordContext { cluster_id, namespace, mount, name: &key.segments[2..], kind }
 }
 
 fn key(name: Bytes) -> Key {

@@ -1,15 +1,15 @@
-//! Names: deterministic encryption of path segments.
+//! Deterministic encryption of path segments with AES-256-SIV, so that a row can be looked up by
+//! its encrypted path.
 //!
 //! ```text
-//! row's place:  namespace id 16 │ mount id 16 │ sealed segment │ sealed segment │ …
-//! sealed segment:  key id 1 (never 0) │ SIV tag 16 │ padded name 16, 32, 64, 128, … 1024
-//! padded name:  name in UTF-8 │ 0x80 │ 0x00 …
+//! encrypted path:  namespace id 16 │ mount id 16 │ segment │ segment │ …
+//! segment:         key id 1 (never 0) │ SIV tag 16 │ encrypted padded name
+//! padded name:     name in UTF-8 │ 0x80 │ 0x00 …     to 16, 32 or a multiple of 64, at most 1024
 //! ```
 //!
-//! Equal names give equal segments only in the same directory of the same mount. What shows is
-//! depth, the number of siblings, and a name's length up to its padding. A segment that begins with
-//! byte 0 is a fixed place of the barrier's own (see [`crate::places`]), which no name can take,
-//! because key ids begin at 1.
+//! Equal names encrypt to equal segments only in the same directory of the same mount. The
+//! ciphertext reveals a path's depth, its number of siblings and the padded length of each name.
+//! Key IDs start at 1, which reserves segments that start with byte 0 for the barrier's own rows.
 
 use aes_siv::KeyInit;
 use aes_siv::siv::Aes256Siv;
@@ -21,23 +21,23 @@ use crate::derive::derive_key;
 use crate::error::{BarrierError, damaged};
 use crate::path::{MountId, NamespaceId};
 
-/// The longest name: what fits into the largest padding with its end mark.
+/// The longest name: the largest padded size, minus the end mark.
 pub(crate) const NAME_BYTES_MAX: usize = PADDED_BYTES_MAX - 1;
 
 const PADDED_BYTES_MAX: usize = 1024;
 const END_MARK: u8 = 0x80;
 
-/// The key of one mount's names, of one generation.
-pub(crate) struct NameKey {
+/// The key that encrypts the path segments of one mount.
+pub(crate) struct PathKey {
     id: u8,
     key: SecretKey<64>,
-    /// Namespace and mount.
+    /// The namespace ID and the mount ID.
     root: [Bytes; 2],
 }
 
-impl NameKey {
-    /// `K = HKDF(name secret of this id, "conclave v1 names", namespace, mount)` (RFC 5869): MAC
-    /// key and encryption key of AES-256-SIV.
+impl PathKey {
+    /// `K = HKDF(path secret, "conclave v1 names", id · namespace · mount)` (RFC 5869). The 64
+    /// bytes are the MAC key and the encryption key of AES-256-SIV.
     pub(crate) fn derive<const N: usize>(
         secret: &SecretKey<N>,
         id: u8,
@@ -51,45 +51,46 @@ impl NameKey {
         Self { id, key, root }
     }
 
-    /// The first byte of whatever it seals.
+    /// The ID of the path secret, which is the first byte of each encrypted segment.
     pub(crate) fn id(&self) -> u8 {
         self.id
     }
 
-    /// What stands in clear before the sealed segments of every path.
+    /// The namespace ID and the mount ID, which precede the encrypted segments of every path.
     pub(crate) fn root(&self) -> &[Bytes] {
         &self.root
     }
 
-    /// `id ‖ SIV-Encrypt(K, S1 = parent ‖ id, P = pad(name))` (RFC 5297, deterministic: no nonce).
+    /// `id ‖ SIV-Encrypt(K, S1 = id · parent, P = pad(name))` (RFC 5297, deterministic: no nonce).
     ///
-    /// `parent` is the sealed segments between the mount and this name.
-    pub(crate) fn seal(&self, parent: &[Bytes], name: &str) -> Result<Bytes, BarrierError> {
+    /// `parent` is the encrypted segments between the mount and this name.
+    pub(crate) fn encrypt(&self, parent: &[Bytes], name: &str) -> Result<Bytes, BarrierError> {
         check_name(name)?;
-        let sealed = self.siv().encrypt([self.associated_data(parent)], &pad(name));
-        let sealed = sealed.expect("one header and one name are within SIV's limits");
-        let mut segment = Vec::with_capacity(1 + sealed.len());
+        let ciphertext = self.siv().encrypt([self.associated_data(parent)], &pad(name));
+        let ciphertext = ciphertext.expect("one header and one name are within SIV's limits");
+        let mut segment = Vec::with_capacity(1 + ciphertext.len());
         segment.push(self.id);
-        segment.extend_from_slice(&sealed);
+        segment.extend_from_slice(&ciphertext);
         Ok(segment.into())
     }
 
-    /// The inverse of [`Self::seal`]: only the one spelling that `seal` gives opens.
-    pub(crate) fn open(&self, parent: &[Bytes], segment: &[u8]) -> Result<String, BarrierError> {
-        let Some((&id, sealed)) = segment.split_first() else {
+    /// The inverse of [`Self::encrypt`]. Accepts only the canonical padding, so a name has exactly
+    /// one valid ciphertext.
+    pub(crate) fn decrypt(&self, parent: &[Bytes], segment: &[u8]) -> Result<String, BarrierError> {
+        let Some((&id, ciphertext)) = segment.split_first() else {
             return Err(damaged("an empty name"));
         };
         if id != self.id {
             return Err(damaged("a name under another key"));
         }
-        let padded = self.siv().decrypt([self.associated_data(parent)], sealed);
+        let padded = self.siv().decrypt([self.associated_data(parent)], ciphertext);
         let padded = padded.map_err(|_| damaged("a name that fails authentication"))?;
         let name = unpad(padded).ok_or_else(|| damaged("a name with wrong padding"))?;
         check_name(&name).map_err(|_| damaged("a name that could not be written"))?;
         Ok(name)
     }
 
-    /// The cipher works with a mutable state, so each use sets up its own from the locked key.
+    /// The cipher has mutable state, so each use builds its own from the locked key.
     fn siv(&self) -> Aes256Siv {
         Aes256Siv::new(self.key.expose().into())
     }
@@ -123,7 +124,7 @@ fn check_name(name: &str) -> Result<(), BarrierError> {
     Ok(())
 }
 
-/// The smallest of 16, 32, and the multiples of 64 that holds a name and its end mark.
+/// The smallest of 16, 32 and the multiples of 64 that holds a name and its end mark.
 fn padded_len(name_len: usize) -> usize {
     match name_len + 1 {
         0..=16 => 16,
@@ -139,7 +140,7 @@ fn pad(name: &str) -> Vec<u8> {
     padded
 }
 
-/// None where another padding or another length would have been right.
+/// Removes the padding. Returns `None` unless it is exactly what [`pad`] produces.
 fn unpad(mut padded: Vec<u8>) -> Option<String> {
     let end = padded.iter().rposition(|byte| *byte != 0)?;
     if padded[end] != END_MARK || padded.len() != padded_len(end) {

@@ -10,7 +10,7 @@ use crate::{CommitOutcome, MessageLimits};
 
 const LIMITS: MessageLimits = MessageLimits { messages_per_key_max: 1000, block_messages: 100 };
 
-/// Writes one row; true where it took effect.
+/// Writes one row, and returns whether the commit succeeded.
 fn write(barrier: &Arc<Barrier>, ledger: &MemoryLedger, name: &str) -> bool {
     let mut tx = barrier.transaction(ledger.view());
     tx.put(&path(name), Bytes::from_static(b"value")).unwrap();
@@ -25,24 +25,23 @@ fn limited(barrier: Barrier) -> Arc<Barrier> {
     Arc::new(barrier.danger_message_limits(LIMITS))
 }
 
-/// How many records the log holds under each data key.
-fn sealed_by_term(ledger: &MemoryLedger) -> BTreeMap<u32, u64> {
-    let mut sealed = BTreeMap::new();
+/// How many records in the log are encrypted with each data key.
+fn messages_by_term(ledger: &MemoryLedger) -> BTreeMap<u32, u64> {
+    let mut counts = BTreeMap::new();
     for write in ledger.log().iter().flat_map(|batch| &batch.writes) {
-        if places::is_own(&write.key.segments[2]) {
+        if system_rows::is_system(&write.key.segments[2]) {
             continue;
         }
-        *sealed.entry(term_of(write.value.as_ref().unwrap()).unwrap()).or_default() += 1;
+        *counts.entry(term_of(write.value.as_ref().unwrap()).unwrap()).or_default() += 1;
     }
-    sealed
+    counts
 }
 
 fn reserved(barrier: &Barrier, ledger: &MemoryLedger, term: u32) -> u64 {
-    barrier.read_count(&*ledger.view(), &barrier.in_force().1, term).unwrap().0
+    barrier.read_count(&*ledger.view(), &barrier.current_keys().1, term).unwrap().0
 }
 
-/// The limit forced to 1,000 shows that rotation fires before it, however
-/// often the node falls and whatever it had reserved.
+/// With a limit of 1,000 messages, each key is rotated in time although crashes waste reservations.
 #[test]
 fn rotation_fires_before_the_limit_under_crashes() {
     let ledger = MemoryLedger::new();
@@ -50,18 +49,18 @@ fn rotation_fires_before_the_limit_under_crashes() {
     for round in 0..2500 {
         assert!(write(&barrier, &ledger, &format!("row{}", round % 7)));
         if round % 130 == 129 {
-            // A crash: what was reserved and not used is lost.
+            // Simulate a crash, which loses the unused reservation.
             barrier = limited(opened(&ledger, &barrier, round));
         }
     }
-    let sealed = sealed_by_term(&ledger);
-    assert_eq!(sealed.values().sum::<u64>(), 2500);
-    assert!(sealed.len() > 2, "{sealed:?}");
-    for (term, messages) in &sealed {
+    let counts = messages_by_term(&ledger);
+    assert_eq!(counts.values().sum::<u64>(), 2500);
+    assert!(counts.len() > 2, "{counts:?}");
+    for (term, messages) in &counts {
         let reserved = reserved(&barrier, &ledger, *term);
         assert!(messages <= &reserved && reserved <= 1000, "term {term}: {messages} {reserved}");
     }
-    // All of it still opens, under whatever term.
+    // Every row still decrypts, whichever term encrypted it.
     let mut tx = barrier.transaction(ledger.view());
     for row in 0..7 {
         assert_eq!(tx.get(&path(&format!("row{row}"))).unwrap().unwrap().value, "value");
@@ -69,7 +68,7 @@ fn rotation_fires_before_the_limit_under_crashes() {
 }
 
 #[test]
-fn nodes_share_a_keys_messages() {
+fn nodes_share_a_keys_message_limit() {
     let ledger = MemoryLedger::new();
     let first = initialised(&ledger);
     let second = limited(opened(&ledger, &first, 9));
@@ -78,14 +77,14 @@ fn nodes_share_a_keys_messages() {
         assert!(write(&first, &ledger, "a"));
         assert!(write(&second, &ledger, "b"));
     }
-    for (term, messages) in sealed_by_term(&ledger) {
-        assert!(messages <= 1000, "term {term} sealed {messages}");
+    for (term, messages) in messages_by_term(&ledger) {
+        assert!(messages <= 1000, "term {term} encrypted {messages}");
     }
     assert_eq!(first.term(), 2);
 }
 
 #[test]
-fn maintaining_reserves_before_anybody_waits() {
+fn maintenance_reserves_messages_ahead_of_writes() {
     let ledger = MemoryLedger::new();
     let barrier = limited(initialised(&ledger));
     block_on(barrier.maintain()).unwrap();
@@ -126,7 +125,7 @@ fn deletes_cost_no_message() {
 }
 
 #[test]
-fn a_lost_reservation_is_planned_again() {
+fn a_conflicting_reservation_is_retried() {
     let ledger = MemoryLedger::new();
     let first = initialised(&ledger);
     let second = limited(opened(&ledger, &first, 9));
@@ -155,7 +154,7 @@ fn a_reservation_of_unknown_outcome_is_not_used() {
 }
 
 #[test]
-fn a_rotation_that_lost_a_race_starts_from_what_won() {
+fn a_conflicting_rotation_retries_on_the_new_keyring() {
     let ledger = MemoryLedger::new();
     let first = initialised(&ledger);
     let second = limited(opened(&ledger, &first, 9));
@@ -164,11 +163,11 @@ fn a_rotation_that_lost_a_race_starts_from_what_won() {
     ledger.before_commit(move |_| assert_eq!(block_on(other.rotate()).unwrap(), 2));
     assert_eq!(block_on(first.rotate()).unwrap(), 3);
     assert_eq!((first.term(), second.term()), (3, 2));
-    second.follow(&*ledger.view()).unwrap();
+    second.refresh_keys(&*ledger.view()).unwrap();
     assert_eq!(second.term(), 3);
 }
 
-/// Rotating is one entry: keyring and first block together.
+/// One log entry writes the new keyring and reserves the first block.
 #[test]
 fn a_rotation_is_one_entry() {
     let ledger = MemoryLedger::new();
@@ -179,25 +178,26 @@ fn a_rotation_is_one_entry() {
     assert_eq!(ledger.log().len(), entries + 1);
     assert!(write(&barrier, &ledger, "b"));
     assert_eq!(ledger.log().len(), entries + 2);
-    assert_eq!(sealed_by_term(&ledger), BTreeMap::from([(1, 1), (2, 1)]));
+    assert_eq!(messages_by_term(&ledger), BTreeMap::from([(1, 1), (2, 1)]));
 }
 
-/// Who could write to the disk could otherwise count down, or put another term's count here.
+/// Otherwise an attacker with write access to the disk could lower a count, or substitute another
+/// term's.
 #[test]
 fn an_edited_or_moved_count_is_refused() {
     let ledger = MemoryLedger::new();
     let barrier = limited(initialised(&ledger));
     block_on(barrier.maintain()).unwrap();
     block_on(barrier.rotate()).unwrap();
-    let value = ledger.value(&places::count(1));
-    let key: Key = places::count(2);
+    let value = ledger.value(&system_rows::count(1));
+    let key: Key = system_rows::count(2);
     ledger.tamper(key, value);
-    let refused = barrier.read_count(&*ledger.view(), &barrier.in_force().1, 2);
+    let refused = barrier.read_count(&*ledger.view(), &barrier.current_keys().1, 2);
     assert!(matches!(refused, Err(BarrierError::Damaged(_))));
 }
 
 #[test]
-fn a_late_reservation_for_an_old_key_is_left() {
+fn a_late_reservation_for_an_old_key_is_discarded() {
     let mut reservation = Reservation::default();
     let (old, new, restored) = ((1, 1), (1, 2), (2, 1));
     reservation.add(new, 10);
@@ -209,10 +209,10 @@ fn a_late_reservation_for_an_old_key_is_left() {
     assert_eq!((reservation.remaining(new), reservation.remaining(restored)), (0, 10));
 }
 
-/// A restore puts an older keyring and older counts back. The old term's key seals nothing more, and
-/// the term that comes next again is another key.
+/// A restore brings back an older keyring and older counts. The restored key must encrypt nothing
+/// more, and the next term gets a fresh key even though its number was used before.
 #[test]
-fn after_a_restore_a_fresh_key_seals() {
+fn a_restore_forces_a_new_data_key() {
     for leader_restarts in [false, true] {
         let ledger = MemoryLedger::new();
         let mut barrier = limited(initialised(&ledger));
@@ -230,7 +230,7 @@ fn after_a_restore_a_fresh_key_seals() {
         assert!(write(&barrier, &ledger, "new"));
         let written = ledger.log().last().unwrap().writes[0].value.clone().unwrap();
         assert_eq!(term_of(&written).unwrap(), 2, "the key of term 1 is of the old epoch");
-        // Another node, which slept meanwhile, reads it too.
+        // A node that was down during the restore can read the rows too.
         let other = limited(opened(&ledger, &barrier, 6));
         let mut tx = other.transaction(ledger.view());
         for (name, there) in [("kept", true), ("lost", false), ("new", true)] {
@@ -242,9 +242,9 @@ fn after_a_restore_a_fresh_key_seals() {
     }
 }
 
-/// The write was planned and its key taken; then the restore came first.
+/// The restore is applied after the write was encrypted, but before its entry.
 #[test]
-fn nothing_is_sealed_under_a_key_that_a_restore_took_away() {
+fn a_write_under_a_key_removed_by_a_restore_conflicts() {
     let ledger = MemoryLedger::new();
     let barrier = limited(initialised(&ledger));
     assert!(write(&barrier, &ledger, "a"));
@@ -259,37 +259,37 @@ fn nothing_is_sealed_under_a_key_that_a_restore_took_away() {
     assert!(other.transaction(ledger.view()).get(&path("b")).unwrap().is_some());
 }
 
-/// Within one epoch an older keyring is an attack on the disk.
+/// Within one epoch, an older keyring means that the disk was tampered with.
 #[test]
-fn an_older_keyring_is_taken_in_a_new_epoch_only() {
+fn an_older_keyring_is_accepted_only_in_a_new_epoch() {
     let ledger = MemoryLedger::new();
     let barrier = limited(initialised(&ledger));
-    let old = ledger.value(&places::keyring());
+    let old = ledger.value(&system_rows::keyring());
     let backup = ledger.backup();
     block_on(barrier.rotate()).unwrap();
-    ledger.tamper(places::keyring(), old);
-    assert!(matches!(barrier.follow(&*ledger.view()), Err(BarrierError::Damaged(_))));
+    ledger.tamper(system_rows::keyring(), old);
+    assert!(matches!(barrier.refresh_keys(&*ledger.view()), Err(BarrierError::Damaged(_))));
     ledger.restore(&backup);
-    barrier.follow(&*ledger.view()).unwrap();
+    barrier.refresh_keys(&*ledger.view()).unwrap();
     assert_eq!(barrier.term(), 1);
 }
 
 #[test]
-fn the_default_limits_keep_their_distance() {
+fn the_default_limits_leave_a_safety_margin() {
     let limits = MessageLimits::default();
     assert!(limits.messages_per_key_max <= 1 << 31);
     assert!(limits.block_messages < limits.messages_per_key_max / 1000);
 }
 
 #[test]
-fn the_layout_is_as_drawn() {
+fn the_format_matches_its_golden_vectors() {
     let record = CountRow { format: 1, reserved: 1 << 20 };
     crate::testing::golden("count.txt", &[("row", &record.encode_to_vec())]);
 }
 
-/// What a node still has left of its block is not sealed.
+/// The status excludes the unused part of this node's own reservation.
 #[test]
-fn the_status_tells_what_the_key_has_sealed() {
+fn the_key_status_counts_encrypted_messages() {
     let ledger = MemoryLedger::new();
     let barrier = limited(initialised(&ledger));
     let status = || barrier.key_status(&*ledger.view()).unwrap();

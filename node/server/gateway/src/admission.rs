@@ -1,5 +1,7 @@
-//! Budgets: how many requests, and how many bytes of bodies, are held at once. A request counts once its body is
-//! there; until then it has a place among the [`Arrivals`].
+//! Admission control: limits on concurrent requests and on the memory of buffered bodies.
+//!
+//! A request counts against the request limit only once its body has arrived. Until then it is one
+//! of the [`PendingBodies`].
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,16 +16,16 @@ use hyper::body::Body;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::config::{HELD_BYTES_MAX, JsonLimits, Limits};
-use crate::error::Refusal;
-use crate::pending_bodies::{Arrival, Arrivals};
+use crate::error::ApiError;
+use crate::pending_bodies::{PendingBodies, PendingBody};
 use crate::{GatewayConfig, json};
 
-/// What every connection of the node shares.
+/// The limits that all connections of a gateway share.
 pub(crate) struct Admission {
     requests: Arc<Semaphore>,
-    arrivals: Arrivals,
-    /// Those of them that hold some of `body_bytes`.
-    large_arrivals: Arrivals,
+    pending_bodies: PendingBodies,
+    /// The pending bodies that hold part of `body_bytes`.
+    large_bodies: PendingBodies,
     body_bytes: Arc<Semaphore>,
     body_bytes_max: usize,
     json: JsonLimits,
@@ -31,22 +33,24 @@ pub(crate) struct Admission {
     ports: Ports,
 }
 
-/// A request's share of the budgets, given back on drop. It travels with the work, not with the
-/// connection: a caller that hangs up does not get room for another request while the first runs.
+/// A request's share of the limits, released on drop.
+///
+/// It belongs to the work and not to the connection, so a client cannot free capacity by
+/// disconnecting while its request still runs.
 pub(crate) struct Permit {
     _request: OwnedSemaphorePermit,
     _body: BodyShare,
 }
 
-/// What one body has of the bytes of all.
+/// The bytes of the memory budget that one body holds.
 type BodyShare = Option<OwnedSemaphorePermit>;
 
 impl Admission {
     pub(crate) fn new(config: &GatewayConfig, limits: &Limits, ports: Ports) -> Self {
         Self {
             requests: Arc::new(Semaphore::new(limits.requests_in_flight_max)),
-            arrivals: Arrivals::new(limits.requests_in_flight_max),
-            large_arrivals: Arrivals::new(limits.requests_in_flight_max),
+            pending_bodies: PendingBodies::new(limits.requests_in_flight_max),
+            large_bodies: PendingBodies::new(limits.requests_in_flight_max),
             body_bytes: Arc::new(Semaphore::new(limits.body_bytes_in_flight_max)),
             body_bytes_max: config.request_bytes_max,
             json: config.json,
@@ -55,23 +59,23 @@ impl Admission {
         }
     }
 
-    /// Admits a request, or refuses it at once: a queue here would only hide the overload.
-    pub(crate) fn admit(&self) -> Result<Permit, Refusal> {
+    /// Admits a request or rejects it at once, because a queue would only hide the overload.
+    pub(crate) fn admit(&self) -> Result<Permit, ApiError> {
         let request = Arc::clone(&self.requests)
             .try_acquire_owned()
-            .map_err(|_| Refusal::busy("requests"))?;
+            .map_err(|_| ApiError::busy("requests"))?;
         Ok(Permit { _request: request, _body: None })
     }
 
-    /// Reads a whole body within its size, its time and the memory of all bodies, and admits its request.
-    pub(crate) async fn read_body<B>(&self, body: B) -> Result<(Bytes, Permit), Refusal>
+    /// Buffers a body within the size, time and memory limits, then admits its request.
+    pub(crate) async fn read_body<B>(&self, body: B) -> Result<(Bytes, Permit), ApiError>
     where
         B: Body<Data = Bytes> + Unpin,
     {
         if body.is_end_stream() {
             return Ok((Bytes::new(), self.admit()?));
         }
-        // The lower bound of the size hint is the content length where one was sent.
+        // The lower bound of the size hint is the `Content-Length`, if there is one.
         if body.size_hint().lower() > self.body_bytes_max as u64 {
             return Err(too_large(self.body_bytes_max));
         }
@@ -80,47 +84,47 @@ impl Admission {
         Ok((body, Permit { _body: share, ..self.admit()? }))
     }
 
-    /// What `reading` makes of a body, unless that takes too long or its room is needed.
+    /// Waits for `reading`. Fails if the body times out or is evicted.
     pub(crate) async fn wait_for<T>(
         &self,
-        mut reading: impl Future<Output = Result<T, Refusal>> + Unpin,
-    ) -> Result<T, Refusal> {
+        mut reading: impl Future<Output = Result<T, ApiError>> + Unpin,
+    ) -> Result<T, ApiError> {
         if let Some(read) = (&mut reading).now_or_never() {
             return read;
         }
-        let mut arrival = self.arrivals.join(self.ports.clock.monotonic());
-        let read = arrival.keep(self.ports.within(self.body_time_limit, reading)).await?;
-        read.unwrap_or_else(|Elapsed| Err(too_slow()))
+        let mut pending = self.pending_bodies.register(self.ports.clock.monotonic());
+        let read = pending.unless_evicted(self.ports.within(self.body_time_limit, reading)).await?;
+        read.unwrap_or_else(|Elapsed| Err(body_timeout()))
     }
 
-    async fn collect<B>(&self, mut body: B, share: &mut BodyShare) -> Result<Bytes, Refusal>
+    async fn collect<B>(&self, mut body: B, share: &mut BodyShare) -> Result<Bytes, ApiError>
     where
         B: Body<Data = Bytes> + Unpin,
     {
-        let (mut pieces, mut large) = (Pieces::default(), None::<Arrival<'_>>);
+        let (mut buffer, mut large) = (BodyBuffer::default(), None::<PendingBody<'_>>);
         loop {
             let frame = match &mut large {
-                Some(arrival) => arrival.keep(body.frame()).await?,
+                Some(pending) => pending.unless_evicted(body.frame()).await?,
                 None => body.frame().await,
             };
-            let Some(frame) = frame else { return Ok(pieces.join()) };
-            let frame = frame.map_err(|_| broken())?;
-            // Trailers say nothing that a request could mean.
+            let Some(frame) = frame else { return Ok(buffer.join()) };
+            let frame = frame.map_err(|_| malformed_body())?;
+            // Trailers are ignored.
             let Ok(chunk) = frame.into_data() else { continue };
-            if pieces.bytes + chunk.len() > self.body_bytes_max {
+            if buffer.bytes + chunk.len() > self.body_bytes_max {
                 return Err(too_large(self.body_bytes_max));
             }
-            if pieces.bytes + chunk.len() > HELD_BYTES_MAX {
-                json::check_beginning(&pieces.join(), &self.json)?;
+            if buffer.bytes + chunk.len() > HELD_BYTES_MAX {
+                json::check_prefix(&buffer.join(), &self.json)?;
                 return Err(too_large(HELD_BYTES_MAX));
             }
             let counted = |bytes: usize| bytes.saturating_sub(UNCOUNTED_BYTES);
-            let more = counted(pieces.bytes + chunk.len()) - counted(pieces.bytes);
+            let more = counted(buffer.bytes + chunk.len()) - counted(buffer.bytes);
             if more > 0 {
-                let join = || self.large_arrivals.join(self.ports.clock.monotonic());
-                Box::pin(self.reserve(more, share, large.get_or_insert_with(join))).await?;
+                let register = || self.large_bodies.register(self.ports.clock.monotonic());
+                Box::pin(self.reserve(more, share, large.get_or_insert_with(register))).await?;
             }
-            pieces.push(chunk);
+            buffer.push(chunk);
         }
     }
 
@@ -128,16 +132,16 @@ impl Admission {
         &self,
         bytes: usize,
         share: &mut BodyShare,
-        arrival: &Arrival<'_>,
-    ) -> Result<(), Refusal> {
+        pending: &PendingBody<'_>,
+    ) -> Result<(), ApiError> {
         let bytes = u32::try_from(bytes).map_err(|_| too_large(self.body_bytes_max))?;
         let mut more = Arc::clone(&self.body_bytes).try_acquire_many_owned(bytes).ok();
         let stalled_since = || self.ports.clock.monotonic().saturating_sub(LARGE_BODY_GRACE);
-        if more.is_none() && arrival.dismiss_older(stalled_since()) {
-            let room = Arc::clone(&self.body_bytes).acquire_many_owned(bytes);
-            more = self.ports.within(ROOM_TIME, room).await.ok().and_then(Result::ok);
+        if more.is_none() && pending.evict_older(stalled_since()) {
+            let acquire = Arc::clone(&self.body_bytes).acquire_many_owned(bytes);
+            more = self.ports.within(EVICTION_TIME_MAX, acquire).await.ok().and_then(Result::ok);
         }
-        let more = more.ok_or_else(|| Refusal::busy("large bodies"))?;
+        let more = more.ok_or_else(|| ApiError::busy("large bodies"))?;
         match share {
             Some(held) => held.merge(more),
             none => *none = Some(more),
@@ -146,31 +150,33 @@ impl Admission {
     }
 }
 
-pub(crate) fn broken() -> Refusal {
-    Refusal::invalid("the request body is truncated or malformed")
+pub(crate) fn malformed_body() -> ApiError {
+    ApiError::invalid("the request body is truncated or malformed")
 }
 
-fn too_slow() -> Refusal {
-    let said = "timed out reading the request body";
-    Refusal::new(ErrorCode::DeadlineExceeded, said).with_http_status(408)
+fn body_timeout() -> ApiError {
+    let message = "timed out reading the request body";
+    ApiError::new(ErrorCode::DeadlineExceeded, message).with_http_status(408)
 }
 
-pub(crate) fn too_large(bytes_max: usize) -> Refusal {
-    Refusal::new(ErrorCode::TooLarge, format!("the request body exceeds {bytes_max} bytes"))
+pub(crate) fn too_large(bytes_max: usize) -> ApiError {
+    ApiError::new(ErrorCode::TooLarge, format!("the request body exceeds {bytes_max} bytes"))
 }
 
-/// A body so far. Until it is joined it takes little more memory than the budget counts: one buffer that grows
-/// would be there twice while it moves, and a short chunk that is kept holds on to all that was read with it.
+/// A partially received body, stored so that it uses little more memory than the budget counts.
+///
+/// A single growing buffer would double its size during reallocation. Keeping the received chunks
+/// would pin the whole read buffer of each.
 #[derive(Default)]
-struct Pieces {
-    /// Most bodies are one chunk, which is then used where it lies.
+struct BodyBuffer {
+    /// Most bodies are a single chunk, which is used without copying.
     first: Bytes,
     full: Vec<Box<[u8]>>,
     last: Vec<u8>,
     bytes: usize,
 }
 
-impl Pieces {
+impl BodyBuffer {
     fn push(&mut self, chunk: Bytes) {
         self.bytes += chunk.len();
         if self.first.is_empty() {
@@ -178,8 +184,8 @@ impl Pieces {
             return;
         }
         self.last.extend_from_slice(&chunk);
-        let full = self.last.chunks_exact(PIECE_BYTES);
-        let moved = full.len() * PIECE_BYTES;
+        let full = self.last.chunks_exact(BLOCK_BYTES);
+        let moved = full.len() * BLOCK_BYTES;
         self.full.extend(full.map(Box::from));
         self.last.drain(..moved);
     }
@@ -188,24 +194,24 @@ impl Pieces {
         if self.first.len() == self.bytes {
             return self.first;
         }
-        let mut whole = Vec::with_capacity(self.bytes);
-        whole.extend_from_slice(&self.first);
-        self.full.into_iter().for_each(|piece| whole.extend_from_slice(&piece));
-        whole.extend(self.last);
-        whole.into()
+        let mut body = Vec::with_capacity(self.bytes);
+        body.extend_from_slice(&self.first);
+        self.full.into_iter().for_each(|block| body.extend_from_slice(&block));
+        body.extend(self.last);
+        body.into()
     }
 }
 
-const PIECE_BYTES: usize = 8 << 10;
+const BLOCK_BYTES: usize = 8 << 10;
 
-/// So long a large body keeps its room whoever else wants it: else under a crowd none would come to its end.
+/// A large body cannot be evicted during this time. Otherwise none would complete under load.
 const LARGE_BODY_GRACE: Duration = Duration::from_secs(1);
 
-/// How long those that were sent away may take to give their room back.
-const ROOM_TIME: Duration = Duration::from_millis(250);
+/// How long to wait for evicted bodies to release their memory.
+const EVICTION_TIME_MAX: Duration = Duration::from_millis(250);
 
-/// So much of each body is bounded by the number of requests alone: whoever holds the budget with a few long
-/// bodies that never end keeps nobody from logging in, unsealing or revoking.
+/// The first bytes of each body are exempt from the memory budget. Stalled large bodies therefore
+/// cannot block small requests, such as a login, an unseal or a revocation.
 pub(crate) const UNCOUNTED_BYTES: usize = 16 << 10;
 
 #[cfg(test)]
@@ -213,12 +219,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_is_the_same_however_it_is_cut() {
-        let body: Vec<u8> = (0..=250).cycle().take(5 * PIECE_BYTES + 3).collect();
-        for chunk_bytes in [1, 1000, PIECE_BYTES, 2 * PIECE_BYTES + 1, body.len()] {
-            let mut pieces = Pieces::default();
-            body.chunks(chunk_bytes).for_each(|chunk| pieces.push(Bytes::copy_from_slice(chunk)));
-            assert!(pieces.join() == body, "in chunks of {chunk_bytes}");
+    fn chunk_sizes_do_not_change_the_body() {
+        let body: Vec<u8> = (0..=250).cycle().take(5 * BLOCK_BYTES + 3).collect();
+        for chunk_bytes in [1, 1000, BLOCK_BYTES, 2 * BLOCK_BYTES + 1, body.len()] {
+            let mut buffer = BodyBuffer::default();
+            body.chunks(chunk_bytes).for_each(|chunk| buffer.push(Bytes::copy_from_slice(chunk)));
+            assert!(buffer.join() == body, "in chunks of {chunk_bytes}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Backups on their way through a door: bounded in size and patience, never held whole.
+//! Streams backups with a size limit and an idle timeout, without buffering them.
 
 use std::io;
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use futures::stream;
 use crate::SnapshotBytes;
 use crate::admission::Permit;
 
-/// What a backup that comes in may take.
+/// The limits on an uploaded backup.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Bounds {
-    /// All of it.
+pub(crate) struct UploadLimits {
+    /// The total size.
     pub(crate) bytes_max: u64,
-    /// How long it may stand still.
+    /// The longest wait for the next chunk.
     pub(crate) idle_time: Duration,
 }
 
-/// The same bytes up to the first that breaks a bound, which is an error in their place.
-pub(crate) fn bounded(parts: SnapshotBytes, bounds: Bounds, ports: Ports) -> SnapshotBytes {
+/// Passes the chunks through, and ends with an error once a limit is exceeded.
+pub(crate) fn bounded(parts: SnapshotBytes, limits: UploadLimits, ports: Ports) -> SnapshotBytes {
     let begin = Some((parts, 0_u64));
     let next = move |state: Option<(SnapshotBytes, u64)>| {
         let ports = ports.clone();
         async move {
             let (mut parts, before) = state?;
-            let part = match ports.within(bounds.idle_time, parts.next()).await {
+            let part = match ports.within(limits.idle_time, parts.next()).await {
                 Ok(part) => part?,
                 Err(Elapsed) => {
                     Err(io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for more data"))
@@ -35,7 +35,7 @@ pub(crate) fn bounded(parts: SnapshotBytes, bounds: Bounds, ports: Ports) -> Sna
             };
             let sum = before + part.as_ref().map_or(0, |part| part.len() as u64);
             match part {
-                Ok(_) if sum > bounds.bytes_max => Some((Err(too_large(bounds.bytes_max)), None)),
+                Ok(_) if sum > limits.bytes_max => Some((Err(too_large(limits.bytes_max)), None)),
                 Ok(part) => Some((Ok(part), Some((parts, sum)))),
                 Err(error) => Some((Err(error), None)),
             }
@@ -44,8 +44,8 @@ pub(crate) fn bounded(parts: SnapshotBytes, bounds: Bounds, ports: Ports) -> Sna
     stream::unfold(begin, next).boxed()
 }
 
-/// The same bytes; the permit of their request lives as long as they do.
-pub(crate) fn holding(bytes: SnapshotBytes, permit: Arc<Permit>) -> SnapshotBytes {
+/// Holds the request's permit until the stream is dropped.
+pub(crate) fn with_permit(bytes: SnapshotBytes, permit: Arc<Permit>) -> SnapshotBytes {
     bytes
         .map(move |part| {
             let _held = &permit;
@@ -54,7 +54,7 @@ pub(crate) fn holding(bytes: SnapshotBytes, permit: Arc<Permit>) -> SnapshotByte
         .boxed()
 }
 
-/// What says that a backup is longer than this node takes.
+/// The error for a backup that exceeds the size limit.
 pub(crate) fn too_large(bytes_max: u64) -> io::Error {
     let text = format!("the backup exceeds {bytes_max} bytes");
     io::Error::new(io::ErrorKind::FileTooLarge, text)

@@ -7,10 +7,10 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use conclave_core::{Client, Networks};
 use http::{HeaderMap, HeaderName, HeaderValue};
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::path::percent_decode;
 
-/// The header in which proxies that terminate TLS pass on their client's certificate.
+/// The header in which TLS-terminating proxies forward the client's certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateHeader {
     /// The header's name.
@@ -19,7 +19,7 @@ pub struct CertificateHeader {
     pub proxies: Networks,
 }
 
-/// Where the requests of one connection get their certificates. It is a request extension.
+/// The source of a connection's client certificates, attached to each request as an extension.
 #[derive(Clone)]
 pub(crate) enum Certificates {
     Handshake(Arc<[Vec<u8>]>),
@@ -27,7 +27,7 @@ pub(crate) enum Certificates {
 }
 
 impl Certificates {
-    /// A proxy's own certificate never counts: its anonymous clients could log in with it.
+    /// A proxy's own certificate is never used, or its anonymous clients could log in with it.
     pub(crate) fn of(
         chain: Vec<Vec<u8>>,
         source: IpAddr,
@@ -39,7 +39,7 @@ impl Certificates {
         }
     }
 
-    fn chain(&self, headers: &HeaderMap) -> Result<Vec<Vec<u8>>, Refusal> {
+    fn chain(&self, headers: &HeaderMap) -> Result<Vec<Vec<u8>>, ApiError> {
         let name = match self {
             Self::Handshake(chain) => return Ok(chain.to_vec()),
             Self::Header(name) => name,
@@ -47,23 +47,23 @@ impl Certificates {
         let chain = match Vec::from_iter(headers.get_all(name))[..] {
             [] => Some(Vec::new()),
             [value] => decode(value),
-            // One of them may be the client's own.
+            // One of several values may have been forged by the client.
             _ => None,
         };
         chain.ok_or_else(|| {
-            Refusal::invalid(format!(
+            ApiError::invalid(format!(
                 "the header {name} must occur once and hold a PEM or base64 certificate"
             ))
         })
     }
 }
 
-/// Collects the details.
+/// Collects the headers and certificates that engines can read.
 pub(crate) fn details(
     path: &str,
     headers: &HeaderMap,
     certificates: Option<&Certificates>,
-) -> Result<Client, Refusal> {
+) -> Result<Client, ApiError> {
     let sent = Client::HEADERS.iter().filter_map(|name| {
         let value = headers.get(*name)?.to_str().ok()?;
         (value != "application/json").then(|| ((*name).to_owned(), value.to_owned()))
@@ -77,7 +77,7 @@ pub(crate) fn chain(
     path: &str,
     headers: &HeaderMap,
     certificates: Option<&Certificates>,
-) -> Result<Vec<Vec<u8>>, Refusal> {
+) -> Result<Vec<Vec<u8>>, ApiError> {
     match certificates {
         Some(certificates) if path.contains("auth/") => certificates.chain(headers),
         _ => Ok(Vec::new()),

@@ -1,10 +1,10 @@
-//! Between the core's error codes and the contract's. The core does not know the contract, and both
-//! doors and the way to the leader need the same mapping.
+//! Converts between the core's error codes and those of the protocol, which the core does not
+//! depend on. HTTP, gRPC and request forwarding share this mapping.
 
 use conclave_core as core;
 use conclave_proto::ErrorCode;
 
-/// The contract's number for the core's error.
+/// The protocol's code for a core error code.
 pub const fn wire_code(code: core::ErrorCode) -> ErrorCode {
     use core::ErrorCode as Core;
     match code {
@@ -29,8 +29,8 @@ pub const fn wire_code(code: core::ErrorCode) -> ErrorCode {
     }
 }
 
-/// The core's error for the contract's number. A media type is the gateway's own concern: the core
-/// knows it only as a malformed request.
+/// The core's code for a protocol error code. The core has no media types, so
+/// `UnsupportedMediaType` becomes `InvalidRequest`.
 pub const fn from_wire_code(code: ErrorCode) -> core::ErrorCode {
     use core::ErrorCode as Core;
     match code {
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_but_the_media_type_survives_the_way_there_and_back() {
+    fn every_code_but_the_media_type_round_trips() {
         for code in ErrorCode::ALL.into_iter().filter(|c| *c != ErrorCode::UnsupportedMediaType) {
             assert_eq!(wire_code(from_wire_code(code)), code);
         }

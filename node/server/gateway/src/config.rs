@@ -1,17 +1,18 @@
-//! What the doors may take from a caller, and for how long.
+//! A listener's settings and the gateway's fixed limits.
 
 use std::time::Duration;
 
 use crate::{Proxies, ResponseHeaders, Restrictions};
 
-/// What a listener's configuration says of its doors.
+/// The settings of one listener.
 #[derive(Debug, Clone)]
 pub struct GatewayConfig {
-    /// The longest body that is looked at. Of one above 8 MiB only that much is, to say what is wrong with it.
+    /// The maximum size of a request body. A body over 8 MiB is always rejected; its first 8 MiB
+    /// are read only to choose the error.
     pub request_bytes_max: usize,
-    /// The longest backup that is taken. It is never held in memory.
+    /// The maximum size of an uploaded backup, which is streamed and never buffered.
     pub backup_bytes_max: u64,
-    /// How long a request may take, from its arrival.
+    /// The maximum duration of a request.
     pub time_limit: Duration,
     /// Timeouts for slow and idle clients.
     pub timeouts: HttpTimeouts,
@@ -19,15 +20,15 @@ pub struct GatewayConfig {
     pub metrics_only: bool,
     /// What else this listener hides or refuses.
     pub restrictions: Restrictions,
-    /// Whether `sys/metrics` answers without a token.
+    /// Whether `sys/metrics` needs no token.
     pub unauthenticated_metrics: bool,
-    /// Whether connections are encrypted, so that HTTP may tell browsers to insist on it.
+    /// Whether connections use TLS. If so, responses have a `Strict-Transport-Security` header.
     pub tls: bool,
-    /// How much one JSON body may hold.
+    /// The limits on a JSON body.
     pub json: JsonLimits,
-    /// Who may say in `X-Forwarded-For` where a request comes from; without them nobody.
+    /// The proxies trusted to set `X-Forwarded-For`. If `None`, the header is ignored.
     pub proxies: Option<Proxies>,
-    /// What HTTP answers carry beside their own headers.
+    /// Custom headers for HTTP responses.
     pub headers: ResponseHeaders,
 }
 
@@ -42,13 +43,13 @@ pub struct HttpTimeouts {
     pub idle: Option<Duration>,
 }
 
-/// How much one JSON body may hold, whatever its length. What is above a fixed bound of this crate
-/// means that bound: a listener can be stricter than it, never laxer.
+/// The limits on the structure of a JSON body. A listener can tighten the gateway's fixed maximums
+/// but not raise them: a larger value is clamped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct JsonLimits {
     /// The deepest nesting of arrays and objects: Vault's `max_json_depth`, at most 64.
     pub depth_max: usize,
-    /// The longest string, be it a value or a key, in bytes: `max_json_string_value_length`.
+    /// The longest key or string value, in bytes: `max_json_string_value_length`.
     pub string_bytes_max: usize,
     /// The most keys of one object: `max_json_object_entry_count`.
     pub object_entries_max: usize,
@@ -58,7 +59,7 @@ pub struct JsonLimits {
     pub values_max: usize,
     /// The most strings over all levels, keys and values: OpenBao's `max_request_json_strings`.
     pub strings_max: usize,
-    /// What the body takes in memory once it is parsed: OpenBao's `max_request_json_memory`.
+    /// The estimated size of the parsed body: OpenBao's `max_request_json_memory`.
     pub memory_bytes_max: usize,
 }
 
@@ -71,7 +72,7 @@ impl JsonLimits {
             || self.strings_max < default.strings_max
     }
 
-    /// The same within the fixed bounds.
+    /// Clamps the limits to the fixed maximums.
     pub(crate) fn bounded(self) -> Self {
         Self {
             depth_max: self.depth_max.min(JSON_DEPTH_MAX),
@@ -81,9 +82,12 @@ impl JsonLimits {
     }
 }
 
-/// Vault's, within the fixed bounds, but for strings: one that is too long for a value is answered as
-/// such (413) by what keeps the value, so here the memory of the whole body bounds it. `OpenBao` allows 1,000 strings, which is fewer than Vault allows
-/// keys to one object; here they count among the values until a listener says otherwise.
+/// Vault's defaults, clamped to the fixed maximums, with two exceptions:
+///
+/// - A string is limited only by the memory of the whole body, so that the engine that stores an
+///   oversized value can reject it with 413.
+/// - The number of strings is limited only by the number of values. OpenBao's default of 1,000 is
+///   less than the keys that Vault allows in one object.
 impl Default for JsonLimits {
     fn default() -> Self {
         Self {
@@ -116,26 +120,26 @@ impl Default for GatewayConfig {
     }
 }
 
-/// Bounds that nobody needs to configure. Each is refused with a typed error when it is reached.
+/// The effective timeouts and concurrency limits of a gateway.
 #[derive(Debug, Clone)]
 pub(crate) struct Limits {
-    /// How long a connection may take to send a request's head.
+    /// The timeout for receiving a request line and its headers.
     pub(crate) head_time: Duration,
-    /// How long an HTTP/1 connection may wait between an answer and the next request.
+    /// The idle timeout between two requests on an HTTP/1 connection.
     pub(crate) idle_time: Duration,
-    /// How long a request may take to send its body.
+    /// The timeout for receiving a request body.
     pub(crate) body_time: Duration,
-    /// Bytes of bodies held at once for all requests together.
+    /// The memory budget for all buffered bodies.
     pub(crate) body_bytes_in_flight_max: usize,
-    /// Requests served at once; as many more may be waiting for their bodies.
+    /// The number of concurrent requests. As many more can be waiting for their bodies.
     pub(crate) requests_in_flight_max: usize,
-    /// Streams that one HTTP/2 connection may have open.
+    /// The number of concurrent streams per HTTP/2 connection.
     pub(crate) streams_per_connection_max: u32,
 }
 
 impl Limits {
-    /// The bounds of a node. All bodies together may hold half as much again as the longest one,
-    /// which leaves room for others beside it.
+    /// The memory budget is 1.5 times the largest body, so that one such body leaves room for
+    /// others.
     pub(crate) fn of(config: &GatewayConfig) -> Self {
         Self {
             head_time: config.timeouts.header.unwrap_or(Duration::from_secs(10)),
@@ -148,24 +152,24 @@ impl Limits {
     }
 }
 
-/// The longest head of a request, over all its headers.
+/// The maximum size of a request line and its headers.
 pub(crate) const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// The most header lines of a request.
+/// The maximum number of request headers.
 pub(crate) const HEADERS_MAX: usize = 128;
 
-/// The deepest JSON: what reads it later goes as deep on the stack.
+/// The maximum JSON nesting, which bounds the stack depth of later parsers.
 pub(crate) const JSON_DEPTH_MAX: usize = 64;
 
-/// The most keys and values of one JSON body, over all levels. Audit hashes each.
+/// The maximum number of keys and values in a JSON body. The audit log hashes each of them.
 pub(crate) const JSON_VALUES_MAX: usize = 20_000;
 
-/// The longest token.
+/// The maximum length of a token.
 pub(crate) const TOKEN_BYTES_MAX: usize = 8 << 10;
 
-/// What the gateway grants a request beyond its time limit, so that the core's own, better worded
-/// error comes first.
+/// Added to a request's time limit, so that the core's more specific timeout error comes first.
 pub(crate) const TIME_LIMIT_GRACE: Duration = Duration::from_secs(5);
 
-/// The most that is held of one body. The core takes far less, however it is escaped.
+/// The most bytes buffered for one body. The core's own limits are far lower, even allowing for
+/// escapes.
 pub(crate) const HELD_BYTES_MAX: usize = 8 << 20;

@@ -1,8 +1,8 @@
-//! Notices that an HTTP/1 client has disconnected while its request runs.
+//! Detects that an HTTP/1 client has disconnected while its request runs.
 //!
-//! hyper does not read during a request, so that a client may close its sending side and still get
-//! the response. The two cases look the same. So the request runs on, and only costly work that is
-//! still queued a second later is skipped.
+//! hyper does not read during a request, so that a client can half-close the connection and still
+//! get the response. A half-close looks the same as a disconnect. The request therefore continues,
+//! and only expensive work that is still queued a second later is skipped.
 
 use std::io;
 use std::pin::Pin;
@@ -16,10 +16,10 @@ use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
 use crate::Hangup;
 
-/// A connection that can be checked for its end without losing data.
-pub(crate) struct Probed<I> {
+/// A connection that can be checked for EOF without losing data.
+pub(crate) struct DisconnectProbe<I> {
     inner: I,
-    /// What a probe has read.
+    /// The byte that a probe has read ahead.
     byte: Option<u8>,
     has_ended: bool,
     next_probe: Option<BoxFuture<'static, ()>>,
@@ -27,7 +27,7 @@ pub(crate) struct Probed<I> {
     guard: Option<Box<dyn Send>>,
 }
 
-impl<I> Probed<I> {
+impl<I> DisconnectProbe<I> {
     pub(crate) fn new(inner: I) -> (Self, Hangup) {
         let (guard, hangup) = Hangup::pair();
         let guard: Option<Box<dyn Send>> = Some(Box::new(guard));
@@ -35,8 +35,8 @@ impl<I> Probed<I> {
     }
 }
 
-impl<I: Read + Unpin> Probed<I> {
-    /// Call it whenever the connection is polled during a request. It reads once per interval.
+impl<I: Read + Unpin> DisconnectProbe<I> {
+    /// Must be called whenever the connection is polled during a request. Reads once per interval.
     pub(crate) fn probe(&mut self, context: &mut Context<'_>, clock: &dyn Clock) {
         while self.guard.is_some() && self.byte.is_none() {
             let timer = self.next_probe.get_or_insert_with(|| clock.sleep(INTERVAL));
@@ -60,7 +60,7 @@ impl<I: Read + Unpin> Probed<I> {
     }
 }
 
-impl<I: Read + Unpin> Read for Probed<I> {
+impl<I: Read + Unpin> Read for DisconnectProbe<I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -74,7 +74,7 @@ impl<I: Read + Unpin> Read for Probed<I> {
     }
 }
 
-impl<I: Write + Unpin> Write for Probed<I> {
+impl<I: Write + Unpin> Write for DisconnectProbe<I> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

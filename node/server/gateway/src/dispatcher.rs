@@ -1,5 +1,4 @@
-//! The way from either door into the service: with a time limit, and so that a caller who hangs up
-//! cannot cut a write in half.
+//! Calls the [`Service`] with a time limit. A client that disconnects cannot cancel a write.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,39 +9,44 @@ use conclave_core::{Operation, Request, Response};
 use conclave_ports::{Elapsed, Ports, Spawn};
 use conclave_proto::ErrorCode;
 use futures::future::BoxFuture;
+use zeroize::Zeroizing;
 
 use crate::admission::Permit;
-use crate::backup::{self, Bounds};
+use crate::backup::{self, UploadLimits};
 use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
-use crate::error::Refusal;
-use crate::{GatewayConfig, Hangup, NodeStatus, Restrictions, Service, SnapshotBytes};
+use crate::error::ApiError;
+use crate::{
+    GatewayConfig, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Restrictions,
+    Service, SnapshotBytes,
+};
 
-/// Calls the service for both doors.
+/// Dispatches the requests of both protocols.
 #[derive(Clone)]
-pub(crate) struct Caller {
+pub(crate) struct Dispatcher {
     pub(crate) service: Arc<dyn Service>,
     pub(crate) ports: Ports,
     pub(crate) time_limit: Duration,
-    /// Of every body that is JSON.
+    /// The limits on every JSON body.
     pub(crate) json: JsonLimits,
     pub(crate) restrictions: Restrictions,
-    /// Of what is streamed in.
-    bounds: Bounds,
+    /// The limits on an uploaded backup.
+    upload_limits: UploadLimits,
 }
 
 type Outcome<T> = Result<T, conclave_core::Error>;
 
-impl Caller {
+impl Dispatcher {
     pub(crate) fn new(
         service: Arc<dyn Service>,
         ports: Ports,
         config: &GatewayConfig,
         limits: &Limits,
     ) -> Self {
-        let bounds = Bounds { bytes_max: config.backup_bytes_max, idle_time: limits.body_time };
+        let upload_limits =
+            UploadLimits { bytes_max: config.backup_bytes_max, idle_time: limits.body_time };
         let json = config.json.bounded();
         let restrictions = config.restrictions;
-        Self { service, ports, time_limit: config.time_limit, json, restrictions, bounds }
+        Self { service, ports, time_limit: config.time_limit, json, restrictions, upload_limits }
     }
 
     /// The node's status, as this listener shows it.
@@ -50,23 +54,23 @@ impl Caller {
         self.restrictions.redact(self.service.status())
     }
 
-    /// Serves `request`. Reads are dropped with their caller; whatever may write runs to its end, and so
-    /// does what is wrapped.
+    /// Serves a request. A read is cancelled with its caller. A request that may write, including a
+    /// wrapped read, runs to completion.
     pub(crate) async fn call(
         &self,
         request: Request,
         permit: Arc<Permit>,
-    ) -> Result<Response, Refusal> {
-        self.call_until(request, permit, None).await
+    ) -> Result<Response, ApiError> {
+        self.call_with_hangup(request, permit, None).await
     }
 
     /// [`call`](Self::call) for a connection that signals its hangup instead of dropping the call.
-    pub(crate) async fn call_until(
+    pub(crate) async fn call_with_hangup(
         &self,
         request: Request,
         permit: Arc<Permit>,
         of_connection: Option<Hangup>,
-    ) -> Result<Response, Refusal> {
+    ) -> Result<Response, ApiError> {
         self.restrictions.check_path(&request.path)?;
         match request.operation {
             Operation::Read | Operation::List | Operation::Scan if request.wrap.is_none() => {
@@ -74,8 +78,8 @@ impl Caller {
                 let outcome = self.ports.within(self.time_limit + TIME_LIMIT_GRACE, call).await;
                 drop(permit);
                 match outcome {
-                    Ok(outcome) => outcome.map_err(Refusal::from),
-                    Err(Elapsed) => Err(Refusal::from_code(ErrorCode::DeadlineExceeded)),
+                    Ok(outcome) => outcome.map_err(ApiError::from),
+                    Err(Elapsed) => Err(ApiError::from_code(ErrorCode::DeadlineExceeded)),
                 }
             }
             _ => {
@@ -89,26 +93,66 @@ impl Caller {
         }
     }
 
-    /// A backup, for as long as its caller reads it. Who hangs up ends it.
+    /// Initializes the cluster.
+    pub(crate) async fn init(
+        &self,
+        request: InitRequest,
+        permit: Arc<Permit>,
+    ) -> Result<InitResponse, ApiError> {
+        self.detached(permit, move |service| Box::pin(async move { service.init(request).await }))
+            .await
+    }
+
+    /// Submits a key share, and returns the redacted status. `reset` overrides `migrate`.
+    pub(crate) async fn unseal(
+        &self,
+        share: Zeroizing<Vec<u8>>,
+        reset: bool,
+        migrate: bool,
+        permit: Arc<Permit>,
+    ) -> Result<NodeStatus, ApiError> {
+        let status = self.detached(permit, move |service| {
+            Box::pin(async move {
+                if migrate && !reset {
+                    service.migrate_seal(share).await
+                } else {
+                    service.unseal(share, reset).await
+                }
+            })
+        });
+        Ok(self.restrictions.redact(status.await?))
+    }
+
+    /// Joins this node to a cluster.
+    pub(crate) async fn join(
+        &self,
+        request: JoinRequest,
+        permit: Arc<Permit>,
+    ) -> Result<(), ApiError> {
+        self.detached(permit, move |service| Box::pin(async move { service.join(request).await }))
+            .await
+    }
+
+    /// Starts streaming a backup. Dropping the stream cancels it.
     pub(crate) async fn save(
         &self,
         request: Request,
         permit: Arc<Permit>,
-    ) -> Result<SnapshotBytes, Refusal> {
+    ) -> Result<SnapshotBytes, ApiError> {
         let bytes = self.service.save_snapshot(request).await?;
-        Ok(backup::holding(bytes, permit))
+        Ok(backup::with_permit(bytes, permit))
     }
 
-    /// Restores what `parts` bring. They may take any time as long as they keep coming, and once all
-    /// of them are there the work runs to its end even if nobody waits for it.
+    /// Restores or previews the backup in `parts`. Only the idle timeout applies. Once the upload
+    /// is complete, the restore finishes even if the client disconnects.
     pub(crate) async fn restore(
         &self,
         request: Request,
         force: bool,
         parts: SnapshotBytes,
         permit: Arc<Permit>,
-    ) -> Result<Response, Refusal> {
-        let parts = backup::bounded(parts, self.bounds, self.ports.clone());
+    ) -> Result<Response, ApiError> {
+        let parts = backup::bounded(parts, self.upload_limits, self.ports.clone());
         let restored = self.begin(permit, |service| {
             Box::pin(async move {
                 match request.path == backup::PREVIEW {
@@ -117,24 +161,24 @@ impl Caller {
                 }
             })
         });
-        restored.await.map_err(Refusal::from)
+        restored.await.map_err(ApiError::from)
     }
 
-    /// The longest backup that is taken.
+    /// The maximum size of an uploaded backup.
     pub(crate) fn backup_bytes_max(&self) -> u64 {
-        self.bounds.bytes_max
+        self.upload_limits.bytes_max
     }
 
-    /// Runs `work`, which comes to its end even if nobody waits for it.
-    pub(crate) async fn detached<T: Send + 'static>(
+    /// Runs `work` to completion, even if the caller is dropped or the time limit passes.
+    async fn detached<T: Send + 'static>(
         &self,
         permit: Arc<Permit>,
         work: impl FnOnce(Arc<dyn Service>) -> BoxFuture<'static, Outcome<T>>,
-    ) -> Result<T, Refusal> {
-        let unbroken = self.begin(permit, work);
-        match self.ports.within(self.time_limit + TIME_LIMIT_GRACE, unbroken).await {
-            Ok(outcome) => outcome.map_err(Refusal::from),
-            Err(Elapsed) => Err(Refusal::from_code(ErrorCode::OutcomeUnknown)),
+    ) -> Result<T, ApiError> {
+        let future = self.begin(permit, work);
+        match self.ports.within(self.time_limit + TIME_LIMIT_GRACE, future).await {
+            Ok(outcome) => outcome.map_err(ApiError::from),
+            Err(Elapsed) => Err(ApiError::from_code(ErrorCode::OutcomeUnknown)),
         }
     }
 
@@ -142,29 +186,29 @@ impl Caller {
         &self,
         permit: Arc<Permit>,
         work: impl FnOnce(Arc<dyn Service>) -> BoxFuture<'static, Outcome<T>>,
-    ) -> Unbroken<T> {
+    ) -> SpawnOnDrop<T> {
         let work = work(Arc::clone(&self.service));
         let work = async move {
             let outcome = work.await;
             drop(permit);
             outcome
         };
-        Unbroken { work: Some(Box::pin(work)), spawn: Arc::clone(&self.ports.spawn) }
+        SpawnOnDrop { work: Some(Box::pin(work)), spawn: Arc::clone(&self.ports.spawn) }
     }
 }
 
-/// Work that its caller drives for as long as it waits. What is left when it hangs up goes on as a task
-/// of its own: only then does it cost one.
-struct Unbroken<T: Send + 'static> {
+/// A future that is spawned if it is dropped before it completes. A request therefore costs a task
+/// only if its caller stops waiting.
+struct SpawnOnDrop<T: Send + 'static> {
     work: Option<BoxFuture<'static, Outcome<T>>>,
     spawn: Arc<dyn Spawn>,
 }
 
-impl<T: Send + 'static> Future for Unbroken<T> {
+impl<T: Send + 'static> Future for SpawnOnDrop<T> {
     type Output = Outcome<T>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Outcome<T>> {
-        // Work that panics is not put back, so nobody goes on with it.
+        // The future is taken out while it is polled, so that it is not spawned after a panic.
         let mut work = self.work.take().expect("it is not polled after its end");
         let polled = work.as_mut().poll(context);
         if polled.is_pending() {
@@ -174,7 +218,7 @@ impl<T: Send + 'static> Future for Unbroken<T> {
     }
 }
 
-impl<T: Send + 'static> Drop for Unbroken<T> {
+impl<T: Send + 'static> Drop for SpawnOnDrop<T> {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
             self.spawn
@@ -202,25 +246,25 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn work_ends_whether_its_caller_waits_or_not() {
-        for (is_begun, is_awaited) in [(true, true), (true, false), (false, false)] {
+    async fn work_completes_even_if_its_future_is_dropped() {
+        for (is_started, is_awaited) in [(true, true), (true, false), (false, false)] {
             let tasks = Arc::new(Tasks::default());
-            let (answer, asked) = oneshot::channel();
+            let (trigger, triggered) = oneshot::channel();
             let (end, ended) = oneshot::channel();
             let work = async move {
-                asked.await.unwrap();
+                triggered.await.unwrap();
                 end.send(()).unwrap();
                 Ok(())
             };
-            let mut unbroken = Unbroken { work: Some(Box::pin(work)), spawn: tasks.clone() };
-            if is_begun {
-                assert!((&mut unbroken).now_or_never().is_none());
+            let mut future = SpawnOnDrop { work: Some(Box::pin(work)), spawn: tasks.clone() };
+            if is_started {
+                assert!((&mut future).now_or_never().is_none());
             }
-            answer.send(()).unwrap();
+            trigger.send(()).unwrap();
             if is_awaited {
-                assert!(unbroken.await.is_ok());
+                assert!(future.await.is_ok());
             } else {
-                drop(unbroken);
+                drop(future);
             }
             let left = std::mem::take(&mut *tasks.0.lock().unwrap());
             assert_eq!(left.len(), usize::from(!is_awaited));

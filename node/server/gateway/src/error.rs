@@ -1,4 +1,4 @@
-//! How both doors say no: one type, made from the core's errors and from the gateway's own.
+//! The error type of both protocols, for errors from the core and from the gateway itself.
 
 use bytes::Bytes;
 use conclave_core as core;
@@ -6,24 +6,24 @@ use conclave_proto::ErrorCode;
 
 use crate::wire_code;
 
-/// An answer that is an error.
+/// An error response.
 #[derive(Debug)]
-pub(crate) struct Refusal {
-    /// The kind; the table in `conclave-proto` gives both doors' status.
+pub(crate) struct ApiError {
+    /// The error code, which `conclave-proto` maps to an HTTP and a gRPC status.
     pub(crate) code: ErrorCode,
-    /// An HTTP status that says it better than the table's.
+    /// Overrides the code's HTTP status.
     pub(crate) http_status: Option<u16>,
-    /// For the caller. Empty for a plain 404.
+    /// The message for the client. Empty for a plain 404.
     pub(crate) message: String,
-    /// JSON that goes with the error.
+    /// JSON data that accompanies the error.
     pub(crate) data: Option<Bytes>,
-    /// The request's id, where one was given before it was refused.
+    /// The request ID, if one was assigned before the failure.
     pub(crate) request_id: String,
-    /// Where else to ask.
+    /// The redirect target.
     pub(crate) location: Option<String>,
 }
 
-impl Refusal {
+impl ApiError {
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
             code,
@@ -35,7 +35,7 @@ impl Refusal {
         }
     }
 
-    /// The code with the standard text.
+    /// An error with the code's default message.
     pub(crate) fn from_code(code: ErrorCode) -> Self {
         Self::new(code, default_message(code))
     }
@@ -60,27 +60,27 @@ impl Refusal {
         Self::new(ErrorCode::Busy, format!("too many concurrent {what}; retry in a second"))
     }
 
-    /// For a caller who does not want its request to be handed to the leader, which is there.
+    /// Redirects a client that has disabled request forwarding to the leader.
     pub(crate) fn redirect(location: String) -> Self {
-        let said = "this request must go to the leader; follow the redirect, or omit \
+        let message = "this request must go to the leader; follow the redirect, or omit \
                     X-Vault-No-Request-Forwarding";
-        let refusal = Self::new(ErrorCode::NoLeader, said).with_http_status(307);
-        Self { location: Some(location), ..refusal }
+        let error = Self::new(ErrorCode::NoLeader, message).with_http_status(307);
+        Self { location: Some(location), ..error }
     }
 
-    /// For a path with repeated slashes; `location` has single ones.
+    /// Redirects a path with repeated slashes to its clean form.
     pub(crate) fn unclean_path(location: String) -> Self {
-        let refusal = Self::invalid("the path contains repeated slashes; follow the redirect");
-        Self { location: Some(location), ..refusal.with_http_status(307) }
+        let error = Self::invalid("the path contains repeated slashes; follow the redirect");
+        Self { location: Some(location), ..error.with_http_status(307) }
     }
 
-    /// A fault of ours; the detail goes to the log only.
+    /// An internal error. `detail` is logged and not returned.
     pub(crate) fn internal(detail: &str) -> Self {
         tracing::error!(detail, "the gateway failed to serve a request");
         Self::from_code(ErrorCode::Internal)
     }
 
-    /// The same refusal under another HTTP status.
+    /// Overrides the HTTP status.
     pub(crate) fn with_http_status(mut self, status: u16) -> Self {
         self.http_status = Some(status);
         self
@@ -90,13 +90,13 @@ impl Refusal {
         self.http_status.unwrap_or_else(|| self.code.http_status())
     }
 
-    /// Whether a moment later may go better, so that the reply names one.
-    pub(crate) fn is_momentary(&self) -> bool {
+    /// Whether the condition is temporary, so that the response has `Retry-After`.
+    pub(crate) fn is_transient(&self) -> bool {
         matches!(self.code, ErrorCode::Busy | ErrorCode::Quarantined)
     }
 }
 
-impl From<core::Error> for Refusal {
+impl From<core::Error> for ApiError {
     fn from(error: core::Error) -> Self {
         if let Some(detail) = &error.internal {
             tracing::error!(detail, code = ?error.code, "a request failed");
@@ -112,7 +112,7 @@ impl From<core::Error> for Refusal {
     }
 }
 
-/// What is said where the core said nothing.
+/// The message of an error that has none of its own.
 fn default_message(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::InvalidRequest => "the request is malformed",
@@ -125,7 +125,7 @@ fn default_message(code: ErrorCode) -> &'static str {
         ErrorCode::UnsupportedMediaType => "unsupported content type; send JSON",
         ErrorCode::Busy => "the server is busy; retry in a second",
         ErrorCode::NotInitialized => "the cluster is not initialized",
-        // The exact text that clients of the Vault API look for.
+        // Vault clients compare this message.
         ErrorCode::Sealed => "Vault is sealed",
         ErrorCode::NoLeader => "no leader is reachable; retry on this or another node",
         ErrorCode::Unavailable => {

@@ -1,33 +1,40 @@
-//! A budget for the frames of HTTP/2 that come to nothing: pings, settings, window updates, streams that are
-//! reset, data without bytes (RFC 9113, §10.5).
+//! Rate limits HTTP/2 frames that do no useful work: pings, settings, window updates, reset streams
+//! and empty data frames (RFC 9113, §10.5).
 //!
-//! No quota sees them, and a few bytes of each cost the node a turn through the protocol. So every frame costs,
-//! but for a good piece of a body. A connection earns by time, by requests that were answered and by what it is
-//! sent. One that overdraws is not read until it has paid.
-//! It is never cut for it, so that a client with odd habits is only late, and nobody else is.
+//! Rate limit quotas do not see these frames, but each costs CPU time. Every frame is therefore
+//! charged, except for data frames that are too long to be mere padding. A connection earns credit
+//! over time, for each response and for the bytes sent to it.
+//!
+//! A connection in debt is not read until the debt is repaid. It is never closed, so an unusual
+//! client is only delayed, and other clients are not affected.
 
 use std::time::Duration;
 
-/// Follows the frames that one peer sends, from the first byte of its preface.
-pub(crate) struct Chatter {
-    /// Bytes before the next frame's header.
-    ahead: usize,
-    /// As much of that header as was seen.
+/// A token bucket for one connection. It parses frame headers, starting at the client's preface.
+pub(crate) struct FrameBudget {
+    /// The bytes to skip before the next frame header.
+    skip_bytes: usize,
+    /// The part of that header received so far.
     header: Vec<u8>,
-    /// A frame costs [`FRAME_COST`] of it.
+    /// Each frame costs [`FRAME_COST`].
     credit: Duration,
-    /// Time up to here has been credited, or is owed.
+    /// Time before this point has already been credited, or goes toward a debt.
     credited_until: Duration,
 }
 
-impl Chatter {
+impl FrameBudget {
     pub(crate) fn new(now: Duration) -> Self {
-        Self { ahead: PREFACE_BYTES, header: Vec::new(), credit: CREDIT_FIRST, credited_until: now }
+        Self {
+            skip_bytes: PREFACE_BYTES,
+            header: Vec::new(),
+            credit: CREDIT_INITIAL,
+            credited_until: now,
+        }
     }
 
-    /// Takes note of bytes of the peer. Where it has overdrawn: how long it is not read.
-    pub(crate) fn heard(&mut self, mut bytes: &[u8], now: Duration) -> Option<Duration> {
-        self.earn(now.saturating_sub(self.credited_until));
+    /// Charges for the frames in received bytes. Returns how long to pause reading, if in debt.
+    pub(crate) fn charge(&mut self, mut bytes: &[u8], now: Duration) -> Option<Duration> {
+        self.add_credit(now.saturating_sub(self.credited_until));
         let mut cost = Duration::ZERO;
         while let Some(Header { length, kind }) = self.next_header(&mut bytes) {
             if kind != DATA || length <= PADDING_BYTES_MAX {
@@ -40,33 +47,35 @@ impl Chatter {
         (!debt.is_zero()).then_some(debt)
     }
 
-    /// Takes note of requests that were answered.
-    pub(crate) fn answered(&mut self, requests: u32) {
-        self.earn(FRAME_COST * FRAMES_PER_REQUEST * requests);
+    /// Adds credit for completed requests.
+    pub(crate) fn credit_responses(&mut self, requests: u32) {
+        self.add_credit(FRAME_COST * FRAMES_PER_REQUEST * requests);
     }
 
-    /// Takes note of bytes for the peer, which it answers with window updates.
-    pub(crate) fn sent(&mut self, bytes: usize) {
-        self.earn(FRAME_COST * u32::try_from(bytes).unwrap_or(u32::MAX) / SENT_BYTES_PER_FRAME);
+    /// Adds credit for sent bytes, which the client acknowledges with window updates.
+    pub(crate) fn credit_sent(&mut self, bytes: usize) {
+        self.add_credit(
+            FRAME_COST * u32::try_from(bytes).unwrap_or(u32::MAX) / SENT_BYTES_PER_FRAME,
+        );
     }
 
-    fn earn(&mut self, credit: Duration) {
+    fn add_credit(&mut self, credit: Duration) {
         self.credit = (self.credit + credit).min(CREDIT_MAX);
     }
 
-    /// Goes through `bytes` until a header is whole.
+    /// Consumes `bytes` up to the end of the next frame header.
     fn next_header(&mut self, bytes: &mut &[u8]) -> Option<Header> {
         let mut take = |most: usize| bytes.split_off(..most.min(bytes.len()));
-        self.ahead -= take(self.ahead)?.len();
+        self.skip_bytes -= take(self.skip_bytes)?.len();
         self.header.extend_from_slice(take(HEADER_BYTES - self.header.len())?);
         let [high, middle, low, kind, ..] = *self.header.first_chunk::<HEADER_BYTES>()?;
         self.header.clear();
-        self.ahead = u32::from_be_bytes([0, high, middle, low]) as usize;
-        Some(Header { length: self.ahead, kind })
+        self.skip_bytes = u32::from_be_bytes([0, high, middle, low]) as usize;
+        Some(Header { length: self.skip_bytes, kind })
     }
 }
 
-/// RFC 9113, §4.1.
+/// A frame header (RFC 9113, §4.1).
 struct Header {
     length: usize,
     kind: u8,
@@ -75,15 +84,15 @@ struct Header {
 const PREFACE_BYTES: usize = 24;
 const HEADER_BYTES: usize = 9;
 const DATA: u8 = 0;
-/// With the byte that says its length.
+/// The most padding in a frame, including its length byte.
 const PADDING_BYTES_MAX: usize = 256;
 
-/// So a connection that does nothing else has a thousand frames a second.
+/// A connection that earns no other credit can send 1,000 frames per second.
 const FRAME_COST: Duration = Duration::from_millis(1);
-/// For as many calls as may be open at once, of three frames each.
-const CREDIT_FIRST: Duration = Duration::from_millis(800);
+/// Enough for the maximum number of concurrent streams, with three frames each.
+const CREDIT_INITIAL: Duration = Duration::from_millis(800);
 const CREDIT_MAX: Duration = Duration::from_secs(2);
-/// Clients of gRPC also send a ping and window updates for an answer, and some a reset behind it.
+/// gRPC clients also send a ping and window updates for each response, and some send a reset.
 const FRAMES_PER_REQUEST: u32 = 8;
 const SENT_BYTES_PER_FRAME: u32 = 1024;
 
@@ -101,45 +110,45 @@ mod tests {
         [vec![0, 0, length, kind, 0, 0, 0, 0, 1], vec![0; length.into()]].concat()
     }
 
-    fn behind_preface() -> Chatter {
-        let mut chatter = Chatter::new(NOW);
-        assert_eq!(chatter.heard(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", NOW), None);
-        chatter
+    fn after_preface() -> FrameBudget {
+        let mut budget = FrameBudget::new(NOW);
+        assert_eq!(budget.charge(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", NOW), None);
+        budget
     }
 
     #[test]
-    fn a_flood_is_paid_for_however_it_is_cut() {
+    fn a_flood_costs_the_same_for_any_read_size() {
         let flood = [frame(PING, 8), frame(DATA, 0), frame(HEADERS, 9), frame(RESET, 4)]
             .concat()
             .repeat(250);
         for piece in [1, 7, 9, 17, 4096, flood.len()] {
-            let (mut chatter, mut now) = (behind_preface(), NOW);
+            let (mut budget, mut now) = (after_preface(), NOW);
             for bytes in flood.chunks(piece) {
-                now += chatter.heard(bytes, now).unwrap_or_default();
+                now += budget.charge(bytes, now).unwrap_or_default();
             }
-            assert_eq!(now, FRAME_COST * 1000 - CREDIT_FIRST, "in pieces of {piece}");
+            assert_eq!(now, FRAME_COST * 1000 - CREDIT_INITIAL, "in pieces of {piece}");
         }
     }
 
     #[test]
-    fn calls_and_downloads_at_any_pace_are_never_held() {
-        let mut chatter = behind_preface();
+    fn calls_and_downloads_are_never_throttled() {
+        let mut budget = after_preface();
         let call = [frame(HEADERS, 40), frame(DATA, 90), frame(DATA, 0)].concat();
-        let thanks = [frame(WINDOW_UPDATE, 4).repeat(2), frame(PING, 8)].concat();
+        let acks = [frame(WINDOW_UPDATE, 4).repeat(2), frame(PING, 8)].concat();
         for _ in 0..100 {
-            assert_eq!(chatter.heard(&call.repeat(256), NOW), None);
-            chatter.answered(256);
-            assert_eq!(chatter.heard(&thanks.repeat(256), NOW), None);
+            assert_eq!(budget.charge(&call.repeat(256), NOW), None);
+            budget.credit_responses(256);
+            assert_eq!(budget.charge(&acks.repeat(256), NOW), None);
         }
         for _ in 0..10_000 {
-            chatter.sent(4096);
-            assert_eq!(chatter.heard(&thanks, NOW), None);
+            budget.credit_sent(4096);
+            assert_eq!(budget.charge(&acks, NOW), None);
         }
     }
 
     #[test]
-    fn a_long_silence_buys_no_long_flood() {
-        let pause = behind_preface().heard(&frame(PING, 8).repeat(5000), CREDIT_MAX * 1000);
+    fn idle_credit_is_capped() {
+        let pause = after_preface().charge(&frame(PING, 8).repeat(5000), CREDIT_MAX * 1000);
         assert_eq!(pause, Some(FRAME_COST * 5000 - CREDIT_MAX));
     }
 }

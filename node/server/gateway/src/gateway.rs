@@ -1,5 +1,4 @@
-//! One connection, from its first byte to its last: which protocol it speaks, and which door each
-//! of its requests goes to.
+//! Serves a connection, and passes each of its requests to the HTTP or gRPC API.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -23,40 +22,41 @@ use tokio::sync::watch;
 use crate::admission::Admission;
 use crate::client::{CertificateHeader, Certificates};
 use crate::config::{HEAD_BYTES_MAX, HEADERS_MAX, Limits};
-use crate::disconnect_probe::Probed;
-use crate::dispatcher::Caller;
-use crate::error::Refusal;
-use crate::grpc::GrpcDoor;
-use crate::guarded_io::{Signals, Wire};
-use crate::http::HttpDoor;
-use crate::request_body::{Discarder, Inbound, is_long};
+use crate::disconnect_probe::DisconnectProbe;
+use crate::dispatcher::Dispatcher;
+use crate::error::ApiError;
+use crate::grpc::GrpcApi;
+use crate::guarded_io::{ConnectionState, GuardedIo};
+use crate::http::HttpApi;
+use crate::request_body::{Drainer, RequestBody, is_long};
 use crate::runtime::{PortsExecutor, PortsTimer};
 use crate::subscriptions::Subscriptions;
 use crate::{GatewayConfig, Proxies, ResponseHeaders, Service};
 
-/// A body that either door answers with.
-pub(crate) type AnswerBody = Either<Full<Bytes>, tonic::body::Body>;
+/// The body of a response: buffered or streaming.
+pub(crate) type ResponseBody = Either<Full<Bytes>, tonic::body::Body>;
 
-/// Where a request comes from.
+/// The origin of a request.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Peer {
     pub(crate) address: IpAddr,
     pub(crate) tls: bool,
 }
 
-/// What came of a connection.
+/// How a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ending {
-    /// Something was asked on it.
+    /// The connection carried at least one request.
     Used,
-    /// Nothing was, or its peer broke the protocol.
+    /// The client sent no request, or violated the protocol.
     Wasted,
-    /// Its peer was told that it asks too much, and may still be sending. The socket must stay open for a while:
-    /// closed with unread bytes, it would take the answer back.
+    /// A request was rejected with 429 and its body was left unread, so the client may still be
+    /// sending. Keep the socket open for a while: closing it with unread data would reset the
+    /// connection and discard the response.
     Unread,
 }
 
-/// Both doors of a node. Clones share everything.
+/// The HTTP and gRPC server of one listener. Clones share their state.
 #[derive(Clone)]
 pub struct Gateway {
     inner: Arc<Inner>,
@@ -65,9 +65,9 @@ pub struct Gateway {
 
 struct Inner {
     builder: Builder<PortsExecutor>,
-    http: HttpDoor,
-    grpc: GrpcDoor,
-    discarder: Discarder,
+    http: HttpApi,
+    grpc: GrpcApi,
+    drainer: Drainer,
     ports: Ports,
     limits: Limits,
     tls: bool,
@@ -77,7 +77,7 @@ struct Inner {
 }
 
 impl Gateway {
-    /// Opens the doors to `service`.
+    /// Creates a gateway for `service`.
     pub fn new(service: Arc<dyn Service>, ports: Ports, config: GatewayConfig) -> Self {
         let limits = Limits::of(&config);
         Self::with_limits(service, ports, config, limits)
@@ -90,17 +90,17 @@ impl Gateway {
         limits: Limits,
     ) -> Self {
         let admission = Arc::new(Admission::new(&config, &limits, ports.clone()));
-        let caller = Caller::new(service, ports.clone(), &config, &limits);
+        let dispatcher = Dispatcher::new(service, ports.clone(), &config, &limits);
         let inner = Inner {
             builder: connection_builder(&ports, &limits),
-            http: HttpDoor::new(
-                caller.clone(),
+            http: HttpApi::new(
+                dispatcher.clone(),
                 Arc::clone(&admission),
                 ports.clone(),
                 config.unauthenticated_metrics,
             ),
-            grpc: GrpcDoor::new(caller, admission, ports.clone()),
-            discarder: Discarder::new(ports.clone()),
+            grpc: GrpcApi::new(dispatcher, admission, ports.clone()),
+            drainer: Drainer::new(ports.clone()),
             ports,
             limits,
             tls: config.tls,
@@ -111,15 +111,16 @@ impl Gateway {
         Self { inner: Arc::new(inner), certificate_header: None }
     }
 
-    /// Takes the client certificates of requests from these proxies from a header.
+    /// Reads client certificates from a header if the connection comes from one of its proxies.
     #[must_use]
     pub fn with_certificate_header(self, certificate_header: Option<CertificateHeader>) -> Self {
         Self { certificate_header, ..self }
     }
 
-    /// Serves one accepted (and, with TLS, decrypted) connection until it ends. When `shutdown`
-    /// turns true, or its sender is gone, the connection takes no further request, answers those it
-    /// has and ends. Whatever the peer sends, this returns and nothing else suffers.
+    /// Serves an accepted connection, after any TLS handshake, until it ends.
+    ///
+    /// When `shutdown` becomes `true` or its sender is dropped, the connection finishes its current
+    /// requests and closes. No input from the client affects other connections.
     pub async fn serve_connection<I>(
         &self,
         io: I,
@@ -132,7 +133,7 @@ impl Gateway {
         self.serve_client(io, address, Vec::new(), shutdown).await
     }
 
-    /// [`Gateway::serve_connection`] with the DER certificates that the client presented in the handshake.
+    /// [`Gateway::serve_connection`] with the DER certificates from the client's TLS handshake.
     pub async fn serve_client<I>(
         &self,
         io: I,
@@ -164,11 +165,11 @@ impl Gateway {
     {
         let peer = Peer { address, tls: self.inner.tls };
         let inner = Arc::clone(&self.inner);
-        let signals = Signals::new();
-        let (io, hangup) = Probed::new(io);
-        let io = Wire::new(io, signals.clone(), inner.ports.clone(), inner.limits.head_time);
+        let state = ConnectionState::new();
+        let (io, hangup) = DisconnectProbe::new(io);
+        let io = GuardedIo::new(io, state.clone(), inner.ports.clone(), inner.limits.head_time);
         let service = service_fn({
-            let signals = Arc::clone(&signals);
+            let state = Arc::clone(&state);
             move |mut request: Request<Incoming>| {
                 if let Some(certificates) = &certificates {
                     request.extensions_mut().insert(certificates.clone());
@@ -177,35 +178,36 @@ impl Gateway {
                 request.extensions_mut().insert(hangup.clone());
                 let is_http_2 = request.version() == Version::HTTP_2;
                 let is_long = is_long(request.body());
-                let (inner, signals) = (Arc::clone(&inner), signals.hear_request());
-                let (request, rest) = inner.discarder.watch(request);
+                let (inner, state) = (Arc::clone(&inner), state.begin_request());
+                let (request, remainder) = inner.drainer.wrap(request);
                 async move {
-                    let mut answer = if signals.is_ambiguous() {
-                        inner.refuse_ambiguous(peer)
+                    let mut response = if state.is_ambiguous() {
+                        inner.reject_ambiguous(peer)
                     } else {
                         inner.serve(request, peer).await
                     };
                     if is_http_2 {
-                        signals.count_answer();
-                    } else if answer.status() != StatusCode::SWITCHING_PROTOCOLS {
-                        let is_shunned =
-                            is_long && answer.status() == StatusCode::TOO_MANY_REQUESTS;
-                        if is_shunned {
-                            signals.leave_unread();
+                        state.count_response();
+                    } else if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+                        let skips_body =
+                            is_long && response.status() == StatusCode::TOO_MANY_REQUESTS;
+                        if skips_body {
+                            state.leave_unread();
                         }
-                        // A body that came too slowly has had its time.
-                        let is_late = answer.status() == StatusCode::REQUEST_TIMEOUT;
-                        if is_shunned || is_late || !inner.discarder.clear(rest).await {
-                            close_after(&mut answer);
+                        // Do not wait again for a body that has already timed out.
+                        let timed_out = response.status() == StatusCode::REQUEST_TIMEOUT;
+                        if skips_body || timed_out || !inner.drainer.drain(remainder).await {
+                            close_after(&mut response);
                         }
-                        signals.expect_head();
+                        state.expect_head();
                     }
-                    Ok::<_, Infallible>(answer)
+                    Ok::<_, Infallible>(response)
                 }
             }
         });
         let mut connection = pin!(self.inner.builder.serve_connection_with_upgrades(io, service));
-        // hyper's own limit on a head begins once it knows the protocol; this one begins now.
+        // hyper's header timeout starts only once it has detected the protocol. This one starts
+        // now.
         let mut first_head = self.inner.ports.clock.sleep(self.inner.limits.head_time).fuse();
         let mut stopping = false;
         loop {
@@ -214,18 +216,18 @@ impl Gateway {
                 outcome = connection.as_mut() => {
                     if let Err(error) = outcome {
                         tracing::debug!(%error, "a connection ended with an error");
-                        if is_breach(&*error) {
+                        if is_protocol_error(&*error) {
                             return Ending::Wasted;
                         }
                     }
-                    return signals.ending();
+                    return state.ending();
                 }
                 _ = shutdown.wait_for(|stop| *stop), if !stopping => {
                     stopping = true;
                     connection.as_mut().graceful_shutdown();
                 }
                 () = &mut first_head => {
-                    if signals.ending() == Ending::Wasted {
+                    if state.ending() == Ending::Wasted {
                         tracing::debug!("a connection sent no request in time");
                         return Ending::Wasted;
                     }
@@ -236,90 +238,97 @@ impl Gateway {
 }
 
 impl Inner {
-    /// The answer to a message that somebody between the caller and here may have framed
-    /// differently: what follows it on the connection cannot be trusted.
-    fn refuse_ambiguous(&self, peer: Peer) -> Response<AnswerBody> {
-        let refusal = Refusal::invalid(
+    /// Rejects a request that a proxy may have framed differently, and closes the connection,
+    /// because the bytes that follow could be a smuggled request.
+    fn reject_ambiguous(&self, peer: Peer) -> Response<ResponseBody> {
+        let error = ApiError::invalid(
             "the request is ambiguous: it has two lengths or Host headers, a '#' in its target \
              (encode it as %23), or a line that ends without a carriage return",
         );
-        let mut answer = self.http.refuse(refusal, peer);
-        close_after(&mut answer);
-        self.headers.mark(&mut answer);
-        answer
+        let mut response = self.http.error_response(error, peer);
+        close_after(&mut response);
+        self.headers.apply(&mut response);
+        response
     }
 
-    /// Answers one request. A panic below becomes an answer as well, and the connection lives on.
-    async fn serve(&self, request: Request<Inbound>, mut peer: Peer) -> Response<AnswerBody> {
-        let is_bare = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
+    /// Serves one request. A panic in a handler becomes an error response, and the connection stays
+    /// open.
+    async fn serve(&self, request: Request<RequestBody>, mut peer: Peer) -> Response<ResponseBody> {
+        let omits_body = request.method() == Method::HEAD && request.version() == Version::HTTP_2;
         let client = match &self.proxies {
             _ if self.metrics_only && request.uri().path() != "/v1/sys/metrics" => {
-                Err(Refusal::denied("this listener serves only sys/metrics"))
+                Err(ApiError::denied("this listener serves only sys/metrics"))
             }
-            Some(proxies) => proxies.caller(peer.address, request.headers()),
+            Some(proxies) => proxies.client_address(peer.address, request.headers()),
             None => Ok(peer.address),
         };
         match client {
             Ok(address) => peer.address = address,
-            Err(refusal) if is_grpc(&request) => {
-                return self.grpc.refuse(refusal).map(Either::Right);
+            Err(error) if is_grpc(&request) => {
+                return self.grpc.error_response(error).map(Either::Right);
             }
-            Err(refusal) => return self.finish(self.http.refuse(refusal, peer), is_bare),
+            Err(error) => return self.finish(self.http.error_response(error, peer), omits_body),
         }
         if is_grpc(&request) {
-            let answer = Box::pin(self.grpc.serve(request, peer));
-            let answer = AssertUnwindSafe(answer).catch_unwind().await;
-            return answer
-                .unwrap_or_else(|_| self.grpc.refuse(Refusal::internal("a gRPC handler panicked")))
+            let future = Box::pin(self.grpc.serve(request, peer));
+            let response = AssertUnwindSafe(future).catch_unwind().await;
+            return response
+                .unwrap_or_else(|_| {
+                    self.grpc.error_response(ApiError::internal("a gRPC handler panicked"))
+                })
                 .map(Either::Right);
         }
-        let answer =
+        let response =
             AssertUnwindSafe(Box::pin(self.http.serve(request, peer))).catch_unwind().await;
-        let answer = answer.unwrap_or_else(|_| {
-            self.http.refuse(Refusal::internal("an HTTP handler panicked"), peer)
+        let response = response.unwrap_or_else(|_| {
+            self.http.error_response(ApiError::internal("an HTTP handler panicked"), peer)
         });
-        self.finish(answer, is_bare)
+        self.finish(response, omits_body)
     }
 
-    fn finish(&self, mut answer: Response<AnswerBody>, is_bare: bool) -> Response<AnswerBody> {
-        self.headers.mark(&mut answer);
-        if is_bare { without_body(answer) } else { answer }
+    fn finish(
+        &self,
+        mut response: Response<ResponseBody>,
+        omits_body: bool,
+    ) -> Response<ResponseBody> {
+        self.headers.apply(&mut response);
+        if omits_body { without_body(response) } else { response }
     }
 }
 
-fn close_after(response: &mut Response<AnswerBody>) {
+fn close_after(response: &mut Response<ResponseBody>) {
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
 }
 
-/// Whether a connection ended because its peer broke the protocol. Many a client just goes away once it has its
-/// answer, or idles until it is cut.
-fn is_breach(error: &(dyn Error + 'static)) -> bool {
-    let is_gone = error.source().is_some_and(|cause| cause.is::<io::Error>());
-    !is_gone && !error.downcast_ref().is_some_and(hyper::Error::is_timeout)
+/// Whether the client violated the protocol. I/O errors and timeouts do not count, because many
+/// clients simply disconnect or go idle after their response.
+fn is_protocol_error(error: &(dyn Error + 'static)) -> bool {
+    let is_io_error = error.source().is_some_and(|cause| cause.is::<io::Error>());
+    !is_io_error && !error.downcast_ref().is_some_and(hyper::Error::is_timeout)
 }
 
-/// The answer to HEAD: what GET would say of its body, without the body. Over HTTP/1 hyper does the
-/// same; over HTTP/2 it sends what it is given, which the peer must take for a protocol error.
-fn without_body(answer: Response<AnswerBody>) -> Response<AnswerBody> {
-    let (mut head, body) = answer.into_parts();
+/// Replaces the body by its `Content-Length`, for a HEAD request. hyper does this only for HTTP/1.
+/// In HTTP/2 it would send the body, which is a protocol error.
+fn without_body(response: Response<ResponseBody>) -> Response<ResponseBody> {
+    let (mut head, body) = response.into_parts();
     if let Some(length) = body.size_hint().exact().filter(|length| *length > 0) {
         head.headers.insert(CONTENT_LENGTH, length.into());
     }
-    Response::from_parts(head, whole(Bytes::new()))
+    Response::from_parts(head, full_body(Bytes::new()))
 }
 
-/// A body that is there in full.
-pub(crate) fn whole(body: Bytes) -> AnswerBody {
+/// A buffered response body.
+pub(crate) fn full_body(body: Bytes) -> ResponseBody {
     Either::Left(Full::new(body))
 }
 
-/// gRPC needs HTTP/2; over HTTP/1 its content type means nothing.
+/// gRPC requires HTTP/2, so its content type is ignored in HTTP/1.
 fn is_grpc<B>(request: &Request<B>) -> bool {
     let content_type = request.headers().get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-    let rest = content_type.and_then(|value| value.strip_prefix(b"application/grpc"));
+    let suffix = content_type.and_then(|value| value.strip_prefix(b"application/grpc"));
     // `application/grpc-web` is another protocol.
     request.version() == Version::HTTP_2
-        && rest.is_some_and(|rest| matches!(rest.first(), None | Some(b'+' | b';')))
+        && suffix.is_some_and(|suffix| matches!(suffix.first(), None | Some(b'+' | b';')))
 }
 
 fn connection_builder(ports: &Ports, limits: &Limits) -> Builder<PortsExecutor> {
@@ -342,8 +351,8 @@ fn connection_builder(ports: &Ports, limits: &Limits) -> Builder<PortsExecutor> 
     builder
 }
 
-/// How often a silent HTTP/2 connection is asked whether its peer is there.
+/// How often an idle HTTP/2 connection is pinged.
 const KEEP_ALIVE_INTERVAL: std::time::Duration = std::time::Duration::from_secs(20);
 
-/// How long the peer may take to say so.
+/// How long to wait for the ping's acknowledgement.
 const KEEP_ALIVE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);

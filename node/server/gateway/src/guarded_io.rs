@@ -1,7 +1,11 @@
-//! A connection's bytes, watched on their way to hyper for what hyper forgives or cannot know:
-//! heads that two readers could frame differently, heads that trickle in, floods of frames, and peers
-//! that still send when the last answer is out. Answers of HTTP/2 that are ready at the same moment leave
-//! it together.
+//! Wraps a connection's I/O to add protections that hyper lacks:
+//!
+//! - It detects HTTP/1 heads with ambiguous framing, which enable request smuggling.
+//! - It times out heads that arrive too slowly.
+//! - It applies the HTTP/2 [`FrameBudget`].
+//! - It closes with a [`Linger`], so that the last response is not lost.
+//!
+//! It also coalesces HTTP/2 responses that are ready at the same time into one write.
 
 use std::io;
 use std::ops::Deref;
@@ -18,128 +22,130 @@ use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 
 use crate::Ending;
 use crate::config::HEAD_BYTES_MAX;
-use crate::disconnect_probe::Probed;
-use crate::frame_budget::Chatter;
+use crate::disconnect_probe::DisconnectProbe;
+use crate::frame_budget::FrameBudget;
 
-/// What the wire and the requests on it tell each other.
-pub(crate) struct Signals {
-    /// A request has come.
-    asked: AtomicBool,
-    /// The next bytes begin an HTTP/1 head.
+/// State shared by a connection's I/O and its requests.
+pub(crate) struct ConnectionState {
+    /// Whether any request has arrived.
+    has_request: AtomicBool,
+    /// Whether the next bytes start an HTTP/1 head.
     expects_head: AtomicBool,
-    /// A head was seen that must not be served.
+    /// Whether a head with ambiguous framing has arrived.
     ambiguous: AtomicBool,
-    /// Requests that have come, and are neither answered nor given up.
-    under_way: AtomicU32,
-    /// Requests of HTTP/2 that were answered since the wire last looked.
-    answered: AtomicU32,
-    /// What the peer still sends is not worth reading.
-    unwanted: AtomicBool,
+    /// The number of requests that have neither completed nor been cancelled.
+    in_flight: AtomicU32,
+    /// The number of HTTP/2 responses since the last read.
+    responses: AtomicU32,
+    /// Whether to ignore further input.
+    ignores_input: AtomicBool,
 }
 
-impl Signals {
+impl ConnectionState {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
-            asked: AtomicBool::new(false),
+            has_request: AtomicBool::new(false),
             expects_head: AtomicBool::new(true),
             ambiguous: AtomicBool::new(false),
-            under_way: AtomicU32::new(0),
-            answered: AtomicU32::new(0),
-            unwanted: AtomicBool::new(false),
+            in_flight: AtomicU32::new(0),
+            responses: AtomicU32::new(0),
+            ignores_input: AtomicBool::new(false),
         })
     }
 
-    /// A request has come.
-    pub(crate) fn hear_request(self: &Arc<Self>) -> UnderWay {
-        self.asked.store(true, Ordering::Relaxed);
-        self.under_way.fetch_add(1, Ordering::Relaxed);
-        UnderWay(Arc::clone(self))
+    /// Counts a request as in flight until the guard is dropped.
+    pub(crate) fn begin_request(self: &Arc<Self>) -> InFlight {
+        self.has_request.store(true, Ordering::Relaxed);
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+        InFlight(Arc::clone(self))
     }
 
-    /// What the connection has come to, unless its peer broke the protocol.
+    /// How the connection ended, assuming no protocol error.
     pub(crate) fn ending(&self) -> Ending {
-        match (self.asked.load(Ordering::Relaxed), self.unwanted.load(Ordering::Relaxed)) {
+        match (self.has_request.load(Ordering::Relaxed), self.ignores_input.load(Ordering::Relaxed))
+        {
             (false, _) => Ending::Wasted,
             (true, false) => Ending::Used,
             (true, true) => Ending::Unread,
         }
     }
 
-    /// A request was told that its peer asks too much, and the rest of its long body stays unread.
+    /// Stops reading, after a request with a long body was rejected with 429.
     pub(crate) fn leave_unread(&self) {
-        self.unwanted.store(true, Ordering::Relaxed);
+        self.ignores_input.store(true, Ordering::Relaxed);
     }
 
-    /// A request was answered: what comes next is a head.
+    /// Notes that an HTTP/1 request has completed, so the next bytes start a head.
     pub(crate) fn expect_head(&self) {
         self.expects_head.store(true, Ordering::Release);
     }
 
-    /// A request of HTTP/2 was answered: its frames were no chatter.
-    pub(crate) fn count_answer(&self) {
-        self.answered.fetch_add(1, Ordering::Relaxed);
+    /// Notes an HTTP/2 response, which earns credit in the frame budget.
+    pub(crate) fn count_response(&self) {
+        self.responses.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn is_any_under_way(&self) -> bool {
-        self.under_way.load(Ordering::Relaxed) > 0
+    fn has_in_flight(&self) -> bool {
+        self.in_flight.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether the request at hand must be refused and its connection closed.
+    /// Whether the current request must be rejected and its connection closed.
     pub(crate) fn is_ambiguous(&self) -> bool {
         self.ambiguous.load(Ordering::Acquire)
     }
 }
 
-/// The signals in the hands of one request, which is under way until it drops them.
-pub(crate) struct UnderWay(Arc<Signals>);
+/// A request's handle to the connection state. The request is in flight until it is dropped.
+pub(crate) struct InFlight(Arc<ConnectionState>);
 
-impl Deref for UnderWay {
-    type Target = Signals;
+impl Deref for InFlight {
+    type Target = ConnectionState;
 
-    fn deref(&self) -> &Signals {
+    fn deref(&self) -> &ConnectionState {
         &self.0
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.under_way.fetch_sub(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// The watched connection.
-pub(crate) struct Wire<I> {
-    inner: Probed<I>,
-    signals: Arc<Signals>,
+/// The wrapped connection.
+pub(crate) struct GuardedIo<I> {
+    inner: DisconnectProbe<I>,
+    state: Arc<ConnectionState>,
     ports: Ports,
     head_time: Duration,
-    /// The head so far.
+    /// The part of the current head received so far.
     head: Vec<u8>,
     is_first_head: bool,
-    /// Runs while a head is under way.
-    head_limit: Option<BoxFuture<'static, ()>>,
+    /// The header timeout, set while a head is incomplete.
+    head_timeout: Option<BoxFuture<'static, ()>>,
     scratch: Box<[u8]>,
     linger: Option<Linger>,
-    /// There once the peer speaks HTTP/2.
-    chatter: Option<Chatter>,
-    /// Runs while the peer pays for its chatter.
-    deaf: Option<BoxFuture<'static, ()>>,
-    /// Whether others have had their turn since the last write.
+    /// Set once the connection is known to be HTTP/2.
+    frame_budget: Option<FrameBudget>,
+    /// Set while reading is paused by the frame budget.
+    read_pause: Option<BoxFuture<'static, ()>>,
+    /// Whether the task has yielded since the last write.
     has_yielded: bool,
 }
 
-/// After the last answer the peer may still be sending, and a socket that is closed with unread
-/// bytes takes the answer back. So the rest is read and dropped, for a while. Not so of who was told that it
-/// asks too much: see [`Ending::Unread`].
+/// A lingering close, which reads and discards input for a while after the last response.
+///
+/// Closing a socket with unread data resets the connection, which can discard that response. A
+/// rate-limited client is not read; see [`Ending::Unread`].
 struct Linger {
     limit: BoxFuture<'static, ()>,
     bytes_left: usize,
 }
 
-impl<I> Wire<I> {
+impl<I> GuardedIo<I> {
     pub(crate) fn new(
-        inner: Probed<I>,
-        signals: Arc<Signals>,
+        inner: DisconnectProbe<I>,
+        state: Arc<ConnectionState>,
         ports: Ports,
         head_time: Duration,
     ) -> Self {
@@ -147,52 +153,53 @@ impl<I> Wire<I> {
         let head = Vec::new();
         Self {
             inner,
-            signals,
+            state,
             ports,
             head_time,
             head,
             is_first_head: true,
-            head_limit: None,
+            head_timeout: None,
             scratch,
             linger: None,
-            chatter: None,
-            deaf: None,
+            frame_budget: None,
+            read_pause: None,
             has_yielded: false,
         }
     }
 
-    /// Looks at bytes that belong to a head.
-    fn watch(&mut self, bytes_read: usize) {
+    /// Inspects received bytes that belong to a head.
+    fn inspect_head(&mut self, bytes_read: usize) {
         let seen = self.head.len();
         let fresh = &self.scratch[..bytes_read];
-        // hyper passes over line ends in front of a head.
-        let is_passed_over = |byte: &&u8| seen == 0 && matches!(**byte, b'\r' | b'\n');
-        let skipped = fresh.iter().take_while(is_passed_over).count();
+        // hyper skips empty lines before a head.
+        let is_skipped = |byte: &&u8| seen == 0 && matches!(**byte, b'\r' | b'\n');
+        let skipped = fresh.iter().take_while(is_skipped).count();
         self.head.extend_from_slice(&fresh[skipped..]);
-        // hyper refuses longer heads by itself.
-        let is_over = self.head.len() > HEAD_BYTES_MAX;
+        // hyper rejects longer heads itself.
+        let is_too_long = self.head.len() > HEAD_BYTES_MAX;
         let end = find_head_end(&self.head, seen);
         if let Some(end) = end.filter(|end| is_ambiguous(&self.head[..*end])) {
             tracing::debug!(bytes = end, "a request has ambiguous framing");
-            self.signals.ambiguous.store(true, Ordering::Release);
+            self.state.ambiguous.store(true, Ordering::Release);
         }
-        if end.is_some() || is_over {
-            self.signals.expects_head.store(false, Ordering::Release);
+        if end.is_some() || is_too_long {
+            self.state.expects_head.store(false, Ordering::Release);
             let head = std::mem::take(&mut self.head);
-            // Later the same words may be the rest of a body, and hyper goes on with HTTP/1.
+            // Only the first head can be the HTTP/2 preface. Later, the same bytes could be the
+            // rest of a body, and hyper would stay with HTTP/1.
             if std::mem::take(&mut self.is_first_head) && head.starts_with(b"PRI * HTTP/2.0") {
                 let now = self.ports.clock.monotonic();
-                self.chatter.insert(Chatter::new(now)).heard(&head, now);
+                self.frame_budget.insert(FrameBudget::new(now)).charge(&head, now);
             }
-            self.head_limit = None;
-        } else if self.head_limit.is_none() {
-            self.head_limit = Some(self.ports.clock.sleep(self.head_time));
+            self.head_timeout = None;
+        } else if self.head_timeout.is_none() {
+            self.head_timeout = Some(self.ports.clock.sleep(self.head_time));
         }
     }
 
-    /// Ends the connection where a head has been under way for too long.
-    fn poll_head_limit(&mut self, context: &mut Context<'_>) -> io::Result<()> {
-        let Some(limit) = &mut self.head_limit else { return Ok(()) };
+    /// Fails once the header timeout has passed.
+    fn poll_head_timeout(&mut self, context: &mut Context<'_>) -> io::Result<()> {
+        let Some(limit) = &mut self.head_timeout else { return Ok(()) };
         if limit.poll_unpin(context).is_ready() {
             return Err(io::Error::new(
                 io::ErrorKind::TimedOut,
@@ -203,54 +210,54 @@ impl<I> Wire<I> {
     }
 }
 
-impl<I: Read + Unpin> Read for Wire<I> {
+impl<I: Read + Unpin> Read for GuardedIo<I> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         mut out: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.signals.unwanted.load(Ordering::Relaxed) {
-            // hyper looks once whether the body is about to end. To it the peer has.
+        if this.state.ignores_input.load(Ordering::Relaxed) {
+            // hyper reads once more to check for the end of the body. Report EOF.
             return Poll::Ready(Ok(()));
         }
-        if this.chatter.is_none() && !this.signals.expects_head.load(Ordering::Acquire) {
+        if this.frame_budget.is_none() && !this.state.expects_head.load(Ordering::Acquire) {
             return Pin::new(&mut this.inner).poll_read(context, out);
         }
-        if let Some(deaf) = &mut this.deaf {
-            ready!(deaf.poll_unpin(context));
-            this.deaf = None;
+        if let Some(read_pause) = &mut this.read_pause {
+            ready!(read_pause.poll_unpin(context));
+            this.read_pause = None;
         }
-        this.poll_head_limit(context)?;
+        this.poll_head_timeout(context)?;
         let room = out.remaining().min(this.scratch.len());
         let mut buffer = ReadBuf::new(&mut this.scratch[..room]);
         let read = Pin::new(&mut this.inner).poll_read(context, buffer.unfilled());
         let bytes_read = buffer.filled().len();
         ready!(read)?;
         out.put_slice(&this.scratch[..bytes_read]);
-        if let Some(chatter) = &mut this.chatter {
-            chatter.answered(this.signals.answered.swap(0, Ordering::Relaxed));
+        if let Some(frame_budget) = &mut this.frame_budget {
+            frame_budget.credit_responses(this.state.responses.swap(0, Ordering::Relaxed));
             let clock = &this.ports.clock;
-            let debt = chatter.heard(&this.scratch[..bytes_read], clock.monotonic());
-            this.deaf = debt.map(|debt| clock.sleep(debt));
+            let debt = frame_budget.charge(&this.scratch[..bytes_read], clock.monotonic());
+            this.read_pause = debt.map(|debt| clock.sleep(debt));
         } else if bytes_read > 0 {
-            this.watch(bytes_read);
-            // Registers the waker of a limit that has just begun.
-            this.poll_head_limit(context)?;
+            this.inspect_head(bytes_read);
+            // Register the waker if the timeout has just started.
+            this.poll_head_timeout(context)?;
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl<I: Read + Write + Unpin> Write for Wire<I> {
+impl<I: Read + Write + Unpin> Write for GuardedIo<I> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        // A write costs more than an answer does, so streams that are about to answer go first.
-        if self.chatter.is_some()
-            && self.signals.is_any_under_way()
+        // A write costs more than a response, so yield once to let other streams add theirs.
+        if self.frame_budget.is_some()
+            && self.state.has_in_flight()
             && !std::mem::replace(&mut self.has_yielded, true)
         {
             context.waker().wake_by_ref();
@@ -258,8 +265,8 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
         }
         let written = ready!(Pin::new(&mut self.inner).poll_write(context, bytes));
         self.has_yielded = false;
-        if let (Some(chatter), Ok(bytes)) = (&mut self.chatter, &written) {
-            chatter.sent(*bytes);
+        if let (Some(frame_budget), Ok(bytes)) = (&mut self.frame_budget, &written) {
+            frame_budget.credit_sent(*bytes);
         }
         Poll::Ready(written)
     }
@@ -267,7 +274,7 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         // hyper flushes whenever it is polled.
-        if this.chatter.is_none() && this.signals.is_any_under_way() {
+        if this.frame_budget.is_none() && this.state.has_in_flight() {
             this.inner.probe(context, &*this.ports.clock);
         }
         Pin::new(&mut this.inner).poll_flush(context)
@@ -275,7 +282,7 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.signals.unwanted.load(Ordering::Relaxed) {
+        if this.state.ignores_input.load(Ordering::Relaxed) {
             return Pin::new(&mut this.inner).poll_shutdown(context);
         }
         let linger = match &mut this.linger {
@@ -283,8 +290,11 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
             none => {
                 ready!(Pin::new(&mut this.inner).poll_shutdown(context))?;
                 let limit = this.ports.clock.sleep(LINGER_TIME);
-                let bytes_left =
-                    if this.chatter.is_some() { LINGER_FRAME_BYTES_MAX } else { LINGER_BYTES_MAX };
+                let bytes_left = if this.frame_budget.is_some() {
+                    LINGER_FRAME_BYTES_MAX
+                } else {
+                    LINGER_BYTES_MAX
+                };
                 none.insert(Linger { limit, bytes_left })
             }
         };
@@ -301,9 +311,10 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
         Poll::Ready(Ok(()))
     }
 
-    /// HTTP/2 would give every answer above 256 bytes a write of its own, to spare a copy.
+    /// Disabled for HTTP/2, which would otherwise write each response over 256 bytes separately to
+    /// avoid a copy.
     fn is_write_vectored(&self) -> bool {
-        self.chatter.is_none() && self.inner.is_write_vectored()
+        self.frame_budget.is_none() && self.inner.is_write_vectored()
     }
 
     fn poll_write_vectored(
@@ -315,9 +326,9 @@ impl<I: Read + Write + Unpin> Write for Wire<I> {
     }
 }
 
-/// Where the head ends, if it does: at its first empty line. `seen` bytes were looked at before.
+/// The offset after the first empty line, if any. The first `seen` bytes were already searched.
 fn find_head_end(head: &[u8], seen: usize) -> Option<usize> {
-    // hyper takes a bare line feed for the end of any line.
+    // hyper accepts a bare line feed as a line ending.
     let is_end = |at: &usize| {
         let before = &head[..*at];
         head[*at] == b'\n' && (before.ends_with(b"\n") || before.ends_with(b"\n\r"))
@@ -325,10 +336,14 @@ fn find_head_end(head: &[u8], seen: usize) -> Option<usize> {
     (seen..head.len()).find(is_end).map(|at| at + 1)
 }
 
-/// Whether two readers could frame or route this message differently: it says its length or its host
-/// more than once, has lines that end in a bare line feed, or a `#` in its target, behind which a proxy
-/// may read on where hyper does not. What is no HTTP/1 head is not judged: it is the preface of HTTP/2,
-/// or the rest of a body that was refused unread.
+/// Whether a proxy and hyper could frame or route this request differently. That is so if it has:
+///
+/// - more than one `Content-Length` or `Transfer-Encoding`, or more than one `Host`;
+/// - a line that ends in a bare line feed;
+/// - a `#` in its target, where hyper ends the path but a proxy may not.
+///
+/// Input that is not an HTTP/1 head passes: it is the HTTP/2 preface, or the rest of a rejected
+/// body.
 fn is_ambiguous(head: &[u8]) -> bool {
     let mut lines = head.split_inclusive(|byte| *byte == b'\n');
     let request_line = lines.next().unwrap_or_default();
@@ -348,20 +363,20 @@ fn is_ambiguous(head: &[u8]) -> bool {
     has_bare_line_feed || lengths > 1 || hosts > 1 || request_line.contains(&b'#')
 }
 
-/// What stands before a header line's colon.
+/// The name of a header line.
 fn field_name(line: &[u8]) -> &[u8] {
     line.split(|byte| *byte == b':').next().unwrap_or_default().trim_ascii()
 }
 
 const SCRATCH_BYTES: usize = 8 << 10;
 
-/// How long a peer may go on sending after the last answer.
+/// The time limit of a lingering close.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 
-/// How much of it is read: a client of HTTP/1 may look for no answer before all of its body is out.
+/// The bytes drained in HTTP/1, whose clients may not read until they have sent the whole body.
 const LINGER_BYTES_MAX: usize = 64 << 20;
 
-/// The same of HTTP/2, whose clients read while they send.
+/// The bytes drained in HTTP/2, whose clients read while they send.
 const LINGER_FRAME_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
@@ -369,7 +384,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_heads_with_two_readings_are_ambiguous() {
+    fn ambiguous_heads_are_detected() {
         for (head, expected) in [
             ("GET / HTTP/1.1\r\nhost: c\r\n\r\n", false),
             ("POST / HTTP/1.1\r\ncontent-length: 1\r\n\r\n", false),

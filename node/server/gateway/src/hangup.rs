@@ -1,8 +1,8 @@
-//! Tells the node that nobody waits for a response any more.
+//! Signals to the node that a client is no longer waiting for its response.
 
 use std::sync::{Arc, Weak};
 
-/// Whether a request's client has disconnected or its time has run out. The default never happens.
+/// Reports whether a request's client has disconnected or timed out. The default value never does.
 #[derive(Debug, Clone, Default)]
 pub struct Hangup(Option<Weak<()>>);
 
@@ -19,7 +19,7 @@ impl Hangup {
         request.extensions().get().filter(|_| request.version() != http::Version::HTTP_2).cloned()
     }
 
-    /// Whether nobody waits any more.
+    /// Whether the client has stopped waiting.
     pub fn has_happened(&self) -> bool {
         self.0.as_ref().is_some_and(|guard| guard.strong_count() == 0)
     }

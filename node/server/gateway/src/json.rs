@@ -1,5 +1,6 @@
-//! A bounded look at a JSON body before anything else sees it: it is one object, not too deep, not
-//! too many values, no key twice, no string too long. Nothing is kept.
+//! Validates a JSON body before anything else parses it, without building its values.
+//!
+//! The body must be one object without duplicate keys, and within the [`JsonLimits`].
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -7,28 +8,30 @@ use std::fmt;
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
 use crate::config::JsonLimits;
-use crate::error::Refusal;
+use crate::error::ApiError;
 
-/// Checks that `body` is empty or one JSON object within the bounds. The refusal names a place,
-/// never what stood there.
-pub(crate) fn check_object(body: &[u8], limits: &JsonLimits) -> Result<(), Refusal> {
+/// Checks that `body` is empty or a JSON object within the limits. An error can give a position,
+/// but never quotes the body.
+pub(crate) fn check_object(body: &[u8], limits: &JsonLimits) -> Result<(), ApiError> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(());
     }
     let first = body.iter().find(|byte| !byte.is_ascii_whitespace());
     if first != Some(&b'{') {
-        return Err(Refusal::invalid("failed to parse JSON input: the body must be a JSON object"));
+        return Err(ApiError::invalid(
+            "failed to parse JSON input: the body must be a JSON object",
+        ));
     }
-    scan(body, limits).map_err(Fault::into_refusal)
+    scan(body, limits).map_err(Fault::into_api_error)
 }
 
-/// The same of a body whose end is not there: refuses what is wrong with it however it goes on.
-pub(crate) fn check_beginning(body: &[u8], limits: &JsonLimits) -> Result<(), Refusal> {
+/// Checks the start of a truncated body, and reports only errors that no continuation could fix.
+pub(crate) fn check_prefix(body: &[u8], limits: &JsonLimits) -> Result<(), ApiError> {
     if !body.trim_ascii_start().starts_with(b"{") {
         return Ok(());
     }
     match scan(body, limits) {
-        Err(fault) if !fault.error.is_eof() => Err(fault.into_refusal()),
+        Err(fault) if !fault.error.is_eof() => Err(fault.into_api_error()),
         _ => Ok(()),
     }
 }
@@ -44,14 +47,14 @@ fn scan(body: &[u8], limits: &JsonLimits) -> Result<(), Fault> {
 
 struct Fault {
     error: serde_json::Error,
-    /// The one that was passed, where the syntax is sound.
+    /// The limit that was exceeded; `None` for a syntax error.
     bound: Option<&'static str>,
 }
 
 impl Fault {
-    fn into_refusal(self) -> Refusal {
+    fn into_api_error(self) -> ApiError {
         match self.bound {
-            Some(bound) => Refusal::invalid(format!("failed to parse JSON input: {bound}")),
+            Some(bound) => ApiError::invalid(format!("failed to parse JSON input: {bound}")),
             None => conclave_core::Error::from_json(&self.error).into(),
         }
     }
@@ -77,11 +80,11 @@ impl Scan<'_> {
         if self.values > self.limits.values_max {
             return Err(self.fail("too many values"));
         }
-        self.weigh(VALUE_BYTES)
+        self.count_memory(VALUE_BYTES)
     }
 
-    /// Counts the text of a key or value.
-    fn count_text<E: de::Error>(&mut self, text: &str) -> Result<(), E> {
+    /// Counts a key or string value against the string limits.
+    fn count_string<E: de::Error>(&mut self, text: &str) -> Result<(), E> {
         if text.len() > self.limits.string_bytes_max {
             return Err(self.fail("a string is too long"));
         }
@@ -89,10 +92,10 @@ impl Scan<'_> {
         if self.strings > self.limits.strings_max {
             return Err(self.fail("too many strings"));
         }
-        self.weigh(text.len())
+        self.count_memory(text.len())
     }
 
-    fn weigh<E: de::Error>(&mut self, bytes: usize) -> Result<(), E> {
+    fn count_memory<E: de::Error>(&mut self, bytes: usize) -> Result<(), E> {
         self.memory_bytes = self.memory_bytes.saturating_add(bytes);
         if self.memory_bytes > self.limits.memory_bytes_max {
             return Err(self.fail("the body needs too much memory"));
@@ -154,7 +157,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<(), E> {
-        self.scan.count_text(text)
+        self.scan.count_string(text)
     }
 
     fn visit_unit<E>(self) -> Result<(), E> {
@@ -189,7 +192,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
         let mut keys = BTreeSet::new();
         while let Some(Key(key)) = access.next_key::<Key<'de>>()? {
             scan.count()?;
-            scan.count_text(&key)?;
+            scan.count_string(&key)?;
             if keys.len() >= scan.limits.object_entries_max {
                 return Err(scan.fail("an object has too many keys"));
             }
@@ -213,12 +216,12 @@ impl<'de> Visitor<'de> for ValueSeed<'_, '_> {
 #[serde(transparent)]
 struct Key<'a>(#[serde(borrow)] std::borrow::Cow<'a, str>);
 
-/// Who parses a [`serde_json::Value`] takes an object with such a key for something else, so that a policy would
-/// judge another value than the handler reads.
+/// [`serde_json::Value`] parses an object with such a key as a different value, so a policy could
+/// check one value while the handler reads another.
 const RESERVED_KEYS: &str = "$serde_json::";
-/// What a key or value takes in memory beside its text.
+/// The memory overhead of a key or value, excluding its string.
 const VALUE_BYTES: usize = 24;
-/// The fields that name a group's members. The size of the body bounds them.
+/// The fields that list a group's members. Only the size of the body limits them.
 const MEMBER_LISTS: [&str; 2] = ["member_entity_ids", "member_group_ids"];
 const UUID_BYTES: usize = 36;
 
@@ -227,12 +230,12 @@ mod tests {
     use super::*;
     use crate::config::{JSON_DEPTH_MAX, JSON_VALUES_MAX};
 
-    fn check(body: &str) -> Result<(), Refusal> {
+    fn check(body: &str) -> Result<(), ApiError> {
         check_object(body.as_bytes(), &JsonLimits::default())
     }
 
-    fn refused(body: &[u8]) -> String {
-        check_object(body, &JsonLimits::default()).expect_err("it is refused").message
+    fn error_message(body: &[u8]) -> String {
+        check_object(body, &JsonLimits::default()).expect_err("it is rejected").message
     }
 
     #[test]
@@ -240,7 +243,7 @@ mod tests {
         for body in ["", "  ", "{}", r#"{"a":[1,-2,3.5e7,"\u00e9",null,true,{"b":{}}]}"#] {
             assert!(check(body).is_ok(), "{body}");
         }
-        // The object, two keys and two arrays are values as well.
+        // The object, its two keys and the two arrays also count as values.
         let half = vec!["1"; (JSON_VALUES_MAX - 5) / 2].join(",");
         assert!(check(&format!("{{\"a\":[{half}],\"b\":[{half}]}}")).is_ok());
         let deep = format!("{}1{}", "{\"a\":".repeat(JSON_DEPTH_MAX), "}".repeat(JSON_DEPTH_MAX));
@@ -261,17 +264,17 @@ mod tests {
             format!(r#"{{"member_entity_ids":[{ids}]}}"#),
             format!(r#"{{"member_entity_ids":{}}}"#, list(r#""a""#)),
         ] {
-            assert!(refused(body.as_bytes()).contains("too many elements"));
+            assert!(error_message(body.as_bytes()).contains("too many elements"));
         }
         let strict = JsonLimits { array_elements_max: 500, ..JsonLimits::default() };
         assert!(check_object(group.as_bytes(), &strict).is_err());
     }
 
-    /// A name of a limit and a change to it, a body that just passes, one that does not, and why.
+    /// A name, a change to the limits, a body at the limit, one beyond it, and the expected error.
     type Case = (&'static str, fn(&mut JsonLimits), &'static str, &'static str, &'static str);
 
     #[test]
-    fn each_limit_holds_at_its_edge() {
+    fn each_limit_is_exact() {
         let cases: [Case; 7] = [
             ("depth", |l| l.depth_max = 2, r#"{"a":[1]}"#, r#"{"a":[[]]}"#, "nested too deeply"),
             (
@@ -305,17 +308,17 @@ mod tests {
             ),
             ("memory", |l| l.memory_bytes_max = 76, r#"{"a":"bcd"}"#, r#"{"a":"bcde"}"#, "memory"),
         ];
-        for (name, change, passes, fails, why) in cases {
+        for (name, change, passes, fails, expected) in cases {
             let mut limits = JsonLimits::default();
             change(&mut limits);
             assert!(check_object(passes.as_bytes(), &limits).is_ok(), "{name}");
-            let refusal = check_object(fails.as_bytes(), &limits).expect_err(name);
-            assert!(refusal.message.contains(why), "{name}: {}", refusal.message);
+            let error = check_object(fails.as_bytes(), &limits).expect_err(name);
+            assert!(error.message.contains(expected), "{name}: {}", error.message);
         }
     }
 
     #[test]
-    fn row_049_no_listener_lifts_the_fixed_bounds() {
+    fn a_listener_cannot_raise_the_fixed_maximums() {
         let all = usize::MAX;
         let lax = JsonLimits {
             depth_max: all,
@@ -328,52 +331,53 @@ mod tests {
         };
         let deep = format!("{{\"a\":{}", "[".repeat(100_000));
         let wide = format!("{{\"a\":[{}]}}", vec!["1"; JSON_VALUES_MAX].join(","));
-        for (body, why) in [(deep, "nested too deeply"), (wide, "too many values")] {
-            let refusal = check_object(body.as_bytes(), &lax.bounded()).expect_err(why);
-            assert!(refusal.message.contains(why), "{}", refusal.message);
+        for (body, expected) in [(deep, "nested too deeply"), (wide, "too many values")] {
+            let error = check_object(body.as_bytes(), &lax.bounded()).expect_err(expected);
+            assert!(error.message.contains(expected), "{}", error.message);
         }
     }
 
     #[test]
-    fn what_is_no_object_is_refused() {
+    fn anything_but_one_valid_object_is_rejected() {
         for body in ["[]", "1", "null", "\"a\"", "a=b&c=d"] {
-            assert!(refused(body.as_bytes()).contains("must be a JSON object"), "{body}");
+            assert!(error_message(body.as_bytes()).contains("must be a JSON object"), "{body}");
         }
         for body in ["{", "{}{}", "{\"a\"}", "{\"a\":1e999}", "{'a':1}", "{\"a\":\"\u{1}\"}"] {
-            assert!(refused(body.as_bytes()).contains("column"), "{body}");
+            assert!(error_message(body.as_bytes()).contains("column"), "{body}");
         }
-        assert!(refused(b"{\"a\":\"\xff\"}").contains("not valid JSON"));
+        assert!(error_message(b"{\"a\":\"\xff\"}").contains("not valid JSON"));
     }
 
+    /// CVE-2025-6203.
     #[test]
-    fn row_049_deep_wide_and_doubled_json_is_refused() {
+    fn deep_or_wide_json_and_duplicate_keys_are_rejected() {
         let deep = format!("{{\"a\":{}", "[".repeat(100_000));
-        assert!(refused(deep.as_bytes()).contains("nested too deeply"));
+        assert!(error_message(deep.as_bytes()).contains("nested too deeply"));
         let objects = "{\"a\":".repeat(100_000);
-        assert!(refused(objects.as_bytes()).contains("nested too deeply"));
+        assert!(error_message(objects.as_bytes()).contains("nested too deeply"));
         let wide = (0..1_000_000).map(|n| format!("\"{n}\":0")).collect::<Vec<_>>().join(",");
-        assert!(refused(format!("{{{wide}}}").as_bytes()).contains("too many values"));
+        assert!(error_message(format!("{{{wide}}}").as_bytes()).contains("too many values"));
         let long = format!("{{\"a\":[{}]}}", vec!["1"; 10_001].join(","));
-        assert!(refused(long.as_bytes()).contains("too many elements"));
-        assert!(refused(b"{\"a\":1,\"a\":2}").contains("duplicate key"));
-        assert!(refused(br#"{"a":1,"\u0061":2}"#).contains("duplicate key"));
-        assert!(refused(br#"{"d":{"a":1,"a":2}}"#).contains("duplicate key"));
+        assert!(error_message(long.as_bytes()).contains("too many elements"));
+        assert!(error_message(b"{\"a\":1,\"a\":2}").contains("duplicate key"));
+        assert!(error_message(br#"{"a":1,"\u0061":2}"#).contains("duplicate key"));
+        assert!(error_message(br#"{"d":{"a":1,"a":2}}"#).contains("duplicate key"));
         let number = format!("{{\"a\":{}}}", "9".repeat(10 << 20));
-        assert!(refused(number.as_bytes()).contains("column"));
+        assert!(error_message(number.as_bytes()).contains("column"));
     }
 
     #[test]
-    fn row_105_what_two_parsers_read_differently_is_refused() {
+    fn keys_reserved_by_serde_json_are_rejected() {
         for key in ["$serde_json::private::RawValue", r"\u0024serde_json::private::RawValue"] {
             let body = format!(r#"{{"a":{{"{key}":"1"}}}}"#);
             let parsed: serde_json::Value = serde_json::from_str(&body).unwrap();
             assert_eq!(parsed["a"], 1, "the parser takes it for a number");
-            assert!(refused(body.as_bytes()).contains("are reserved"));
+            assert!(error_message(body.as_bytes()).contains("are reserved"));
         }
     }
 
     #[test]
-    fn row_049_the_scan_stops_at_the_first_exceeded_limit() {
+    fn the_scan_stops_at_the_first_exceeded_limit() {
         let keys = (0..1_000_000).map(|n| format!("\"{n}\":0")).collect::<Vec<_>>().join(",");
         let bodies = [
             format!("{{\"a\":{}", "[".repeat(100_000)),
@@ -387,10 +391,11 @@ mod tests {
         }
     }
 
+    /// CVE-2025-4166.
     #[test]
-    fn row_071_a_refusal_never_quotes_the_body() {
+    fn an_error_never_quotes_the_body() {
         for body in ["{\"p\":\"canary", "{\"p\":canary}", "{\"canary\":1,\"canary\":2}", "canary"] {
-            assert!(!refused(body.as_bytes()).contains("canary"), "{body}");
+            assert!(!error_message(body.as_bytes()).contains("canary"), "{body}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Fields as clients really send them: numbers and booleans may be strings.
+//! Deserializers that also accept numbers and booleans as strings, as clients send them.
 
 use serde::{Deserialize, Deserializer, de};
 
@@ -33,7 +33,7 @@ pub(crate) fn boolean<'de, D: Deserializer<'de>>(input: D) -> Result<bool, D::Er
     }
 }
 
-/// The spellings of a boolean that clients send.
+/// Whether the string is one of the forms of `true` that clients send.
 pub(crate) fn is_true(value: &str) -> bool {
     matches!(value, "1" | "t" | "T" | "true" | "True" | "TRUE")
 }

@@ -1,9 +1,14 @@
-//! Two doors to one core: the Vault-compatible HTTP API and gRPC, on one port.
+//! The client API: Vault-compatible HTTP and gRPC, served on one port.
 //!
-//! This crate owns translation: bytes of either protocol become one [`conclave_core::Request`], and
-//! its answer becomes bytes again. Its invariant: whatever a caller sends is answered with a typed
-//! refusal within bounded memory and time, and both doors say the same about the same request. It
-//! never decides who may do what, and never learns of the barrier, of Raft or of the disk.
+//! The gateway translates a request of either protocol into a [`conclave_core::Request`], and the
+//! result back into a response. Start with [`Gateway`], which serves connections, and [`Service`],
+//! which the node implements.
+//!
+//! - Any input gets a response or a typed error, within bounded memory and time.
+//! - Both protocols give the same result for the same request.
+//!
+//! The gateway makes no authorization decisions, and knows nothing of the barrier, Raft or the
+//! disk.
 
 mod gateway;
 mod service;

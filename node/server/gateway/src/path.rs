@@ -1,13 +1,13 @@
-//! Decoding a path, once. The core decides what is canonical.
+//! Percent-decodes a request path exactly once. The core decides whether it is canonical.
 //!
 //! As in Vault, `%2F` is a slash. A name that contains the text `%2F` is sent as `%252F`.
 
 use http::Uri;
 use percent_encoding::percent_decode_str;
 
-/// Why a path does not decode. The text is for the caller and never quotes the path.
+/// A path that cannot be decoded. The message is for the client and never quotes the path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PathFault {
+pub(crate) enum PathError {
     #[error("the path contains an invalid percent escape; encode % as %25")]
     Escape,
     #[error("the path is not UTF-8; encode it as UTF-8 before percent-encoding it")]
@@ -16,13 +16,13 @@ pub(crate) enum PathFault {
     Relative,
 }
 
-/// Decodes the path of a request line, as sent: percent-decoded once, without its leading slash.
-pub(crate) fn decode(raw: &str) -> Result<String, PathFault> {
-    percent_decode(raw.strip_prefix('/').ok_or(PathFault::Relative)?)
+/// Percent-decodes the path of a request line, and removes its leading slash.
+pub(crate) fn decode(raw: &str) -> Result<String, PathError> {
+    percent_decode(raw.strip_prefix('/').ok_or(PathError::Relative)?)
 }
 
-/// The target to redirect to, if the path has repeated slashes. It starts with `/v1/`, so no client
-/// can take it for another host.
+/// The redirect target for a path with repeated slashes. It starts with `/v1/`, so no client can
+/// mistake it for another host.
 pub(crate) fn without_repeated_slashes(uri: &Uri) -> Option<String> {
     if !uri.path().contains("//") {
         return None;
@@ -34,12 +34,12 @@ pub(crate) fn without_repeated_slashes(uri: &Uri) -> Option<String> {
 }
 
 /// Percent-decodes `text` once. A malformed escape is an error, because decoders disagree about it.
-pub(crate) fn percent_decode(text: &str) -> Result<String, PathFault> {
+pub(crate) fn percent_decode(text: &str) -> Result<String, PathError> {
     let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
     if !text.split('%').skip(1).all(is_escape) {
-        return Err(PathFault::Escape);
+        return Err(PathError::Escape);
     }
-    percent_decode_str(text).decode_utf8().map(String::from).map_err(|_| PathFault::Utf8)
+    percent_decode_str(text).decode_utf8().map(String::from).map_err(|_| PathError::Utf8)
 }
 
 #[cfg(test)]
@@ -49,14 +49,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn row_005_what_decoders_disagree_about_is_refused() {
+    fn malformed_escapes_and_invalid_utf_8_are_rejected() {
         for (raw, fault) in [
-            ("/v1/%ff", PathFault::Utf8),
-            ("/v1/%c0%ae", PathFault::Utf8),
-            ("/v1/%zz", PathFault::Escape),
-            ("/v1/a%2", PathFault::Escape),
-            ("/v1/a%+1", PathFault::Escape),
-            ("v1/a", PathFault::Relative),
+            ("/v1/%ff", PathError::Utf8),
+            ("/v1/%c0%ae", PathError::Utf8),
+            ("/v1/%zz", PathError::Escape),
+            ("/v1/a%2", PathError::Escape),
+            ("/v1/a%+1", PathError::Escape),
+            ("v1/a", PathError::Relative),
         ] {
             assert_eq!(decode(raw), Err(fault), "{raw}");
         }
@@ -86,7 +86,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_spelling_of_a_path_decodes_to_it(path in "\\PC{0,24}", encoded: u64) {
+        fn every_encoding_of_a_path_decodes_to_it(path in "\\PC{0,24}", encoded: u64) {
             let mut raw = String::from("/");
             for (at, character) in path.chars().enumerate() {
                 let mut bytes = [0; 4];

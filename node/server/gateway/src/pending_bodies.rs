@@ -1,7 +1,7 @@
-//! Bodies that are on their way.
+//! Tracks the request bodies that are still being received.
 //!
-//! To begin a body and never end it costs nothing and needs no token. So where there is no room, it is not the
-//! newcomer that goes but whoever has kept the node waiting for longest.
+//! A client can stall a body at no cost and without a token. When capacity runs out, the oldest
+//! pending body is therefore evicted instead of the new request being rejected.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,78 +9,82 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 
-/// Bodies that the node waits for, the oldest first.
-pub(crate) struct Arrivals {
-    line: Mutex<Line>,
-    places_max: usize,
+/// A bounded queue of pending bodies, oldest first.
+pub(crate) struct PendingBodies {
+    queue: Mutex<Queue>,
+    entries_max: usize,
 }
 
 #[derive(Default)]
-struct Line {
-    places: BTreeMap<u64, Place>,
-    joined: u64,
+struct Queue {
+    entries: BTreeMap<u64, Entry>,
+    last_id: u64,
 }
 
-struct Place {
-    /// Monotonic.
+struct Entry {
+    /// The monotonic time of registration.
     since: Duration,
-    /// Its end tells the body to go.
-    _stay: oneshot::Sender<()>,
+    /// Dropping it evicts the body.
+    _eviction: oneshot::Sender<()>,
 }
 
-/// One body's place, given back on drop.
-pub(crate) struct Arrival<'a> {
-    arrivals: &'a Arrivals,
-    number: u64,
-    stay: oneshot::Receiver<()>,
+/// One body's entry in the queue, removed on drop.
+pub(crate) struct PendingBody<'a> {
+    pending_bodies: &'a PendingBodies,
+    id: u64,
+    evicted: oneshot::Receiver<()>,
 }
 
-impl Arrivals {
-    pub(crate) fn new(places_max: usize) -> Self {
-        Self { line: Mutex::default(), places_max }
+impl PendingBodies {
+    pub(crate) fn new(entries_max: usize) -> Self {
+        Self { queue: Mutex::default(), entries_max }
     }
 
-    /// A place for one more; the oldest one's where all are taken.
-    pub(crate) fn join(&self, now: Duration) -> Arrival<'_> {
-        let (sender, stay) = oneshot::channel();
-        let mut line = self.line();
-        if line.places.len() >= self.places_max {
-            line.places.pop_first();
+    /// Registers a body, evicting the oldest one if the queue is full.
+    pub(crate) fn register(&self, now: Duration) -> PendingBody<'_> {
+        let (sender, evicted) = oneshot::channel();
+        let mut queue = self.queue();
+        if queue.entries.len() >= self.entries_max {
+            queue.entries.pop_first();
         }
-        line.joined += 1;
-        let number = line.joined;
-        line.places.insert(number, Place { since: now, _stay: sender });
-        Arrival { arrivals: self, number, stay }
+        queue.last_id += 1;
+        let id = queue.last_id;
+        queue.entries.insert(id, Entry { since: now, _eviction: sender });
+        PendingBody { pending_bodies: self, id, evicted }
     }
 
-    fn line(&self) -> MutexGuard<'_, Line> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Arrival<'_> {
-    /// What `next` brings, unless the place is taken away first.
-    pub(crate) async fn keep<T>(&mut self, next: impl Future<Output = T>) -> Result<T, Refusal> {
+impl PendingBody<'_> {
+    /// Waits for `next`, unless this body is evicted first.
+    pub(crate) async fn unless_evicted<T>(
+        &mut self,
+        next: impl Future<Output = T>,
+    ) -> Result<T, ApiError> {
         tokio::select! {
             biased;
-            brought = next => Ok(brought),
-            _ = &mut self.stay => Err(Refusal::busy("slow bodies")),
+            output = next => Ok(output),
+            _ = &mut self.evicted => Err(ApiError::busy("slow bodies")),
         }
     }
 
-    /// Sends away those that came before this one, and before `moment`. False where there are none.
-    pub(crate) fn dismiss_older(&self, moment: Duration) -> bool {
-        let places = &mut self.arrivals.line().places;
-        let before = places.len();
-        places.retain(|number, place| *number >= self.number || place.since >= moment);
-        places.len() < before
+    /// Evicts the bodies that were registered before both this one and `cutoff`. Returns whether
+    /// there were any.
+    pub(crate) fn evict_older(&self, cutoff: Duration) -> bool {
+        let entries = &mut self.pending_bodies.queue().entries;
+        let before = entries.len();
+        entries.retain(|id, entry| *id >= self.id || entry.since >= cutoff);
+        entries.len() < before
     }
 }
 
-impl Drop for Arrival<'_> {
+impl Drop for PendingBody<'_> {
     fn drop(&mut self) {
-        self.arrivals.line().places.remove(&self.number);
+        self.pending_bodies.queue().entries.remove(&self.id);
     }
 }

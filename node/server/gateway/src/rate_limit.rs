@@ -1,4 +1,4 @@
-//! Rate quotas at the doors: asked before a body is read, let alone parsed.
+//! Checks rate limit quotas before a request's body is read or parsed.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -8,72 +8,73 @@ use conclave_proto::ErrorCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 
 use crate::Service;
-use crate::error::Refusal;
+use crate::error::ApiError;
 
-/// What a quota knows of a request.
-pub(crate) struct Asked<'a> {
+/// The parts of a request that a quota depends on.
+pub(crate) struct Input<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) path: &'a str,
     /// Whether it is a LIST or a SCAN.
     pub(crate) lists: bool,
-    /// Whether it asks for help, which is not what an exempt path is exempt for.
-    pub(crate) helps: bool,
-    /// Of body and query together; none where the head does not say.
+    /// Whether it is a help request, which is never exempt.
+    pub(crate) is_help: bool,
+    /// The size of the body and query together; `None` if it is not declared.
     pub(crate) sent_bytes: &'a dyn Fn() -> Option<u64>,
     pub(crate) client: Option<IpAddr>,
     pub(crate) token: &'a dyn Fn() -> Option<Token>,
 }
 
-/// Counts a request and leaves in `standing` where its caller stands.
+/// Counts a request against its quota, if any, and stores the result in `status`.
 ///
 /// # Errors
-/// `Busy` where it comes too soon.
+/// `Busy` if the quota is exceeded.
 pub(crate) fn check(
     service: &dyn Service,
-    &Asked { namespace, path, lists, helps, sent_bytes, client, token }: &Asked<'_>,
-    standing: &mut Option<Standing>,
-) -> Result<(), Refusal> {
-    let mut whole = Cow::Borrowed(path.trim_end_matches('/'));
+    &Input { namespace, path, lists, is_help, sent_bytes, client, token }: &Input<'_>,
+    status: &mut Option<Standing>,
+) -> Result<(), ApiError> {
+    let mut full_path = Cow::Borrowed(path.trim_end_matches('/'));
     let namespace = Some(namespace.trim_matches('/')).filter(|name| !matches!(*name, "" | "root"));
     if let Some(namespace) = namespace {
-        whole = [namespace, "/", &whole].concat().into();
+        full_path = [namespace, "/", &full_path].concat().into();
     }
     if lists {
-        whole += "/";
+        full_path += "/";
     }
-    // What no quota counts is audited all the same, and needs no token.
+    // Exempt requests need no token but are still audited, so the exemption must be narrow.
     let may_be_exempt = || {
-        !helps
+        !is_help
             && sent_bytes().is_some_and(|bytes| bytes <= EXEMPT_BYTES_MAX)
             && namespace.is_none_or(|name| is_namespace(service, name))
     };
-    *standing = service.within_quota(&whole, client, token, &may_be_exempt);
-    if standing.is_none_or(|standing| standing.allowed) {
+    *status = service.within_quota(&full_path, client, token, &may_be_exempt);
+    if status.is_none_or(|status| status.allowed) {
         return Ok(());
     }
     let message = format!("request path {path:?}: rate limit quota exceeded");
-    Err(Refusal::new(ErrorCode::Busy, message))
+    Err(ApiError::new(ErrorCode::Busy, message))
 }
 
-/// `health` in a namespace `sys`, which there is not, is spelt as `sys/health` and is something else.
+/// Whether the namespace exists. Otherwise `health` in a made-up namespace `sys` would pass for the
+/// exempt path `sys/health`.
 fn is_namespace(service: &dyn Service, name: &str) -> bool {
     let path = [name, "/"].concat();
     service.namespace_bytes("", &path) == path.len()
 }
 
-/// Tells the caller what it may know of where it stands.
-pub(crate) fn mark(standing: &Standing, headers: &mut HeaderMap) {
-    if !standing.allowed {
-        headers.insert(RETRY_AFTER, HeaderValue::from(standing.retry_after_s));
+/// Adds `Retry-After`, and the `X-RateLimit-*` headers if they are enabled.
+pub(crate) fn add_headers(status: &Standing, headers: &mut HeaderMap) {
+    if !status.allowed {
+        headers.insert(RETRY_AFTER, HeaderValue::from(status.retry_after_s));
     }
-    if standing.shown {
-        headers.insert(LIMIT, HeaderValue::from(standing.limit));
-        headers.insert(REMAINING, HeaderValue::from(standing.remaining));
-        headers.insert(RESET, HeaderValue::from(standing.reset_s));
+    if status.shown {
+        headers.insert(LIMIT, HeaderValue::from(status.limit));
+        headers.insert(REMAINING, HeaderValue::from(status.remaining));
+        headers.insert(RESET, HeaderValue::from(status.reset_s));
     }
 }
 
-/// What a request to an exempt path may send and not be counted: a share with its nonce, many times over.
+/// The maximum size of an exempt request, which is ample for a key share and its nonce.
 const EXEMPT_BYTES_MAX: u64 = 2048;
 
 const LIMIT: HeaderName = HeaderName::from_static("x-ratelimit-limit");

@@ -1,9 +1,11 @@
-//! A request's body, which is read to its end even where nobody wants it.
+//! Drains request bodies that the handler did not read.
 //!
-//! HTTP/2 resets a stream whose body is dropped half read, and many clients then forget the answer
-//! that came before the reset. So the rest is read and thrown away, in a task of its own and within
-//! bounds. HTTP/1 ends the connection instead, under a client that may have sent its next request: so a short
-//! body is waited for before the answer, and the answer to any other says that the connection ends.
+//! In HTTP/2, dropping a partially read body resets the stream, and many clients then discard the
+//! response that preceded the reset. A background task therefore drains the body, within limits.
+//!
+//! In HTTP/1, dropping it closes the connection, although the client may already have sent its next
+//! request. A short body is therefore drained before the response is sent. If the body is not
+//! drained, the response has `Connection: close`.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,82 +20,84 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 use tokio::sync::{Semaphore, oneshot};
 
-/// Reads and throws away what is left of bodies. Clones share one bound.
+/// Reads and discards the rest of request bodies. Clones share one concurrency limit.
 #[derive(Clone)]
-pub(crate) struct Discarder {
+pub(crate) struct Drainer {
     tasks: Arc<Semaphore>,
     ports: Ports,
 }
 
-/// A body that is handed on when it is dropped before its end.
-pub(crate) struct Inbound {
-    /// Taken by the drop only.
+/// A request body that is handed over for draining if it is dropped before its end.
+pub(crate) struct RequestBody {
+    /// `None` only during drop.
     body: Option<Incoming>,
-    heir: Option<Heir>,
+    on_drop: Option<OnDrop>,
 }
 
-enum Heir {
-    Discarder(Discarder),
+enum OnDrop {
+    Drainer(Drainer),
     Connection(oneshot::Sender<Incoming>),
 }
 
-/// Where the body of a request of HTTP/1 comes back if it is not read to its end.
-pub(crate) struct Rest {
+/// Receives the body of an HTTP/1 request if the handler drops it before its end.
+pub(crate) struct Remainder {
     body: oneshot::Receiver<Incoming>,
-    is_worth_waiting: bool,
+    should_drain: bool,
 }
 
-impl Discarder {
+impl Drainer {
     pub(crate) fn new(ports: Ports) -> Self {
-        Self { tasks: Arc::new(Semaphore::new(DISCARDS_MAX)), ports }
+        Self { tasks: Arc::new(Semaphore::new(DRAINS_MAX)), ports }
     }
 
-    /// The same request, with the rest of its body in this discarder's care.
-    pub(crate) fn watch(&self, request: Request<Incoming>) -> (Request<Inbound>, Option<Rest>) {
-        let (heir, rest) = if request.version() == Version::HTTP_2 {
-            (Some(Heir::Discarder(self.clone())), None)
+    /// Wraps a request's body. For HTTP/1, also returns the [`Remainder`] to drain afterwards.
+    pub(crate) fn wrap(
+        &self,
+        request: Request<Incoming>,
+    ) -> (Request<RequestBody>, Option<Remainder>) {
+        let (on_drop, remainder) = if request.version() == Version::HTTP_2 {
+            (Some(OnDrop::Drainer(self.clone())), None)
         } else if request.body().is_end_stream() {
             (None, None)
         } else {
-            let (back, body) = oneshot::channel();
-            // Who expects a 100 sends nothing before it.
-            let is_worth_waiting =
-                !is_long(request.body()) && !request.headers().contains_key(EXPECT);
-            (Some(Heir::Connection(back)), Some(Rest { body, is_worth_waiting }))
+            let (sender, body) = oneshot::channel();
+            // With `Expect: 100-continue`, the client does not send the body unprompted.
+            let should_drain = !is_long(request.body()) && !request.headers().contains_key(EXPECT);
+            (Some(OnDrop::Connection(sender)), Some(Remainder { body, should_drain }))
         };
-        (request.map(|body| Inbound { body: Some(body), heir }), rest)
+        (request.map(|body| RequestBody { body: Some(body), on_drop }), remainder)
     }
 
-    /// Reads what an answered request has left, where that is quickly done. False where the connection cannot go on.
-    pub(crate) async fn clear(&self, rest: Option<Rest>) -> bool {
-        let Some(mut rest) = rest else { return true };
-        let Ok(mut body) = rest.body.try_recv() else { return true };
-        if rest.is_worth_waiting {
-            let _ = Box::pin(self.ports.within(REST_TIME, read_away(&mut body))).await;
+    /// Drains an HTTP/1 body if that is quick. Returns whether the connection can be reused.
+    pub(crate) async fn drain(&self, remainder: Option<Remainder>) -> bool {
+        let Some(mut remainder) = remainder else { return true };
+        let Ok(mut body) = remainder.body.try_recv() else { return true };
+        if remainder.should_drain {
+            let _ = Box::pin(self.ports.within(SHORT_DRAIN_TIME, discard(&mut body))).await;
         }
         body.is_end_stream()
     }
 
-    /// Takes the rest of a body, or drops it at once where too many are being read already.
-    fn discard(&self, mut body: Incoming) {
+    /// Drains an HTTP/2 body in the background, or drops it if too many are being drained.
+    fn drain_in_background(&self, mut body: Incoming) {
         let Ok(permit) = Arc::clone(&self.tasks).try_acquire_owned() else { return };
         let ports = self.ports.clone();
         let task = async move {
-            // Whether the end, a bound or an error came first, the body has had its chance.
-            let _ = ports.within(DISCARD_TIME, read_away(&mut body)).await;
+            // The body is dropped after its end, an error or a limit.
+            let _ = ports.within(DRAIN_TIME, discard(&mut body)).await;
             drop((body, permit));
         };
         self.ports.spawn.spawn_contained("gateway discard", Box::pin(task));
     }
 }
 
-/// Whether it is more than is read for nothing before an answer, or may be.
+/// Whether the body is too long to drain before the response, or of unknown length.
 pub(crate) fn is_long(body: &Incoming) -> bool {
     body.size_hint().exact().is_none_or(|bytes| bytes > SHORT_BODY_BYTES_MAX)
 }
 
-async fn read_away(body: &mut Incoming) {
-    let mut left = DISCARD_BYTES_MAX;
+async fn discard(body: &mut Incoming) {
+    let mut left = DRAIN_BYTES_MAX;
     while let Some(Ok(frame)) = body.frame().await {
         let length = frame.data_ref().map_or(0, Bytes::len);
         let Some(rest) = left.checked_sub(length) else { return };
@@ -101,7 +105,7 @@ async fn read_away(body: &mut Incoming) {
     }
 }
 
-impl Body for Inbound {
+impl Body for RequestBody {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -112,7 +116,7 @@ impl Body for Inbound {
         let Some(body) = &mut self.body else { return Poll::Ready(None) };
         let frame = Pin::new(body).poll_frame(context);
         if matches!(frame, Poll::Ready(None | Some(Err(_)))) {
-            self.heir = None;
+            self.on_drop = None;
         }
         frame
     }
@@ -126,28 +130,28 @@ impl Body for Inbound {
     }
 }
 
-impl Drop for Inbound {
+impl Drop for RequestBody {
     fn drop(&mut self) {
         let Some(body) = self.body.take().filter(|body| !body.is_end_stream()) else { return };
-        match self.heir.take() {
-            Some(Heir::Discarder(discarder)) => discarder.discard(body),
-            Some(Heir::Connection(back)) => drop(back.send(body)),
+        match self.on_drop.take() {
+            Some(OnDrop::Drainer(drainer)) => drainer.drain_in_background(body),
+            Some(OnDrop::Connection(sender)) => drop(sender.send(body)),
             None => {}
         }
     }
 }
 
-/// So much of a body is read away also where its peer asks too much: that is cheaper than to hold the connection.
+/// A body up to this size is drained even after a 429, which is cheaper than a lingering close.
 const SHORT_BODY_BYTES_MAX: u64 = 64 << 10;
 
-/// How long an answer waits for the rest of a short body.
-const REST_TIME: Duration = Duration::from_secs(1);
+/// How long a response waits for the rest of a short body.
+const SHORT_DRAIN_TIME: Duration = Duration::from_secs(1);
 
-/// How much of one body is read for nothing.
-const DISCARD_BYTES_MAX: usize = 64 << 20;
+/// The most bytes drained from one body.
+const DRAIN_BYTES_MAX: usize = 64 << 20;
 
-/// How long one body is read for nothing.
-const DISCARD_TIME: Duration = Duration::from_secs(5);
+/// The time limit for draining one body in the background.
+const DRAIN_TIME: Duration = Duration::from_secs(5);
 
-/// How many bodies are read for nothing at once; as many as one connection has streams.
-const DISCARDS_MAX: usize = 256;
+/// The maximum number of background drains, equal to the stream limit of one connection.
+const DRAINS_MAX: usize = 256;

@@ -3,7 +3,7 @@
 use http::{Method, Request};
 
 use crate::NodeStatus;
-use crate::error::Refusal;
+use crate::error::ApiError;
 
 /// A listener's restrictions. The default has none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl Restrictions {
             status.leader_api_addr.clear();
             status.leader_cluster_addr.clear();
             status.member_api_addrs.clear();
-            // It may name peers.
+            // The reason can contain peer addresses.
             status.reason.clear();
         }
         if self.redact_cluster_name {
@@ -40,23 +40,23 @@ impl Restrictions {
     }
 
     /// Refuses a disabled path.
-    pub(crate) fn check_path(self, path: &str) -> Result<(), Refusal> {
+    pub(crate) fn check_path(self, path: &str) -> Result<(), ApiError> {
         let is_disabled = (self.disallow_metrics && path == "sys/metrics")
             || (self.disable_replication_status && path == "sys/replication/status");
         if is_disabled {
-            return Err(Refusal::denied("this path is disabled on this listener"));
+            return Err(ApiError::denied("this path is disabled on this listener"));
         }
         Ok(())
     }
 
     /// Refuses an HTTP request without the required header. A CORS preflight cannot carry it.
-    pub(crate) fn check_header<B>(self, request: &Request<B>) -> Result<(), Refusal> {
+    pub(crate) fn check_header<B>(self, request: &Request<B>) -> Result<(), ApiError> {
         if !self.require_request_header || request.method() == Method::OPTIONS {
             return Ok(());
         }
         if request.headers().get("x-vault-request").is_some_and(|value| value == "true") {
             return Ok(());
         }
-        Err(Refusal::invalid("missing 'X-Vault-Request' header").with_http_status(412))
+        Err(ApiError::invalid("missing 'X-Vault-Request' header").with_http_status(412))
     }
 }

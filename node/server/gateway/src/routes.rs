@@ -1,39 +1,40 @@
-//! The paths that are not answered as all others are. HTTP acts on it; gRPC tells its clients of it.
+//! Classifies the paths that need special handling. HTTP applies the result, and gRPC reports it in
+//! `LogicalResponse.bare`.
 
-/// Whether HTTP answers at `path` outside the envelope, unless the answer is wrapped.
-pub(crate) fn is_bare(path: &str, asks_for_help: bool) -> bool {
-    DIRECT_ROUTES.contains(&path) || is_of_keys(path) || is_document(path, asks_for_help)
+/// Whether the HTTP response at `path` has no envelope, unless it is wrapped.
+pub(crate) fn is_bare(path: &str, is_help: bool) -> bool {
+    DIRECT_ROUTES.contains(&path) || is_key_ceremony(path) || is_document(path, is_help)
 }
 
-/// Whether the answer is help, the document about all paths, or what is read by a standard.
-pub(crate) fn is_document(path: &str, asks_for_help: bool) -> bool {
-    asks_for_help || path == "sys/internal/specs/openapi" || Endpoint::at(path).is_some()
+/// Whether the response is help, the OpenAPI document or an OIDC response.
+pub(crate) fn is_document(path: &str, is_help: bool) -> bool {
+    is_help || path == "sys/internal/specs/openapi" || OidcEndpoint::at(path).is_some()
 }
 
-/// Whether a path is a step of what holders of shares do together.
-pub(crate) fn is_of_keys(path: &str) -> bool {
-    KEY_ROUTES.contains(&path)
+/// Whether the path is a step of root token generation or rekeying.
+pub(crate) fn is_key_ceremony(path: &str) -> bool {
+    KEY_CEREMONY_ROUTES.contains(&path)
 }
 
-/// A place of OpenID Connect or OAuth 2.0.
+/// An OpenID Connect or OAuth 2.0 endpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Endpoint {
-    /// What a verifier or an application needs to know.
+pub(crate) enum OidcEndpoint {
+    /// The discovery document.
     Discovery,
-    /// Public keys.
+    /// The JSON Web Key Set.
     KeySet,
-    /// Whether an identity token is good.
+    /// Introspection of identity tokens.
     Introspection,
     /// OpenID Connect Core §3.1.2.
     Authorization,
-    /// §3.1.3.
+    /// OpenID Connect Core §3.1.3.
     Token,
-    /// §5.3.
+    /// OpenID Connect Core §5.3.
     UserInfo,
 }
 
-impl Endpoint {
-    /// The one at this path, if it is one.
+impl OidcEndpoint {
+    /// The endpoint at this path, if any.
     pub(crate) fn at(path: &str) -> Option<Self> {
         let rest = path.strip_prefix("identity/oidc/")?;
         let of_provider = rest.strip_prefix("provider/").and_then(|rest| rest.split_once('/'));
@@ -54,7 +55,7 @@ impl Endpoint {
     }
 }
 
-/// Answered by the node itself, mostly without a token and outside the envelope.
+/// The routes that the node serves itself, without the envelope and mostly without a token.
 pub(crate) const DIRECT_ROUTES: [&str; 7] = [
     "sys/health",
     "sys/seal-status",
@@ -65,7 +66,7 @@ pub(crate) const DIRECT_ROUTES: [&str; 7] = [
     "sys/metrics",
 ];
 
-const KEY_ROUTES: [&str; 8] = [
+const KEY_CEREMONY_ROUTES: [&str; 8] = [
     "sys/generate-root/attempt",
     "sys/generate-root/update",
     "sys/rekey/init",
@@ -81,12 +82,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn endpoints_are_told_from_what_is_beside_them() {
+    fn oidc_endpoints_are_distinguished_from_similar_paths() {
         for (path, expected) in [
-            ("identity/oidc/.well-known/openid-configuration", Some(Endpoint::Discovery)),
-            ("identity/oidc/provider/a/.well-known/keys", Some(Endpoint::KeySet)),
-            ("identity/oidc/introspect", Some(Endpoint::Introspection)),
-            ("identity/oidc/provider/a/token", Some(Endpoint::Token)),
+            ("identity/oidc/.well-known/openid-configuration", Some(OidcEndpoint::Discovery)),
+            ("identity/oidc/provider/a/.well-known/keys", Some(OidcEndpoint::KeySet)),
+            ("identity/oidc/introspect", Some(OidcEndpoint::Introspection)),
+            ("identity/oidc/provider/a/token", Some(OidcEndpoint::Token)),
             ("identity/oidc/provider/token", None),
             ("identity/oidc/provider/a", None),
             ("identity/oidc/provider/a/introspect", None),
@@ -94,7 +95,7 @@ mod tests {
             ("identity/oidc/authorize", None),
             ("secret/identity/oidc/introspect", None),
         ] {
-            assert_eq!(Endpoint::at(path), expected, "{path}");
+            assert_eq!(OidcEndpoint::at(path), expected, "{path}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What hyper asks of a runtime, answered by the node's ports.
+//! Implements hyper's executor and timer with the node's [`Ports`].
 
 use std::pin::Pin;
 use std::sync::Mutex;
@@ -22,8 +22,8 @@ where
     }
 }
 
-/// The node's clock as hyper's timer. hyper speaks in `Instant`s; only their distance from one
-/// arbitrary origin is used.
+/// The node's clock as hyper's timer. hyper requires `Instant`s, so they are computed as offsets
+/// from an arbitrary origin.
 #[derive(Clone)]
 pub(crate) struct PortsTimer {
     ports: Ports,
@@ -54,7 +54,7 @@ impl Timer for PortsTimer {
     }
 }
 
-/// The mutex is never locked: it makes a future `Sync` that is only ever polled through `&mut`.
+/// The mutex is never locked. It only makes the future `Sync`, which is polled through `&mut`.
 struct PortsSleep(Mutex<BoxFuture<'static, ()>>);
 
 impl Sleep for PortsSleep {}

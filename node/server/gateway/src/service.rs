@@ -1,4 +1,4 @@
-//! What both doors need of a node.
+//! The interface that the gateway requires of a node.
 
 use std::net::IpAddr;
 
@@ -10,57 +10,58 @@ use zeroize::Zeroizing;
 
 use crate::Hangup;
 
-/// A node's own view of itself and of its cluster; what `seal-status`, `health` and `leader` say.
+/// A node's view of itself and its cluster, reported by `seal-status`, `health` and `leader`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Whether the cluster was initialised, or this node joined one that was.
+    /// Whether the node belongs to an initialized cluster.
     pub initialized: bool,
-    /// Whether this node holds no keys.
+    /// Whether the node is sealed.
     pub sealed: bool,
-    /// Shares needed to unseal.
+    /// The number of shares needed to unseal.
     pub threshold: u8,
-    /// Shares that exist.
+    /// The total number of shares.
     pub shares: u8,
-    /// Shares given in the unseal attempt under way.
+    /// The number of shares submitted in the current unseal attempt.
     pub progress: u8,
-    /// Of that attempt.
+    /// The nonce of the current unseal attempt.
     pub nonce: String,
     /// `shamir`, the type of the automatic seal, or `multiseal`.
     pub seal_type: String,
     /// Whether the configured seal differs from the cluster's.
     pub seal_migration: bool,
-    /// The configured name.
+    /// The configured cluster name.
     pub cluster_name: String,
-    /// Empty before initialisation.
+    /// The cluster ID; empty before initialization.
     pub cluster_id: String,
-    /// 0 before initialisation.
+    /// The node's Raft ID; 0 before initialization.
     pub node_id: u64,
-    /// The configured name.
+    /// The configured node name.
     pub node_name: String,
-    /// 0 where none is known.
+    /// The leader's Raft ID; 0 if unknown.
     pub leader_id: u64,
-    /// Empty where none is known.
+    /// The leader's API address; empty if unknown.
     pub leader_api_addr: String,
-    /// Empty where none is known.
+    /// The leader's cluster address; empty if unknown.
     pub leader_cluster_addr: String,
-    /// Since when this node leads, as RFC 3339 has it; empty where it does not.
+    /// When this node became the leader, in RFC 3339; empty if it is not the leader.
     pub leads_since: String,
-    /// Raft's.
+    /// The current Raft term.
     pub term: u64,
-    /// Raft's.
+    /// The index of the last committed log entry.
     pub committed_index: u64,
-    /// Raft's.
+    /// The index of the last applied log entry.
     pub applied_index: u64,
-    /// Public addresses of all members.
+    /// The API addresses of all members.
     pub member_api_addrs: Vec<String>,
-    /// Whether this node set itself apart because its state differs from its peers'.
+    /// Whether the node has quarantined itself because its state differs from its peers'.
     pub quarantined: bool,
-    /// Whether this node has learned that its cluster goes on without it.
+    /// Whether the node has learned that it was removed from the cluster.
     pub removed: bool,
-    /// Why this node takes no part in its cluster, or not yet, and what to do. Also why its
-    /// auto-unseal fails.
+    /// Why the node does not participate in its cluster, or why its auto-unseal fails, and the
+    /// remedy.
     pub reason: String,
-    /// Whether this node, as leader, heard from a quorum lately, or as follower from a leader.
+    /// Whether the node has recently heard from a quorum (as leader) or from a leader (as
+    /// follower).
     pub has_quorum: bool,
     /// Whether responses leave the version empty. The gateway sets it for `redact_version`.
     pub hides_version: bool,
@@ -78,44 +79,45 @@ impl NodeStatus {
     }
 }
 
-/// `sys/init`.
+/// The parameters of `sys/init`.
 #[derive(Debug, Clone, Copy)]
 pub struct InitRequest {
-    /// How many shares the unseal key is split into. 0 with a seal that needs none.
+    /// The number of key shares; 0 for a seal that needs none.
     pub shares: u8,
-    /// How many of them open it.
+    /// The number of shares needed to reconstruct the key.
     pub threshold: u8,
 }
 
-/// The answer to `sys/init`: the only time these are seen.
+/// The result of `sys/init`. These secrets are returned only once.
 pub struct InitResponse {
-    /// Shares of the unseal key; of the recovery key where the seal opens by itself.
+    /// The shares of the unseal key, or of the recovery key with auto-unseal.
     pub keys: Vec<Zeroizing<Vec<u8>>>,
-    /// The first token.
+    /// The initial root token.
     pub root_token: Zeroizing<String>,
 }
 
-/// `sys/storage/raft/join`, on the node that is to join. It has no `Debug`: its token is secret.
+/// The parameters of `sys/storage/raft/join`, which is sent to the joining node. The token is
+/// secret, so this type lacks `Debug`.
 #[derive(Clone, Default)]
 pub struct JoinRequest {
-    /// `host:port` of a member's peer listener, if the token does not name it.
+    /// A member's cluster address as `host:port`, if the token does not contain one.
     pub leader_cluster_addr: Option<String>,
-    /// A single-use join token; the node's own join secret otherwise.
+    /// A single-use join token. If `None`, the node uses its own join secret.
     pub token: Option<String>,
     /// Join as a learner that never votes.
     pub non_voter: bool,
 }
 
-/// A backup on its way, piece by piece.
+/// A backup as a stream of chunks.
 pub type SnapshotBytes = BoxStream<'static, std::io::Result<Bytes>>;
 
-/// A node, as its two doors see it.
+/// The node behind a [`Gateway`](crate::Gateway).
 pub trait Service: Send + Sync + 'static {
-    /// Serves a client request here or on the leader, as it needs.
+    /// Serves a client request locally, or forwards it to the leader.
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>>;
 
-    /// [`call`](Self::call) for a request that runs on after a hangup, because it may write. Costly
-    /// work that has not started by then can be skipped.
+    /// [`call`](Self::call) for a request that may write, and so continues after a hangup.
+    /// Expensive work that has not started by then can be skipped.
     fn call_detached(
         &self,
         request: Request,
@@ -124,15 +126,15 @@ pub trait Service: Send + Sync + 'static {
         self.call(request)
     }
 
-    /// The leader's URL, where `request` would be handed to it.
+    /// The leader's URL, if `request` would be forwarded.
     fn leader_for(&self, _request: &Request) -> Option<String> {
         None
     }
 
-    /// Counts a request that arrived here, before anything of it but its head was read, and tells
-    /// where its caller stands; none where no rate quota is about it. The path is that from the root
-    /// namespace on, with a slash at its end where it lists; `token` is asked where identities are counted.
-    /// `may_be_exempt` is asked where the path is an exempt one. Must not wait.
+    /// Counts a request against its rate limit quota; `None` if no quota applies. Must not block.
+    ///
+    /// `path` starts at the root namespace, and ends in a slash for a LIST or SCAN. `token` is
+    /// called only if the quota counts by identity, and `may_be_exempt` only if the path is exempt.
     fn within_quota(
         &self,
         path: &str,
@@ -141,16 +143,16 @@ pub trait Service: Send + Sync + 'static {
         may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<Standing>;
 
-    /// How many bytes at the beginning of `path` name namespaces below `named`.
+    /// The length of the prefix of `path` that names namespaces below the namespace `named`.
     fn namespace_bytes(&self, named: &str, path: &str) -> usize;
 
-    /// Answered in every state, without a token.
+    /// The node's status, which is available in every state and needs no token.
     fn status(&self) -> NodeStatus;
 
-    /// Initialises the cluster, with this node as its first member.
+    /// Initializes a cluster with this node as its first member.
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>>;
 
-    /// Gives one share of the unseal key, or with `reset` forgets those given so far.
+    /// Submits an unseal key share. With `reset`, discards the submitted shares instead.
     fn unseal(
         &self,
         share: Zeroizing<Vec<u8>>,
@@ -165,11 +167,11 @@ pub trait Service: Send + Sync + 'static {
     /// Joins this node to a cluster.
     fn join(&self, request: JoinRequest) -> BoxFuture<'_, Result<(), Error>>;
 
-    /// A signed backup at one revision, for a caller who may have it.
+    /// Streams a signed backup of one revision to an authorized caller.
     fn save_snapshot(&self, request: Request) -> BoxFuture<'_, Result<SnapshotBytes, Error>>;
 
-    /// Replaces the cluster's state by a backup, which is verified whole first. `force` takes also
-    /// one of another cluster.
+    /// Verifies a backup completely, then replaces the cluster's state with it. `force` also
+    /// accepts a backup of another cluster.
     fn restore_snapshot(
         &self,
         request: Request,
@@ -184,34 +186,31 @@ pub trait Service: Send + Sync + 'static {
         _force: bool,
         _backup: SnapshotBytes,
     ) -> BoxFuture<'_, Result<Response, Error>> {
-        let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
-        Box::pin(std::future::ready(Err(error)))
+        unsupported()
     }
 
-    /// The pause state that this node has applied. Must not wait.
+    /// The pause state that this node has applied. Must not block.
     fn pause(&self) -> Pause {
         Pause::default()
     }
 
-    /// The node's log from now on, for an authorized caller.
+    /// Streams the node's new log lines to an authorized caller.
     fn monitor(
         &self,
         _request: Request,
     ) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
-        let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
-        Box::pin(std::future::ready(Err(error)))
+        unsupported()
     }
 
-    /// The changes that an authorized caller subscribes to.
+    /// Subscribes an authorized caller to committed changes.
     fn watch(&self, _request: Request) -> BoxFuture<'_, Result<WatchStream, Error>> {
-        let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
-        Box::pin(std::future::ready(Err(error)))
+        unsupported()
     }
 
     /// Metrics, for listeners that serve them without a token.
     fn metrics(&self) -> String;
 
-    /// The headers that the audit log may hold, in lower case; a request carries no others on.
+    /// The lower-case names of the headers to pass to the audit log.
     fn audited_headers(&self) -> Vec<String> {
         Vec::new()
     }
@@ -221,17 +220,21 @@ pub trait Service: Send + Sync + 'static {
         None
     }
 
-    /// Whether web pages of this origin may call; none where the cluster has no rules for any. Must
-    /// not wait.
+    /// Whether CORS allows this origin; `None` if CORS is not configured. Must not block.
     fn allows_origin(&self, _origin: &str) -> Option<bool> {
         None
     }
 
-    /// The headers that calls from such pages may carry.
+    /// The headers that CORS allows in a request.
     fn allowed_headers(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// Random bytes for request ids.
+    /// Generates a random request ID.
     fn make_request_id(&self) -> String;
+}
+
+fn unsupported<'a, T: Send + 'a>() -> BoxFuture<'a, Result<T, Error>> {
+    let error = Error::new(ErrorCode::UnsupportedOperation, "unsupported operation");
+    Box::pin(std::future::ready(Err(error)))
 }

@@ -1,20 +1,20 @@
-//! What the node says of itself, in every state and without a token: the same at both doors.
+//! The JSON bodies of the status endpoints, shared by HTTP and gRPC. They need no token and are
+//! available in every node state.
 
 use bytes::Bytes;
 use conclave_core::{Pause, format_time};
 use serde::Serialize;
 
 use crate::NodeStatus;
-use crate::error::Refusal;
+use crate::error::ApiError;
 
-/// What a `GET` of this path answers, for the door that has no status codes of HTTP; `None` where
-/// the path is the core's.
+/// The body of a GET of a status endpoint, for gRPC. `None` if the core serves the path.
 pub(crate) fn document(
     path: &str,
     status: &NodeStatus,
     pause: Pause,
     now_ms: u64,
-) -> Option<Result<Bytes, Refusal>> {
+) -> Option<Result<Bytes, ApiError>> {
     match path {
         "sys/health" => Some(health_json(status, pause, now_ms)),
         "sys/seal-status" => Some(seal_status_json(status, pause)),
@@ -29,11 +29,11 @@ pub(crate) fn health_json(
     status: &NodeStatus,
     pause: Pause,
     now_ms: u64,
-) -> Result<Bytes, Refusal> {
+) -> Result<Bytes, ApiError> {
     to_json(&Health {
         initialized: status.initialized,
         sealed: status.sealed,
-        standby: !leads(status),
+        standby: !is_leader(status),
         performance_standby: false,
         replication_performance_mode: "disabled",
         replication_dr_mode: "disabled",
@@ -49,11 +49,11 @@ pub(crate) fn health_json(
 }
 
 /// The body of `sys/leader`.
-pub(crate) fn leader_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
+pub(crate) fn leader_json(status: &NodeStatus) -> Result<Bytes, ApiError> {
     to_json(&Leader {
         ha_enabled: true,
-        is_self: leads(status),
-        active_time: if status.leads_since.is_empty() { NEVER } else { &status.leads_since },
+        is_self: is_leader(status),
+        active_time: if status.leads_since.is_empty() { ZERO_TIME } else { &status.leads_since },
         leader_address: &status.leader_api_addr,
         leader_cluster_address: &status.leader_cluster_addr,
         performance_standby: false,
@@ -64,12 +64,12 @@ pub(crate) fn leader_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
 }
 
 /// The body of a `GET` of `sys/init`.
-pub(crate) fn initialized_json(status: &NodeStatus) -> Result<Bytes, Refusal> {
+pub(crate) fn initialized_json(status: &NodeStatus) -> Result<Bytes, ApiError> {
     to_json(&Initialized { initialized: status.initialized })
 }
 
-/// The body of `seal-status`, which `unseal` answers too.
-pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Bytes, Refusal> {
+/// The body of `sys/seal-status` and `sys/unseal`.
+pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Bytes, ApiError> {
     to_json(&SealStatus {
         kind: &status.seal_type,
         initialized: status.initialized,
@@ -84,32 +84,32 @@ pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Byte
         migration: status.seal_migration,
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
-        recovery_seal: opens_by_itself(status),
+        recovery_seal: is_auto_unseal(status),
         storage_type: "raft",
         reason: &status.reason,
         paused: Paused::of(pause),
     })
 }
 
-/// Whether the shares are a recovery key's, because a machine holds the seal key.
-pub(crate) fn opens_by_itself(status: &NodeStatus) -> bool {
+/// Whether the node uses auto-unseal, so that the shares are those of a recovery key.
+pub(crate) fn is_auto_unseal(status: &NodeStatus) -> bool {
     !matches!(status.seal_type.as_str(), "" | "shamir")
 }
 
-/// Whether this node leads, and others would agree: a leader that was cut off learns of its
-/// successor late.
-pub(crate) fn leads(status: &NodeStatus) -> bool {
-    let is_leader = status.node_id != 0 && status.node_id == status.leader_id;
-    is_leader && status.has_quorum && !status.sealed
+/// Whether this node is the unsealed leader and has a quorum. A partitioned leader can take a while
+/// to learn that it has been replaced.
+pub(crate) fn is_leader(status: &NodeStatus) -> bool {
+    let is_elected = status.node_id != 0 && status.node_id == status.leader_id;
+    is_elected && status.has_quorum && !status.sealed
 }
 
-/// What programs in Go take for no time.
-const NEVER: &str = "0001-01-01T00:00:00Z";
+/// Go's zero `time.Time`.
+const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 
-/// `value` as a JSON line.
-pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, Refusal> {
+/// Serializes `value` as JSON with a trailing newline.
+pub(crate) fn to_json(value: &impl Serialize) -> Result<Bytes, ApiError> {
     let mut out = serde_json::to_vec(value)
-        .map_err(|_| Refusal::internal("cannot encode the response as JSON"))?;
+        .map_err(|_| ApiError::internal("cannot encode the response as JSON"))?;
     out.push(b'\n');
     Ok(out.into())
 }

@@ -8,7 +8,7 @@ use futures::{StreamExt, stream};
 use http::{Extensions, Request};
 use tokio::sync::watch;
 
-use crate::error::Refusal;
+use crate::error::ApiError;
 
 /// What precedes the event type in a subscription's path.
 pub(crate) const PATH: &str = "sys/events/subscribe/";
@@ -33,8 +33,8 @@ impl Subscriptions {
         }
     }
 
-    pub(crate) fn of(extensions: &Extensions) -> Result<Self, Refusal> {
-        let encoded = || Refusal::invalid(format!("'{PATH}' must not be percent-encoded"));
+    pub(crate) fn of(extensions: &Extensions) -> Result<Self, ApiError> {
+        let encoded = || ApiError::invalid(format!("'{PATH}' must not be percent-encoded"));
         extensions.get().cloned().ok_or_else(encoded)
     }
 
@@ -54,7 +54,8 @@ impl Subscriptions {
         *self.web_socket.lock().unwrap_or_else(PoisonError::into_inner) = Some(session);
     }
 
-    /// Runs it in the connection's own task, so that the listener's limits keep applying.
+    /// Runs the WebSocket session in the connection's task, so that the listener's limits still
+    /// apply.
     pub(crate) async fn serve_web_socket(&self) {
         let session = self.web_socket.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(session) = session {

@@ -1,4 +1,4 @@
-//! Request metrics. Labels are fixed words: a route's template, never a name from a path.
+//! Request metrics. Labels come from fixed sets, and never contain a name from a request path.
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};
@@ -6,61 +6,61 @@ use std::time::Duration;
 
 use metrics::{Counter, Histogram, counter, histogram};
 
-/// Counts the requests of a door. The meters of each kind are looked up once.
+/// Counts and times requests. Caches the metric handles of each set of labels.
 #[derive(Default)]
 pub(crate) struct Telemetry {
-    meters: RwLock<BTreeMap<Kind, Meters>>,
+    handles: RwLock<BTreeMap<Labels, Handles>>,
 }
 
-/// What requests are told apart by.
+/// The labels of a request.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Kind {
-    pub(crate) door: &'static str,
+pub(crate) struct Labels {
+    pub(crate) protocol: &'static str,
     pub(crate) method: &'static str,
     pub(crate) route: &'static str,
     pub(crate) status: u16,
 }
 
-struct Meters {
+struct Handles {
     requests: Counter,
     seconds: Histogram,
 }
 
 impl Telemetry {
-    /// Records one answered request.
-    pub(crate) fn record(&self, kind: Kind, took: Duration) {
-        let known = self.meters.read().unwrap_or_else(PoisonError::into_inner);
-        if let Some(meters) = known.get(&kind) {
-            return meters.record(took);
+    /// Records a completed request.
+    pub(crate) fn record(&self, labels: Labels, duration: Duration) {
+        let cache = self.handles.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some(handles) = cache.get(&labels) {
+            return handles.record(duration);
         }
-        drop(known);
-        let meters = Meters::of(kind);
-        meters.record(took);
-        self.meters.write().unwrap_or_else(PoisonError::into_inner).insert(kind, meters);
+        drop(cache);
+        let handles = Handles::of(labels);
+        handles.record(duration);
+        self.handles.write().unwrap_or_else(PoisonError::into_inner).insert(labels, handles);
     }
 }
 
-impl Meters {
-    fn of(Kind { door, method, route, status }: Kind) -> Self {
+impl Handles {
+    fn of(Labels { protocol, method, route, status }: Labels) -> Self {
         Self {
             requests: counter!(
                 "conclave_http_requests_total",
-                "door" => door, "method" => method, "route" => route, "status" => status.to_string()
+                "door" => protocol, "method" => method, "route" => route, "status" => status.to_string()
             ),
             seconds: histogram!(
                 "conclave_http_request_seconds",
-                "door" => door, "method" => method, "route" => route
+                "door" => protocol, "method" => method, "route" => route
             ),
         }
     }
 
-    fn record(&self, took: Duration) {
+    fn record(&self, duration: Duration) {
         self.requests.increment(1);
-        self.seconds.record(took.as_secs_f64());
+        self.seconds.record(duration.as_secs_f64());
     }
 }
 
-/// The template of a canonical path without `/v1/`.
+/// The `route` label of a canonical path without `/v1/`.
 pub(crate) fn route_template(path: &str) -> &'static str {
     if !path.starts_with("sys/") {
         return if path.starts_with("auth/") { "auth" } else { "secret" };
@@ -75,7 +75,7 @@ pub(crate) fn route_template(path: &str) -> &'static str {
         .unwrap_or("sys/other")
 }
 
-/// The first that fits counts.
+/// The first match wins.
 const SYS_ROUTES: [&str; 24] = [
     "sys/health",
     "sys/init",

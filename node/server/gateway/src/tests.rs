@@ -1,4 +1,4 @@
-//! Both doors against a service of which the tests know every answer, over in-memory streams.
+//! Tests of both protocols against a fake service, over in-memory connections.
 
 mod cors;
 mod errors;

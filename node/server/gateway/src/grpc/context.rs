@@ -1,4 +1,4 @@
-//! What a call's metadata says, and how a call becomes a core request.
+//! Builds a core request from a gRPC call's metadata and message.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -16,13 +16,13 @@ use http::HeaderMap;
 use serde::Deserialize;
 use tonic::Status;
 
-use super::{Arrival, Handlers};
+use super::{CallState, Handlers};
 use crate::admission::Permit;
 use crate::client::{self, Certificates};
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::{head, json, rate_limit};
 
-/// Who calls, taken from metadata and connection.
+/// The parts of a request that come from the call's metadata and connection.
 pub(super) struct Context {
     token: Option<Token>,
     namespace: String,
@@ -32,25 +32,25 @@ pub(super) struct Context {
     wrap: Option<Wrap>,
     codes: PassCodes,
     time_limit: Option<Duration>,
-    standing: Arc<OnceLock<Standing>>,
+    quota_status: Arc<OnceLock<Standing>>,
     pub(super) permit: Arc<Permit>,
 }
 
-/// What is asked for, in the words of the core.
-pub(super) struct Ask {
+/// The parts of a request that come from the call's message.
+pub(super) struct CoreCall {
     pub(super) operation: Operation,
     pub(super) path: String,
     pub(super) body: Bytes,
     pub(super) query: BTreeMap<String, String>,
     pub(super) request_id: Option<v1::RequestTag>,
     pub(super) read_level: Option<v1::ReadLevel>,
-    /// Whether the reply has a place for a wrapped answer.
-    pub(super) takes_wrapped: bool,
+    /// Whether the response message can carry a wrapped response.
+    pub(super) supports_wrapping: bool,
     /// See [`core::Request::kv_mount`].
     pub(super) kv_mount: String,
 }
 
-impl Ask {
+impl CoreCall {
     pub(super) fn new(operation: Operation, path: String) -> Self {
         Self {
             operation,
@@ -59,54 +59,54 @@ impl Ask {
             query: BTreeMap::new(),
             request_id: None,
             read_level: None,
-            takes_wrapped: false,
+            supports_wrapping: false,
             kv_mount: String::new(),
         }
     }
 
-    /// The same with a JSON body that this crate wrote.
+    /// Sets a JSON body that the gateway has built.
     pub(super) fn with_body(mut self, body: impl Into<Bytes>) -> Self {
         self.body = body.into();
         self
     }
 }
 
-/// What the core answered, with the id under which it was asked.
-pub(super) struct Answered {
+/// The core's response and the ID of its request.
+pub(super) struct CoreReply {
     pub(super) id: String,
     pub(super) response: core::Response,
 }
 
-impl Answered {
-    /// The answer's data as `T`, which may borrow from it.
-    pub(super) fn parse<'a, T: Deserialize<'a>>(&'a self) -> Result<T, Refusal> {
+impl CoreReply {
+    /// Deserializes the response's data.
+    pub(super) fn parse<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ApiError> {
         parse_data(self.response.data.as_ref())
     }
 }
 
-/// An answer's data as `T`. The core wrote it: what does not fit is a fault of ours.
-pub(super) fn parse_data<'a, T: Deserialize<'a>>(data: Option<&'a Bytes>) -> Result<T, Refusal> {
+/// Deserializes a response's data. The core produced it, so a mismatch is an internal error.
+pub(super) fn parse_data<'a, T: Deserialize<'a>>(data: Option<&'a Bytes>) -> Result<T, ApiError> {
     let data: &[u8] = data.map_or(b"{}", |data| data.as_ref());
     serde_json::from_slice(data)
-        .map_err(|_| Refusal::internal("the core's response lacks a field that gRPC requires"))
+        .map_err(|_| ApiError::internal("the core's response lacks a field that gRPC requires"))
 }
 
-/// Splits a call into who asks and what they ask.
-pub(super) fn open<T>(request: tonic::Request<T>) -> Result<(Context, T), Status> {
+/// Splits a call into its context and its message.
+pub(super) fn split<T>(request: tonic::Request<T>) -> Result<(Context, T), Status> {
     let (metadata, mut extensions, message) = request.into_parts();
-    let arrival = extensions
-        .remove::<Arrival>()
-        .ok_or_else(|| Refusal::internal("a gRPC call has no request context"))?;
+    let state = extensions
+        .remove::<CallState>()
+        .ok_or_else(|| ApiError::internal("a gRPC call has no request context"))?;
     let headers = metadata.into_headers();
     let context = Context {
         token: head::token(&headers)?,
         namespace: head::namespace(&headers)?.to_owned(),
-        client: Some(arrival.peer.address),
+        client: Some(state.peer.address),
         wrap: head::wrapping(&headers)?,
         codes: head::pass_codes(&headers)?,
         time_limit: headers.get("grpc-timeout").and_then(|value| parse_timeout(value.as_bytes())),
-        standing: arrival.standing,
-        permit: arrival.permit,
+        quota_status: state.quota_status,
+        permit: state.permit,
         certificates: extensions.remove(),
         headers,
     };
@@ -114,75 +114,79 @@ pub(super) fn open<T>(request: tonic::Request<T>) -> Result<(Context, T), Status
 }
 
 impl Handlers {
-    /// Serves `ask` through the core.
-    pub(super) async fn call(&self, context: Context, ask: Ask) -> Result<Answered, Refusal> {
-        let (request, permit) = self.request(context, ask)?;
+    /// Sends `call` to the core.
+    pub(super) async fn call(
+        &self,
+        context: Context,
+        call: CoreCall,
+    ) -> Result<CoreReply, ApiError> {
+        let (request, permit) = self.request(context, call)?;
         let id = request.id.clone();
-        let response = self.caller.call(request, permit).await?;
-        Ok(Answered { id, response })
+        let response = self.dispatcher.call(request, permit).await?;
+        Ok(CoreReply { id, response })
     }
 
-    /// The core request that `ask` makes.
+    /// Checks the rate limit quota, validates `call` and builds its core request.
     pub(super) fn request(
         &self,
         context: Context,
-        ask: Ask,
-    ) -> Result<(core::Request, Arc<Permit>), Refusal> {
-        let mut standing = None;
-        let asked = rate_limit::Asked {
+        call: CoreCall,
+    ) -> Result<(core::Request, Arc<Permit>), ApiError> {
+        let mut quota_status = None;
+        let input = rate_limit::Input {
             namespace: &context.namespace,
-            path: &ask.path,
-            lists: ask.operation.lists(),
-            helps: ask.query.contains_key("help"),
+            path: &call.path,
+            lists: call.operation.lists(),
+            is_help: call.query.contains_key("help"),
             sent_bytes: &|| {
-                let query = ask.query.iter().map(|(name, value)| name.len() + value.len());
-                u64::try_from(ask.body.len() + query.sum::<usize>()).ok()
+                let query = call.query.iter().map(|(name, value)| name.len() + value.len());
+                u64::try_from(call.body.len() + query.sum::<usize>()).ok()
             },
             client: context.client,
             token: &|| context.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
         };
-        let paced = rate_limit::check(&*self.caller.service, &asked, &mut standing);
-        if let Some(standing) = standing {
-            // One call is one request, so nothing stands here yet.
-            let _ = context.standing.set(standing);
+        let checked = rate_limit::check(&*self.dispatcher.service, &input, &mut quota_status);
+        if let Some(quota_status) = quota_status {
+            // A call makes one request, so the cell is still empty.
+            let _ = context.quota_status.set(quota_status);
         }
-        paced?;
-        CanonicalPath::new(&ask.path, ask.operation)?;
-        if context.wrap.is_some() && !ask.takes_wrapped {
-            return Err(Refusal::invalid(head::NOT_WRAPPED));
+        checked?;
+        CanonicalPath::new(&call.path, call.operation)?;
+        if context.wrap.is_some() && !call.supports_wrapping {
+            return Err(ApiError::invalid(head::WRAPPING_UNSUPPORTED));
         }
-        json::check_object(&ask.body, &self.caller.json)?;
-        let limit = self.caller.time_limit;
+        json::check_object(&call.body, &self.dispatcher.json)?;
+        let limit = self.dispatcher.time_limit;
         let certificates =
-            client::chain(&ask.path, &context.headers, context.certificates.as_ref())?;
-        let audited = head::audited(&context.headers, self.caller.service.audited_headers());
+            client::chain(&call.path, &context.headers, context.certificates.as_ref())?;
+        let audited = head::audited(&context.headers, self.dispatcher.service.audited_headers());
         let request = core::Request {
-            id: self.caller.service.make_request_id(),
-            operation: ask.operation,
-            path: ask.path,
+            id: self.dispatcher.service.make_request_id(),
+            operation: call.operation,
+            path: call.path,
             namespace: context.namespace,
             token: context.token,
-            body: ask.body,
-            query: ask.query,
+            body: call.body,
+            query: call.query,
             client: context.client,
             headers: core::Client { certificates, ..Default::default() }.add_to(audited),
             forwarded_from: String::new(),
-            idempotency: ask.request_id.map(idempotency).transpose()?,
-            read_level: ask
+            idempotency: call.request_id.map(idempotency).transpose()?,
+            read_level: call
                 .read_level
                 .and_then(|level| level.kind)
                 .map_or_else(ReadLevel::default, read_level),
             wrap: context.wrap,
             codes: context.codes,
-            kv_mount: ask.kv_mount,
-            time_limit: context.time_limit.map_or(limit, |asked| asked.min(limit)),
+            kv_mount: call.kv_mount,
+            time_limit: context.time_limit.map_or(limit, |timeout| timeout.min(limit)),
         };
         Ok((request, context.permit))
     }
 }
 
 impl Context {
-    /// The namespace that the message itself names goes before the metadata's.
+    /// Overrides the metadata's namespace with the message's, unless that is empty.
     pub(super) fn in_namespace(mut self, namespace: String) -> Self {
         if !namespace.is_empty() {
             self.namespace = namespace;
@@ -191,15 +195,15 @@ impl Context {
     }
 }
 
-fn idempotency(tag: v1::RequestTag) -> Result<Idempotency, Refusal> {
+fn idempotency(tag: v1::RequestTag) -> Result<Idempotency, ApiError> {
     if tag.session.is_empty() {
-        return Err(Refusal::invalid("the request ID has no session; open one first"));
+        return Err(ApiError::invalid("the request ID has no session; open one first"));
     }
     let v1::RequestTag { session, sequence, low_water } = tag;
     Ok(Idempotency::Numbered(RequestNumber { session, sequence, low_water }))
 }
 
-/// A flag that is set to false asks for nothing, which is the default.
+/// A flag that is `false` selects the default level, which is linearizable.
 fn read_level(kind: v1::read_level::Kind) -> ReadLevel {
     match kind {
         v1::read_level::Kind::AtRevision(revision) => ReadLevel::AtRevision(revision),
@@ -210,7 +214,7 @@ fn read_level(kind: v1::read_level::Kind) -> ReadLevel {
     }
 }
 
-/// `grpc-timeout`: at most eight digits and a unit. What does not parse sets no limit.
+/// Parses `grpc-timeout`: at most eight digits and a unit. An invalid value sets no limit.
 fn parse_timeout(value: &[u8]) -> Option<Duration> {
     let (unit, digits) = value.split_last()?;
     if digits.is_empty() || digits.len() > 8 || !digits.iter().all(u8::is_ascii_digit) {
@@ -233,7 +237,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_call_may_shorten_its_time() {
+    fn grpc_timeout_is_parsed() {
         assert_eq!(parse_timeout(b"100m"), Some(Duration::from_millis(100)));
         assert_eq!(parse_timeout(b"2S"), Some(Duration::from_secs(2)));
         for bad in [&b""[..], b"S", b"123456789S", b"-1S", b"5x"] {

@@ -1,4 +1,4 @@
-//! `Kv`: key-value secrets, version 2, typed.
+//! The `Kv` service: a typed API for the KV version 2 engine.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use conclave_core::Operation;
@@ -13,62 +13,60 @@ use serde_json::value::RawValue;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
-use super::context::{Ask, open, parse_data};
+use super::context::{CoreCall, parse_data, split};
 use crate::config::JsonLimits;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::json;
 
 #[async_trait]
 impl Kv for Handlers {
     async fn put(&self, request: Request<KvPutRequest>) -> Result<Response<KvPutResponse>, Status> {
-        let (context, message) = open(request)?;
-        let mut ask = of_secret(Operation::Write, &message.mount, "data", &message.path)?
-            .with_body(put_body(&message, &self.caller.json)?);
-        ask.request_id = message.request_id;
-        let answered = self.call(context, ask).await?;
-        let data: Version = answered.parse()?;
+        let (context, message) = split(request)?;
+        let mut call = secret_call(Operation::Write, &message.mount, "data", &message.path)?
+            .with_body(put_body(&message, &self.dispatcher.json)?);
+        call.request_id = message.request_id;
+        let reply = self.call(context, call).await?;
+        let data: Version = reply.parse()?;
         Ok(Response::new(KvPutResponse {
             version: data.version,
             created_time: data.created_time,
-            revision: answered.response.revision,
+            revision: reply.response.revision,
         }))
     }
 
     async fn get(&self, request: Request<KvGetRequest>) -> Result<Response<KvGetResponse>, Status> {
-        let (context, message) = open(request)?;
-        let mut ask = of_secret(Operation::Read, &message.mount, "data", &message.path)?;
+        let (context, message) = split(request)?;
+        let mut call = secret_call(Operation::Read, &message.mount, "data", &message.path)?;
         if message.version > 0 {
-            ask.query.insert("version".into(), message.version.to_string());
+            call.query.insert("version".into(), message.version.to_string());
         }
-        ask.read_level = message.read_level;
-        let answer = match self.call(context, ask).await {
-            Ok(answered) => {
-                get_response(answered.response.data.as_ref(), answered.response.revision)
-            }
-            // A deleted version is an answer here: its metadata says what became of it.
-            Err(refusal) if is_deleted_version(&refusal) => get_response(refusal.data.as_ref(), 0),
-            Err(refusal) => Err(refusal),
+        call.read_level = message.read_level;
+        let response = match self.call(context, call).await {
+            Ok(reply) => get_response(reply.response.data.as_ref(), reply.response.revision),
+            // A deleted version is not an error here: the response carries its metadata.
+            Err(error) if is_deleted_version(&error) => get_response(error.data.as_ref(), 0),
+            Err(error) => Err(error),
         };
-        Ok(Response::new(answer?))
+        Ok(Response::new(response?))
     }
 
     async fn list(
         &self,
         request: Request<KvListRequest>,
     ) -> Result<Response<KvListResponse>, Status> {
-        let (context, message) = open(request)?;
-        let mut ask = of_directory(&message.mount, &message.path)?;
+        let (context, message) = split(request)?;
+        let mut call = list_call(&message.mount, &message.path)?;
         if !message.after.is_empty() {
-            ask.query.insert("after".into(), message.after);
+            call.query.insert("after".into(), message.after);
         }
         if message.limit == u64::MAX {
-            ask.query.insert("limit".into(), "max".into());
+            call.query.insert("limit".into(), "max".into());
         } else if message.limit > 0 {
-            ask.query.insert("limit".into(), message.limit.to_string());
+            call.query.insert("limit".into(), message.limit.to_string());
         }
-        let answered = self.call(context, ask).await?;
-        let data: Keys = answered.parse()?;
-        let revision = answered.response.revision;
+        let reply = self.call(context, call).await?;
+        let data: Keys = reply.parse()?;
+        let revision = reply.response.revision;
         Ok(Response::new(KvListResponse { keys: data.keys, revision }))
     }
 
@@ -76,52 +74,59 @@ impl Kv for Handlers {
         &self,
         request: Request<KvDeleteRequest>,
     ) -> Result<Response<KvDeleteResponse>, Status> {
-        let (context, message) = open(request)?;
-        let mut ask = if message.versions.is_empty() {
-            of_secret(Operation::Delete, &message.mount, "data", &message.path)?
+        let (context, message) = split(request)?;
+        let mut call = if message.versions.is_empty() {
+            secret_call(Operation::Delete, &message.mount, "data", &message.path)?
         } else {
-            // As text: a `Value` of them would take many times the message, before any token is asked for.
+            // Formatted directly: a `Value` would use many times the message's size, and the caller
+            // is not authenticated yet.
             let body = format!(r#"{{"versions":{:?}}}"#, message.versions);
-            of_secret(Operation::Write, &message.mount, "delete", &message.path)?.with_body(body)
+            secret_call(Operation::Write, &message.mount, "delete", &message.path)?.with_body(body)
         };
-        ask.request_id = message.request_id;
-        let answered = self.call(context, ask).await?;
-        Ok(Response::new(KvDeleteResponse { revision: answered.response.revision }))
+        call.request_id = message.request_id;
+        let reply = self.call(context, call).await?;
+        Ok(Response::new(KvDeleteResponse { revision: reply.response.revision }))
     }
 }
 
-/// Asks at the HTTP path of a secret. A mount may be named with or without its trailing slash.
-fn of_secret(operation: Operation, mount: &str, kind: &str, path: &str) -> Result<Ask, Refusal> {
+/// A call for a secret's HTTP path. The mount's trailing slash is optional.
+fn secret_call(
+    operation: Operation,
+    mount: &str,
+    kind: &str,
+    path: &str,
+) -> Result<CoreCall, ApiError> {
     let mount = mount_name(mount)?;
     if path.is_empty() {
-        return Err(Refusal::invalid("'path' is required"));
+        return Err(ApiError::invalid("'path' is required"));
     }
-    Ok(at_mount(operation, mount, format!("{mount}/{kind}/{path}")))
+    Ok(mount_call(operation, mount, format!("{mount}/{kind}/{path}")))
 }
 
-/// Lists at the HTTP path of a directory; the empty path is the mount's root.
-fn of_directory(mount: &str, path: &str) -> Result<Ask, Refusal> {
+/// A LIST of a directory's HTTP path. The empty path is the mount's root.
+fn list_call(mount: &str, path: &str) -> Result<CoreCall, ApiError> {
     let mount = mount_name(mount)?;
     let slash = if path.is_empty() || path.ends_with('/') { "" } else { "/" };
-    Ok(at_mount(Operation::List, mount, format!("{mount}/metadata/{path}{slash}")))
+    Ok(mount_call(Operation::List, mount, format!("{mount}/metadata/{path}{slash}")))
 }
 
-/// Any other engine would take `data/` for a part of the name. The core looks, in the request's own view.
-fn at_mount(operation: Operation, mount: &str, path: String) -> Ask {
-    Ask { kv_mount: format!("{mount}/"), ..Ask::new(operation, path) }
+/// Sets `kv_mount`, because another engine would treat `data/` as part of the secret's name. The
+/// core checks the engine type in the request's own transaction.
+fn mount_call(operation: Operation, mount: &str, path: String) -> CoreCall {
+    CoreCall { kv_mount: format!("{mount}/"), ..CoreCall::new(operation, path) }
 }
 
-fn mount_name(mount: &str) -> Result<&str, Refusal> {
+fn mount_name(mount: &str) -> Result<&str, ApiError> {
     let name = mount.strip_suffix('/').unwrap_or(mount);
     if name.is_empty() {
-        return Err(Refusal::invalid("'mount' is required"));
+        return Err(ApiError::invalid("'mount' is required"));
     }
     Ok(name)
 }
 
-/// The body that HTTP would carry, with the caller's data spliced in.
-fn put_body(message: &KvPutRequest, limits: &JsonLimits) -> Result<Bytes, Refusal> {
-    // Checked alone first: data that is no whole object must not reach into what is around it.
+/// Builds the body of the equivalent HTTP request around the caller's data.
+fn put_body(message: &KvPutRequest, limits: &JsonLimits) -> Result<Bytes, ApiError> {
+    // Validate the data on its own, so that it cannot inject fields into the enclosing object.
     json::check_object(&message.data, limits)?;
     let data: &[u8] = if message.data.trim_ascii().is_empty() { b"{}" } else { &message.data };
     let mut body = BytesMut::with_capacity(data.len() + 64);
@@ -135,12 +140,12 @@ fn put_body(message: &KvPutRequest, limits: &JsonLimits) -> Result<Bytes, Refusa
     Ok(body.freeze())
 }
 
-/// A 404 with data and a message is about the path, one without a message about the version.
-fn is_deleted_version(refusal: &Refusal) -> bool {
-    refusal.code == ErrorCode::NotFound && refusal.message.is_empty() && refusal.data.is_some()
+/// A 404 with data is about a deleted version, unless it has a message: then it is a path hint.
+fn is_deleted_version(error: &ApiError) -> bool {
+    error.code == ErrorCode::NotFound && error.message.is_empty() && error.data.is_some()
 }
 
-fn get_response(data: Option<&Bytes>, revision: u64) -> Result<KvGetResponse, Refusal> {
+fn get_response(data: Option<&Bytes>, revision: u64) -> Result<KvGetResponse, ApiError> {
     let secret: Secret<'_> = parse_data(data)?;
     Ok(KvGetResponse {
         data: secret

@@ -1,5 +1,5 @@
-//! The gRPC door: the services of `client.proto`, each call translated into the same core request
-//! that HTTP would make of it.
+//! The gRPC API: the services of `client.proto`. Each call becomes the same core request as its
+//! HTTP equivalent.
 
 mod context;
 mod kv;
@@ -32,15 +32,15 @@ use tonic::{Code, Status};
 use tower_service::Service as _;
 
 use crate::admission::{Admission, Permit, too_large};
-use crate::dispatcher::Caller;
-use crate::error::Refusal;
+use crate::dispatcher::Dispatcher;
+use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::rate_limit;
-use crate::request_body::Inbound;
-use crate::telemetry::{Kind, Telemetry};
+use crate::request_body::RequestBody;
+use crate::telemetry::{Labels, Telemetry};
 
-/// Answers gRPC requests.
-pub(crate) struct GrpcDoor {
+/// Serves gRPC requests.
+pub(crate) struct GrpcApi {
     kv: KvServer<Handlers>,
     logical: LogicalServer<Handlers>,
     operator: OperatorServer<Handlers>,
@@ -54,25 +54,25 @@ pub(crate) struct GrpcDoor {
     telemetry: Telemetry,
 }
 
-/// What the services share.
+/// Implements all services of `client.proto`.
 #[derive(Clone)]
 struct Handlers {
-    caller: Caller,
+    dispatcher: Dispatcher,
 }
 
-/// What the door knows of a request that its message does not say.
+/// Per-call state, passed to the handlers as a request extension.
 #[derive(Clone)]
-struct Arrival {
+struct CallState {
     peer: Peer,
     permit: Arc<Permit>,
-    /// Where its caller stands with a rate quota, once that was asked.
-    standing: Arc<OnceLock<Standing>>,
+    /// Set by the handler once it has checked the rate limit quota.
+    quota_status: Arc<OnceLock<Standing>>,
 }
 
-impl GrpcDoor {
-    pub(crate) fn new(caller: Caller, admission: Arc<Admission>, ports: Ports) -> Self {
-        let standard = standard::Services::new(caller.clone(), ports.clone());
-        let handlers = Handlers { caller };
+impl GrpcApi {
+    pub(crate) fn new(dispatcher: Dispatcher, admission: Arc<Admission>, ports: Ports) -> Self {
+        let standard = standard::Services::new(dispatcher.clone(), ports.clone());
+        let handlers = Handlers { dispatcher };
         let limit = BACKUP_PART_BYTES_MAX;
         Self {
             kv: KvServer::new(handlers.clone()).max_decoding_message_size(limit),
@@ -89,43 +89,43 @@ impl GrpcDoor {
         }
     }
 
-    /// Answers one request.
-    pub(crate) async fn serve(&self, request: Request<Inbound>, peer: Peer) -> Response<Body> {
-        let began = self.ports.clock.monotonic();
-        let (method, route) = labels(request.uri().path());
-        let standing = Arc::default();
-        let mut response = match self.answer(request, peer, &standing).await {
+    /// Serves one request.
+    pub(crate) async fn serve(&self, request: Request<RequestBody>, peer: Peer) -> Response<Body> {
+        let start = self.ports.clock.monotonic();
+        let (method, route) = call_labels(request.uri().path());
+        let quota_status = Arc::default();
+        let mut response = match self.route(request, peer, &quota_status).await {
             Ok(response) => response,
-            Err(refusal) => self.refuse(refusal),
+            Err(error) => self.error_response(error),
         };
-        if let Some(standing) = standing.get() {
-            rate_limit::mark(standing, response.headers_mut());
+        if let Some(quota_status) = quota_status.get() {
+            rate_limit::add_headers(quota_status, response.headers_mut());
         }
-        let took = self.ports.clock.monotonic().saturating_sub(began);
-        let kind = Kind { door: "grpc", method, route, status: grpc_status(&response) };
-        self.telemetry.record(kind, took);
+        let duration = self.ports.clock.monotonic().saturating_sub(start);
+        let labels = Labels { protocol: "grpc", method, route, status: grpc_status(&response) };
+        self.telemetry.record(labels, duration);
         response
     }
 
-    /// The answer that is this refusal.
-    pub(crate) fn refuse(&self, refusal: Refusal) -> Response<Body> {
-        status_of(refusal).into_http()
+    /// Builds the response for an error.
+    pub(crate) fn error_response(&self, error: ApiError) -> Response<Body> {
+        status_of(error).into_http()
     }
 
-    /// Reads the message whole, as every call's request is one, so that both doors keep one budget;
-    /// but a backup streams.
-    async fn answer(
+    /// Admits a call and routes it to its service. A request message is buffered first, so that
+    /// gRPC and HTTP share one memory budget. Restores are streamed instead.
+    async fn route(
         &self,
-        request: Request<Inbound>,
+        request: Request<RequestBody>,
         peer: Peer,
-        standing: &Arc<OnceLock<Standing>>,
-    ) -> Result<Response<Body>, Refusal> {
+        quota_status: &Arc<OnceLock<Standing>>,
+    ) -> Result<Response<Body>, ApiError> {
         if request.uri().path().starts_with("/grpc.") {
             return Box::pin(self.standard.serve(request)).await;
         }
         let (parts, body) = request.into_parts();
         let (body, permit) = if RESTORES.contains(&parts.uri.path()) {
-            let body = self.admission.wait_for(Box::pin(snapshot::started(body))).await?;
+            let body = self.admission.wait_for(Box::pin(snapshot::await_start(body))).await?;
             (body, self.admission.admit()?)
         } else {
             let (message, permit) = self.admission.read_body(body).await?;
@@ -139,61 +139,58 @@ impl GrpcDoor {
             (Body::new(Full::new(message)), permit)
         };
         let mut request = Request::from_parts(parts, body);
-        let (permit, standing) = (Arc::new(permit), Arc::clone(standing));
-        request.extensions_mut().insert(Arrival { peer, permit, standing });
-        let answer = match request.uri().path().split('/').nth(1) {
+        let (permit, quota_status) = (Arc::new(permit), Arc::clone(quota_status));
+        request.extensions_mut().insert(CallState { peer, permit, quota_status });
+        let future = match request.uri().path().split('/').nth(1) {
             Some(kv_server::SERVICE_NAME) => self.kv.clone().call(request),
             Some(operator_server::SERVICE_NAME) => self.operator.clone().call(request),
             Some(recovery_server::SERVICE_NAME) => self.recovery.clone().call(request),
             Some(session_server::SERVICE_NAME) => self.session.clone().call(request),
             Some(watch_server::SERVICE_NAME) => self.watch.clone().call(request),
             Some(txn_server::SERVICE_NAME) => self.txn.clone().call(request),
-            // Each says `Unimplemented` to a call that is not its own.
+            // A service returns `Unimplemented` for a call that it does not know.
             _ => self.logical.clone().call(request),
         };
-        let Ok(response) = answer.await;
+        let Ok(response) = future.await;
         Ok(response)
     }
 }
 
-/// A refusal as a gRPC status; its metadata carries what the status is too coarse for: the code, the
-/// data, and when to come back.
-fn status_of(refusal: Refusal) -> Status {
-    status_within(refusal, ERROR_DATA_BYTES_MAX)
+/// Converts an error to a gRPC status. The metadata carries the exact error code, the error's data
+/// and the retry delay.
+fn status_of(error: ApiError) -> Status {
+    status_with_data_limit(error, ERROR_DATA_BYTES_MAX)
 }
 
-/// The same for a client that takes so much data. With more than it takes, it would lose the error too.
-fn status_within(refusal: Refusal, data_bytes_max: usize) -> Status {
+/// Omits data above the client's limit, because oversized metadata would lose the error too.
+fn status_with_data_limit(error: ApiError, data_bytes_max: usize) -> Status {
     let mut metadata = MetadataMap::new();
-    metadata.insert(ErrorCode::METADATA_KEY, MetadataValue::from(refusal.code as u32));
-    if refusal.is_momentary() {
+    metadata.insert(ErrorCode::METADATA_KEY, MetadataValue::from(error.code as u32));
+    if error.is_transient() {
         metadata.insert(RETRY_AFTER_KEY, MetadataValue::from_static("1"));
     }
-    if let Some(data) = refusal.data.filter(|data| data.len() <= data_bytes_max) {
+    if let Some(data) = error.data.filter(|data| data.len() <= data_bytes_max) {
         metadata.insert_bin(ErrorCode::DATA_KEY, MetadataValue::from_bytes(&data));
     }
-    let message = if refusal.message.is_empty() {
-        ErrorCode::NOTHING_THERE.to_owned()
-    } else {
-        refusal.message
-    };
-    Status::with_metadata(refusal.code.grpc_code(), message, metadata)
+    let message =
+        if error.message.is_empty() { ErrorCode::NOTHING_THERE.to_owned() } else { error.message };
+    Status::with_metadata(error.code.grpc_code(), message, metadata)
 }
 
-impl From<Refusal> for Status {
-    fn from(refusal: Refusal) -> Self {
-        status_of(refusal)
+impl From<ApiError> for Status {
+    fn from(error: ApiError) -> Self {
+        status_of(error)
     }
 }
 
-/// The status of an answer; one that succeeds says so only in its trailers.
+/// The gRPC status code of a response. A successful one has its status only in the trailers.
 fn grpc_status(response: &Response<Body>) -> u16 {
     Status::from_header_map(response.headers())
         .map_or(Code::Ok as u16, |status| status.code() as u16)
 }
 
-/// Method and route of a call as fixed words.
-fn labels(path: &str) -> (&'static str, &'static str) {
+/// The `method` and `route` metric labels of a call.
+fn call_labels(path: &str) -> (&'static str, &'static str) {
     CALLS
         .into_iter()
         .find(|(method, service)| {
@@ -232,23 +229,23 @@ const CALLS: [(&str, &str); 24] = [
     ("PauseStatus", "Recovery"),
 ];
 
-/// The calls whose request is many messages.
+/// The client-streaming calls.
 const RESTORES: [&str; 2] =
     ["/conclave.v1.Operator/RestoreSnapshot", "/conclave.v1.Recovery/Restore"];
 
-/// The most of an error's data where the client does not say: clients take 16 KiB of headers in all, and
-/// metadata is longer by a third.
+/// The default limit on an error's data. Clients accept 16 KiB of headers in total, and base64 adds
+/// a third.
 const ERROR_DATA_BYTES_MAX: usize = 8 << 10;
 
-/// In seconds, as in HTTP.
+/// The retry delay in seconds, as in HTTP.
 const RETRY_AFTER_KEY: &str = "retry-after";
 
-/// The longest request of one message: what the core takes, and room for the fields around it. It is decoded
-/// before anybody is asked for a token, into many times its length.
+/// The maximum size of a unary message: the core's body limit plus room for the other fields. A
+/// message is decoded before authentication, and can expand to many times its size.
 const UNARY_BYTES_MAX: usize = 3 << 19;
 
-/// The same for a request to any path, which may name all members of a group.
+/// The limit for `Logical`, which is higher because a request can list all members of a group.
 const LOGICAL_BYTES_MAX: usize = (4 << 20) + (256 << 10);
 
-/// The longest part of a backup.
+/// The maximum size of one message of a backup.
 const BACKUP_PART_BYTES_MAX: usize = 33 << 20;

@@ -1,4 +1,4 @@
-//! `Operator`: the node and the cluster.
+//! The `Operator` service: node and cluster administration.
 
 use conclave_core::Operation;
 use conclave_proto::v1::operator_server::Operator;
@@ -15,9 +15,9 @@ use serde::Deserialize;
 use tonic::{Request, Response, Status, Streaming, async_trait};
 use zeroize::Zeroizing;
 
-use super::context::{Ask, Context, open};
+use super::context::{Context, CoreCall, split};
 use super::{Handlers, snapshot};
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::join_body::JoinBody;
 use crate::{InitRequest as NodeInit, NodeStatus};
 
@@ -29,19 +29,14 @@ impl Operator for Handlers {
         &self,
         request: Request<JoinClusterRequest>,
     ) -> Result<Response<JoinClusterResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let body = JoinBody {
             join_token: Some(message.join_token),
             leader_api_addr: Some(message.leader_api_addr),
             leader_cluster_addr: Some(message.leader_cluster_addr),
             non_voter: message.non_voter,
         };
-        let join = body.request()?;
-        self.caller
-            .detached(context.permit, move |service| {
-                Box::pin(async move { service.join(join).await })
-            })
-            .await?;
+        self.dispatcher.join(body.request()?, context.permit).await?;
         Ok(Response::new(JoinClusterResponse {}))
     }
 
@@ -49,7 +44,7 @@ impl Operator for Handlers {
         &self,
         request: Request<PromoteMemberRequest>,
     ) -> Result<Response<PromoteMemberResponse>, Status> {
-        let (context, PromoteMemberRequest { server_id }) = open(request)?;
+        let (context, PromoteMemberRequest { server_id }) = split(request)?;
         self.change_member(context, "promote", &server_id).await?;
         Ok(Response::new(PromoteMemberResponse {}))
     }
@@ -58,7 +53,7 @@ impl Operator for Handlers {
         &self,
         request: Request<DemoteMemberRequest>,
     ) -> Result<Response<DemoteMemberResponse>, Status> {
-        let (context, DemoteMemberRequest { server_id }) = open(request)?;
+        let (context, DemoteMemberRequest { server_id }) = split(request)?;
         self.change_member(context, "demote", &server_id).await?;
         Ok(Response::new(DemoteMemberResponse {}))
     }
@@ -67,7 +62,7 @@ impl Operator for Handlers {
         &self,
         request: Request<SaveSnapshotRequest>,
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
-        let (context, SaveSnapshotRequest {}) = open(request)?;
+        let (context, SaveSnapshotRequest {}) = split(request)?;
         snapshot::save(self, context).await
     }
 
@@ -75,7 +70,7 @@ impl Operator for Handlers {
         &self,
         request: Request<Streaming<RestoreSnapshotPart>>,
     ) -> Result<Response<RestoreSnapshotResponse>, Status> {
-        let (context, parts) = open(request)?;
+        let (context, parts) = split(request)?;
         snapshot::restore(self, context, parts).await
     }
 
@@ -83,21 +78,16 @@ impl Operator for Handlers {
         &self,
         _request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
-        Ok(Response::new(status_message(self.caller.status())))
+        Ok(Response::new(status_message(self.dispatcher.status())))
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let init = NodeInit {
-            shares: small(message.secret_shares)?,
-            threshold: small(message.secret_threshold)?,
+            shares: share_count(message.secret_shares)?,
+            threshold: share_count(message.secret_threshold)?,
         };
-        let response = self
-            .caller
-            .detached(context.permit, move |service| {
-                Box::pin(async move { service.init(init).await })
-            })
-            .await?;
+        let response = self.dispatcher.init(init, context.permit).await?;
         Ok(Response::new(InitResponse {
             keys: response.keys.iter().map(|key| key.to_vec().into()).collect(),
             root_token: response.root_token.to_string(),
@@ -108,30 +98,19 @@ impl Operator for Handlers {
         &self,
         request: Request<UnsealRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let (reset, migrate) = (message.reset, message.migrate);
         if message.key.is_empty() && !reset {
-            return Err(Refusal::invalid("'key' is required unless 'reset' is set").into());
+            return Err(ApiError::invalid("'key' is required unless 'reset' is set").into());
         }
         let share = Zeroizing::new(Vec::from(message.key));
-        let status = self
-            .caller
-            .detached(context.permit, move |service| {
-                Box::pin(async move {
-                    if migrate && !reset {
-                        service.migrate_seal(share).await
-                    } else {
-                        service.unseal(share, reset).await
-                    }
-                })
-            })
-            .await?;
-        Ok(Response::new(status_message(self.caller.restrictions.redact(status))))
+        let status = self.dispatcher.unseal(share, reset, migrate, context.permit).await?;
+        Ok(Response::new(status_message(status)))
     }
 
     async fn seal(&self, request: Request<SealRequest>) -> Result<Response<SealResponse>, Status> {
-        let (context, SealRequest {}) = open(request)?;
-        self.call(context, Ask::new(Operation::Write, "sys/seal".to_owned())).await?;
+        let (context, SealRequest {}) = split(request)?;
+        self.call(context, CoreCall::new(Operation::Write, "sys/seal".to_owned())).await?;
         Ok(Response::new(SealResponse {}))
     }
 
@@ -139,10 +118,10 @@ impl Operator for Handlers {
         &self,
         request: Request<MembersRequest>,
     ) -> Result<Response<MembersResponse>, Status> {
-        let (context, MembersRequest {}) = open(request)?;
+        let (context, MembersRequest {}) = split(request)?;
         let path = "sys/storage/raft/configuration".to_owned();
-        let answered = self.call(context, Ask::new(Operation::Read, path)).await?;
-        let Configuration { config } = answered.parse()?;
+        let reply = self.call(context, CoreCall::new(Operation::Read, path)).await?;
+        let Configuration { config } = reply.parse()?;
         let members = config.servers.into_iter().map(Server::into_message).collect();
         Ok(Response::new(MembersResponse {
             members,
@@ -156,14 +135,15 @@ impl Operator for Handlers {
         &self,
         request: Request<CreateJoinTokenRequest>,
     ) -> Result<Response<CreateJoinTokenResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let body = match message.ttl_ms {
             0 => "{}".to_owned(),
             ttl_ms => serde_json::json!({ "ttl_ms": ttl_ms }).to_string(),
         };
         let path = "sys/storage/raft/join-token".to_owned();
-        let answered = self.call(context, Ask::new(Operation::Write, path).with_body(body)).await?;
-        let grant: JoinToken = answered.parse()?;
+        let reply =
+            self.call(context, CoreCall::new(Operation::Write, path).with_body(body)).await?;
+        let grant: JoinToken = reply.parse()?;
         Ok(Response::new(CreateJoinTokenResponse { token: grant.token, ttl_ms: grant.ttl_ms }))
     }
 
@@ -171,7 +151,7 @@ impl Operator for Handlers {
         &self,
         request: Request<RemoveMemberRequest>,
     ) -> Result<Response<RemoveMemberResponse>, Status> {
-        let (context, RemoveMemberRequest { server_id }) = open(request)?;
+        let (context, RemoveMemberRequest { server_id }) = split(request)?;
         self.change_member(context, "remove-peer", &server_id).await?;
         Ok(Response::new(RemoveMemberResponse {}))
     }
@@ -180,28 +160,28 @@ impl Operator for Handlers {
         &self,
         request: Request<StepDownRequest>,
     ) -> Result<Response<StepDownResponse>, Status> {
-        let (context, StepDownRequest {}) = open(request)?;
-        self.call(context, Ask::new(Operation::Write, "sys/step-down".to_owned())).await?;
+        let (context, StepDownRequest {}) = split(request)?;
+        self.call(context, CoreCall::new(Operation::Write, "sys/step-down".to_owned())).await?;
         Ok(Response::new(StepDownResponse {}))
     }
 }
 
 impl Handlers {
-    /// One of the routes that take a member and answer nothing.
+    /// Calls a membership route, which takes a server ID and returns no data.
     async fn change_member(
         &self,
         context: Context,
         route: &str,
         server_id: &str,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), ApiError> {
         let body = serde_json::json!({ "server_id": server_id }).to_string();
         let path = format!("sys/storage/raft/{route}");
-        self.call(context, Ask::new(Operation::Write, path).with_body(body)).await.map(drop)
+        self.call(context, CoreCall::new(Operation::Write, path).with_body(body)).await.map(drop)
     }
 }
 
-fn small(number: u32) -> Result<u8, Refusal> {
-    u8::try_from(number).map_err(|_| Refusal::invalid("shares and threshold must be at most 255"))
+fn share_count(number: u32) -> Result<u8, ApiError> {
+    u8::try_from(number).map_err(|_| ApiError::invalid("shares and threshold must be at most 255"))
 }
 
 fn status_message(status: NodeStatus) -> NodeStatusResponse {

@@ -15,8 +15,8 @@ use serde::Deserialize;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::Handlers;
-use super::context::{self, Ask, parse_data};
-use super::snapshot::{no_start, restore_path};
+use super::context::{self, CoreCall, parse_data};
+use super::snapshot::{missing_start, restore_path};
 use crate::backup::{PREVIEW, restore_query};
 use crate::status::Paused;
 
@@ -26,20 +26,23 @@ impl Recovery for Handlers {
         &self,
         request: Request<Streaming<RestoreRequest>>,
     ) -> Result<Response<RestoreResponse>, Status> {
-        let (context, mut parts) = context::open(request)?;
+        let (context, mut parts) = context::split(request)?;
         let Some(Part::Start(options)) = parts.message().await?.and_then(|first| first.part) else {
-            return Err(no_start().into());
+            return Err(missing_start().into());
         };
         let RestoreOptions { force, resume, dry_run } = options;
         let path = if dry_run { PREVIEW } else { restore_path(force) };
-        let ask = Ask { query: restore_query(resume), ..Ask::new(Operation::Write, path.into()) };
-        let (request, permit) = self.request(context, ask)?;
+        let call = CoreCall {
+            query: restore_query(resume),
+            ..CoreCall::new(Operation::Write, path.into())
+        };
+        let (request, permit) = self.request(context, call)?;
         let bytes = parts.map(|message| match message {
             Ok(RestoreRequest { part: Some(Part::Data(data)) }) => Ok(data),
             Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message contains no data")),
             Err(status) => Err(io::Error::other(status.message().to_owned())),
         });
-        let response = self.caller.restore(request, force, bytes.boxed(), permit).await?;
+        let response = self.dispatcher.restore(request, force, bytes.boxed(), permit).await?;
         let Report { epoch, paused, undone } = parse_data(response.data.as_ref())?;
         let undone = undone
             .into_iter()
@@ -53,7 +56,7 @@ impl Recovery for Handlers {
         &self,
         _: Request<PauseStatusRequest>,
     ) -> Result<Response<PauseStatusResponse>, Status> {
-        let status = Paused::of(self.caller.service.pause()).map(|found| PauseStatusResponse {
+        let status = Paused::of(self.dispatcher.service.pause()).map(|found| PauseStatusResponse {
             paused: true,
             cause: found.pause_cause.to_owned(),
             since: found.paused_since,

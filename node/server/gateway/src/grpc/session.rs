@@ -1,4 +1,4 @@
-//! `Session`: what makes requests safe to send twice.
+//! The `Session` service. Requests are numbered within a session, which makes retries idempotent.
 
 use conclave_core::Operation;
 use conclave_proto::v1::session_server::Session;
@@ -9,8 +9,8 @@ use serde::Deserialize;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
-use super::context::{Ask, open};
-use crate::error::Refusal;
+use super::context::{CoreCall, split};
+use crate::error::ApiError;
 
 #[async_trait]
 impl Session for Handlers {
@@ -18,16 +18,16 @@ impl Session for Handlers {
         &self,
         request: Request<SessionOpenRequest>,
     ) -> Result<Response<SessionOpenResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let body = match message.ttl_ms {
             0 => "{}".to_owned(),
             ttl_ms => serde_json::json!({ "ttl_ms": ttl_ms }).to_string(),
         };
-        let ask = Ask::new(Operation::Write, "sys/sessions/open".to_owned()).with_body(body);
-        let answered = self.call(context, ask).await?;
-        let opened: Opened = answered.parse()?;
+        let call = CoreCall::new(Operation::Write, "sys/sessions/open".to_owned()).with_body(body);
+        let reply = self.call(context, call).await?;
+        let opened: Opened = reply.parse()?;
         let session = hex::decode(&opened.session)
-            .map_err(|_| Refusal::internal("the core's session is not hex"))?;
+            .map_err(|_| ApiError::internal("the core's session is not hex"))?;
         Ok(Response::new(SessionOpenResponse { session: session.into(), ttl_ms: opened.ttl_ms }))
     }
 
@@ -35,10 +35,10 @@ impl Session for Handlers {
         &self,
         request: Request<SessionCloseRequest>,
     ) -> Result<Response<SessionCloseResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let body = serde_json::json!({ "session": hex::encode(&message.session) }).to_string();
-        let ask = Ask::new(Operation::Write, "sys/sessions/close".to_owned()).with_body(body);
-        self.call(context, ask).await?;
+        let call = CoreCall::new(Operation::Write, "sys/sessions/close".to_owned()).with_body(body);
+        self.call(context, call).await?;
         Ok(Response::new(SessionCloseResponse {}))
     }
 }

@@ -17,46 +17,48 @@ use tonic::body::Body;
 use tonic::{Response, Status, Streaming};
 
 use super::Handlers;
-use super::context::{Ask, Context, parse_data};
-use crate::admission::broken;
-use crate::error::Refusal;
-use crate::request_body::Inbound;
+use super::context::{Context, CoreCall, parse_data};
+use crate::admission::malformed_body;
+use crate::error::ApiError;
+use crate::request_body::RequestBody;
 
-/// What `SaveSnapshot` answers.
+/// The response stream of `SaveSnapshot`.
 type Saved = BoxStream<'static, Result<SnapshotBytes, Status>>;
 
 pub(super) async fn save(handlers: &Handlers, context: Context) -> Result<Response<Saved>, Status> {
-    let ask = Ask::new(Operation::Read, "sys/storage/raft/snapshot".to_owned());
-    let (request, permit) = handlers.request(context, ask)?;
-    let bytes = handlers.caller.save(request, permit).await?;
+    let call = CoreCall::new(Operation::Read, "sys/storage/raft/snapshot".to_owned());
+    let (request, permit) = handlers.request(context, call)?;
+    let bytes = handlers.dispatcher.save(request, permit).await?;
     let messages = bytes.map(|part| match part {
         Ok(data) => Ok(SnapshotBytes { data }),
         Err(error) => {
-            Err(Refusal::internal(&format!("the backup was interrupted: {error}")).into())
+            Err(ApiError::internal(&format!("the backup was interrupted: {error}")).into())
         }
     });
     Ok(Response::new(messages.boxed()))
 }
 
-/// The messages of a restore, once the first is there. That is read before the caller is admitted, and outside the
-/// budget of bodies, so it may be no longer than a start.
-pub(super) async fn started(mut body: Inbound) -> Result<Body, Refusal> {
-    let mut begun = Vec::new();
-    while !holds_a_message(&begun)? {
-        let frame = body.frame().await.ok_or_else(no_start)?.map_err(|_| broken())?;
-        begun.extend_from_slice(frame.data_ref().ok_or_else(no_start)?);
+/// Waits for the first message of a restore, and returns the body including that message. The
+/// message is read before admission and outside the memory budget, so its size is limited to that
+/// of a `start`.
+pub(super) async fn await_start(mut body: RequestBody) -> Result<Body, ApiError> {
+    let mut received = Vec::new();
+    while !has_complete_message(&received)? {
+        let frame = body.frame().await.ok_or_else(missing_start)?.map_err(|_| malformed_body())?;
+        received.extend_from_slice(frame.data_ref().ok_or_else(missing_start)?);
     }
-    let frames = stream::iter([Ok(Frame::data(Bytes::from(begun)))]).chain(BodyStream::new(body));
+    let frames =
+        stream::iter([Ok(Frame::data(Bytes::from(received)))]).chain(BodyStream::new(body));
     Ok(Body::new(StreamBody::new(frames)))
 }
 
-/// Before each message stand a flag and its length.
-fn holds_a_message(bytes: &[u8]) -> Result<bool, Refusal> {
+/// Whether `bytes` contain a complete gRPC message: a flag byte, a 4-byte length and the payload.
+fn has_complete_message(bytes: &[u8]) -> Result<bool, ApiError> {
     let Some((&[_flag, length @ ..], message)) = bytes.split_first_chunk::<5>() else {
         return Ok(false);
     };
     match u32::from_be_bytes(length) {
-        START_BYTES_MAX.. => Err(no_start()),
+        START_BYTES_MAX.. => Err(missing_start()),
         length => Ok(message.len() >= length as usize),
     }
 }
@@ -65,8 +67,8 @@ pub(super) fn restore_path(force: bool) -> &'static str {
     if force { "sys/storage/raft/snapshot-force" } else { "sys/storage/raft/snapshot" }
 }
 
-pub(super) fn no_start() -> Refusal {
-    Refusal::invalid("the first message of a restore must be 'start'")
+pub(super) fn missing_start() -> ApiError {
+    ApiError::invalid("the first message of a restore must be 'start'")
 }
 
 pub(super) async fn restore(
@@ -77,17 +79,17 @@ pub(super) async fn restore(
     let Some(RestoreSnapshotPart { part: Some(Part::Start(RestoreSnapshotStart { force })) }) =
         parts.message().await?
     else {
-        return Err(no_start().into());
+        return Err(missing_start().into());
     };
     let path = restore_path(force);
     let (request, permit) =
-        handlers.request(context, Ask::new(Operation::Write, path.to_owned()))?;
+        handlers.request(context, CoreCall::new(Operation::Write, path.to_owned()))?;
     let bytes = parts.map(|message| match message {
         Ok(RestoreSnapshotPart { part: Some(Part::Data(data)) }) => Ok(data),
         Ok(_) => Err(io::Error::new(io::ErrorKind::InvalidData, "a message contains no data")),
         Err(status) => Err(io::Error::other(status.message().to_owned())),
     });
-    let response = handlers.caller.restore(request, force, bytes.boxed(), permit).await?;
+    let response = handlers.dispatcher.restore(request, force, bytes.boxed(), permit).await?;
     let Restored { epoch } = parse_data(response.data.as_ref())?;
     Ok(Response::new(RestoreSnapshotResponse { revision: response.revision, epoch }))
 }
@@ -97,5 +99,5 @@ struct Restored {
     epoch: u64,
 }
 
-/// A start has four.
+/// A `start` message has only a few bytes.
 const START_BYTES_MAX: u32 = 1 << 10;

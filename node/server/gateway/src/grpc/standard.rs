@@ -19,36 +19,36 @@ use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 use tonic_reflection::server::Builder;
 use tower_service::Service as _;
 
-use crate::dispatcher::Caller;
-use crate::error::Refusal;
-use crate::request_body::Inbound;
+use crate::dispatcher::Dispatcher;
+use crate::error::ApiError;
+use crate::request_body::RequestBody;
 
 #[derive(Clone)]
 pub(super) struct Services {
-    caller: Caller,
+    dispatcher: Dispatcher,
     ports: Ports,
     /// Streams have their own limit, so that they cannot crowd out requests or probes.
     streams: Arc<Semaphore>,
 }
 
 impl Services {
-    pub(super) fn new(caller: Caller, ports: Ports) -> Self {
-        Self { caller, ports, streams: Arc::new(Semaphore::new(STREAMS_MAX)) }
+    pub(super) fn new(dispatcher: Dispatcher, ports: Ports) -> Self {
+        Self { dispatcher, ports, streams: Arc::new(Semaphore::new(STREAMS_MAX)) }
     }
 
     pub(super) async fn serve(
         &self,
-        request: http::Request<Inbound>,
-    ) -> Result<http::Response<Body>, Refusal> {
+        request: http::Request<RequestBody>,
+    ) -> Result<http::Response<Body>, ApiError> {
         let is_stream = !request.uri().path().ends_with("/Check");
         let permit = is_stream.then(|| self.streams.clone().try_acquire_owned()).transpose();
-        let busy = |_| Refusal::new(ErrorCode::Busy, "too many health and reflection streams");
+        let busy = |_| ApiError::new(ErrorCode::Busy, "too many health and reflection streams");
         let permit = permit.map_err(busy)?;
         let request = request.map(|body| {
             let deadline = self.ports.clock.sleep(REQUEST_TIME_MAX);
             Body::new(StreamBody::new(BodyStream::new(body).take_until(deadline)))
         });
-        let invalid = |_| Refusal::internal("the gRPC descriptors are invalid");
+        let invalid = |_| ApiError::internal("the gRPC descriptors are invalid");
         let limit = MESSAGE_BYTES_MAX;
         let response = match request.uri().path().split('/').nth(1) {
             Some("grpc.reflection.v1.ServerReflection") => reflection()
@@ -77,7 +77,7 @@ impl Services {
         if !service.is_empty() && !super::CALLS.iter().any(|(_, known)| name == Some(known)) {
             return ServingStatus::ServiceUnknown;
         }
-        let node = self.caller.status();
+        let node = self.dispatcher.status();
         let is_open = node.initialized && !(node.sealed || node.quarantined || node.removed);
         // The operator service is the one that initializes and unseals a node.
         if name == Some("Operator") || (is_open && node.leader_id != 0 && node.has_quorum) {

@@ -1,4 +1,4 @@
-//! `Txn`: `sys/txn`, typed.
+//! The `Txn` service: a typed API for `sys/txn`.
 
 use bytes::Bytes;
 use conclave_core::Operation;
@@ -9,20 +9,20 @@ use serde_json::value::RawValue;
 use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
-use super::context::{Ask, open};
-use crate::error::Refusal;
+use super::context::{CoreCall, split};
+use crate::error::ApiError;
 
 #[async_trait]
 impl Txn for Handlers {
     async fn commit(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let (context, message) = open(request)?;
+        let (context, message) = split(request)?;
         let operations = message.operations.iter().enumerate().map(Step::new);
         let body =
             Body { operations: operations.collect::<Result<_, _>>()?, dry_run: message.dry_run };
         let body = serde_json::to_vec(&body).expect("strings, numbers and JSON serialize");
-        let mut ask = Ask::new(Operation::Write, "sys/txn".into()).with_body(body);
-        ask.request_id = message.request_id;
-        let reply = self.call(context, ask).await?;
+        let mut call = CoreCall::new(Operation::Write, "sys/txn".into()).with_body(body);
+        call.request_id = message.request_id;
+        let reply = self.call(context, call).await?;
         let Results { results } = reply.parse()?;
         let results = results.into_iter().map(|StepResult { version, data }| TxnResult {
             version,
@@ -52,8 +52,8 @@ struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    fn new((index, operation): (usize, &'a TxnOperation)) -> Result<Self, Refusal> {
-        let invalid = |cause| Refusal::invalid(format!("operations[{index}]: {cause}"));
+    fn new((index, operation): (usize, &'a TxnOperation)) -> Result<Self, ApiError> {
+        let invalid = |cause| ApiError::invalid(format!("operations[{index}]: {cause}"));
         let op = match operation.op() {
             TxnAction::Unspecified => return Err(invalid("'op' is required")),
             TxnAction::Read => "read",

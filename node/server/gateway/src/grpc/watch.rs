@@ -1,4 +1,4 @@
-//! `Watch`: committed changes as a stream of messages.
+//! The `Watch` service: streams committed changes.
 
 use conclave_core::{Operation, WatchBatch};
 use conclave_proto::v1::watch_server::Watch;
@@ -8,8 +8,8 @@ use futures::{StreamExt, TryStreamExt};
 use tonic::{Request, Response, Status, async_trait};
 
 use super::Handlers;
-use super::context::{Ask, open};
-use crate::error::Refusal;
+use super::context::{CoreCall, split};
+use crate::error::ApiError;
 use crate::subscriptions::{PATH, Subscriptions};
 
 #[async_trait]
@@ -21,16 +21,16 @@ impl Watch for Handlers {
         request: Request<WatchRequest>,
     ) -> Result<Response<Self::SubscribeStream>, Status> {
         let subscriptions = Subscriptions::of(request.extensions())?;
-        let (context, WatchRequest { prefix, after, epoch, event_type }) = open(request)?;
+        let (context, WatchRequest { prefix, after, epoch, event_type }) = split(request)?;
         let event_type = if event_type.is_empty() { "*" } else { &event_type };
-        let mut ask = Ask::new(Operation::Read, format!("{PATH}{event_type}"));
-        ask.query.insert("prefix".into(), prefix);
-        ask.query.extend(after.map(|after| ("after".into(), after.to_string())));
-        ask.query.extend((epoch > 0).then(|| ("epoch".into(), epoch.to_string())));
-        let (request, _permit) = self.request(context, ask)?;
-        let batches = self.caller.service.watch(request).await.map_err(Refusal::from)?;
+        let mut call = CoreCall::new(Operation::Read, format!("{PATH}{event_type}"));
+        call.query.insert("prefix".into(), prefix);
+        call.query.extend(after.map(|after| ("after".into(), after.to_string())));
+        call.query.extend((epoch > 0).then(|| ("epoch".into(), epoch.to_string())));
+        let (request, _permit) = self.request(context, call)?;
+        let batches = self.dispatcher.service.watch(request).await.map_err(ApiError::from)?;
         let messages = subscriptions.until_shutdown(batches).map_ok(message);
-        Ok(Response::new(messages.map_err(|error| Refusal::from(error).into()).boxed()))
+        Ok(Response::new(messages.map_err(|error| ApiError::from(error).into()).boxed()))
     }
 }
 

@@ -1,5 +1,7 @@
-//! Calls from web pages of other origins, as the cluster's rules for them say. A request that names
-//! an origin is judged before anything else of it; without rules nothing here changes an answer.
+//! Cross-origin resource sharing (CORS).
+//!
+//! A request from a disallowed origin is rejected before it reaches a handler. If CORS is not
+//! configured, this module changes no response.
 
 use bytes::Bytes;
 use http::header::{
@@ -8,49 +10,48 @@ use http::header::{
 };
 use http::{Method, Request, Response, StatusCode};
 
-use super::json_answer;
+use super::json_response;
 use crate::Service;
-use crate::error::Refusal;
+use crate::error::ApiError;
 
-/// What the rules say of where a request comes from.
+/// The result of checking a request's `Origin`.
 pub(super) enum Origin {
-    /// There are no rules, or no page of another origin sent it.
-    Unjudged,
-    Refused,
+    /// CORS is not configured, or the request is not cross-origin.
+    Unchecked,
+    Denied,
     Allowed(HeaderValue),
 }
 
 impl Origin {
-    /// Of a request with these headers. An empty origin is none, two are none that a rule could name.
+    /// Checks the `Origin` header. An empty value is ignored, and a repeated one matches no rule.
     pub(super) fn of(service: &dyn Service, headers: &HeaderMap) -> Self {
-        let mut named = headers.get_all(ORIGIN).iter().filter(|origin| !origin.is_empty());
-        let Some(origin) = named.next() else { return Self::Unjudged };
+        let mut origins = headers.get_all(ORIGIN).iter().filter(|origin| !origin.is_empty());
+        let Some(origin) = origins.next() else { return Self::Unchecked };
         if is_same_origin(origin, headers) {
-            return Self::Unjudged;
+            return Self::Unchecked;
         }
-        let text = origin.to_str().ok().filter(|_| named.next().is_none());
+        let text = origin.to_str().ok().filter(|_| origins.next().is_none());
         match (service.allows_origin(text.unwrap_or_default()), text) {
-            (None, _) => Self::Unjudged,
+            (None, _) => Self::Unchecked,
             (Some(true), Some(_)) => Self::Allowed(origin.clone()),
-            (Some(_), _) => Self::Refused,
+            (Some(_), _) => Self::Denied,
         }
     }
 
-    /// Refuses a request of a foreign page, and answers a browser that asks what it may send. None:
-    /// the request goes on.
+    /// Rejects a disallowed origin, and responds to a preflight. `None` if the request continues.
     pub(super) fn admit<B>(
         &self,
         service: &dyn Service,
         request: &Request<B>,
-    ) -> Result<Option<Response<Bytes>>, Refusal> {
+    ) -> Result<Option<Response<Bytes>>, ApiError> {
         match self {
-            Self::Unjudged => Ok(None),
-            // The text that clients of the Vault API look for.
-            Self::Refused => Err(Refusal::denied("origin not allowed")),
+            Self::Unchecked => Ok(None),
+            // Vault clients compare this message.
+            Self::Denied => Err(ApiError::denied("origin not allowed")),
             Self::Allowed(_) if request.method() == Method::OPTIONS => {
                 let method = request.headers().get(ACCESS_CONTROL_REQUEST_METHOD);
                 if !method.is_some_and(|method| METHODS.iter().any(|known| method == known)) {
-                    return Err(Refusal::unsupported());
+                    return Err(ApiError::unsupported());
                 }
                 preflight(&service.allowed_headers()).map(Some)
             }
@@ -58,12 +59,12 @@ impl Origin {
         }
     }
 
-    /// Tells the browser whose answer this is.
-    pub(super) fn mark(&self, headers: &mut HeaderMap) {
+    /// Adds the CORS headers to a response.
+    pub(super) fn add_headers(&self, headers: &mut HeaderMap) {
         if let Self::Allowed(origin) = self {
             headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         }
-        if !matches!(self, Self::Unjudged) {
+        if !matches!(self, Self::Unchecked) {
             headers.insert(VARY, HeaderValue::from_static("Origin"));
         }
     }
@@ -79,19 +80,19 @@ fn is_same_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
     }
 }
 
-/// What a page may send, for as long as the browser remembers it.
-fn preflight(allowed_headers: &[String]) -> Result<Response<Bytes>, Refusal> {
+/// The response to a preflight request.
+fn preflight(allowed_headers: &[String]) -> Result<Response<Bytes>, ApiError> {
     let names = HeaderValue::try_from(allowed_headers.join(","))
-        .map_err(|_| Refusal::internal("the CORS configuration has an invalid header name"))?;
+        .map_err(|_| ApiError::internal("the CORS configuration has an invalid header name"))?;
     let methods = HeaderValue::try_from(METHODS.join(","))
-        .map_err(|_| Refusal::internal("a method has no valid name"))?;
-    let mut answer = json_answer(StatusCode::NO_CONTENT, Bytes::new());
-    let headers = answer.headers_mut();
+        .map_err(|_| ApiError::internal("a CORS method name is invalid"))?;
+    let mut response = json_response(StatusCode::NO_CONTENT, Bytes::new());
+    let headers = response.headers_mut();
     headers.insert(ACCESS_CONTROL_ALLOW_METHODS, methods);
     headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, names);
     headers.insert(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static("300"));
-    Ok(answer)
+    Ok(response)
 }
 
-/// What a page may do.
+/// The methods allowed in cross-origin requests.
 const METHODS: [&str; 8] = ["DELETE", "GET", "OPTIONS", "POST", "PUT", "LIST", "PATCH", "SCAN"];

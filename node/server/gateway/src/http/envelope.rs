@@ -1,5 +1,6 @@
-//! The JSON around an answer's data. The data is spliced in as it is: it was written as JSON once
-//! and is not parsed again, but for the names of what is doubled.
+//! Vault's JSON envelope around a response's data.
+//!
+//! The data is already JSON and is copied in verbatim. It is parsed only for [`Shape::Legacy`].
 
 use std::collections::BTreeMap;
 
@@ -10,41 +11,39 @@ use serde_json::value::RawValue;
 
 use crate::routes::is_document;
 
-/// What stands around an answer's data.
+/// The layout of a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// The envelope.
+    /// The standard envelope.
     Enveloped,
-    /// The envelope, with the members of the data at the top level as well, where old clients read
-    /// them.
-    Doubled,
-    /// Nothing: help, the document about all paths, and what is read by a standard; unless the answer
-    /// is wrapped.
+    /// The envelope, with the data's fields repeated at the top level for old clients.
+    Legacy,
+    /// No envelope, unless the response is wrapped. Used for help, OpenAPI and OIDC.
     Bare,
 }
 
 impl Shape {
-    /// Of the answer to a request for this path.
-    pub(super) fn of(path: &str, asks_for_help: bool) -> Self {
-        if is_document(path, asks_for_help) {
+    /// The shape of responses at this path.
+    pub(super) fn of(path: &str, is_help: bool) -> Self {
+        if is_document(path, is_help) {
             return Self::Bare;
         }
-        let below = DOUBLED_BELOW.iter().find_map(|prefix| path.strip_prefix(prefix));
+        let below = LEGACY_PREFIXES.iter().find_map(|prefix| path.strip_prefix(prefix));
         let is_below = below.is_some_and(|rest| rest.is_empty() || rest.starts_with(['/', '-']));
-        if is_below || DOUBLED.contains(&path) { Self::Doubled } else { Self::Enveloped }
+        if is_below || LEGACY_PATHS.contains(&path) { Self::Legacy } else { Self::Enveloped }
     }
 }
 
-/// The body of an answer, with every key that clients look for.
+/// The body of a successful response. The envelope always has every field that clients expect.
 pub(super) fn success(request_id: &str, response: &Response, shape: Shape) -> Bytes {
     let data: &[u8] = response.data.as_ref().map_or(b"null", |data| data.as_ref());
     if shape == Shape::Bare && response.wrap_info.is_none() {
         return [data, b"\n"].concat().into();
     }
-    let doubled = shape == Shape::Doubled;
+    let is_legacy = shape == Shape::Legacy;
     let auth: &[u8] = response.auth.as_ref().map_or(b"null", |auth| auth.as_ref());
     let warnings = &response.warnings;
-    let mut out = Vec::with_capacity(256 + data.len() * if doubled { 2 } else { 1 });
+    let mut out = Vec::with_capacity(256 + data.len() * if is_legacy { 2 } else { 1 });
     out.extend_from_slice(b"{\"request_id\":");
     write_json(&mut out, request_id);
     out.extend_from_slice(b",\"lease_id\":");
@@ -67,14 +66,14 @@ pub(super) fn success(request_id: &str, response: &Response, shape: Shape) -> By
     out.extend_from_slice(auth);
     out.extend_from_slice(b",\"mount_type\":");
     write_json(&mut out, &*response.mount_type);
-    if doubled {
+    if is_legacy {
         write_members(&mut out, data);
     }
     out.extend_from_slice(b"}\n");
     out.into()
 }
 
-/// The body of an error. An empty message is an empty list: clients take it for "nothing there".
+/// The body of an error. An empty message gives an empty list, which clients read as "not found".
 pub(super) fn errors(message: &str, data: Option<&Bytes>) -> Bytes {
     let mut out = Vec::with_capacity(32 + message.len());
     out.extend_from_slice(b"{\"errors\":");
@@ -88,8 +87,8 @@ pub(super) fn errors(message: &str, data: Option<&Bytes>) -> Bytes {
     out.into()
 }
 
-/// The envelope's members, which nothing that is doubled replaces.
-const OWN: [&str; 9] = [
+/// The envelope's own fields, which repeated data fields never replace.
+const ENVELOPE_FIELDS: [&str; 9] = [
     "request_id",
     "lease_id",
     "renewable",
@@ -101,8 +100,8 @@ const OWN: [&str; 9] = [
     "mount_type",
 ];
 
-/// Paths whose answers are doubled, and everything below them or that goes on with a hyphen.
-const DOUBLED_BELOW: [&str; 7] = [
+/// These paths have the legacy shape, as do those that extend them with `/` or `-`.
+const LEGACY_PREFIXES: [&str; 7] = [
     "sys/mounts",
     "sys/auth",
     "sys/audit",
@@ -112,8 +111,8 @@ const DOUBLED_BELOW: [&str; 7] = [
     "sys/config/auditing/request-headers",
 ];
 
-/// Paths whose answers are doubled, alone.
-const DOUBLED: [&str; 10] = [
+/// Only these exact paths have the legacy shape.
+const LEGACY_PATHS: [&str; 10] = [
     "sys/config/cors",
     "sys/ha-status",
     "sys/rekey/backup",
@@ -129,7 +128,9 @@ const DOUBLED: [&str; 10] = [
 /// Writes the members of the object `data`, each after a comma.
 fn write_members(out: &mut Vec<u8>, data: &[u8]) {
     let members: BTreeMap<String, &RawValue> = serde_json::from_slice(data).unwrap_or_default();
-    for (name, value) in members.iter().filter(|(name, _)| !OWN.contains(&name.as_str())) {
+    for (name, value) in
+        members.iter().filter(|(name, _)| !ENVELOPE_FIELDS.contains(&name.as_str()))
+    {
         out.push(b',');
         write_json(out, name);
         out.push(b':');
@@ -145,27 +146,27 @@ fn write_json<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
 mod tests {
     use super::*;
 
-    /// Without it the answer would be lost: nobody could open what was wrapped.
+    /// Without `wrap_info`, the client could not unwrap the response.
     #[test]
-    fn what_opens_a_wrapped_answer_is_told_at_every_path() {
+    fn wrap_info_is_returned_in_every_shape() {
         let wrap_info = Some(Bytes::from_static(br#"{"token":"t"}"#));
         let response = Response { wrap_info, ..Response::default() };
-        for shape in [Shape::Enveloped, Shape::Doubled, Shape::Bare] {
+        for shape in [Shape::Enveloped, Shape::Legacy, Shape::Bare] {
             let body = String::from_utf8(success("id", &response, shape).into()).unwrap();
             assert!(body.contains(r#""wrap_info":{"token":"t"}"#), "{shape:?}: {body}");
         }
     }
 
     #[test]
-    fn what_is_doubled_replaces_nothing_of_the_envelope() {
+    fn legacy_fields_do_not_replace_envelope_fields() {
         let data = Some(Bytes::from_static(br#"{"a":1,"data":["deny"]}"#));
-        let body = success("id", &Response { data, ..Response::default() }, Shape::Doubled);
+        let body = success("id", &Response { data, ..Response::default() }, Shape::Legacy);
         let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
         assert_eq!([&body["a"], &body["data"]["a"]], [1, 1]);
     }
 
     #[test]
-    fn old_clients_find_data_at_the_top_where_they_look() {
+    fn only_legacy_paths_have_the_legacy_shape() {
         for path in [
             "sys/mounts",
             "sys/mounts/secret/tune",
@@ -181,7 +182,7 @@ mod tests {
             "sys/rotate",
             "sys/rotate/keyring",
         ] {
-            assert_eq!(Shape::of(path, false), Shape::Doubled, "{path}");
+            assert_eq!(Shape::of(path, false), Shape::Legacy, "{path}");
         }
         for path in [
             "sys/policies/acl",

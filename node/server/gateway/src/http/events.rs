@@ -5,54 +5,48 @@ use std::convert::Infallible;
 use bytes::Bytes;
 use conclave_core::{Error, Operation, WatchBatch};
 use futures::StreamExt;
-use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Method, Request, Response};
-use http_body_util::{Either, StreamBody};
+use http_body_util::StreamBody;
 use hyper::body::Frame;
 use serde::Serialize;
+use tonic::body::Body;
 
-use super::logical::named;
+use super::logical::with_request_id;
 use super::web_socket::Handshake;
-use super::{HttpDoor, require_method};
-use crate::error::Refusal;
-use crate::gateway::{AnswerBody, Peer};
+use super::{HttpApi, require_method, unbuffered_response};
+use crate::error::ApiError;
+use crate::gateway::{Peer, ResponseBody};
 use crate::head;
-use crate::request_body::Inbound;
+use crate::request_body::RequestBody;
 use crate::subscriptions::Subscriptions;
 
-impl HttpDoor {
+impl HttpApi {
     /// Only the start of the stream counts among the requests in flight.
     pub(super) async fn subscribe(
         &self,
         path: &str,
-        mut request: Request<Inbound>,
+        mut request: Request<RequestBody>,
         peer: Peer,
-    ) -> Result<Response<AnswerBody>, Refusal> {
+    ) -> Result<Response<ResponseBody>, ApiError> {
         require_method(request.method(), &[Method::GET])?;
-        let id = self.caller.service.make_request_id();
+        let id = self.dispatcher.service.make_request_id();
         let mut call =
             self.streaming_request(&id, Operation::Read, path, request.headers(), peer)?;
         call.query = head::query(request.uri())?;
         let subscriptions = Subscriptions::of(request.extensions())?;
         let handshake = Handshake::of(&mut request, &call)?;
         let (_, _permit) = self.read_body(request).await?;
-        let batches = self.caller.service.watch(call).await;
-        let batches =
-            subscriptions.until_shutdown(batches.map_err(Refusal::from).map_err(named(&id))?);
+        let batches = self.dispatcher.service.watch(call).await;
+        let batches = subscriptions
+            .until_shutdown(batches.map_err(ApiError::from).map_err(with_request_id(&id))?);
         if let Some(handshake) = handshake {
-            let source = format!("conclave://{}", self.caller.status().cluster_id);
+            let source = format!("conclave://{}", self.dispatcher.status().cluster_id);
             let (response, session) = handshake.accept(batches, source, self.ports.clone());
             subscriptions.set_web_socket(session);
             return Ok(response);
         }
         let frames = batches.map(|batch| Ok::<_, Infallible>(Frame::data(line(&batch))));
-        let mut response =
-            Response::new(Either::Right(tonic::body::Body::new(StreamBody::new(frames))));
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
-        // Tells nginx to pass each line on at once.
-        headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
-        Ok(response)
+        Ok(unbuffered_response(Body::new(StreamBody::new(frames)), "application/x-ndjson"))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Bodies as HTML forms and `curl -d name=value` send them, made into the JSON object they mean.
+//! Converts URL-encoded forms, as sent by browsers and `curl -d name=value`, to JSON objects.
 
 use std::collections::BTreeMap;
 
@@ -6,37 +6,37 @@ use bytes::Bytes;
 use serde::Serialize;
 
 use crate::config::JsonLimits;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::head;
 
-/// What such bodies say they are. `curl -d` says it of JSON, too.
+/// The media type of a form. `curl -d` also sends it for JSON.
 pub(super) const MEDIA_TYPE: &str = "application/x-www-form-urlencoded";
 
-/// Whether a body that says it is a form is one, and not JSON that `curl` was given.
+/// Whether a body with the form media type really is a form, and not JSON.
 pub(super) fn is_form(body: &[u8]) -> bool {
     !matches!(body.trim_ascii_start().first(), None | Some(b'{' | b'['))
 }
 
-/// The object with the form's fields as texts. A name that stands several times has a list.
-pub(super) fn to_object(body: &[u8], limits: &JsonLimits) -> Result<Bytes, Refusal> {
-    let text = std::str::from_utf8(body.trim_ascii()).map_err(|_| broken())?;
+/// Converts a form to an object of strings. A repeated name becomes an array.
+pub(super) fn to_object(body: &[u8], limits: &JsonLimits) -> Result<Bytes, ApiError> {
+    let text = std::str::from_utf8(body.trim_ascii()).map_err(|_| malformed())?;
     let mut fields = BTreeMap::<String, Field>::new();
     for (count, pair) in head::pairs(text).enumerate() {
         if count >= limits.values_max {
-            return Err(Refusal::invalid("the form has too many fields"));
+            return Err(ApiError::invalid("the form has too many fields"));
         }
-        let (name, value) = pair.ok_or_else(broken)?;
+        let (name, value) = pair.ok_or_else(malformed)?;
         match fields.get_mut(&name) {
             None => drop(fields.insert(name, Field::One(value))),
             Some(field) => field.add(value),
         }
     }
     let object = serde_json::to_vec(&fields);
-    object.map(Bytes::from).map_err(|_| Refusal::internal("a form cannot be written as JSON"))
+    object.map(Bytes::from).map_err(|_| ApiError::internal("a form cannot be written as JSON"))
 }
 
-fn broken() -> Refusal {
-    Refusal::invalid("the form contains an invalid percent escape or is not UTF-8")
+fn malformed() -> ApiError {
+    ApiError::invalid("the form contains an invalid percent escape or is not UTF-8")
 }
 
 #[derive(Serialize)]
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_form_is_an_object_of_texts() {
+    fn a_form_becomes_an_object_of_strings() {
         for (form, json) in [
             ("password=a%22b+c%2Bd", r#"{"password":"a\"b c+d"}"#),
             ("a=1&b=&c&&a=2&a=3\n", r#"{"a":["1","2","3"],"b":"","c":""}"#),
@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn json_that_says_it_is_a_form_is_json() {
+    fn json_is_not_mistaken_for_a_form() {
         for body in ["", " \n", "{\"a\":1}", " {", "[1]"] {
             assert!(!is_form(body.as_bytes()), "{body}");
         }
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_decode_is_refused_and_not_quoted() {
+    fn a_malformed_form_is_rejected_without_being_quoted() {
         for body in ["canary=%zz", "canary=%ff"] {
             let message = object(body).expect_err(body);
             assert!(
@@ -96,10 +96,10 @@ mod tests {
     }
 
     #[test]
-    fn row_049_a_form_of_many_fields_is_refused_early() {
+    fn a_form_with_too_many_fields_is_rejected() {
         let limits = JsonLimits { values_max: 2, ..JsonLimits::default() };
         assert!(to_object(b"a=1&a=2", &limits).is_ok());
-        let refusal = to_object(b"a=1&a=2&a=3", &limits).expect_err("one more than may be");
-        assert!(refusal.message.contains("too many fields"), "{}", refusal.message);
+        let error = to_object(b"a=1&a=2&a=3", &limits).expect_err("the form exceeds the limit");
+        assert!(error.message.contains("too many fields"), "{}", error.message);
     }
 }

@@ -1,4 +1,4 @@
-//! Every route that the core serves.
+//! Translates HTTP requests for the routes that the core serves.
 
 use bytes::Bytes;
 use conclave_core as core;
@@ -6,56 +6,57 @@ use conclave_core::{CanonicalPath, Operation};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
-use super::{Answer, HttpDoor, ceremony, json_answer, raw, sdk};
+use super::{HttpApi, HttpResult, ceremony, json_response, raw, sdk};
 use crate::Hangup;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::gateway::Peer;
-use crate::request_body::Inbound;
-use crate::routes::{Endpoint, is_of_keys};
+use crate::request_body::RequestBody;
+use crate::routes::{OidcEndpoint, is_key_ceremony};
 use crate::{client, head};
 
-impl HttpDoor {
+impl HttpApi {
     pub(super) async fn logical(
         &self,
         path: &str,
-        request: Request<Inbound>,
+        request: Request<RequestBody>,
         peer: Peer,
-    ) -> Answer {
-        let echo = request.headers().get(NAMESPACE).cloned();
-        let shape = Shape::of(path, asks_for_help(&request));
-        let id = self.caller.service.make_request_id();
-        let endpoint = Endpoint::at(path);
-        let response = match (self.call_core(path, &id, request, peer).await, endpoint) {
-            (Ok(response), _) => response,
-            (Err(refusal), Some(endpoint)) => return endpoint.refuse(named(&id)(refusal)),
-            (Err(refusal), None) => return Err(named(&id)(refusal)),
+    ) -> HttpResult {
+        let sent_namespace = request.headers().get(NAMESPACE).cloned();
+        let shape = Shape::of(path, is_help_request(&request));
+        let id = self.dispatcher.service.make_request_id();
+        let endpoint = OidcEndpoint::at(path);
+        let reply = match (self.call_core(path, &id, request, peer).await, endpoint) {
+            (Ok(reply), _) => reply,
+            (Err(error), Some(endpoint)) => {
+                return endpoint.error_response(with_request_id(&id)(error));
+            }
+            (Err(error), None) => return Err(with_request_id(&id)(error)),
         };
-        let mut answer =
-            raw::response(&response).unwrap_or_else(|| enveloped(&id, &response, shape));
+        let mut response = raw::response(&reply).unwrap_or_else(|| enveloped(&id, &reply, shape));
         if let Some(endpoint) = endpoint {
-            endpoint.mark(answer.headers_mut());
+            endpoint.add_cache_control(response.headers_mut());
         }
         if is_tidy(path) && shape != Shape::Bare {
-            // What was asked for goes on behind the answer.
-            *answer.status_mut() = StatusCode::ACCEPTED;
+            // Tidying continues in the background.
+            *response.status_mut() = StatusCode::ACCEPTED;
         }
-        if let Some(namespace) = echo.filter(|value| !value.is_empty()) {
-            answer.headers_mut().insert(NAMESPACE, namespace);
+        if let Some(namespace) = sent_namespace.filter(|value| !value.is_empty()) {
+            response.headers_mut().insert(NAMESPACE, namespace);
         }
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Translates the request, reads its body where the operation has one, and calls the core.
+    /// Translates the request, reads its body if the operation has one, and calls the core.
     pub(super) async fn call_core(
         &self,
         path: &str,
         id: &str,
-        request: Request<Inbound>,
+        request: Request<RequestBody>,
         peer: Peer,
-    ) -> Result<core::Response, Refusal> {
+    ) -> Result<core::Response, ApiError> {
         let mut query = head::query(request.uri())?;
         let mut client = client::details(path, request.headers(), request.extensions().get())?;
-        let (operation, path) = if asks_for_help(&request) {
+        let (operation, path) = if is_help_request(&request) {
             query.insert("help".into(), "1".into());
             (Operation::Read, path.strip_suffix('/').unwrap_or(path))
         } else if request.method() == Method::HEAD {
@@ -79,25 +80,25 @@ impl HttpDoor {
             number => number,
         };
         let kv_mount = sdk::kv_mount(headers);
-        let audited = head::audited(headers, self.caller.service.audited_headers());
-        let stays = head::refuses_forwarding(headers)?.then(|| request.uri().clone());
+        let audited = head::audited(headers, self.dispatcher.service.audited_headers());
+        let redirect_uri = head::disables_forwarding(headers)?.then(|| request.uri().clone());
         let hangup = Hangup::of_connection(&request);
         let takes_body = match operation {
             Operation::Write | Operation::Patch => true,
-            // Its nonce says which attempt is to end.
-            Operation::Delete => is_of_keys(path) || ceremony::SECOND_NAMES.contains(&path),
+            // The body's nonce identifies the ceremony to cancel.
+            Operation::Delete => is_key_ceremony(path) || ceremony::ENVELOPED_PATHS.contains(&path),
             Operation::Read | Operation::List | Operation::Scan => false,
         };
         let (body, permit) = if takes_body {
             self.read_fields(path, request).await?
         } else {
-            // Read all the same, so that the connection can go on; it means nothing.
+            // The body is ignored, but must be read so that the connection can be reused.
             let (_, permit) = self.read_body(request).await?;
             (Bytes::new(), permit)
         };
         // Ignoring this parameter like the others would commit the request.
         if path.ends_with("sys/txn") && query.contains_key("dry_run") {
-            return Err(Refusal::invalid("'dry_run' belongs in the request body, not in the URL"));
+            return Err(ApiError::invalid("'dry_run' belongs in the request body, not in the URL"));
         }
         let request = core::Request {
             id: id.to_owned(),
@@ -106,7 +107,7 @@ impl HttpDoor {
             namespace,
             token,
             body,
-            // Parameters mean nothing beside a body.
+            // An operation with a body ignores the query.
             query: if takes_body { head::Query::new() } else { query },
             client: Some(peer.address),
             headers: client.add_to(audited),
@@ -116,31 +117,31 @@ impl HttpDoor {
             wrap,
             codes,
             kv_mount,
-            time_limit: self.caller.time_limit,
+            time_limit: self.dispatcher.time_limit,
         };
-        if let Some(uri) = stays
-            && let Some(leader) = self.caller.service.leader_for(&request)
+        if let Some(uri) = redirect_uri
+            && let Some(leader) = self.dispatcher.service.leader_for(&request)
         {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());
-            return Err(Refusal::redirect([leader.trim_end_matches('/'), target].concat()));
+            return Err(ApiError::redirect([leader.trim_end_matches('/'), target].concat()));
         }
-        self.caller.call_until(request, permit, hangup).await
+        self.dispatcher.call_with_hangup(request, permit, hangup).await
     }
 }
 
-/// Whether a request asks what its path is for, and not for what is there.
-pub(super) fn asks_for_help(request: &Request<Inbound>) -> bool {
-    // Decoded, as the core reads it.
+/// Whether the request is for the path's help text.
+pub(super) fn is_help_request(request: &Request<RequestBody>) -> bool {
+    // Decode the query as the core does.
     let mut pairs = head::pairs(request.uri().query().unwrap_or_default()).flatten();
     match request.method().as_str() {
         "HELP" => true,
-        // A browser asks whether it may ask.
+        // A CORS preflight has the query of the actual request.
         "OPTIONS" => false,
         _ => pairs.any(|(key, value)| key == "help" && !value.is_empty()),
     }
 }
 
-/// Whether a request asks for a sweep: of tokens, or of an AppRole mount's secret ids.
+/// Whether the path tidies tokens or an AppRole mount's secret IDs.
 fn is_tidy(path: &str) -> bool {
     path == "auth/token/tidy"
         || path.starts_with("auth/")
@@ -148,31 +149,31 @@ fn is_tidy(path: &str) -> bool {
             && !path.contains("/role/")
 }
 
-/// Gives a refusal the id of its request.
-pub(super) fn named(id: &str) -> impl FnOnce(Refusal) -> Refusal {
+/// Returns a function that sets an error's request ID.
+pub(super) fn with_request_id(id: &str) -> impl FnOnce(ApiError) -> ApiError {
     let request_id = id.to_owned();
-    move |refusal| Refusal { request_id, ..refusal }
+    move |error| ApiError { request_id, ..error }
 }
 
-pub(super) fn enveloped(id: &str, response: &core::Response, shape: Shape) -> Response<Bytes> {
-    let mut answer = if response.is_empty() {
-        json_answer(StatusCode::NO_CONTENT, Bytes::new())
+pub(super) fn enveloped(id: &str, reply: &core::Response, shape: Shape) -> Response<Bytes> {
+    let mut response = if reply.is_empty() {
+        json_response(StatusCode::NO_CONTENT, Bytes::new())
     } else {
-        let body = envelope::success(id, response, shape);
-        json_answer(StatusCode::OK, body)
+        let body = envelope::success(id, reply, shape);
+        json_response(StatusCode::OK, body)
     };
-    if response.goes_on {
-        *answer.status_mut() = StatusCode::ACCEPTED;
+    if reply.goes_on {
+        *response.status_mut() = StatusCode::ACCEPTED;
     }
-    if let Some(status) = response.status.and_then(|status| StatusCode::from_u16(status).ok()) {
-        *answer.status_mut() = status;
+    if let Some(status) = reply.status.and_then(|status| StatusCode::from_u16(status).ok()) {
+        *response.status_mut() = status;
     }
-    if response.revision > 0 {
-        let revision = HeaderValue::from(response.revision);
-        answer.headers_mut().insert(REVISION, revision.clone());
-        answer.headers_mut().insert(INDEX, revision);
+    if reply.revision > 0 {
+        let revision = HeaderValue::from(reply.revision);
+        response.headers_mut().insert(REVISION, revision.clone());
+        response.headers_mut().insert(INDEX, revision);
     }
-    answer
+    response
 }
 
 pub(super) const NAMESPACE: HeaderName = HeaderName::from_static("x-vault-namespace");

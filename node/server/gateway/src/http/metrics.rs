@@ -1,4 +1,4 @@
-//! `sys/metrics`: in Prometheus' text format, or as the JSON that clients of Vault read.
+//! `sys/metrics`, in the Prometheus text format or Vault's JSON format.
 
 use std::collections::BTreeMap;
 
@@ -7,51 +7,52 @@ use http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
 use serde::Serialize;
 
-use super::{Answer, HttpDoor, json_answer, require_method};
-use crate::error::Refusal;
+use super::{HttpApi, HttpResult, json_response, require_method};
+use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::head;
-use crate::request_body::Inbound;
+use crate::request_body::RequestBody;
 use crate::status::to_json;
 
-impl HttpDoor {
-    /// From the node where the listener allows it, else through the core, which asks for a token.
-    pub(super) async fn metrics(&self, request: Request<Inbound>, peer: Peer) -> Answer {
+impl HttpApi {
+    /// Reads the metrics directly if the listener needs no token, and through the core otherwise.
+    pub(super) async fn metrics(&self, request: Request<RequestBody>, peer: Peer) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
-        self.caller.restrictions.check_path("sys/metrics")?;
+        self.dispatcher.restrictions.check_path("sys/metrics")?;
         let query = head::query(request.uri())?;
         let as_text = match query.get("format").map_or("", |format| format.as_str()) {
             "" => accepts_text(request.headers()),
             "prometheus" => true,
-            _ => return Err(Refusal::invalid("'format' must be prometheus or omitted")),
+            _ => return Err(ApiError::invalid("'format' must be prometheus or omitted")),
         };
         let text: String = if self.unauthenticated_metrics {
-            self.caller.service.metrics()
+            self.dispatcher.service.metrics()
         } else {
-            let id = self.caller.service.make_request_id();
+            let id = self.dispatcher.service.make_request_id();
             let response = self.call_core("sys/metrics", &id, request, peer).await?;
             let data = response.data.unwrap_or_default();
             serde_json::from_slice(&data)
-                .map_err(|_| Refusal::internal("the core's metrics are not a JSON string"))?
+                .map_err(|_| ApiError::internal("the core's metrics are not a JSON string"))?
         };
         if !as_text {
             let summary = Summary::new(&text, self.ports.clock.wall_ms());
-            return Ok(json_answer(StatusCode::OK, to_json(&summary)?));
+            return Ok(json_response(StatusCode::OK, to_json(&summary)?));
         }
-        let mut answer = json_answer(StatusCode::OK, text);
+        let mut response = json_response(StatusCode::OK, text);
         let prometheus = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        answer.headers_mut().insert(CONTENT_TYPE, prometheus);
-        Ok(answer)
+        response.headers_mut().insert(CONTENT_TYPE, prometheus);
+        Ok(response)
     }
 }
 
-/// Scrapers name a format of theirs first, and may name none in the query. Other clients take text last.
+/// Whether the client is a scraper, which may omit `format`. Scrapers put a metrics format first in
+/// `Accept`; other clients put `text/plain` last.
 fn accepts_text(headers: &HeaderMap) -> bool {
     let accepted = headers.get(ACCEPT).and_then(|accepted| accepted.to_str().ok());
     accepted.is_some_and(|accepted| {
-        let begins =
+        let formats =
             ["text/plain", "application/openmetrics-text", "application/vnd.google.protobuf"];
-        begins.iter().any(|kind| accepted.starts_with(kind))
+        formats.iter().any(|kind| accepted.starts_with(kind))
             || accepted.contains("prometheus/telemetry")
     })
 }
@@ -76,7 +77,7 @@ struct Gauge<'a> {
     labels: Labels<'a>,
 }
 
-/// Since the node was started.
+/// A counter or histogram, accumulated since the node started.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
 struct Sample<'a> {
@@ -88,7 +89,7 @@ struct Sample<'a> {
 }
 
 impl<'a> Summary<'a> {
-    /// The same figures as the text.
+    /// Converts the Prometheus text format.
     fn new(text: &'a str, now_ms: u64) -> Self {
         let now = format_time(now_ms);
         let now = now.get(..19).unwrap_or_default().replace('T', " ");
@@ -104,7 +105,7 @@ impl<'a> Summary<'a> {
             match kind {
                 "gauge" => summary.gauges.push(Gauge { name, value, labels }),
                 "counter" => summary.counters.push(Sample::new(name, value, value, labels)),
-                // The sum of a histogram stands before its count, and both behind the buckets.
+                // A histogram lists its buckets, then its sum, then its count.
                 _ if name.ends_with("_sum") => sum = value,
                 _ => {
                     if let Some(name) = name.strip_suffix("_count") {
@@ -123,7 +124,7 @@ impl<'a> Sample<'a> {
     }
 }
 
-/// `name{label="value",…} 1`
+/// Parses `name{label="value",…} 1`.
 fn parse(line: &str) -> Option<(&str, Labels<'_>, f64)> {
     let (series, value) = line.rsplit_once(' ').filter(|_| !line.starts_with('#'))?;
     let (name, mut rest) = series.split_once('{').unwrap_or((series, ""));
@@ -143,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_told_as_json() {
+    fn prometheus_text_is_converted_to_json() {
         let text = "# HELP a A gauge\n# TYPE a gauge\na 7\n\n\
                     # TYPE b_total counter\nb_total{route=\"x/:y\",status=\"200\"} 3\n\n\
                     # TYPE c_seconds histogram\nc_seconds_bucket{le=\"0.1\"} 2\n\

@@ -1,4 +1,4 @@
-//! The HTTP door: the paths, envelope and status codes of the Vault API.
+//! The HTTP API, with Vault's paths, envelope and status codes.
 
 mod ceremony;
 mod cors;
@@ -23,143 +23,153 @@ use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Method, Request, Response, StatusCode};
+use http_body_util::Either;
 use hyper::body::Body as _;
 
 use cors::Origin;
 use envelope::Shape;
 
 use crate::admission::{Admission, Permit};
-use crate::dispatcher::Caller;
-use crate::error::Refusal;
-use crate::gateway::{AnswerBody, Peer, whole};
-use crate::path::{self, PathFault};
-use crate::request_body::Inbound;
-use crate::routes::{DIRECT_ROUTES, is_of_keys};
-use crate::telemetry::{self, Kind, Telemetry};
+use crate::dispatcher::Dispatcher;
+use crate::error::ApiError;
+use crate::gateway::{Peer, ResponseBody, full_body};
+use crate::path::{self, PathError};
+use crate::request_body::RequestBody;
+use crate::routes::{DIRECT_ROUTES, is_key_ceremony};
+use crate::telemetry::{self, Labels, Telemetry};
 use crate::{head, json, rate_limit};
 
-/// Answers HTTP requests.
-pub(crate) struct HttpDoor {
-    caller: Caller,
+/// Serves HTTP requests.
+pub(crate) struct HttpApi {
+    dispatcher: Dispatcher,
     admission: Arc<Admission>,
     ports: Ports,
     telemetry: Telemetry,
     unauthenticated_metrics: bool,
 }
 
-type Answer = Result<Response<Bytes>, Refusal>;
+type HttpResult = Result<Response<Bytes>, ApiError>;
 
-impl HttpDoor {
+impl HttpApi {
     pub(crate) fn new(
-        caller: Caller,
+        dispatcher: Dispatcher,
         admission: Arc<Admission>,
         ports: Ports,
         unauthenticated_metrics: bool,
     ) -> Self {
-        Self { caller, admission, ports, telemetry: Telemetry::default(), unauthenticated_metrics }
+        Self {
+            dispatcher,
+            admission,
+            ports,
+            telemetry: Telemetry::default(),
+            unauthenticated_metrics,
+        }
     }
 
-    /// Answers one request.
+    /// Serves one request.
     pub(crate) async fn serve(
         &self,
-        request: Request<Inbound>,
+        request: Request<RequestBody>,
         peer: Peer,
-    ) -> Response<AnswerBody> {
-        let began = self.ports.clock.monotonic();
+    ) -> Response<ResponseBody> {
+        let start = self.ports.clock.monotonic();
         let method = head::method_label(request.method());
-        let (mut route, mut standing) = ("none", None);
-        let origin = Origin::of(&*self.caller.service, request.headers());
+        let (mut route, mut quota_status) = ("none", None);
+        let origin = Origin::of(&*self.dispatcher.service, request.headers());
         let is_sdk = sdk::is_client(request.headers());
-        let answer = self.answer(request, peer, &origin, &mut route, &mut standing).await;
-        let code = answer.as_ref().err().filter(|_| is_sdk).map(|refusal| refusal.code as u32);
-        let mut response = match answer {
+        let result = self.route(request, peer, &origin, &mut route, &mut quota_status).await;
+        let code = result.as_ref().err().filter(|_| is_sdk).map(|error| error.code as u32);
+        let mut response = match result {
             Ok(response) => finish(response, peer),
-            Err(refusal) => self.refuse(refusal, peer),
+            Err(error) => self.error_response(error, peer),
         };
-        origin.mark(response.headers_mut());
+        origin.add_headers(response.headers_mut());
         if let Some(code) = code {
             response.headers_mut().insert(sdk::ERROR_CODE, code.into());
         }
-        if let Some(standing) = standing {
-            rate_limit::mark(&standing, response.headers_mut());
+        if let Some(quota_status) = quota_status {
+            rate_limit::add_headers(&quota_status, response.headers_mut());
         }
-        let took = self.ports.clock.monotonic().saturating_sub(began);
-        let kind = Kind { door: "http", method, route, status: response.status().as_u16() };
-        self.telemetry.record(kind, took);
+        let duration = self.ports.clock.monotonic().saturating_sub(start);
+        let labels = Labels { protocol: "http", method, route, status: response.status().as_u16() };
+        self.telemetry.record(labels, duration);
         response
     }
 
-    /// The answer that is this refusal.
-    pub(crate) fn refuse(&self, refusal: Refusal, peer: Peer) -> Response<AnswerBody> {
-        let body = match &refusal.data {
-            // A deleted KV version, or a hint: clients read the envelope before "not found".
-            Some(data) if refusal.code == ErrorCode::NotFound => {
-                let warning = Some(refusal.message.clone()).filter(|text| !text.is_empty());
-                let shown = conclave_core::Response {
+    /// Builds the response for an error.
+    pub(crate) fn error_response(&self, error: ApiError, peer: Peer) -> Response<ResponseBody> {
+        let body = match &error.data {
+            // A deleted KV version or a path hint. Clients parse the envelope of a 404 before they
+            // report "not found".
+            Some(data) if error.code == ErrorCode::NotFound => {
+                let warning = Some(error.message.clone()).filter(|text| !text.is_empty());
+                let enveloped = conclave_core::Response {
                     data: Some(data.clone()),
                     warnings: warning.into_iter().collect(),
                     ..conclave_core::Response::default()
                 };
-                envelope::success(&refusal.request_id, &shown, Shape::Enveloped)
+                envelope::success(&error.request_id, &enveloped, Shape::Enveloped)
             }
-            data => envelope::errors(&refusal.message, data.as_ref()),
+            data => envelope::errors(&error.message, data.as_ref()),
         };
-        let mut response = Response::new(whole(body));
-        *response.status_mut() = StatusCode::from_u16(refusal.http_status())
-            .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        if refusal.is_momentary() {
+        let mut response = Response::new(full_body(body));
+        *response.status_mut() =
+            StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        if error.is_transient() {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }
-        let location = refusal.location.and_then(|url| HeaderValue::from_str(&url).ok());
+        let location = error.location.and_then(|url| HeaderValue::from_str(&url).ok());
         if let Some(location) = location {
             response.headers_mut().insert(header::LOCATION, location);
         }
         finish(response, peer)
     }
 
-    /// Paths first, because they are cheap to refuse; then the few routes that the node answers in
-    /// every state; the rest is the core's. What waits is boxed: hyper moves the future of a request.
-    async fn answer(
+    /// Routes a request. The path is validated first, because that is cheap. The node serves a few
+    /// routes itself, in every state, and the core serves the rest.
+    ///
+    /// The handlers' futures are boxed, because hyper moves the future of each request.
+    async fn route(
         &self,
-        mut request: Request<Inbound>,
+        mut request: Request<RequestBody>,
         peer: Peer,
         origin: &Origin,
         route: &mut &'static str,
-        standing: &mut Option<Standing>,
-    ) -> Result<Response<AnswerBody>, Refusal> {
+        quota_status: &mut Option<Standing>,
+    ) -> Result<Response<ResponseBody>, ApiError> {
         if matches!(*request.method(), Method::GET | Method::HEAD)
-            && let Some(page) = self.caller.service.page(request.uri().path(), request.headers())
+            && let Some(page) =
+                self.dispatcher.service.page(request.uri().path(), request.headers())
         {
             *route = "ui";
-            return Ok(page.map(|content| whole(Bytes::from(content))));
+            return Ok(page.map(|content| full_body(Bytes::from(content))));
         }
-        self.caller.restrictions.check_header(&request)?;
+        self.dispatcher.restrictions.check_header(&request)?;
         let path =
             match (raw::ocsp_path(request.uri()), path::without_repeated_slashes(request.uri())) {
                 (Some(path), _) => path,
-                (None, Some(target)) => return Err(Refusal::unclean_path(target)),
+                (None, Some(target)) => return Err(ApiError::unclean_path(target)),
                 (None, None) => path::decode(request.uri().path())?,
             };
         let path = path.strip_prefix("v1/").ok_or_else(|| sdk::outside_api(request.headers()))?;
         let path = self.split_namespace(path, request.headers_mut())?;
         *route = telemetry::route_template(path);
-        let helps = logical::asks_for_help(&request);
-        if helps || !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
+        let is_help = logical::is_help_request(&request);
+        if is_help || !DIRECT_ROUTES.contains(&path) || path == "sys/metrics" {
             let namespace = head::namespace(request.headers())?;
             let (lists, client) =
                 (head::lists(request.method(), request.uri()), Some(peer.address));
             let token = &|| head::token(request.headers()).ok().flatten();
-            let sent_bytes = &|| head_says_bytes(&request);
-            let asked =
-                rate_limit::Asked { namespace, path, lists, helps, sent_bytes, client, token };
-            rate_limit::check(&*self.caller.service, &asked, standing)?;
+            let sent_bytes = &|| declared_bytes(&request);
+            let input =
+                rate_limit::Input { namespace, path, lists, is_help, sent_bytes, client, token };
+            rate_limit::check(&*self.dispatcher.service, &input, quota_status)?;
         }
-        if let Some(answer) = origin.admit(&*self.caller.service, &request)? {
-            return Ok(answer.map(whole));
+        if let Some(response) = origin.admit(&*self.dispatcher.service, &request)? {
+            return Ok(response.map(full_body));
         }
-        if helps {
-            let answer = Box::pin(self.logical(path, request, peer)).await;
-            return answer.map(|answer| answer.map(whole));
+        if is_help {
+            return Ok(Box::pin(self.logical(path, request, peer)).await?.map(full_body));
         }
         if let Some(force) = snapshot::route(path) {
             return Box::pin(self.snapshot(path, force, request, peer)).await;
@@ -170,19 +180,17 @@ impl HttpDoor {
         if path.starts_with(crate::subscriptions::PATH) {
             return Box::pin(self.subscribe(path, request, peer)).await;
         }
-        if is_of_keys(path) {
-            let answer = Box::pin(self.key_ceremony(path, request, peer)).await?;
-            return Ok(answer.map(whole));
+        if is_key_ceremony(path) {
+            return Ok(Box::pin(self.key_ceremony(path, request, peer)).await?.map(full_body));
         }
         if !DIRECT_ROUTES.contains(&path) {
-            let answer = Box::pin(self.logical(path, request, peer)).await;
-            return answer.map(|answer| answer.map(whole));
+            return Ok(Box::pin(self.logical(path, request, peer)).await?.map(full_body));
         }
         if !["sys/seal-status", "sys/leader"].contains(&path) {
             head::require_root_namespace(request.headers())?;
         }
-        head::refuse_idempotency(request.method(), request.headers())?;
-        let answer = match path {
+        head::reject_idempotency(request.method(), request.headers())?;
+        let result = match path {
             "sys/health" => self.health(&request),
             "sys/seal-status" => self.seal_status(&request),
             "sys/leader" => self.leader(&request),
@@ -191,40 +199,43 @@ impl HttpDoor {
             "sys/storage/raft/join" => Box::pin(self.join(request)).await,
             _ => Box::pin(self.metrics(request, peer)).await,
         };
-        answer.map(|answer| answer.map(whole))
+        Ok(result?.map(full_body))
     }
 
-    /// Puts the namespace that stands in front of a path into the header, where clients may write it as
-    /// well, so that every later look at the path sees one spelling. Returns the rest.
+    /// Moves a namespace prefix from the path into `X-Vault-Namespace`, so that later steps see
+    /// only one form. Returns the rest of the path.
     fn split_namespace<'p>(
         &self,
         path: &'p str,
         headers: &mut HeaderMap,
-    ) -> Result<&'p str, Refusal> {
-        let named = check_namespace(head::namespace(headers)?)?;
-        let (prefix, rest) = path.split_at(self.caller.service.namespace_bytes(&named, path));
+    ) -> Result<&'p str, ApiError> {
+        let base = check_namespace(head::namespace(headers)?)?;
+        let (prefix, rest) = path.split_at(self.dispatcher.service.namespace_bytes(&base, path));
         if prefix.is_empty() {
             return Ok(path);
         }
-        // A name that no header can hold stays where it is: the core finds it there.
-        let Ok(whole) = HeaderValue::from_str(&[&*named, prefix].concat()) else { return Ok(path) };
-        headers.insert(logical::NAMESPACE, whole);
+        // A name that is invalid in a header stays in the path, where the core resolves it.
+        let Ok(joined) = HeaderValue::from_str(&[&*base, prefix].concat()) else { return Ok(path) };
+        headers.insert(logical::NAMESPACE, joined);
         Ok(rest)
     }
 
-    /// The body, with the request's share of the budgets.
-    async fn read_body(&self, request: Request<Inbound>) -> Result<(Bytes, Arc<Permit>), Refusal> {
+    /// Buffers the body and admits the request.
+    async fn read_body(
+        &self,
+        request: Request<RequestBody>,
+    ) -> Result<(Bytes, Arc<Permit>), ApiError> {
         head::require_identity_encoding(request.headers())?;
         let (body, permit) = self.admission.read_body(request.into_body()).await?;
         Ok((body, Arc::new(permit)))
     }
 
-    /// The body as a checked JSON object, or empty, with the request's share of the budgets.
+    /// Like [`Self::read_body`], but returns a validated JSON object or an empty body.
     async fn read_object(
         &self,
-        request: Request<Inbound>,
-    ) -> Result<(Bytes, Arc<Permit>), Refusal> {
-        // One that says two things is JSON, as without the header.
+        request: Request<RequestBody>,
+    ) -> Result<(Bytes, Arc<Permit>), ApiError> {
+        // A repeated `Content-Type` means JSON, as a missing one does.
         let may_be_form = head::is_media_type(request.headers(), form::MEDIA_TYPE).unwrap_or(false);
         let is_binary = raw::is_binary(request.headers());
         let (mut body, permit) = self.read_body(request).await?;
@@ -232,44 +243,56 @@ impl HttpDoor {
             return Ok((conclave_core::Raw::request_body(&body), permit));
         }
         if may_be_form && form::is_form(&body) {
-            body = form::to_object(&body, &self.caller.json)?;
+            body = form::to_object(&body, &self.dispatcher.json)?;
         }
-        // What programs in Go send for no data: `Write(path, nil)`.
+        // Go clients send `null` for `Write(path, nil)`.
         if body.trim_ascii() == b"null" {
             body = Bytes::new();
         }
-        json::check_object(&body, &self.caller.json)?;
+        json::check_object(&body, &self.dispatcher.json)?;
         Ok((if body.trim_ascii().is_empty() { Bytes::new() } else { body }, permit))
     }
 }
 
-impl From<PathFault> for Refusal {
-    fn from(fault: PathFault) -> Self {
+impl From<PathError> for ApiError {
+    fn from(fault: PathError) -> Self {
         Self::invalid(fault.to_string())
     }
 }
 
-/// The bytes of body and query together; none where the body's length is not announced.
-fn head_says_bytes(request: &Request<Inbound>) -> Option<u64> {
+/// The size of the body and query together; `None` if the body's length is not declared.
+fn declared_bytes(request: &Request<RequestBody>) -> Option<u64> {
     let query = request.uri().query().map_or(0, str::len);
     request.body().size_hint().upper()?.checked_add(u64::try_from(query).ok()?)
 }
 
-/// An answer with a JSON body.
-fn json_answer(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
+/// A buffered response, whose content type defaults to JSON.
+fn json_response(status: StatusCode, body: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = Response::new(body.into());
     *response.status_mut() = status;
     response
 }
 
-/// Whether a request's method is one of these, or a refusal.
-fn require_method(method: &Method, allowed: &[Method]) -> Result<(), Refusal> {
-    if allowed.contains(method) { Ok(()) } else { Err(Refusal::unsupported()) }
+/// A streaming response that tells nginx to forward each chunk at once.
+fn unbuffered_response(
+    body: tonic::body::Body,
+    content_type: &'static str,
+) -> Response<ResponseBody> {
+    let mut response = Response::new(Either::Right(body));
+    let headers = response.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    response
 }
 
-/// The headers that every answer carries: nothing is sniffed or asked for in clear again, and nothing
-/// kept unless the answer itself says so.
-fn finish(mut response: Response<AnswerBody>, peer: Peer) -> Response<AnswerBody> {
+/// Rejects a method that is not in `allowed`.
+fn require_method(method: &Method, allowed: &[Method]) -> Result<(), ApiError> {
+    if allowed.contains(method) { Ok(()) } else { Err(ApiError::unsupported()) }
+}
+
+/// Adds the default headers: `nosniff`, HSTS over TLS, and, unless the handler has set them,
+/// `no-store` and the JSON content type.
+fn finish(mut response: Response<ResponseBody>, peer: Peer) -> Response<ResponseBody> {
     let has_body = response.body().size_hint().exact() != Some(0);
     let headers = response.headers_mut();
     if !headers.contains_key(header::CACHE_CONTROL) {

@@ -1,5 +1,5 @@
-//! Where others read answers by a standard: OpenID Connect and OAuth 2.0. Their answers stand alone, their
-//! errors have members of their own, and applications name themselves as OAuth lets them.
+//! The OpenID Connect and OAuth 2.0 endpoints, whose format the standards define. Their responses
+//! have no envelope, their errors use OAuth's fields, and clients can use Basic authentication.
 
 use std::sync::Arc;
 
@@ -12,18 +12,18 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use zeroize::Zeroizing;
 
-use super::{Answer, HttpDoor, json_answer};
+use super::{HttpApi, HttpResult, json_response};
 use crate::admission::Permit;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::head;
 use crate::path::percent_decode;
-use crate::request_body::Inbound;
-use crate::routes::Endpoint;
+use crate::request_body::RequestBody;
+use crate::routes::OidcEndpoint;
 
-impl Endpoint {
-    /// Adds what its answers carry. A set of keys may be kept for a minute: a key is published for at
-    /// least as long before it signs.
-    pub(super) fn mark(self, headers: &mut HeaderMap) {
+impl OidcEndpoint {
+    /// Adds `Cache-Control` to public documents. A key set can be cached for a minute, because a
+    /// key is published at least that long before it signs.
+    pub(super) fn add_cache_control(self, headers: &mut HeaderMap) {
         let cache = match self {
             Self::Discovery => "max-age=3600",
             Self::KeySet => "max-age=60",
@@ -32,70 +32,73 @@ impl Endpoint {
         headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cache));
     }
 
-    /// An error in the words of OAuth, where the core has said one; else the refusal as it is.
-    pub(super) fn refuse(self, refusal: Refusal) -> Answer {
-        let said = refusal.data.as_ref().and_then(|data| serde_json::from_slice(data).ok());
-        let (Some(Said { error, error_description }), Some(data)) = (said, &refusal.data) else {
-            return Err(refusal);
+    /// Builds an OAuth error response if the core supplied one. Other errors pass through.
+    pub(super) fn error_response(self, error: ApiError) -> HttpResult {
+        let parsed = error.data.as_ref().and_then(|data| serde_json::from_slice(data).ok());
+        let (Some(OAuthError { error: code, error_description }), Some(data)) =
+            (parsed, &error.data)
+        else {
+            return Err(error);
         };
-        let status = match &*error {
+        let status = match &*code {
             "invalid_client" | "invalid_token" => StatusCode::UNAUTHORIZED,
-            _ => StatusCode::from_u16(refusal.http_status()).unwrap_or(StatusCode::BAD_REQUEST),
+            _ => StatusCode::from_u16(error.http_status()).unwrap_or(StatusCode::BAD_REQUEST),
         };
-        let challenge = match (self, &*error) {
+        let challenge = match (self, &*code) {
             (Self::Token, "invalid_client") => Some("Basic realm=\"conclave\"".to_owned()),
             (Self::UserInfo, "invalid_token" | "invalid_request") => {
                 let description = error_description.replace(['"', '\\'], "'");
-                Some(format!("Bearer error=\"{error}\",error_description=\"{description}\""))
+                Some(format!("Bearer error=\"{code}\",error_description=\"{description}\""))
             }
             _ => None,
         };
-        let mut answer = json_answer(status, data.clone());
+        let mut response = json_response(status, data.clone());
         if let Some(challenge) = challenge.and_then(|text| HeaderValue::from_str(&text).ok()) {
-            answer.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);
         }
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// An error as OAuth has it.
+/// The body of an OAuth error.
 #[derive(Deserialize)]
-struct Said {
+struct OAuthError {
     error: String,
     error_description: String,
 }
 
-impl HttpDoor {
-    /// The fields of a body, with those that an application has put into a header (RFC 6749 §2.3.1).
+impl HttpApi {
+    /// Reads the JSON body. At the token endpoint, adds the client credentials from the
+    /// `Authorization` header (RFC 6749 §2.3.1).
     pub(super) async fn read_fields(
         &self,
         path: &str,
-        request: Request<Inbound>,
-    ) -> Result<(Bytes, Arc<Permit>), Refusal> {
-        let credentials = match Endpoint::at(path) {
-            Some(Endpoint::Token) => Credentials::read(request.headers())?,
+        request: Request<RequestBody>,
+    ) -> Result<(Bytes, Arc<Permit>), ApiError> {
+        let credentials = match OidcEndpoint::at(path) {
+            Some(OidcEndpoint::Token) => Credentials::read(request.headers())?,
             _ => None,
         };
         let (body, permit) = self.read_object(request).await?;
         let body = match credentials {
-            Some(credentials) => credentials.join(&body)?,
+            Some(credentials) => credentials.add_to(&body)?,
             None => body,
         };
         Ok((body, permit))
     }
 }
 
-/// Who an application says that it is, by `Authorization: Basic`: both as in a form, in base64.
+/// OAuth client credentials from `Authorization: Basic`: form-encoded, then base64-encoded.
 struct Credentials {
     client_id: String,
     client_secret: Zeroizing<String>,
 }
 
 impl Credentials {
-    fn read(headers: &HeaderMap) -> Result<Option<Self>, Refusal> {
+    fn read(headers: &HeaderMap) -> Result<Option<Self>, ApiError> {
         let Some(sent) = head::credentials(headers, "basic")? else { return Ok(None) };
         let read = Self::decode(sent).ok_or_else(|| {
-            Refusal::invalid(
+            ApiError::invalid(
                 "the Authorization header is not a base64-encoded client ID and secret",
             )
         });
@@ -110,22 +113,23 @@ impl Credentials {
         Some(Self { client_id: decode(client_id)?, client_secret })
     }
 
-    /// The body with both in it. A body that names another application is refused: two readers could
-    /// pick differently.
-    fn join(&self, body: &Bytes) -> Result<Bytes, Refusal> {
+    /// Adds the credentials to the body. A body with different credentials is ambiguous and
+    /// rejected.
+    fn add_to(&self, body: &Bytes) -> Result<Bytes, ApiError> {
         let mut fields: Map<String, Value> = match body.is_empty() {
             true => Map::new(),
             false => serde_json::from_slice(body)
-                .map_err(|_| Refusal::invalid("the body must be a JSON object"))?,
+                .map_err(|_| ApiError::invalid("the body must be a JSON object"))?,
         };
         for (field, value) in
             [("client_id", &self.client_id), ("client_secret", &*self.client_secret)]
         {
-            let before = fields.insert(field.to_owned(), value.clone().into());
-            // RFC 6749 §3.2: a parameter without a value is as if it were left out.
-            let before = before.filter(|before| !before.is_null() && before.as_str() != Some(""));
-            if before.is_some_and(|before| before != value.as_str()) {
-                return Err(Refusal::invalid(format!(
+            let previous = fields.insert(field.to_owned(), value.clone().into());
+            // RFC 6749 §3.2: a parameter without a value counts as omitted.
+            let previous =
+                previous.filter(|previous| !previous.is_null() && previous.as_str() != Some(""));
+            if previous.is_some_and(|previous| previous != value.as_str()) {
+                return Err(ApiError::invalid(format!(
                     "'{field}' differs between the Authorization header and the body"
                 )));
             }
@@ -138,13 +142,13 @@ impl Credentials {
 mod tests {
     use super::*;
 
-    /// RFC 6749 §2.3.1: both are encoded as in a form before the base64.
+    /// RFC 6749 §2.3.1: both values are form-encoded before base64 encoding.
     #[test]
-    fn applications_may_name_themselves_in_a_header() {
+    fn basic_credentials_are_decoded_and_added_to_the_body() {
         let read = |text: &str| Credentials::decode(&STANDARD.encode(text));
         let credentials = read("app:hvo%5Fsecret%5F1").unwrap();
         let joined = |body: &'static str| {
-            let joined = credentials.join(&Bytes::from_static(body.as_bytes())).ok()?;
+            let joined = credentials.add_to(&Bytes::from_static(body.as_bytes())).ok()?;
             Some(String::from_utf8(joined.to_vec()).unwrap())
         };
         let expected = r#"{"client_id":"app","client_secret":"hvo_secret_1"}"#;

@@ -1,4 +1,4 @@
-//! Requests and responses of engines that are not JSON in the envelope.
+//! Binary requests and raw responses, for engines that do not use JSON and the envelope.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ pub(super) fn is_binary(headers: &HeaderMap) -> bool {
 /// The HTTP response, if the engine returned a raw one.
 pub(super) fn response(response: &conclave_core::Response) -> Option<Response<Bytes>> {
     let raw = Raw::decode(response.status, response.data.as_deref())?;
-    let mut response = super::json_answer(StatusCode::from_u16(raw.status).ok()?, raw.body);
+    let mut response = super::json_response(StatusCode::from_u16(raw.status).ok()?, raw.body);
     for (name, value) in raw.headers {
         response
             .headers_mut()
@@ -24,8 +24,8 @@ pub(super) fn response(response: &conclave_core::Response) -> Option<Response<By
     Some(response)
 }
 
-/// An OCSP GET ends in base64 (RFC 6960 §A.1), whose slashes can make empty segments. Returns such a
-/// path, decoded, with `_` for those slashes. No path that is valid as it stands is changed.
+/// An OCSP GET ends in base64 (RFC 6960 §A.1), whose slashes can create empty path segments.
+/// Returns such a path, decoded and with `_` for those slashes. A valid path is never rewritten.
 pub(super) fn ocsp_path(uri: &Uri) -> Option<String> {
     // A DER sequence starts with `M` in base64.
     let (start, request) = uri.path().split_once("ocsp/M")?;

@@ -7,19 +7,19 @@ use http::{HeaderMap, HeaderName};
 use serde_json::{Value, json};
 
 use crate::NodeStatus;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::status::to_json;
 
 pub(super) fn is_client(headers: &HeaderMap) -> bool {
     headers.contains_key(CLIENT)
 }
 
-/// The error for a path outside `/v1/`, which the SDK must not take for a missing secret.
-pub(super) fn outside_api(headers: &HeaderMap) -> Refusal {
+/// The error for a path outside `/v1/`, which the SDK must not mistake for a missing secret.
+pub(super) fn outside_api(headers: &HeaderMap) -> ApiError {
     if !is_client(headers) {
-        return Refusal::not_found();
+        return ApiError::not_found();
     }
-    Refusal::invalid("the path does not start with /v1/; check the path prefix of the address")
+    ApiError::invalid("the path does not start with /v1/; check the path prefix of the address")
 }
 
 /// Parses `Idempotency-Key: session HEX SEQUENCE LOW_WATER`. An ordinary key cannot contain spaces,
@@ -39,9 +39,9 @@ pub(super) fn kv_mount(headers: &HeaderMap) -> String {
 }
 
 /// Adds the fields of the gRPC status to the body of `sys/seal-status`.
-pub(super) fn with_node_status(body: &[u8], status: &NodeStatus) -> Result<Bytes, Refusal> {
+pub(super) fn with_node_status(body: &[u8], status: &NodeStatus) -> Result<Bytes, ApiError> {
     let mut body: Value = serde_json::from_slice(body)
-        .map_err(|_| Refusal::internal("the seal status is not JSON"))?;
+        .map_err(|_| ApiError::internal("the seal status is not JSON"))?;
     body["node"] = json!({
         "version": status.own_version(),
         "node_id": status.node_id,

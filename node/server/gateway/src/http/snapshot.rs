@@ -1,4 +1,4 @@
-//! `sys/storage/raft/snapshot`: backups out and in. Their bytes stream and are no JSON.
+//! `sys/storage/raft/snapshot`: streams backups as binary downloads and uploads.
 
 use bytes::Bytes;
 use conclave_core as core;
@@ -11,18 +11,18 @@ use http_body_util::{BodyExt, Either, StreamBody};
 use hyper::body::{Body as _, Frame};
 use tonic::body::Body;
 
-use super::HttpDoor;
+use super::HttpApi;
 use super::envelope::Shape;
-use super::logical::{enveloped, named};
+use super::logical::{enveloped, with_request_id};
 use crate::backup::{PREVIEW, restore_query, too_large};
-use crate::error::Refusal;
-use crate::gateway::{AnswerBody, Peer, whole};
+use crate::error::ApiError;
+use crate::gateway::{Peer, ResponseBody, full_body};
 use crate::head;
-use crate::request_body::Inbound;
+use crate::request_body::RequestBody;
 
-type Streamed = Result<Response<AnswerBody>, Refusal>;
+type Streamed = Result<Response<ResponseBody>, ApiError>;
 
-/// Whether `path` is one of these routes, and then whether it forces.
+/// If `path` is a snapshot route, returns whether it forces the restore.
 pub(super) fn route(path: &str) -> Option<bool> {
     match path {
         "sys/storage/raft/snapshot" | PREVIEW => Some(false),
@@ -31,25 +31,25 @@ pub(super) fn route(path: &str) -> Option<bool> {
     }
 }
 
-impl HttpDoor {
+impl HttpApi {
     pub(super) async fn snapshot(
         &self,
         path: &str,
         force: bool,
-        request: Request<Inbound>,
+        request: Request<RequestBody>,
         peer: Peer,
     ) -> Streamed {
         let mut query = head::query(request.uri())?;
         let operation = head::operation(request.method(), &mut query)?;
-        head::refuse_idempotency(request.method(), request.headers())?;
-        let id = self.caller.service.make_request_id();
-        let asked = self.streaming_request(&id, operation, path, request.headers(), peer)?;
-        let answer = match operation {
-            Operation::Read if !force && path != PREVIEW => self.save(asked, request).await,
-            Operation::Write => self.restore(asked, force, &query, request).await,
-            _ => Err(Refusal::unsupported()),
+        head::reject_idempotency(request.method(), request.headers())?;
+        let id = self.dispatcher.service.make_request_id();
+        let call = self.streaming_request(&id, operation, path, request.headers(), peer)?;
+        let result = match operation {
+            Operation::Read if !force && path != PREVIEW => self.save(call, request).await,
+            Operation::Write => self.restore(call, force, &query, request).await,
+            _ => Err(ApiError::unsupported()),
         };
-        answer.map_err(named(&id))
+        result.map_err(with_request_id(&id))
     }
 
     pub(super) fn streaming_request(
@@ -59,8 +59,8 @@ impl HttpDoor {
         path: &str,
         headers: &HeaderMap,
         peer: Peer,
-    ) -> Result<core::Request, Refusal> {
-        head::refuse_wrapping(headers)?;
+    ) -> Result<core::Request, ApiError> {
+        head::reject_wrapping(headers)?;
         head::require_identity_encoding(headers)?;
         Ok(core::Request {
             id: id.to_owned(),
@@ -71,71 +71,70 @@ impl HttpDoor {
             body: Bytes::new(),
             query: head::Query::new(),
             client: Some(peer.address),
-            headers: head::audited(headers, self.caller.service.audited_headers()),
+            headers: head::audited(headers, self.dispatcher.service.audited_headers()),
             forwarded_from: String::new(),
             idempotency: None,
             read_level: head::read_level(headers)?,
             wrap: None,
             codes: core::PassCodes::default(),
             kv_mount: String::new(),
-            time_limit: self.caller.time_limit,
+            time_limit: self.dispatcher.time_limit,
         })
     }
 
-    async fn save(&self, asked: core::Request, request: Request<Inbound>) -> Streamed {
+    async fn save(&self, call: core::Request, request: Request<RequestBody>) -> Streamed {
         let (_, permit) = self.read_body(request).await?;
-        let bytes = self.caller.save(asked, permit).await?;
+        let bytes = self.dispatcher.save(call, permit).await?;
         let body = Body::new(StreamBody::new(bytes.map(|part| part.map(Frame::data))));
-        let mut answer = Response::new(Either::Right(body));
-        let headers = answer.headers_mut();
+        let mut response = Response::new(Either::Right(body));
+        let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/gzip"));
         headers.insert(CONTENT_DISPOSITION, HeaderValue::from_static(DISPOSITION));
-        Ok(answer)
+        Ok(response)
     }
 
-    /// Vault's clients expect 204, so they learn of a pause from a header.
+    /// Vault's clients expect 204, so a header reports whether the restore paused the cluster.
     async fn restore(
         &self,
-        mut asked: core::Request,
+        mut call: core::Request,
         force: bool,
         query: &head::Query,
-        request: Request<Inbound>,
+        request: Request<RequestBody>,
     ) -> Streamed {
-        let is_preview = asked.path == PREVIEW;
+        let is_preview = call.path == PREVIEW;
         if !is_preview && query.keys().any(|name| name.replace('-', "_") == "dry_run") {
-            return Err(Refusal::invalid(format!("for a dry run, send the backup to {PREVIEW}")));
+            return Err(ApiError::invalid(format!("for a dry run, send the backup to {PREVIEW}")));
         }
         let force = force || (is_preview && flag(query, "force")?);
-        asked.query = restore_query(flag(query, "resume")?);
+        call.query = restore_query(flag(query, "resume")?);
         let permit = self.admission.admit()?;
         let is_sdk = super::sdk::is_client(request.headers());
         let body = request.into_body();
-        let bytes_max = self.caller.backup_bytes_max();
+        let bytes_max = self.dispatcher.backup_bytes_max();
         if body.size_hint().lower() > bytes_max {
-            return Err(Refusal::new(ErrorCode::TooLarge, too_large(bytes_max).to_string()));
+            return Err(ApiError::new(ErrorCode::TooLarge, too_large(bytes_max).to_string()));
         }
         let parts = body.into_data_stream().map(|part| part.map_err(std::io::Error::other)).boxed();
-        let response = self.caller.restore(asked, force, parts, permit.into()).await?;
+        let reply = self.dispatcher.restore(call, force, parts, permit.into()).await?;
         if is_sdk || is_preview {
-            return Ok(enveloped("", &response, Shape::Enveloped).map(whole));
+            return Ok(enveloped("", &reply, Shape::Enveloped).map(full_body));
         }
-        let data = serde_json::from_slice(response.data.as_deref().unwrap_or_default());
+        let data = serde_json::from_slice(reply.data.as_deref().unwrap_or_default());
         let is_paused = data.is_ok_and(|data: serde_json::Value| data["paused"] == true);
-        let mut answer =
-            enveloped("", &core::Response { data: None, ..response }, Shape::Enveloped);
-        *answer.status_mut() = StatusCode::NO_CONTENT;
+        let mut response = enveloped("", &core::Response { data: None, ..reply }, Shape::Enveloped);
+        *response.status_mut() = StatusCode::NO_CONTENT;
         if is_paused {
-            answer.headers_mut().insert("x-conclave-paused", HeaderValue::from_static("true"));
+            response.headers_mut().insert("x-conclave-paused", HeaderValue::from_static("true"));
         }
-        Ok(answer.map(|_| whole(Bytes::new())))
+        Ok(response.map(|_| full_body(Bytes::new())))
     }
 }
 
-fn flag(query: &head::Query, name: &str) -> Result<bool, Refusal> {
+fn flag(query: &head::Query, name: &str) -> Result<bool, ApiError> {
     match query.get(name).map(|value| value.to_ascii_lowercase()).as_deref() {
         None | Some("false" | "0") => Ok(false),
         Some("true" | "1") => Ok(true),
-        Some(_) => Err(Refusal::invalid(format!("the parameter {name} must be true or false"))),
+        Some(_) => Err(ApiError::invalid(format!("the parameter {name} must be true or false"))),
     }
 }
 

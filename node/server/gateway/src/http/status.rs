@@ -1,47 +1,48 @@
-//! The routes at which the node tells of itself, and the status code of its health.
+//! The status endpoints: `sys/health`, `sys/seal-status` and `sys/leader`.
 
 use bytes::Bytes;
 use http::{Method, Request, StatusCode};
 
-use super::{Answer, HttpDoor, json_answer, require_method, sdk};
+use super::{HttpApi, HttpResult, json_response, require_method, sdk};
 use crate::NodeStatus;
-use crate::error::Refusal;
+use crate::error::ApiError;
 use crate::head::{self, Query};
 use crate::lenient::is_true;
-use crate::request_body::Inbound;
-use crate::status::{health_json, leader_json, leads, seal_status_json};
+use crate::request_body::RequestBody;
+use crate::status::{health_json, is_leader, leader_json, seal_status_json};
 
-impl HttpDoor {
-    /// `sys/health`: the status code is the answer, and load balancers choose their own.
-    pub(super) fn health(&self, request: &Request<Inbound>) -> Answer {
+impl HttpApi {
+    /// `sys/health`. The status code reports the node's state, and load balancers can override it.
+    pub(super) fn health(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
-        let status = self.caller.status();
+        let status = self.dispatcher.status();
         let code = health_code(&status, &head::query(request.uri())?)?;
-        let body = health_json(&status, self.caller.service.pause(), self.ports.clock.wall_ms())?;
+        let body =
+            health_json(&status, self.dispatcher.service.pause(), self.ports.clock.wall_ms())?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
-        Ok(json_answer(code, if bodiless { Bytes::new() } else { body }))
+        Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
     }
 
     /// `sys/seal-status`.
-    pub(super) fn seal_status(&self, request: &Request<Inbound>) -> Answer {
+    pub(super) fn seal_status(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
-        let status = self.caller.status();
-        let mut body = seal_status_json(&status, self.caller.service.pause())?;
+        let status = self.dispatcher.status();
+        let mut body = seal_status_json(&status, self.dispatcher.service.pause())?;
         if sdk::is_client(request.headers()) {
             body = sdk::with_node_status(&body, &status)?;
         }
-        Ok(json_answer(StatusCode::OK, body))
+        Ok(json_response(StatusCode::OK, body))
     }
 
     /// `sys/leader`.
-    pub(super) fn leader(&self, request: &Request<Inbound>) -> Answer {
+    pub(super) fn leader(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
-        Ok(json_answer(StatusCode::OK, leader_json(&self.caller.status())?))
+        Ok(json_response(StatusCode::OK, leader_json(&self.dispatcher.status())?))
     }
 }
 
-/// The status code for this state, or the one that the query puts in its place.
-fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, Refusal> {
+/// The status code for the node's state, or the query's override for that state.
+fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, ApiError> {
     let standby_is_ok = ["standbyok", "perfstandbyok"]
         .iter()
         .any(|name| query.get(*name).is_some_and(|value| value.is_empty() || is_true(value)));
@@ -51,10 +52,10 @@ fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, Refusal
         ("removedcode", 530)
     } else if status.sealed || status.quarantined {
         ("sealedcode", 503)
-    } else if leads(status) {
+    } else if is_leader(status) {
         ("activecode", 200)
     } else if status.leader_id == 0 || !status.has_quorum {
-        // There is no leader to hand a write to, or none that could commit it.
+        // There is no leader, or none that can commit a write.
         ("haunhealthycode", 474)
     } else if standby_is_ok {
         ("activecode", 200)
@@ -63,14 +64,14 @@ fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, Refusal
     };
     let code = match query.get(parameter) {
         None => default,
-        // Codes below 200 are no answers, and a client would wait for one.
+        // A 1xx status is not final, so the client would keep waiting.
         Some(text) => {
             text.parse().ok().filter(|code| (200..=599).contains(code)).ok_or_else(|| {
-                Refusal::invalid(format!(
+                ApiError::invalid(format!(
                     "the parameter {parameter} must be a status from 200 to 599"
                 ))
             })?
         }
     };
-    StatusCode::from_u16(code).map_err(|_| Refusal::internal("a health code is out of range"))
+    StatusCode::from_u16(code).map_err(|_| ApiError::internal("a health code is out of range"))
 }

@@ -20,8 +20,8 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig};
 
-use crate::error::Refusal;
-use crate::gateway::{AnswerBody, whole};
+use crate::error::ApiError;
+use crate::gateway::{ResponseBody, full_body};
 
 /// A valid request for a WebSocket.
 pub(super) struct Handshake {
@@ -31,21 +31,21 @@ pub(super) struct Handshake {
 }
 
 impl Handshake {
-    /// `None` if the request does not ask for a WebSocket.
+    /// `None` if the request is not a WebSocket upgrade.
     pub(super) fn of<B>(
         request: &mut Request<B>,
         call: &conclave_core::Request,
-    ) -> Result<Option<Self>, Refusal> {
+    ) -> Result<Option<Self>, ApiError> {
         let protocol = request.headers().get(UPGRADE);
         if !protocol.is_some_and(|name| name.as_bytes().eq_ignore_ascii_case(b"websocket")) {
             return Ok(None);
         }
         let json = call.query.get("json").map(|value| value.to_ascii_lowercase());
         if !matches!(json.as_deref(), Some("true" | "t" | "1")) {
-            return Err(Refusal::invalid("protobuf events are not supported; add 'json=true'"));
+            return Err(ApiError::invalid("protobuf events are not supported; add 'json=true'"));
         }
         let response = create_response_with_body(request, || ())
-            .map_err(|error| Refusal::invalid(error.to_string()))?;
+            .map_err(|error| ApiError::invalid(error.to_string()))?;
         let namespace = check_namespace(&call.namespace)?;
         Ok(Some(Self { response, upgrade: hyper::upgrade::on(request), namespace }))
     }
@@ -56,14 +56,14 @@ impl Handshake {
         batches: WatchStream,
         source: String,
         ports: Ports,
-    ) -> (Response<AnswerBody>, BoxFuture<'static, ()>) {
+    ) -> (Response<ResponseBody>, BoxFuture<'static, ()>) {
         let Self { response, upgrade, namespace } = self;
         let session = async move {
             if let Ok(connection) = upgrade.await {
                 Session { namespace, source, ports }.run(connection, batches).await;
             }
         };
-        (response.map(|()| whole(Bytes::new())), Box::pin(session))
+        (response.map(|()| full_body(Bytes::new())), Box::pin(session))
     }
 }
 
@@ -141,7 +141,7 @@ impl Session {
             "source": self.source,
             "specversion": "1.0",
             "type": "*",
-            "datacontentype": "application/cloudevents", // Vault's spelling
+            "datacontentype": "application/cloudevents", // Vault has this typo.
             "time": format_time(event.time_ms),
             "data": {
                 "event": {"id": id, "metadata": metadata},

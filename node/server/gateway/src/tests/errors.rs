@@ -1,23 +1,23 @@
-//! Every way to be refused.
+//! Error responses and malformed requests.
 
 use std::sync::atomic::Ordering;
 
-use super::support::{ALL_CODES, Bench, Transcript, body, request, status};
+use super::support::{ALL_CODES, Server, Transcript, body, request, status};
 
 #[tokio::test(start_paused = true)]
 async fn every_error_of_the_core_has_its_status() {
-    let bench = Bench::new();
-    let mut script = Transcript::default();
+    let server = Server::new();
+    let mut transcript = Transcript::default();
     for code in ALL_CODES {
-        script.ask(&bench, &format!("GET /v1/errors/{code:?}"), "", "").await;
-        script.ask(&bench, &format!("GET /v1/errors/{code:?}/silent"), "", "").await;
+        transcript.send(&server, &format!("GET /v1/errors/{code:?}"), "", "").await;
+        transcript.send(&server, &format!("GET /v1/errors/{code:?}/silent"), "", "").await;
     }
-    script.check("errors");
+    transcript.check("errors");
 }
 
 #[tokio::test(start_paused = true)]
-async fn wrong_methods_and_media_are_refused_by_name() {
-    let bench = Bench::new();
+async fn unsupported_methods_and_media_types_are_rejected() {
+    let server = Server::new();
     for line in [
         "OPTIONS /v1/echo/a",
         "OPTIONS /v1/sys/health",
@@ -30,26 +30,26 @@ async fn wrong_methods_and_media_are_refused_by_name() {
         "GET /v1/sys/storage/raft/join",
         "POST /v1/sys/metrics",
     ] {
-        assert_eq!(bench.status_of(line, "", "").await, 405, "{line}");
+        assert_eq!(server.status_of(line, "", "").await, 405, "{line}");
     }
     for headers in ["", "content-type: application/json"] {
-        assert_eq!(bench.status_of("PATCH /v1/echo/a", headers, "{}").await, 415);
+        assert_eq!(server.status_of("PATCH /v1/echo/a", headers, "{}").await, 415);
     }
-    assert_eq!(bench.fake.calls.load(Ordering::SeqCst), 0);
+    assert_eq!(server.fake.calls.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn unknown_places_are_404_without_a_redirect() {
-    let bench = Bench::new();
+async fn unknown_paths_are_404_without_a_redirect() {
+    let server = Server::new();
     for line in ["GET /", "GET /v1", "GET /ui/", "GET /v2/secret", "GET /v1/nothing/here"] {
-        let answer = bench.ask(line, "", "").await;
-        assert_eq!((status(&answer), body(&answer)), (404, "{\"errors\":[]}\n"), "{line}");
+        let response = server.send(line, "", "").await;
+        assert_eq!((status(&response), body(&response)), (404, "{\"errors\":[]}\n"), "{line}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn headers_that_can_be_read_in_two_ways_are_refused() {
-    let bench = Bench::new();
+async fn ambiguous_headers_and_queries_are_rejected() {
+    let server = Server::new();
     for headers in [
         "x-vault-token: a\nx-vault-token: b",
         "authorization: Bearer a\nauthorization: Bearer b",
@@ -58,44 +58,47 @@ async fn headers_that_can_be_read_in_two_ways_are_refused() {
         "x-vault-index: v2:abc",
         "content-encoding: identity\ncontent-encoding: gzip",
     ] {
-        assert_eq!(bench.status_of("GET /v1/echo/a", headers, "").await, 400, "{headers}");
+        assert_eq!(server.status_of("GET /v1/echo/a", headers, "").await, 400, "{headers}");
     }
     for line in ["GET /v1/echo/a?x=1&x=2", "GET /v1/echo/a?x=%zz", "GET /v1/echo/a?list=maybe"] {
-        assert_eq!(bench.status_of(line, "", "").await, 400, "{line}");
+        assert_eq!(server.status_of(line, "", "").await, 400, "{line}");
     }
     let token = format!("x-vault-token: {}", "t".repeat(9 << 10));
-    assert_eq!(bench.status_of("GET /v1/echo/a", &token, "").await, 431);
-    assert_eq!(bench.status_of("GET /v1/sys/health", "x-vault-namespace: team", "").await, 400);
-    assert_eq!(bench.status_of("GET /v1/sys/health", "x-vault-namespace: root", "").await, 200);
+    assert_eq!(server.status_of("GET /v1/echo/a", &token, "").await, 431);
+    assert_eq!(server.status_of("GET /v1/sys/health", "x-vault-namespace: team", "").await, 400);
+    assert_eq!(server.status_of("GET /v1/sys/health", "x-vault-namespace: root", "").await, 200);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wish_for_a_wrapped_answer_arrives_whole_or_is_refused() {
-    let bench = Bench::new();
-    let ask = async |headers: &str| bench.ask("GET /v1/echo/a", headers, "").await;
-    let wrapped = ask("x-vault-wrap-ttl: 5m\nx-vault-wrap-format: jwt").await;
+async fn wrapping_headers_are_passed_on_or_rejected() {
+    let server = Server::new();
+    let get = async |headers: &str| server.send("GET /v1/echo/a", headers, "").await;
+    let wrapped = get("x-vault-wrap-ttl: 5m\nx-vault-wrap-format: jwt").await;
     assert!(wrapped.contains("ttl_ms: 300000, format: Jwt"), "{wrapped}");
-    for none in ["x-vault-wrap-ttl: 0", "x-vault-wrap-ttl: ", "x-vault-wrap-format: jwt"] {
-        let plain = ask(none).await;
-        assert!(status(&plain) == 200 && !plain.contains("ttl_ms"), "{none}: {plain}");
+    for header in ["x-vault-wrap-ttl: 0", "x-vault-wrap-ttl: ", "x-vault-wrap-format: jwt"] {
+        let plain = get(header).await;
+        assert!(status(&plain) == 200 && !plain.contains("ttl_ms"), "{header}: {plain}");
     }
-    assert_eq!(status(&ask("x-vault-wrap-ttl: x").await), 400);
+    assert_eq!(status(&get("x-vault-wrap-ttl: x").await), 400);
 }
 
-/// Clients look for `warnings` in the body of a 404 before they say "not found".
+/// Clients look for `warnings` in the body of a 404 before they report "not found".
 #[tokio::test(start_paused = true)]
 async fn a_hint_about_a_path_is_a_warning() {
-    let bench = Bench::new();
-    let answer = bench.ask("GET /v1/secret/app", "", "").await;
-    assert_eq!(status(&answer), 404);
-    assert!(answer.contains("\"data\":null"), "{answer}");
-    assert!(answer.contains("\"warnings\":[\"put 'data/' between mount and name\"]"), "{answer}");
-    assert!(!answer.contains("\"errors\""), "{answer}");
+    let server = Server::new();
+    let response = server.send("GET /v1/secret/app", "", "").await;
+    assert_eq!(status(&response), 404);
+    assert!(response.contains("\"data\":null"), "{response}");
+    assert!(
+        response.contains("\"warnings\":[\"put 'data/' between mount and name\"]"),
+        "{response}"
+    );
+    assert!(!response.contains("\"errors\""), "{response}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn row_055_wrong_types_never_make_a_server_error() {
-    let bench = Bench::new();
+async fn wrong_field_types_never_cause_a_server_error() {
+    let server = Server::new();
     let values = ["null", "-1", "1.5", "true", "[]", "{}", "99999999999999999999", "\"\""];
     let fields = [
         ("sys/init", "secret_shares"),
@@ -112,15 +115,16 @@ async fn row_055_wrong_types_never_make_a_server_error() {
     for (path, field) in fields {
         for value in values {
             let body = format!("{{\"{field}\":{value}}}");
-            let status = bench.status_of(&format!("PUT /v1/{path}"), "", &body).await;
+            let status = server.status_of(&format!("PUT /v1/{path}"), "", &body).await;
             assert!(status == 200 || status == 400, "{path} {body}: {status}");
         }
     }
 }
 
+/// CVE-2025-4166.
 #[tokio::test(start_paused = true)]
-async fn row_071_no_refusal_quotes_what_was_sent() {
-    let bench = Bench::new();
+async fn no_error_quotes_the_request() {
+    let server = Server::new();
     for (line, headers, sent) in [
         ("PUT /v1/sys/unseal", "", r#"{"key":"canary"}"#),
         ("PUT /v1/sys/unseal", "", r#"{"key":["canary"]}"#),
@@ -131,15 +135,16 @@ async fn row_071_no_refusal_quotes_what_was_sent() {
         ("GET /v1/a?canary=1&canary=2", "", ""),
         ("GET /v1/a", "x-conclave-revision: canary", ""),
     ] {
-        let answer = bench.ask(line, headers, sent).await;
-        assert_eq!(status(&answer), 400, "{line}");
-        assert!(!answer.contains("canary"), "{answer}");
+        let response = server.send(line, headers, sent).await;
+        assert_eq!(status(&response), 400, "{line}");
+        assert!(!response.contains("canary"), "{response}");
     }
 }
 
+/// Request smuggling, as in RUSTSEC-2021-0078 and RUSTSEC-2021-0079.
 #[tokio::test(start_paused = true)]
-async fn row_108_a_message_with_two_lengths_is_refused_or_ends_its_connection() {
-    let bench = Bench::new();
+async fn ambiguous_framing_cannot_smuggle_a_request() {
+    let server = Server::new();
     let smuggled = "GET /v1/echo/smuggled HTTP/1.1\r\nhost: conclave\r\n\r\n";
     let head = "POST /v1/echo/a HTTP/1.1\r\nhost: conclave\r\n";
     for lengths in [
@@ -153,9 +158,9 @@ async fn row_108_a_message_with_two_lengths_is_refused_or_ends_its_connection() 
         "x: a\r\n folded: b\r\n",
         "x: a\n",
     ] {
-        let answer = bench.talk(format!("{head}{lengths}\r\n{{}}{smuggled}")).await;
-        assert_eq!(status(&answer), 400, "{lengths}");
-        assert!(!answer.contains("smuggled"), "{answer}");
+        let response = server.send_raw(format!("{head}{lengths}\r\n{{}}{smuggled}")).await;
+        assert_eq!(status(&response), 400, "{lengths}");
+        assert!(!response.contains("smuggled"), "{response}");
     }
     for (before, lengths) in [
         ("", "content-length: 4\r\ntransfer-encoding: chunked\r\n"),
@@ -163,21 +168,22 @@ async fn row_108_a_message_with_two_lengths_is_refused_or_ends_its_connection() 
         ("\r\n", "transfer-encoding: chunked\r\ncontent-length: 4\r\n"),
         ("\r\n\r\n", "transfer-encoding: chunked\r\ncontent-length: 4\r\n"),
     ] {
-        let answer = bench.talk(format!("{before}{head}{lengths}\r\n0\r\n\r\n{smuggled}")).await;
-        assert_eq!(status(&answer), 400, "{before:?}{lengths}");
-        assert!(!answer.contains("smuggled"), "{answer}");
+        let response =
+            server.send_raw(format!("{before}{head}{lengths}\r\n0\r\n\r\n{smuggled}")).await;
+        assert_eq!(status(&response), 400, "{before:?}{lengths}");
+        assert!(!response.contains("smuggled"), "{response}");
     }
-    // Nothing comes after this head that would end it for a reader of other lines.
-    let answer = bench.talk("GET /v1/echo/a HTTP/1.1\r\nhost: conclave\r\nx: a\n\r\n").await;
-    assert!(answer.contains("is ambiguous"), "{answer}");
+    // A parser that accepts only CRLF would never find the end of this head.
+    let response = server.send_raw("GET /v1/echo/a HTTP/1.1\r\nhost: conclave\r\nx: a\n\r\n").await;
+    assert!(response.contains("is ambiguous"), "{response}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_panic_is_an_answer_and_the_node_serves_on() {
-    let bench = Bench::new();
+async fn a_panic_returns_500_and_keeps_the_connection() {
+    let server = Server::new();
     let two = request("GET /v1/panic", "", "") + &request("PUT /v1/panic", "", "{}");
-    let answers = bench.talk(two + &request("GET /v1/sys/health", "", "")).await;
-    assert_eq!(answers.matches("HTTP/1.1 500").count(), 2, "{answers}");
-    assert!(answers.contains("HTTP/1.1 200"), "{answers}");
-    assert!(!answers.contains("the fake panics"), "{answers}");
+    let responses = server.send_raw(two + &request("GET /v1/sys/health", "", "")).await;
+    assert_eq!(responses.matches("HTTP/1.1 500").count(), 2, "{responses}");
+    assert!(responses.contains("HTTP/1.1 200"), "{responses}");
+    assert!(!responses.contains("the fake panics"), "{responses}");
 }

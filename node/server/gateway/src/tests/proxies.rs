@@ -1,25 +1,25 @@
-//! `X-Forwarded-For` at both doors. Every connection comes from 192.0.2.7.
+//! `X-Forwarded-For` over HTTP and gRPC. Every connection comes from 192.0.2.7.
 
 use conclave_core::Networks;
 use conclave_proto::v1;
 use conclave_proto::v1::logical_client::LogicalClient;
 
-use super::grpc::wire;
-use super::support::{Bench, body, status};
+use super::grpc::connect;
+use super::support::{Server, body, status};
 use crate::Proxies;
 
-fn behind(network: &str, hop_skips: usize, strict: bool) -> Bench {
+fn behind(network: &str, hop_skips: usize, strict: bool) -> Server {
     let networks = Networks::parse(&[network.to_owned()]).unwrap();
     let proxies = Proxies { networks, hop_skips, refuses_others: strict, requires_header: strict };
-    Bench::with(|config, _| config.proxies = Some(proxies))
+    Server::with(|config, _| config.proxies = Some(proxies))
 }
 
-/// Whom the service takes for the caller, or the status of the refusal.
-async fn caller(bench: &Bench, lists: &str) -> String {
+/// The client address that the service sees, or the status code of the error.
+async fn client_address(server: &Server, lists: &str) -> String {
     let headers: Vec<_> = lists.lines().map(|list| format!("x-forwarded-for: {list}")).collect();
-    let answer = bench.ask("GET /v1/echo/a", &headers.join("\n"), "").await;
-    let told: serde_json::Value = serde_json::from_str(body(&answer)).unwrap();
-    told["data"]["client"].as_str().map_or(status(&answer).to_string(), str::to_owned)
+    let response = server.send("GET /v1/echo/a", &headers.join("\n"), "").await;
+    let echoed: serde_json::Value = serde_json::from_str(body(&response)).unwrap();
+    echoed["data"]["client"].as_str().map_or(status(&response).to_string(), str::to_owned)
 }
 
 #[tokio::test(start_paused = true)]
@@ -35,23 +35,23 @@ async fn the_list_is_read_from_its_end() {
         (0, "10.0.0.1,", "400"),
         (0, "010.0.0.1", "400"),
     ] {
-        let bench = behind("192.0.2.0/24", hop_skips, false);
-        assert_eq!(caller(&bench, lists).await, expected, "{lists}");
+        let server = behind("192.0.2.0/24", hop_skips, false);
+        assert_eq!(client_address(&server, lists).await, expected, "{lists}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn row_082_only_a_listed_proxy_is_believed() {
+async fn only_a_listed_proxy_is_trusted() {
     for (strict, expected) in [(true, "400"), (false, "192.0.2.7")] {
-        assert_eq!(caller(&behind("192.0.2.8", 0, strict), "192.0.2.8").await, expected);
-        assert_eq!(caller(&behind("192.0.2.7", 0, strict), "").await, expected);
+        assert_eq!(client_address(&behind("192.0.2.8", 0, strict), "192.0.2.8").await, expected);
+        assert_eq!(client_address(&behind("192.0.2.7", 0, strict), "").await, expected);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_other_door_is_no_way_around_the_proxy() {
-    let bench = behind("192.0.2.7", 0, true);
-    let mut client = LogicalClient::new(wire(&bench).await);
+async fn grpc_does_not_bypass_the_proxy() {
+    let server = behind("192.0.2.7", 0, true);
+    let mut client = LogicalClient::new(connect(&server).await);
     let operation = v1::Operation::Read.into();
     let message = v1::LogicalRequest { operation, path: "echo/a".into(), ..Default::default() };
     let refused = client.call(message.clone()).await.unwrap_err();

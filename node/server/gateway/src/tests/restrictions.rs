@@ -4,12 +4,12 @@ use conclave_proto::v1;
 use conclave_proto::v1::logical_client::LogicalClient;
 use conclave_proto::v1::operator_client::OperatorClient;
 
-use super::grpc::wire;
-use super::support::{Bench, body};
+use super::grpc::connect;
+use super::support::{Server, body};
 use crate::Restrictions;
 
-fn restricted(restrictions: Restrictions) -> Bench {
-    Bench::with(|config, _| {
+fn restricted(restrictions: Restrictions) -> Server {
+    Server::with(|config, _| {
         config.restrictions = restrictions;
         config.unauthenticated_metrics = true;
     })
@@ -21,16 +21,16 @@ fn read(path: &str) -> v1::LogicalRequest {
 }
 
 /// Every status response that needs no token, concatenated.
-async fn statuses(bench: &Bench) -> String {
+async fn statuses(server: &Server) -> String {
     let mut shown = String::new();
-    let mut logical = LogicalClient::new(wire(bench).await);
+    let mut logical = LogicalClient::new(connect(server).await);
     for path in ["sys/health", "sys/seal-status", "sys/leader"] {
-        shown += body(&bench.ask(&format!("GET /v1/{path}"), "x-conclave-client: 1", "").await);
+        shown += body(&server.send(&format!("GET /v1/{path}"), "x-conclave-client: 1", "").await);
         let data = logical.call(read(path)).await.unwrap().into_inner().data;
         shown += std::str::from_utf8(&data).unwrap();
     }
-    shown += body(&bench.ask("PUT /v1/sys/unseal", "", r#"{"reset":true}"#).await);
-    let mut operator = OperatorClient::new(wire(bench).await);
+    shown += body(&server.send("PUT /v1/sys/unseal", "", r#"{"reset":true}"#).await);
+    let mut operator = OperatorClient::new(connect(server).await);
     let status = operator.status(v1::NodeStatusRequest {}).await.unwrap().into_inner();
     let reset = v1::UnsealRequest { reset: true, ..Default::default() };
     let unsealed = operator.unseal(reset).await.unwrap().into_inner();
@@ -53,29 +53,29 @@ async fn each_redaction_hides_its_own_fields_everywhere() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn disabled_paths_are_refused() {
-    let bench = restricted(Restrictions {
+async fn disabled_paths_are_denied() {
+    let server = restricted(Restrictions {
         disallow_metrics: true,
         disable_replication_status: true,
         ..Restrictions::default()
     });
-    let mut client = LogicalClient::new(wire(&bench).await);
+    let mut client = LogicalClient::new(connect(&server).await);
     for path in ["sys/metrics", "sys/replication/status"] {
-        assert_eq!(bench.status_of(&format!("GET /v1/{path}"), "", "").await, 403, "{path}");
+        assert_eq!(server.status_of(&format!("GET /v1/{path}"), "", "").await, 403, "{path}");
         let refused = client.call(read(path)).await.unwrap_err();
         assert!(refused.message().contains("disabled on this listener"), "{refused}");
     }
-    assert_eq!(bench.status_of("GET /v1/echo/a", "", "").await, 200);
+    assert_eq!(server.status_of("GET /v1/echo/a", "", "").await, 200);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_request_header_is_required_over_http() {
-    let bench =
+    let server =
         restricted(Restrictions { require_request_header: true, ..Restrictions::default() });
     for (header, expected) in
         [("", 412), ("x-vault-request: no", 412), ("x-vault-request: true", 200)]
     {
-        assert_eq!(bench.status_of("GET /v1/echo/a", header, "").await, expected, "{header}");
+        assert_eq!(server.status_of("GET /v1/echo/a", header, "").await, expected, "{header}");
     }
-    LogicalClient::new(wire(&bench).await).call(read("echo/a")).await.unwrap();
+    LogicalClient::new(connect(&server).await).call(read("echo/a")).await.unwrap();
 }

@@ -21,24 +21,24 @@ use zeroize::Zeroizing;
 use crate::config::Limits;
 use crate::{Gateway, GatewayConfig, InitRequest, InitResponse, JoinRequest, NodeStatus, Service};
 
-/// Answers by path; `echo/…` answers with what it was asked.
-pub(super) struct Fake {
+/// A service with a fixed response for each path. `echo/…` returns the request as JSON.
+pub(super) struct FakeService {
     pub(super) status: Mutex<NodeStatus>,
-    /// Calls that reached the service.
+    /// The number of calls that reached the service.
     pub(super) calls: AtomicUsize,
-    /// Calls that ran to their end.
+    /// The number of calls that completed.
     pub(super) finished: AtomicUsize,
-    /// Requests below `paced/`.
-    pub(super) paced: AtomicUsize,
-    /// Backups that are being read.
+    /// The number of requests counted against the quota.
+    pub(super) quota_used: AtomicUsize,
+    /// The number of backups being streamed.
     pub(super) open_backups: Arc<AtomicUsize>,
-    /// What init, unseal and join were asked, in words.
-    pub(super) ceremonies: Mutex<Vec<String>>,
-    /// The one that may call; none where there are no rules.
+    /// A description of each init, unseal, join, save and restore.
+    pub(super) call_log: Mutex<Vec<String>>,
+    /// The origin that CORS allows; `None` if CORS is not configured.
     pub(super) origin: Mutex<Option<&'static str>>,
 }
 
-impl Fake {
+impl FakeService {
     pub(super) fn new() -> Arc<Self> {
         let status = NodeStatus {
             initialized: true,
@@ -63,9 +63,9 @@ impl Fake {
             status: Mutex::new(status),
             calls: AtomicUsize::new(0),
             finished: AtomicUsize::new(0),
-            paced: AtomicUsize::new(0),
+            quota_used: AtomicUsize::new(0),
             open_backups: Arc::default(),
-            ceremonies: Mutex::new(Vec::new()),
+            call_log: Mutex::new(Vec::new()),
             origin: Mutex::default(),
         })
     }
@@ -75,35 +75,35 @@ impl Fake {
     }
 
     fn note(&self, text: String) {
-        self.ceremonies.lock().unwrap().push(text);
+        self.call_log.lock().unwrap().push(text);
     }
 }
 
 /// Counts a backup as open while it lives.
-struct Open(Arc<AtomicUsize>);
+struct OpenBackup(Arc<AtomicUsize>);
 
-impl Open {
+impl OpenBackup {
     fn new(count: &Arc<AtomicUsize>) -> Self {
         count.fetch_add(1, Ordering::SeqCst);
         Self(Arc::clone(count))
     }
 
-    /// Held by a closure, so that it lives as long as the stream.
-    fn look(&self) {
+    /// A stream's closure calls this, which keeps the guard alive as long as the stream.
+    fn assert_open(&self) {
         assert!(self.0.load(Ordering::SeqCst) > 0);
     }
 }
 
-impl Drop for Open {
+impl Drop for OpenBackup {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
-fn endless(open: Open) -> crate::SnapshotBytes {
+fn endless(open: OpenBackup) -> crate::SnapshotBytes {
     let part = Bytes::from(vec![7; 64 << 10]);
     stream::repeat_with(move || {
-        open.look();
+        open.assert_open();
         Ok(part.clone())
     })
     .boxed()
@@ -114,7 +114,7 @@ fn json(text: impl Into<String>) -> Result<Response, Error> {
 }
 
 fn echo(request: &Request) -> Result<Response, Error> {
-    let mut told = serde_json::json!({
+    let mut echoed = serde_json::json!({
         "operation": request.operation.name(),
         "path": request.path,
         "namespace": request.namespace,
@@ -130,24 +130,24 @@ fn echo(request: &Request) -> Result<Response, Error> {
         "time_limit_ms": u64::try_from(request.time_limit.as_millis()).unwrap(),
     });
     if let Some(Idempotency::Keyed(key)) = &request.idempotency {
-        told["key"] = key.as_str().into();
+        echoed["key"] = key.as_str().into();
     }
     if let Some(wrap) = &request.wrap {
-        told["wrap"] = format!("{wrap:?}").into();
+        echoed["wrap"] = format!("{wrap:?}").into();
     }
-    json(told.to_string())
+    json(echoed.to_string())
 }
 
 const METADATA: &str = r#"{"version":2,"created_time":"2026-11-25T00:00:00Z","deletion_time":"","destroyed":false,"custom_metadata":null}"#;
 const DELETED: &str = r#"{"data":null,"metadata":{"version":3,"created_time":"2026-11-25T00:00:00Z","deletion_time":"2026-11-25T00:00:01Z","destroyed":false,"custom_metadata":null}}"#;
 
-fn answer(request: &Request) -> Result<Response, Error> {
+fn respond(request: &Request) -> Result<Response, Error> {
     let path = request.path.as_str();
     if path.starts_with("echo/") {
         return echo(request);
     }
     if let Some((name, _)) = oidc_provider(path) {
-        return if name == "fine" { echo(request) } else { Err(error_of_oauth(name)) };
+        return if name == "fine" { echo(request) } else { Err(oauth_error(name)) };
     }
     if path == "errors/large-data" {
         let data = format!("\"{}\"", "x".repeat(64 << 10));
@@ -196,32 +196,32 @@ fn answer(request: &Request) -> Result<Response, Error> {
             Operation::Write,
             "sys/storage/raft/remove-peer" | "sys/storage/raft/promote" | "sys/storage/raft/demote",
         ) => Ok(Response::default()),
-        (_, "panic") => panic!("the fake panics where it is told to"),
+        (_, "panic") => panic!("the fake panics on request"),
         _ => Err(Error::not_found()),
     }
 }
 
-/// The name of a provider, which is the error that it answers, and the endpoint.
+/// Splits a path into the provider's name, which selects the error to return, and the endpoint.
 fn oidc_provider(path: &str) -> Option<(&str, &str)> {
     path.strip_prefix("identity/oidc/provider/")?.split_once('/')
 }
 
-fn error_of_oauth(name: &str) -> Error {
+fn oauth_error(name: &str) -> Error {
     let code = match name {
         "invalid_client" | "invalid_token" | "access_denied" => ErrorCode::PermissionDenied,
         _ => ErrorCode::InvalidRequest,
     };
-    let said = format!(r#"{{"error":"{name}","error_description":"what went wrong"}}"#);
-    Error::new(code, "what went wrong").with_data(said.into())
+    let message = format!(r#"{{"error":"{name}","error_description":"what went wrong"}}"#);
+    Error::new(code, "what went wrong").with_data(message.into())
 }
 
 fn error_named(name: &str) -> Error {
-    let (name, said) = match name.strip_suffix("/silent") {
+    let (name, message) = match name.strip_suffix("/silent") {
         Some(name) => (name, ""),
         None => (name, "what went wrong; what to do"),
     };
     let code = ALL_CODES.into_iter().find(|code| format!("{code:?}") == name).unwrap();
-    let mut error = Error::new(code, said);
+    let mut error = Error::new(code, message);
     error.internal = Some("only for the log".into());
     error
 }
@@ -247,7 +247,7 @@ pub(super) const ALL_CODES: [ErrorCode; 18] = [
     ErrorCode::DiskFull,
 ];
 
-impl Service for Fake {
+impl Service for FakeService {
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
         self.calls.fetch_add(1, Ordering::SeqCst);
         async move {
@@ -257,14 +257,14 @@ impl Service for Fake {
             if request.path == "slow" {
                 TestClock::new().sleep(Duration::from_secs(20)).await;
             }
-            let outcome = answer(&request);
+            let outcome = respond(&request);
             self.finished.fetch_add(1, Ordering::SeqCst);
             outcome
         }
         .boxed()
     }
 
-    /// `echo/queued` stands for work that is still queued when its client hangs up.
+    /// `echo/queued` simulates work that is still queued when its client disconnects.
     fn call_detached(
         &self,
         request: Request,
@@ -279,13 +279,13 @@ impl Service for Fake {
         .boxed()
     }
 
-    /// There is a namespace `tenant`.
+    /// The only namespace is `tenant`.
     fn namespace_bytes(&self, named: &str, path: &str) -> usize {
         if named.is_empty() && path.starts_with("tenant/") { "tenant/".len() } else { 0 }
     }
 
-    /// Below `paced/` and `echo/paced/` a second request is one too many. So it is at the exempt paths
-    /// `sys/leader`, `echo/exempt` and `tenant/echo/exempt`, of those that are counted.
+    /// The quota allows one request in total below `limited/` and `echo/limited/`. A request that
+    /// loses the exemption of `sys/leader`, `echo/exempt` or `tenant/echo/exempt` counts too.
     fn within_quota(
         &self,
         path: &str,
@@ -294,9 +294,9 @@ impl Service for Fake {
         may_be_exempt: &dyn Fn() -> bool,
     ) -> Option<Standing> {
         let is_exempt = ["sys/leader", "echo/exempt", "tenant/echo/exempt"].contains(&path);
-        let path = if is_exempt && !may_be_exempt() { "paced/a" } else { path };
-        let rest = path.strip_prefix("echo/").unwrap_or(path).strip_prefix("paced/")?;
-        let allowed = self.paced.fetch_add(1, Ordering::SeqCst) == 0;
+        let path = if is_exempt && !may_be_exempt() { "limited/a" } else { path };
+        let rest = path.strip_prefix("echo/").unwrap_or(path).strip_prefix("limited/")?;
+        let allowed = self.quota_used.fetch_add(1, Ordering::SeqCst) == 0;
         let (remaining, retry_after_s) = (0, if allowed { 0 } else { 7 });
         Some(Standing {
             allowed,
@@ -313,8 +313,8 @@ impl Service for Fake {
     }
 
     fn leader_for(&self, request: &Request) -> Option<String> {
-        let leads = self.status().leader_id == 1;
-        (!leads && request.operation == Operation::Write).then(|| "https://two:8200/".into())
+        let is_leader = self.status().leader_id == 1;
+        (!is_leader && request.operation == Operation::Write).then(|| "https://two:8200/".into())
     }
 
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
@@ -354,13 +354,13 @@ impl Service for Fake {
         if request.token.is_none() {
             return Box::pin(ready(Err(Error::new(ErrorCode::PermissionDenied, ""))));
         }
-        let open = Open::new(&self.open_backups);
+        let open = OpenBackup::new(&self.open_backups);
         let parts: Vec<_> = match request.namespace.as_str() {
             "broken" => vec![Ok("one".into()), Err(std::io::Error::other("the disk failed"))],
             "endless" => return Box::pin(ready(Ok(endless(open)))),
             _ => ["one", "two", "three"].map(|part| Ok(Bytes::from(part))).into(),
         };
-        let parts = stream::iter(parts).inspect(move |_| open.look());
+        let parts = stream::iter(parts).inspect(move |_| open.assert_open());
         Box::pin(ready(Ok(parts.boxed())))
     }
 
@@ -379,11 +379,11 @@ impl Service for Fake {
                 match backup.next().await {
                     Some(Ok(part)) => length += part.len(),
                     Some(Err(error)) => break error.to_string(),
-                    None => break "whole".to_owned(),
+                    None => break "complete".to_owned(),
                 }
             };
             self.note(format!("restore {} {force} {length} {end}", request.path));
-            if end != "whole" {
+            if end != "complete" {
                 return Err(Error::invalid(end));
             }
             let data = Bytes::from_static(b"{\"epoch\":2}");
@@ -453,14 +453,14 @@ pub(super) fn spawn(task: BoxFuture<'static, ()>) {
     tokio::spawn(task);
 }
 
-/// A gateway, its fake, and what ends it.
-pub(super) struct Bench {
-    pub(super) fake: Arc<Fake>,
+/// A gateway with its fake service and shutdown signal.
+pub(super) struct Server {
+    pub(super) fake: Arc<FakeService>,
     pub(super) gateway: Gateway,
     pub(super) shutdown: watch::Sender<bool>,
 }
 
-impl Bench {
+impl Server {
     pub(super) fn new() -> Self {
         Self::with(|_, _| ())
     }
@@ -469,7 +469,7 @@ impl Bench {
         let mut config = GatewayConfig::default();
         let mut limits = Limits::of(&config);
         change(&mut config, &mut limits);
-        let fake = Fake::new();
+        let fake = FakeService::new();
         let ports = Ports {
             clock: Arc::new(TestClock::new()),
             rng: Arc::new(Zeros),
@@ -482,59 +482,61 @@ impl Bench {
 
     /// A new connection to the gateway.
     pub(super) fn connect(&self) -> DuplexStream {
-        let (near, far) = tokio::io::duplex(64 << 10);
+        let (client, server) = tokio::io::duplex(64 << 10);
         let (gateway, shutdown) = (self.gateway.clone(), self.shutdown.subscribe());
         let address = "192.0.2.7".parse().unwrap();
         spawn(Box::pin(async move {
-            gateway.serve_connection(TokioIo::new(far), address, shutdown).await;
+            gateway.serve_connection(TokioIo::new(server), address, shutdown).await;
         }));
-        near
+        client
     }
 
-    /// What comes of a connection whose peer sends these bytes and no more.
+    /// How a connection ends if the client sends only these bytes.
     pub(super) async fn ending(&self, sent: &[u8]) -> crate::Ending {
-        let (mut near, far) = tokio::io::duplex(64 << 10);
-        near.write_all(sent).await.unwrap();
-        near.shutdown().await.unwrap();
+        let (mut client, server) = tokio::io::duplex(64 << 10);
+        client.write_all(sent).await.unwrap();
+        client.shutdown().await.unwrap();
         let address = "192.0.2.7".parse().unwrap();
-        self.gateway.serve_connection(TokioIo::new(far), address, self.shutdown.subscribe()).await
+        self.gateway
+            .serve_connection(TokioIo::new(server), address, self.shutdown.subscribe())
+            .await
     }
 
-    /// Sends these bytes on a new connection and gives back all that is answered until the
-    /// connection ends, without the `date` header.
-    pub(super) async fn talk(&self, bytes: impl Into<Vec<u8>>) -> String {
+    /// Sends bytes on a new connection. Returns everything received until it closes, except for the
+    /// `date` header.
+    pub(super) async fn send_raw(&self, bytes: impl Into<Vec<u8>>) -> String {
         let (mut read, mut write) = tokio::io::split(self.connect());
         let bytes = bytes.into();
-        let send = async {
-            // The gateway may close before it took everything, which the answer then explains.
+        let sending = async {
+            // The gateway may close early, and its response then gives the reason.
             let _ = write.write_all(&bytes).await;
             let _ = write.shutdown().await;
         };
-        let mut answer = Vec::new();
-        let (_, received) = futures::join!(send, read.read_to_end(&mut answer));
+        let mut response = Vec::new();
+        let (_, received) = futures::join!(sending, read.read_to_end(&mut response));
         received.unwrap();
-        let text = String::from_utf8(answer).unwrap();
+        let text = String::from_utf8(response).unwrap();
         text.split_inclusive("\r\n").filter(|line| !line.starts_with("date: ")).collect()
     }
 
-    /// One request with these header lines and this body.
-    pub(super) async fn ask(&self, line: &str, headers: &str, body: &str) -> String {
-        self.talk(request(line, headers, body)).await
+    /// Sends one request with these header lines and this body.
+    pub(super) async fn send(&self, line: &str, headers: &str, body: &str) -> String {
+        self.send_raw(request(line, headers, body)).await
     }
 
-    /// The status of the answer to one request.
+    /// Sends one request and returns the status code.
     pub(super) async fn status_of(&self, line: &str, headers: &str, body: &str) -> u16 {
-        status(&self.ask(line, headers, body).await)
+        status(&self.send(line, headers, body).await)
     }
 }
 
-pub(super) fn status(answer: &str) -> u16 {
-    let line = answer.lines().next().expect("every request is answered");
+pub(super) fn status(response: &str) -> u16 {
+    let line = response.lines().next().expect("every request gets a response");
     line.split(' ').nth(1).unwrap().parse().unwrap()
 }
 
-pub(super) fn body(answer: &str) -> &str {
-    answer.split_once("\r\n\r\n").unwrap().1
+pub(super) fn body(response: &str) -> &str {
+    response.split_once("\r\n\r\n").unwrap().1
 }
 
 pub(super) fn request(line: &str, headers: &str, body: &str) -> String {
@@ -548,18 +550,18 @@ pub(super) fn request(line: &str, headers: &str, body: &str) -> String {
     text + "\r\n" + body
 }
 
-/// Requests and answers as a reader sees them.
+/// A readable record of requests and responses.
 #[derive(Default)]
 pub(super) struct Transcript(String);
 
 impl Transcript {
-    pub(super) async fn ask(&mut self, bench: &Bench, line: &str, headers: &str, body: &str) {
-        self.talk(bench, &request(line, headers, body)).await;
+    pub(super) async fn send(&mut self, server: &Server, line: &str, headers: &str, body: &str) {
+        self.send_raw(server, &request(line, headers, body)).await;
     }
 
-    pub(super) async fn talk(&mut self, bench: &Bench, request: &str) {
-        let answer = bench.talk(request).await;
-        for (mark, text) in [("> ", request), ("< ", answer.as_str())] {
+    pub(super) async fn send_raw(&mut self, server: &Server, request: &str) {
+        let response = server.send_raw(request).await;
+        for (mark, text) in [("> ", request), ("< ", response.as_str())] {
             for line in text.lines().map(str::trim_end).filter(|line| !line.is_empty()) {
                 self.0 += mark;
                 self.0 += line;

@@ -3,7 +3,7 @@
 //! A node keeps the cluster time it heard last and its monotonic clock at that moment; since then
 //! exactly as much time has passed as that clock says. So wall clocks may jump, stop or lie: they
 //! count only where nobody in the cluster has heard a time since it started (see
-//! [`crate::clocks`]). What the log holds is old by an unknown while; it is a lower bound, and
+//! [`crate::clock_agreement`]). What the log holds is old by an unknown while; it is a lower bound, and
 //! never a time heard.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -2,7 +2,7 @@
 //!
 //! openraft would build one after so many entries and cut the log at once. A large state would be
 //! written anew every few seconds then, and a receiver of a snapshot would find the log cut before
-//! it is done ([`crate::holds`]). So this task decides both, and openraft does what it is asked:
+//! it is done ([`crate::log_retention`]). So this task decides both, and openraft does what it is asked:
 //! it never cuts what no stored snapshot holds.
 
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::holds::{LAGGING_ENTRIES, Look};
+use crate::log_retention::{LAGGING_ENTRIES, Look};
 use crate::node::Node;
 use crate::{Readiness, blocking};
 

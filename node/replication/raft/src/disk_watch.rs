@@ -3,7 +3,7 @@
 //! A leader whose disk hangs or drags goes on leading: its heartbeats need no disk, and its
 //! followers' disks make the quorum. But all that waits for this one disk is late, and should a
 //! follower fail, everything is. So this task watches how long what was appended waits to be on
-//! disk. The node itself decides nothing here: see [`crate::caretaker`].
+//! disk. The node itself decides nothing here: see [`crate::election_priority`].
 
 use std::sync::Arc;
 use std::time::Duration;

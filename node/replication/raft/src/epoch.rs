@@ -30,7 +30,7 @@ use prost::Message;
 
 use crate::convert::decode::Malformed;
 use crate::node::Node;
-use crate::observe::MetricsReceiver;
+use crate::raft_metrics::MetricsReceiver;
 
 /// Where this node stands among the cluster's epochs.
 #[derive(Default)]

@@ -3,7 +3,7 @@
 //!
 //! Apply is deterministic, so at equal index all hashes are equal, unless a disk, a memory or a
 //! bug changed one. The index compared is this node's newest checkpoint. What the peers have on
-//! disk is noted on the way, see [`crate::witness`].
+//! disk is noted on the way, see [`crate::high_water_marks`].
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use conclave_store::state::StateHash;
 use futures::future::join_all;
 use openraft::AsyncRuntime;
 
-use crate::greeting::{fenced, is_ahead};
+use crate::handshake::{fenced, is_ahead};
 use crate::node::Node;
 use crate::{PeerError, Target};
 

@@ -20,9 +20,9 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
 use crate::cluster_time::ClusterTime;
-use crate::commits::Told;
-use crate::observe::{self, MetricsReceiver};
+use crate::commit_notices::Told;
 use crate::progress::Progress;
+use crate::raft_metrics::{self, MetricsReceiver};
 use crate::types::Membership;
 use crate::{PeerError, PeerTransport, Target};
 
@@ -127,7 +127,7 @@ impl<R: AsyncRuntime> Leadership<R> {
             is_quorum(members, |id| id == self.node_id || others[..*most].contains(&id))
         });
         others.truncate(enough?);
-        Some(others.into_iter().filter_map(|id| observe::target(members, id)).collect())
+        Some(others.into_iter().filter_map(|id| raft_metrics::target(members, id)).collect())
     }
 }
 

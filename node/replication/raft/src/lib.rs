@@ -12,36 +12,36 @@
 
 // The face, the node behind it, and how it starts.
 mod consensus;
-mod fetch;
 mod node;
 mod reconcile;
+mod snapshot_fetch;
 mod start;
 
 // What a node does when it is asked, and by itself.
 mod addresses;
-mod caretaker;
+mod clock_agreement;
 mod clock_skew;
-mod clocks;
 mod compaction;
 mod disk_watch;
+mod election_priority;
 mod epoch;
-mod greeting;
+mod failover;
+mod handshake;
 mod hash_exchange;
-mod holds;
-mod lack;
+mod high_water_marks;
+mod leader_transfer;
 mod leadership;
+mod log_retention;
 mod membership;
 mod observer;
 mod propose;
 mod read_barrier;
 mod receive;
-mod receiving;
-mod succession;
-mod vacancy;
-mod witness;
+mod rollback;
+mod snapshot_slot;
 
 // What openraft is given: storage, network, types.
-mod commits;
+mod commit_notices;
 mod convert;
 mod log_storage;
 mod network;
@@ -54,11 +54,11 @@ mod types;
 mod blocking;
 mod cluster_time;
 mod flags;
-mod observe;
 mod progress;
+mod raft_metrics;
 
 #[cfg(test)]
-mod paused;
+mod test_clocks;
 
 pub use consensus::{
     AddMember, Consensus, MemberView, MembershipError, Newcomer, PromotionCheck, ProposeError,
@@ -66,7 +66,7 @@ pub use consensus::{
 };
 #[cfg(feature = "fuzz")]
 pub use convert::round_trip;
-pub use greeting::{Greeter, StaysOut};
+pub use handshake::{Greeter, StaysOut};
 pub use membership::was_removed;
 pub use start::{start, start_on};
 pub use transport::{PeerError, PeerTransport, SnapshotParts, Target};

@@ -2,7 +2,7 @@
 //!
 //! A joiner is a learner until it has caught up, so that it never counts towards a quorum it
 //! cannot serve. A voter goes only where the rest has a live quorum of its own. One change is under
-//! way at a time. Who leads next is another question, see [`crate::succession`].
+//! way at a time. Who leads next is another question, see [`crate::leader_transfer`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use openraft::{AsyncRuntime, ChangeMembers, Instant, ServerState, alias};
 
 use crate::convert::decode;
 use crate::node::Node;
-use crate::observe::{MetricsOf, peers};
+use crate::raft_metrics::{MetricsOf, peers};
 use crate::types::{MemberInfo, Membership, TypeConfig};
 use crate::{AddMember, Consensus, MembershipError, Newcomer, ProposeError, Target};
 

@@ -26,10 +26,10 @@ use openraft::raft::{
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory};
 
 use crate::cluster_time::ClusterTime;
-use crate::commits::{Told, with_entries};
+use crate::commit_notices::{Told, with_entries};
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
-use crate::holds::{Begun, Holds};
+use crate::log_retention::{Begun, Holds};
 use crate::snapshot::{Snapshot, StoredSnapshot, read_chunk};
 use crate::types::{MemberInfo, TypeConfig, Vote};
 use crate::{PeerError, PeerTransport, Target};

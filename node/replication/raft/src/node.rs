@@ -19,14 +19,14 @@ use tokio::sync::Semaphore;
 use crate::cluster_time::ClusterTime;
 use crate::epoch::Epoch;
 use crate::flags::Flags;
-use crate::holds::Holds;
-use crate::lack::OnDisk;
 use crate::leadership::Leadership;
-use crate::observe::{self, MetricsReceiver};
+use crate::log_retention::Holds;
 use crate::progress::Progress;
 use crate::propose::{ProposalQueue, encode_checked, frees_space, stopped};
+use crate::raft_metrics::{self, MetricsReceiver};
 use crate::read_barrier::{Rounds, confirmed};
-use crate::receiving::Receiving;
+use crate::rollback::OnDisk;
+use crate::snapshot_slot::Receiving;
 use crate::types::RaftOf;
 use crate::{
     AddMember, Consensus, MembershipError, Newcomer, PeerError, PeerTransport, PromotionCheck,
@@ -206,7 +206,8 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn write_point(&self) -> Option<v1::ReadPoint> {
-        let leads = observe::leads::<R>(&self.metrics.borrow_watched(), self.config.heartbeat * 2);
+        let leads =
+            raft_metrics::leads::<R>(&self.metrics.borrow_watched(), self.config.heartbeat * 2);
         if !leads || self.stopped_because().is_some() {
             return None;
         }
@@ -215,7 +216,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn status(&self) -> RaftStatus {
         let mut status =
-            observe::status::<R>(&self.metrics.borrow_watched(), self.quorum_age_max());
+            raft_metrics::status::<R>(&self.metrics.borrow_watched(), self.quorum_age_max());
         status.quarantined = self.flags.quarantined();
         status.fenced = self.flags.fenced();
         status.rolled_back = self.flags.rolled_back();
@@ -241,7 +242,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn member_by_pin(&self, pin: &[u8]) -> Option<u64> {
-        observe::member_by_pin::<R>(&self.metrics.borrow_watched(), pin)
+        raft_metrics::member_by_pin::<R>(&self.metrics.borrow_watched(), pin)
     }
 
     fn changed(&self) -> BoxFuture<'_, ()> {

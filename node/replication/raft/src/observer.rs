@@ -8,7 +8,7 @@ use openraft::{AsyncRuntime, ServerState};
 
 use crate::Consensus;
 use crate::node::Node;
-use crate::observe::{self, MetricsOf};
+use crate::raft_metrics::{self, MetricsOf};
 use crate::types::LogId;
 
 /// A busy node's metrics change with every entry; they are looked at this often. Of who leads and who is
@@ -67,7 +67,7 @@ impl Watched {
             term: metrics.current_term,
             leader_id: metrics.current_leader,
             is_leader: metrics.state == ServerState::Leader,
-            has_quorum: observe::has_quorum::<R>(metrics, quorum_age_max),
+            has_quorum: raft_metrics::has_quorum::<R>(metrics, quorum_age_max),
             members: *metrics.membership_config.log_id(),
             has_ended: metrics.running_state.is_err(),
         }

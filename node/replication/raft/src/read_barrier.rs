@@ -19,7 +19,7 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::leadership::Leadership;
-use crate::observe::{Leader, leader, leading_id};
+use crate::raft_metrics::{Leader, leader, leading_id};
 use crate::types::{RaftOf, TypeConfig};
 use crate::{ReadError, Target};
 
@@ -211,7 +211,7 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
-    use crate::paused::Paused;
+    use crate::test_clocks::Paused;
 
     /// For reads that come at these milliseconds: the number of each one's round, and when it is answered.
     async fn served(linger_ms: u64, round_ms: u64, arrivals_ms: &[u64]) -> Vec<(u64, u128)> {

@@ -5,7 +5,7 @@
 //! right before a crash: what it holds up to there was never committed.
 //!
 //! Where the state and every snapshot are lost and the log begins later, a peer's snapshot comes
-//! first ([`crate::fetch`]). The vote and the rest of the log stay as they are all the while: this
+//! first ([`crate::snapshot_fetch`]). The vote and the rest of the log stay as they are all the while: this
 //! node has promised both to others.
 
 use std::io;
@@ -18,7 +18,7 @@ use openraft::storage::RaftLogStorage;
 use crate::convert::decode;
 use crate::log_storage::LogStorage;
 use crate::types::Vote;
-use crate::{RaftConfig, RaftParts, blocking, fetch, snapshot};
+use crate::{RaftConfig, RaftParts, blocking, snapshot, snapshot_fetch};
 
 /// Brings a node's state, snapshots and log into step.
 pub(crate) async fn run<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
@@ -64,7 +64,7 @@ async fn fetch_and_import<R: AsyncRuntime>(
     parts: &RaftParts,
     reach: u64,
 ) -> io::Result<()> {
-    let reader = fetch::snapshot::<R>(config, parts, reach).await?;
+    let reader = snapshot_fetch::snapshot::<R>(config, parts, reach).await?;
     import::<R>(parts, reader).await
 }
 

@@ -13,26 +13,26 @@ use openraft::{AsyncRuntime, Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
 use crate::cluster_time::ClusterTime;
-use crate::commits::Told;
+use crate::commit_notices::Told;
 use crate::epoch::Epoch;
 use crate::flags::Flags;
-use crate::holds::Holds;
 use crate::leadership::Leadership;
+use crate::log_retention::Holds;
 use crate::log_storage::LogStorage;
 use crate::network::{Network, Retry};
 use crate::node::Node;
-use crate::observe::MetricsReceiver;
 use crate::observer;
 use crate::progress::Progress;
 use crate::propose::{ProposalQueue, run_proposer};
+use crate::raft_metrics::MetricsReceiver;
 use crate::read_barrier::{Reader, Rounds, Waiting, leader_round, run_rounds};
-use crate::receiving::Receiving;
+use crate::snapshot_slot::Receiving;
 use crate::state_machine::StateMachine;
 use crate::types::RaftOf;
 use crate::{MembershipError, Raft, RaftConfig, RaftParts};
 use crate::{
-    caretaker, clock_skew, clocks, compaction, disk_watch, hash_exchange, reconcile, vacancy,
-    witness,
+    clock_agreement, clock_skew, compaction, disk_watch, election_priority, failover,
+    hash_exchange, high_water_marks, reconcile,
 };
 
 /// openraft's queue to the state machine. Where it is short, slow applies hold up heartbeats and
@@ -142,15 +142,15 @@ pub async fn start_on<R: AsyncRuntime>(
 fn watch<R: AsyncRuntime>(node: &Arc<Node<R>>) {
     let ports = &node.ports;
     spawn(ports, "raft observer", observer::run(node.clone()));
-    spawn(ports, "raft clocks", clocks::run(node.clone()));
+    spawn(ports, "raft clocks", clock_agreement::run(node.clone()));
     spawn(ports, "raft clock skew", clock_skew::run(node.clone()));
-    spawn(ports, "raft caretaker", caretaker::run(node.clone()));
-    spawn(ports, "raft vacancy", vacancy::run(node.clone()));
-    spawn(ports, "raft members", caretaker::tend(node.clone()));
+    spawn(ports, "raft caretaker", election_priority::run(node.clone()));
+    spawn(ports, "raft vacancy", failover::run(node.clone()));
+    spawn(ports, "raft members", election_priority::tend(node.clone()));
     spawn(ports, "raft compaction", compaction::run(node.clone()));
     spawn(ports, "raft disk watch", disk_watch::run(node.clone()));
     spawn(ports, "raft hash exchange", hash_exchange::run(node.clone()));
-    spawn(ports, "raft witness", witness::run(node.clone()));
+    spawn(ports, "raft witness", high_water_marks::run(node.clone()));
 }
 
 fn spawn(ports: &Ports, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {

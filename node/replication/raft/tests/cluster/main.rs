@@ -3,17 +3,17 @@
 mod compaction;
 mod disks;
 mod gauges;
-mod greetings;
-mod joiners;
+mod handshake;
+mod joins;
 mod limits;
 mod members;
-mod messages;
+mod message_counts;
 mod recoveries;
-mod refusals;
+mod retries;
 mod snapshots;
 mod support;
 mod time;
-mod unknown;
+mod unknown_entries;
 
 use std::io;
 use std::sync::Arc;

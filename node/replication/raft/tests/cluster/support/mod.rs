@@ -1,8 +1,8 @@
 //! A cluster of real nodes in one thread: real log and state code on disks in memory, a router in
 //! place of sockets, openraft's seeded runtime in place of tokio.
 
-mod outside;
 mod router;
+mod sim_ports;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +24,8 @@ use conclave_store::state::{MemoryEngine, State, StateConfig};
 use futures::FutureExt;
 use futures::future::join_all;
 use openraft_rt_sim::SimRuntime;
-pub(crate) use outside::{ports, skewed};
 pub(crate) use router::{Router, Tamper};
+pub(crate) use sim_ports::{ports, skewed};
 use tokio::sync::Notify;
 
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);

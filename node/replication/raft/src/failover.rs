@@ -9,7 +9,7 @@ use std::sync::Arc;
 use openraft::AsyncRuntime;
 
 use crate::node::Node;
-use crate::observe::{Leader, leader};
+use crate::raft_metrics::{Leader, leader};
 use crate::{PeerError, Target};
 
 /// Heartbeats without a word of the leader before this node looks whether it is there.

@@ -1,5 +1,5 @@
 //! What this node sees of its peers' disks, kept so that it can tell them when they start again
-//! (see [`crate::greeting`]).
+//! (see [`crate::handshake`]).
 //!
 //! Every figure noted here is a fact about a disk that never goes back by itself: terms whose vote
 //! was synced, and entries that were both synced there and committed.

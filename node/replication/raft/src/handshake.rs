@@ -32,8 +32,8 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::Semaphore;
 
-use crate::lack::{OnDisk, rolled_back};
 use crate::membership::was_removed;
+use crate::rollback::{OnDisk, rolled_back};
 use crate::snapshot::served_parts;
 use crate::{PeerError, PeerTransport, RaftConfig, RaftParts, SnapshotParts, Target};
 

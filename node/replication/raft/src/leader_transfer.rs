@@ -11,7 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::membership::{Changed, LAG_ENTRIES_MAX, acked_within};
 use crate::node::Node;
-use crate::observe::{MetricsOf, target};
+use crate::raft_metrics::{MetricsOf, target};
 use crate::{MembershipError, Target};
 
 /// How well a node leads.

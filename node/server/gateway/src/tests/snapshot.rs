@@ -41,8 +41,8 @@ async fn http_streams_backups_both_ways() {
     let expected = [
         "save Read sys/storage/raft/snapshot",
         "save Read sys/storage/raft/snapshot",
-        "restore sys/storage/raft/snapshot false 9 complete",
-        "restore sys/storage/raft/snapshot-force true 3 complete",
+        "restore sys/storage/raft/snapshot false 9 intact",
+        "restore sys/storage/raft/snapshot-force true 3 intact",
     ];
     assert_eq!(take_calls(&server), expected);
 }
@@ -51,7 +51,7 @@ async fn http_streams_backups_both_ways() {
 async fn a_backup_may_be_longer_than_any_request() {
     let server = Server::with(|config, _| config.request_bytes_max = 1000);
     assert_eq!(server.status_of(RESTORE, TOKEN, &"x".repeat(3 << 20)).await, 204);
-    assert_eq!(take_calls(&server), ["restore sys/storage/raft/snapshot false 3145728 complete"]);
+    assert_eq!(take_calls(&server), ["restore sys/storage/raft/snapshot false 3145728 intact"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -74,7 +74,7 @@ async fn a_truncated_or_stalled_upload_fails() {
     let server = Server::new();
     let head = format!("{RESTORE} HTTP/1.1\r\nhost: c\r\n{TOKEN}\r\ncontent-length: 9\r\n\r\nab");
     server.send_raw(head.clone()).await;
-    assert!(!take_calls(&server).concat().contains("complete"));
+    assert!(!take_calls(&server).concat().contains("intact"));
     let mut stalled = server.connect();
     stalled.write_all(head.as_bytes()).await.unwrap();
     tokio::time::advance(Duration::from_secs(31)).await;
@@ -138,8 +138,8 @@ async fn grpc_streams_backups_both_ways() -> Result<(), Status> {
         assert_eq!((restored.revision, restored.epoch), (9, 2));
     }
     let expected = [
-        "restore sys/storage/raft/snapshot false 5002 complete",
-        "restore sys/storage/raft/snapshot-force true 5002 complete",
+        "restore sys/storage/raft/snapshot false 5002 intact",
+        "restore sys/storage/raft/snapshot-force true 5002 intact",
     ];
     assert_eq!(take_calls(&server), expected);
     for parts in [vec![], vec![data(b"a")], vec![start(false), data(b"a"), start(true)]] {

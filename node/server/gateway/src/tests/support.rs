@@ -379,11 +379,11 @@ impl Service for FakeService {
                 match backup.next().await {
                     Some(Ok(part)) => length += part.len(),
                     Some(Err(error)) => break error.to_string(),
-                    None => break "complete".to_owned(),
+                    None => break "intact".to_owned(),
                 }
             };
             self.note(format!("restore {} {force} {length} {end}", request.path));
-            if end != "complete" {
+            if end != "intact" {
                 return Err(Error::invalid(end));
             }
             let data = Bytes::from_static(b"{\"epoch\":2}");

@@ -6,13 +6,12 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use super::Failure;
-use crate::output::Format;
+use crate::{Failure, Format};
 
 /// Replaces this process with `conclaved`. Returns only if it cannot be started.
-pub(crate) fn replace_process<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S>) -> Failure {
+pub(crate) fn replace_process<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> Failure {
     let program = program();
-    let error = Command::new(&program).args(words).exec();
+    let error = Command::new(&program).args(arguments).exec();
     Failure::local(format!(
         "cannot run {}: {error}; install {PROGRAM} next to conclave or on the PATH",
         program.display()
@@ -21,27 +20,27 @@ pub(crate) fn replace_process<S: AsRef<OsStr>>(words: impl IntoIterator<Item = S
 
 /// Runs `conclaved` and captures its output; `None` if it is not installed. Unless `TMPDIR` is set,
 /// its temporary files go to `temp_dir`, because the system's directory may be small or read-only.
-pub(crate) fn ask(words: &[OsString], room: &Path) -> io::Result<Option<Output>> {
-    let room = std::env::var_os("TMPDIR").unwrap_or_else(|| room.into());
-    match Command::new(program()).args(words).env("TMPDIR", room).output() {
+pub(crate) fn run(arguments: &[OsString], temp_dir: &Path) -> io::Result<Option<Output>> {
+    let temp_dir = std::env::var_os("TMPDIR").unwrap_or_else(|| temp_dir.into());
+    match Command::new(program()).args(arguments).env("TMPDIR", temp_dir).output() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        asked => asked.map(Some),
+        result => result.map(Some),
     }
 }
 
 /// `conclaved` has only two formats, so every format but a table becomes JSON.
-pub(crate) fn format_word(format: Format) -> &'static str {
+pub(crate) fn format_flag(format: Format) -> &'static str {
     if format.is_table() { "--format=table" } else { "--format=json" }
 }
 
 /// Prefers the binary next to this one, and falls back to the `PATH`.
 fn program() -> PathBuf {
-    let beside_us = || {
+    let adjacent = || {
         let here = std::env::current_exe().ok()?;
         let program = here.parent()?.join(PROGRAM);
         program.is_file().then_some(program)
     };
-    beside_us().unwrap_or_else(|| PathBuf::from(PROGRAM))
+    adjacent().unwrap_or_else(|| PathBuf::from(PROGRAM))
 }
 
 const PROGRAM: &str = "conclaved";

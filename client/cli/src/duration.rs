@@ -4,7 +4,7 @@ pub(crate) use conclave_sdk::parse_duration as parse;
 use serde_json::Value;
 
 /// Formats hours, minutes and seconds, omitting the parts that are zero.
-pub(crate) fn in_words(seconds: u64) -> String {
+pub(crate) fn format(seconds: u64) -> String {
     let (hours, minutes, rest) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     let mut text = String::new();
     if hours > 0 {
@@ -20,17 +20,17 @@ pub(crate) fn in_words(seconds: u64) -> String {
 }
 
 /// Whether a field of this name holds a duration in seconds.
-pub(crate) fn is_named_so(field: &str) -> bool {
-    let ends = ["period", "ttl", "duration"];
-    let is = |end: &str| {
-        field.strip_suffix(end).is_some_and(|rest| rest.is_empty() || rest.ends_with('_'))
+pub(crate) fn is_duration_field(field: &str) -> bool {
+    let suffixes = ["period", "ttl", "duration"];
+    let is = |suffix: &str| {
+        field.strip_suffix(suffix).is_some_and(|rest| rest.is_empty() || rest.ends_with('_'))
     };
-    ends.into_iter().any(is) || ["lease_max", "ttl_max"].contains(&field)
+    suffixes.into_iter().any(is) || ["lease_max", "ttl_max"].contains(&field)
 }
 
 /// Formats a field's value if it is a duration.
 pub(crate) fn of_field(field: &str, value: &Value) -> Option<String> {
-    value.as_u64().filter(|_| is_named_so(field)).map(in_words)
+    value.as_u64().filter(|_| is_duration_field(field)).map(format)
 }
 
 #[cfg(test)]
@@ -40,7 +40,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn times_are_short() {
+    fn durations_omit_zero_parts_and_round_trip() {
         for (seconds, text) in [
             (0, "0s"),
             (45, "45s"),
@@ -51,7 +51,7 @@ mod tests {
             (5400, "1h30m"),
             (2_764_800, "768h"),
         ] {
-            assert_eq!(in_words(seconds), text);
+            assert_eq!(format(seconds), text);
             assert_eq!(parse(text), Some(Duration::from_secs(seconds)));
         }
         let ms = |text| parse(text).map(|time| time.as_millis());
@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn only_fields_that_hold_times_are_changed() {
+    fn only_duration_fields_are_formatted() {
         for field in ["ttl", "token_ttl", "creation_ttl", "period", "lease_duration", "ttl_max"] {
             assert_eq!(of_field(field, &json!(60)).as_deref(), Some("1m"), "{field}");
         }

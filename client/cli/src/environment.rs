@@ -9,7 +9,7 @@ pub(crate) struct Environment(BTreeMap<String, String>);
 impl Environment {
     /// Reads this process's variables, skipping those that are not UTF-8.
     pub(crate) fn of_process() -> Self {
-        let text = |word: std::ffi::OsString| word.into_string().ok();
+        let text = |value: std::ffi::OsString| value.into_string().ok();
         Self(
             std::env::vars_os()
                 .filter_map(|(key, value)| Some((text(key)?, text(value)?)))
@@ -19,7 +19,7 @@ impl Environment {
 
     /// `CONCLAVE_<name>`, else `BAO_<name>`, else `VAULT_<name>`. An empty one counts as absent.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        FAMILIES.into_iter().find_map(|family| self.plain(&format!("{family}_{name}")))
+        PREFIXES.into_iter().find_map(|prefix| self.plain(&format!("{prefix}_{name}")))
     }
 
     /// A copy with `defaults` for unset variables, and without the variable `hidden`.
@@ -45,7 +45,7 @@ impl Environment {
 
     /// The variable's full name with each prefix.
     pub(crate) fn names(name: &str) -> [String; 3] {
-        FAMILIES.map(|family| format!("{family}_{name}"))
+        PREFIXES.map(|prefix| format!("{prefix}_{name}"))
     }
 
     /// Reads a variable by its full name.
@@ -60,14 +60,14 @@ impl Environment {
 }
 
 /// In order of precedence.
-const FAMILIES: [&str; 3] = ["CONCLAVE", "BAO", "VAULT"];
+const PREFIXES: [&str; 3] = ["CONCLAVE", "BAO", "VAULT"];
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn our_name_wins_then_bao_then_vault() {
+    fn conclave_variables_precede_bao_then_vault() {
         let all = [("VAULT_ADDR", "v"), ("BAO_ADDR", "b"), ("CONCLAVE_ADDR", "c")];
         assert_eq!(Environment::of(all).get("ADDR"), Some("c"));
         assert_eq!(Environment::of([all[0], all[1]]).get("ADDR"), Some("b"));

@@ -2,11 +2,7 @@
 
 use conclave_sdk::{Error, ErrorCode, Operation};
 
-use super::Context;
-use crate::answer::Answer;
-use crate::numbers;
-use crate::output::Output;
-use crate::style::Style;
+use crate::{Style, exit};
 
 /// Why a command did not complete.
 #[derive(Debug, thiserror::Error)]
@@ -23,15 +19,15 @@ pub(crate) enum Failure {
     /// The request was not sent, because of `-output-curl-string` or `-output-policy`. This is the
     /// text to print instead.
     #[error("{0}")]
-    Shown(String),
+    NotSent(String),
 }
 
 /// A request and its error.
 #[derive(Debug, thiserror::Error)]
-#[error("{}{}", doing_prefix(.doing), in_words(.error))]
+#[error("{}{}", action_prefix(.action), describe(.error))]
 pub(crate) struct ApiFailure {
     /// Such as `reading secret/a`.
-    pub(crate) doing: String,
+    pub(crate) action: String,
     pub(crate) operation: Operation,
     pub(crate) url: String,
     #[source]
@@ -43,21 +39,26 @@ impl Failure {
         Self::Local(message)
     }
 
+    /// A missing value, in the words that scripts for Vault search for.
+    pub(crate) fn no_value(path: &str) -> Self {
+        Self::Server(format!("No value found at {path}"))
+    }
+
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            Self::Shown(_) => crate::EXIT_GOOD,
-            Self::Local(_) => crate::EXIT_LOCAL,
-            Self::Server(_) => crate::EXIT_SERVER,
-            Self::Api(api) if api.error.is_remote() => crate::EXIT_SERVER,
-            Self::Api(_) => crate::EXIT_LOCAL,
+            Self::NotSent(_) => exit::SUCCESS,
+            Self::Local(_) => exit::LOCAL_ERROR,
+            Self::Server(_) => exit::SERVER_ERROR,
+            Self::Api(api) if api.error.is_remote() => exit::SERVER_ERROR,
+            Self::Api(_) => exit::LOCAL_ERROR,
         }
     }
 
     /// The text for standard error.
-    pub(crate) fn told(&self, style: Style) -> String {
+    pub(crate) fn render(&self, style: Style) -> String {
         match (style, self) {
             (Style::Conclave, failure) => format!("error: {failure}\n"),
-            (_, Self::Api(api)) => api.as_scripts_know_it(),
+            (_, Self::Api(api)) => api.in_vault_format(),
             (_, failure) => format!("{failure}\n"),
         }
     }
@@ -69,41 +70,12 @@ impl Failure {
             _ => None,
         }
     }
-
-    /// Adds the wrapping token to the failure of a request that awaits approval. A table goes to
-    /// standard error, so that no script takes it for the secret.
-    pub(crate) fn show_held(self, context: &Context) -> Result<Output, Self> {
-        let Self::Api(api) = &self else { return Err(self) };
-        let Error::Held { wrap_info, .. } = &api.error else { return Err(self) };
-        let wrap_info = serde_json::from_slice(wrap_info.as_bytes()).ok();
-        let format = context.format()?;
-        let mut output = Answer { wrap_info, ..Answer::default() }.show(format, None)?;
-        output.notes = self.told(context.style);
-        if format.is_table() {
-            output.notes += "After the approval, `conclave unwrap WRAPPING_TOKEN` runs it.\n\n";
-            output.notes += &std::mem::take(&mut output.text);
-        }
-        Ok(output.with_code(self.exit_code()))
-    }
-
-    /// Converts a 404 with a body to the response that it is over HTTP. Its message becomes a
-    /// warning.
-    pub(crate) fn as_answer(&self) -> Option<Answer> {
-        let Self::Api(api) = self else { return None };
-        let Error::Refused { code: ErrorCode::NotFound, message, data } = &api.error else {
-            return None;
-        };
-        let data = numbers::parse(data.as_ref()?.as_bytes()).ok()?;
-        let warnings =
-            Vec::from_iter((message != ErrorCode::NOTHING_THERE).then(|| message.clone()));
-        Some(Answer { data, warnings, is_absent: true, ..Answer::default() })
-    }
 }
 
 impl ApiFailure {
     /// The error format of Vault's CLI, which scripts search for `Code: 403` and the message.
-    fn as_scripts_know_it(&self) -> String {
-        let Self { doing, operation, url, error } = self;
+    fn in_vault_format(&self) -> String {
+        let Self { action, operation, url, error } = self;
         match error {
             Error::Refused { code, message, .. } => {
                 let (method, status) = (method(*operation), code.http_status());
@@ -113,23 +85,23 @@ impl ApiFailure {
                     format!("\n* {message}")
                 };
                 format!(
-                    "Error {doing}: Error making API request.\n\nURL: {method} {url}\n\
+                    "Error {action}: Error making API request.\n\nURL: {method} {url}\n\
                      Code: {status}. Errors:\n{text}\n"
                 )
             }
-            other => format!("Error {doing}: {other}\n"),
+            other => format!("Error {action}: {other}\n"),
         }
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let message = in_words(&error);
+        let message = describe(&error);
         if error.is_remote() { Self::Server(message) } else { Self::Local(message) }
     }
 }
 
-fn in_words(error: &Error) -> String {
+fn describe(error: &Error) -> String {
     let message = error.to_string();
     // This message is fixed by Vault's clients and contains no advice.
     if error.code() == Some(ErrorCode::Sealed) && message == "Vault is sealed" {
@@ -138,11 +110,12 @@ fn in_words(error: &Error) -> String {
     message
 }
 
-fn doing_prefix(doing: &str) -> String {
-    if doing.is_empty() { String::new() } else { format!("{doing}: ") }
+fn action_prefix(action: &str) -> String {
+    if action.is_empty() { String::new() } else { format!("{action}: ") }
 }
 
-pub(super) fn method(operation: Operation) -> &'static str {
+/// The HTTP method that Vault's CLI uses for an operation.
+pub(crate) fn method(operation: Operation) -> &'static str {
     match operation {
         Operation::Read => "GET",
         Operation::Write => "PUT",
@@ -156,10 +129,11 @@ pub(super) fn method(operation: Operation) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     fn api(error: Error) -> Failure {
         Failure::Api(Box::new(ApiFailure {
-            doing: "reading secret/data/a".into(),
+            action: "reading secret/data/a".into(),
             operation: Operation::Read,
             url: "https://127.0.0.1:8200/v1/secret/data/a".into(),
             error,
@@ -167,16 +141,16 @@ mod tests {
     }
 
     #[test]
-    fn whose_fault_decides_the_exit_code() {
+    fn local_and_server_errors_have_different_exit_codes() {
         let config = Error::Config { message: "m".into() };
-        assert_eq!(Failure::from(config.clone()).exit_code(), crate::EXIT_LOCAL);
-        assert_eq!(api(config).exit_code(), crate::EXIT_LOCAL);
+        assert_eq!(Failure::from(config.clone()).exit_code(), exit::LOCAL_ERROR);
+        assert_eq!(api(config).exit_code(), exit::LOCAL_ERROR);
         let code = ErrorCode::PermissionDenied;
         let refused = Error::Refused { code, message: "m".into(), data: None };
-        assert_eq!(Failure::from(refused.clone()).exit_code(), crate::EXIT_SERVER);
-        assert_eq!(api(refused).exit_code(), crate::EXIT_SERVER);
+        assert_eq!(Failure::from(refused.clone()).exit_code(), exit::SERVER_ERROR);
+        assert_eq!(api(refused).exit_code(), exit::SERVER_ERROR);
         let unreachable = Error::Unreachable { attempts: 1, message: "m".into() };
-        assert_eq!(Failure::from(unreachable).exit_code(), crate::EXIT_SERVER);
+        assert_eq!(Failure::from(unreachable).exit_code(), exit::SERVER_ERROR);
     }
 
     #[test]
@@ -191,15 +165,15 @@ mod tests {
     }
 
     #[test]
-    fn refusals_have_the_shape_of_the_name_that_was_called() {
+    fn errors_have_the_format_of_the_style() {
         let code = ErrorCode::PermissionDenied;
         let refused = api(Error::Refused { code, message: "permission denied".into(), data: None });
         let expected = "error: reading secret/data/a: permission denied\n";
-        assert_eq!(refused.told(Style::Conclave), expected);
-        crate::golden::check("output/refused-vault.txt", &refused.told(Style::Vault));
+        assert_eq!(refused.render(Style::Conclave), expected);
+        golden("output/refused-vault.txt", &refused.render(Style::Vault));
         let code = ErrorCode::NotFound;
         let absent =
             api(Error::Refused { code, message: ErrorCode::NOTHING_THERE.into(), data: None });
-        crate::golden::check("output/absent-vault.txt", &absent.told(Style::Bao));
+        golden("output/absent-vault.txt", &absent.render(Style::Bao));
     }
 }

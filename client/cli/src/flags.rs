@@ -6,21 +6,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::builder::BoolishValueParser;
-use clap::{Arg, ArgAction, Args, CommandFactory, Parser};
+use clap::{Arg, ArgAction, Args};
 
-use crate::commands::Command;
-use crate::output::Format;
-
-/// Command-line client for Conclave, a replicated secrets manager with Vault's API.
-#[derive(Debug, Parser)]
-#[command(name = "conclave", version, arg_required_else_help = true, propagate_version = false)]
-#[command(after_help = AFTER_HELP, args_override_self = true)]
-pub(crate) struct Cli {
-    #[command(flatten)]
-    pub(crate) global: Global,
-    #[command(subcommand)]
-    pub(crate) command: Command,
-}
+use crate::Format;
 
 /// Flags that every command takes. One dash works as well as two.
 #[derive(Args, Clone, Default)]
@@ -81,25 +69,6 @@ pub(crate) struct Global {
     pub(crate) output_policy: bool,
 }
 
-/// Lists the hidden global flags once, to keep each command's help short.
-const AFTER_HELP: &str = "\
-More options, accepted by every command:
-      --ca-path <FOLDER>      Directory of PEM files with CA certificates [env: CONCLAVE_CAPATH]
-      --client-cert <FILE>    PEM file with a TLS client certificate [env: CONCLAVE_CLIENT_CERT]
-      --client-key <FILE>     PEM file with the certificate's private key [env: CONCLAVE_CLIENT_KEY]
-      --agent-address <URL>   Send requests to this agent instead [env: CONCLAVE_AGENT_ADDR]
-      --header <NAME=VALUE>   Additional HTTP header; can be repeated
-      --non-interactive       Fail instead of prompting for a password, token, key or passcode
-      --output-curl-string    Print an equivalent curl command instead of sending the request
-      --output-policy         Print the policy that the request needs instead of sending it
-
-Shell completion:
-      --autocomplete-install    Enable completion in your shell's startup file
-      --autocomplete-uninstall  Disable it again
-
-Flags take one dash or two. Each CONCLAVE_ variable can also be spelled BAO_ or VAULT_.
-CONCLAVE_PROXY_ADDR, or HTTPS_PROXY, HTTP_PROXY and NO_PROXY, select an HTTP proxy.";
-
 impl std::fmt::Debug for Global {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Global").field("address", &self.address).finish_non_exhaustive()
@@ -132,85 +101,87 @@ impl FromStr for Count {
 /// Rewrites `-name`, `-name=value` and `-name value` as `--name` and `--name=value`, the forms that
 /// clap accepts. A boolean flag may have a value, as in `-orphan=false`. Values, a lone `-` and
 /// everything after `--` are unchanged.
-pub(crate) fn rewrite(arguments: Vec<OsString>) -> Vec<OsString> {
-    let root = Cli::command();
+pub(crate) fn rewrite(root: &clap::Command, arguments: Vec<OsString>) -> Vec<OsString> {
     // Track the subcommand: `-prefix` is a boolean in one command and has a value in another.
-    let mut command = &root;
+    let mut command = root;
     let mut rest = arguments.into_iter().peekable();
-    let mut words = Vec::from_iter(rest.next());
-    while let Some(word) = rest.next() {
-        if word == "--" {
-            words.push(word);
+    let mut rewritten = Vec::from_iter(rest.next());
+    while let Some(argument) = rest.next() {
+        if argument == "--" {
+            rewritten.push(argument);
             break;
         }
         // The destination and everything after it belong to ssh.
-        if command.get_name() == "ssh" && !word.as_encoded_bytes().starts_with(b"-") {
-            words.extend(["--".into(), word]);
+        if command.get_name() == "ssh" && !argument.as_encoded_bytes().starts_with(b"-") {
+            rewritten.extend(["--".into(), argument]);
             break;
         }
-        command = command.find_subcommand(&word).unwrap_or(command);
-        let word = with_two_dashes(word);
-        let find = |word: &OsStr| {
-            command.get_arguments().chain(root.get_arguments()).find(|flag| is_named(flag, word))
+        command = command.find_subcommand(&argument).unwrap_or(command);
+        let argument = with_two_dashes(argument);
+        let find = |argument: &OsStr| {
+            command
+                .get_arguments()
+                .chain(root.get_arguments())
+                .find(|flag| is_named(flag, argument))
         };
-        match find(&word) {
+        match find(&argument) {
             Some(flag) if matches!(flag.get_action(), ArgAction::SetTrue) => {
-                add_switch(&mut words, flag, word);
+                add_switch(&mut rewritten, flag, argument);
             }
             Some(flag) if !flag.is_require_equals_set() => {
                 // After an unset shell variable, the next flag must not become the value.
                 let is_value = |next: &OsString| find(&with_two_dashes(next.clone())).is_none();
-                words.extend(with_value(word, || rest.next_if(is_value)));
+                rewritten.extend(with_value(argument, || rest.next_if(is_value)));
             }
-            _ => words.push(word),
+            _ => rewritten.push(argument),
         }
     }
-    words.extend(rest);
-    words
+    rewritten.extend(rest);
+    rewritten
 }
 
 /// Short flags (`-f`, `-n=5`) keep their single dash.
-fn with_two_dashes(word: OsString) -> OsString {
-    let is_long = match word.as_encoded_bytes() {
+fn with_two_dashes(argument: OsString) -> OsString {
+    let is_long = match argument.as_encoded_bytes() {
         [b'-', first, second, ..] => first.is_ascii_alphabetic() && *second != b'=',
         _ => false,
     };
-    let mut longer = OsString::from(if is_long { "-" } else { "" });
-    longer.push(word);
-    longer
+    let mut rewritten = OsString::from(if is_long { "-" } else { "" });
+    rewritten.push(argument);
+    rewritten
 }
 
 /// Whether `argument` is `flag` under any of its names, with or without a value.
-fn is_named(flag: &Arg, word: &OsStr) -> bool {
-    let word = word.to_string_lossy();
-    let name = word.split('=').next().unwrap_or_default();
+fn is_named(flag: &Arg, argument: &OsStr) -> bool {
+    let argument = argument.to_string_lossy();
+    let name = argument.split('=').next().unwrap_or_default();
     let mut long = flag.get_long().into_iter().chain(flag.get_all_aliases().unwrap_or_default());
     long.any(|long| name == format!("--{long}"))
-        || flag.get_short().is_some_and(|letter| name == format!("-{letter}"))
+        || flag.get_short().is_some_and(|character| name == format!("-{character}"))
 }
 
 /// `--name=true` becomes `--name`. `--name=false` removes the flag's earlier occurrences.
-fn add_switch(words: &mut Vec<OsString>, flag: &Arg, word: OsString) {
-    match word.to_str().and_then(|text| text.split_once('=')) {
-        Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => words.push(name.into()),
+fn add_switch(rewritten: &mut Vec<OsString>, flag: &Arg, argument: OsString) {
+    match argument.to_str().and_then(|text| text.split_once('=')) {
+        Some((name, "true" | "True" | "TRUE" | "t" | "T" | "1")) => rewritten.push(name.into()),
         Some((_, value)) if is_false(value) => {
-            words.retain(|earlier| !is_named(flag, earlier));
+            rewritten.retain(|earlier| !is_named(flag, earlier));
         }
-        _ => words.push(word),
+        _ => rewritten.push(argument),
     }
 }
 
 /// Joins a flag and its value, so that a value that starts with a dash is not parsed as a flag.
 /// Returns `None` if the flag counts as omitted.
-fn with_value(mut word: OsString, next: impl FnOnce() -> Option<OsString>) -> Option<OsString> {
-    if !word.as_encoded_bytes().contains(&b'=')
+fn with_value(mut argument: OsString, next: impl FnOnce() -> Option<OsString>) -> Option<OsString> {
+    if !argument.as_encoded_bytes().contains(&b'=')
         && let Some(value) = next()
     {
-        word.push("=");
-        word.push(value);
+        argument.push("=");
+        argument.push(value);
     }
-    let is_absent = ABSENT_IF_EMPTY.iter().any(|name| word == *format!("--{name}="));
-    (!is_absent).then_some(word)
+    let is_absent = ABSENT_IF_EMPTY.iter().any(|name| argument == *format!("--{name}="));
+    (!is_absent).then_some(argument)
 }
 
 /// Flags that count as omitted when empty, because scripts fill them from variables that may be
@@ -229,24 +200,31 @@ const ABSENT_IF_EMPTY: [&str; 9] = [
     "tls-server-name",
 ];
 
+/// The values that Go's `strconv.ParseBool` reads as true.
+pub(crate) fn is_true(text: &str) -> bool {
+    matches!(text, "1" | "t" | "T" | "true" | "TRUE" | "True")
+}
+
 /// The values that Go's `strconv.ParseBool` reads as false.
-pub(crate) fn is_false(word: &str) -> bool {
-    matches!(word, "false" | "False" | "FALSE" | "f" | "F" | "0")
+pub(crate) fn is_false(argument: &str) -> bool {
+    matches!(argument, "false" | "False" | "FALSE" | "f" | "F" | "0")
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     fn rewritten(line: &str) -> String {
-        let words = rewrite(line.split(' ').map(OsString::from).collect());
-        words.iter().map(|word| word.to_string_lossy().into_owned()).collect::<Vec<_>>().join(" ")
+        let rewritten = crate::testing::arguments(line);
+        rewritten
+            .iter()
+            .map(|argument| argument.to_string_lossy().into_owned())
+            .collect::<Vec<_>>()
+            .join(" ")
     }
 
     #[test]
-    fn one_dash_becomes_two_where_it_begins_a_name() {
+    fn long_flags_get_a_second_dash() {
         assert_eq!(
             rewritten("conclave kv get -field=a -format json --mount=s -h x"),
             "conclave kv get --field=a --format=json --mount=s -h x"
@@ -258,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn a_switch_may_say_whether_it_is_on() {
+    fn a_boolean_flag_accepts_a_value() {
         assert_eq!(
             rewritten("vault token create -orphan=true -no-default-policy=false -renewable=false"),
             "vault token create --orphan --renewable=false"
@@ -271,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_stays_as_it_is() {
+    fn flag_values_are_not_rewritten() {
         assert_eq!(
             rewritten("vault secrets enable -description -xy -ns -- -local kv"),
             "vault secrets enable --description=-xy --ns=-- --local kv"
@@ -284,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_value_is_none_unless_it_means_something() {
+    fn an_empty_value_omits_only_the_listed_flags() {
         assert_eq!(rewritten("vault kv get -ca-cert  -format= a"), "vault kv get a");
         assert_eq!(
             rewritten("vault token create -role= -policy= -namespace="),
@@ -293,70 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn a_single_letter_may_have_its_value_behind_an_equals_sign() {
+    fn a_short_flag_accepts_an_equals_sign() {
         assert_eq!(rewritten("vault operator init -n=1 -t=1"), "vault operator init -n=1 -t=1");
         assert_eq!(rewritten("vault write -f=FALSE a -f=True"), "vault write a -f");
     }
 
     #[test]
-    fn minus_one_is_no_count_and_other_negative_numbers_are_mistakes() {
+    fn minus_one_means_omitted_and_other_negative_counts_are_rejected() {
         let given = |text: &str| text.parse().map(Count::given).ok();
         assert_eq!(["-1", "0", "-2"].map(given), [Some(None), Some(Some(0)), None]);
-    }
-
-    #[test]
-    fn the_tree_is_consistent() {
-        Cli::command().debug_assert();
-    }
-
-    #[test]
-    fn both_spellings_of_a_value_are_taken_before_and_behind_the_command() {
-        for line in [
-            "conclave -format=json -address=https://a:1,https://b:2 status",
-            "conclave status -format json -address https://a:1 -address https://b:2",
-        ] {
-            let words = rewrite(line.split(' ').map(OsString::from).collect());
-            let cli = Cli::try_parse_from(words).expect("a valid line");
-            assert_eq!(cli.global.address.join(","), "https://a:1,https://b:2", "{line}");
-            assert_eq!(cli.global.format, Some(Format::Json), "{line}");
-        }
-    }
-
-    /// clap copies a global flag to and from any argument with the same ID. The token to look up
-    /// would then become the token that authenticates the request.
-    #[test]
-    fn no_command_has_a_word_with_the_id_of_a_global_flag() {
-        let root = Cli::command();
-        let global: BTreeSet<_> =
-            root.get_arguments().map(|argument| argument.get_id().clone()).collect();
-        let mut todo: Vec<_> = root.get_subcommands().collect();
-        while let Some(command) = todo.pop() {
-            for argument in command.get_arguments() {
-                let (name, id) = (command.get_name(), argument.get_id());
-                assert!(!global.contains(id), "{name}: {id}");
-            }
-            todo.extend(command.get_subcommands());
-        }
-    }
-
-    #[test]
-    fn flags_may_stand_behind_values() {
-        let line = "conclave kv put -mount=secret app k=v - x=- -cas=1 -format=json";
-        let words = rewrite(line.split(' ').map(OsString::from).collect());
-        let cli = Cli::try_parse_from(words).expect("a valid line");
-        assert_eq!(cli.global.format, Some(Format::Json));
-    }
-
-    #[test]
-    fn help_is_as_agreed() {
-        let mut root = Cli::command();
-        root.build();
-        let mut todo = vec![(String::from("conclave"), root)];
-        while let Some((name, mut command)) = todo.pop() {
-            let help = command.render_help().to_string();
-            crate::golden::check(&format!("help/{}.txt", name.replace(' ', "-")), &help);
-            let below = command.get_subcommands().filter(|below| below.get_name() != "help");
-            todo.extend(below.map(|below| (format!("{name} {}", below.get_name()), below.clone())));
-        }
     }
 }

@@ -5,48 +5,63 @@
 //! their error format. **A token or key is printed only by the command that requested it.** It never
 //! reads a node's files; `conclaved` does that.
 
-mod answer;
+#[cfg(test)]
+mod testing;
+
+// Each paragraph is a layer, which imports only from itself and those below.
 mod commands;
-mod duration;
-mod environment;
+
+mod context;
+
+mod api;
+mod conclaved;
 mod flags;
+mod path;
+mod response;
+mod terminal;
+mod token_store;
+mod values;
+
+mod environment;
+mod failure;
 mod input;
-mod numbers;
 mod output;
 mod style;
-mod terminal;
-mod token;
-mod values;
-mod yaml;
 
-#[cfg(test)]
-mod golden;
+mod duration;
+mod exit;
+mod numbers;
+mod yaml;
 
 use std::ffi::OsString;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::Parser;
+use clap::{CommandFactory, Parser};
 
-use crate::commands::{Context, Failure};
-use crate::environment::Environment;
-use crate::output::Output;
-use crate::style::Style;
+use api::Api;
+use commands::Cli;
+use context::Context;
+use environment::Environment;
+use failure::Failure;
+use output::{Format, Output};
+use response::Response;
+use style::Style;
 
 fn main() -> ExitCode {
     let arguments: Vec<_> = std::env::args_os().collect();
     let style = Style::of_program(arguments.first().map(OsString::as_os_str));
     let environment = Environment::of_process();
-    if let Some(words) = commands::completion::answer(style, &environment) {
-        return finish(Ok(Output::good(words)), style);
+    if let Some(candidates) = commands::completion::candidates(Cli::command, style, &environment) {
+        return finish(Ok(Output::new(candidates)), style);
     }
-    let arguments = flags::rewrite(arguments);
-    match arguments.get(1).and_then(|word| word.to_str()) {
+    let arguments = flags::rewrite(&Cli::command(), arguments);
+    match arguments.get(1).and_then(|argument| argument.to_str()) {
         Some("server") => {
             return finish(commands::server::replace_process(&arguments[2..]), style);
         }
         Some("--version" | "-v" | "-V") => {
-            return finish(Ok(Output::good(commands::version::line(style))), style);
+            return finish(Ok(Output::new(commands::version::line(style))), style);
         }
         Some("--autocomplete-install") => {
             return finish(commands::completion::install(style, &environment), style);
@@ -56,19 +71,19 @@ fn main() -> ExitCode {
         }
         _ => {}
     }
-    let cli = match flags::Cli::try_parse_from(arguments) {
+    let cli = match Cli::try_parse_from(arguments) {
         Ok(cli) => cli,
         Err(error) => {
             // clap also returns `-help` as an error.
-            let code = if error.use_stderr() { EXIT_LOCAL } else { EXIT_GOOD };
+            let code = if error.use_stderr() { exit::LOCAL_ERROR } else { exit::SUCCESS };
             let printed = error.print();
-            return ExitCode::from(if printed.is_ok() { code } else { EXIT_LOCAL });
+            return ExitCode::from(if printed.is_ok() { code } else { exit::LOCAL_ERROR });
         }
     };
     finish(execute(cli, environment, style), style)
 }
 
-fn execute(cli: flags::Cli, environment: Environment, style: Style) -> Result<Output, Failure> {
+fn execute(cli: Cli, environment: Environment, style: Style) -> Result<Output, Failure> {
     let context = Context::new(cli.global, environment, style);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -76,16 +91,32 @@ fn execute(cli: flags::Cli, environment: Environment, style: Style) -> Result<Ou
         .map_err(|error| Failure::local(format!("cannot start the async runtime: {error}")))?;
     runtime
         .block_on(commands::run(cli.command, &context))
-        .or_else(|failure| failure.show_held(&context))
+        .or_else(|failure| show_held(failure, &context))
+}
+
+/// Adds the wrapping token to the failure of a request that awaits approval. A table goes to
+/// standard error, so that no script takes it for the secret.
+fn show_held(failure: Failure, context: &Context) -> Result<Output, Failure> {
+    let Failure::Api(api) = &failure else { return Err(failure) };
+    let conclave_sdk::Error::Held { wrap_info, .. } = &api.error else { return Err(failure) };
+    let wrap_info = serde_json::from_slice(wrap_info.as_bytes()).ok();
+    let format = context.format()?;
+    let mut output = Response { wrap_info, ..Response::default() }.show(format, None)?;
+    output.notes = failure.render(context.style);
+    if format.is_table() {
+        output.notes += "After the approval, `conclave unwrap WRAPPING_TOKEN` runs it.\n\n";
+        output.notes += &std::mem::take(&mut output.text);
+    }
+    Ok(output.with_code(failure.exit_code()))
 }
 
 fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
     let output = match result {
         Ok(output) => output,
-        Err(Failure::Shown(request)) => Output::good(request),
+        Err(Failure::NotSent(request)) => Output::new(request),
         Err(failure) => {
             // If standard error is closed, the exit code still reports the failure.
-            let _ = std::io::stderr().write_all(failure.told(style).as_bytes());
+            let _ = std::io::stderr().write_all(failure.render(style).as_bytes());
             return ExitCode::from(failure.exit_code());
         }
     };
@@ -98,14 +129,7 @@ fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
     match output.advice_if_lost {
         Some(advice) => finish(Err(Failure::local(format!("{lost}; {advice}"))), style),
         // The reader has closed the pipe, as `head` does.
-        None if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::from(EXIT_LOCAL),
+        None if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::from(exit::LOCAL_ERROR),
         None => finish(Err(Failure::local(lost)), style),
     }
 }
-
-/// Done.
-pub(crate) const EXIT_GOOD: u8 = 0;
-/// A flag, an input or a file on this side.
-pub(crate) const EXIT_LOCAL: u8 = 1;
-/// The cluster, or the way to it.
-pub(crate) const EXIT_SERVER: u8 = 2;

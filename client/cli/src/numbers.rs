@@ -20,7 +20,7 @@ pub(crate) fn parse(text: &[u8]) -> Result<Value, Error> {
 
 /// Converts a field to an environment variable's value: a string as is, null as empty, and anything
 /// else as JSON.
-pub(crate) fn text_of(value: &Value) -> String {
+pub(crate) fn to_env_value(value: &Value) -> String {
     match value {
         Value::String(text) => text.clone(),
         Value::Null => String::new(),
@@ -93,7 +93,7 @@ mod tests {
     use crate::{output, yaml};
 
     #[test]
-    fn numbers_leave_as_they_came() {
+    fn numbers_keep_their_exact_text() {
         let text = r#"{"a":[1.10,-0,1e999],"b":12345678901234567890123,"c":7,"d":"1.10"}"#;
         let value = parse(text.as_bytes()).expect("it is JSON");
         assert_eq!((Exact(&value).to_string().as_str(), &value["c"]), (text, &json!(7)));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_deep_or_could_be_mistaken_is_refused() {
+    fn deep_nesting_and_the_reserved_key_are_rejected() {
         assert!(parse(json!({KEY: "7"}).to_string().as_bytes()).is_err());
         assert!(parse(["[".repeat(10_000), "]".repeat(10_000)].concat().as_bytes()).is_err());
     }

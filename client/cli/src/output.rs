@@ -4,10 +4,10 @@ use std::io::IsTerminal;
 
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use crate::numbers::{self, Exact};
-use crate::{duration, yaml};
+use crate::numbers::Exact;
+use crate::{duration, exit, numbers, yaml};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, ValueEnum)]
 pub(crate) enum Format {
@@ -43,22 +43,40 @@ pub(crate) struct Output {
 
 impl Output {
     /// Successful output.
-    pub(crate) fn good(text: String) -> Self {
-        Self { text, notes: String::new(), code: crate::EXIT_GOOD, advice_if_lost: None }
+    pub(crate) fn new(text: String) -> Self {
+        Self { text, notes: String::new(), code: exit::SUCCESS, advice_if_lost: None }
     }
 
     pub(crate) fn silent() -> Self {
-        Self::good(String::new())
+        Self::new(String::new())
     }
 
     /// A success message, printed in the table format only. Scripts rely on the exit code.
-    pub(crate) fn done(format: Format, sentence: &str) -> Self {
-        if format.is_table() { Self::good(format!("{sentence}\n")) } else { Self::silent() }
+    pub(crate) fn message(format: Format, message: &str) -> Self {
+        if format.is_table() { Self::new(format!("{message}\n")) } else { Self::silent() }
+    }
+
+    /// Vault's message for a write, which scripts search for.
+    pub(crate) fn written(format: Format, path: &str) -> Self {
+        Self::message(format, &format!("Success! Data written to: {path}"))
+    }
+
+    /// Vault's message for a deletion, which scripts search for.
+    pub(crate) fn deleted(format: Format, path: &str) -> Self {
+        Self::message(format, &format!("Success! Data deleted (if it existed) at: {path}"))
+    }
+
+    /// A success message, or `{"success": true}` for JSON and YAML.
+    pub(crate) fn success(format: Format, message: &str) -> Self {
+        if format.is_table() {
+            return Self::new(format!("Success! {message}\n"));
+        }
+        Self::document(format, &json!({ "success": true }))
     }
 
     /// `value` as JSON or YAML. The table format prints JSON.
     pub(crate) fn document(format: Format, value: &Value) -> Self {
-        Self::good(match format {
+        Self::new(match format {
             Format::Yaml => yaml::document(value),
             Format::Raw => format!("{}\n", Exact(value)),
             Format::Table | Format::Json => pretty(value),
@@ -70,12 +88,12 @@ impl Output {
     }
 
     /// Marks output with keys that cannot be retrieved again. `advice` is printed if it is lost.
-    pub(crate) fn told_once(self, advice: &'static str) -> Self {
+    pub(crate) fn shown_once(self, advice: &'static str) -> Self {
         Self { advice_if_lost: Some(advice), ..self }
     }
 
     /// Drops a success message if `-field` is set, because a script would take it for the value.
-    pub(crate) fn unless_for(self, field: Option<&str>) -> Self {
+    pub(crate) fn unless_field(self, field: Option<&str>) -> Self {
         if field.is_some() { Self::silent() } else { self }
     }
 
@@ -142,8 +160,8 @@ pub(crate) fn titled_path(title: &str, path: &str) -> String {
 }
 
 /// Centers a title between equal runs of `=`, to about `width` characters.
-pub(crate) fn ruled(title: &str, wide: usize) -> String {
-    let free = wide.saturating_sub(title.chars().count() + 2);
+pub(crate) fn ruled(title: &str, width: usize) -> String {
+    let free = width.saturating_sub(title.chars().count() + 2);
     let side = "=".repeat(if free == 0 { 2 } else { free.div_ceil(2) });
     format!("{side} {title} {side}")
 }
@@ -162,18 +180,18 @@ pub(crate) fn plain(value: &Value) -> String {
     }
 }
 
-fn joined(words: impl Iterator<Item = String>) -> String {
-    words.collect::<Vec<_>>().join(" ")
+fn joined(items: impl Iterator<Item = String>) -> String {
+    items.collect::<Vec<_>>().join(" ")
 }
 
 /// Prints one value. Only a terminal gets a final newline, so that scripts get the exact bytes.
 pub(crate) fn single(format: Format, value: &Value) -> Output {
     let end = if std::io::stdout().is_terminal() { "\n" } else { "" };
     match format {
-        Format::Table | Format::Raw => Output::good(plain(value) + end),
+        Format::Table | Format::Raw => Output::new(plain(value) + end),
         Format::Json | Format::Yaml => {
             let document = Output::document(format, value);
-            Output::good(document.text.trim_end().to_owned() + end)
+            Output::new(document.text.trim_end().to_owned() + end)
         }
     }
 }
@@ -183,12 +201,16 @@ fn printable(cell: &str) -> String {
     if cell.is_empty() {
         return "n/a".to_owned();
     }
-    let escape = |letter: char| letter.is_control() && letter != '\n' && letter != '\t';
+    let escape = |character: char| character.is_control() && character != '\n' && character != '\t';
     if !cell.contains(escape) {
         return cell.to_owned();
     }
-    let shown = |letter: char| {
-        if escape(letter) { letter.escape_default().to_string() } else { letter.to_string() }
+    let shown = |character: char| {
+        if escape(character) {
+            character.escape_default().to_string()
+        } else {
+            character.to_string()
+        }
     };
     cell.chars().map(shown).collect()
 }
@@ -201,25 +223,24 @@ const VALUE_COLUMN: usize = 4 + 5;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
-    use serde_json::json;
+    use crate::testing::golden;
 
     fn object(value: &Value) -> &Map<String, Value> {
         value.as_object().expect("an object")
     }
 
     #[test]
-    fn tables_are_as_agreed() {
+    fn tables_match_the_golden_output() {
         let value = json!({
             "password": "s3cr3t", "port": 5432, "tags": ["a", "b"], "none": null, "empty": "",
             "map": {"k": [1], "z": true}, "token_ttl": 5400,
         });
-        golden::check("output/object.txt", &titled("Data", object(&value)));
-        golden::check("output/narrow.txt", &titled_path("Secret Path", "secret/data/a"));
+        golden("output/object.txt", &titled("Data", object(&value)));
+        golden("output/narrow.txt", &titled_path("Secret Path", "secret/data/a"));
     }
 
     #[test]
-    fn rules_are_as_wide_as_scripts_expect() {
+    fn headings_have_the_widths_of_vaults_cli() {
         assert_eq!(ruled("Secret Path", 13), "== Secret Path ==");
         assert_eq!(ruled("Metadata", 24), "======= Metadata =======");
         assert_eq!(ruled("Data", 17), "====== Data ======");

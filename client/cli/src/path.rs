@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::Failure;
-use crate::output;
+use crate::{Failure, output};
 
 /// Trims whitespace and calls [`normalize`]. An empty path is an error.
 pub(crate) fn clean(path: &str) -> Result<String, Failure> {
-    let path = tidy(path.trim());
+    let path = normalize(path.trim());
     if path.is_empty() {
         return Err(Failure::local(
             "the path is empty; specify one such as secret/data/app".into(),
@@ -19,7 +18,7 @@ pub(crate) fn clean(path: &str) -> Result<String, Failure> {
 }
 
 /// Removes leading, trailing and repeated slashes.
-pub(crate) fn tidy(path: &str) -> String {
+pub(crate) fn normalize(path: &str) -> String {
     path.split('/').filter(|segment| !segment.is_empty()).collect::<Vec<_>>().join("/")
 }
 
@@ -38,7 +37,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn slashes_at_the_ends_mean_nothing() {
+    fn extra_slashes_are_removed() {
         assert_eq!(clean(" /secret//a/ ").ok().as_deref(), Some("secret/a"));
         assert!(clean("/").is_err());
     }

@@ -1,14 +1,12 @@
 //! The response to an API request, and its rendering in the formats of Vault's CLI.
 
-use conclave_sdk::{Error, LogicalResponse};
+use conclave_sdk::{Error, ErrorCode, LogicalResponse};
 use serde_json::{Map, Value, json};
 
-use crate::commands::Failure;
-use crate::output::{self, Format, Output};
-use crate::{duration, numbers};
+use crate::{Failure, Format, Output, duration, numbers, output};
 
 #[derive(Clone, Default)]
-pub(crate) struct Answer {
+pub(crate) struct Response {
     pub(crate) request_id: String,
     /// Empty if there is no lease.
     pub(crate) lease_id: String,
@@ -27,7 +25,7 @@ pub(crate) struct Answer {
     pub(crate) is_bare: bool,
 }
 
-impl Answer {
+impl Response {
     /// Parses the JSON fields of the SDK's response.
     pub(crate) fn new(response: LogicalResponse) -> Result<Self, Error> {
         let data = match &response.data[..] {
@@ -61,13 +59,26 @@ impl Answer {
         })
     }
 
+    /// Converts a 404 with a body to the response that it is over HTTP. Its message becomes a
+    /// warning.
+    pub(crate) fn from_not_found(failure: &Failure) -> Option<Self> {
+        let Failure::Api(api) = failure else { return None };
+        let Error::Refused { code: ErrorCode::NotFound, message, data } = &api.error else {
+            return None;
+        };
+        let data = numbers::parse(data.as_ref()?.as_bytes()).ok()?;
+        let warnings =
+            Vec::from_iter((message != ErrorCode::NOTHING_THERE).then(|| message.clone()));
+        Some(Self { data, warnings, is_absent: true, ..Self::default() })
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
-        let says_nothing = self.data.is_null() && self.warnings.is_empty();
-        says_nothing && self.auth.is_none() && self.wrap_info.is_none() && self.lease_id.is_empty()
+        let has_no_data = self.data.is_null() && self.warnings.is_empty();
+        has_no_data && self.auth.is_none() && self.wrap_info.is_none() && self.lease_id.is_empty()
     }
 
     /// Whether the response has warnings but no data or token.
-    pub(crate) fn only_warns(&self) -> bool {
+    pub(crate) fn has_only_warnings(&self) -> bool {
         let has_token = self.auth.is_some() || self.wrap_info.is_some();
         self.data.is_null() && !has_token && !self.warnings.is_empty()
     }
@@ -112,7 +123,7 @@ impl Answer {
         }
         let rows = self.rows();
         let text = if rows.is_empty() { String::new() } else { output::pairs(rows) };
-        Ok(Output::good(text).with_notes(&self.warning_text()))
+        Ok(Output::new(text).with_notes(&self.warning_text()))
     }
 
     /// The warnings, formatted for standard error.
@@ -157,12 +168,12 @@ impl Answer {
         let mut rows = Vec::new();
         if !self.lease_id.is_empty() {
             rows.push(("lease_id".to_owned(), self.lease_id.clone()));
-            let duration = duration::in_words(self.lease_duration_s);
+            let duration = duration::format(self.lease_duration_s);
             rows.push(("lease_duration".to_owned(), duration));
             rows.push(("lease_renewable".to_owned(), self.renewable.to_string()));
         } else if self.lease_duration_s > 0 {
             // Without a lease, the duration is how long the data may be cached.
-            let interval = duration::in_words(self.lease_duration_s);
+            let interval = duration::format(self.lease_duration_s);
             rows.push(("refresh_interval".to_owned(), interval));
         }
         rows.extend(self.wrap_info.iter().flat_map(wrapping_rows));
@@ -210,7 +221,7 @@ fn auth_rows(auth: &Map<String, Value>) -> Vec<(String, String)> {
     let of = |name: &str| auth.get(name).cloned().unwrap_or_default();
     let seconds = of("lease_duration").as_u64().unwrap_or(0);
     // A TTL of zero means that the token never expires.
-    let duration = if seconds == 0 { "∞".to_owned() } else { duration::in_words(seconds) };
+    let duration = if seconds == 0 { "∞".to_owned() } else { duration::format(seconds) };
     let mut rows: Vec<(String, String)> = [
         ("token", output::plain(&of("client_token"))),
         ("token_accessor", output::plain(&of("accessor"))),
@@ -232,16 +243,16 @@ fn auth_rows(auth: &Map<String, Value>) -> Vec<(String, String)> {
 /// Formats a list as Go's `%q` does: `["a" "b"]`.
 fn quoted(list: &Value) -> String {
     let items = list.as_array().map(Vec::as_slice).unwrap_or_default();
-    let words: Vec<String> = items.iter().map(Value::to_string).collect();
-    format!("[{}]", words.join(" "))
+    let strings: Vec<String> = items.iter().map(Value::to_string).collect();
+    format!("[{}]", strings.join(" "))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
+    use crate::testing::golden;
 
-    fn login() -> Answer {
+    fn login() -> Response {
         let auth = json!({
             "client_token": "hvs.000000000000000000000000", "accessor": "a-1",
             "policies": ["default", "dev"], "token_policies": ["default", "dev"],
@@ -250,50 +261,48 @@ mod tests {
             "num_uses": 0,
         });
         let auth = auth.as_object().cloned();
-        Answer { request_id: "id-1".into(), auth, ..Answer::default() }
+        Response { request_id: "id-1".into(), auth, ..Response::default() }
     }
 
-    fn data() -> Answer {
+    fn data() -> Response {
         let data = json!({"zip": "1", "ttl": 3600, "keys": ["a", "b"], "none": null});
         let warnings = vec!["old".to_owned()];
         let (request_id, lease_duration_s) = ("id-1".into(), 90);
-        Answer { request_id, lease_duration_s, data, warnings, ..Answer::default() }
+        Response { request_id, lease_duration_s, data, warnings, ..Response::default() }
     }
 
-    fn wrapped() -> Answer {
+    fn wrapped() -> Response {
         let info = json!({
             "token": "hvs.000000000000000000000000", "accessor": "a-1", "ttl": 300,
             "creation_time": "2026-12-18T15:00:00Z", "creation_path": "auth/token/create",
             "wrapped_accessor": "a-2",
         });
         let wrap_info = info.as_object().cloned();
-        Answer { request_id: "id-1".into(), wrap_info, ..Answer::default() }
+        Response { request_id: "id-1".into(), wrap_info, ..Response::default() }
     }
 
-    fn shown(answer: &Answer, format: Format, field: Option<&str>) -> String {
-        let output = answer.show(format, field).expect("it can be shown");
+    fn shown(response: &Response, format: Format, field: Option<&str>) -> String {
+        let output = response.show(format, field).expect("it can be shown");
         output.notes + &output.text
     }
 
     #[test]
-    fn answers_are_as_agreed() {
-        for (name, answer) in [("login", login()), ("data", data())] {
+    fn responses_match_the_golden_output() {
+        for (name, response) in [("login", login()), ("data", data())] {
             for (format, end) in
                 [(Format::Table, "txt"), (Format::Json, "json"), (Format::Yaml, "yaml")]
             {
-                golden::check(
-                    &format!("output/answer-{name}.{end}"),
-                    &shown(&answer, format, None),
-                );
+                golden(&format!("output/response-{name}.{end}"), &shown(&response, format, None));
             }
         }
     }
 
     #[test]
-    fn fields_are_found_where_scripts_look() {
-        let show =
-            |answer: &Answer, name| answer.show(Format::Raw, Some(name)).expect("it is there");
-        let field = |answer: &Answer, name| show(answer, name).text;
+    fn fields_have_the_names_of_vaults_cli() {
+        let show = |response: &Response, name| {
+            response.show(Format::Raw, Some(name)).expect("it is there")
+        };
+        let field = |response: &Response, name| show(response, name).text;
         assert_eq!(show(&data(), "zip").notes, data().warning_text());
         assert_eq!(field(&login(), "token").trim(), "hvs.000000000000000000000000");
         assert_eq!(field(&login(), "policies").trim(), "[default dev]");
@@ -305,12 +314,12 @@ mod tests {
         assert_eq!(field(&wrapped(), "wrapped_accessor").trim(), "a-2");
         for absent in ["none", "nothing", "wrapping_token"] {
             let failure = data().show(Format::Table, Some(absent)).expect_err("not there");
-            assert_eq!(failure.exit_code(), crate::EXIT_LOCAL);
+            assert_eq!(failure.exit_code(), crate::exit::LOCAL_ERROR);
         }
     }
 
     #[test]
-    fn a_token_without_an_end_is_infinite() {
+    fn a_token_that_never_expires_has_an_infinite_duration() {
         let mut root = login();
         let auth = root.auth.as_mut().expect("a token");
         auth.insert("lease_duration".into(), json!(0));

@@ -14,8 +14,8 @@ pub(crate) enum Style {
 
 impl Style {
     /// Selects the style by `argv[0]`.
-    pub(crate) fn of_program(called: Option<&OsStr>) -> Self {
-        let name = called.map(Path::new).and_then(Path::file_name).and_then(OsStr::to_str);
+    pub(crate) fn of_program(argv0: Option<&OsStr>) -> Self {
+        let name = argv0.map(Path::new).and_then(Path::file_name).and_then(OsStr::to_str);
         match name {
             Some("vault") => Self::Vault,
             Some("bao") => Self::Bao,
@@ -64,8 +64,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_name_decides() {
-        let style = |called: &str| Style::of_program(Some(OsStr::new(called)));
+    fn the_program_name_selects_the_style() {
+        let style = |argv0: &str| Style::of_program(Some(OsStr::new(argv0)));
         assert_eq!(style("/usr/bin/vault"), Style::Vault);
         assert_eq!(style("bao"), Style::Bao);
         assert_eq!(style("./conclave"), Style::Conclave);

@@ -5,12 +5,12 @@ use std::io::{BufRead, BufReader, IsTerminal, Write};
 
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
 
-use crate::commands::Failure;
+use crate::Failure;
 
 /// Reads one line from the terminal without echo, or from standard input if that is redirected.
 pub(crate) fn read_secret(prompt: &str) -> Result<String, Failure> {
     let line = if std::io::stdin().is_terminal() {
-        ask(prompt)
+        prompt_without_echo(prompt)
     } else {
         crate::input::line(std::io::stdin().lock())
     };
@@ -18,24 +18,29 @@ pub(crate) fn read_secret(prompt: &str) -> Result<String, Failure> {
     Ok(line.trim().to_owned())
 }
 
-fn ask(prompt: &str) -> std::io::Result<String> {
+/// Prints a warning on standard error.
+pub(crate) fn warn(message: &str) {
+    let _ = writeln!(std::io::stderr(), "warning: {message}");
+}
+
+fn prompt_without_echo(prompt: &str) -> std::io::Result<String> {
     let mut terminal = File::options().read(true).write(true).open("/dev/tty")?;
     terminal.write_all(prompt.as_bytes())?;
-    let silence = Silence::begin(terminal.try_clone()?)?;
+    let guard = EchoGuard::begin(terminal.try_clone()?)?;
     let mut line = String::new();
     BufReader::new(&terminal).read_line(&mut line)?;
-    drop(silence);
+    drop(guard);
     terminal.write_all(b"\n")?;
     Ok(line)
 }
 
 /// Disables the terminal's echo until it is dropped.
-struct Silence {
+struct EchoGuard {
     terminal: File,
     before: Termios,
 }
 
-impl Silence {
+impl EchoGuard {
     fn begin(terminal: File) -> std::io::Result<Self> {
         let before = tcgetattr(&terminal)?;
         let mut silent = before.clone();
@@ -45,7 +50,7 @@ impl Silence {
     }
 }
 
-impl Drop for Silence {
+impl Drop for EchoGuard {
     fn drop(&mut self) {
         // A terminal that has been closed cannot be restored.
         let _ = tcsetattr(&self.terminal, OptionalActions::Now, &self.before);

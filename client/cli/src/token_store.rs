@@ -8,9 +8,7 @@ use std::process::{Command, Stdio};
 
 use conclave_hcl::Value;
 
-use crate::commands::Failure;
-use crate::environment::Environment;
-use crate::input;
+use crate::{Environment, Failure, input};
 
 /// The token for the cluster at `address`: from the flag, the environment or the store.
 pub(crate) fn find(
@@ -58,7 +56,7 @@ impl Store {
                 }
                 read => read.unwrap_or_default(),
             },
-            Self::Helper(program) => ask(program, "get", address, None)?,
+            Self::Helper(program) => run_helper(program, "get", address, None)?,
         };
         let token = text.trim();
         Ok((!token.is_empty()).then(|| token.to_owned()))
@@ -71,7 +69,7 @@ impl Store {
                 let path = path.display();
                 Failure::local(format!("cannot store the token in {path}: {error}"))
             }),
-            Self::Helper(program) => ask(program, "store", address, Some(token)).map(drop),
+            Self::Helper(program) => run_helper(program, "store", address, Some(token)).map(drop),
         }
     }
 }
@@ -80,35 +78,41 @@ impl Store {
 fn replace(path: &Path, token: &str) -> io::Result<()> {
     let mut name = path.file_name().ok_or(io::ErrorKind::IsADirectory)?.to_owned();
     name.push(format!(".{}.part", std::process::id()));
-    let draft = path.with_file_name(name);
-    let written = File::options().write(true).create_new(true).mode(0o600).open(&draft).and_then(
-        |mut file| {
-            file.write_all(token.as_bytes())?;
-            file.sync_all()
-        },
-    );
-    written.and_then(|()| fs::rename(&draft, path)).inspect_err(|_| {
+    let temporary = path.with_file_name(name);
+    let written =
+        File::options().write(true).create_new(true).mode(0o600).open(&temporary).and_then(
+            |mut file| {
+                file.write_all(token.as_bytes())?;
+                file.sync_all()
+            },
+        );
+    written.and_then(|()| fs::rename(&temporary, path)).inspect_err(|_| {
         // The file may not exist. Only the first error is reported.
-        let _ = fs::remove_file(&draft);
+        let _ = fs::remove_file(&temporary);
     })
 }
 
 /// The address variables let a helper store one token per cluster.
-fn ask(program: &Path, word: &str, address: &str, token: Option<&str>) -> Result<String, Failure> {
+fn run_helper(
+    program: &Path,
+    operation: &str,
+    address: &str,
+    token: Option<&str>,
+) -> Result<String, Failure> {
     let failed = |why: String| {
         let program = program.display();
-        Failure::local(format!("the token helper {program} failed to {word} the token: {why}"))
+        Failure::local(format!("the token helper {program} failed to {operation} the token: {why}"))
     };
-    let asked = || -> io::Result<_> {
+    let run = || -> io::Result<_> {
         let mut command = Command::new(program);
-        command.arg(word).envs(Environment::names("ADDR").map(|name| (name, address)));
+        command.arg(operation).envs(Environment::names("ADDR").map(|name| (name, address)));
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let mut stdin = child.stdin.take().expect("it is piped");
         stdin.write_all(token.unwrap_or_default().as_bytes())?;
         drop(stdin);
         child.wait_with_output()
     };
-    let output = asked().map_err(|error| failed(error.to_string()))?;
+    let output = run().map_err(|error| failed(error.to_string()))?;
     if !output.status.success() {
         return Err(failed(output.status.to_string()));
     }
@@ -161,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kept_token_is_for_its_owner_only() {
+    fn a_stored_token_is_readable_only_by_its_owner() {
         let home = tempfile::tempdir().expect("a folder");
         let path = home.path().join(FILE);
         fs::write(&path, "old").expect("a file");
@@ -180,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_helper_keeps_it_where_the_configuration_names_one() {
+    fn a_configured_token_helper_stores_the_token() {
         let home = tempfile::tempdir().expect("a folder");
         let (program, kept) = (home.path().join("helper"), home.path().join("kept"));
         let script = format!(
@@ -201,9 +205,10 @@ mod tests {
         );
         store.put(ADDRESS, "hvs.kept").expect("kept");
         assert_eq!(found(None, &environment).as_deref(), Some("hvs.kept"));
-        for word in ["store", "get"] {
-            let told = fs::read_to_string(kept.with_extension(word)).expect("it was asked");
-            assert_eq!(told.trim_end(), [ADDRESS; 3].join(" "), "{word}");
+        for operation in ["store", "get"] {
+            let recorded =
+                fs::read_to_string(kept.with_extension(operation)).expect("the helper ran");
+            assert_eq!(recorded.trim_end(), [ADDRESS; 3].join(" "), "{operation}");
         }
         fs::write(home.path().join(".vault"), "token_helper = ").expect("written");
         let broken = find(None, &environment, ADDRESS).expect_err("not HCL").to_string();

@@ -4,22 +4,21 @@ use std::io::{self, Read};
 
 use serde_json::{Map, Value};
 
-use crate::commands::Failure;
-use crate::{input, numbers};
+use crate::{Failure, input, numbers};
 
 /// Parses the arguments after a path. A repeated key makes a list. `stdin` is read at most once.
 ///
 /// The content of `key=@file` and `key=-` is decoded as text and loses its byte order mark.
-pub(crate) fn parse(words: &[String], stdin: impl Read) -> Result<Map<String, Value>, Failure> {
-    parse_with(words, stdin, |bytes| input::decode(&bytes))
+pub(crate) fn parse(arguments: &[String], stdin: impl Read) -> Result<Map<String, Value>, Failure> {
+    parse_with(arguments, stdin, |bytes| input::decode(&bytes))
 }
 
 /// Like [`parse`], for a secret: the content of `key=@file` and `key=-` is kept byte for byte.
 pub(crate) fn parse_exact(
-    words: &[String],
+    arguments: &[String],
     stdin: impl Read,
 ) -> Result<Map<String, Value>, Failure> {
-    parse_with(words, stdin, |bytes| {
+    parse_with(arguments, stdin, |bytes| {
         let is_utf16 = matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
         let found = if is_utf16 { "UTF-16" } else { "not UTF-8 text" };
         String::from_utf8(bytes).map_err(|_| {
@@ -29,7 +28,7 @@ pub(crate) fn parse_exact(
 }
 
 fn parse_with(
-    words: &[String],
+    arguments: &[String],
     stdin: impl Read,
     decode_value: fn(Vec<u8>) -> io::Result<String>,
 ) -> Result<Map<String, Value>, Failure> {
@@ -50,14 +49,14 @@ fn parse_with(
     };
     let mut object = Map::new();
     // An unset shell variable in quotes leaves an empty argument.
-    for word in words.iter().filter(|word| !word.is_empty()) {
-        match word.split_once('=') {
-            _ if word == "-" || word.starts_with('@') => {
-                let file = word.strip_prefix('@');
+    for argument in arguments.iter().filter(|argument| !argument.is_empty()) {
+        match argument.split_once('=') {
+            _ if argument == "-" || argument.starts_with('@') => {
+                let file = argument.strip_prefix('@');
                 let json = read(file, |bytes| input::decode(&bytes))?;
                 object.extend(object_from(&json, file.unwrap_or(STDIN))?);
             }
-            Some(("", _)) | None => return Err(malformed(word)),
+            Some(("", _)) | None => return Err(malformed(argument)),
             Some((key, value)) => {
                 let value = match value.strip_prefix('@') {
                     None if value == "-" => read(None, decode_value)?,
@@ -85,12 +84,12 @@ fn add(object: &mut Map<String, Value>, key: &str, value: Value) {
 }
 
 /// Parses the `key=value` values of a repeatable flag.
-pub(crate) fn pairs(words: &[String]) -> Result<Map<String, Value>, Failure> {
-    let pair = |word: &String| match word.split_once('=') {
+pub(crate) fn pairs(arguments: &[String]) -> Result<Map<String, Value>, Failure> {
+    let pair = |argument: &String| match argument.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), Value::from(value))),
         _ => Err(Failure::local("invalid flag value; use -flag=key=value".into())),
     };
-    words.iter().filter(|word| !word.is_empty()).map(pair).collect()
+    arguments.iter().filter(|argument| !argument.is_empty()).map(pair).collect()
 }
 
 pub(crate) fn object_from(text: &str, source: &str) -> Result<Map<String, Value>, Failure> {
@@ -112,9 +111,10 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn read(words: &[&str], stdin: &str) -> Result<Value, String> {
-        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        match parse(&words, stdin.as_bytes()) {
+    fn read(arguments: &[&str], stdin: &str) -> Result<Value, String> {
+        let arguments: Vec<String> =
+            arguments.iter().map(|argument| (*argument).to_owned()).collect();
+        match parse(&arguments, stdin.as_bytes()) {
             Ok(object) => Ok(Value::Object(object)),
             Err(failure) => Err(failure.to_string()),
         }
@@ -140,9 +140,11 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_told_without_the_secret() {
-        for words in [&["canary"][..], &["=canary"], &["a=-", "b=-"], &["-"], &["@/no/such/file"]] {
-            let message = read(words, "[\"canary\"").expect_err("a mistake");
+    fn errors_do_not_quote_the_secret() {
+        for arguments in
+            [&["canary"][..], &["=canary"], &["a=-", "b=-"], &["-"], &["@/no/such/file"]]
+        {
+            let message = read(arguments, "[\"canary\"").expect_err("a mistake");
             assert!(!message.contains("canary"), "{message}");
         }
     }

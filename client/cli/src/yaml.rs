@@ -6,7 +6,8 @@
 
 use serde_json::{Map, Value};
 
-use crate::numbers::{self, Exact};
+use crate::numbers;
+use crate::numbers::Exact;
 
 /// Returns the document with a final newline.
 pub(crate) fn document(value: &Value) -> String {
@@ -25,7 +26,7 @@ pub(crate) fn document(value: &Value) -> String {
 fn write_object(text: &mut String, object: &Map<String, Value>, depth: usize) {
     for (key, value) in object {
         indent(text, depth);
-        text.push_str(&word(key));
+        text.push_str(&string(key));
         text.push(':');
         write_value(text, value, depth);
     }
@@ -75,7 +76,7 @@ fn has_fields(value: &Value) -> bool {
 /// Formats a scalar or an empty collection.
 fn inline(value: &Value) -> String {
     match value {
-        Value::String(text) => word(text),
+        Value::String(text) => string(text),
         _ if value.is_number() || numbers::digits(value).is_some() => {
             number(&Exact(value).to_string())
         }
@@ -94,25 +95,25 @@ fn number(json: &str) -> String {
 }
 
 /// Omits the quotes only if every parser reads the result as this string.
-fn word(text: &str) -> String {
-    let first = text.chars().next().is_some_and(|letter| letter.is_ascii_alphabetic());
-    let plain = |letter: char| letter.is_ascii_alphanumeric() || "_-./".contains(letter);
+fn string(text: &str) -> String {
+    let first = text.chars().next().is_some_and(|character| character.is_ascii_alphabetic());
+    let plain = |character: char| character.is_ascii_alphanumeric() || "_-./".contains(character);
     // YAML 1.1 or 1.2 parsers may read these as booleans, null or floats.
     let lower = text.to_ascii_lowercase();
-    let taken = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"];
-    if first && text.chars().all(plain) && !taken.contains(&lower.as_str()) {
+    let reserved = ["y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"];
+    if first && text.chars().all(plain) && !reserved.contains(&lower.as_str()) {
         return text.to_owned();
     }
     Value::from(text).to_string().chars().map(escaped).collect()
 }
 
 /// Escapes the characters that JSON allows but YAML parsers fold as line breaks or reject.
-fn escaped(letter: char) -> String {
-    match letter {
+fn escaped(character: char) -> String {
+    match character {
         '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}' => {
-            format!("\\u{:04x}", u32::from(letter))
+            format!("\\u{:04x}", u32::from(character))
         }
-        _ => letter.to_string(),
+        _ => character.to_string(),
     }
 }
 
@@ -123,10 +124,11 @@ fn indent(text: &mut String, depth: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
     use serde_json::json;
 
     #[test]
-    fn documents_are_as_agreed() {
+    fn documents_match_the_golden_output() {
         let value = json!({
             "auth": null,
             "data": {
@@ -135,23 +137,23 @@ mod tests {
                 "odd: key": "x # y", "float": 1.5, "path": "secret/data/a",
             },
         });
-        crate::golden::check("output/document.yaml", &document(&value));
+        golden("output/document.yaml", &document(&value));
     }
 
     #[test]
-    fn what_readers_would_fold_or_refuse_is_escaped() {
+    fn characters_that_parsers_fold_or_reject_are_escaped() {
         let written = document(&json!("a\u{85}b\u{7f} \u{2028} é"));
         assert_eq!(written, "\"a\\u0085b\\u007f \\u2028 é\"\n");
     }
 
     #[test]
-    fn exponents_are_numbers_to_older_readers_too() {
+    fn exponents_are_numbers_in_yaml_1_1_too() {
         let value = numbers::parse(b"[1e-07,1e-7,-1.5E3,2.0e+3,true]").expect("it is JSON");
         assert_eq!(document(&value), "- 1.0e-07\n- 1.0e-7\n- -1.5e+3\n- 2.0e+3\n- true\n");
     }
 
     #[test]
-    fn scalars_alone() {
+    fn top_level_scalars_and_lists() {
         assert_eq!(document(&json!("a b")), "\"a b\"\n");
         assert_eq!(document(&json!([])), "[]\n");
         assert_eq!(document(&json!(["a"])), "- a\n");

@@ -7,25 +7,24 @@ use conclave_sdk::{ClientCertificate, Operation};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 
+use crate::failure::method;
 use crate::numbers::Exact;
 
-use super::failure::method;
-
 /// The connection settings that appear in the command.
-pub(super) struct Curl {
+pub(crate) struct Curl {
     /// The command runs `PROGRAM print token`, so that it contains no token itself.
-    pub(super) program: &'static str,
-    pub(super) ca_file: Option<PathBuf>,
-    pub(super) client_certificate: Option<ClientCertificate>,
-    pub(super) trusts_all: bool,
+    pub(crate) program: &'static str,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) client_certificate: Option<ClientCertificate>,
+    pub(crate) skip_verify: bool,
     /// Empty for the root namespace.
-    pub(super) namespace: String,
+    pub(crate) namespace: String,
     /// Empty if the response is not wrapped.
-    pub(super) wrap_ttl: String,
+    pub(crate) wrap_ttl: String,
     /// MFA passcodes, each as `METHOD:CODE`.
-    pub(super) pass_codes: Vec<String>,
+    pub(crate) pass_codes: Vec<String>,
     /// The values of `-header`, each as `Name: value`.
-    pub(super) headers: Vec<String>,
+    pub(crate) headers: Vec<String>,
 }
 
 impl Curl {
@@ -41,7 +40,7 @@ impl Curl {
         if operation != Operation::Read {
             line += &format!(" -X {}", method(operation));
         }
-        if self.trusts_all {
+        if self.skip_verify {
             line += " --insecure";
         } else if let Some(file) = &self.ca_file {
             let flag = if file.is_dir() { "--capath" } else { "--cacert" };
@@ -108,7 +107,7 @@ mod tests {
             program: "vault",
             ca_file: Some("/a b/ca.pem".into()),
             client_certificate: None,
-            trusts_all: false,
+            skip_verify: false,
             namespace: String::new(),
             wrap_ttl: String::new(),
             pass_codes: Vec::new(),
@@ -123,7 +122,7 @@ mod tests {
         );
         let line = curl.line(Operation::Read, "unix:///run/a.sock/v1/s", &BTreeMap::new(), None);
         assert!(line.ends_with(" --unix-socket '/run/a.sock' 'http://localhost/v1/s'\n"), "{line}");
-        (curl.trusts_all, curl.namespace, curl.wrap_ttl) = (true, "team".into(), "5m".into());
+        (curl.skip_verify, curl.namespace, curl.wrap_ttl) = (true, "team".into(), "5m".into());
         curl.client_certificate =
             Some(ClientCertificate { chain: "/c.pem".into(), key: "/k.pem".into() });
         curl.pass_codes.push("phone:123456".into());

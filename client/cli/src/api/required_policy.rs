@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use conclave_sdk::{ErrorCode, Logical, Operation};
 
-use super::Failure;
-use crate::answer::Answer;
+use crate::{Failure, Response};
 
 /// Returns a rule that allows only `operation` on `path`. The path's OpenAPI description shows
 /// whether it requires `sudo`.
-pub(super) async fn policy(
+pub(super) async fn find(
     logical: &Logical,
     operation: Operation,
     path: &str,
@@ -17,13 +16,13 @@ pub(super) async fn policy(
     // List requests end in a slash, which neither the help nor the rule needs.
     let path = path.trim_end_matches('/');
     let query = BTreeMap::from([("help".to_owned(), "1".to_owned())]);
-    let asked = logical.call_with_query(Operation::Read, path, &query, None).await;
-    let about = match asked.and_then(Answer::new) {
+    let result = logical.call_with_query(Operation::Read, path, &query, None).await;
+    let help = match result.and_then(Response::new) {
         // Mounts that the token cannot access have no help; they need no `sudo`.
-        Err(error) if error.code() == Some(ErrorCode::NotFound) => Answer::default(),
-        answer => answer?,
+        Err(error) if error.code() == Some(ErrorCode::NotFound) => Response::default(),
+        response => response?,
     };
-    let paths = about.data["openapi"]["paths"].as_object();
+    let paths = help.data["openapi"]["paths"].as_object();
     let sudo = paths.into_iter().flatten().any(|(_, path)| path["x-vault-sudo"] == true);
     Ok(rule(operation, path, sudo))
 }

@@ -7,8 +7,7 @@ use clap::builder::BoolishValueParser;
 use conclave_agent::{Config, Mode, Source};
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Agent {
@@ -43,7 +42,7 @@ impl Agent {
         let config = Config::parse(&self.sources(context)?, mode)?;
         let (cluster, options) = context.agent_connection(config.connection())?;
         let code = Box::pin(conclave_agent::run(config, cluster, options)).await?;
-        Ok(Output { code, ..Output::good(String::new()) })
+        Ok(Output { code, ..Output::new(String::new()) })
     }
 
     /// The flags come last, so they override the files.

@@ -3,8 +3,8 @@
 use clap::{Args, Subcommand};
 
 use super::mount::{Disable, Enable, Kind, List, Relocate, Tune};
-use super::{Context, Failure, path, path_help};
-use crate::output::Output;
+use super::path_help;
+use crate::{Context, Failure, Output, path};
 
 #[derive(Debug, Subcommand)]
 #[command(disable_help_subcommand = true)]

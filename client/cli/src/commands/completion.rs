@@ -5,14 +5,10 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, CommandFactory, ValueEnum};
+use clap::{Args, Command, ValueEnum};
 use clap_complete::aot::{Bash, Fish, Zsh, generate};
 
-use super::{Context, Failure};
-use crate::environment::Environment;
-use crate::flags::Cli;
-use crate::output::Output;
-use crate::style::Style;
+use crate::{Context, Environment, Failure, Output, Style};
 
 #[derive(Debug, Args)]
 pub(crate) struct Completion {
@@ -31,13 +27,12 @@ enum Shell {
 }
 
 impl Completion {
-    pub(crate) fn run(&self, context: &Context) -> Output {
-        Output::good(script(self.shell, context.style.program()))
+    pub(crate) fn run(&self, root: Command, context: &Context) -> Output {
+        Output::new(script(root, self.shell, context.style.program()))
     }
 }
 
-fn script(shell: Shell, program: &str) -> String {
-    let mut command = Cli::command();
+fn script(mut command: Command, shell: Shell, program: &str) -> String {
     let mut script = Vec::new();
     match shell {
         Shell::Bash => generate(Bash, &mut command, program, &mut script),
@@ -49,27 +44,31 @@ fn script(shell: Shell, program: &str) -> String {
 
 /// The completions for `COMP_LINE`, if a shell is requesting them. Vault's and OpenBao's installers
 /// add `complete -C vault vault` to a shell's startup file, which runs this program that way.
-pub(crate) fn answer(style: Style, environment: &Environment) -> Option<String> {
+pub(crate) fn candidates(
+    root: fn() -> Command,
+    style: Style,
+    environment: &Environment,
+) -> Option<String> {
     let line = environment.plain("COMP_LINE")?;
     // Another program's completion script may run this one as an ordinary command.
     let called = line.split(' ').next().map(OsStr::new);
     if style == Style::Conclave || Style::of_program(called) != style {
         return None;
     }
-    let cursor = environment.plain("COMP_POINT").and_then(|place| place.parse().ok());
+    let cursor = environment.plain("COMP_POINT").and_then(|point| point.parse().ok());
     let line: String = line.chars().take(cursor.unwrap_or(usize::MAX)).collect();
-    let (before, begun) = line.rsplit_once(' ').unwrap_or_default();
-    let words = words_behind(before).into_iter();
+    let (before, prefix) = line.rsplit_once(' ').unwrap_or_default();
+    let words = subcommands_and_flags(&root(), before).into_iter();
     // Flags are offered only after a dash.
-    let fits =
-        |word: &String| word.starts_with(begun) && word.starts_with('-') == begun.starts_with('-');
+    let fits = |word: &String| {
+        word.starts_with(prefix) && word.starts_with('-') == prefix.starts_with('-')
+    };
     Some(words.filter(fits).map(|word| word + "\n").collect())
 }
 
 /// The subcommands and flags of the command that `line` names.
-fn words_behind(line: &str) -> Vec<String> {
-    let root = Cli::command();
-    let mut command = &root;
+fn subcommands_and_flags(root: &Command, line: &str) -> Vec<String> {
+    let mut command = root;
     for word in line.split_whitespace().skip(1) {
         command = command.find_subcommand(word).unwrap_or(command);
     }
@@ -83,7 +82,7 @@ fn words_behind(line: &str) -> Vec<String> {
 pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output, Failure> {
     let home = home(environment)?;
     let mut text = String::new();
-    for (_, file, line) in shells(style).iter().filter(|(sign, ..)| home.join(sign).exists()) {
+    for (_, file, line) in shells(style).iter().filter(|(marker, ..)| home.join(marker).exists()) {
         add_line(&home.join(file), line).map_err(|error| {
             Failure::local(format!("cannot update ~/{file}: {error}; add this line: {line}"))
         })?;
@@ -96,7 +95,7 @@ pub(crate) fn install(style: Style, environment: &Environment) -> Result<Output,
                 .into(),
         ));
     }
-    Ok(Output::good(text))
+    Ok(Output::new(text))
 }
 
 /// Removes the lines that [`install`] added.
@@ -109,7 +108,7 @@ pub(crate) fn uninstall(style: Style, environment: &Environment) -> Result<Outpu
         })?;
         text += &format!("Success! Removed from ~/{file}: {line}\n");
     }
-    Ok(Output::good(text))
+    Ok(Output::new(text))
 }
 
 fn home(environment: &Environment) -> Result<PathBuf, Failure> {
@@ -134,7 +133,7 @@ fn shells(style: Style) -> [(&'static str, String, String); 3] {
 /// Appends the line unless the file has it.
 fn add_line(file: &Path, line: &str) -> io::Result<()> {
     let text = if file.exists() { fs::read_to_string(file)? } else { String::new() };
-    if text.lines().any(|there| there == line) {
+    if text.lines().any(|existing| existing == line) {
         return Ok(());
     }
     fs::create_dir_all(file.parent().unwrap_or(file))?;
@@ -146,16 +145,19 @@ fn add_line(file: &Path, line: &str) -> io::Result<()> {
 fn remove_line(file: &Path, line: &str) -> io::Result<()> {
     let text = fs::read_to_string(file)?;
     let rest: String =
-        text.split_inclusive('\n').filter(|there| there.trim_end() != line).collect();
+        text.split_inclusive('\n').filter(|existing| existing.trim_end() != line).collect();
     if rest == text { Ok(()) } else { fs::write(file, rest) }
 }
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
+    use crate::Cli;
 
     #[test]
-    fn shells_that_are_used_are_told_once() {
+    fn install_and_uninstall_are_idempotent() {
         let home = tempfile::tempdir().expect("a folder");
         let environment = Environment::of([("HOME", home.path().to_str().expect("text"))]);
         assert!(install(Style::Vault, &environment).is_err(), "there is no shell");
@@ -177,17 +179,22 @@ mod tests {
     }
 
     #[test]
-    fn a_shell_that_asks_is_told_the_words_that_fit() {
-        let told =
-            |line| answer(Style::Bao, &Environment::of([("COMP_LINE", line)])).expect("it asks");
-        assert_eq!(told("bao sec"), "secrets\n");
-        assert_eq!(told("bao print "), "token\n");
-        assert_eq!(told("bao kv get -f"), "-field\n-format\n");
-        assert_eq!(told("bao kv get secret/"), "");
+    fn comp_line_gets_the_matching_candidates() {
+        let complete = |line| {
+            candidates(Cli::command, Style::Bao, &Environment::of([("COMP_LINE", line)]))
+                .expect("a completion request")
+        };
+        assert_eq!(complete("bao sec"), "secrets\n");
+        assert_eq!(complete("bao print "), "token\n");
+        assert_eq!(complete("bao kv get -f"), "-field\n-format\n");
+        assert_eq!(complete("bao kv get secret/"), "");
         let within = Environment::of([("COMP_LINE", "bao sec list"), ("COMP_POINT", "7")]);
-        assert_eq!(answer(Style::Bao, &within).as_deref(), Some("secrets\n"));
-        assert_eq!(answer(Style::Bao, &Environment::of([])), None);
-        assert_eq!(answer(Style::Bao, &Environment::of([("COMP_LINE", "deploy ")])), None);
+        assert_eq!(candidates(Cli::command, Style::Bao, &within).as_deref(), Some("secrets\n"));
+        assert_eq!(candidates(Cli::command, Style::Bao, &Environment::of([])), None);
+        assert_eq!(
+            candidates(Cli::command, Style::Bao, &Environment::of([("COMP_LINE", "deploy ")])),
+            None
+        );
     }
 
     #[test]
@@ -197,7 +204,7 @@ mod tests {
             (Shell::Zsh, "#compdef vault"),
             (Shell::Fish, "complete -c vault "),
         ] {
-            let script = script(shell, "vault");
+            let script = script(Cli::command(), shell, "vault");
             assert!(script.contains(line), "{shell:?}");
             for word in ["generate-root", "capabilities", "undelete", "path-help", "unlock", "scan"]
             {

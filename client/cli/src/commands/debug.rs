@@ -17,9 +17,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::monitor::{follow, sleep};
-use super::{Context, Failure};
-use crate::duration;
-use crate::output::{self, Output};
+use crate::{Context, Failure, Output, duration, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Capture {
@@ -72,7 +70,7 @@ struct Collected {
 
 impl Capture {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let (address, started) = (context.node_address()?, Timestamp::now());
         let client = context.http_client().await?;
         let status = client.operator().status(Some(&address)).await?;
@@ -80,7 +78,7 @@ impl Capture {
         let unwritable =
             |error: io::Error| Failure::local(format!("cannot write {}: {error}", path.display()));
         let package = Package::create(&path, self.compress.unwrap_or(true)).map_err(unwritable)?;
-        let length = duration::in_words(self.duration.as_secs());
+        let length = duration::format(self.duration.as_secs());
         let _ = writeln!(io::stderr(), "Collecting from {address} for {length}...");
         let Collected { samples, log, errors } =
             Box::pin(self.collect(context, &client.logical())).await;
@@ -108,7 +106,8 @@ impl Capture {
         files.push(("index.json".into(), json(&index)));
         package.write(&path, &files).map_err(unwritable)?;
         let warning = |(target, error)| format!("WARNING! Could not collect {target}: {error}\n");
-        let done = Output::done(format, &format!("Success! Bundle written to: {}", path.display()));
+        let done =
+            Output::message(format, &format!("Success! Bundle written to: {}", path.display()));
         Ok(done.with_notes(&errors.into_iter().map(warning).collect::<String>()))
     }
 

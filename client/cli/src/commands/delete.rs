@@ -3,9 +3,7 @@
 use clap::Args;
 use conclave_sdk::Operation;
 
-use super::{Context, Failure, path};
-use crate::output::{Format, Output};
-use crate::values;
+use crate::{Context, Failure, Output, path, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
@@ -25,16 +23,12 @@ impl Delete {
         let format = context.format()?;
         let path = path::clean(&self.path)?;
         let query = path::query(&values::parse(&self.data, std::io::stdin())?);
-        let doing = format!("deleting {path}");
+        let action = format!("deleting {path}");
         let api = context.wrapping_api().await?;
-        let answer = api.call(&doing, Operation::Delete, &path, &query, None).await?;
-        if answer.is_empty() {
-            return Ok(deleted(format, &path).unless_for(self.field.as_deref()));
+        let response = api.call(&action, Operation::Delete, &path, &query, None).await?;
+        if response.is_empty() {
+            return Ok(Output::deleted(format, &path).unless_field(self.field.as_deref()));
         }
-        answer.show(format, self.field.as_deref())
+        response.show(format, self.field.as_deref())
     }
-}
-
-pub(crate) fn deleted(format: Format, path: &str) -> Output {
-    Output::done(format, &format!("Success! Data deleted (if it existed) at: {path}"))
 }

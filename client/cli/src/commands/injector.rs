@@ -9,8 +9,7 @@ use conclave_injector::{Defaults, Webhook};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::Failure;
-use crate::output::Output;
+use crate::{Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Injector {
@@ -40,7 +39,7 @@ pub(crate) struct Injector {
 impl Injector {
     pub(crate) async fn run(self) -> Result<Output, Failure> {
         self.serve().await.map_err(|error| Failure::local(error.to_string()))?;
-        Ok(Output::good(String::new()))
+        Ok(Output::new(String::new()))
     }
 
     async fn serve(self) -> io::Result<()> {

@@ -2,11 +2,9 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory};
+use clap::Args;
 
-use super::Failure;
-use crate::flags::Cli;
-use crate::output::Output;
+use crate::{Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Man {
@@ -15,11 +13,11 @@ pub(crate) struct Man {
 }
 
 impl Man {
-    pub(crate) fn run(&self) -> Result<Output, Failure> {
+    pub(crate) fn run(&self, root: clap::Command) -> Result<Output, Failure> {
         let name = self.directory.display();
         std::fs::create_dir_all(&self.directory)
-            .and_then(|()| clap_mangen::generate_to(Cli::command(), &self.directory))
+            .and_then(|()| clap_mangen::generate_to(root, &self.directory))
             .map_err(|error| Failure::local(format!("cannot write to {name}: {error}")))?;
-        Ok(Output::good(format!("Wrote the man pages to {name}\n")))
+        Ok(Output::new(format!("Wrote the man pages to {name}\n")))
     }
 }

@@ -11,8 +11,7 @@ use conclave_sdk::{
 };
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output, exit};
 
 #[derive(Debug, Args)]
 pub(crate) struct Migrate {
@@ -69,11 +68,11 @@ impl Migrate {
         }
         let report = result.map_err(|error| Failure::Server(error.to_string()))?;
         let output = match format.is_table() {
-            true => Output::good(render(&report, dry_run)),
+            true => Output::new(render(&report, dry_run)),
             false => Output::document(format, &json!(report)),
         };
         let has_problems = report.problems().next().is_some();
-        Ok(output.with_code(if has_problems { crate::EXIT_SERVER } else { crate::EXIT_GOOD }))
+        Ok(output.with_code(if has_problems { exit::SERVER_ERROR } else { exit::SUCCESS }))
     }
 
     /// Shares no setting with the target, so that neither server sees the other's credentials.
@@ -81,7 +80,7 @@ impl Migrate {
         let address = Address::from_url(&self.source)?;
         let token = match context.environment().get("SOURCE_TOKEN") {
             Some(token) => token.to_owned(),
-            None => context.ask("Source token (or set CONCLAVE_SOURCE_TOKEN): ")?,
+            None => context.prompt("Source token (or set CONCLAVE_SOURCE_TOKEN): ")?,
         };
         let pair = self.source_client_cert.clone().zip(self.source_client_key.clone());
         let config = Config {

@@ -4,12 +4,8 @@ mod agent;
 mod audit;
 mod auth;
 pub(crate) mod completion;
-mod context;
-mod curl;
 mod debug;
 mod delete;
-mod dev_server;
-mod failure;
 mod injector;
 mod kv;
 mod lease;
@@ -20,20 +16,16 @@ mod migrate;
 mod monitor;
 mod mount;
 mod namespace;
-mod needed;
 mod operator;
 mod patch;
-mod path;
 mod path_help;
 mod pki;
 mod policy;
 mod print;
 mod read;
 mod run;
-mod second_factor;
 mod secrets;
 pub(crate) mod server;
-mod sibling;
 mod ssh;
 mod status;
 mod token;
@@ -43,13 +35,22 @@ pub(crate) mod version;
 mod watch;
 mod write;
 
-pub(crate) use context::{Api, Context};
-pub(crate) use failure::Failure;
-
-use clap::Subcommand;
+use clap::{CommandFactory, Parser, Subcommand};
 use conclave_sdk::Operation;
 
-use crate::output::Output;
+use crate::flags::Global;
+use crate::{Context, Failure, Output};
+
+/// Command-line client for Conclave, a replicated secrets manager with Vault's API.
+#[derive(Debug, Parser)]
+#[command(name = "conclave", version, arg_required_else_help = true, propagate_version = false)]
+#[command(after_help = AFTER_HELP, args_override_self = true)]
+pub(crate) struct Cli {
+    #[command(flatten)]
+    pub(crate) global: Global,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -224,8 +225,30 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Injector(injector) => injector.run().await,
         Command::Print(print) => print.run(context),
         Command::Server(server) => server::replace_process(&server.arguments),
-        Command::Completion(completion) => Ok(completion.run(context)),
-        Command::Man(man) => man.run(),
+        Command::Completion(completion) => Ok(completion.run(Cli::command(), context)),
+        Command::Man(man) => man.run(Cli::command()),
         Command::Version(version) => version.run(context),
     }
 }
+
+/// Lists the hidden global flags once, to keep each command's help short.
+const AFTER_HELP: &str = "\
+More options, accepted by every command:
+      --ca-path <FOLDER>      Directory of PEM files with CA certificates [env: CONCLAVE_CAPATH]
+      --client-cert <FILE>    PEM file with a TLS client certificate [env: CONCLAVE_CLIENT_CERT]
+      --client-key <FILE>     PEM file with the certificate's private key [env: CONCLAVE_CLIENT_KEY]
+      --agent-address <URL>   Send requests to this agent instead [env: CONCLAVE_AGENT_ADDR]
+      --header <NAME=VALUE>   Additional HTTP header; can be repeated
+      --non-interactive       Fail instead of prompting for a password, token, key or passcode
+      --output-curl-string    Print an equivalent curl command instead of sending the request
+      --output-policy         Print the policy that the request needs instead of sending it
+
+Shell completion:
+      --autocomplete-install    Enable completion in your shell's startup file
+      --autocomplete-uninstall  Disable it again
+
+Flags take one dash or two. Each CONCLAVE_ variable can also be spelled BAO_ or VAULT_.
+CONCLAVE_PROXY_ADDR, or HTTPS_PROXY, HTTP_PROXY and NO_PROXY, select an HTTP proxy.";
+
+#[cfg(test)]
+mod tests;

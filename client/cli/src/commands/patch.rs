@@ -4,8 +4,7 @@ use clap::Args;
 use conclave_sdk::Operation;
 
 use super::write::Change;
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Args)]
 pub(crate) struct Patch {
@@ -33,6 +32,6 @@ impl std::fmt::Debug for Patch {
 impl Patch {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let change = Change { operation: Operation::Patch, field: self.field.as_deref(), mfa: &[] };
-        change.make(context, &self.path, &self.data, self.force).await
+        change.send(context, &self.path, &self.data, self.force).await
     }
 }

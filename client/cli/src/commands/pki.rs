@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use serde_json::{Map, Value};
 
-use super::{Context, Failure, path};
-use crate::output::{self, Output};
+use crate::{Context, Failure, Output, output, path};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Pki {
@@ -35,11 +34,11 @@ impl Pki {
         Ok(if !format.is_table() {
             Output::document(format, &certificates.into())
         } else if certificates.is_empty() {
-            Output::good(format!("No certificates expire within {}.\n", command.within))
+            Output::new(format!("No certificates expire within {}.\n", command.within))
         } else {
             let rows: Vec<_> = certificates.iter().map(row).collect();
             let titles = ["Expires", "Name", "CA", "Mount", "Role", "Serial Number"];
-            Output::good(output::table(&titles, &rows))
+            Output::new(output::table(&titles, &rows))
         })
     }
 }

@@ -3,8 +3,7 @@
 use clap::Subcommand;
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Print {
@@ -19,7 +18,7 @@ impl Print {
         let format = context.format_by_flag();
         let token = context.token()?.unwrap_or_default();
         Ok(if format.is_table() {
-            Output::good(format!("{token}\n"))
+            Output::new(format!("{token}\n"))
         } else {
             Output::document(format, &json!({ "token": token }))
         })

@@ -4,10 +4,8 @@ use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::Value;
 
-use super::context::is_true;
-use super::{Context, Failure, path};
-use crate::output::{Format, Output};
-use crate::values;
+use crate::flags::is_true;
+use crate::{Context, Failure, Format, Output, path, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Read {
@@ -33,25 +31,21 @@ impl Read {
         let operation = if lists { Operation::List } else { Operation::Read };
         // In the raw format every 404 is a failure, whatever its body says.
         let is_raw = format == Format::Raw;
-        let answer = match api.look(operation, &path, &query).await? {
-            Some(answer) if is_raw && answer.is_absent => {
-                let told = format!("{}{}", answer.warning_text(), nothing_at(&path));
-                return Err(Failure::Server(told));
+        let response = match api.lookup(operation, &path, &query).await? {
+            Some(response) if is_raw && response.is_absent => {
+                let message = format!("{}{}", response.warning_text(), Failure::no_value(&path));
+                return Err(Failure::Server(message));
             }
-            Some(answer) => answer,
-            None => return Err(nothing_at(&path)),
+            Some(response) => response,
+            None => return Err(Failure::no_value(&path)),
         };
-        if is_raw && self.field.is_none() && answer.is_bare {
-            let shown = match &answer.data {
-                Value::String(text) => Output::good(text.clone()),
+        if is_raw && self.field.is_none() && response.is_bare {
+            let shown = match &response.data {
+                Value::String(text) => Output::new(text.clone()),
                 data => Output::document(format, data),
             };
-            return Ok(shown.with_notes(&answer.warning_text()));
+            return Ok(shown.with_notes(&response.warning_text()));
         }
-        answer.show(format, self.field.as_deref())
+        response.show(format, self.field.as_deref())
     }
-}
-
-pub(crate) fn nothing_at(path: &str) -> Failure {
-    Failure::Server(format!("No value found at {path}"))
 }

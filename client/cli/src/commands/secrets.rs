@@ -3,8 +3,7 @@
 use clap::Subcommand;
 
 use super::mount::{Disable, Enable, Kind, List, Relocate, Tune};
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Secrets {

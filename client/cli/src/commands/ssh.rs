@@ -10,10 +10,7 @@ use conclave_sdk::ErrorCode;
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use super::context::Api;
-use super::{Context, Failure, path};
-use crate::answer::Answer;
-use crate::output::Output;
+use crate::{Api, Context, Failure, Output, Response, path};
 
 #[derive(Debug, Args)]
 pub(crate) struct Ssh {
@@ -146,7 +143,7 @@ impl Ssh {
     }
 
     /// Requests OpenSSH's usual permissions, and falls back to the role's default extensions.
-    async fn sign(&self, api: &Api, mount: &str, to: &Destination) -> Result<Answer, Failure> {
+    async fn sign(&self, api: &Api, mount: &str, to: &Destination) -> Result<Response, Failure> {
         let file = self
             .public_key_path
             .as_deref()
@@ -169,7 +166,12 @@ impl Ssh {
         }
     }
 
-    async fn password(&self, api: &Api, mount: &str, to: &Destination) -> Result<Answer, Failure> {
+    async fn password(
+        &self,
+        api: &Api,
+        mount: &str,
+        to: &Destination,
+    ) -> Result<Response, Failure> {
         let addresses = (to.host.as_str(), 0)
             .to_socket_addrs()
             .map_err(cannot(&format!("resolve {}", to.host)))?;
@@ -196,7 +198,7 @@ impl Ssh {
         api.write("generating a password", &format!("{mount}/creds/{role}"), &body).await
     }
 
-    fn with_certificate(&self, signed: &Answer, directory: &Path) -> Result<Command, Failure> {
+    fn with_certificate(&self, signed: &Response, directory: &Path) -> Result<Command, Failure> {
         let file = directory.join("key-cert.pub");
         std::fs::write(&file, text(signed, "signed_key"))
             .map_err(cannot("save the certificate"))?;
@@ -206,7 +208,7 @@ impl Ssh {
     }
 
     /// `sshpass` types the password if it is installed.
-    async fn with_password(&self, password: &Answer, to: &Destination) -> Command {
+    async fn with_password(&self, password: &Response, to: &Destination) -> Command {
         let mut command = Command::new("sshpass");
         if Command::new("sshpass").arg("-V").output().await.is_ok() {
             command.args(["-e", &self.ssh_executable]).env("SSHPASS", text(password, "key"));
@@ -228,7 +230,7 @@ impl Ssh {
             let ca = api
                 .read(&path, &Default::default())
                 .await?
-                .ok_or_else(|| super::read::nothing_at(&path))?;
+                .ok_or_else(|| Failure::no_value(&path))?;
             let line = format!(
                 "@cert-authority {} {}",
                 self.host_key_hostnames,
@@ -270,8 +272,8 @@ fn file_option(name: &str, file: &Path) -> String {
     format!("-o{name}=\"{escaped}\"")
 }
 
-fn text<'a>(answer: &'a Answer, field: &str) -> &'a str {
-    answer.data[field].as_str().unwrap_or_default()
+fn text<'a>(response: &'a Response, field: &str) -> &'a str {
+    response.data[field].as_str().unwrap_or_default()
 }
 
 fn cannot(action: &str) -> impl FnOnce(std::io::Error) -> Failure {

@@ -4,9 +4,7 @@ use clap::Args;
 use conclave_sdk::{NodeStatus, Paused};
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
-use crate::answer;
-use crate::output::{self, Format, Output};
+use crate::{Context, Failure, Format, Output, exit, output, response};
 
 #[derive(Debug, Args)]
 pub(crate) struct Status {
@@ -20,18 +18,18 @@ impl Status {
         let format = context.format()?;
         let address = context.node_address()?;
         // Exit code 2 means sealed here, so every error exits with 1.
-        let asked = async {
+        let fetch = async {
             let operator = context.client().await?.operator();
             Ok((operator.status(Some(&address)).await?, operator.paused(Some(&address)).await?))
         };
         let (mut status, paused) =
-            asked.await.map_err(|failure: Failure| Failure::local(failure.to_string()))?;
+            fetch.await.map_err(|failure: Failure| Failure::local(failure.to_string()))?;
         status.version = context.style.version_of_node(status.version);
         let paused = paused.as_ref();
         let Some(field) = &self.field else { return Ok(render_with(&status, paused, format)) };
         let mut document = document(&status, paused);
         document["paused"] = paused.is_some().into();
-        let shown = answer::one_field(format, document.get(field).cloned(), field)?;
+        let shown = response::one_field(format, document.get(field).cloned(), field)?;
         Ok(shown.with_code(exit_code(&status)))
     }
 }
@@ -43,7 +41,7 @@ pub(crate) fn render(status: &NodeStatus, format: Format) -> Output {
 
 fn render_with(status: &NodeStatus, paused: Option<&Paused>, format: Format) -> Output {
     let shown = if format.is_table() {
-        Output::good(output::table(&["Key", "Value"], &rows(status, paused)))
+        Output::new(output::table(&["Key", "Value"], &rows(status, paused)))
     } else {
         Output::document(format, &document(status, paused))
     };
@@ -51,13 +49,13 @@ fn render_with(status: &NodeStatus, paused: Option<&Paused>, format: Format) -> 
 }
 
 fn exit_code(status: &NodeStatus) -> u8 {
-    if status.sealed { EXIT_SEALED } else { crate::EXIT_GOOD }
+    if status.sealed { EXIT_SEALED } else { exit::SUCCESS }
 }
 
 fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
-    let known = |text: &str| if text.is_empty() { "n/a".to_owned() } else { text.to_owned() };
+    let or_na = |text: &str| if text.is_empty() { "n/a".to_owned() } else { text.to_owned() };
     let mut rows = vec![
-        ("Seal Type", known(&status.seal_type)),
+        ("Seal Type", or_na(&status.seal_type)),
         ("Initialized", status.initialized.to_string()),
         ("Sealed", status.sealed.to_string()),
         ("Total Shares", status.shares.to_string()),
@@ -65,7 +63,7 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
     ];
     if status.sealed && status.initialized {
         rows.push(("Unseal Progress", format!("{}/{}", status.progress, status.threshold)));
-        rows.push(("Unseal Nonce", known(&status.nonce)));
+        rows.push(("Unseal Nonce", or_na(&status.nonce)));
     }
     if status.seal_migration {
         rows.push(("Seal Migration in Progress", "true".to_owned()));
@@ -74,15 +72,15 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
         rows.push(("Paused", format!("true (by {cause}, since {since})")));
     }
     rows.extend([
-        ("Version", known(&status.version)),
+        ("Version", or_na(&status.version)),
         ("Storage Type", "raft".to_owned()),
-        ("Cluster Name", known(&status.cluster_name)),
-        ("Cluster ID", known(&status.cluster_id)),
+        ("Cluster Name", or_na(&status.cluster_name)),
+        ("Cluster ID", or_na(&status.cluster_id)),
         ("HA Enabled", "true".to_owned()),
         ("HA Mode", mode(status).to_owned()),
-        ("Node Name", known(&status.node_name)),
+        ("Node Name", or_na(&status.node_name)),
         ("Node ID", status.node_id.to_string()),
-        ("Active Node Address", known(&status.leader_api_addr)),
+        ("Active Node Address", or_na(&status.leader_api_addr)),
         ("Raft Term", status.term.to_string()),
         ("Raft Committed Index", status.committed_index.to_string()),
         ("Raft Applied Index", status.applied_index.to_string()),
@@ -94,14 +92,14 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>) -> Vec<Vec<String>> {
 }
 
 fn mode(status: &NodeStatus) -> &'static str {
-    match (status.leader_id, leads(status)) {
+    match (status.leader_id, is_leader(status)) {
         (0, _) => "no leader",
         (_, true) => "active",
         (_, false) => "standby",
     }
 }
 
-fn leads(status: &NodeStatus) -> bool {
+fn is_leader(status: &NodeStatus) -> bool {
     status.leader_id != 0 && status.leader_id == status.node_id
 }
 
@@ -122,7 +120,7 @@ fn document(status: &NodeStatus, paused: Option<&Paused>) -> Value {
         "cluster_name": status.cluster_name,
         "cluster_id": status.cluster_id,
         "ha_enabled": true,
-        "is_self": leads(status),
+        "is_self": is_leader(status),
         "leader_address": status.leader_api_addr,
         "leader_cluster_address": status.leader_cluster_addr,
         "node_id": status.node_id,
@@ -149,7 +147,7 @@ const EXIT_SEALED: u8 = 2;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
+    use crate::testing::golden;
 
     fn status(sealed: bool) -> NodeStatus {
         NodeStatus {
@@ -178,25 +176,25 @@ mod tests {
     }
 
     #[test]
-    fn an_unsealed_node_is_good() {
+    fn an_unsealed_node_exits_with_0() {
         let table = render(&status(false), Format::Table);
         assert_eq!(table.code, 0);
-        golden::check("output/status.txt", &table.text);
-        golden::check("output/status.json", &render(&status(false), Format::Json).text);
+        golden("output/status.txt", &table.text);
+        golden("output/status.json", &render(&status(false), Format::Json).text);
     }
 
     #[test]
-    fn a_sealed_node_is_two() {
+    fn a_sealed_node_exits_with_2() {
         let table = render(&status(true), Format::Table);
         assert_eq!(table.code, 2);
-        golden::check("output/status-sealed.txt", &table.text);
+        golden("output/status-sealed.txt", &table.text);
     }
 
     #[test]
-    fn a_node_that_stays_out_says_why() {
+    fn a_quarantined_node_shows_the_reason() {
         let reason = "a peer saw more of this node than its data directory holds; rejoin it";
         let status = NodeStatus { reason: reason.into(), ..status(true) };
-        golden::check("output/status-out.txt", &render(&status, Format::Table).text);
-        golden::check("output/status-out.json", &render(&status, Format::Json).text);
+        golden("output/status-out.txt", &render(&status, Format::Table).text);
+        golden("output/status-out.json", &render(&status, Format::Json).text);
     }
 }

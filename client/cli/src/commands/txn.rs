@@ -3,9 +3,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::{Context, Failure};
-use crate::output::{self, Output};
-use crate::{input, values};
+use crate::{Context, Failure, Output, input, output, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Txn {
@@ -34,7 +32,7 @@ impl Txn {
                 .into()
         };
         let rows: Vec<_> = results.iter().enumerate().map(row).collect();
-        let table = Output::good(output::table(&["Operation", "Path", "Version", "Data"], &rows));
+        let table = Output::new(output::table(&["Operation", "Path", "Version", "Data"], &rows));
         let is_dry_run = response.data["dry_run"] == true;
         Ok(if is_dry_run { table.with_notes("Dry run: nothing was committed.\n") } else { table })
     }

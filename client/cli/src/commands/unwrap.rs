@@ -3,10 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::answer::Answer;
-use crate::output::{Format, Output};
-use crate::terminal;
+use crate::{Context, Failure, Format, Output, Response, terminal};
 
 #[derive(Args)]
 pub(crate) struct Unwrap {
@@ -33,22 +30,22 @@ impl Unwrap {
         };
         // Without a different client token, the wrapping token authenticates the request itself.
         let own = context.token()?;
-        let (acting, body) = match (own, token) {
+        let (client_token, body) = match (own, token) {
             (Some(own), Some(token)) if own != token => (Some(own), json!({ "token": token })),
             (own, token) => (token.or(own), json!({})),
         };
-        let api = context.api_as(acting).await?;
-        let answer = api.write("unwrapping", "sys/wrapping/unwrap", &body).await?;
-        show(&answer, format, self.field.as_deref())
+        let api = context.api_as(client_token).await?;
+        let response = api.write("unwrapping", "sys/wrapping/unwrap", &body).await?;
+        show(&response, format, self.field.as_deref())
     }
 }
 
-fn show(answer: &Answer, format: Format, field: Option<&str>) -> Result<Output, Failure> {
-    if answer.is_empty() && field.is_none() {
-        let sentence = "Successfully unwrapped. There was no data in the wrapped secret.";
-        return Ok(Output::done(format, sentence));
+fn show(response: &Response, format: Format, field: Option<&str>) -> Result<Output, Failure> {
+    if response.is_empty() && field.is_none() {
+        let message = "Successfully unwrapped. There was no data in the wrapped secret.";
+        return Ok(Output::message(format, message));
     }
-    answer.show(format, field)
+    response.show(format, field)
 }
 
 #[cfg(test)]
@@ -56,10 +53,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_without_a_word_is_a_sentence_for_people() {
-        let shown = |format| show(&Answer::default(), format, None).expect("shown").text;
+    fn an_empty_response_prints_a_message_only_in_the_table_format() {
+        let shown = |format| show(&Response::default(), format, None).expect("shown").text;
         assert!(shown(Format::Table).starts_with("Successfully unwrapped."));
         assert_eq!(shown(Format::Json), "");
-        assert!(show(&Answer::default(), Format::Table, Some("x")).is_err());
+        assert!(show(&Response::default(), Format::Table, Some("x")).is_err());
     }
 }

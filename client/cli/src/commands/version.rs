@@ -3,18 +3,16 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::output::Output;
-use crate::style::Style;
+use crate::{Context, Failure, Output, Style};
 
 #[derive(Debug, Args)]
 pub(crate) struct Version {}
 
 impl Version {
     pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         Ok(if format.is_table() {
-            Output::good(line(context.style))
+            Output::new(line(context.style))
         } else {
             Output::document(format, &json!({ "version": context.style.version() }))
         })

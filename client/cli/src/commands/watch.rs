@@ -7,9 +7,8 @@ use clap::Args;
 use conclave_sdk::WatchBatch;
 use serde_json::{Value, json};
 
-use super::{Context, Failure, monitor};
-use crate::output::{self, Format, Output};
-use crate::yaml;
+use super::monitor;
+use crate::{Context, Failure, Format, Output, output, yaml};
 
 #[derive(Debug, Args)]
 pub(crate) struct Watch {

@@ -4,10 +4,7 @@ use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::Value;
 
-use super::{Context, Failure, path};
-use crate::answer::Answer;
-use crate::output::{Format, Output};
-use crate::values;
+use crate::{Context, Failure, Format, Output, Response, path, values};
 
 #[derive(Args)]
 pub(crate) struct Write {
@@ -39,7 +36,7 @@ impl Write {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let field = self.field.as_deref();
         let change = Change { operation: Operation::Write, field, mfa: &self.mfa };
-        change.make(context, &self.path, &self.data, self.force).await
+        change.send(context, &self.path, &self.data, self.force).await
     }
 }
 
@@ -51,7 +48,7 @@ pub(crate) struct Change<'a> {
 }
 
 impl Change<'_> {
-    pub(crate) async fn make(
+    pub(crate) async fn send(
         &self,
         context: &Context,
         path: &str,
@@ -65,7 +62,7 @@ impl Change<'_> {
         }
         let parse = if is_configuration(&path) { values::parse } else { values::parse_exact };
         let body = Value::Object(parse(data, std::io::stdin())?);
-        let doing = format!("writing data to {path}");
+        let action = format!("writing data to {path}");
         let query = std::collections::BTreeMap::new();
         let is_login =
             path.split('/').skip_while(|part| *part != "auth").any(|part| part == "login");
@@ -75,15 +72,15 @@ impl Change<'_> {
             context.allow_long_requests();
         }
         let api = context.wrapping_api().await?.with_pass_codes(codes)?;
-        let answer = api.call(&doing, self.operation, &path, &query, Some(&body)).await?;
-        self.show(format, &answer, &path)
+        let response = api.call(&action, self.operation, &path, &query, Some(&body)).await?;
+        self.show(format, &response, &path)
     }
 
-    fn show(&self, format: Format, answer: &Answer, path: &str) -> Result<Output, Failure> {
-        if answer.is_empty() {
-            return Ok(written(format, path).unless_for(self.field));
+    fn show(&self, format: Format, response: &Response, path: &str) -> Result<Output, Failure> {
+        if response.is_empty() {
+            return Ok(Output::written(format, path).unless_field(self.field));
         }
-        answer.show(format, self.field)
+        response.show(format, self.field)
     }
 }
 
@@ -94,25 +91,21 @@ fn is_configuration(path: &str) -> bool {
         && matches!(segments[..], ["sys" | "auth" | "identity", ..] | [_, "config" | "roles"])
 }
 
-pub(crate) fn written(format: Format, path: &str) -> Output {
-    Output::done(format, &format!("Success! Data written to: {path}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
 
     #[test]
-    fn an_answer_without_data_is_a_sentence_for_people_and_nothing_for_scripts() {
+    fn an_empty_response_prints_a_message_only_in_the_table_format() {
         let change = |field| Change { operation: Operation::Write, field, mfa: &[] };
-        let empty = Answer::default();
+        let empty = Response::default();
         let text = |format| change(None).show(format, &empty, "a/b").expect("shown").text;
         assert_eq!(text(Format::Table), "Success! Data written to: a/b\n");
         assert_eq!(text(Format::Json), "");
         assert_eq!(change(Some("x")).show(Format::Table, &empty, "a/b").expect("written").text, "");
-        let answer = Answer { data: json!({"x": 1}), ..Answer::default() };
-        let field = change(Some("x")).show(Format::Table, &answer, "a/b").expect("shown").text;
+        let response = Response { data: json!({"x": 1}), ..Response::default() };
+        let field = change(Some("x")).show(Format::Table, &response, "a/b").expect("shown").text;
         assert_eq!(field.trim(), "1");
     }
 }

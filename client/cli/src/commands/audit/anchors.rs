@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::Failure;
+use crate::Failure;
 
 /// The anchors of one device of one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +86,7 @@ mod tests {
         let document = json!({"request_id": "", "data": {"anchors": [
             log("node-1", "file/"), log("node-1", "other/"), log("node-2", "file/"),
         ]}});
-        parse(&document).expect("an answer")
+        parse(&document).expect("a response")
     }
 
     #[test]
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_answer_is_said_to_be_none() {
+    fn a_document_without_anchors_is_rejected() {
         assert!(parse(&json!({"anchors": [{"node": 1}]})).is_err());
         assert!(parse(&json!({"data": {"keys": []}})).is_err());
         assert_eq!(parse(&json!({"anchors": []})).expect("none yet"), []);

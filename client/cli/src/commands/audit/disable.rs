@@ -2,8 +2,7 @@
 
 use clap::Args;
 
-use super::{Context, Failure, path};
-use crate::output::Output;
+use crate::{Context, Failure, Output, path};
 
 #[derive(Debug, Args)]
 pub(crate) struct Disable {
@@ -14,11 +13,11 @@ pub(crate) struct Disable {
 
 impl Disable {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let name = path::clean(&self.path)?;
         let api = context.api().await?;
         api.delete("disabling audit device", &format!("sys/audit/{name}")).await?;
         let done = format!("Success! Disabled audit device (if it was enabled) at: {name}/");
-        Ok(Output::done(format, &done))
+        Ok(Output::message(format, &done))
     }
 }

@@ -3,9 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::{Context, Failure, path};
-use crate::output::Output;
-use crate::values;
+use crate::{Context, Failure, Output, path, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
@@ -28,14 +26,14 @@ pub(crate) struct Enable {
 
 impl Enable {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let name = path::clean(self.path.as_deref().unwrap_or(&self.kind))?;
         let body = self.body(values::parse(&self.data, std::io::stdin())?);
         let api = context.api().await?;
-        let answer =
+        let response =
             api.write("enabling audit device", &format!("sys/audit/{name}"), &body).await?;
         let done = format!("Success! Enabled the {} audit device at: {name}/", self.kind);
-        Ok(Output::done(format, &done).with_notes(&answer.warning_text()))
+        Ok(Output::message(format, &done).with_notes(&response.warning_text()))
     }
 
     fn body(&self, options: Map<String, Value>) -> Value {
@@ -55,7 +53,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn data_are_the_options_of_the_type() {
+    fn data_arguments_become_the_device_options() {
         let enable = Enable {
             path: None,
             description: Some("d".into()),

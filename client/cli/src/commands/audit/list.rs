@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::{Context, Failure};
-use crate::output::{self, Format, Output};
+use crate::{Context, Failure, Format, Output, exit, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
@@ -18,9 +17,9 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let answer = context.api().await?.read("sys/audit", &BTreeMap::new()).await?;
-        let answer = answer.unwrap_or_default();
-        let devices = answer.object().cloned().unwrap_or_default();
+        let response = context.api().await?.read("sys/audit", &BTreeMap::new()).await?;
+        let response = response.unwrap_or_default();
+        let devices = response.object().cloned().unwrap_or_default();
         Ok(render(&devices, context.is_detailed(self.detailed), format))
     }
 }
@@ -31,8 +30,8 @@ fn render(devices: &Map<String, Value>, detailed: bool, format: Format) -> Outpu
         return Output::document(format, &Value::Object(devices.clone()));
     }
     if devices.is_empty() {
-        let sentence = "No audit devices are enabled.\n".to_owned();
-        return Output::good(sentence).with_code(crate::EXIT_SERVER);
+        let message = "No audit devices are enabled.\n".to_owned();
+        return Output::new(message).with_code(exit::SERVER_ERROR);
     }
     let text = |device: &Value, key: &str| device.get(key).map(output::plain).unwrap_or_default();
     let row = |(path, device): (&String, &Value)| {
@@ -47,7 +46,7 @@ fn render(devices: &Map<String, Value>, detailed: bool, format: Format) -> Outpu
     let rows: Vec<Vec<String>> = devices.iter().map(row).collect();
     let titles = ["Path", "Type", "Description", "Replication", "Options"];
     let shown = if detailed { &titles[..] } else { &titles[..3] };
-    Output::good(output::table(shown, &rows))
+    Output::new(output::table(shown, &rows))
 }
 
 /// Formats the options as space-separated `key=value` pairs.
@@ -60,20 +59,21 @@ fn options(options: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
     use serde_json::json;
 
     #[test]
-    fn devices_are_shown_as_agreed() {
+    fn devices_match_the_golden_output() {
         let devices = json!({
             "file/": {"type": "file", "description": "", "local": false, "path": "file/",
                 "options": {"file_path": "/a", "mode": "0600"}},
         });
         let devices = devices.as_object().expect("an object");
         let shown = |detailed| render(devices, detailed, Format::Table);
-        crate::golden::check("output/audit-list.txt", &shown(false).text);
-        crate::golden::check("output/audit-list-detailed.txt", &shown(true).text);
-        assert_eq!(shown(false).code, crate::EXIT_GOOD);
-        assert_eq!(render(&Map::new(), false, Format::Table).code, crate::EXIT_SERVER);
+        golden("output/audit-list.txt", &shown(false).text);
+        golden("output/audit-list-detailed.txt", &shown(true).text);
+        assert_eq!(shown(false).code, exit::SUCCESS);
+        assert_eq!(render(&Map::new(), false, Format::Table).code, exit::SERVER_ERROR);
         assert_eq!(render(&Map::new(), false, Format::Json).text, "{}\n");
     }
 }

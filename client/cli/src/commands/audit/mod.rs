@@ -8,8 +8,7 @@ mod verify;
 
 use clap::Subcommand;
 
-use super::{Context, Failure, path};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Audit {

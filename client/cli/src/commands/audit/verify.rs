@@ -9,9 +9,8 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::Value;
 
-use super::{Context, Failure, anchors};
-use crate::commands::sibling;
-use crate::output::{Format, Output};
+use super::anchors;
+use crate::{Context, Failure, Format, Output, conclaved};
 
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
@@ -48,18 +47,18 @@ impl Verify {
     /// Returns only on failure; otherwise `conclaved` replaces this process.
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let known = self.known(context).await?;
-        Err(sibling::replace_process(self.words(&known, format)))
+        let anchors = self.anchors(context).await?;
+        Err(conclaved::replace_process(self.arguments(&anchors, format)))
     }
 
     /// The anchors from `-anchors` or `-ask-cluster`.
-    async fn known(&self, context: &Context) -> Result<Vec<String>, Failure> {
+    async fn anchors(&self, context: &Context) -> Result<Vec<String>, Failure> {
         let document = match &self.anchors {
             Some(file) => read_document(file)?,
             None if self.ask_cluster => {
-                let answer = context.api().await?.read(ANCHORS_PATH, &BTreeMap::new()).await?;
-                let answer = answer.unwrap_or_default();
-                Value::Object(answer.object().cloned().unwrap_or_default())
+                let response = context.api().await?.read(ANCHORS_PATH, &BTreeMap::new()).await?;
+                let response = response.unwrap_or_default();
+                Value::Object(response.object().cloned().unwrap_or_default())
             }
             None => return Ok(Vec::new()),
         };
@@ -68,17 +67,17 @@ impl Verify {
         Ok(anchors::choose(all, node, device)?.anchors)
     }
 
-    fn words(&self, known: &[String], format: Format) -> Vec<OsString> {
-        let mut words: Vec<OsString> = ["audit", "verify"].map(OsString::from).into();
-        let heads = self.anchor.iter().chain(known);
-        words.extend(heads.map(|head| format!("--anchor={head}").into()));
-        words.extend(self.from_start.then(|| "--from-start".into()));
-        words.extend(self.prefix.iter().map(|prefix| format!("--prefix={prefix}").into()));
-        words.extend(self.any_prefix.then(|| "--any-prefix".into()));
-        words.push(sibling::format_word(format).into());
-        words.push("--".into());
-        words.extend(self.files.iter().map(OsString::from));
-        words
+    fn arguments(&self, anchors: &[String], format: Format) -> Vec<OsString> {
+        let mut arguments: Vec<OsString> = ["audit", "verify"].map(OsString::from).into();
+        let heads = self.anchor.iter().chain(anchors);
+        arguments.extend(heads.map(|head| format!("--anchor={head}").into()));
+        arguments.extend(self.from_start.then(|| "--from-start".into()));
+        arguments.extend(self.prefix.iter().map(|prefix| format!("--prefix={prefix}").into()));
+        arguments.extend(self.any_prefix.then(|| "--any-prefix".into()));
+        arguments.push(conclaved::format_flag(format).into());
+        arguments.push("--".into());
+        arguments.extend(self.files.iter().map(OsString::from));
+        arguments
     }
 }
 
@@ -99,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sibling_is_asked_with_words_that_no_file_name_can_be() {
+    fn file_names_cannot_be_parsed_as_conclaved_flags() {
         let verify = Verify {
             anchor: vec!["1:ab".into()],
             anchors: None,
@@ -112,7 +111,7 @@ mod tests {
             files: vec!["--a".into(), "b".into()],
         };
         assert_eq!(
-            verify.words(&["2:cd".into()], Format::Yaml),
+            verify.arguments(&["2:cd".into()], Format::Yaml),
             [
                 "audit",
                 "verify",

@@ -3,15 +3,13 @@
 use clap::Args;
 use serde_json::json;
 
-use super::place::Place;
-use super::{Context, Failure};
-use crate::commands::delete::deleted;
-use crate::output::Output;
+use super::location::Location;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Comma-separated version numbers [default: the latest]
     #[arg(long, value_name = "VERSIONS", value_delimiter = ',')]
     versions: Vec<u64>,
@@ -23,17 +21,17 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let path = target.path("data");
-        let doing = format!("deleting {path}");
+        let action = format!("deleting {path}");
         if self.versions.is_empty() {
-            api.delete(&doing, &path).await?;
+            api.delete(&action, &path).await?;
         } else {
             let body = json!({ "versions": self.versions });
-            api.write(&doing, &target.versioned("delete")?, &body).await?;
+            api.write(&action, &target.versioned("delete")?, &body).await?;
         }
-        Ok(deleted(format, &path).unless_for(self.field.as_deref()))
+        Ok(Output::deleted(format, &path).unless_field(self.field.as_deref()))
     }
 }

@@ -8,16 +8,14 @@ use jiff::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::history::{History, parse_time, read_version};
-use super::place::{Place, Target};
-use super::{Context, Failure};
-use crate::commands::context::Api;
+use super::location::{Location, Target};
 use crate::numbers::Exact;
-use crate::output::{self, Output};
+use crate::{Api, Context, Failure, Output, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Diff {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Old version number, RFC 3339 time or duration before now [default: the version before -to]
     #[arg(long, value_name = "VERSION|TIME", value_parser = Point::parse)]
     from: Option<Point>,
@@ -39,9 +37,9 @@ impl Diff {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.refuse_wrapping()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let history = History::read(&api, &target).await?;
         let to = self.to.map_or(Ok(history.current()), |point| point.version(&history))?;
         let from = self.from.map_or(Ok(to.saturating_sub(1)), |point| point.version(&history))?;
@@ -57,7 +55,7 @@ impl Diff {
             0 => "no secret".to_owned(),
             number => format!("version {number}"),
         });
-        Ok(Output::good(match changes.is_empty() {
+        Ok(Output::new(match changes.is_empty() {
             true => format!("No changes from {from} to {to}.\n"),
             false => format!("Changes from {from} to {to}:\n\n{}", self.table(&changes)),
         }))

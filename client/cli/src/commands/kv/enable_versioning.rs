@@ -3,9 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::commands::path;
-use crate::output::Output;
+use crate::{Context, Failure, Output, path};
 
 #[derive(Debug, Args)]
 pub(crate) struct EnableVersioning {
@@ -18,10 +16,10 @@ impl EnableVersioning {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let mount = path::clean(&self.mount)?;
-        let doing = format!("tuning secrets engine {mount}/");
+        let action = format!("tuning secrets engine {mount}/");
         let body = json!({ "options": { "version": "2" } });
         let api = context.api().await?;
-        api.write(&doing, &format!("sys/mounts/{mount}/tune"), &body).await?;
-        Ok(Output::done(format, &format!("Success! Tuned the secrets engine at: {mount}/")))
+        api.write(&action, &format!("sys/mounts/{mount}/tune"), &body).await?;
+        Ok(Output::message(format, &format!("Success! Tuned the secrets engine at: {mount}/")))
     }
 }

@@ -4,16 +4,14 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 
-use super::place::Place;
+use super::location::Location;
 use super::syntax::Syntax;
-use super::{Context, Failure};
-use crate::commands::read::nothing_at;
-use crate::output::{Format, Output};
+use crate::{Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Syntax of the output; shell is env with `export` [default: that of -format, or env]
     #[arg(long, value_enum, ignore_case = true)]
     syntax: Option<Syntax>,
@@ -31,15 +29,15 @@ impl Export {
             Format::Yaml => Syntax::Yaml,
         });
         context.refuse_wrapping()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let path =
             if self.version.is_some() { target.versioned("data")? } else { target.path("data") };
         let query = self.version.map(|version| ("version".to_owned(), version.to_string()));
         let data = api.read(&path, &BTreeMap::from_iter(query)).await?.unwrap_or_default().data;
         let fields = if target.has_versions() { &data["data"] } else { &data };
-        let fields = fields.as_object().ok_or_else(|| nothing_at(&path))?;
-        Ok(Output::good(syntax.render(fields.clone())?))
+        let fields = fields.as_object().ok_or_else(|| Failure::no_value(&path))?;
+        Ok(Output::new(syntax.render(fields.clone())?))
     }
 }

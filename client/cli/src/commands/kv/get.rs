@@ -7,17 +7,14 @@ use jiff::Timestamp;
 use serde_json::{Map, Value};
 
 use super::history::{History, parse_time};
-use super::place::{Place, Target};
-use super::{Context, Failure};
-use crate::answer::{self, Answer};
-use crate::commands::read::nothing_at;
-use crate::output::{self, Output};
-use crate::style::Style;
+use super::location::{Location, Target};
+use crate::api::DeletedVersion;
+use crate::{Context, Failure, Output, Response, Style, output, response};
 
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Version to read [default: the latest]
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
@@ -32,9 +29,9 @@ pub(crate) struct Get {
 impl Get {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.plain_api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let path = target.path("data");
         let mut version = self.version;
         if let Some(time) = self.at {
@@ -44,83 +41,51 @@ impl Get {
                 Some(History::read(&api, &target).await?.version_at(time)?.ok_or_else(absent)?);
         }
         let query = version.map(|version| ("version".to_owned(), version.to_string()));
-        let asked = context.wrapping_api().await?;
-        let answer = asked.read_even_absent(&path, &BTreeMap::from_iter(query)).await?;
-        let answer = match answer.ok_or_else(|| nothing_at(&path))? {
-            answer if answer.is_absent => self.absent(context.style, &target, answer)?,
-            answer => answer,
+        let wrapping_api = context.wrapping_api().await?;
+        let response = wrapping_api.read_even_absent(&path, &BTreeMap::from_iter(query)).await?;
+        let response = match response.ok_or_else(|| Failure::no_value(&path))? {
+            response if response.is_absent => self.absent(context.style, &target, response)?,
+            response => response,
         };
-        if answer.wrap_info.is_some() {
-            return answer.show(format, self.field.as_deref());
+        if response.wrap_info.is_some() {
+            return response.show(format, self.field.as_deref());
         }
         if let Some(field) = &self.field {
             let found = match target.has_versions() {
-                true => field_of_version(&answer.data, field, context.style),
-                false => field_of(&answer.data, field),
+                true => field_of_version(&response.data, field, context.style),
+                false => field_of(&response.data, field),
             };
-            return answer::one_field(
+            return response::one_field(
                 format,
                 found.filter(|value| !value.is_null()).cloned(),
                 field,
             );
         }
         if !format.is_table() {
-            return Ok(Output::document(format, &answer.envelope()));
+            return Ok(Output::document(format, &response.envelope()));
         }
         let text = match target.has_versions() {
-            true => render(&path, &answer.data),
-            false => output::titled("Data", answer.object().unwrap_or(&Map::new())),
+            true => render(&path, &response.data),
+            false => output::titled("Data", response.object().unwrap_or(&Map::new())),
         };
-        Ok(Output::good(text).with_notes(&answer.warning_text()))
+        Ok(Output::new(text).with_notes(&response.warning_text()))
     }
 
     /// Handles the 404 of a deleted version, whose body has its metadata. Vault's CLI prints that
     /// as a response without data.
-    fn absent(&self, style: Style, target: &Target, answer: Answer) -> Result<Answer, Failure> {
+    fn absent(
+        &self,
+        style: Style,
+        target: &Target,
+        response: Response,
+    ) -> Result<Response, Failure> {
         let path = target.path("data");
-        let told = Deleted::of(&answer.data).filter(|_| target.has_versions());
-        let told = told.ok_or_else(|| nothing_at(&path))?;
+        let deleted = DeletedVersion::of(&response.data).filter(|_| target.has_versions());
+        let deleted = deleted.ok_or_else(|| Failure::no_value(&path))?;
         match style {
-            Style::Conclave => Err(Failure::Server(told.in_words(&target.path("undelete")))),
+            Style::Conclave => Err(Failure::Server(deleted.describe(&target.path("undelete")))),
             _ if self.field.is_some() => Err(Failure::Server(format!("No data found at {path}"))),
-            _ => Ok(answer),
-        }
-    }
-}
-
-pub(crate) fn why_absent(body: &Value) -> Option<String> {
-    Some(Deleted::of(body)?.in_words("the secret's undelete/ path"))
-}
-
-/// A KV version that was deleted or destroyed.
-#[derive(Debug, PartialEq, Eq)]
-struct Deleted {
-    version: u64,
-    /// The deletion time; `None` if the version was destroyed.
-    at: Option<String>,
-}
-
-impl Deleted {
-    /// Parses the body of a 404. Do not pass a live version, whose `deletion_time` may be in the
-    /// future.
-    fn of(body: &Value) -> Option<Self> {
-        let found = body.get("metadata")?;
-        let version = found.get("version")?.as_u64()?;
-        if found.get("destroyed").and_then(Value::as_bool) == Some(true) {
-            return Some(Self { version, at: None });
-        }
-        let at = found.get("deletion_time")?.as_str().filter(|time| !time.is_empty())?;
-        Some(Self { version, at: Some(at.to_owned()) })
-    }
-
-    fn in_words(&self, undelete: &str) -> String {
-        let version = self.version;
-        match &self.at {
-            Some(at) => format!(
-                "version {version} was deleted at {at}; restore it with 'kv undelete', or write \
-                 {{\"versions\": [{version}]}} to {undelete}"
-            ),
-            None => format!("version {version} was destroyed; select another with -version"),
+            _ => Ok(response),
         }
     }
 }
@@ -132,22 +97,22 @@ fn field_of<'a>(secret: &'a Value, field: &str) -> Option<&'a Value> {
 
 /// Like [`field_of`], but Conclave's style falls back to the metadata. Scripts for Vault would
 /// mistake that for a field of the secret.
-fn field_of_version<'a>(answer: &'a Value, field: &str, style: Style) -> Option<&'a Value> {
-    let own = field_of(&answer["data"], field);
+fn field_of_version<'a>(response: &'a Value, field: &str, style: Style) -> Option<&'a Value> {
+    let own = field_of(&response["data"], field);
     match style {
-        Style::Conclave => own.or(answer["metadata"].get(field)).or(answer.get(field)),
+        Style::Conclave => own.or(response["metadata"].get(field)).or(response.get(field)),
         Style::Vault | Style::Bao => own,
     }
 }
 
-fn render(path: &str, answer: &Value) -> String {
-    let place = output::titled_path("Secret Path", path);
-    let metadata = metadata_table(answer.get("metadata").and_then(Value::as_object));
-    let Some(data) = answer.get("data").and_then(Value::as_object) else {
-        return format!("{place}\n{metadata}");
+fn render(path: &str, response: &Value) -> String {
+    let heading = output::titled_path("Secret Path", path);
+    let metadata = metadata_table(response.get("metadata").and_then(Value::as_object));
+    let Some(data) = response.get("data").and_then(Value::as_object) else {
+        return format!("{heading}\n{metadata}");
     };
     let data = output::titled("Data", data);
-    format!("{place}\n{metadata}\n{data}")
+    format!("{heading}\n{metadata}\n{data}")
 }
 
 /// Renders a version's metadata. An empty deletion time becomes `n/a`.
@@ -164,8 +129,9 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::testing::golden;
 
-    fn answer() -> Value {
+    fn response() -> Value {
         json!({
             "data": {"password": "s3cr3t", "user": "app"},
             "metadata": {
@@ -176,45 +142,32 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_is_shown_as_agreed() {
-        crate::golden::check("output/kv-get.txt", &render("secret/data/app", &answer()));
+    fn a_secret_matches_the_golden_output() {
+        golden("output/kv-get.txt", &render("secret/data/app", &response()));
     }
 
     #[test]
     fn a_deleted_version_has_metadata_only() {
-        let mut answer = answer();
-        answer["data"] = Value::Null;
-        answer["metadata"]["deletion_time"] = json!("2026-11-25T01:00:00Z");
-        crate::golden::check("output/kv-get-deleted.txt", &render("secret/data/app", &answer));
+        let mut response = response();
+        response["data"] = Value::Null;
+        response["metadata"]["deletion_time"] = json!("2026-11-25T01:00:00Z");
+        golden("output/kv-get-deleted.txt", &render("secret/data/app", &response));
     }
 
     #[test]
     fn a_field_is_taken_from_data_first() {
-        let found = |field| field_of_version(&answer(), field, Style::Conclave).cloned();
+        let found = |field| field_of_version(&response(), field, Style::Conclave).cloned();
         assert_eq!(found("password"), Some(json!("s3cr3t")));
         assert_eq!(found("version"), Some(json!(3)));
         assert_eq!(found("nothing"), None);
     }
 
     #[test]
-    fn a_field_is_the_secrets_own_to_other_suites() {
-        let found = |field| field_of_version(&answer(), field, Style::Bao).cloned();
+    fn vault_style_does_not_fall_back_to_metadata() {
+        let found = |field| field_of_version(&response(), field, Style::Bao).cloned();
         assert_eq!(["version", "metadata"].map(found), [None, None]);
-        assert_eq!(found("data").as_ref(), answer().get("data"));
+        assert_eq!(found("data").as_ref(), response().get("data"));
         assert_eq!(field_of(&json!({"a": 1}), "data"), Some(&json!({"a": 1})));
         assert_eq!(field_of(&json!({"data": 1}), "data"), Some(&json!(1)));
-    }
-
-    #[test]
-    fn the_body_of_a_404_says_what_became_of_a_version() {
-        let words = |deletion_time: &str, destroyed: bool| {
-            let metadata =
-                json!({"deletion_time": deletion_time, "destroyed": destroyed, "version": 3});
-            why_absent(&json!({"data": null, "metadata": metadata}))
-        };
-        let deleted = words("2026-11-25T01:00:00Z", false).expect("it was deleted");
-        assert!(deleted.starts_with("version 3 was deleted at 2026-11-25T01:00:00Z"), "{deleted}");
-        assert!(words("", true).expect("it is gone").contains("version 3 was destroyed"));
-        assert_eq!((words("", false), why_absent(&Value::Null)), (None, None));
     }
 }

@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use jiff::Timestamp;
 use serde_json::Value;
 
-use super::Failure;
-use super::place::Target;
-use crate::commands::context::Api;
-use crate::commands::read::nothing_at;
-use crate::duration;
+use super::location::Target;
+use crate::{Api, Failure, duration};
 
 /// A secret's metadata.
 pub(super) struct History(Value);
@@ -32,7 +29,7 @@ impl History {
     }
 
     pub(super) async fn read(api: &Api, target: &Target) -> Result<Self, Failure> {
-        Self::find(api, target).await?.ok_or_else(|| nothing_at(&target.path("metadata")))
+        Self::find(api, target).await?.ok_or_else(|| Failure::no_value(&target.path("metadata")))
     }
 
     pub(super) fn current(&self) -> u64 {

@@ -2,17 +2,16 @@
 
 use clap::Args;
 
-use super::place::Place;
+use super::location::Location;
+use super::put;
 use super::syntax::Syntax;
-use super::{Context, Failure, put};
 use crate::flags::Count;
-use crate::input;
-use crate::output::Output;
+use crate::{Context, Failure, Output, input};
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// File whose fields replace the secret's, or - for standard input
     #[arg(value_name = "FILE")]
     file: String,
@@ -27,7 +26,7 @@ pub(crate) struct Import {
 impl Import {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let (source, text) = match self.file.strip_prefix('@').unwrap_or(&self.file) {
             "-" => ("standard input", input::all(std::io::stdin())),
             file => (file, input::file(file)),
@@ -40,8 +39,8 @@ impl Import {
             return Err(Failure::local(format!("{source} contains no fields")));
         }
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
-        let answer = put::write(&api, &target, fields, self.cas.and_then(Count::given)).await?;
-        put::show_written(format, &target, &answer, None)
+        let target = self.location.secret(&api).await?;
+        let response = put::write(&api, &target, fields, self.cas.and_then(Count::given)).await?;
+        put::show_written(format, &target, &response, None)
     }
 }

@@ -3,16 +3,15 @@
 use clap::{Arg, Args};
 use conclave_sdk::Operation;
 
-use super::place::Place;
-use super::{Context, Failure};
-use crate::commands::list::{Page, nothing_below, show};
-use crate::output::Output;
+use super::location::Location;
+use crate::commands::list::{Page, no_keys, show};
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 #[command(mut_arg("path", optional_with_mount))]
 pub(crate) struct List {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     #[command(flatten)]
     page: Page,
 }
@@ -25,10 +24,10 @@ impl List {
     ) -> Result<Output, Failure> {
         let format = context.format()?;
         let api = context.api().await?;
-        let path = self.place.directory(&api).await?.path("metadata");
-        match api.names(operation, &path, &self.page.query()).await? {
-            Some(answer) => show(&answer, format, &path),
-            None => nothing_below(&path, format, context.style),
+        let path = self.location.directory(&api).await?.path("metadata");
+        match api.keys(operation, &path, &self.page.query()).await? {
+            Some(response) => show(&response, format, &path),
+            None => no_keys(&path, format, context.style),
         }
     }
 }

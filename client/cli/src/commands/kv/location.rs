@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use clap::Args;
 use conclave_sdk::{ErrorCode, Operation};
 
-use crate::commands::Failure;
-use crate::commands::context::{Api, MOUNT_OF};
-use crate::commands::path::tidy;
+use crate::api::MOUNT_OF;
+use crate::path::normalize;
+use crate::{Api, Failure};
 
 #[derive(Debug, Args)]
-pub(super) struct Place {
+pub(super) struct Location {
     /// Mount path of the KV engine [default: detected from PATH]
     #[arg(long, value_name = "MOUNT")]
     mount: Option<String>,
@@ -29,32 +29,32 @@ pub(super) struct Target {
     name: String,
 }
 
-impl Place {
+impl Location {
     /// Looks up the mount. The path must name something below it.
     pub(super) async fn secret(&self, api: &Api) -> Result<Target, Failure> {
         let target = self.directory(api).await?;
         if target.name.is_empty() {
-            return Err(nameless());
+            return Err(missing_name());
         }
         Ok(target)
     }
 
     /// Like [`secret`](Self::secret), but also accepts the mount itself.
     pub(super) async fn directory(&self, api: &Api) -> Result<Target, Failure> {
-        let asked = tidy(self.mount.as_ref().unwrap_or(&self.path));
-        let path = format!("{MOUNT_OF}{asked}");
-        let doing = format!("looking up the mount of {asked}");
-        match api.call(&doing, Operation::Read, &path, &BTreeMap::new(), None).await {
-            Ok(answer) => {
+        let requested = normalize(self.mount.as_ref().unwrap_or(&self.path));
+        let path = format!("{MOUNT_OF}{requested}");
+        let action = format!("looking up the mount of {requested}");
+        match api.call(&action, Operation::Read, &path, &BTreeMap::new(), None).await {
+            Ok(response) => {
                 // The response omits the `auth/` prefix of an auth method's mount.
-                let above = if asked.starts_with("auth/") { "auth/" } else { "" };
-                let mount = [above, answer.data["path"].as_str().unwrap_or_default()].concat();
-                let has_versions = answer.data["options"]["version"] == "2";
+                let prefix = if requested.starts_with("auth/") { "auth/" } else { "" };
+                let mount = [prefix, response.data["path"].as_str().unwrap_or_default()].concat();
+                let has_versions = response.data["options"]["version"] == "2";
                 Ok(self.target(&mount, has_versions))
             }
             // The server is old or nothing is mounted. The actual request reports which.
             Err(failure) if failure.code() == Some(ErrorCode::NotFound) => {
-                let first = asked.split('/').next().unwrap_or_default();
+                let first = requested.split('/').next().unwrap_or_default();
                 Ok(self.target(first, false))
             }
             Err(failure) => Err(failure),
@@ -68,26 +68,30 @@ impl Place {
             Some(mount) => !mount.trim_matches('/').is_empty() && !path.is_empty(),
             None => path.contains('/'),
         };
-        if is_named { Ok(()) } else { Err(nameless()) }
+        if is_named { Ok(()) } else { Err(missing_name()) }
     }
 
     /// Resolves a second path in the same mount to its name. Like the first, it starts with the
     /// mount unless `-mount` is set.
-    pub(super) fn beside(&self, target: &Target, typed: &str) -> Result<String, Failure> {
-        let typed = &*tidy(typed);
-        let name =
-            if self.mount.is_some() { Some(typed) } else { typed.strip_prefix(&target.mount) };
+    pub(super) fn destination(&self, target: &Target, argument: &str) -> Result<String, Failure> {
+        let argument = &*normalize(argument);
+        let name = if self.mount.is_some() {
+            Some(argument)
+        } else {
+            argument.strip_prefix(&target.mount)
+        };
         let name = name.filter(|name| !name.is_empty()).ok_or_else(|| {
             let mount = &target.mount;
             Failure::local(format!(
-                "the destination {typed:?} must be in the same mount, as {mount}NAME"
+                "the destination {argument:?} must be in the same mount, as {mount}NAME"
             ))
         })?;
         Ok(name.to_owned())
     }
 
     fn target(&self, mount: &str, has_versions: bool) -> Target {
-        let (path, mount) = (tidy(&self.path), tidy(self.mount.as_deref().unwrap_or(mount)));
+        let (path, mount) =
+            (normalize(&self.path), normalize(self.mount.as_deref().unwrap_or(mount)));
         let name = match &self.mount {
             Some(_) => &path,
             None => path.strip_prefix(&mount).unwrap_or_default().trim_start_matches('/'),
@@ -138,7 +142,7 @@ impl Target {
     }
 }
 
-fn nameless() -> Failure {
+fn missing_name() -> Failure {
     let message = "the path has no secret name; use secret/NAME or -mount=secret NAME";
     Failure::local(message.into())
 }
@@ -147,17 +151,19 @@ fn nameless() -> Failure {
 mod tests {
     use super::*;
 
-    fn place(mount: Option<&str>, path: &str) -> Place {
-        Place { mount: mount.map(str::to_owned), path: path.to_owned() }
+    fn location(mount: Option<&str>, path: &str) -> Location {
+        Location { mount: mount.map(str::to_owned), path: path.to_owned() }
     }
 
     #[test]
-    fn the_kind_stands_between_mount_and_name_where_there_are_versions() {
-        let path = |place: Place, has_versions| place.target("team/kv/", has_versions).path("data");
-        assert_eq!(path(place(None, "/team/kv/app/db"), true), "team/kv/data/app/db");
-        assert_eq!(path(place(None, "team/kv/app/db"), false), "team/kv/app/db");
-        assert_eq!(path(place(Some("team/kv/"), "app/db"), true), "team/kv/data/app/db");
-        assert_eq!(path(place(None, "team/kv"), true), "team/kv/data");
+    fn only_version_2_paths_contain_the_kind() {
+        let path = |location: Location, has_versions| {
+            location.target("team/kv/", has_versions).path("data")
+        };
+        assert_eq!(path(location(None, "/team/kv/app/db"), true), "team/kv/data/app/db");
+        assert_eq!(path(location(None, "team/kv/app/db"), false), "team/kv/app/db");
+        assert_eq!(path(location(Some("team/kv/"), "app/db"), true), "team/kv/data/app/db");
+        assert_eq!(path(location(None, "team/kv"), true), "team/kv/data");
     }
 
     #[test]
@@ -165,27 +171,28 @@ mod tests {
         for (mount, path) in
             [(None, "secret"), (None, "secret/"), (Some(""), "a"), (Some("a"), "/")]
         {
-            assert!(place(mount, path).check_name().is_err(), "{mount:?} {path}");
+            assert!(location(mount, path).check_name().is_err(), "{mount:?} {path}");
         }
-        assert!(place(None, "secret/a").check_name().is_ok());
+        assert!(location(None, "secret/a").check_name().is_ok());
     }
 
     #[test]
-    fn a_second_path_is_typed_as_the_first() {
-        let beside = |mount, typed| {
-            let place = place(mount, "team/kv/a");
-            place.beside(&place.target("team/kv/", true), typed).ok()
+    fn a_destination_is_resolved_like_the_source() {
+        let destination = |mount, argument| {
+            let location = location(mount, "team/kv/a");
+            location.destination(&location.target("team/kv/", true), argument).ok()
         };
-        assert_eq!(beside(None, "/team/kv/b/c/").as_deref(), Some("b/c"));
-        assert_eq!(beside(Some("team/kv"), "b/c").as_deref(), Some("b/c"));
+        assert_eq!(destination(None, "/team/kv/b/c/").as_deref(), Some("b/c"));
+        assert_eq!(destination(Some("team/kv"), "b/c").as_deref(), Some("b/c"));
         for elsewhere in ["b", "team/kv", "team/kvb", "other/kv/b"] {
-            assert_eq!(beside(None, elsewhere), None, "{elsewhere}");
+            assert_eq!(destination(None, elsewhere), None, "{elsewhere}");
         }
     }
 
     #[test]
-    fn what_needs_versions_says_so() {
-        let failure = place(None, "kv/a").target("kv/", false).versioned("undelete").unwrap_err();
+    fn versioned_operations_fail_on_version_1() {
+        let failure =
+            location(None, "kv/a").target("kv/", false).versioned("undelete").unwrap_err();
         assert!(failure.to_string().contains("requires KV version 2"), "{failure}");
     }
 }

@@ -7,14 +7,9 @@ use clap::{Args, Subcommand};
 use conclave_sdk::Operation;
 use serde_json::{Map, Value, json};
 
-use super::place::Place;
-use super::{Context, Failure};
-use crate::answer;
-use crate::commands::delete::deleted;
-use crate::commands::read::nothing_at;
-use crate::commands::write::written;
+use super::location::Location;
 use crate::flags::Count;
-use crate::output::{self, Output};
+use crate::{Context, Failure, Output, output, response};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Metadata {
@@ -44,7 +39,7 @@ impl Metadata {
 #[derive(Debug, Args)]
 pub(crate) struct Get {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Print only this field of the response
     #[arg(long, value_name = "FIELD")]
     field: Option<String>,
@@ -53,18 +48,18 @@ pub(crate) struct Get {
 impl Get {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let path = self.place.secret(&api).await?.versioned("metadata")?;
-        let answer = api.read(&path, &BTreeMap::new()).await?;
-        let answer = answer.ok_or_else(|| nothing_at(&path))?;
+        let path = self.location.secret(&api).await?.versioned("metadata")?;
+        let response = api.read(&path, &BTreeMap::new()).await?;
+        let response = response.ok_or_else(|| Failure::no_value(&path))?;
         if let Some(field) = &self.field {
-            return answer::one_field(format, answer.data.get(field).cloned(), field);
+            return response::one_field(format, response.data.get(field).cloned(), field);
         }
         if !format.is_table() {
-            return Ok(Output::document(format, &answer.envelope()));
+            return Ok(Output::document(format, &response.envelope()));
         }
-        Ok(Output::good(render(&path, answer.object().unwrap_or(&Map::new()))))
+        Ok(Output::new(render(&path, response.object().unwrap_or(&Map::new()))))
     }
 }
 
@@ -107,7 +102,7 @@ pub(crate) struct Patch {
 #[derive(Debug, Args)]
 struct Settings {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Number of versions to keep; 0 uses the mount's setting, -1 leaves it unchanged
     #[arg(long, value_name = "COUNT", allow_negative_numbers = true)]
     max_versions: Option<Count>,
@@ -130,13 +125,13 @@ impl Settings {
         removed: &[String],
     ) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let body = self.body(removed)?;
         let api = context.api().await?;
-        let path = self.place.secret(&api).await?.versioned("metadata")?;
-        let doing = format!("writing data to {path}");
-        let answer = api.call(&doing, operation, &path, &BTreeMap::new(), Some(&body)).await?;
-        Ok(written(format, &path).with_notes(&answer.warning_text()))
+        let path = self.location.secret(&api).await?.versioned("metadata")?;
+        let action = format!("writing data to {path}");
+        let response = api.call(&action, operation, &path, &BTreeMap::new(), Some(&body)).await?;
+        Ok(Output::written(format, &path).with_notes(&response.warning_text()))
     }
 
     fn body(&self, removed: &[String]) -> Result<Value, Failure> {
@@ -170,17 +165,17 @@ impl Settings {
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
     #[command(flatten)]
-    place: Place,
+    location: Location,
 }
 
 impl Delete {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
-        self.place.check_name()?;
+        let format = context.message_format()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let path = self.place.secret(&api).await?.versioned("metadata")?;
+        let path = self.location.secret(&api).await?.versioned("metadata")?;
         api.delete(&format!("deleting {path}"), &path).await?;
-        Ok(deleted(format, &path))
+        Ok(Output::deleted(format, &path))
     }
 }
 

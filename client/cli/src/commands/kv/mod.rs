@@ -10,9 +10,9 @@ mod get;
 mod history;
 mod import;
 mod list;
+mod location;
 mod metadata;
 mod patch;
-mod place;
 mod put;
 mod restore;
 mod rollback;
@@ -20,13 +20,10 @@ mod syntax;
 mod transfer;
 mod versions;
 
-pub(super) use get::why_absent;
-
 use clap::Subcommand;
 use conclave_sdk::Operation;
 
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Kv {

@@ -3,19 +3,14 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::place::{Place, Target};
-use super::{Context, Failure};
-use crate::answer::{self, Answer};
-use crate::commands::Api;
-use crate::commands::write::written;
+use super::location::{Location, Target};
 use crate::flags::Count;
-use crate::output::{self, Format, Output};
-use crate::values;
+use crate::{Api, Context, Failure, Format, Output, Response, output, response, values};
 
 #[derive(Args)]
 pub(crate) struct Put {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Check-and-set: write only if this is the current version; 0 requires a new secret, -1
     /// disables the check
     #[arg(long, value_name = "VERSION", allow_negative_numbers = true)]
@@ -30,24 +25,24 @@ pub(crate) struct Put {
 
 impl std::fmt::Debug for Put {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Put").field("place", &self.place).finish_non_exhaustive()
+        f.debug_struct("Put").field("location", &self.location).finish_non_exhaustive()
     }
 }
 
 impl Put {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         // Unset shell variables must not replace a secret with an empty one.
         if self.data.iter().all(String::is_empty) {
             return Err(Failure::local("Must supply data".into()));
         }
         let data = values::parse_exact(&self.data, std::io::stdin())?;
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let cas = self.cas.and_then(Count::given);
-        let answer = write(&api, &target, data, cas).await?;
-        show_written(format, &target, &answer, self.field.as_deref())
+        let response = write(&api, &target, data, cas).await?;
+        show_written(format, &target, &response, self.field.as_deref())
     }
 }
 
@@ -57,7 +52,7 @@ pub(super) async fn write(
     target: &Target,
     data: Map<String, Value>,
     cas: Option<u64>,
-) -> Result<Answer, Failure> {
+) -> Result<Response, Failure> {
     let body = match target.has_versions() {
         true => json!({ "data": data, "options": options(cas) }),
         false if cas.is_some() => {
@@ -78,39 +73,40 @@ pub(super) fn options(cas: Option<u64>) -> Value {
 pub(super) fn show_written(
     format: Format,
     target: &Target,
-    answer: &Answer,
+    response: &Response,
     field: Option<&str>,
 ) -> Result<Output, Failure> {
     let path = target.path("data");
-    if answer.is_empty() {
-        return Ok(written(format, &path).unless_for(field));
+    if response.is_empty() {
+        return Ok(Output::written(format, &path).unless_field(field));
     }
     if let Some(field) = field {
-        return answer::one_field(format, answer.data.get(field).cloned(), field);
+        return response::one_field(format, response.data.get(field).cloned(), field);
     }
     Ok(match format.is_table() {
-        true => Output::good(render(&path, answer.object())).with_notes(&answer.warning_text()),
-        false => Output::document(format, &answer.envelope()),
+        true => Output::new(render(&path, response.object())).with_notes(&response.warning_text()),
+        false => Output::document(format, &response.envelope()),
     })
 }
 
 fn render(path: &str, metadata: Option<&Map<String, Value>>) -> String {
-    let place = output::titled_path("Secret Path", path);
+    let heading = output::titled_path("Secret Path", path);
     let metadata = super::get::metadata_table(metadata);
-    format!("{place}\n{metadata}")
+    format!("{heading}\n{metadata}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     #[test]
-    fn what_was_written_is_shown_as_agreed() {
+    fn a_write_matches_the_golden_output() {
         let metadata = json!({
             "created_time": "2026-11-25T00:00:00Z", "custom_metadata": null,
             "deletion_time": "", "destroyed": false, "version": 3,
         });
         let text = render("secret/data/app", metadata.as_object());
-        crate::golden::check("output/kv-put.txt", &text);
+        golden("output/kv-put.txt", &text);
     }
 }

@@ -5,16 +5,13 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 
 use super::history::{History, State, parse_time, read_version};
-use super::place::{Place, Target};
-use super::{Context, Failure};
-use crate::commands::context::Api;
-use crate::commands::read::nothing_at;
-use crate::output::{self, Output};
+use super::location::{Location, Target};
+use crate::{Api, Context, Failure, Output, exit, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Time to restore: RFC 3339, or a duration before now such as 2h
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     at: Timestamp,
@@ -55,13 +52,13 @@ impl Restore {
             return Err(Failure::local(message));
         }
         let api = context.api().await?;
-        let secrets = find_secrets(&api, self.place.directory(&api).await?).await?;
-        let (mut rows, mut code) = (Vec::new(), crate::EXIT_GOOD);
+        let secrets = find_secrets(&api, self.location.directory(&api).await?).await?;
+        let (mut rows, mut code) = (Vec::new(), exit::SUCCESS);
         for secret in &secrets {
             let Some(result) = self.restore(&api, secret).await.transpose() else { continue };
             let action = result.unwrap_or_else(Action::Failed);
             if matches!(action, Action::Lost(_) | Action::Failed(_)) {
-                code = crate::EXIT_SERVER;
+                code = exit::SERVER_ERROR;
             }
             let (name, detail) = action.describe();
             rows.push(vec![secret.display_path(), name.to_owned(), detail]);
@@ -75,15 +72,15 @@ impl Restore {
             return Ok(Output::document(format, &report).with_code(code));
         }
         if rows.is_empty() {
-            return Ok(Output::good(format!("No secret differs from its state at {at}.\n")));
+            return Ok(Output::new(format!("No secret differs from its state at {at}.\n")));
         }
         let table = output::table(&["Secret", "Action", "Detail"], &rows);
         let summary = match self.apply {
-            true if code == crate::EXIT_GOOD => format!("Restored to {at}."),
+            true if code == exit::SUCCESS => format!("Restored to {at}."),
             true => format!("Restored to {at}, except for the lost and failed secrets."),
             false => format!("This is a preview; to restore, repeat it with -at={at} -apply"),
         };
-        Ok(Output::good(format!("{table}\n{unchanged} unchanged. {summary}\n")).with_code(code))
+        Ok(Output::new(format!("{table}\n{unchanged} unchanged. {summary}\n")).with_code(code))
     }
 
     /// Returns `None` if the secret is as it was.
@@ -121,7 +118,7 @@ impl Action {
             Self::Recover { version, current } => {
                 send("undelete", json!({"versions": [version]})).await?;
                 let data = read_version(api, secret, version).await?;
-                let data = data.ok_or_else(|| nothing_at(&secret.path("data")))?;
+                let data = data.ok_or_else(|| Failure::no_value(&secret.path("data")))?;
                 if version == current { Ok(()) } else { send("data", put(&data, current)).await }
             }
             Self::Delete { current } => send("delete", json!({"versions": [current]})).await,
@@ -175,7 +172,7 @@ async fn find_secrets(api: &Api, root: Target) -> Result<Vec<Target>, Failure> {
         }
     }
     secrets.sort_by_cached_key(Target::display_path);
-    if secrets.is_empty() { Err(nothing_at(&path)) } else { Ok(secrets) }
+    if secrets.is_empty() { Err(Failure::no_value(&path)) } else { Ok(secrets) }
 }
 
 const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);

@@ -5,17 +5,14 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::place::{Place, Target};
+use super::location::{Location, Target};
 use super::put::{options, show_written};
-use super::{Context, Failure};
-use crate::commands::context::Api;
-use crate::commands::read::nothing_at;
-use crate::output::Output;
+use crate::{Api, Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Rollback {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Version to restore
     #[arg(long, value_name = "VERSION")]
     version: u64,
@@ -25,9 +22,9 @@ impl Rollback {
     /// Check-and-set makes the write fail if another version was written after the lookup.
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let path = target.versioned("data")?;
         let current = current_version(&api, &target).await?;
         let query = BTreeMap::from([("version".to_owned(), self.version.to_string())]);
@@ -38,8 +35,8 @@ impl Rollback {
             Failure::Server(format!("version {version} of {path} is deleted, destroyed or missing"))
         })?;
         let body = json!({ "data": data, "options": options(Some(current)) });
-        let answer = api.write(&format!("writing data to {path}"), &path, &body).await?;
-        show_written(format, &target, &answer, None)
+        let response = api.write(&format!("writing data to {path}"), &path, &body).await?;
+        show_written(format, &target, &response, None)
     }
 }
 
@@ -50,6 +47,7 @@ async fn current_version(api: &Api, target: &Target) -> Result<u64, Failure> {
         return Ok(newest.data["metadata"]["version"].as_u64().unwrap_or(0));
     }
     let path = target.path("metadata");
-    let metadata = api.read(&path, &BTreeMap::new()).await?.ok_or_else(|| nothing_at(&path))?;
+    let metadata =
+        api.read(&path, &BTreeMap::new()).await?.ok_or_else(|| Failure::no_value(&path))?;
     Ok(metadata.data["current_version"].as_u64().unwrap_or(0))
 }

@@ -7,8 +7,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess
 use serde_json::{Map, Value};
 use serde_saphyr::NonFiniteFloatPolicy;
 
-use super::Failure;
-use crate::{numbers, output, values, yaml};
+use crate::{Failure, numbers, output, values, yaml};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Syntax {
@@ -56,7 +55,7 @@ impl Syntax {
             Self::Shell => "export ",
         };
         let lines = fields.iter().map(|(name, value)| {
-            conclave_dotenv::line(name, &numbers::text_of(value))
+            conclave_dotenv::line(name, &numbers::to_env_value(value))
                 .map(|line| format!("{prefix}{line}"))
         });
         let text: Result<String, String> = lines.collect();
@@ -170,7 +169,7 @@ mod tests {
         assert_eq!(fields["1"]["b"], fields["a"]);
         for digits in ["9".repeat(30), "9".repeat(60)] {
             assert_eq!(
-                numbers::text_of(&parse_yaml(&format!("a: {digits}")).unwrap()["a"]),
+                numbers::to_env_value(&parse_yaml(&format!("a: {digits}")).unwrap()["a"]),
                 digits
             );
         }

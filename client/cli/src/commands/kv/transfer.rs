@@ -3,14 +3,13 @@
 use clap::Args;
 use serde_json::json;
 
-use super::place::Place;
-use super::{Context, Failure};
-use crate::output::{self, Output};
+use super::location::Location;
+use crate::{Context, Failure, Output, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Transfer {
     #[command(flatten)]
-    place: Place,
+    location: Location,
     /// Include every secret under the path
     #[arg(short, long)]
     recursive: bool,
@@ -26,23 +25,23 @@ impl Transfer {
     /// `verb` is `move` or `copy`.
     pub(crate) async fn run(&self, verb: &str, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        self.place.check_name()?;
+        self.location.check_name()?;
         let api = context.api().await?;
-        let target = self.place.secret(&api).await?;
+        let target = self.location.secret(&api).await?;
         let path = target.versioned(verb)?;
-        let mut body = json!({ "to": self.place.beside(&target, &self.to)? });
+        let mut body = json!({ "to": self.location.destination(&target, &self.to)? });
         if self.recursive {
             body["recursive"] = true.into();
         }
         if let Some(cas) = self.cas {
             body["cas"] = cas.into();
         }
-        let answer = api.write(&format!("writing data to {path}"), &path, &body).await?;
+        let response = api.write(&format!("writing data to {path}"), &path, &body).await?;
         if !format.is_table() {
-            return Ok(Output::document(format, &answer.envelope()));
+            return Ok(Output::document(format, &response.envelope()));
         }
-        let (names, to) = (output::plain(&answer.data["names"]), self.to.trim_matches('/'));
+        let (names, to) = (output::plain(&response.data["names"]), self.to.trim_matches('/'));
         let done = if verb == "move" { "Moved" } else { "Copied" };
-        Ok(Output::good(format!("Success! {done} {names} secret(s) to: {to}\n")))
+        Ok(Output::new(format!("Success! {done} {names} secret(s) to: {to}\n")))
     }
 }

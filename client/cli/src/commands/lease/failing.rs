@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
-use crate::duration;
-use crate::output::{self, Output};
+use crate::{Context, Failure, Output, duration, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Failing {
@@ -38,8 +36,8 @@ impl Failing {
         };
         let output = match leases.is_empty() {
             _ if !format.is_table() => Output::document(format, &json!(leases)),
-            true => Output::done(format, "No revocations are pending."),
-            false => Output::good(table(&leases, context.is_detailed(self.detailed))),
+            true => Output::message(format, "No revocations are pending."),
+            false => Output::new(table(&leases, context.is_detailed(self.detailed))),
         };
         Ok(output.with_notes(&warnings))
     }
@@ -62,7 +60,7 @@ pub(super) fn table(leases: &[Value], detailed: bool) -> String {
             text("mount_accessor"),
             text("connection"),
             text("credential"),
-            duration::in_words(lease["age"].as_u64().unwrap_or_default()),
+            duration::format(lease["age"].as_u64().unwrap_or_default()),
             lease["attempts"].to_string(),
         ];
         if detailed {

@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure, clean_id};
-use crate::output::Output;
+use super::id::clean_id;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
@@ -20,9 +20,9 @@ impl Lookup {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let id = clean_id(&self.id)?;
-        let doing = format!("looking up lease id {id}");
+        let action = format!("looking up lease id {id}");
         let api = context.api().await?;
-        let answer = api.write(&doing, "sys/leases/lookup", &json!({ "lease_id": id })).await?;
-        answer.show(format, self.field.as_deref())
+        let response = api.write(&action, "sys/leases/lookup", &json!({ "lease_id": id })).await?;
+        response.show(format, self.field.as_deref())
     }
 }

@@ -1,6 +1,7 @@
 //! `conclave lease`.
 
 mod failing;
+mod id;
 mod lookup;
 mod renew;
 mod resolve;
@@ -8,8 +9,7 @@ mod revoke;
 
 use clap::Subcommand;
 
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Lease {
@@ -41,10 +41,4 @@ impl Lease {
             Self::Force(selection) => selection.force(context).await,
         }
     }
-}
-
-/// Trims a lease ID and rejects an empty one.
-fn clean_id(id: &str) -> Result<&str, Failure> {
-    let id = id.trim();
-    if id.is_empty() { Err(Failure::local("Missing ID!".into())) } else { Ok(id) }
 }

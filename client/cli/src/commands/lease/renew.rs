@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure, clean_id};
-use crate::output::Output;
+use super::id::clean_id;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Renew {
@@ -28,7 +28,7 @@ impl Renew {
             body["increment"] = increment.as_str().into();
         }
         let api = context.api().await?;
-        let answer = api.write(&format!("renewing {id}"), "sys/leases/renew", &body).await?;
-        answer.show(format, self.field.as_deref())
+        let response = api.write(&format!("renewing {id}"), "sys/leases/renew", &body).await?;
+        response.show(format, self.field.as_deref())
     }
 }

@@ -6,11 +6,9 @@ use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::json;
 
-use super::{Context, Failure, failing};
-use crate::answer::Answer;
-use crate::commands::path;
+use super::failing;
 use crate::commands::write::Change;
-use crate::output::Output;
+use crate::{Context, Failure, Output, Response, path};
 
 /// Pending revocations of one mount.
 #[derive(Debug, Args)]
@@ -35,9 +33,9 @@ impl Selection {
         let output = match data["error"].as_str().unwrap_or_default() {
             _ if !format.is_table() => Output::document(format, &data),
             _ if remaining == 0 => {
-                Output::done(format, &format!("Success! Leases revoked: {revoked}"))
+                Output::message(format, &format!("Success! Leases revoked: {revoked}"))
             }
-            error => Output::good(format!(
+            error => Output::new(format!(
                 "Leases revoked: {revoked}; still pending: {remaining}\nLast error: {}\n",
                 error.replace(char::is_control, " ")
             )),
@@ -50,8 +48,8 @@ impl Selection {
         let data = self.send(context, "force", "discarding leases").await?.data;
         let output = match data["leases"].as_array().filter(|leases| !leases.is_empty()) {
             _ if !format.is_table() => Output::document(format, &data),
-            Some(leases) => Output::good(failing::table(leases, false)),
-            None => return Ok(Output::done(format, "No pending revocation matches.")),
+            Some(leases) => Output::new(failing::table(leases, false)),
+            None => return Ok(Output::message(format, "No pending revocation matches.")),
         };
         Ok(output.with_notes(&format!(
             "WARNING! Leases discarded: {}. Their credentials may still exist, and the server's \
@@ -60,7 +58,7 @@ impl Selection {
         )))
     }
 
-    async fn send(&self, context: &Context, verb: &str, doing: &str) -> Result<Answer, Failure> {
+    async fn send(&self, context: &Context, verb: &str, action: &str) -> Result<Response, Failure> {
         let path = format!("sys/leases/{verb}/{}", path::clean(&self.accessor)?);
         let mut body = json!({});
         for (field, value) in [("connection", &self.connection), ("lease_id", &self.lease_id)] {
@@ -68,7 +66,7 @@ impl Selection {
                 body[field] = value.as_str().into();
             }
         }
-        context.api().await?.write(doing, &path, &body).await
+        context.api().await?.write(action, &path, &body).await
     }
 }
 
@@ -102,7 +100,7 @@ impl Repair {
             return found.ok_or_else(missing)?.show(format, None);
         }
         let change = Change { operation: Operation::Write, field: None, mfa: &[] };
-        let written = change.make(context, &path, &self.data, false).await?;
+        let written = change.send(context, &path, &self.data, false).await?;
         Ok(written.with_notes(&format!(
             "Revocation is retried within a minute, or now with: conclave lease retry {accessor}\n"
         )))

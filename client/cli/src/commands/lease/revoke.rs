@@ -3,9 +3,8 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Context, Failure, clean_id};
-use crate::commands::path;
-use crate::output::Output;
+use super::id::clean_id;
+use crate::{Context, Failure, Output, path};
 
 #[derive(Debug, Args)]
 pub(crate) struct Revoke {
@@ -25,11 +24,11 @@ pub(crate) struct Revoke {
 
 impl Revoke {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let request = self.request()?;
         let api = context.api().await?;
-        api.write(&request.doing, &request.path, &request.body).await?;
-        let done = Output::done(format, &request.done);
+        api.write(&request.action, &request.path, &request.body).await?;
+        let done = Output::message(format, &request.done);
         Ok(if self.force { done.with_notes(FORCED) } else { done })
     }
 
@@ -38,7 +37,7 @@ impl Revoke {
         let id = clean_id(&self.id)?;
         let below =
             |verb: &str| Ok::<_, Failure>(format!("sys/leases/{verb}/{}", path::clean(id)?));
-        let (path, mut body, doing, done) = match (self.prefix, self.force) {
+        let (path, mut body, action, done) = match (self.prefix, self.force) {
             (false, true) => {
                 return Err(Failure::local(
                     "Specifying -force requires also specifying -prefix".into(),
@@ -64,11 +63,11 @@ impl Revoke {
             ),
         };
         if self.force {
-            return Ok(Request { path, body, doing, done });
+            return Ok(Request { path, body, action, done });
         }
         body["sync"] = self.sync.into();
         let done = if self.sync { done } else { QUEUED.to_owned() };
-        Ok(Request { path, body, doing, done })
+        Ok(Request { path, body, action, done })
     }
 }
 
@@ -77,7 +76,7 @@ impl Revoke {
 struct Request {
     path: String,
     body: Value,
-    doing: String,
+    action: String,
     done: String,
 }
 
@@ -87,29 +86,21 @@ const FORCED: &str =
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
-
     use super::*;
 
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        revoke: Revoke,
-    }
-
     fn request(line: &str) -> Option<(String, Value, String)> {
-        let words = crate::flags::rewrite(line.split(' ').map(Into::into).collect());
-        let request = Line::try_parse_from(words).ok()?.revoke.request().ok()?;
+        let request = crate::testing::parse::<Revoke>(line).ok()?.request().ok()?;
         Some((request.path, request.body, request.done))
     }
 
     #[test]
-    fn every_way_to_revoke_has_its_path_and_sentence() {
-        let asked = |path: &str, body, done: &str| Some((path.to_owned(), body, done.to_owned()));
+    fn each_revocation_mode_has_its_path_and_message() {
+        let expected =
+            |path: &str, body, done: &str| Some((path.to_owned(), body, done.to_owned()));
         let one = |sync: bool| json!({"lease_id": "db/creds/a/1", "sync": sync});
         assert_eq!(
             request("revoke db/creds/a/1"),
-            asked(
+            expected(
                 "sys/leases/revoke",
                 one(false),
                 "All revocation operations queued successfully!"
@@ -117,11 +108,11 @@ mod tests {
         );
         assert_eq!(
             request("revoke -sync db/creds/a/1"),
-            asked("sys/leases/revoke", one(true), "Success! Revoked lease: db/creds/a/1")
+            expected("sys/leases/revoke", one(true), "Success! Revoked lease: db/creds/a/1")
         );
         assert_eq!(
             request("revoke -sync -prefix db/creds/"),
-            asked(
+            expected(
                 "sys/leases/revoke-prefix/db/creds",
                 json!({"sync": true}),
                 "Success! Revoked any leases with prefix: db/creds/"
@@ -129,7 +120,7 @@ mod tests {
         );
         assert_eq!(
             request("revoke -force -prefix db"),
-            asked(
+            expected(
                 "sys/leases/revoke-force/db",
                 json!({}),
                 "Success! Force revoked any leases with prefix: db"

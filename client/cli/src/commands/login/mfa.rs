@@ -2,20 +2,21 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{Api, Context, Failure};
-use crate::answer::Answer;
+use crate::{Api, Context, Failure, Response};
 
 /// If the login requires MFA, prompts for the passcodes and validates them. Otherwise returns
 /// `response` unchanged.
 pub(super) async fn complete(
     context: &Context,
     api: &Api,
-    answer: Answer,
-) -> Result<Answer, Failure> {
-    let requirement = answer.auth.as_ref().and_then(|auth| auth.get("mfa_requirement"));
-    let Some(Value::Object(requirement)) = requirement else { return Ok(answer) };
-    let rules = requirement.get("mfa_constraints").and_then(Value::as_object);
-    let codes = ask(rules.into_iter().flat_map(Map::values), |prompt| context.ask(prompt))?;
+    response: Response,
+) -> Result<Response, Failure> {
+    let requirement = response.auth.as_ref().and_then(|auth| auth.get("mfa_requirement"));
+    let Some(Value::Object(requirement)) = requirement else { return Ok(response) };
+    let constraints = requirement.get("mfa_constraints").and_then(Value::as_object);
+    let codes = prompt_passcodes(constraints.into_iter().flat_map(Map::values), |prompt| {
+        context.prompt(prompt)
+    })?;
     let body = json!({
         "mfa_request_id": requirement.get("mfa_request_id"),
         "mfa_payload": codes,
@@ -25,13 +26,13 @@ pub(super) async fn complete(
 
 /// Prompts for one passcode per MFA constraint, and returns them by method ID. Any method satisfies
 /// its constraint; empty input skips to the next method.
-fn ask<'a>(
-    rules: impl Iterator<Item = &'a Value>,
+fn prompt_passcodes<'a>(
+    constraints: impl Iterator<Item = &'a Value>,
     read: impl Fn(&str) -> Result<String, Failure>,
 ) -> Result<Map<String, Value>, Failure> {
     let mut codes = Map::new();
-    for rule in rules {
-        let methods = rule["any"].as_array().map(Vec::as_slice).unwrap_or_default();
+    for constraint in constraints {
+        let methods = constraint["any"].as_array().map(Vec::as_slice).unwrap_or_default();
         let text = |method: &'a Value, name: &str| method[name].as_str().unwrap_or_default();
         let mut is_met = methods.iter().any(|method| codes.contains_key(text(method, "id")));
         for method in methods {
@@ -63,33 +64,33 @@ mod tests {
 
     use super::*;
 
-    fn asked(rules: &Value, answers: &[&str]) -> (Result<Value, Failure>, Vec<String>) {
+    fn prompted(constraints: &Value, inputs: &[&str]) -> (Result<Value, Failure>, Vec<String>) {
         let prompts = RefCell::new(Vec::new());
         let read = |prompt: &str| {
             let mut prompts = prompts.borrow_mut();
             prompts.push(prompt.to_owned());
-            Ok(answers.get(prompts.len() - 1).copied().unwrap_or_default().to_owned())
+            Ok(inputs.get(prompts.len() - 1).copied().unwrap_or_default().to_owned())
         };
-        let rules = rules.as_array().expect("a list").iter();
-        let codes = ask(rules, read).map(Value::Object);
+        let constraints = constraints.as_array().expect("a list").iter();
+        let codes = prompt_passcodes(constraints, read).map(Value::Object);
         (codes, prompts.into_inner())
     }
 
     #[test]
-    fn every_rule_gets_a_code_and_no_method_is_asked_for_twice() {
+    fn every_constraint_gets_a_passcode_and_no_method_prompts_twice() {
         let (phone, key) =
             (json!({"id": "i-1", "name": "phone"}), json!({"id": "i-2", "name": ""}));
-        let rules = json!([{"any": [phone]}, {"any": [key, phone]}]);
-        let (codes, prompts) = asked(&rules, &["123456"]);
+        let constraints = json!([{"any": [phone]}, {"any": [key, phone]}]);
+        let (codes, prompts) = prompted(&constraints, &["123456"]);
         assert_eq!(codes.expect("met"), json!({"i-1": ["123456"]}));
         assert_eq!(prompts, ["Passcode for \"phone\" (will be hidden): "]);
 
         let either = json!([{"any": [key, phone]}]);
-        let (codes, prompts) = asked(&either, &["", "123456"]);
+        let (codes, prompts) = prompted(&either, &["", "123456"]);
         assert_eq!(codes.expect("met"), json!({"i-1": ["123456"]}));
         assert_eq!(prompts.len(), 2);
 
-        let (codes, _) = asked(&either, &[]);
-        assert_eq!(codes.expect_err("nothing was typed").exit_code(), crate::EXIT_LOCAL);
+        let (codes, _) = prompted(&either, &[]);
+        assert_eq!(codes.expect_err("nothing was typed").exit_code(), crate::exit::LOCAL_ERROR);
     }
 }

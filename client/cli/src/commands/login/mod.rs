@@ -1,16 +1,15 @@
 //! `conclave login`.
 
+mod mfa;
 mod oidc;
 
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::{Api, Context, Failure, path, second_factor};
-use crate::answer::Answer;
-use crate::output::{Format, Output};
-use crate::style::Style;
-use crate::token::Store;
-use crate::{flags, terminal, values};
+use crate::token_store::Store;
+use crate::{
+    Api, Context, Failure, Format, Output, Response, Style, flags, path, terminal, values,
+};
 
 #[derive(Args)]
 pub(crate) struct Login {
@@ -53,7 +52,7 @@ impl Login {
         let format = context.format()?;
         let method = self.method.to_lowercase();
         let data = self.parse(&method)?;
-        let answer = match method.as_str() {
+        let response = match method.as_str() {
             TOKEN => by_token(context, data).await?,
             "oidc" => self.by_browser(context, data).await?,
             _ if conclave_sdk::Login::methods().any(|name| name == method) => {
@@ -61,20 +60,20 @@ impl Login {
             }
             _ => return Err(unknown(&method, context.style)),
         };
-        self.finish(&answer, format, context)
+        self.finish(&response, format, context)
     }
 
     /// A first argument without `=` is a token, and `-` reads it from standard input.
     fn parse(&self, method: &str) -> Result<Map<String, Value>, Failure> {
         match self.data.as_slice() {
-            [word, rest @ ..] if method == TOKEN && !word.contains('=') => {
+            [first, rest @ ..] if method == TOKEN && !first.contains('=') => {
                 let token =
-                    if word == "-" { terminal::read_secret(TOKEN_PROMPT)? } else { word.clone() };
+                    if first == "-" { terminal::read_secret(TOKEN_PROMPT)? } else { first.clone() };
                 let mut data = values::parse(rest, std::io::stdin())?;
                 data.insert(TOKEN.to_owned(), token.trim().into());
                 Ok(data)
             }
-            words => values::parse(words, std::io::stdin()),
+            arguments => values::parse(arguments, std::io::stdin()),
         }
     }
 
@@ -84,7 +83,7 @@ impl Login {
         context: &Context,
         method: &str,
         mut data: Map<String, Value>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let mount = self.mount(method, &mut data)?;
         fill_in(context, method, &mut data)?;
         let mut login = conclave_sdk::Login::new(method, data)?.with_mount(&mount);
@@ -98,8 +97,8 @@ impl Login {
         // The server may know more fields than the SDK does.
         body.extend(login.unknown_settings().clone());
         let api = self.login_api(context, api.with_client(request.client))?;
-        let answer = api.write("authenticating", &request.path, &Value::Object(body)).await?;
-        second_factor::complete(context, &api, answer).await
+        let response = api.write("authenticating", &request.path, &Value::Object(body)).await?;
+        mfa::complete(context, &api, response).await
     }
 
     fn login_api(&self, context: &Context, api: Api) -> Result<Api, Failure> {
@@ -113,11 +112,11 @@ impl Login {
         &self,
         context: &Context,
         mut data: Map<String, Value>,
-    ) -> Result<Answer, Failure> {
+    ) -> Result<Response, Failure> {
         let mount = self.mount("oidc", &mut data)?;
         let api = self.login_api(context, context.tokenless_api().await?)?;
-        let answer = oidc::log_in(context, &api, &mount, &data).await?;
-        second_factor::complete(context, &api, answer).await
+        let response = oidc::log_in(context, &api, &mount, &data).await?;
+        mfa::complete(context, &api, response).await
     }
 
     /// The method's mount path without `auth/`. `mount=…` in the data overrides `-path`.
@@ -131,43 +130,53 @@ impl Login {
     /// Stores the token unless a flag forbids it, and renders the response.
     fn finish(
         &self,
-        answer: &Answer,
+        response: &Response,
         format: Format,
         context: &Context,
     ) -> Result<Output, Failure> {
-        if answer.wrap_info.is_some() {
-            return self.show(answer, format, "wrapping_token");
+        if response.wrap_info.is_some() {
+            return self.show(response, format, "wrapping_token");
         }
-        let token = answer.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
+        let token = response.auth.as_ref().and_then(|auth| auth.get("client_token")?.as_str());
         let token =
             token.ok_or_else(|| Failure::Server("the login response contains no token".into()))?;
         if self.no_store || self.token_only {
-            return self.show_below(&not_kept(context.style), answer, format);
+            return self.show_with_message(&not_stored(context.style), response, format);
         }
-        keep(token, context)?;
-        let shown = self.show_below(&kept(context.style), answer, format)?;
+        store_token(token, context)?;
+        let shown = self.show_with_message(&stored(context.style), response, format)?;
         Ok(match context.environment().name_of("TOKEN") {
-            Some(name) => shown.with_notes(&overruled_by(&name)),
+            Some(name) => shown.with_notes(&overridden_by(&name)),
             None => shown,
         })
     }
 
     /// Puts `message` above the table. Single fields and other formats are printed without it.
-    fn show_below(&self, words: &str, answer: &Answer, format: Format) -> Result<Output, Failure> {
-        let shown = self.show(answer, format, TOKEN)?;
+    fn show_with_message(
+        &self,
+        message: &str,
+        response: &Response,
+        format: Format,
+    ) -> Result<Output, Failure> {
+        let shown = self.show(response, format, TOKEN)?;
         if self.no_print || self.token_only || self.field.is_some() || !format.is_table() {
             return Ok(shown);
         }
-        Ok(Output { text: format!("{words}\n{}", shown.text), ..shown })
+        Ok(Output { text: format!("{message}\n{}", shown.text), ..shown })
     }
 
     /// Renders as much as the flags select. `token_field` is the field that `-token-only` prints.
-    fn show(&self, answer: &Answer, format: Format, token_field: &str) -> Result<Output, Failure> {
+    fn show(
+        &self,
+        response: &Response,
+        format: Format,
+        token_field: &str,
+    ) -> Result<Output, Failure> {
         if self.no_print {
             return Ok(Output::silent());
         }
         let field = if self.token_only { Some(token_field) } else { self.field.as_deref() };
-        answer.show(format, field)
+        response.show(format, field)
     }
 }
 
@@ -190,7 +199,7 @@ pub(super) fn fill_in(
     if !has(name) {
         let value = match variable.and_then(|variable| context.environment().get(variable)) {
             Some(value) => value.to_owned(),
-            None => context.ask(&format!("{label} (will be hidden): "))?,
+            None => context.prompt(&format!("{label} (will be hidden): "))?,
         };
         data.insert(name.into(), value.into());
     }
@@ -201,13 +210,13 @@ pub(super) fn fill_in(
 }
 
 /// Validates the token with `lookup-self`, unless `lookup=false`, and returns a login response.
-async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Answer, Failure> {
+async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Response, Failure> {
     let token = match data.remove(TOKEN) {
         Some(Value::String(token)) => token,
-        _ => context.ask(TOKEN_PROMPT)?,
+        _ => context.prompt(TOKEN_PROMPT)?,
     };
     if data.get("lookup").and_then(Value::as_str).is_some_and(flags::is_false) {
-        return Ok(as_login(Answer::default(), &token));
+        return Ok(as_login(Response::default(), &token));
     }
     let api = context.api_as(Some(token.clone())).await?;
     let found = api.read("auth/token/lookup-self", &std::collections::BTreeMap::new()).await;
@@ -216,7 +225,7 @@ async fn by_token(context: &Context, mut data: Map<String, Value>) -> Result<Ans
 }
 
 /// Converts a token lookup to a login response.
-fn as_login(found: Answer, token: &str) -> Answer {
+fn as_login(found: Response, token: &str) -> Response {
     let of = |name: &str| found.data.get(name).cloned().unwrap_or_default();
     let identity = of("identity_policies");
     let list = |value: &Value| value.as_array().cloned().unwrap_or_default();
@@ -229,17 +238,17 @@ fn as_login(found: Answer, token: &str) -> Answer {
         "num_uses": of("num_uses"),
     });
     let Value::Object(auth) = auth else { unreachable!("it was written as an object") };
-    Answer { request_id: found.request_id, auth: Some(auth), ..Answer::default() }
+    Response { request_id: found.request_id, auth: Some(auth), ..Response::default() }
 }
 
-fn keep(token: &str, context: &Context) -> Result<(), Failure> {
+fn store_token(token: &str, context: &Context) -> Result<(), Failure> {
     let store = Store::of(context.environment())?.ok_or_else(|| {
         Failure::local("cannot store the token; set HOME or use -no-store".into())
     })?;
     store.put(&context.addresses().join(","), token)
 }
 
-fn kept(style: Style) -> String {
+fn stored(style: Style) -> String {
     let (program, product) = (style.program(), style.product());
     format!(
         "Success! You are now authenticated. The token information displayed below\n\
@@ -248,15 +257,15 @@ fn kept(style: Style) -> String {
     )
 }
 
-fn not_kept(style: Style) -> String {
-    let (family, product) = (variable(style), style.product());
+fn not_stored(style: Style) -> String {
+    let (prefix, product) = (variable(style), style.product());
     format!(
-        "The token was not stored in token helper. Set the {family}_TOKEN environment\n\
+        "The token was not stored in token helper. Set the {prefix}_TOKEN environment\n\
          variable or pass the token below with each request to {product}.\n"
     )
 }
 
-fn overruled_by(name: &str) -> String {
+fn overridden_by(name: &str) -> String {
     format!(
         "WARNING! The {name} environment variable is set! The value of this variable\n\
          will take precedence; if this is unwanted please unset {name} or update its\n\
@@ -289,12 +298,13 @@ mod tests {
     use super::*;
     use crate::environment::Environment;
     use crate::flags::Global;
+    use crate::testing::golden;
 
-    fn login(words: &[&str]) -> Login {
-        use clap::Parser;
-        let words = ["conclave", "login"].iter().chain(words);
-        let words = crate::flags::rewrite(words.map(Into::into).collect());
-        match crate::flags::Cli::try_parse_from(words).expect("a valid line").command {
+    fn login(arguments: &[&str]) -> Login {
+        use clap::{CommandFactory, Parser};
+        let arguments = ["conclave", "login"].iter().chain(arguments);
+        let arguments = flags::rewrite(&crate::Cli::command(), arguments.map(Into::into).collect());
+        match crate::Cli::try_parse_from(arguments).expect("a valid line").command {
             crate::commands::Command::Login(login) => login,
             other => panic!("{other:?}"),
         }
@@ -305,17 +315,18 @@ mod tests {
         Context::new(Global::default(), Environment::of(variables), Style::Vault)
     }
 
-    fn answer() -> Answer {
+    fn response() -> Response {
         let data = json!({
             "id": "hvs.0", "accessor": "a-1", "ttl": 0, "renewable": false, "meta": null,
             "policies": ["root"], "type": "service", "orphan": true, "num_uses": 0,
         });
-        as_login(Answer { data, ..Answer::default() }, "hvs.0")
+        as_login(Response { data, ..Response::default() }, "hvs.0")
     }
 
     #[test]
-    fn a_word_alone_is_a_token() {
-        let parsed = |words: &[&str]| Value::Object(login(words).parse(TOKEN).expect("valid"));
+    fn an_argument_without_a_key_is_a_token() {
+        let parsed =
+            |arguments: &[&str]| Value::Object(login(arguments).parse(TOKEN).expect("valid"));
         assert_eq!(parsed(&["hvs.abc"]), json!({"token": "hvs.abc"}));
         assert_eq!(parsed(&["token=hvs.abc"]), json!({"token": "hvs.abc"}));
         assert_eq!(parsed(&[]), json!({}));
@@ -325,21 +336,21 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_kept_and_told_as_agreed() {
+    fn a_login_stores_and_prints_the_token() {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "");
-        let shown = login(&[]).finish(&answer(), Format::Table, &context).expect("kept");
-        crate::golden::check("output/login-vault.txt", &shown.text);
-        let kept = std::fs::read_to_string(home.path().join(".vault-token")).expect("kept");
-        assert_eq!(kept, "hvs.0");
+        let shown = login(&[]).finish(&response(), Format::Table, &context).expect("kept");
+        golden("output/login-vault.txt", &shown.text);
+        let stored = std::fs::read_to_string(home.path().join(".vault-token")).expect("kept");
+        assert_eq!(stored, "hvs.0");
     }
 
     #[test]
-    fn what_must_not_be_printed_or_kept_is_not() {
+    fn flags_suppress_printing_and_storing() {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "other");
-        let shown = |words: &[&str]| {
-            login(words).finish(&answer(), Format::Table, &context).expect("shown")
+        let shown = |arguments: &[&str]| {
+            login(arguments).finish(&response(), Format::Table, &context).expect("shown")
         };
         assert_eq!(shown(&["-token-only"]).text.trim(), "hvs.0");
         assert_eq!(shown(&["-token-only", "-field=token_accessor"]).text.trim(), "hvs.0");
@@ -349,20 +360,21 @@ mod tests {
     }
 
     #[test]
-    fn a_variable_that_overrules_the_kept_token_is_told_on_standard_error() {
+    fn a_variable_that_overrides_the_stored_token_causes_a_warning() {
         let home = tempfile::tempdir().expect("a folder");
         let context = context(home.path().to_str().expect("text"), "other");
-        for words in [&[][..], &["-field=token"], &["-no-print"]] {
-            let shown = login(words).finish(&answer(), Format::Table, &context).expect("kept");
-            assert!(shown.notes.starts_with("WARNING! The VAULT_TOKEN "), "{words:?}");
-            assert!(!shown.text.contains("WARNING"), "{words:?}");
+        for arguments in [&[][..], &["-field=token"], &["-no-print"]] {
+            let shown =
+                login(arguments).finish(&response(), Format::Table, &context).expect("kept");
+            assert!(shown.notes.starts_with("WARNING! The VAULT_TOKEN "), "{arguments:?}");
+            assert!(!shown.text.contains("WARNING"), "{arguments:?}");
         }
     }
 
     #[test]
-    fn methods_that_need_more_than_words_say_where_to_go() {
+    fn an_unknown_method_suggests_the_write_command() {
         let failure = unknown("saml", Style::Bao);
         assert!(failure.to_string().contains("\"bao write auth/saml/login"), "{failure}");
-        assert_eq!(failure.exit_code(), crate::EXIT_LOCAL);
+        assert_eq!(failure.exit_code(), crate::exit::LOCAL_ERROR);
     }
 }

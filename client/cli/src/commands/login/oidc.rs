@@ -11,7 +11,7 @@ use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, StatusCode};
 use hyper_util::rt::TokioIo;
 use serde_json::{Map, Value, json};
 use tokio::net::TcpListener;
@@ -19,9 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use url::{Url, form_urlencoded};
 
-use crate::answer::Answer;
-use crate::commands::{Api, Context, Failure};
-use crate::flags;
+use crate::{Api, Context, Failure, Response, flags};
 
 /// Runs the flow against `mount`. `api` sends the final request, whose response is the login's.
 pub(super) async fn log_in(
@@ -29,7 +27,7 @@ pub(super) async fn log_in(
     api: &Api,
     mount: &str,
     data: &Map<String, Value>,
-) -> Result<Answer, Failure> {
+) -> Result<Response, Failure> {
     let parameters = Parameters(data);
     let listeners =
         listen(parameters.text("listenaddress", "localhost"), parameters.port()?).await?;
@@ -126,11 +124,11 @@ async fn authorization_url(
 
 /// Prints the URL, and opens it with `$BROWSER` or the desktop's default browser.
 fn show(context: &Context, url: &Url, parameters: &Parameters<'_>) -> Result<(), Failure> {
-    let say = |text: String| drop(writeln!(std::io::stderr(), "{text}"));
+    let print = |text: String| drop(writeln!(std::io::stderr(), "{text}"));
     let skip = parameters.flag("skip_browser");
     let action =
         if skip { "Open the following link in your browser" } else { "Launching browser to" };
-    say(format!("Complete the login via your OIDC provider. {action}:\n\n    {url}\n\n"));
+    print(format!("Complete the login via your OIDC provider. {action}:\n\n    {url}\n\n"));
     if !skip {
         let default = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
         let program = context.environment().plain("BROWSER").unwrap_or(default);
@@ -139,10 +137,10 @@ fn show(context: &Context, url: &Url, parameters: &Parameters<'_>) -> Result<(),
         match browser.spawn().map_err(|error| format!("cannot start {program}: {error}")) {
             Ok(_) => {}
             Err(error) if parameters.flag("abort_on_error") => return Err(local(error)),
-            Err(error) => say(format!("Warning: {error}. Open the link yourself.")),
+            Err(error) => print(format!("Warning: {error}. Open the link yourself.")),
         }
     }
-    say("Waiting for OIDC authentication to complete...".into());
+    print("Waiting for OIDC authentication to complete...".into());
     Ok(())
 }
 
@@ -151,7 +149,7 @@ async fn complete(
     mount: &str,
     mut fields: BTreeMap<String, String>,
     client_nonce: String,
-) -> Result<Answer, Failure> {
+) -> Result<Response, Failure> {
     if let Some(error) = fields.get("error") {
         let description = fields.get("error_description").map(String::as_str).unwrap_or_default();
         // Debug formatting escapes terminal control sequences.
@@ -217,12 +215,12 @@ async fn handle(
 }
 
 /// The text is static: nothing from the request appears in the page.
-fn page((status, text): (StatusCode, &'static str)) -> Response<String> {
+fn page((status, text): (StatusCode, &'static str)) -> hyper::Response<String> {
     let html = format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><meta charset=\"utf-8\"><title>Conclave login</title>\n\
          <p style=\"font: 1.25rem system-ui; margin: 4rem; text-align: center\">{text}</p></html>\n"
     );
-    let response = Response::builder().status(status).header("content-type", "text/html");
+    let response = hyper::Response::builder().status(status).header("content-type", "text/html");
     response.header("cache-control", "no-store").body(html).expect("the headers are valid")
 }
 

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::{Context, Failure, Kind};
-use crate::output::Output;
+use super::kind::Kind;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Disable {
@@ -14,12 +14,15 @@ pub(crate) struct Disable {
 
 impl Disable {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let mount = kind.mount(&self.path)?;
-        let doing = format!("disabling {} at {mount}/", kind.words());
+        let action = format!("disabling {} at {mount}/", kind.noun());
         let path = format!("{}/{mount}", kind.table());
-        context.api().await?.delete(&doing, &path).await?;
-        let words = kind.words();
-        Ok(Output::done(format, &format!("Success! Disabled {words} (if it existed) at: {mount}/")))
+        context.api().await?.delete(&action, &path).await?;
+        let noun = kind.noun();
+        Ok(Output::message(
+            format,
+            &format!("Success! Disabled {noun} (if it existed) at: {mount}/"),
+        ))
     }
 }

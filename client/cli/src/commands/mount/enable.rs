@@ -3,9 +3,9 @@
 use clap::Args;
 use serde_json::{Map, Value, json};
 
+use super::kind::Kind;
 use super::settings::Settings;
-use super::{Context, Failure, Kind};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Enable {
@@ -33,18 +33,18 @@ pub(crate) struct Enable {
 
 impl Enable {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let name = self.type_name()?;
         let mount = kind.mount(self.path.as_deref().unwrap_or(name))?;
         let body = self.body()?;
-        let doing = format!("enabling {name} at {mount}/");
+        let action = format!("enabling {name} at {mount}/");
         let path = format!("{}/{mount}", kind.table());
-        let answer = context.api().await?.write(&doing, &path, &body).await?;
+        let response = context.api().await?.write(&action, &path, &body).await?;
         let done = match kind {
             Kind::Secrets => format!("Success! Enabled the {name} secrets engine at: {mount}/"),
             Kind::Auth => format!("Success! Enabled {name} auth method at: {mount}/"),
         };
-        Ok(Output::done(format, &done).with_notes(&answer.warning_text()))
+        Ok(Output::message(format, &done).with_notes(&response.warning_text()))
     }
 
     /// As in Vault's CLI, `-plugin-name` is ignored unless the type is `plugin`.
@@ -74,21 +74,13 @@ impl Enable {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        enable: Enable,
-    }
 
     fn body(line: &str) -> Value {
-        let words = crate::flags::rewrite(line.split(' ').map(Into::into).collect());
-        Line::try_parse_from(words).expect("a valid line").enable.body().expect("valid")
+        crate::testing::parse::<Enable>(line).expect("a valid line").body().expect("valid")
     }
 
     #[test]
-    fn only_what_was_said_is_sent() {
+    fn unset_flags_are_not_sent() {
         assert_eq!(body("enable userpass"), json!({"type": "userpass", "config": {}}));
         let line = "enable -path=x -version=2 -description=d -default-lease-ttl=1h \
                     -max-lease-ttl=2h -listing-visibility=unauth -options=a=b -local -seal-wrap \

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::{Context, Failure, Kind};
-use crate::output::{self, Format, Output};
+use super::kind::Kind;
+use crate::{Context, Failure, Format, Output, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
@@ -18,9 +18,9 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let answer = context.api().await?.read(kind.table(), &BTreeMap::new()).await?;
-        let answer = answer.unwrap_or_default();
-        let mounts = answer.object().cloned().unwrap_or_default();
+        let response = context.api().await?.read(kind.table(), &BTreeMap::new()).await?;
+        let response = response.unwrap_or_default();
+        let mounts = response.object().cloned().unwrap_or_default();
         Ok(render(kind, &mounts, context.is_detailed(self.detailed), format))
     }
 }
@@ -32,14 +32,14 @@ fn render(kind: Kind, mounts: &Map<String, Value>, detailed: bool, format: Forma
     let columns = if detailed { detailed_columns(kind) } else { simple_columns(kind) };
     let titles: Vec<&str> = columns.iter().map(|(title, _)| *title).collect();
     let row = |(path, mount): (&String, &Value)| {
-        let cell = |(title, place): &(_, &str)| match *title {
+        let cell = |(title, field): &(_, &str)| match *title {
             "Path" => path.clone(),
-            _ => cell(mount, place),
+            _ => cell(mount, field),
         };
         columns.iter().map(cell).collect()
     };
     let rows: Vec<Vec<String>> = mounts.iter().map(row).collect();
-    Output::good(output::table(&titles, &rows))
+    Output::new(output::table(&titles, &rows))
 }
 
 /// A title and the dotted path of its value in the mount's JSON.
@@ -83,17 +83,17 @@ fn detailed_columns(kind: Kind) -> Vec<Column> {
     before.into_iter().chain(own.iter().copied()).chain(after).collect()
 }
 
-fn cell(mount: &Value, place: &str) -> String {
-    let found = place.split('.').try_fold(mount, |value, key| value.get(key));
+fn cell(mount: &Value, field: &str) -> String {
+    let found = field.split('.').try_fold(mount, |value, key| value.get(key));
     let value = found.unwrap_or(&Value::Null);
-    let is_of_core =
+    let is_built_in =
         ["system", "cubbyhole"].iter().any(|kind| mount.get("type").is_some_and(|own| own == kind));
-    match place {
+    match field {
         "local" if *value == true => "local".to_owned(),
         "local" => "replicated".to_owned(),
         "options" if value.is_null() => "map[]".to_owned(),
         // Built-in mounts issue no leases. Elsewhere, zero selects the system default.
-        "config.default_lease_ttl" | "config.max_lease_ttl" if is_of_core => String::new(),
+        "config.default_lease_ttl" | "config.max_lease_ttl" if is_built_in => String::new(),
         "config.default_lease_ttl" | "config.max_lease_ttl" if *value == 0 => "system".to_owned(),
         _ if value.is_null() => String::new(),
         _ => output::plain(value),
@@ -103,7 +103,7 @@ fn cell(mount: &Value, place: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
+    use crate::testing::golden;
     use serde_json::json;
 
     fn mounts() -> Map<String, Value> {
@@ -129,11 +129,11 @@ mod tests {
     }
 
     #[test]
-    fn mounts_are_shown_as_agreed() {
+    fn mounts_match_the_golden_output() {
         for (name, kind) in [("secrets", Kind::Secrets), ("auth", Kind::Auth)] {
             let shown = |detailed| render(kind, &mounts(), detailed, Format::Table).text;
-            golden::check(&format!("output/{name}-list.txt"), &shown(false));
-            golden::check(&format!("output/{name}-list-detailed.txt"), &shown(true));
+            golden(&format!("output/{name}-list.txt"), &shown(false));
+            golden(&format!("output/{name}-list-detailed.txt"), &shown(true));
         }
         let json = render(Kind::Secrets, &mounts(), false, Format::Json).text;
         assert!(json.starts_with("{\n  \"secret/\": {"), "{json}");

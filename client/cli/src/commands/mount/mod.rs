@@ -2,6 +2,7 @@
 
 mod disable;
 mod enable;
+mod kind;
 mod list;
 mod relocate;
 mod settings;
@@ -9,57 +10,7 @@ mod tune;
 
 pub(super) use disable::Disable;
 pub(super) use enable::Enable;
+pub(super) use kind::Kind;
 pub(super) use list::List;
 pub(super) use relocate::Relocate;
 pub(super) use tune::Tune;
-
-use super::{Context, Failure, path};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Secrets,
-    Auth,
-}
-
-impl Kind {
-    /// The API path of the mount table.
-    fn table(self) -> &'static str {
-        match self {
-            Self::Secrets => "sys/mounts",
-            Self::Auth => "sys/auth",
-        }
-    }
-
-    /// The kind's name in messages, with its article.
-    fn words(self) -> &'static str {
-        match self {
-            Self::Secrets => "the secrets engine",
-            Self::Auth => "the auth method",
-        }
-    }
-
-    /// Normalizes a mount path. An auth method's may have the prefix `auth/`.
-    fn mount(self, typed: &str) -> Result<String, Failure> {
-        let mount = path::clean(typed)?;
-        match self {
-            Self::Secrets => Ok(mount),
-            Self::Auth => {
-                let below = [mount.as_str(), "/"].concat();
-                path::clean(below.strip_prefix("auth/").unwrap_or(&mount))
-            }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_auth_method_may_be_named_with_its_prefix() {
-        assert_eq!(Kind::Auth.mount("auth/userpass/").ok().as_deref(), Some("userpass"));
-        assert_eq!(Kind::Auth.mount("userpass").ok().as_deref(), Some("userpass"));
-        assert_eq!(Kind::Secrets.mount("auth/x").ok().as_deref(), Some("auth/x"));
-        assert!(Kind::Auth.mount("auth/").is_err());
-    }
-}

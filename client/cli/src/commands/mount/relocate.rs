@@ -6,9 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Context, Failure, Kind};
-use crate::commands::Api;
-use crate::output::Output;
+use super::kind::Kind;
+use crate::{Api, Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Relocate {
@@ -22,19 +21,20 @@ pub(crate) struct Relocate {
 
 impl Relocate {
     pub(crate) async fn run(&self, kind: Kind, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
-        let full = |typed: &str| -> Result<String, Failure> {
-            let mount = kind.mount(typed)?;
+        let format = context.message_format()?;
+        let full = |argument: &str| -> Result<String, Failure> {
+            let mount = kind.mount(argument)?;
             Ok(if kind == Kind::Auth { format!("auth/{mount}/") } else { format!("{mount}/") })
         };
         let (from, to) = (full(&self.source)?, full(&self.destination)?);
         let api = context.api().await?;
-        let doing = format!("moving {} {from} to {to}", kind.words());
-        let answer = api.write(&doing, "sys/remount", &json!({ "from": from, "to": to })).await?;
-        let id = answer.data.get("migration_id").and_then(Value::as_str).unwrap_or_default();
-        finished(&api, id).await?;
-        let what = kind.words().trim_start_matches("the ");
-        Ok(Output::done(
+        let action = format!("moving {} {from} to {to}", kind.noun());
+        let response =
+            api.write(&action, "sys/remount", &json!({ "from": from, "to": to })).await?;
+        let id = response.data.get("migration_id").and_then(Value::as_str).unwrap_or_default();
+        wait_for_migration(&api, id).await?;
+        let what = kind.noun().trim_start_matches("the ");
+        Ok(Output::message(
             format,
             &format!("Success! Finished moving {what} {from} to {to}, with migration ID {id}"),
         ))
@@ -42,12 +42,12 @@ impl Relocate {
 }
 
 /// Polls until the migration has finished.
-async fn finished(api: &Api, id: &str) -> Result<(), Failure> {
+async fn wait_for_migration(api: &Api, id: &str) -> Result<(), Failure> {
     let path = format!("sys/remount/status/{id}");
-    for _ in 0..LOOKS_MAX {
-        let answer = api.read(&path, &BTreeMap::new()).await?.unwrap_or_default();
+    for _ in 0..POLLS_MAX {
+        let response = api.read(&path, &BTreeMap::new()).await?.unwrap_or_default();
         let status =
-            answer.data.get("migration_info").and_then(|info| info.get("status")?.as_str());
+            response.data.get("migration_info").and_then(|info| info.get("status")?.as_str());
         match status {
             Some("success") => return Ok(()),
             Some("in-progress") => std::thread::sleep(PAUSE),
@@ -61,4 +61,4 @@ async fn finished(api: &Api, id: &str) -> Result<(), Failure> {
 
 const PAUSE: Duration = Duration::from_secs(1);
 /// 15 minutes.
-const LOOKS_MAX: u32 = 900;
+const POLLS_MAX: u32 = 900;

@@ -3,8 +3,7 @@
 use clap::Args;
 use serde_json::{Map, Value};
 
-use super::Failure;
-use crate::values;
+use crate::{Failure, values};
 
 /// Flags that `enable` and `tune` share.
 #[derive(Debug, Args)]
@@ -54,7 +53,7 @@ impl Settings {
 
     /// The `config` object of `enable`, which `tune` sends at the top level.
     pub(super) fn config(&self) -> Map<String, Value> {
-        let texts = [
+        let strings = [
             ("default_lease_ttl", &self.default_lease_ttl),
             ("max_lease_ttl", &self.max_lease_ttl),
             ("listing_visibility", &self.listing_visibility),
@@ -67,11 +66,11 @@ impl Settings {
             ("passthrough_request_headers", &self.passthrough_request_headers),
             ("allowed_response_headers", &self.allowed_response_headers),
         ];
-        let said = |text: &Option<String>| text.as_deref().map(Value::from);
+        let given = |text: &Option<String>| text.as_deref().map(Value::from);
         let named = |list: &Vec<String>| (!list.is_empty()).then(|| Value::from(list.clone()));
-        let texts = texts.into_iter().filter_map(|(key, text)| Some((key, said(text)?)));
+        let strings = strings.into_iter().filter_map(|(key, text)| Some((key, given(text)?)));
         let lists = lists.into_iter().filter_map(|(key, list)| Some((key, named(list)?)));
-        texts.chain(lists).map(|(key, value)| (key.to_owned(), value)).collect()
+        strings.chain(lists).map(|(key, value)| (key.to_owned(), value)).collect()
     }
 
     /// The `options` object; `None` if it is empty.

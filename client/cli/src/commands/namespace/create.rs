@@ -3,10 +3,8 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Context, Failure, place};
-use crate::answer::Answer;
-use crate::output::Output;
-use crate::values;
+use super::routes::route;
+use crate::{Context, Failure, Output, Response, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Create {
@@ -30,12 +28,12 @@ pub(crate) struct Create {
 impl Create {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let place = place(&self.path)?;
+        let route = route(&self.path)?;
         let api = context.wrapping_api().await?;
-        let mut answer = api.write("creating namespace", &place, &self.body()?).await?;
-        let is_read = format.is_table() && self.field.is_none();
-        let shares = if is_read { take_shares(&mut answer) } else { String::new() };
-        let shown = answer.show(format, self.field.as_deref())?;
+        let mut response = api.write("creating namespace", &route, &self.body()?).await?;
+        let is_for_humans = format.is_table() && self.field.is_none();
+        let shares = if is_for_humans { take_shares(&mut response) } else { String::new() };
+        let shown = response.show(format, self.field.as_deref())?;
         let advice_if_lost = self.key_shares.and(Some(SHARES_LOST));
         Ok(Output { text: shares + &shown.text, advice_if_lost, ..shown })
     }
@@ -51,12 +49,12 @@ impl Create {
 }
 
 /// Removes the key shares from the response, and renders one per line.
-fn take_shares(answer: &mut Answer) -> String {
-    let shares = answer.data.as_object_mut().and_then(|data| data.remove("key_shares"));
+fn take_shares(response: &mut Response) -> String {
+    let shares = response.data.as_object_mut().and_then(|data| data.remove("key_shares"));
     let Some(Value::Array(shares)) = shares else { return String::new() };
     let shares = (1..).zip(shares.iter().filter_map(Value::as_str));
     let lines: String =
-        shares.map(|(place, share)| format!("Unseal Key {place}: {share}\n")).collect();
+        shares.map(|(number, share)| format!("Unseal Key {number}: {share}\n")).collect();
     lines + "\nThe shares are shown only once. Give each to a different person.\n\n"
 }
 
@@ -68,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seal_is_asked_for_by_two_numbers_and_its_shares_are_told_line_by_line() {
+    fn seal_flags_become_a_seal_block_and_shares_are_printed_by_line() {
         let mut create = Create {
             custom_metadata: Vec::new(),
             key_shares: None,
@@ -82,10 +80,10 @@ mod tests {
         assert_eq!(create.body().unwrap()["seal"], seal);
 
         let data = json!({"path": "team/", "key_shares": ["aa", "bb"]});
-        let mut answer = Answer { data, ..Answer::default() };
-        let told = take_shares(&mut answer);
-        assert!(told.starts_with("Unseal Key 1: aa\nUnseal Key 2: bb\n\n"), "{told}");
-        assert_eq!(answer.data, json!({"path": "team/"}));
-        assert_eq!(take_shares(&mut answer), "");
+        let mut response = Response { data, ..Response::default() };
+        let output = take_shares(&mut response);
+        assert!(output.starts_with("Unseal Key 1: aa\nUnseal Key 2: bb\n\n"), "{output}");
+        assert_eq!(response.data, json!({"path": "team/"}));
+        assert_eq!(take_shares(&mut response), "");
     }
 }

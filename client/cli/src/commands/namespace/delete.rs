@@ -2,9 +2,8 @@
 
 use clap::Args;
 
-use super::{Context, Failure, place};
-use crate::answer::Answer;
-use crate::output::{Format, Output};
+use super::routes::route;
+use crate::{Context, Failure, Format, Output, Response};
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
@@ -16,18 +15,18 @@ pub(crate) struct Delete {
 impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let place = place(&self.path)?;
-        let answer = context.api().await?.delete("deleting namespace", &place).await?;
-        Ok(self.told(format, &answer))
+        let route = route(&self.path)?;
+        let response = context.api().await?.delete("deleting namespace", &route).await?;
+        Ok(self.render(format, &response))
     }
 
     /// Both messages match Vault's CLI, because scripts search for them.
-    fn told(&self, format: Format, answer: &Answer) -> Output {
-        if answer.data.get("status").is_none() {
+    fn render(&self, format: Format, response: &Response) -> Output {
+        if response.data.get("status").is_none() {
             return Output::silent().with_notes("Requested namespace does not exist\n");
         }
         let path = self.path.trim().trim_matches('/');
-        Output::done(format, &format!("Success! Namespace deletion scheduled: {path}/"))
+        Output::message(format, &format!("Success! Namespace deletion scheduled: {path}/"))
     }
 }
 
@@ -37,13 +36,13 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn one_that_was_not_there_is_no_failure() {
+    fn deleting_a_missing_namespace_succeeds() {
         let delete = Delete { path: "a/b".into() };
-        let begun = Answer { data: json!({"status": "in-progress"}), ..Answer::default() };
-        let told = delete.told(Format::Table, &begun);
-        assert_eq!(told.text, "Success! Namespace deletion scheduled: a/b/\n");
-        let told = delete.told(Format::Table, &Answer::default());
-        assert_eq!((told.text.as_str(), told.code), ("", crate::EXIT_GOOD));
-        assert!(told.notes.contains("does not exist"));
+        let begun = Response { data: json!({"status": "in-progress"}), ..Response::default() };
+        let output = delete.render(Format::Table, &begun);
+        assert_eq!(output.text, "Success! Namespace deletion scheduled: a/b/\n");
+        let output = delete.render(Format::Table, &Response::default());
+        assert_eq!((output.text.as_str(), output.code), ("", crate::exit::SUCCESS));
+        assert!(output.notes.contains("does not exist"));
     }
 }

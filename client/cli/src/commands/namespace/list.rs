@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use clap::Args;
 use conclave_sdk::Operation;
 
-use super::{Context, Failure, TABLE};
-use crate::answer::Answer;
+use super::routes::NAMESPACES;
 use crate::commands::list;
-use crate::output::{Format, Output};
-use crate::style::Style;
+use crate::{Context, Failure, Format, Output, Response, Style};
 
 #[derive(Debug, Args)]
 pub(crate) struct List {
@@ -25,42 +23,40 @@ impl List {
         context: &Context,
     ) -> Result<Output, Failure> {
         let format = context.format()?;
-        match context.api().await?.names(operation, TABLE, &BTreeMap::new()).await? {
-            Some(answer) if context.is_detailed(self.detailed) => Ok(detailed(&answer, format)),
-            Some(answer) => list::show(&answer, format, TABLE),
+        match context.api().await?.keys(operation, NAMESPACES, &BTreeMap::new()).await? {
+            Some(response) if context.is_detailed(self.detailed) => Ok(detailed(&response, format)),
+            Some(response) => list::show(&response, format, NAMESPACES),
             None if format.is_table() || context.style == Style::Conclave => {
                 Err(Failure::Server("No namespaces found".to_owned()))
             }
-            None => list::nothing_below(TABLE, format, context.style),
+            None => list::no_keys(NAMESPACES, format, context.style),
         }
     }
 }
 
 /// JSON and YAML get `key_info`, which is keyed by path.
-fn detailed(answer: &Answer, format: Format) -> Output {
+fn detailed(response: &Response, format: Format) -> Output {
     match format.is_table() {
-        true => list::detailed(answer),
-        false => Output::document(format, &answer.data["key_info"]),
+        true => list::detailed(response),
+        false => Output::document(format, &response.data["key_info"]),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
     use serde_json::json;
 
     #[test]
-    fn all_that_is_known_is_shown_as_agreed() {
-        let known = json!({
+    fn a_detailed_list_matches_the_golden_output() {
+        let key_info = json!({
             "a/": {"id": "x1", "path": "a/", "custom_metadata": {"team": "one"}},
             "b/": {"id": "y2", "path": "b/", "custom_metadata": {}, "locked": true},
         });
-        let data = json!({"keys": ["a/", "b/"], "key_info": known});
-        let answer = Answer { data, ..Answer::default() };
-        crate::golden::check(
-            "output/namespace-list-detailed.txt",
-            &detailed(&answer, Format::Table).text,
-        );
-        assert_eq!(detailed(&answer, Format::Raw).text, format!("{known}\n"));
+        let data = json!({"keys": ["a/", "b/"], "key_info": key_info});
+        let response = Response { data, ..Response::default() };
+        golden("output/namespace-list-detailed.txt", &detailed(&response, Format::Table).text);
+        assert_eq!(detailed(&response, Format::Raw).text, format!("{key_info}\n"));
     }
 }

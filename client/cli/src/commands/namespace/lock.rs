@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure, lock_place};
-use crate::output::Output;
+use super::routes::lock_route;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Lock {
@@ -16,9 +16,9 @@ pub(crate) struct Lock {
 impl Lock {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let place = lock_place("lock", self.path.as_deref())?;
-        let answer =
-            context.wrapping_api().await?.write("locking namespace", &place, &json!({})).await?;
-        answer.show(format, None)
+        let route = lock_route("lock", self.path.as_deref())?;
+        let response =
+            context.wrapping_api().await?.write("locking namespace", &route, &json!({})).await?;
+        response.show(format, None)
     }
 }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use conclave_sdk::Operation;
 
-use super::{Context, Failure, not_found, place};
-use crate::output::Output;
+use super::routes::{not_found, route};
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Lookup {
@@ -21,9 +21,10 @@ pub(crate) struct Lookup {
 impl Lookup {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let place = place(&self.path)?;
+        let route = route(&self.path)?;
         let (api, query) = (context.api().await?, BTreeMap::new());
-        let answer = api.call("looking up namespace", Operation::Read, &place, &query, None).await;
-        answer.map_err(not_found)?.show(format, self.field.as_deref())
+        let response =
+            api.call("looking up namespace", Operation::Read, &route, &query, None).await;
+        response.map_err(not_found)?.show(format, self.field.as_deref())
     }
 }

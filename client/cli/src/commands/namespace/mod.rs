@@ -6,13 +6,13 @@ mod list;
 mod lock;
 mod lookup;
 mod patch;
+mod routes;
 mod unlock;
 
 use clap::Subcommand;
-use conclave_sdk::{ErrorCode, Operation};
+use conclave_sdk::Operation;
 
-use super::{Context, Failure, path};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Namespace {
@@ -46,42 +46,5 @@ impl Namespace {
             Self::Lock(lock) => lock.run(context).await,
             Self::Unlock(unlock) => unlock.run(context).await,
         }
-    }
-}
-
-/// The API path of a namespace.
-fn place(name: &str) -> Result<String, Failure> {
-    Ok(format!("{TABLE}/{}", path::clean(name)?))
-}
-
-/// The API path that locks or unlocks a namespace, by default the current one.
-fn lock_place(verb: &str, name: Option<&str>) -> Result<String, Failure> {
-    let place = format!("{TABLE}/api-lock/{verb}");
-    match name {
-        Some(name) => Ok(format!("{place}/{}", path::clean(name)?)),
-        None => Ok(place),
-    }
-}
-
-/// Replaces a 404 with the message that scripts search for.
-fn not_found(failure: Failure) -> Failure {
-    match failure.code() {
-        Some(ErrorCode::NotFound) => Failure::Server("Namespace not found".to_owned()),
-        _ => failure,
-    }
-}
-
-const TABLE: &str = "sys/namespaces";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_lock_is_of_the_namespace_that_is_named_or_of_the_one_that_is_asked() {
-        let place = |name| lock_place("lock", name).ok();
-        assert_eq!(place(None).as_deref(), Some("sys/namespaces/api-lock/lock"));
-        assert_eq!(place(Some("a/b/")).as_deref(), Some("sys/namespaces/api-lock/lock/a/b"));
-        assert_eq!(place(Some("/")), None);
     }
 }

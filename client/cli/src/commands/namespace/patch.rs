@@ -6,9 +6,8 @@ use clap::Args;
 use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
-use super::{Context, Failure, not_found, place};
-use crate::output::Output;
-use crate::values;
+use super::routes::{not_found, route};
+use crate::{Context, Failure, Output, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Patch {
@@ -29,11 +28,11 @@ pub(crate) struct Patch {
 impl Patch {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let (place, body) = (place(&self.path)?, self.body()?);
+        let (route, body) = (route(&self.path)?, self.body()?);
         let (api, query) = (context.api().await?, BTreeMap::new());
-        let doing = "patching namespace";
-        let answer = api.call(doing, Operation::Patch, &place, &query, Some(&body)).await;
-        answer.map_err(not_found)?.show(format, self.field.as_deref())
+        let action = "patching namespace";
+        let response = api.call(action, Operation::Patch, &route, &query, Some(&body)).await;
+        response.map_err(not_found)?.show(format, self.field.as_deref())
     }
 
     fn body(&self) -> Result<Value, Failure> {
@@ -46,21 +45,13 @@ impl Patch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        patch: Patch,
-    }
 
     fn body(line: &str) -> Option<Value> {
-        let words = crate::flags::rewrite(line.split(' ').map(Into::into).collect());
-        Line::try_parse_from(words).ok()?.patch.body().ok()
+        crate::testing::parse::<Patch>(line).ok()?.body().ok()
     }
 
     #[test]
-    fn what_is_noted_is_changed_key_by_key() {
+    fn custom_metadata_is_patched_by_key() {
         let line = "patch -custom-metadata=a=1 -custom-metadata b=x=y -remove-custom-metadata=c ns";
         let expected = json!({"custom_metadata": {"a": "1", "b": "x=y", "c": null}});
         assert_eq!(body(line), Some(expected));

@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure, lock_place};
-use crate::output::Output;
+use super::routes::lock_route;
+use crate::{Context, Failure, Output};
 
 #[derive(Args)]
 pub(crate) struct Unlock {
@@ -24,9 +24,9 @@ impl std::fmt::Debug for Unlock {
 
 impl Unlock {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let place = lock_place("unlock", self.path.as_deref())?;
+        let route = lock_route("unlock", self.path.as_deref())?;
         let body = json!({"unlock_key": self.unlock_key.as_deref().unwrap_or_default()});
-        context.api().await?.write("unlocking namespace", &place, &body).await?;
+        context.api().await?.write("unlocking namespace", &route, &body).await?;
         Ok(Output::silent())
     }
 }

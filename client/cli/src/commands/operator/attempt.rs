@@ -6,10 +6,7 @@ use std::io::IsTerminal as _;
 use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
-use crate::answer::Answer;
-use crate::commands::Api;
-use crate::{output, terminal};
+use crate::{Api, Context, Failure, Response, output, terminal};
 
 /// The attempt that a command applies to.
 pub(super) enum Attempt {
@@ -25,10 +22,10 @@ impl Attempt {
     /// Uses `nonce` if it is set, and otherwise awaits `status`. A caller with the nonce therefore
     /// needs no permission to read the status.
     pub(super) async fn choose(
-        named: Option<&str>,
-        status: impl Future<Output = Result<Answer, Failure>>,
+        nonce: Option<&str>,
+        status: impl Future<Output = Result<Response, Failure>>,
     ) -> Result<Self, Failure> {
-        if let Some(nonce) = named.filter(|nonce| !nonce.is_empty()) {
+        if let Some(nonce) = nonce.filter(|nonce| !nonce.is_empty()) {
             return Ok(Self::Named(nonce.to_owned()));
         }
         let status = status.await?.data;
@@ -38,12 +35,12 @@ impl Attempt {
         })
     }
 
-    pub(super) async fn cancel(&self, api: &Api, path: &str, doing: &str) -> Result<(), Failure> {
+    pub(super) async fn cancel(&self, api: &Api, path: &str, action: &str) -> Result<(), Failure> {
         let body = match self {
             Self::Named(nonce) | Self::Current(nonce) => Some(json!({ "nonce": nonce })),
             Self::Absent => None,
         };
-        api.call(doing, Operation::Delete, path, &BTreeMap::new(), body.as_ref()).await.map(drop)
+        api.call(action, Operation::Delete, path, &BTreeMap::new(), body.as_ref()).await.map(drop)
     }
 
     /// Returns the request body that submits a key share, or `None` if there is no attempt. A `key`
@@ -56,11 +53,13 @@ impl Attempt {
         context: &Context,
         key: Option<&str>,
     ) -> Result<Option<Value>, Failure> {
-        let ask = |nonce| context.ask(&format!("Operation nonce: {nonce}\n{PROMPT}"));
+        let prompt = |nonce| context.prompt(&format!("Operation nonce: {nonce}\n{PROMPT}"));
         let (nonce, key) = match (self, key) {
             (Self::Absent, _) => return Ok(None),
-            (Self::Named(nonce), None) => (nonce, ask(nonce)?),
-            (Self::Current(nonce), None) if std::io::stdin().is_terminal() => (nonce, ask(nonce)?),
+            (Self::Named(nonce), None) => (nonce, prompt(nonce)?),
+            (Self::Current(nonce), None) if std::io::stdin().is_terminal() => {
+                (nonce, prompt(nonce)?)
+            }
             (Self::Named(nonce), Some("-")) => (nonce, terminal::read_secret(PROMPT)?),
             (Self::Named(nonce), Some(key)) => (nonce, key.trim().to_owned()),
             (Self::Current(_), _) => {
@@ -82,8 +81,8 @@ mod tests {
     use crate::style::Style;
 
     /// Submits the share `ab` as an argument. A `status` of `None` means that reading it is denied.
-    async fn given(named: Option<&str>, status: Option<Value>) -> Result<Option<Value>, Failure> {
-        let status = status.map(|data| Answer { data, ..Answer::default() });
+    async fn submit(named: Option<&str>, status: Option<Value>) -> Result<Option<Value>, Failure> {
+        let status = status.map(|data| Response { data, ..Response::default() });
         let status = async { status.ok_or_else(|| Failure::local("permission denied".into())) };
         let attempt = Attempt::choose(named, status).await?;
         let context = Context::new(Global::default(), Environment::of([]), Style::Conclave);
@@ -91,18 +90,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_names_the_attempt_need_not_see_it() {
-        let body = given(Some("n"), None).await.ok().flatten();
+    async fn a_nonce_needs_no_permission_to_read_the_status() {
+        let body = submit(Some("n"), None).await.ok().flatten();
         assert_eq!(body, Some(json!({"key": "ab", "nonce": "n"})));
-        assert!(given(None, None).await.is_err());
+        assert!(submit(None, None).await.is_err());
     }
 
     #[tokio::test]
-    async fn a_share_on_the_command_line_names_its_attempt() {
+    async fn a_share_as_an_argument_requires_a_nonce() {
         for named in [None, Some("")] {
-            let refusal = given(named, Some(json!({"started": true, "nonce": "now"}))).await;
+            let refusal = submit(named, Some(json!({"started": true, "nonce": "now"}))).await;
             assert!(refusal.is_err_and(|failure| failure.to_string().contains("-nonce")));
-            let idle = given(named, Some(json!({"started": false, "nonce": ""}))).await;
+            let idle = submit(named, Some(json!({"started": false, "nonce": ""}))).await;
             assert_eq!(idle.ok(), Some(None));
         }
     }

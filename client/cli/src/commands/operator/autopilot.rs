@@ -6,10 +6,7 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
-use crate::commands::read::nothing_at;
-use crate::output::{self, Output};
-use crate::style::Style;
+use crate::{Context, Failure, Output, Style, output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Autopilot {
@@ -54,12 +51,12 @@ impl Autopilot {
             Self::SetConfig(settings) => return settings.run(context).await,
         };
         let response = context.api().await?.read(path, &BTreeMap::new()).await?;
-        let data = response.ok_or_else(|| nothing_at(path))?.data;
+        let data = response.ok_or_else(|| Failure::no_value(path))?.data;
         Ok(match (self, format.is_table()) {
-            (Self::State, true) if own_style => Output::good(state_table(&data)),
-            (Self::State, true) => Output::good(state_outline(&data)),
+            (Self::State, true) if own_style => Output::new(state_table(&data)),
+            (Self::State, true) => Output::new(state_outline(&data)),
             (Self::State, false) if !own_style => Output::document(format, &with_go_names(&data)),
-            (_, true) => Output::good(output::table(&["Key", "Value"], &rows(&data, SETTINGS))),
+            (_, true) => Output::new(output::table(&["Key", "Value"], &rows(&data, SETTINGS))),
             (_, false) => Output::document(format, &data),
         })
     }
@@ -81,7 +78,8 @@ impl SetConfig {
         }
         let api = context.api().await?;
         let response = api.write("configuring autopilot", CONFIGURATION, &body).await?;
-        let done = Output::done(context.format()?, "Success! Updated the autopilot configuration.");
+        let done =
+            Output::message(context.format()?, "Success! Updated the autopilot configuration.");
         Ok(done.with_notes(&response.warning_text()))
     }
 }

@@ -9,11 +9,8 @@ use conclave_sdk::Operation;
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
-use super::{Context, Failure, pgp};
-use crate::answer::Answer;
-use crate::commands::Api;
-use crate::output::{self, Format, Output};
-use crate::terminal;
+use super::pgp;
+use crate::{Api, Context, Failure, Format, Output, Response, output, terminal};
 
 #[derive(Args)]
 pub(crate) struct GenerateRoot {
@@ -57,11 +54,11 @@ impl GenerateRoot {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         if self.generate_otp {
-            return Ok(show_word(format, "otp", &make_otp()?));
+            return Ok(show_value(format, "otp", &make_otp()?));
         }
         if let Some(encoded) = &self.decode {
-            let token = decode(&typed(encoded)?, &self.otp()?)?;
-            return Ok(show_word(format, "token", &token));
+            let token = decode(&argument_or_stdin(encoded)?, &self.otp()?)?;
+            return Ok(show_value(format, "token", &token));
         }
         if !self.status && !self.cancel {
             context.refuse_wrapping()?;
@@ -73,8 +70,8 @@ impl GenerateRoot {
                 (None, Some(file)) => json!({ "pgp_key": pgp::read_key(file)? }),
                 (None, None) => json!({}),
             };
-            let doing = "initializing root generation";
-            return Ok(render(&api.write(doing, ATTEMPT, &body).await?, format));
+            let action = "initializing root generation";
+            return Ok(render(&api.write(action, ATTEMPT, &body).await?, format));
         }
         if self.status {
             return Ok(render(&status(&api).await?, format));
@@ -83,7 +80,7 @@ impl GenerateRoot {
         if self.cancel {
             attempt.cancel(&api, ATTEMPT, "canceling root token generation").await?;
             let done = "Success! Root token generation canceled (if it was started)";
-            return Ok(Output::done(format, done));
+            return Ok(Output::message(format, done));
         }
         let Some(body) = attempt.share(context, self.key.as_deref())? else {
             let program = context.style.program();
@@ -97,20 +94,20 @@ impl GenerateRoot {
 
     fn otp(&self) -> Result<String, Failure> {
         match &self.otp {
-            Some(otp) => typed(otp),
+            Some(otp) => argument_or_stdin(otp),
             None => Err(Failure::local("Missing otp: use -otp to supply it".into())),
         }
     }
 }
 
 /// Returns the argument, or a line of standard input for `-`.
-fn typed(word: &str) -> Result<String, Failure> {
-    if word == "-" { terminal::read_secret("") } else { Ok(word.trim().to_owned()) }
+fn argument_or_stdin(value: &str) -> Result<String, Failure> {
+    if value == "-" { terminal::read_secret("") } else { Ok(value.trim().to_owned()) }
 }
 
-async fn status(api: &Api) -> Result<Answer, Failure> {
-    let doing = "getting root generation status";
-    api.call(doing, Operation::Read, ATTEMPT, &BTreeMap::new(), None).await
+async fn status(api: &Api) -> Result<Response, Failure> {
+    let action = "getting root generation status";
+    api.call(action, Operation::Read, ATTEMPT, &BTreeMap::new(), None).await
 }
 
 /// Rejection sampling keeps the characters uniform: only the 62 × 4 = 248 lowest bytes are used.
@@ -120,8 +117,8 @@ fn make_otp() -> Result<String, Failure> {
         let mut bytes = [0; 64];
         getrandom::fill(&mut bytes)
             .map_err(|error| Failure::local(format!("cannot generate random bytes: {error}")))?;
-        let letters = bytes.iter().filter(|byte| **byte < 62 * 4);
-        otp.extend(letters.map(|byte| char::from(ALPHABET[usize::from(byte % 62)])));
+        let characters = bytes.iter().filter(|byte| **byte < 62 * 4);
+        otp.extend(characters.map(|byte| char::from(ALPHABET[usize::from(byte % 62)])));
     }
     otp.truncate(OTP_LENGTH);
     Ok(otp)
@@ -130,30 +127,30 @@ fn make_otp() -> Result<String, Failure> {
 /// `base64⁻¹(encoded) XOR otp`.
 fn decode(encoded: &str, otp: &str) -> Result<String, Failure> {
     let wrong = |why: &str| Failure::local(format!("Error decoding root token: {why}"));
-    let hidden = STANDARD_NO_PAD
+    let masked = STANDARD_NO_PAD
         .decode(encoded.trim_end_matches('='))
         .map_err(|_| wrong("the encoded token is not valid base64"))?;
-    if hidden.len() != otp.len() {
+    if masked.len() != otp.len() {
         return Err(wrong("the encoded token and the one-time password differ in length"));
     }
-    let token = hidden.iter().zip(otp.bytes()).map(|(hidden, pad)| hidden ^ pad).collect();
+    let token = masked.iter().zip(otp.bytes()).map(|(masked, pad)| masked ^ pad).collect();
     String::from_utf8(token)
         .map_err(|_| wrong("the one-time password does not match the encoded token"))
 }
 
-fn show_word(format: Format, name: &str, word: &str) -> Output {
+fn show_value(format: Format, name: &str, value: &str) -> Output {
     if format.is_table() {
-        return output::single(format, &word.into());
+        return output::single(format, &value.into());
     }
-    Output::document(format, &json!({ name: word }))
+    Output::document(format, &json!({ name: value }))
 }
 
 /// Renders the progress, with the one-time password or encoded token if the response has one.
-fn render(answer: &Answer, format: Format) -> Output {
+fn render(response: &Response, format: Format) -> Output {
     if !format.is_table() {
-        return Output::document(format, &answer.data);
+        return Output::document(format, &response.data);
     }
-    let of = |name: &str| answer.data.get(name).unwrap_or(&Value::Null);
+    let of = |name: &str| response.data.get(name).unwrap_or(&Value::Null);
     let text = |name: &str| output::plain(of(name));
     let mut rows = vec![
         ("Nonce", text("nonce")),
@@ -161,21 +158,21 @@ fn render(answer: &Answer, format: Format) -> Output {
         ("Progress", format!("{}/{}", text("progress"), text("required"))),
         ("Complete", text("complete")),
     ];
-    let said = |name: &str| of(name).as_str().is_some_and(|text| !text.is_empty());
+    let has = |name: &str| of(name).as_str().is_some_and(|text| !text.is_empty());
     let more = [
         ("PGP Fingerprint", "pgp_fingerprint"),
         ("Encoded Token", "encoded_token"),
         ("OTP", "otp"),
     ];
     rows.extend(
-        more.iter().filter(|(_, name)| said(name)).map(|(title, name)| (*title, text(name))),
+        more.iter().filter(|(_, name)| has(name)).map(|(title, name)| (*title, text(name))),
     );
     rows.push(("OTP Length", text("otp_length")));
     let rows: Vec<Vec<String>> =
         rows.into_iter().map(|(title, value)| vec![title.to_owned(), value]).collect();
     let note = "A One-Time-Password has been generated for you and is shown in the OTP field.\n\
                 You will need this value to decode the resulting root token, so keep it safe.\n\n";
-    Output::good(output::columns(&rows)).with_notes(if said("otp") { note } else { "" })
+    Output::new(output::columns(&rows)).with_notes(if has("otp") { note } else { "" })
 }
 
 const ATTEMPT: &str = "sys/generate-root/attempt";
@@ -187,6 +184,7 @@ const OTP_LENGTH: usize = 28;
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     #[test]
     fn a_token_is_decoded_as_it_was_encoded() {
@@ -203,23 +201,23 @@ mod tests {
     fn passwords_are_as_long_as_tokens_and_differ() {
         let (one, other) = (make_otp().expect("made"), make_otp().expect("made"));
         assert_eq!((one.len(), other.len()), (OTP_LENGTH, OTP_LENGTH));
-        assert!(one.bytes().all(|letter| letter.is_ascii_alphanumeric()));
+        assert!(one.bytes().all(|character| character.is_ascii_alphanumeric()));
         assert_ne!(one, other);
     }
 
     #[test]
-    fn progress_is_shown_as_agreed() {
-        let answer = |otp: &str, encoded: &str| {
+    fn progress_matches_the_golden_output() {
+        let response = |otp: &str, encoded: &str| {
             let data = json!({
                 "nonce": "n-1", "started": true, "progress": 1, "required": 3, "complete": false,
                 "encoded_token": encoded, "encoded_root_token": encoded, "pgp_fingerprint": "",
                 "otp": otp, "otp_length": 28,
             });
-            Answer { data, ..Answer::default() }
+            Response { data, ..Response::default() }
         };
-        let begun = render(&answer("abc", ""), Format::Table);
-        crate::golden::check("output/generate-root-init.txt", &(begun.notes + &begun.text));
-        let ended = render(&answer("", "CRQQSg"), Format::Table);
-        crate::golden::check("output/generate-root-end.txt", &(ended.notes + &ended.text));
+        let begun = render(&response("abc", ""), Format::Table);
+        golden("output/generate-root-init.txt", &(begun.notes + &begun.text));
+        let ended = render(&response("", "CRQQSg"), Format::Table);
+        golden("output/generate-root-end.txt", &(ended.notes + &ended.text));
     }
 }

@@ -6,9 +6,8 @@ use clap::Args;
 use conclave_sdk::{InitResult, Operation};
 use serde_json::{Value, json};
 
-use super::{Context, Failure, pgp};
-use crate::output::{Format, Output};
-use crate::style::Style;
+use super::pgp;
+use crate::{Context, Failure, Format, Output, Style, exit};
 
 #[derive(Debug, Default, Args)]
 pub(crate) struct Init {
@@ -47,10 +46,11 @@ impl Init {
         let format = context.format()?;
         let address = context.node_address()?;
         if self.status {
-            let asked =
+            let result =
                 async { Ok(context.client().await?.operator().status(Some(&address)).await?) };
-            let asked = asked.await.map_err(|failure: Failure| Failure::local(failure.to_string()));
-            return asked.map(|status| tell(status.initialized, format, context.style));
+            let result =
+                result.await.map_err(|failure: Failure| Failure::local(failure.to_string()));
+            return result.map(|status| render_status(status.initialized, format, context.style));
         }
         context.refuse_wrapping()?;
         let operator = context.client().await?.operator();
@@ -58,19 +58,19 @@ impl Init {
         let (shares, threshold) = self.split(&status.seal_type)?;
         let encrypts = !(self.pgp_keys.is_empty() && self.recovery_pgp_keys.is_empty())
             || self.root_token_pgp_key.is_some();
-        let made = if encrypts {
+        let init = if encrypts {
             self.init_encrypted(context, shares, threshold).await
         } else {
             operator.init(&address, shares, threshold).await.map_err(Failure::from)
         };
-        let made = made.map_err(|failure| next_step(failure, status.initialized))?;
+        let init = init.map_err(|failure| with_advice(failure, status.initialized))?;
         let shown = if format.is_table() {
-            Output::good(render(&made, &status.seal_type, shares, threshold))
+            Output::new(render(&init, &status.seal_type, shares, threshold))
                 .with_notes(if encrypts { pgp::HOW_TO_DECRYPT } else { "" })
         } else {
-            Output::document(format, &document(&made, &status.seal_type, shares, threshold))
+            Output::document(format, &document(&init, &status.seal_type, shares, threshold))
         };
-        Ok(shown.told_once(KEYS_LOST))
+        Ok(shown.shown_once(KEYS_LOST))
     }
 
     async fn init_encrypted(
@@ -87,10 +87,10 @@ impl Init {
             "root_token_pgp_key": self.root_token_pgp_key.as_deref().map(pgp::read_key).transpose()?,
         });
         let logical = context.http_client().await?.logical();
-        let made = logical.call(Operation::Write, "sys/init", Some(&body)).await?.value()?;
-        let keys = ["keys", "recovery_keys"].into_iter().filter_map(|name| made[name].as_array());
+        let init = logical.call(Operation::Write, "sys/init", Some(&body)).await?.value()?;
+        let keys = ["keys", "recovery_keys"].into_iter().filter_map(|name| init[name].as_array());
         let keys = keys.flatten().filter_map(|key| Some(hex::decode(key.as_str()?).ok()?.into()));
-        let root_token = made["root_token"].as_str().unwrap_or_default().to_owned();
+        let root_token = init["root_token"].as_str().unwrap_or_default().to_owned();
         Ok(InitResult { keys: keys.collect(), root_token })
     }
 
@@ -106,19 +106,20 @@ impl Init {
     }
 }
 
-fn tell(initialized: bool, format: Format, style: Style) -> Output {
-    let (word, code) = if initialized { ("", crate::EXIT_GOOD) } else { ("not ", EXIT_NOT_DONE) };
-    let told = if format.is_table() {
-        Output::good(format!("{} is {word}initialized\n", style.product()))
+fn render_status(initialized: bool, format: Format, style: Style) -> Output {
+    let (negation, code) =
+        if initialized { ("", exit::SUCCESS) } else { ("not ", EXIT_NOT_INITIALIZED) };
+    let output = if format.is_table() {
+        Output::new(format!("{} is {negation}initialized\n", style.product()))
     } else {
         let key = if style == Style::Conclave { "initialized" } else { "Initialized" };
         Output::document(format, &json!({ key: initialized }))
     };
-    told.with_code(code)
+    output.with_code(code)
 }
 
 /// Adds advice to the error for a cluster that is already initialized.
-fn next_step(failure: Failure, initialized: bool) -> Failure {
+fn with_advice(failure: Failure, initialized: bool) -> Failure {
     match failure {
         Failure::Server(message) if initialized => Failure::Server(format!(
             "{message}; see `conclave status`, and run `conclave operator unseal` if it is sealed"
@@ -127,15 +128,15 @@ fn next_step(failure: Failure, initialized: bool) -> Failure {
     }
 }
 
-fn render(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> String {
+fn render(init: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> String {
     let kind = if seal_type == SHAMIR { "Unseal" } else { "Recovery" };
     let mut text = String::new();
-    for (place, key) in (1..).zip(&made.keys) {
-        text += &format!("{kind} Key {place}: {}\n", STANDARD.encode(key));
+    for (number, key) in (1..).zip(&init.keys) {
+        text += &format!("{kind} Key {number}: {}\n", STANDARD.encode(key));
     }
-    text += &format!("\nInitial Root Token: {}\n\n", made.root_token);
+    text += &format!("\nInitial Root Token: {}\n\n", init.root_token);
     text += if seal_type == SHAMIR { "" } else { "The nodes unseal automatically.\n" };
-    if !made.keys.is_empty() {
+    if !init.keys.is_empty() {
         text += &format!(
             "The key is split into {shares} shares with a threshold of {threshold}. The shares \
              are shown only\nonce. Give each to a different person, and do not store them on \
@@ -145,13 +146,13 @@ fn render(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> St
     text
 }
 
-fn document(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> Value {
-    let base64: Vec<String> = made.keys.iter().map(|key| STANDARD.encode(key)).collect();
-    let hexadecimal: Vec<String> = made.keys.iter().map(hex::encode).collect();
-    let (here, there) =
+fn document(init: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> Value {
+    let base64: Vec<String> = init.keys.iter().map(|key| STANDARD.encode(key)).collect();
+    let hexadecimal: Vec<String> = init.keys.iter().map(hex::encode).collect();
+    let (used, unused) =
         if seal_type == SHAMIR { ("unseal", "recovery") } else { ("recovery", "unseal") };
     let mut document = serde_json::Map::new();
-    for (kind, given) in [(here, true), (there, false)] {
+    for (kind, given) in [(used, true), (unused, false)] {
         let keys = |keys: &[String]| if given { json!(keys) } else { json!([]) };
         let number = |number: u32| if given { json!(number) } else { json!(0) };
         let names = if kind == "unseal" {
@@ -167,60 +168,64 @@ fn document(made: &InitResult, seal_type: &str, shares: u32, threshold: u32) -> 
         let values = [keys(&base64), keys(&hexadecimal), number(shares), number(threshold)];
         document.extend(names.map(str::to_owned).into_iter().zip(values));
     }
-    document.insert("root_token".into(), json!(made.root_token));
+    document.insert("root_token".into(), json!(init.root_token));
     Value::Object(document)
 }
 
 /// A new cluster has no data to lose.
 const KEYS_LOST: &str = "it contained the new cluster's key shares and root token; stop the nodes, empty their data \
  directories and initialize again";
-const EXIT_NOT_DONE: u8 = 2;
+const EXIT_NOT_INITIALIZED: u8 = 2;
 const SHAMIR: &str = "shamir";
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{golden, output};
+    use crate::output;
+    use crate::testing::golden;
 
-    fn made() -> InitResult {
+    fn init() -> InitResult {
         let keys = vec![vec![1; 33].into(), vec![2; 33].into()];
         InitResult { keys, root_token: "hvs.000000000000000000000000".into() }
     }
 
     #[test]
-    fn keys_and_token_are_shown_as_agreed() {
-        golden::check("output/init.txt", &render(&made(), "shamir", 2, 1));
-        golden::check("output/init.json", &output::pretty(&document(&made(), "shamir", 2, 1)));
+    fn keys_and_token_match_the_golden_output() {
+        golden("output/init.txt", &render(&init(), "shamir", 2, 1));
+        golden("output/init.json", &output::pretty(&document(&init(), "shamir", 2, 1)));
     }
 
     #[test]
-    fn with_a_seal_that_opens_by_itself_there_are_recovery_keys_or_none() {
-        golden::check("output/init-static.txt", &render(&made(), "static", 2, 1));
-        let none = InitResult { keys: Vec::new(), ..made() };
-        golden::check("output/init-static-none.txt", &render(&none, "static", 0, 0));
+    fn auto_unseal_prints_recovery_keys_or_none() {
+        golden("output/init-static.txt", &render(&init(), "static", 2, 1));
+        let none = InitResult { keys: Vec::new(), ..init() };
+        golden("output/init-static-none.txt", &render(&none, "static", 0, 0));
         let document = document(&none, "static", 0, 0);
-        golden::check("output/init-static-none.json", &output::pretty(&document));
+        golden("output/init-static-none.json", &output::pretty(&document));
     }
 
     #[test]
-    fn the_exit_code_tells_whether_it_is_done() {
-        let told = tell(true, Format::Table, Style::Vault);
-        assert_eq!((told.text.as_str(), told.code), ("Vault is initialized\n", 0));
-        let told = tell(false, Format::Json, Style::Conclave);
-        assert_eq!((told.text.as_str(), told.code), ("{\n  \"initialized\": false\n}\n", 2));
-        assert_eq!(tell(true, Format::Raw, Style::Bao).text, "{\"Initialized\":true}\n");
+    fn the_status_exit_code_shows_whether_the_cluster_is_initialized() {
+        let output = render_status(true, Format::Table, Style::Vault);
+        assert_eq!((output.text.as_str(), output.code), ("Vault is initialized\n", 0));
+        let output = render_status(false, Format::Json, Style::Conclave);
+        assert_eq!((output.text.as_str(), output.code), ("{\n  \"initialized\": false\n}\n", 2));
+        assert_eq!(render_status(true, Format::Raw, Style::Bao).text, "{\"Initialized\":true}\n");
     }
 
     #[test]
-    fn who_initialises_again_learns_the_way_on() {
+    fn initializing_twice_suggests_the_next_step() {
         let refused = || Failure::Server("Vault is already initialized".into());
-        let told = next_step(refused(), true).to_string();
-        assert!(told.starts_with("Vault is already initialized; see `conclave status`"), "{told}");
-        assert_eq!(next_step(refused(), false).to_string(), "Vault is already initialized");
+        let output = with_advice(refused(), true).to_string();
+        assert!(
+            output.starts_with("Vault is already initialized; see `conclave status`"),
+            "{output}"
+        );
+        assert_eq!(with_advice(refused(), false).to_string(), "Vault is already initialized");
     }
 
     #[test]
-    fn there_are_five_shares_of_either_key_unless_it_is_said() {
+    fn both_key_types_default_to_five_shares() {
         let split = |init: Init| ["shamir", "static"].map(|seal| init.split(seal).ok());
         assert_eq!(split(Init::default()), [Some((5, 3)); 2]);
         let one = || Init { key_shares: Some(1), key_threshold: Some(1), ..Init::default() };

@@ -3,8 +3,7 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure};
-use crate::output::{Format, Output};
+use crate::{Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinToken {
@@ -18,12 +17,12 @@ impl JoinToken {
         let format = context.format()?;
         context.refuse_wrapping()?;
         let ttl_ms = self.ttl.saturating_mul(1000);
-        let made = context.client().await?.operator().create_join_token(ttl_ms).await?;
+        let created = context.client().await?.operator().create_join_token(ttl_ms).await?;
         Ok(match format {
             // Only the token, so that a script can capture it.
-            Format::Table => Output::good(format!("{}\n", made.token)),
+            Format::Table => Output::new(format!("{}\n", created.token)),
             format => {
-                let document = json!({ "token": made.token, "ttl_ms": made.ttl_ms });
+                let document = json!({ "token": created.token, "ttl_ms": created.ttl_ms });
                 Output::document(format, &document)
             }
         })

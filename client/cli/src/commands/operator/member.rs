@@ -2,8 +2,7 @@
 
 use clap::Args;
 
-use super::{Context, Failure, success};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Remove {
@@ -30,7 +29,7 @@ impl Remove {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.client().await?.operator().remove_member(&self.server_id).await?;
-        Ok(success(format, "Removed the member."))
+        Ok(Output::success(format, "Removed the member."))
     }
 }
 
@@ -38,7 +37,7 @@ impl Promote {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.client().await?.operator().promote_member(&self.server_id).await?;
-        Ok(success(format, "Promoted the member to a voter."))
+        Ok(Output::success(format, "Promoted the member to a voter."))
     }
 }
 
@@ -46,6 +45,6 @@ impl Demote {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         context.client().await?.operator().demote_member(&self.server_id).await?;
-        Ok(success(format, "Demoted the member to a non-voter."))
+        Ok(Output::success(format, "Demoted the member to a non-voter."))
     }
 }

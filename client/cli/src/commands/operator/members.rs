@@ -4,8 +4,8 @@ use clap::{Args, Subcommand};
 use conclave_sdk::{MemberStatus, Membership};
 use serde_json::{Value, json};
 
-use super::{Context, Failure, join_token, member};
-use crate::output::{self, Format, Output};
+use super::{join_token, member};
+use crate::{Context, Failure, Format, Output, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Members {
@@ -53,7 +53,7 @@ impl List {
 
 fn render(membership: &Membership, format: Format) -> Output {
     match format {
-        Format::Table => Output::good(table(membership)),
+        Format::Table => Output::new(table(membership)),
         format => {
             let document = json!({
                 "epoch": membership.epoch,
@@ -80,14 +80,14 @@ fn row(member: &MemberStatus) -> Vec<String> {
         (false, true) => "voter",
         (false, false) => "learner",
     };
-    let answered = |text: String| if member.reachable { text } else { "-".to_owned() };
+    let if_reachable = |text: String| if member.reachable { text } else { "-".to_owned() };
     vec![
         member.node_id.to_string(),
         member.name.clone(),
         role.to_owned(),
         health(member).to_owned(),
-        answered(member.applied_index.to_string()),
-        answered(short_hash(member)),
+        if_reachable(member.applied_index.to_string()),
+        if_reachable(short_hash(member)),
         member.api_addr.clone(),
         member.cluster_addr.clone(),
     ]
@@ -130,10 +130,10 @@ const SHORT_HASH_BYTES: usize = 4;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
+    use crate::testing::golden;
 
     #[test]
-    fn members_are_shown_as_agreed() {
+    fn members_match_the_golden_output() {
         let member = |node_id: u64, leader, voter| MemberStatus {
             node_id,
             name: format!("n{node_id}"),
@@ -151,7 +151,7 @@ mod tests {
         let members = vec![member(1, true, true), member(2, false, true), unreachable, sealed];
         let backup_key = "cd".repeat(32);
         let membership = Membership { members, index: 7, epoch: 2, backup_key };
-        golden::check("output/members.txt", &render(&membership, Format::Table).text);
-        golden::check("output/members.json", &render(&membership, Format::Json).text);
+        golden("output/members.txt", &render(&membership, Format::Table).text);
+        golden("output/members.json", &render(&membership, Format::Json).text);
     }
 }

@@ -21,10 +21,8 @@ mod step_down;
 mod unseal;
 
 use clap::Subcommand;
-use serde_json::json;
 
-use super::{Context, Failure};
-use crate::output::{Format, Output};
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Operator {
@@ -101,12 +99,4 @@ impl Operator {
             Self::Raft(raft) => raft.run(context).await,
         }
     }
-}
-
-/// A success message, or `{"success": true}` for JSON and YAML.
-fn success(format: Format, message: &str) -> Output {
-    if format.is_table() {
-        return Output::good(format!("Success! {message}\n"));
-    }
-    Output::document(format, &json!({ "success": true }))
 }

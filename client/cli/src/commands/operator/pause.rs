@@ -2,8 +2,7 @@
 
 use clap::Args;
 
-use super::{Context, Failure, success};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Pause {}
@@ -13,16 +12,16 @@ pub(crate) struct Resume {}
 
 impl Pause {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         context.client().await?.operator().pause().await?;
-        Ok(success(format, "Revocations, rotations and scheduled backups are paused."))
+        Ok(Output::success(format, "Revocations, rotations and scheduled backups are paused."))
     }
 }
 
 impl Resume {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         context.client().await?.operator().resume().await?;
-        Ok(success(format, "Revocations, rotations and scheduled backups have resumed."))
+        Ok(Output::success(format, "Revocations, rotations and scheduled backups have resumed."))
     }
 }

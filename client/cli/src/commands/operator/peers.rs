@@ -4,25 +4,22 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::{Context, Failure};
-use crate::answer::Answer;
-use crate::commands::read::nothing_at;
-use crate::output::{self, Format, Output};
+use crate::{Context, Failure, Format, Output, Response, output};
 
 pub(super) async fn list(context: &Context) -> Result<Output, Failure> {
     let format = context.format()?;
-    let answer = context.api().await?.read(CONFIGURATION, &BTreeMap::new()).await?;
-    let answer = answer.ok_or_else(|| nothing_at(CONFIGURATION))?;
-    Ok(render(&answer, format))
+    let response = context.api().await?.read(CONFIGURATION, &BTreeMap::new()).await?;
+    let response = response.ok_or_else(|| Failure::no_value(CONFIGURATION))?;
+    Ok(render(&response, format))
 }
 
-fn render(answer: &Answer, format: Format) -> Output {
+fn render(response: &Response, format: Format) -> Output {
     if !format.is_table() {
-        return Output::document(format, &answer.envelope());
+        return Output::document(format, &response.envelope());
     }
-    let servers = answer.data["config"]["servers"].as_array().map(Vec::as_slice);
+    let servers = response.data["config"]["servers"].as_array().map(Vec::as_slice);
     let rows: Vec<_> = servers.unwrap_or_default().iter().map(row).collect();
-    Output::good(output::table(&["Node", "Address", "State", "Voter"], &rows))
+    Output::new(output::table(&["Node", "Address", "State", "Voter"], &rows))
 }
 
 fn row(server: &Value) -> Vec<String> {
@@ -38,15 +35,17 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::testing::golden;
 
     #[test]
-    fn scripts_find_the_members_where_they_look() {
+    fn peers_have_the_layout_of_vaults_cli() {
         let server = |name: &str, leader: bool| json!({"node_id": name, "address": "127.0.0.1:8201", "leader": leader, "voter": true});
         let servers = [server("n1", true), server("n2", false)];
         let data = json!({"config": {"index": 4, "servers": servers}});
-        let answer = Answer { data, ..Answer::default() };
-        crate::golden::check("output/peers-vault.txt", &render(&answer, Format::Table).text);
-        let told: Value = serde_json::from_str(&render(&answer, Format::Json).text).expect("JSON");
-        assert_eq!(told["data"]["config"]["servers"][1]["node_id"], "n2");
+        let response = Response { data, ..Response::default() };
+        golden("output/peers-vault.txt", &render(&response, Format::Table).text);
+        let document: Value =
+            serde_json::from_str(&render(&response, Format::Json).text).expect("JSON");
+        assert_eq!(document["data"]["config"]["servers"][1]["node_id"], "n2");
     }
 }

@@ -3,7 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::Failure;
+use crate::Failure;
 
 /// Reads an armored, base64 or binary key, and returns it in base64. The server validates it.
 pub(super) fn read_key(path: &str) -> Result<String, Failure> {

@@ -9,9 +9,8 @@ use serde_json::json;
 use super::autopilot::Autopilot;
 use super::members::List;
 use super::snapshot::Snapshot;
-use super::{Context, Failure, member, peers, success};
-use crate::output::{self, Format, Output};
-use crate::style::Style;
+use super::{member, peers};
+use crate::{Context, Failure, Format, Output, Style, output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Raft {
@@ -81,8 +80,8 @@ impl Join {
         let address = context.node_address()?;
         let operator = context.client().await?.operator();
         let mut retries = if self.retry { RETRIES_MAX } else { 0 };
-        while let Err(error) = self.ask(&operator, &address).await {
-            if retries == 0 || !may_pass(error.code(), error.data()) {
+        while let Err(error) = self.send(&operator, &address).await {
+            if retries == 0 || !is_transient(error.code(), error.data()) {
                 return Err(error.into());
             }
             retries -= 1;
@@ -93,7 +92,7 @@ impl Join {
         Ok(joined(context.style, format).with_notes(note))
     }
 
-    async fn ask(&self, operator: &Operator, address: &str) -> Result<(), Error> {
+    async fn send(&self, operator: &Operator, address: &str) -> Result<(), Error> {
         if let Some(url) = &self.leader_api_addr {
             return operator.join_by_url(address, url, self.non_voter).await;
         }
@@ -107,16 +106,16 @@ impl Join {
 fn joined(style: Style, format: Format) -> Output {
     match style {
         Style::Conclave => {
-            success(format, "The node has joined the cluster. Unseal it if it is sealed.")
+            Output::success(format, "The node has joined the cluster. Unseal it if it is sealed.")
         }
-        _ if format.is_table() => Output::good(output::pairs([("Joined", "true".to_owned())])),
+        _ if format.is_table() => Output::new(output::pairs([("Joined", "true".to_owned())])),
         _ => Output::document(format, &json!({ "joined": true })),
     }
 }
 
 /// Whether a failed join is worth retrying. An unavailable cluster and a permanent error share a
 /// code, so the error data decides. A node that is busy or timed out has not contacted the cluster.
-fn may_pass(code: Option<ErrorCode>, data: Option<&[u8]>) -> bool {
+fn is_transient(code: Option<ErrorCode>, data: Option<&[u8]>) -> bool {
     data == Some(ErrorCode::JOIN_LATER)
         || matches!(code, Some(ErrorCode::Busy | ErrorCode::DeadlineExceeded))
 }
@@ -132,18 +131,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn scripts_are_told_of_a_join_in_their_words() {
+    fn vault_style_prints_joined() {
         assert_eq!(joined(Style::Vault, Format::Raw).text, "{\"joined\":true}\n");
         let table = joined(Style::Bao, Format::Table).text;
         assert!(table.contains("\nJoined    true"), "{table}");
     }
 
     #[test]
-    fn a_join_is_tried_again_only_where_waiting_can_help() {
+    fn only_transient_join_failures_are_retried() {
         for code in [ErrorCode::InvalidRequest, ErrorCode::Unavailable] {
-            assert!(may_pass(Some(code), Some(ErrorCode::JOIN_LATER)));
-            assert!(!may_pass(Some(code), None));
+            assert!(is_transient(Some(code), Some(ErrorCode::JOIN_LATER)));
+            assert!(!is_transient(Some(code), None));
         }
-        assert!(may_pass(Some(ErrorCode::Busy), None));
+        assert!(is_transient(Some(ErrorCode::Busy), None));
     }
 }

@@ -7,10 +7,8 @@ use conclave_sdk::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::attempt::Attempt;
-use super::{Context, Failure, pgp};
-use crate::answer::Answer;
-use crate::commands::Api;
-use crate::output::{self, Format, Output};
+use super::pgp;
+use crate::{Api, Context, Failure, Format, Output, Response, output};
 
 #[derive(Args)]
 pub(crate) struct Rekey {
@@ -103,13 +101,13 @@ impl Rekey {
             return Ok(render_status(&begun, false, format));
         }
         if self.status {
-            return Ok(render_status(&self.look(&api).await?, self.verify, format));
+            return Ok(render_status(&self.read_status(&api).await?, self.verify, format));
         }
-        let attempt = Attempt::choose(self.nonce.as_deref(), self.look(&api)).await?;
+        let attempt = Attempt::choose(self.nonce.as_deref(), self.read_status(&api)).await?;
         if self.cancel {
             let path = self.path(if self.verify { "verify" } else { "init" });
             attempt.cancel(&api, &path, "canceling rekey").await?;
-            return Ok(Output::done(format, "Success! Canceled rekeying (if it was started)"));
+            return Ok(Output::message(format, "Success! Canceled rekeying (if it was started)"));
         }
         let Some(share) = attempt.share(context, self.key.as_deref())? else {
             let program = context.style.program();
@@ -118,7 +116,7 @@ impl Rekey {
                  \"{program} operator rekey -init\"."
             )));
         };
-        self.give(&api, &share, format).await
+        self.submit(&api, &share, format).await
     }
 
     async fn manage_backup(&self, api: &Api, format: Format) -> Result<Output, Failure> {
@@ -128,39 +126,41 @@ impl Rekey {
         };
         if self.backup_delete {
             api.delete("deleting rekey stored keys", path).await?;
-            return Ok(Output::done(format, "Success! Delete stored keys (if they existed)"));
+            return Ok(Output::message(format, "Success! Delete stored keys (if they existed)"));
         }
-        let doing = "retrieving rekey stored keys";
-        api.call(doing, Operation::Read, path, &BTreeMap::new(), None).await?.show(format, None)
+        let action = "retrieving rekey stored keys";
+        api.call(action, Operation::Read, path, &BTreeMap::new(), None).await?.show(format, None)
     }
 
-    async fn give(&self, api: &Api, share: &Value, format: Format) -> Result<Output, Failure> {
+    async fn submit(&self, api: &Api, share: &Value, format: Format) -> Result<Output, Failure> {
         let path = self.path(if self.verify { "verify" } else { "update" });
-        let answer = api.write("posting unseal key", &path, share).await;
-        let answer = answer.map_err(|failure| match failure.code() {
-            Some(ErrorCode::OutcomeUnknown) if !self.verify => Failure::Server(ANSWER_LOST.into()),
+        let response = api.write("posting unseal key", &path, share).await;
+        let response = response.map_err(|failure| match failure.code() {
+            Some(ErrorCode::OutcomeUnknown) if !self.verify => {
+                Failure::Server(RESPONSE_LOST.into())
+            }
             _ => failure,
         })?;
-        if text(&answer, "complete") != "true" {
-            return Ok(render_status(&answer, self.verify, format));
+        if text(&response, "complete") != "true" {
+            return Ok(render_status(&response, self.verify, format));
         }
         if self.verify {
             let done = "Success! Rekey verification successful. The rekey operation is complete \
                         and the new keys are now active.";
-            return Ok(Output::done(format, done));
+            return Ok(Output::message(format, done));
         }
         // The response lacks the threshold, which is needed only if the shares await verification.
-        let (plan, advice) = match text(&answer, "verification_required") == "true" {
-            true => (self.look(api).await.unwrap_or_default(), UNVERIFIED_SHARES_LOST),
-            false => (Answer::default(), SHARES_LOST),
+        let (plan, advice) = match text(&response, "verification_required") == "true" {
+            true => (self.read_status(api).await.unwrap_or_default(), UNVERIFIED_SHARES_LOST),
+            false => (Response::default(), SHARES_LOST),
         };
-        Ok(render_keys(&answer, &plan, format).told_once(advice))
+        Ok(render_keys(&response, &plan, format).shown_once(advice))
     }
 
-    async fn look(&self, api: &Api) -> Result<Answer, Failure> {
+    async fn read_status(&self, api: &Api) -> Result<Response, Failure> {
         let path = self.path(if self.verify { "verify" } else { "init" });
-        let doing = "getting rekey status";
-        api.call(doing, Operation::Read, &path, &BTreeMap::new(), None).await
+        let action = "getting rekey status";
+        api.call(action, Operation::Read, &path, &BTreeMap::new(), None).await
     }
 
     fn path(&self, step: &str) -> String {
@@ -171,16 +171,16 @@ impl Rekey {
     }
 }
 
-fn text(answer: &Answer, name: &str) -> String {
-    answer.data.get(name).map(output::plain).unwrap_or_default()
+fn text(response: &Response, name: &str) -> String {
+    response.data.get(name).map(output::plain).unwrap_or_default()
 }
 
 /// Renders the progress of the rekey or its verification.
-fn render_status(answer: &Answer, is_verification: bool, format: Format) -> Output {
+fn render_status(response: &Response, is_verification: bool, format: Format) -> Output {
     if !format.is_table() {
-        return Output::document(format, &answer.data);
+        return Output::document(format, &response.data);
     }
-    let of = |name: &str| text(answer, name);
+    let of = |name: &str| text(response, name);
     let started = of("started") == "true";
     // Verification needs as many shares as the new threshold.
     let (nonce, progress, steps) = match is_verification {
@@ -193,43 +193,43 @@ fn render_status(answer: &Answer, is_verification: bool, format: Format) -> Outp
         rows.push(("New Shares", of("n")));
         rows.push(("New Threshold", of("t")));
     }
-    if answer.data["pgp_fingerprints"].is_array() {
+    if response.data["pgp_fingerprints"].is_array() {
         rows.push(("PGP Fingerprints", of("pgp_fingerprints")));
         rows.push(("Backup", of("backup")));
     }
-    if answer.data.get("verification_required").is_some() {
+    if response.data.get("verification_required").is_some() {
         rows.push(("Verification Required", of("verification_required")));
     }
     if !of("verification_nonce").is_empty() {
         rows.push(("Verification Nonce", of("verification_nonce")));
     }
-    Output::good(output::pairs(rows))
+    Output::new(output::pairs(rows))
 }
 
 /// Renders the new shares, which are shown only once.
-fn render_keys(answer: &Answer, plan: &Answer, format: Format) -> Output {
+fn render_keys(response: &Response, plan: &Response, format: Format) -> Output {
     if !format.is_table() {
-        return Output::document(format, &answer.data);
+        return Output::document(format, &response.data);
     }
-    let keys = answer.data.get("keys_base64").and_then(Value::as_array).cloned();
+    let keys = response.data.get("keys_base64").and_then(Value::as_array).cloned();
     let keys = keys.unwrap_or_default();
     let mut shown = String::new();
-    for (place, key) in (1_usize..).zip(&keys) {
+    for (number, key) in (1_usize..).zip(&keys) {
         let key = output::plain(key);
-        shown += &match answer.data["pgp_fingerprints"][place - 1].as_str() {
-            Some(fingerprint) => format!("Key {place} fingerprint: {fingerprint}; value: {key}\n"),
-            None => format!("Key {place}: {key}\n"),
+        shown += &match response.data["pgp_fingerprints"][number - 1].as_str() {
+            Some(fingerprint) => format!("Key {number} fingerprint: {fingerprint}; value: {key}\n"),
+            None => format!("Key {number}: {key}\n"),
         };
     }
-    shown += &format!("\nOperation nonce: {}\n\n", text(answer, "nonce"));
+    shown += &format!("\nOperation nonce: {}\n\n", text(response, "nonce"));
     let (shares, threshold) = (keys.len(), text(plan, "t"));
-    let waits = text(answer, "verification_required") == "true";
-    shown += &if waits {
+    let needs_verification = text(response, "verification_required") == "true";
+    shown += &if needs_verification {
         format!(
             "The key is split into {shares} new shares. They take effect once {threshold} of \
              them are\nsubmitted with `operator rekey -verify`. Until then the old shares stay \
              valid.\n\nVerification nonce: {}\n",
-            text(answer, "verification_nonce")
+            text(response, "verification_nonce")
         )
     } else {
         format!(
@@ -237,16 +237,16 @@ fn render_keys(answer: &Answer, plan: &Answer, format: Format) -> Output {
              a\ndifferent person. The old shares are no longer valid.\n"
         )
     };
-    if answer.data["backup"] == true {
+    if response.data["backup"] == true {
         shown +=
             "\nThe cluster stores the encrypted shares until `operator rekey -backup-delete`.\n";
     }
-    let is_encrypted = answer.data["pgp_fingerprints"].is_array();
-    Output::good(shown).with_notes(if is_encrypted { pgp::HOW_TO_DECRYPT } else { "" })
+    let is_encrypted = response.data["pgp_fingerprints"].is_array();
+    Output::new(shown).with_notes(if is_encrypted { pgp::HOW_TO_DECRYPT } else { "" })
 }
 
 /// The CLI gives this advice itself, because a leader that crashed cannot.
-const ANSWER_LOST: &str = "the response was lost; if this was the last share of a rekey without -verify, new shares that \
+const RESPONSE_LOST: &str = "the response was lost; if this was the last share of a rekey without -verify, new shares that \
  nobody has may be in effect; do not stop any node, submit the share again, and if that fails \
  see \"Lost rekey response\" in docs/sealing.md";
 const SHARES_LOST: &str = "it contained new shares that are already in effect; do not stop any node, and see \"Lost rekey \
@@ -257,58 +257,51 @@ const UNVERIFIED_SHARES_LOST: &str =
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
-    fn answer(data: Value) -> Answer {
-        Answer { data, ..Answer::default() }
+    fn response(data: Value) -> Response {
+        Response { data, ..Response::default() }
     }
 
     #[test]
-    fn progress_is_shown_as_agreed() {
-        let begun = answer(json!({
+    fn progress_matches_the_golden_output() {
+        let begun = response(json!({
             "nonce": "n-1", "started": true, "t": 2, "n": 4, "progress": 1, "required": 3,
             "pgp_fingerprints": null, "backup": false, "verification_required": true,
         }));
         let shown = render_status(&begun, false, Format::Table).text;
-        crate::golden::check("output/rekey-status.txt", &shown);
-        let idle = answer(json!({
+        golden("output/rekey-status.txt", &shown);
+        let idle = response(json!({
             "nonce": "", "started": false, "t": 0, "n": 0, "progress": 0, "required": 3,
             "verification_required": false,
         }));
         let shown = render_status(&idle, false, Format::Table).text;
-        crate::golden::check("output/rekey-idle.txt", &shown);
+        golden("output/rekey-idle.txt", &shown);
         let verified =
-            answer(json!({"nonce": "v-1", "started": true, "t": 2, "n": 4, "progress": 1}));
+            response(json!({"nonce": "v-1", "started": true, "t": 2, "n": 4, "progress": 1}));
         let shown = render_status(&verified, true, Format::Table).text;
-        crate::golden::check("output/rekey-verify.txt", &shown);
+        golden("output/rekey-verify.txt", &shown);
     }
 
     #[test]
-    fn new_shares_are_shown_as_agreed() {
-        let plan = answer(json!({"t": 1}));
+    fn new_shares_match_the_golden_output() {
+        let plan = response(json!({"t": 1}));
         let keys = |required| {
-            answer(json!({
+            response(json!({
                 "nonce": "n-1", "complete": true, "keys": ["01", "02"],
                 "keys_base64": ["AQ==", "Ag=="], "verification_required": required,
                 "verification_nonce": "v-1",
             }))
         };
         let shown = |required| render_keys(&keys(required), &plan, Format::Table).text;
-        crate::golden::check("output/rekey-keys.txt", &shown(false));
-        crate::golden::check("output/rekey-keys-unverified.txt", &shown(true));
+        golden("output/rekey-keys.txt", &shown(false));
+        golden("output/rekey-keys-unverified.txt", &shown(true));
     }
 
     #[test]
     fn either_key_has_its_paths() {
-        use clap::Parser;
-        #[derive(Parser)]
-        struct Line {
-            #[command(flatten)]
-            rekey: Rekey,
-        }
-        let path = |line: &str| {
-            let words = crate::flags::rewrite(line.split(' ').map(Into::into).collect());
-            Line::try_parse_from(words).ok().map(|line| line.rekey.path("init"))
-        };
+        let path =
+            |line: &str| crate::testing::parse::<Rekey>(line).ok().map(|rekey| rekey.path("init"));
         assert_eq!(path("rekey -init").as_deref(), Some("sys/rekey/init"));
         let recovery = path("rekey -init -target=recovery -key-shares=1 -key-threshold=1");
         assert_eq!(recovery.as_deref(), Some("sys/rekey-recovery-key/init"));

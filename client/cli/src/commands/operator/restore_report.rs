@@ -3,11 +3,11 @@
 use conclave_sdk::{RestoreOptions, RestoreReport};
 use serde_json::{Map, json};
 
-use crate::output::{Format, Output};
+use crate::{Format, Output};
 
 pub(super) fn render(report: &RestoreReport, options: RestoreOptions, format: Format) -> Output {
     if format.is_table() {
-        return Output::good(text(report, options));
+        return Output::new(text(report, options));
     }
     let undone: Map<_, _> = (report.undone.iter())
         .map(|(kind, found)| (kind.clone(), json!({"count": found.count, "names": found.names})))

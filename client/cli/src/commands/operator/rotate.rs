@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure, key_status};
-use crate::output::Output;
+use super::key_status;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Rotate {}
@@ -14,11 +14,11 @@ impl Rotate {
         let format = context.format()?;
         let api = context.api().await?;
         api.write("rotating key", "sys/rotate", &json!({})).await?;
-        let status = key_status::ask(&api).await?;
+        let status = key_status::read(&api).await?;
         let shown = key_status::render(&status, format);
         if !format.is_table() {
             return Ok(shown);
         }
-        Ok(Output::good(format!("Success! Rotated key\n\n{}", shown.text)))
+        Ok(Output::new(format!("Success! Rotated key\n\n{}", shown.text)))
     }
 }

@@ -3,8 +3,7 @@
 use clap::Args;
 use conclave_sdk::{Error, ErrorCode};
 
-use super::{Context, Failure, success};
-use crate::output::{Format, Output};
+use crate::{Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Seal {
@@ -15,11 +14,11 @@ pub(crate) struct Seal {
 
 impl Seal {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let operator = context.client().await?.operator();
         if !self.all {
             operator.seal(&context.node_address()?).await?;
-            return Ok(success(format, "The node is sealed."));
+            return Ok(Output::success(format, "The node is sealed."));
         }
         let mut members = operator.members().await?;
         // Seal the leader last, so that leadership does not move to a node that is about to be
@@ -45,7 +44,7 @@ fn outcome(format: Format, attempts: &[(String, Result<(), Error>)]) -> Result<O
         })
         .collect();
     if open.is_empty() {
-        return Ok(success(format, "All nodes are sealed."));
+        return Ok(Output::success(format, "All nodes are sealed."));
     }
     let (failed, all) = (open.len(), attempts.len());
     Err(Failure::Server(format!(
@@ -57,6 +56,7 @@ fn outcome(format: Format, attempts: &[(String, Result<(), Error>)]) -> Result<O
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     fn refused(code: ErrorCode) -> Result<(), Error> {
         Err(Error::Refused { code, message: "words".into(), data: None })
@@ -66,18 +66,18 @@ mod tests {
     fn a_node_that_is_sealed_already_counts_as_done() {
         let attempts = [("a".to_owned(), Ok(())), ("b".to_owned(), refused(ErrorCode::Sealed))];
         let output = outcome(Format::Table, &attempts).expect("all are sealed");
-        assert_eq!(output, success(Format::Table, "All nodes are sealed."));
+        assert_eq!(output, Output::success(Format::Table, "All nodes are sealed."));
     }
 
     #[test]
-    fn nodes_that_failed_are_told_by_address() {
+    fn failed_nodes_are_reported_by_address() {
         let attempts = [
             ("https://a:1".to_owned(), refused(ErrorCode::PermissionDenied)),
             ("https://b:1".to_owned(), refused(ErrorCode::Sealed)),
             ("https://c:1".to_owned(), Err(Error::OutcomeUnknown { message: "no answer".into() })),
         ];
         let failure = outcome(Format::Table, &attempts).expect_err("two are open");
-        assert_eq!(failure.exit_code(), crate::EXIT_SERVER);
-        crate::golden::check("output/seal-all-failed.txt", &format!("{failure}\n"));
+        assert_eq!(failure.exit_code(), crate::exit::SERVER_ERROR);
+        golden("output/seal-all-failed.txt", &format!("{failure}\n"));
     }
 }

@@ -13,10 +13,8 @@ use rustix::process::geteuid;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 
-use super::{Context, Failure, restore_report};
-use crate::commands::sibling;
-use crate::output::{self, Format, Output};
-use crate::style::Style;
+use super::restore_report;
+use crate::{Context, Failure, Format, Output, Style, conclaved, output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
@@ -79,13 +77,13 @@ impl Snapshot {
         match self {
             Self::Save(save) => save.run(context).await,
             Self::Restore(restore) => restore.run(context).await,
-            Self::Verify(Verify { key, file }) => {
-                Err(sibling::replace_process(verify_words(context.format()?, key.as_deref(), file)))
-            }
+            Self::Verify(Verify { key, file }) => Err(conclaved::replace_process(
+                verify_arguments(context.format()?, key.as_deref(), file),
+            )),
             Self::Inspect(Inspect { file }) => {
                 // In Vault's CLI, `inspect` also verifies the checksums, and scripts rely on that.
                 let verb = if context.style == Style::Conclave { "inspect" } else { "verify" };
-                Err(sibling::replace_process(words(verb, context.format()?, file)))
+                Err(conclaved::replace_process(arguments(verb, context.format()?, file)))
             }
         }
     }
@@ -111,19 +109,19 @@ impl Save {
         let target = if pipe.is_some() { std::env::temp_dir() } else { self.file.clone() };
         let draft = if pipe.is_some() { Draft::staged(&target) } else { Draft::create(&target) };
         let mut draft = draft.map_err(unwritable)?;
-        let mut pieces = operator.save_snapshot().await?;
-        while let Some(piece) = pieces.next().await? {
-            draft.file.write_all(&piece).map_err(unwritable)?;
+        let mut download = operator.save_snapshot().await?;
+        while let Some(chunk) = download.next().await? {
+            draft.file.write_all(&chunk).map_err(unwritable)?;
         }
-        let checked = check(&draft, key.as_deref())?;
+        let report = verify(&draft, key.as_deref())?;
         if let Some(mut pipe) = pipe {
             let copied = draft.file.reopen().and_then(|mut file| io::copy(&mut file, &mut pipe));
             let bytes = copied.map_err(unwritable)?;
-            let summary = told(&self.file, bytes, key.as_deref(), checked.as_ref(), format);
+            let summary = render_saved(&self.file, bytes, key.as_deref(), report.as_ref(), format);
             return Ok(Output::silent().with_notes(&summary.text));
         }
         let bytes = draft.finish().map_err(unwritable)?;
-        Ok(told(&self.file, bytes, key.as_deref(), checked.as_ref(), format))
+        Ok(render_saved(&self.file, bytes, key.as_deref(), report.as_ref(), format))
     }
 }
 
@@ -143,14 +141,14 @@ impl Draft {
     }
 
     /// A temporary file in `directory` that is never renamed.
-    fn staged(folder: &Path) -> io::Result<Self> {
-        Self::beside(folder.join("snapshot"))
+    fn staged(directory: &Path) -> io::Result<Self> {
+        Self::beside(directory.join("snapshot"))
     }
 
     fn beside(target: PathBuf) -> io::Result<Self> {
-        let folder = folder_of(&target);
+        let directory = directory_of(&target);
         let file =
-            tempfile::Builder::new().prefix(".backup").suffix(".part").tempfile_in(folder)?;
+            tempfile::Builder::new().prefix(".backup").suffix(".part").tempfile_in(directory)?;
         Ok(Self { file, target })
     }
 
@@ -158,12 +156,12 @@ impl Draft {
     fn finish(self) -> io::Result<u64> {
         self.file.as_file().sync_all()?;
         let file = self.file.persist(&self.target)?;
-        File::open(folder_of(&self.target))?.sync_all()?;
+        File::open(directory_of(&self.target))?.sync_all()?;
         Ok(file.metadata()?.len())
     }
 }
 
-fn folder_of(target: &Path) -> &Path {
+fn directory_of(target: &Path) -> &Path {
     target.parent().expect("a target is absolute, and the root is no regular file")
 }
 
@@ -202,7 +200,7 @@ fn spool(path: &Path) -> io::Result<Option<NamedTempFile>> {
 /// Only links of `user` and root are followed; otherwise anyone who can write to the directory
 /// could choose the file. Links in parent directories are followed regardless of their owner.
 fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
-    for _ in 0..MOST_LINKS {
+    for _ in 0..LINKS_MAX {
         let found = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(path),
             found => found?,
@@ -219,46 +217,46 @@ fn follow_links(mut path: PathBuf, user: u32) -> io::Result<PathBuf> {
 }
 
 /// The limit of Linux (`path_resolution(7)`).
-const MOST_LINKS: usize = 40;
+const LINKS_MAX: usize = 40;
 
 /// Verifies the snapshot with `conclaved` and returns its report; `None` if it is not installed.
-fn check(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
-    let words = verify_words(Format::Json, key, draft.file.path());
-    let asked = sibling::ask(&words, folder_of(&draft.target))
+fn verify(draft: &Draft, key: Option<&str>) -> Result<Option<Value>, Failure> {
+    let arguments = verify_arguments(Format::Json, key, draft.file.path());
+    let result = conclaved::run(&arguments, directory_of(&draft.target))
         .map_err(|error| Failure::local(format!("cannot run conclaved: {error}")))?;
-    let Some(answer) = asked else { return Ok(None) };
-    if !answer.status.success() {
-        let why = String::from_utf8_lossy(&answer.stderr).trim().to_owned();
+    let Some(process) = result else { return Ok(None) };
+    if !process.status.success() {
+        let why = String::from_utf8_lossy(&process.stderr).trim().to_owned();
         return Err(Failure::Server(format!(
             "the snapshot failed verification and was discarded: {why}"
         )));
     }
-    let document = serde_json::from_slice(&answer.stdout).map_err(|_| {
+    let document = serde_json::from_slice(&process.stdout).map_err(|_| {
         Failure::local("cannot parse the output of conclaved; install matching versions".into())
     })?;
     Ok(Some(document))
 }
 
-fn told(
+fn render_saved(
     file: &Path,
     bytes: u64,
     key: Option<&str>,
-    checked: Option<&Value>,
+    report: Option<&Value>,
     format: Format,
 ) -> Output {
-    let text = |name: &str| checked.map(|found| output::plain(&found[name]));
+    let text = |name: &str| report.map(|found| output::plain(&found[name]));
     if !format.is_table() {
         let document = json!({
             "file": file.display().to_string(),
             "bytes": bytes,
             "backup_key": key,
-            "verified": checked.is_some(),
-            "epoch": checked.map(|found| &found["epoch"]),
-            "index": checked.map(|found| &found["index"]),
+            "verified": report.is_some(),
+            "epoch": report.map(|found| &found["epoch"]),
+            "index": report.map(|found| &found["index"]),
         });
         return Output::document(format, &document);
     }
-    let verified = match checked {
+    let verified = match report {
         Some(_) => "yes",
         None => "no (conclaved is not installed; run `snapshot verify` on a host that has it)",
     };
@@ -271,7 +269,7 @@ fn told(
     for (title, name) in [("Epoch", "epoch"), ("Index", "index")] {
         rows.extend(text(name).map(|value| (title, value)));
     }
-    Output::good(output::pairs(rows))
+    Output::new(output::pairs(rows))
 }
 
 impl Restore {
@@ -289,15 +287,15 @@ impl Restore {
     }
 }
 
-fn verify_words(format: Format, key: Option<&str>, file: &Path) -> Vec<OsString> {
-    let mut all = words("verify", format, file);
+fn verify_arguments(format: Format, key: Option<&str>, file: &Path) -> Vec<OsString> {
+    let mut all = arguments("verify", format, file);
     all.splice(2..2, key.map(|key| OsString::from(format!("--key={key}"))));
     all
 }
 
-fn words(verb: &str, format: Format, file: &Path) -> Vec<OsString> {
+fn arguments(verb: &str, format: Format, file: &Path) -> Vec<OsString> {
     let mut all: Vec<OsString> =
-        ["snapshot", verb, sibling::format_word(format), "--"].map(OsString::from).into();
+        ["snapshot", verb, conclaved::format_flag(format), "--"].map(OsString::from).into();
     all.push(file.into());
     all
 }
@@ -307,29 +305,29 @@ const KEY_UNKNOWN: &str = "not checked (the token cannot read sys/storage/raft/c
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden;
+    use crate::testing::golden;
 
     #[test]
-    fn a_saved_backup_is_told_as_agreed() {
+    fn a_saved_backup_matches_the_golden_output() {
         let found = json!({ "epoch": 2, "index": 41 });
         let key = "ab".repeat(32);
-        for (name, checked) in [("snapshot-save", Some(&found)), ("snapshot-unverified", None)] {
+        for (name, report) in [("snapshot-save", Some(&found)), ("snapshot-unverified", None)] {
             for (format, end) in [(Format::Table, "txt"), (Format::Json, "json")] {
-                let told = told(Path::new("b.tar.gz"), 4096, Some(&key), checked, format);
-                golden::check(&format!("output/{name}.{end}"), &told.text);
+                let summary = render_saved(Path::new("b.tar.gz"), 4096, Some(&key), report, format);
+                golden(&format!("output/{name}.{end}"), &summary.text);
             }
         }
     }
 
     #[test]
-    fn a_half_file_never_gets_the_name() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let target = folder.path().join("b.tar.gz");
+    fn an_unfinished_file_does_not_replace_the_target() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let target = directory.path().join("b.tar.gz");
         fs::write(&target, "old").expect("written");
         let mut draft = Draft::create(&target).expect("created");
         draft.file.write_all(b"half").expect("written");
         drop(draft);
-        let names = || fs::read_dir(folder.path()).expect("listed").count();
+        let names = || fs::read_dir(directory.path()).expect("listed").count();
         assert_eq!((names(), fs::read(&target).expect("there")), (1, b"old".to_vec()));
         let mut draft = Draft::create(&target).expect("created");
         draft.file.write_all(b"whole").expect("written");
@@ -338,9 +336,9 @@ mod tests {
     }
 
     #[test]
-    fn links_and_devices_stay_what_they_are() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let at = |name| folder.path().join(name);
+    fn links_and_devices_are_not_replaced() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let at = |name| directory.path().join(name);
         for (link, to) in [("link", "file"), ("round", "round")] {
             std::os::unix::fs::symlink(to, at(link)).expect("linked");
         }
@@ -357,30 +355,30 @@ mod tests {
 
     #[test]
     fn the_link_of_another_user_is_not_followed() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let link = folder.path().join("link");
+        let directory = tempfile::tempdir().expect("a folder");
+        let link = directory.path().join("link");
         std::os::unix::fs::symlink("precious", &link).expect("linked");
         if geteuid().is_root() {
             std::os::unix::fs::lchown(&link, Some(1), None).expect("given away");
         }
         let owner = fs::symlink_metadata(&link).expect("there").uid();
         assert!(follow_links(link.clone(), owner + 1).is_err());
-        assert_eq!(follow_links(link, owner).expect("followed"), folder.path().join("precious"));
+        assert_eq!(follow_links(link, owner).expect("followed"), directory.path().join("precious"));
     }
 
     /// In a container, every run has the same process ID.
     #[test]
-    fn what_a_killed_run_left_is_in_nobodys_way() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let _left = Draft::create(&folder.path().join("b")).expect("created");
-        Draft::create(&folder.path().join("b")).expect("created");
+    fn a_leftover_temporary_file_does_not_block_a_save() {
+        let directory = tempfile::tempdir().expect("a folder");
+        let _left = Draft::create(&directory.path().join("b")).expect("created");
+        Draft::create(&directory.path().join("b")).expect("created");
     }
 
     #[test]
-    fn the_sibling_is_asked_with_words_that_no_file_name_can_be() {
-        let asked = verify_words(Format::Json, Some("ab"), Path::new("--key=x"));
-        assert_eq!(asked, ["snapshot", "verify", "--key=ab", "--format=json", "--", "--key=x"]);
-        let asked = words("inspect", Format::Table, Path::new("f"));
-        assert_eq!(asked, ["snapshot", "inspect", "--format=table", "--", "f"]);
+    fn file_names_cannot_be_parsed_as_conclaved_flags() {
+        let result = verify_arguments(Format::Json, Some("ab"), Path::new("--key=x"));
+        assert_eq!(result, ["snapshot", "verify", "--key=ab", "--format=json", "--", "--key=x"]);
+        let result = arguments("inspect", Format::Table, Path::new("f"));
+        assert_eq!(result, ["snapshot", "inspect", "--format=table", "--", "f"]);
     }
 }

@@ -4,9 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 
-use super::{Context, Failure};
 use crate::commands::status;
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Args)]
 pub(crate) struct Unseal {
@@ -42,13 +41,13 @@ impl Unseal {
         };
         status.version = context.style.version_of_node(status.version);
         // Progress is a success, even if the node needs more shares.
-        Ok(Output::good(status::render(&status, format).text))
+        Ok(Output::new(status::render(&status, format).text))
     }
 
     fn key(&self, context: &Context) -> Result<Vec<u8>, Failure> {
         let text = match &self.key {
             Some(key) => key.trim().to_owned(),
-            None => context.ask("Unseal Key (will be hidden): ")?,
+            None => context.prompt("Unseal Key (will be hidden): ")?,
         };
         decode(&text)
     }
@@ -66,14 +65,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_spellings_of_a_key_are_read() {
+    fn a_key_may_be_hex_or_base64() {
         let key: Vec<u8> = (0..33).collect();
         assert_eq!(decode(&hex::encode(&key)).expect("hexadecimal"), key);
         assert_eq!(decode(&STANDARD.encode(&key)).expect("base64"), key);
     }
 
     #[test]
-    fn a_bad_key_is_not_repeated() {
+    fn an_invalid_key_is_not_quoted() {
         for text in ["", "canary!"] {
             let failure = decode(text).expect_err("not a key");
             assert!(!failure.to_string().contains("canary"));

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::{Context, Failure, clean_name};
-use crate::output::Output;
+use super::arguments::clean_name;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Delete {
@@ -14,10 +14,10 @@ pub(crate) struct Delete {
 
 impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let name = clean_name(&self.name)?;
         let path = format!("sys/policies/acl/{name}");
         context.api().await?.delete(&format!("deleting {name}"), &path).await?;
-        Ok(Output::done(format, &format!("Success! Deleted policy: {name}")))
+        Ok(Output::message(format, &format!("Success! Deleted policy: {name}")))
     }
 }

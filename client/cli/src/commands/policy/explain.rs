@@ -3,9 +3,7 @@
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
-use crate::answer::Answer;
-use crate::output::{self, Output};
+use crate::{Context, Failure, Output, Response, output};
 
 #[derive(Args)]
 pub(crate) struct Explain {
@@ -55,11 +53,11 @@ impl Explain {
         let own = context.token()?;
         let body = self.body(own.as_deref());
         let api = context.api().await?;
-        let answer = api.write("explaining policy", "sys/policies/explain", &body).await?;
+        let response = api.write("explaining policy", "sys/policies/explain", &body).await?;
         if !format.is_table() {
-            return Ok(Output::document(format, &answer.data));
+            return Ok(Output::document(format, &response.data));
         }
-        Ok(Output::good(render(&answer)).with_notes(&answer.warning_text()))
+        Ok(Output::new(render(&response)).with_notes(&response.warning_text()))
     }
 
     fn body(&self, own: Option<&str>) -> Value {
@@ -83,14 +81,14 @@ impl Explain {
 }
 
 /// Renders the decision, the deciding rule, and the other rules that match the path.
-fn render(answer: &Answer) -> String {
-    let data = &answer.data;
+fn render(response: &Response) -> String {
+    let data = &response.data;
     let verdict = if data.get("allowed").is_some_and(|allowed| *allowed == true) {
         "Allowed"
     } else {
         "Denied"
     };
-    let mut text = format!("{verdict}: {} {}", word(data, "capability"), word(data, "path"));
+    let mut text = format!("{verdict}: {} {}", field(data, "capability"), field(data, "path"));
     if let Some(because) = data.get("denied_because").and_then(Value::as_str) {
         text += &format!(", {because}");
     }
@@ -101,12 +99,12 @@ fn render(answer: &Answer) -> String {
         None => "\nNo rule decided.\n".to_owned(),
     };
     text += &section("Overridden rules:", data, "lost", |rule| {
-        format!("{}: {}", rule_line(rule), loss(&word(rule, "reason")))
+        format!("{}: {}", rule_line(rule), override_reason(&field(rule, "reason")))
     });
     text +=
         &section("Templated rules that do not apply to this token:", data, "unrendered", |rule| {
-            let source = rule.get("source").map(source_words).unwrap_or_default();
-            format!("path {:?}{source}: {}", word(rule, "path"), word(rule, "reason"))
+            let source = rule.get("source").map(source_suffix).unwrap_or_default();
+            format!("path {:?}{source}: {}", field(rule, "path"), field(rule, "reason"))
         });
     text
 }
@@ -126,18 +124,18 @@ fn rule_line(rule: &Value) -> String {
     let capabilities = rule.get("capabilities").and_then(Value::as_array).cloned();
     let names: Vec<String> = capabilities.iter().flatten().map(output::plain).collect();
     let sources = rule.get("sources").and_then(Value::as_array).cloned().unwrap_or_default();
-    let sources: String = sources.iter().map(source_words).collect();
-    format!("path {:?} [{}]{sources}", word(rule, "path"), names.join(", "))
+    let sources: String = sources.iter().map(source_suffix).collect();
+    format!("path {:?} [{}]{sources}", field(rule, "path"), names.join(", "))
 }
 
-fn source_words(source: &Value) -> String {
-    let of = |name: &str| word(source, name);
+fn source_suffix(source: &Value) -> String {
+    let of = |name: &str| field(source, name);
     format!(" (policy {:?} at {}:{})", of("policy"), of("line"), of("column"))
 }
 
 /// Explains why a rule was overridden. An unknown reason is printed as is.
-fn loss(reason: &str) -> String {
-    let words = match reason {
+fn override_reason(reason: &str) -> String {
+    let description = match reason {
         "not_exact" => "the deciding rule is an exact match",
         "earlier_wildcard" => "its first wildcard comes earlier",
         "glob" => "it ends in '*' and the deciding rule does not",
@@ -148,16 +146,17 @@ fn loss(reason: &str) -> String {
         "withheld" => "a templated rule that cannot be resolved for this token denies this path",
         other => other,
     };
-    words.to_owned()
+    description.to_owned()
 }
 
-fn word(value: &Value, name: &str) -> String {
+fn field(value: &Value, name: &str) -> String {
     value.get(name).map(output::plain).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     fn explain(policy: &[&str]) -> Explain {
         let policy = policy.iter().map(|name| (*name).to_owned()).collect();
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn the_question_is_about_policies_or_a_token() {
+    fn the_request_names_policies_or_a_token() {
         let expected = json!({
             "path": "secret/data/a", "operation": "update", "policies": ["a", "b"],
         });
@@ -184,8 +183,8 @@ mod tests {
     }
 
     #[test]
-    fn decisions_are_told_as_agreed() {
-        let answer = |data| Answer { data, ..Answer::default() };
+    fn decisions_match_the_golden_output() {
+        let response = |data| Response { data, ..Response::default() };
         let rule = |path: &str, line: u32| {
             json!({
                 "path": path, "capabilities": ["read", "list"],
@@ -194,7 +193,7 @@ mod tests {
         };
         let mut lost = rule("secret/*", 4);
         lost["reason"] = "shorter".into();
-        let denied = answer(json!({
+        let denied = response(json!({
             "path": "secret/data/a", "capability": "update", "allowed": false, "sudo": false,
             "denied_because": "no rule gives 'update'; add it",
             "decided_by": rule("secret/data/*", 1), "lost": [lost],
@@ -204,14 +203,14 @@ mod tests {
                 "source": {"policy": "own", "line": 2, "column": 1, "capabilities": ["read"]},
             }],
         }));
-        crate::golden::check("output/explain-denied.txt", &render(&denied));
-        let nothing = answer(json!({
+        golden("output/explain-denied.txt", &render(&denied));
+        let nothing = response(json!({
             "path": "a", "capability": "read", "allowed": false, "denied_because": "no rule",
             "decided_by": null, "lost": [], "unrendered": [],
         }));
-        crate::golden::check("output/explain-nothing.txt", &render(&nothing));
+        golden("output/explain-nothing.txt", &render(&nothing));
         let allowed = json!({"path": "a", "capability": "read", "allowed": true});
-        assert!(render(&answer(allowed)).starts_with("Allowed: read a\n"));
-        assert_eq!(loss("something_new"), "something_new");
+        assert!(render(&response(allowed)).starts_with("Allowed: read a\n"));
+        assert_eq!(override_reason("something_new"), "something_new");
     }
 }

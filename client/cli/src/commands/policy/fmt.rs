@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use super::{Context, Failure, layout, read_text};
-use crate::output::Output;
+use super::arguments::read_text;
+use super::layout;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Fmt {
@@ -16,18 +17,18 @@ pub(crate) struct Fmt {
 
 impl Fmt {
     pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let text = read_text(&self.file)?;
         let name = self.file.display();
-        let laid_out = layout::lay_out(&text)
+        let formatted = layout::format(&text)
             .map_err(|why| Failure::local(format!("Error formatting policy: {name}:{why}")))?;
         if self.file == Path::new("-") {
-            return Ok(Output::good(laid_out));
+            return Ok(Output::new(formatted));
         }
-        if laid_out != text {
-            std::fs::write(&self.file, &laid_out)
+        if formatted != text {
+            std::fs::write(&self.file, &formatted)
                 .map_err(|error| Failure::local(format!("cannot write {name}: {error}")))?;
         }
-        Ok(Output::done(format, &format!("Success! Formatted policy: {name}")))
+        Ok(Output::message(format, &format!("Success! Formatted policy: {name}")))
     }
 }

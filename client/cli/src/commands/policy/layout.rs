@@ -6,15 +6,15 @@
 use conclave_hcl::{Body, Value};
 
 /// Returns the formatted text. An error starts with the line and column.
-pub(super) fn lay_out(text: &str) -> Result<String, String> {
+pub(super) fn format(text: &str) -> Result<String, String> {
     let before = conclave_hcl::parse(text).map_err(|error| error.to_string())?;
     if text.trim_start().starts_with('{') {
         return Err("1:1: JSON policies cannot be formatted, only HCL".into());
     }
     let text = text.replace("\r\n", "\n");
-    let laid_out = join(align(indent(&text)));
-    match conclave_hcl::parse(&laid_out) {
-        Ok(after) if meaning(&after) == meaning(&before) => Ok(laid_out),
+    let formatted = join(align(indent(&text)));
+    match conclave_hcl::parse(&formatted) {
+        Ok(after) if meaning(&after) == meaning(&before) => Ok(formatted),
         _ => Err("1:1: formatting would change the policy's meaning; format it by hand".into()),
     }
 }
@@ -33,7 +33,7 @@ fn indent(text: &str) -> Vec<Line> {
     for raw in text.lines() {
         let verbatim = scanner.verbatim();
         let line = raw.trim();
-        let closing = line.chars().take_while(|letter| "}])".contains(*letter)).count();
+        let closing = line.chars().take_while(|character| "}])".contains(*character)).count();
         let depth = scanner.depth.saturating_sub(closing);
         let spaced = scanner.scan(raw);
         let text = if verbatim { raw.trim_end().to_owned() } else { spaced };
@@ -64,40 +64,40 @@ impl Scanner {
             return String::new();
         }
         let mut spaced = String::new();
-        let mut letters = raw.trim().char_indices().peekable();
+        let mut characters = raw.trim().char_indices().peekable();
         let line = raw.trim();
         let mut quoted = false;
-        while let Some((at, letter)) = letters.next() {
+        while let Some((at, character)) = characters.next() {
             let rest = &line[at..];
             if self.comment {
                 self.comment = !rest.starts_with("*/");
             } else if quoted {
-                if letter == '\\' {
-                    spaced.push(letter);
-                    spaced.extend(letters.next().map(|(_, escaped)| escaped));
+                if character == '\\' {
+                    spaced.push(character);
+                    spaced.extend(characters.next().map(|(_, escaped)| escaped));
                     continue;
                 }
-                quoted = letter != '"';
+                quoted = character != '"';
             } else if rest.starts_with('#') || rest.starts_with("//") {
                 spaced.push_str(rest);
                 break;
             } else if rest.starts_with("/*") {
                 self.comment = true;
-            } else if let Some(word) = rest.strip_prefix("<<") {
-                self.heredoc = Some(word.trim_start_matches('-').trim().to_owned());
+            } else if let Some(marker) = rest.strip_prefix("<<") {
+                self.heredoc = Some(marker.trim_start_matches('-').trim().to_owned());
                 spaced.push_str(rest);
                 break;
             } else {
-                quoted = letter == '"';
-                self.depth += usize::from("{[(".contains(letter));
-                self.depth = self.depth.saturating_sub(usize::from("}])".contains(letter)));
-                if letter.is_whitespace() {
-                    let more = letters.peek().is_some_and(|(_, next)| next.is_whitespace());
+                quoted = character == '"';
+                self.depth += usize::from("{[(".contains(character));
+                self.depth = self.depth.saturating_sub(usize::from("}])".contains(character)));
+                if character.is_whitespace() {
+                    let more = characters.peek().is_some_and(|(_, next)| next.is_whitespace());
                     spaced.extend((!more).then_some(' '));
                     continue;
                 }
             }
-            spaced.push(letter);
+            spaced.push(character);
         }
         spaced
     }
@@ -112,8 +112,8 @@ fn align(mut lines: Vec<Line>) -> Vec<Line> {
             .iter()
             .take_while(|line| line.depth == depth && assignment(line).is_some())
             .count();
-        let wide = |line: &Line| assignment(line).map(|(key, _)| key.chars().count());
-        let widest = lines[start..start + run].iter().filter_map(wide).max().unwrap_or(0);
+        let width = |line: &Line| assignment(line).map(|(key, _)| key.chars().count());
+        let widest = lines[start..start + run].iter().filter_map(width).max().unwrap_or(0);
         for line in &mut lines[start..start + run] {
             if let Some((key, value)) = assignment(line) {
                 line.text = format!("{key:widest$} = {value}");
@@ -128,8 +128,9 @@ fn align(mut lines: Vec<Line>) -> Vec<Line> {
 fn assignment(line: &Line) -> Option<(String, String)> {
     let (key, value) = line.text.split_once('=').filter(|_| !line.verbatim)?;
     let key = key.trim();
-    let bare =
-        |text: &str| text.chars().all(|letter| letter.is_alphanumeric() || "_-".contains(letter));
+    let bare = |text: &str| {
+        text.chars().all(|character| character.is_alphanumeric() || "_-".contains(character))
+    };
     let name = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')).unwrap_or(key);
     let fits = !name.is_empty() && bare(name) && !value.trim().is_empty();
     fits.then(|| (key.to_owned(), value.trim().to_owned()))
@@ -188,30 +189,31 @@ enum Meaning {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     #[test]
-    fn policies_are_laid_out_as_agreed() {
+    fn formatting_matches_the_golden_output_and_is_idempotent() {
         let untidy = "\n\n# who may what\npath   \"secret/*\"   {\n\n capabilities=[\"read\",  \"list\"]\n\
              max_wrapping_ttl =   \"1h\" # not longer\n\n\n   allowed_parameters = {\n\"a b\"=[\n\
              \"x  =  { y\",\n]\n}\n\n}\npath \"one\" { capabilities = [\"deny\"] }\n\n\n/* kept\n     as\n\
              it is */\npath \"two\" {\n    comment = <<EOT\n   as  it  is {\nEOT\n  policy=\"read\"\n}\n";
-        let laid_out = lay_out(untidy).expect("a good policy");
-        crate::golden::check("output/policy-fmt.txt", &laid_out);
-        assert_eq!(lay_out(&laid_out).as_deref(), Ok(laid_out.as_str()));
+        let formatted = format(untidy).expect("a good policy");
+        golden("output/policy-fmt.txt", &formatted);
+        assert_eq!(format(&formatted).as_deref(), Ok(formatted.as_str()));
     }
 
     #[test]
-    fn what_cannot_be_read_is_told_with_its_place() {
-        let why = lay_out("path \"a\" {\n  capabilities = [\n").expect_err("no end");
+    fn a_syntax_error_has_its_position() {
+        let why = format("path \"a\" {\n  capabilities = [\n").expect_err("no end");
         assert!(why.starts_with("3:") || why.starts_with("2:"), "{why}");
-        assert!(lay_out("{\"path\": {}}").is_err());
+        assert!(format("{\"path\": {}}").is_err());
     }
 
     #[test]
-    fn blanks_inside_values_are_kept() {
+    fn whitespace_inside_strings_is_preserved() {
         let text = "path \"a  b\" {\n  capabilities = [\"read\"]\n}\n";
-        assert_eq!(lay_out(text).as_deref(), Ok(text));
+        assert_eq!(format(text).as_deref(), Ok(text));
         let escaped = "path \"a\\\"  {\" {\n}\n";
-        assert_eq!(lay_out(escaped).as_deref(), Ok(escaped));
+        assert_eq!(format(escaped).as_deref(), Ok(escaped));
     }
 }

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::arguments::read_text;
 use super::rules::{Finding, check};
-use super::{Context, Failure, read_text};
-use crate::output::{Format, Output};
+use crate::{Context, Failure, Format, Output, exit};
 
 #[derive(Debug, Args)]
 pub(crate) struct Lint {
@@ -26,7 +26,7 @@ impl Lint {
 
 /// Prints `file:line:column: message`, which editors parse. Any finding exits with 1.
 fn render(file: &str, findings: &[Finding], format: Format) -> Output {
-    let code = if findings.is_empty() { crate::EXIT_GOOD } else { crate::EXIT_LOCAL };
+    let code = if findings.is_empty() { exit::SUCCESS } else { exit::LOCAL_ERROR };
     if !format.is_table() {
         let list: Vec<Value> = findings
             .iter()
@@ -37,26 +37,24 @@ fn render(file: &str, findings: &[Finding], format: Format) -> Output {
         return Output::document(format, &Value::Array(list)).with_code(code);
     }
     if findings.is_empty() {
-        return Output::good(format!("Success! No findings in policy: {file}\n"));
+        return Output::new(format!("Success! No findings in policy: {file}\n"));
     }
     let line = |Finding { position, message }: &Finding| format!("{file}:{position}: {message}\n");
-    Output::good(findings.iter().map(line).collect()).with_code(code)
+    Output::new(findings.iter().map(line).collect()).with_code(code)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::golden;
 
     #[test]
-    fn findings_are_told_as_agreed() {
+    fn findings_match_the_golden_output() {
         let findings = check("path \"a\" {\n  capabilities = [\"reed\"]\n  cap = 1\n}\n");
         let table = render("p.hcl", &findings, Format::Table);
-        assert_eq!(table.code, crate::EXIT_LOCAL);
-        crate::golden::check("output/policy-lint.txt", &table.text);
-        crate::golden::check(
-            "output/policy-lint.json",
-            &render("p.hcl", &findings, Format::Json).text,
-        );
-        assert_eq!(render("p.hcl", &[], Format::Table).code, crate::EXIT_GOOD);
+        assert_eq!(table.code, exit::LOCAL_ERROR);
+        golden("output/policy-lint.txt", &table.text);
+        golden("output/policy-lint.json", &render("p.hcl", &findings, Format::Json).text);
+        assert_eq!(render("p.hcl", &[], Format::Table).code, exit::SUCCESS);
     }
 }

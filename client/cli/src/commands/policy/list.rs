@@ -3,9 +3,7 @@
 use clap::Args;
 use serde_json::Value;
 
-use super::{Context, Failure};
-use crate::answer::Answer;
-use crate::output::{self, Format, Output};
+use crate::{Context, Failure, Format, Output, Response, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct List {}
@@ -13,18 +11,18 @@ pub(crate) struct List {}
 impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let answer = context.api().await?.list("sys/policies/acl").await?;
-        Ok(render(&answer.unwrap_or_default(), format))
+        let response = context.api().await?.list("sys/policies/acl").await?;
+        Ok(render(&response.unwrap_or_default(), format))
     }
 }
 
 /// The table format is one name per line, without a header.
-fn render(answer: &Answer, format: Format) -> Output {
-    let names = answer.keys().cloned().unwrap_or_default();
+fn render(response: &Response, format: Format) -> Output {
+    let names = response.keys().cloned().unwrap_or_default();
     if !format.is_table() {
         return Output::document(format, &Value::Array(names));
     }
-    Output::good(names.iter().map(|name| output::plain(name) + "\n").collect())
+    Output::new(names.iter().map(|name| output::plain(name) + "\n").collect())
 }
 
 #[cfg(test)]
@@ -33,10 +31,11 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn names_stand_on_lines_of_their_own() {
-        let answer = Answer { data: json!({"keys": ["default", "root"]}), ..Answer::default() };
-        assert_eq!(render(&answer, Format::Table).text, "default\nroot\n");
-        assert_eq!(render(&answer, Format::Raw).text, "[\"default\",\"root\"]\n");
-        assert_eq!(render(&Answer::default(), Format::Raw).text, "[]\n");
+    fn each_name_is_on_its_own_line() {
+        let response =
+            Response { data: json!({"keys": ["default", "root"]}), ..Response::default() };
+        assert_eq!(render(&response, Format::Table).text, "default\nroot\n");
+        assert_eq!(render(&response, Format::Raw).text, "[\"default\",\"root\"]\n");
+        assert_eq!(render(&Response::default(), Format::Raw).text, "[]\n");
     }
 }

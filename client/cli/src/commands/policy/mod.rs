@@ -1,5 +1,6 @@
 //! `conclave policy`.
 
+mod arguments;
 mod delete;
 mod explain;
 mod fmt;
@@ -10,13 +11,9 @@ mod read;
 mod rules;
 mod write;
 
-use std::path::Path;
-
 use clap::Subcommand;
 
-use super::{Context, Failure};
-use crate::input;
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Policy {
@@ -51,23 +48,4 @@ impl Policy {
             Self::Explain(explain) => explain.run(context).await,
         }
     }
-}
-
-/// Policy names are case-insensitive.
-fn clean_name(name: &str) -> Result<String, Failure> {
-    let name = name.trim().trim_matches('/').to_lowercase();
-    if name.is_empty() {
-        return Err(Failure::local("the policy name is empty".into()));
-    }
-    Ok(name)
-}
-
-/// Reads the file, or standard input for `-`.
-fn read_text(file: &Path) -> Result<String, Failure> {
-    let text =
-        if file == Path::new("-") { input::all(std::io::stdin()) } else { input::file(file) };
-    text.map_err(|error| {
-        let file = file.display();
-        Failure::local(format!("Error opening policy file: {file}: {error}"))
-    })
 }

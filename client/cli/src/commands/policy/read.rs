@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Context, Failure, clean_name};
-use crate::output::{Format, Output};
+use super::arguments::clean_name;
+use crate::{Context, Failure, Format, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Read {
@@ -20,8 +20,8 @@ impl Read {
         let format = context.format()?;
         let name = clean_name(&self.name)?;
         let path = format!("sys/policies/acl/{name}");
-        let answer = context.api().await?.read(&path, &BTreeMap::new()).await?;
-        let text = answer.as_ref().and_then(|answer| answer.data.get("policy")?.as_str());
+        let response = context.api().await?.read(&path, &BTreeMap::new()).await?;
+        let text = response.as_ref().and_then(|response| response.data.get("policy")?.as_str());
         let text = text.ok_or_else(|| Failure::Server(format!("No policy named: {name}")))?;
         Ok(render(text, format))
     }
@@ -29,7 +29,7 @@ impl Read {
 
 fn render(text: &str, format: Format) -> Output {
     if format.is_table() {
-        return Output::good(format!("{}\n", text.trim()));
+        return Output::new(format!("{}\n", text.trim()));
     }
     let policy: Value = json!({ "policy": text });
     Output::document(format, &policy)
@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_is_what_was_written() {
+    fn the_policy_text_is_printed() {
         let text = "\npath \"a\" {\n}\n\n";
         assert_eq!(render(text, Format::Table).text, "path \"a\" {\n}\n");
         assert!(render(text, Format::Raw).text.starts_with("{\"policy\":\"\\npath "));

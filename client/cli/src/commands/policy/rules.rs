@@ -59,7 +59,7 @@ fn check_rule(value: &Value, position: Position, findings: &mut Vec<Finding>) {
         let key = item.keys.first().map(|key| key.text.as_str()).unwrap_or_default();
         match key {
             "capabilities" => check_capabilities(item, findings),
-            "policy" => check_old_word(item, findings),
+            "policy" => check_legacy_policy(item, findings),
             _ if KEYS.contains(&key) => {}
             _ => findings.push(Finding {
                 position: item.position,
@@ -80,7 +80,7 @@ fn check_capabilities(item: &Item, findings: &mut Vec<Finding>) {
         return findings.push(Finding { position: item.position, message });
     };
     let unknown = |element: &&Element| match &element.value {
-        Value::String(word) => !CAPABILITIES.contains(&word.as_str()),
+        Value::String(name) => !CAPABILITIES.contains(&name.as_str()),
         _ => true,
     };
     findings.extend(list.iter().filter(unknown).map(|element| Finding {
@@ -89,10 +89,11 @@ fn check_capabilities(item: &Item, findings: &mut Vec<Finding>) {
     }));
 }
 
-fn check_old_word(item: &Item, findings: &mut Vec<Finding>) {
-    let known = matches!(&item.value, Value::String(word) if OLD_WORDS.contains(&word.as_str()));
+fn check_legacy_policy(item: &Item, findings: &mut Vec<Finding>) {
+    let known =
+        matches!(&item.value, Value::String(name) if LEGACY_POLICIES.contains(&name.as_str()));
     if !known {
-        let message = format!("'policy' must be one of {}", OLD_WORDS.join(", "));
+        let message = format!("'policy' must be one of {}", LEGACY_POLICIES.join(", "));
         findings.push(Finding { position: item.position, message });
     }
 }
@@ -139,7 +140,7 @@ const CAPABILITIES: [&str; 11] = [
     "subscribe",
     "recover",
 ];
-const OLD_WORDS: [&str; 4] = ["deny", "read", "write", "sudo"];
+const LEGACY_POLICIES: [&str; 4] = ["deny", "read", "write", "sudo"];
 
 #[cfg(test)]
 mod tests {
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn mistakes_are_found_where_they_stand() {
+    fn findings_have_their_positions() {
         assert_eq!(found("path \"a\" {\n  capabilities = [\"read\", \"reed\"]\n}\n"), [(2, 27)]);
         assert_eq!(found("path \"a\" {\n  capabilities = \"read\"\n}\n"), [(2, 3)]);
         assert_eq!(found("path \"a\" {\n  capabilites = [\"read\"]\n}\n"), [(2, 3), (1, 1)]);

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 
-use super::{Context, Failure, clean_name, read_text};
-use crate::output::Output;
+use super::arguments::{clean_name, read_text};
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Write {
@@ -20,12 +20,12 @@ pub(crate) struct Write {
 
 impl Write {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let name = clean_name(&self.name)?;
         let body = json!({ "policy": read_text(&self.file)? });
         let path = format!("sys/policies/acl/{name}");
-        let answer = context.api().await?.write("uploading policy", &path, &body).await?;
-        let done = Output::done(format, &format!("Success! Uploaded policy: {name}"));
-        Ok(done.with_notes(&answer.warning_text()))
+        let response = context.api().await?.write("uploading policy", &path, &body).await?;
+        let done = Output::message(format, &format!("Success! Uploaded policy: {name}"));
+        Ok(done.with_notes(&response.warning_text()))
     }
 }

@@ -11,7 +11,6 @@ mod secrets;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -19,9 +18,9 @@ use conclave_agent::child::Signals;
 use conclave_sdk::Login;
 use tokio::process::Command;
 
-use super::{Context, Failure, login};
-use crate::output::Output;
-use crate::values;
+use super::login;
+use crate::terminal::warn;
+use crate::{Context, Failure, Output, values};
 use files::Files;
 use mask::Mask;
 use reference::{Delivery, Reference};
@@ -177,8 +176,4 @@ impl Run {
         }
         Ok(variables.into_values().map(|(_, value)| value).chain(secrets.token.clone()).collect())
     }
-}
-
-fn warn(message: &str) {
-    let _ = writeln!(std::io::stderr(), "warning: {message}");
 }

@@ -11,7 +11,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 
 use super::mask::Mask;
-use crate::commands::Failure;
+use crate::Failure;
 
 /// Returns the exit code as a shell reports it, including 126 and 127 for a failed start.
 pub(super) async fn supervise(

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value};
 
-use crate::commands::{Failure, path};
-use crate::{input, numbers};
+use crate::{Failure, input, numbers, path};
 
 pub(super) struct Reference {
     /// Without a name, each selected field becomes a variable of its own name.
@@ -64,7 +63,7 @@ impl Reference {
         name.map_or(Ok(()), |name| conclave_dotenv::check_variable(name, ""))?;
         let (target, field) = target.split_once('#').map_or((target, None), |(a, b)| (a, Some(b)));
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let path = path::tidy(path);
+        let path = path::normalize(path);
         if !path.contains('/') || target.contains("://") || field == Some("") {
             let name = name.unwrap_or("NAME");
             return Err(format!("invalid reference; use {name}=MOUNT/PATH#FIELD"));
@@ -82,7 +81,7 @@ impl Reference {
             conclave_dotenv::check_variable(name, "").map_err(|problem| {
                 Failure::local(format!("{problem}; use NAME={}#FIELD", self.path))
             })?;
-            Ok((name.clone(), numbers::text_of(value)))
+            Ok((name.clone(), numbers::to_env_value(value)))
         };
         let names = || Vec::from_iter(fields.keys());
         match (&self.name, &self.field) {

@@ -7,10 +7,8 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 
 use super::reference::Reference;
-use super::warn;
-use crate::commands::Failure;
-use crate::commands::read::nothing_at;
-use crate::numbers;
+use crate::terminal::warn;
+use crate::{Failure, numbers};
 
 pub(super) struct Secrets {
     client: Client,
@@ -57,7 +55,7 @@ impl Secrets {
     ) -> Result<&Map<String, Value>, Failure> {
         let Reference { path, query, .. } = reference;
         let failed = |error: conclave_sdk::Error| match error.code() {
-            Some(ErrorCode::NotFound) => nothing_at(path),
+            Some(ErrorCode::NotFound) => Failure::no_value(path),
             _ => failed(&format!("reading {path}"), error),
         };
         let mount = self.mount_of(path).await.map_err(failed)?;
@@ -76,7 +74,7 @@ impl Secrets {
             }
             let data = numbers::parse(&response.data).unwrap_or_default();
             let fields = if mount.kv_version == Some(2) { &data["data"] } else { &data };
-            let fields = fields.as_object().ok_or_else(|| nothing_at(path))?;
+            let fields = fields.as_object().ok_or_else(|| Failure::no_value(path))?;
             self.fields.insert(key.clone(), fields.clone());
         }
         Ok(&self.fields[&key])
@@ -128,9 +126,9 @@ async fn renew(mut keeper: Keeper, what: String) {
     }
 }
 
-fn failed(doing: &str, error: conclave_sdk::Error) -> Failure {
+fn failed(action: &str, error: conclave_sdk::Error) -> Failure {
     match Failure::from(error) {
-        Failure::Server(cause) => Failure::Server(format!("{doing}: {cause}")),
+        Failure::Server(cause) => Failure::Server(format!("{action}: {cause}")),
         local => local,
     }
 }

@@ -7,9 +7,8 @@ use std::path::PathBuf;
 
 use clap::Parser;
 
-use super::Failure;
-use crate::environment::Environment;
-use crate::token::Store;
+use crate::token_store::Store;
+use crate::{Environment, Failure};
 
 /// Start a one-node development server. Use `conclaved dev` for a larger cluster.
 #[derive(Debug, Parser)]
@@ -61,42 +60,43 @@ pub(super) struct DevServer {
 
 impl DevServer {
     /// Whether the arguments select a development server.
-    pub(super) fn is_meant(arguments: &[OsString]) -> bool {
-        let signs = ["--dev", "--dev-tls", "--dev-kv-v1", "--dev-ha"];
-        arguments.iter().any(|word| signs.iter().any(|sign| word == sign))
+    pub(super) fn is_selected(arguments: &[OsString]) -> bool {
+        let flags = ["--dev", "--dev-tls", "--dev-kv-v1", "--dev-ha"];
+        arguments.iter().any(|argument| flags.iter().any(|flag| argument == flag))
     }
 
     /// Returns the arguments for `conclaved`, and stores the root token.
-    pub(super) fn words(&self, environment: &Environment) -> Result<Vec<OsString>, Failure> {
-        let mut words: Vec<OsString> = vec!["dev".into(), "--nodes=1".into(), "--relaxed".into()];
+    pub(super) fn arguments(&self, environment: &Environment) -> Result<Vec<OsString>, Failure> {
+        let mut arguments: Vec<OsString> =
+            vec!["dev".into(), "--nodes=1".into(), "--relaxed".into()];
         if !self.dev_tls {
-            words.push("--plain-http".into());
+            arguments.push("--plain-http".into());
         }
         if let Some(folder) = &self.dev_tls_cert_dir {
-            words.extend(["--ca-copy".into(), folder.join("vault-ca.pem").into()]);
+            arguments.extend(["--ca-copy".into(), folder.join("vault-ca.pem").into()]);
         }
         if self.dev_kv_v1 {
-            words.push("--kv-v1".into());
+            arguments.push("--kv-v1".into());
         }
         if self.dev_no_kv {
-            words.push("--no-kv".into());
+            arguments.push("--no-kv".into());
         }
-        words.extend(self.dev_tls_san.iter().map(|name| format!("--tls-san={name}").into()));
-        words.extend(self.config.iter().flat_map(|path| ["--config".into(), path.into()]));
+        arguments.extend(self.dev_tls_san.iter().map(|name| format!("--tls-san={name}").into()));
+        arguments.extend(self.config.iter().flat_map(|path| ["--config".into(), path.into()]));
         for (flag, value) in
             [("level", &self.log_level), ("format", &self.log_format), ("file", &self.log_file)]
         {
-            words.extend(value.as_ref().map(|value| format!("--log-{flag}={value}").into()));
+            arguments.extend(value.as_ref().map(|value| format!("--log-{flag}={value}").into()));
         }
         let address = self.dev_listen_address.as_deref().or(environment.get("DEV_LISTEN_ADDRESS"));
         let address = address.unwrap_or(ADDRESS_DEFAULT);
         let bound = parse_address(address)?;
         let (ip, port) = (bound.ip(), bound.port());
         if ip != Ipv4Addr::LOCALHOST {
-            words.push(format!("--listen-ip={ip}").into());
+            arguments.push(format!("--listen-ip={ip}").into());
         }
         if port != 0 {
-            words.push(format!("--listen-base-port={port}").into());
+            arguments.push(format!("--listen-base-port={port}").into());
         }
         let token = match self.root_token(environment) {
             Some(token) => token.to_owned(),
@@ -108,8 +108,8 @@ impl DevServer {
             let scheme = if self.dev_tls { "https" } else { "http" };
             store.put(&format!("{scheme}://{address}"), &token)?;
         }
-        words.push(format!("--root-token={token}").into());
-        Ok(words)
+        arguments.push(format!("--root-token={token}").into());
+        Ok(arguments)
     }
 
     fn root_token<'a>(&'a self, environment: &'a Environment) -> Option<&'a str> {
@@ -142,16 +142,16 @@ const ADDRESS_DEFAULT: &str = "127.0.0.1:8200";
 mod tests {
     use super::*;
 
-    fn words(line: &str, variables: &Environment) -> Result<Vec<String>, String> {
-        let words = crate::flags::rewrite(line.split(' ').map(OsString::from).collect());
-        assert!(DevServer::is_meant(&words[1..]), "{line}");
-        let server = DevServer::try_parse_from(words).map_err(|error| error.to_string())?;
-        let words = server.words(variables).map_err(|failure| failure.to_string())?;
-        Ok(words.into_iter().map(|word| word.into_string().expect("text")).collect())
+    fn arguments(line: &str, variables: &Environment) -> Result<Vec<String>, String> {
+        let arguments = crate::testing::arguments(line);
+        assert!(DevServer::is_selected(&arguments[1..]), "{line}");
+        let server = DevServer::try_parse_from(arguments).map_err(|error| error.to_string())?;
+        let arguments = server.arguments(variables).map_err(|failure| failure.to_string())?;
+        Ok(arguments.into_iter().map(|argument| argument.into_string().expect("text")).collect())
     }
 
     #[test]
-    fn a_server_is_started_as_tests_of_other_tools_do() {
+    fn vault_dev_flags_become_conclaved_arguments() {
         let nowhere = Environment::of([]);
         let line = "server -dev -dev-root-token-id=root -dev-listen-address 127.0.0.1:8300 \
                     -log-level=debug";
@@ -164,32 +164,32 @@ mod tests {
             "--listen-base-port=8300",
             "--root-token=root",
         ];
-        assert_eq!(words(line, &nowhere).expect("valid"), expected);
+        assert_eq!(arguments(line, &nowhere).expect("valid"), expected);
         let named = Environment::of([
             ("VAULT_DEV_ROOT_TOKEN_ID", "mine"),
             ("VAULT_DEV_LISTEN_ADDRESS", "localhost:0"),
         ]);
-        let told = words("server -dev-tls -dev-tls-cert-dir=a", &named).expect("valid");
+        let actual = arguments("server -dev-tls -dev-tls-cert-dir=a", &named).expect("valid");
         let expected =
             ["dev", "--nodes=1", "--relaxed", "--ca-copy", "a/vault-ca.pem", "--root-token=mine"];
-        assert_eq!(told, expected);
-        let told = words("server -dev-ha -dev-kv-v1", &named).expect("valid");
+        assert_eq!(actual, expected);
+        let actual = arguments("server -dev-ha -dev-kv-v1", &named).expect("valid");
         assert_eq!(
-            told,
+            actual,
             ["dev", "--nodes=1", "--relaxed", "--plain-http", "--kv-v1", "--root-token=mine"]
         );
     }
 
     #[test]
-    fn its_token_is_kept_for_the_next_command() {
+    fn the_root_token_is_stored_for_later_commands() {
         let home = tempfile::tempdir().expect("a folder");
         let variables = Environment::of([("HOME", home.path().to_str().expect("text"))]);
         let kept = || std::fs::read_to_string(home.path().join(".vault-token"));
-        words("server -dev -dev-no-store-token", &variables).expect("valid");
+        arguments("server -dev -dev-no-store-token", &variables).expect("valid");
         assert!(kept().is_err());
-        let told = words("server -dev", &variables).expect("valid");
+        let actual = arguments("server -dev", &variables).expect("valid");
         let kept = kept().expect("kept");
-        assert_eq!(told.last(), Some(&format!("--root-token={kept}")));
+        assert_eq!(actual.last(), Some(&format!("--root-token={kept}")));
         assert!(kept.len() > 30, "{kept}");
     }
 
@@ -197,13 +197,13 @@ mod tests {
     fn it_listens_on_any_valid_address() {
         for address in ["0.0.0.0:8200", ":8200"] {
             let line = format!("server -dev -dev-listen-address={address}");
-            let told = words(&line, &Environment::of([])).expect(address);
-            assert!(told.contains(&"--listen-ip=0.0.0.0".to_owned()), "{told:?}");
+            let actual = arguments(&line, &Environment::of([])).expect(address);
+            assert!(actual.contains(&"--listen-ip=0.0.0.0".to_owned()), "{actual:?}");
         }
         for address in ["127.0.0.1", "127.0.0.1:x"] {
             let line = format!("server -dev -dev-listen-address={address}");
-            let told = words(&line, &Environment::of([])).expect_err(address);
-            assert!(told.contains("HOST:PORT"), "{told}");
+            let actual = arguments(&line, &Environment::of([])).expect_err(address);
+            assert!(actual.contains("HOST:PORT"), "{actual}");
         }
     }
 }

@@ -1,14 +1,14 @@
 //! `conclave server`: translates the flags of `vault server` and runs `conclaved`.
 
+mod dev;
+
 use std::ffi::OsString;
 
 use clap::{Args, Parser};
 
-use super::dev_server::DevServer;
-use super::{Failure, sibling};
-use crate::environment::Environment;
 use crate::flags::is_false;
-use crate::output::Output;
+use crate::{Environment, Failure, Output, conclaved};
+use dev::DevServer;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -25,19 +25,19 @@ Examples:
 
 /// Returns only with help, or if the program cannot be started.
 pub(crate) fn replace_process(arguments: &[OsString]) -> Result<Output, Failure> {
-    let (words, ignored) = translate(arguments)?;
+    let (translated, ignored) = translate(arguments)?;
     for flag in ignored {
         eprintln!("warning: -{flag} has no effect");
     }
-    if !DevServer::is_meant(&words) {
-        return Err(sibling::replace_process(words));
+    if !DevServer::is_selected(&translated) {
+        return Err(conclaved::replace_process(translated));
     }
-    match DevServer::try_parse_from(words) {
+    match DevServer::try_parse_from(translated) {
         Ok(server) => {
-            let words = server.words(&Environment::of_process())?;
-            Err(sibling::replace_process(words))
+            let translated = server.arguments(&Environment::of_process())?;
+            Err(conclaved::replace_process(translated))
         }
-        Err(help) if !help.use_stderr() => Ok(Output::good(help.to_string())),
+        Err(help) if !help.use_stderr() => Ok(Output::new(help.to_string())),
         Err(error) => Err(Failure::local(error.to_string().trim_start_matches("error: ").into())),
     }
 }
@@ -47,8 +47,8 @@ fn translate(arguments: &[OsString]) -> Result<(Vec<OsString>, Vec<String>), Fai
     let is_listed = |list: &str, name: &str| list.split_whitespace().any(|one| one == name);
     let mut flags = Vec::new();
     let mut rest = arguments.iter();
-    while let Some(word) = rest.next() {
-        let flag = word.to_str().and_then(|text| text.strip_prefix("--")).unwrap_or_default();
+    while let Some(argument) = rest.next() {
+        let flag = argument.to_str().and_then(|text| text.strip_prefix("--")).unwrap_or_default();
         let (name, value) = flag.split_once('=').map_or((flag, None), |(n, v)| (n, Some(v)));
         if is_listed(SWITCHES, name) || is_listed(IGNORED_SWITCHES, name) {
             if !value.is_some_and(is_false) {
@@ -61,23 +61,23 @@ fn translate(arguments: &[OsString]) -> Result<(Vec<OsString>, Vec<String>), Fai
                 flags.push((name, OsString::from_iter([format!("--{name}=").into(), value])));
             }
         } else {
-            flags.push(("", word.clone()));
+            flags.push(("", argument.clone()));
         }
     }
     if flags.iter().any(|(name, _)| *name == "recovery") {
         let advice = "there is no recovery mode; to recover a lost quorum, run `conclaved recover`";
         return Err(Failure::local(advice.into()));
     }
-    let all: Vec<_> = flags.iter().map(|(_, word)| word.clone()).collect();
-    let (mut words, mut ignored) = (vec![OsString::from("server")], Vec::new());
-    for (name, word) in flags {
+    let all: Vec<_> = flags.iter().map(|(_, argument)| argument.clone()).collect();
+    let (mut translated, mut ignored) = (vec![OsString::from("server")], Vec::new());
+    for (name, argument) in flags {
         if is_listed(IGNORED_SWITCHES, name) || is_listed(IGNORED_WITH_VALUE, name) {
             ignored.push(name.to_owned());
-        } else if DevServer::is_meant(&all) || !name.starts_with("dev-") {
-            words.push(word);
+        } else if DevServer::is_selected(&all) || !name.starts_with("dev-") {
+            translated.push(argument);
         }
     }
-    Ok((words, ignored))
+    Ok((translated, ignored))
 }
 
 const SWITCHES: &str = "dev dev-tls dev-kv-v1 dev-ha dev-no-kv dev-no-store-token \
@@ -95,17 +95,16 @@ const IGNORED_WITH_VALUE: &str = "experiment log-rotate-bytes log-rotate-duratio
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::Command;
-    use crate::flags::{Cli, rewrite};
+    use crate::commands::{Cli, Command};
 
     /// The arguments for `conclaved` or the development server, and the ignored flags.
     fn translated(line: &str) -> Result<(String, Vec<String>), Failure> {
-        let words = rewrite(line.split(' ').map(OsString::from).collect());
-        let Command::Server(server) = Cli::try_parse_from(words).expect(line).command else {
+        let arguments = crate::testing::arguments(line);
+        let Command::Server(server) = Cli::try_parse_from(arguments).expect(line).command else {
             panic!("{line} is another command");
         };
-        let (words, ignored) = translate(&server.arguments)?;
-        Ok((words.join(" ".as_ref()).into_string().expect("text"), ignored))
+        let (arguments, ignored) = translate(&server.arguments)?;
+        Ok((arguments.join(" ".as_ref()).into_string().expect("text"), ignored))
     }
 
     #[test]
@@ -119,8 +118,8 @@ mod tests {
     #[test]
     fn flags_without_effect_are_named() {
         let line = "vault server -dev=true -experiment x -exit-on-core-shutdown -dev-kv-v1=1";
-        let (words, ignored) = translated(line).expect("valid");
-        assert_eq!(words, "server --dev --dev-kv-v1");
+        let (arguments, ignored) = translated(line).expect("valid");
+        assert_eq!(arguments, "server --dev --dev-kv-v1");
         assert_eq!(ignored, ["experiment", "exit-on-core-shutdown"]);
         assert!(translated("vault server -config=a -recovery").is_err());
     }

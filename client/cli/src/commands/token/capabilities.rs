@@ -3,8 +3,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{Context, Failure};
-use crate::output::{self, Format, Output};
+use crate::{Context, Failure, Format, Output, output};
 
 #[derive(Args)]
 pub(crate) struct Capabilities {
@@ -13,7 +12,7 @@ pub(crate) struct Capabilities {
     accessor: bool,
     /// The path, optionally preceded by a token [default: the current token]
     #[arg(value_name = "[TOKEN] PATH", required = true, num_args = 1..=2)]
-    words: Vec<String>,
+    arguments: Vec<String>,
 }
 
 impl std::fmt::Debug for Capabilities {
@@ -26,13 +25,13 @@ impl Capabilities {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let (path, body) = self.request()?;
-        let answer = context.api().await?.write("listing capabilities", path, &body).await?;
-        Ok(render(answer.data.get("capabilities"), format))
+        let response = context.api().await?.write("listing capabilities", path, &body).await?;
+        Ok(render(response.data.get("capabilities"), format))
     }
 
     fn request(&self) -> Result<(&'static str, Value), Failure> {
         let of = |path: &str| json!([path.trim_start_matches('/')]);
-        match (self.words.as_slice(), self.accessor) {
+        match (self.arguments.as_slice(), self.accessor) {
             ([path], false) => Ok(("sys/capabilities-self", json!({ "paths": of(path) }))),
             ([token, path], false) => {
                 Ok(("sys/capabilities", json!({ "token": token, "paths": of(path) })))
@@ -53,7 +52,7 @@ fn render(capabilities: Option<&Value>, format: Format) -> Output {
     let mut names: Vec<String> = list.iter().map(output::plain).collect();
     names.sort();
     if format.is_table() {
-        return Output::good(format!("{}\n", names.join(", ")));
+        return Output::new(format!("{}\n", names.join(", ")));
     }
     Output::document(format, &json!(names))
 }
@@ -63,18 +62,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_words_decide_whose_they_are() {
-        let asked = |accessor, words: &[&str]| {
-            let words = words.iter().map(|word| (*word).to_owned()).collect();
-            Capabilities { accessor, words }.request().ok()
+    fn the_arguments_select_the_endpoint() {
+        let request = |accessor, arguments: &[&str]| {
+            let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
+            Capabilities { accessor, arguments }.request().ok()
         };
         let own = ("sys/capabilities-self", json!({"paths": ["secret/a"]}));
-        assert_eq!(asked(false, &["/secret/a"]), Some(own));
+        assert_eq!(request(false, &["/secret/a"]), Some(own));
         let other = ("sys/capabilities", json!({"token": "t", "paths": ["a/"]}));
-        assert_eq!(asked(false, &["t", "a/"]), Some(other));
+        assert_eq!(request(false, &["t", "a/"]), Some(other));
         let accessor = ("sys/capabilities-accessor", json!({"accessor": "x", "paths": ["a"]}));
-        assert_eq!(asked(true, &["x", "a"]), Some(accessor));
-        assert_eq!(asked(true, &["a"]), None);
+        assert_eq!(request(true, &["x", "a"]), Some(accessor));
+        assert_eq!(request(true, &["a"]), None);
     }
 
     #[test]

@@ -4,9 +4,7 @@ use clap::Args;
 use clap::builder::BoolishValueParser;
 use serde_json::{Map, Value};
 
-use super::{Context, Failure};
-use crate::output::Output;
-use crate::values;
+use crate::{Context, Failure, Output, values};
 
 #[derive(Args)]
 pub(crate) struct Create {
@@ -71,14 +69,14 @@ impl Create {
             None => "auth/token/create".to_owned(),
         };
         let body = self.body()?;
-        let answer = context.wrapping_api().await?.write("creating token", &path, &body).await?;
-        answer.show(format, self.field.as_deref())
+        let response = context.wrapping_api().await?.write("creating token", &path, &body).await?;
+        response.show(format, self.field.as_deref())
     }
 
     /// Omits unset flags, so that the role's or the server's defaults apply.
     fn body(&self) -> Result<Value, Failure> {
         let mut body = Map::new();
-        let texts = [
+        let strings = [
             ("ttl", &self.ttl),
             ("period", &self.period),
             ("explicit_max_ttl", &self.explicit_max_ttl),
@@ -87,7 +85,7 @@ impl Create {
             ("id", &self.id),
             ("entity_alias", &self.entity_alias),
         ];
-        for (name, text) in texts {
+        for (name, text) in strings {
             body.extend(text.as_ref().map(|text| (name.to_owned(), Value::from(text.as_str()))));
         }
         body.extend(self.use_limit.map(|uses| ("num_uses".to_owned(), Value::from(uses))));
@@ -110,23 +108,15 @@ impl Create {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
     use serde_json::json;
 
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        create: Create,
-    }
-
     fn body(line: &str) -> Result<Value, String> {
-        let words = crate::flags::rewrite(line.split(' ').map(Into::into).collect());
-        let line = Line::try_parse_from(words).map_err(|error| error.to_string())?;
-        line.create.body().map_err(|failure| failure.to_string())
+        let create = crate::testing::parse::<Create>(line).map_err(|error| error.to_string())?;
+        create.body().map_err(|failure| failure.to_string())
     }
 
     #[test]
-    fn only_what_was_said_is_sent() {
+    fn unset_flags_are_not_sent() {
         assert_eq!(body("create"), Ok(json!({})));
         let line = "create -policy=a -policy b -ttl=1h -period=2h -explicit-max-ttl=3h \
                     -use-limit=2 -display-name=ci -metadata=k=v=w -metadata=x=y -orphan \

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use clap::Args;
 use conclave_sdk::Operation;
 
-use super::{Context, Failure, Subject};
-use crate::output::Output;
+use super::subject::Subject;
+use crate::{Context, Failure, Output};
 
 #[derive(Args)]
 pub(crate) struct Lookup {
@@ -38,7 +38,8 @@ impl Lookup {
             Subject::Token(_) | Subject::Accessor(_) => (Operation::Write, Some(&body)),
         };
         let api = context.wrapping_api().await?;
-        let answer = api.call("looking up token", operation, &path, &BTreeMap::new(), body).await?;
-        answer.show(format, self.field.as_deref())
+        let response =
+            api.call("looking up token", operation, &path, &BTreeMap::new(), body).await?;
+        response.show(format, self.field.as_deref())
     }
 }

@@ -5,11 +5,11 @@ mod create;
 mod lookup;
 mod renew;
 mod revoke;
+mod subject;
 
 use clap::Subcommand;
 
-use super::{Context, Failure};
-use crate::output::Output;
+use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Token {
@@ -35,39 +35,6 @@ impl Token {
             Self::Renew(renew) => renew.run(context).await,
             Self::Revoke(revoke) => revoke.run(context).await,
             Self::Capabilities(capabilities) => capabilities.run(context).await,
-        }
-    }
-}
-
-/// The token that a command applies to. It never appears in a message.
-enum Subject<'a> {
-    Own,
-    Token(&'a str),
-    Accessor(&'a str),
-}
-
-impl<'a> Subject<'a> {
-    /// The argument is a token, or an accessor with `-accessor`.
-    fn new(word: Option<&'a str>, is_accessor: bool) -> Result<Self, Failure> {
-        match (word.map(str::trim).filter(|word| !word.is_empty()), is_accessor) {
-            (Some(accessor), true) => Ok(Self::Accessor(accessor)),
-            (Some(token), false) => Ok(Self::Token(token)),
-            (None, false) => Ok(Self::Own),
-            (None, true) => Err(Failure::local(
-                "Not enough arguments with -accessor (expected 1, got 0)".into(),
-            )),
-        }
-    }
-
-    /// The path and body of `verb`, such as `renew`.
-    fn request(&self, verb: &str) -> (String, serde_json::Value) {
-        use serde_json::json;
-        match self {
-            Self::Own => (format!("auth/token/{verb}-self"), json!({})),
-            Self::Token(token) => (format!("auth/token/{verb}"), json!({ "token": token })),
-            Self::Accessor(accessor) => {
-                (format!("auth/token/{verb}-accessor"), json!({ "accessor": accessor }))
-            }
         }
     }
 }

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use super::{Context, Failure, Subject};
-use crate::output::Output;
+use super::subject::Subject;
+use crate::{Context, Failure, Output};
 
 #[derive(Args)]
 pub(crate) struct Renew {
@@ -38,14 +38,14 @@ impl Renew {
         if let Some(increment) = &self.increment {
             body["increment"] = increment.as_str().into();
         }
-        let answer = context.wrapping_api().await?.write("renewing token", &path, &body).await?;
-        let granted = answer.auth.as_ref().and_then(|auth| auth.get("lease_duration")?.as_u64());
+        let response = context.wrapping_api().await?.write("renewing token", &path, &body).await?;
+        let granted = response.auth.as_ref().and_then(|auth| auth.get("lease_duration")?.as_u64());
         let wanted = self.increment.as_deref().and_then(crate::duration::parse);
         let is_short =
             granted.zip(wanted).is_some_and(|(granted, wanted)| granted < wanted.as_secs());
         if self.fail_if_not_fulfilled && is_short {
             return Err(Failure::local("the token was renewed for less than -increment".into()));
         }
-        answer.show(format, self.field.as_deref())
+        response.show(format, self.field.as_deref())
     }
 }

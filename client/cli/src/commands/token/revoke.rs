@@ -3,9 +3,8 @@
 use clap::{Args, ValueEnum};
 use serde_json::{Value, json};
 
-use super::{Context, Failure, Subject};
-use crate::commands::path;
-use crate::output::Output;
+use super::subject::Subject;
+use crate::{Context, Failure, Output, path};
 
 #[derive(Args)]
 pub(crate) struct Revoke {
@@ -37,15 +36,16 @@ impl std::fmt::Debug for Revoke {
 
 impl Revoke {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.sentence_format()?;
+        let format = context.message_format()?;
         let (path, body) = self.request()?;
         context.api().await?.write("revoking token", &path, &body).await?;
-        Ok(Output::done(format, "Success! Revoked token (if it existed)"))
+        Ok(Output::message(format, "Success! Revoked token (if it existed)"))
     }
 
     fn request(&self) -> Result<(String, Value), Failure> {
-        let word = self.subject.as_deref().map(str::trim).filter(|word| !word.is_empty());
-        match (word, self.own, self.mode) {
+        let argument =
+            self.subject.as_deref().map(str::trim).filter(|argument| !argument.is_empty());
+        match (argument, self.own, self.mode) {
             (None, true, _) => Ok(Subject::Own.request("revoke")),
             (Some(_), true, _) => {
                 Err(Failure::local("Too many arguments with -self (expected 0, got 1)".into()))
@@ -53,13 +53,13 @@ impl Revoke {
             (None, false, _) => {
                 Err(Failure::local("Not enough arguments (expected 1, got 0)".into()))
             }
-            (Some(word), false, Some(Mode::Orphan)) => {
-                Ok(("auth/token/revoke-orphan".to_owned(), json!({ "token": word })))
+            (Some(argument), false, Some(Mode::Orphan)) => {
+                Ok(("auth/token/revoke-orphan".to_owned(), json!({ "token": argument })))
             }
-            (Some(word), false, Some(Mode::Path)) => {
-                Ok((format!("sys/leases/revoke-prefix/{}", path::clean(word)?), json!({})))
+            (Some(argument), false, Some(Mode::Path)) => {
+                Ok((format!("sys/leases/revoke-prefix/{}", path::clean(argument)?), json!({})))
             }
-            (word, false, None) => Ok(Subject::new(word, self.accessor)?.request("revoke")),
+            (argument, false, None) => Ok(Subject::new(argument, self.accessor)?.request("revoke")),
         }
     }
 }
@@ -67,29 +67,21 @@ impl Revoke {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::Parser;
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        revoke: Revoke,
-    }
 
     fn request(line: &str) -> Option<(String, Value)> {
-        let words = crate::flags::rewrite(line.split(' ').map(Into::into).collect());
-        Line::try_parse_from(words).ok()?.revoke.request().ok()
+        crate::testing::parse::<Revoke>(line).ok()?.request().ok()
     }
 
     #[test]
     fn every_way_to_name_a_token_has_its_path() {
-        let asked = |path: &str, body| Some((path.to_owned(), body));
-        assert_eq!(request("revoke t"), asked("auth/token/revoke", json!({"token": "t"})));
-        assert_eq!(request("revoke -self"), asked("auth/token/revoke-self", json!({})));
-        let by_accessor = asked("auth/token/revoke-accessor", json!({"accessor": "a"}));
+        let expected = |path: &str, body| Some((path.to_owned(), body));
+        assert_eq!(request("revoke t"), expected("auth/token/revoke", json!({"token": "t"})));
+        assert_eq!(request("revoke -self"), expected("auth/token/revoke-self", json!({})));
+        let by_accessor = expected("auth/token/revoke-accessor", json!({"accessor": "a"}));
         assert_eq!(request("revoke -accessor a"), by_accessor);
-        let orphan = asked("auth/token/revoke-orphan", json!({"token": "t"}));
+        let orphan = expected("auth/token/revoke-orphan", json!({"token": "t"}));
         assert_eq!(request("revoke -mode=orphan t"), orphan);
-        let prefix = asked("sys/leases/revoke-prefix/auth/userpass", json!({}));
+        let prefix = expected("sys/leases/revoke-prefix/auth/userpass", json!({}));
         assert_eq!(request("revoke -mode path auth/userpass/"), prefix);
         for mistake in [
             "revoke",

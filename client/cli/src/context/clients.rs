@@ -1,0 +1,123 @@
+//! Creates the clients that commands use, and decides which responses are wrapped.
+
+use conclave_sdk::{Client, Config, ConnectOptions};
+
+use super::Context;
+use crate::api::Curl;
+use crate::{Api, Failure};
+
+impl Context {
+    /// An SDK client, for commands that use its typed calls instead of an API path.
+    pub(crate) async fn client(&self) -> Result<Client, Failure> {
+        self.refuse_printing()?;
+        Ok(Client::connect_with(self.config(self.token()?)?, self.options()).await?)
+    }
+
+    /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
+    pub(crate) async fn http_client(&self) -> Result<Client, Failure> {
+        self.refuse_printing()?;
+        let addresses = vec![self.node_address()?];
+        let config = Config { addresses, namespace: String::new(), ..self.config(self.token()?)? };
+        Ok(Client::connect_with(config, self.options().with_http1_only()).await?)
+    }
+
+    /// The agent's connection: flags, then variables, then `configured`. It ignores `AGENT_ADDR`,
+    /// which would point at the agent itself.
+    pub(crate) fn agent_connection(
+        &self,
+        configured: &[(&str, String)],
+    ) -> Result<(Config, ConnectOptions), Failure> {
+        self.refuse_printing()?;
+        let environment = self.environment.with_defaults(configured, "AGENT_ADDR");
+        let config = Self::new(self.global.clone(), environment, self.style).config(None)?;
+        Ok((config, self.options()))
+    }
+
+    /// An API client whose responses are not wrapped. It rejects `-wrap-ttl`, but ignores the
+    /// variable, which may be set for other commands. **A command whose response contains secrets
+    /// must wrap it or call [`refuse_wrapping`](Self::refuse_wrapping).**
+    pub(crate) async fn api(&self) -> Result<Api, Failure> {
+        self.api_as(self.token()?).await
+    }
+
+    /// An API client whose responses are wrapped if `-wrap-ttl` or its variable is set.
+    pub(crate) async fn wrapping_api(&self) -> Result<Api, Failure> {
+        self.wrapping(self.plain_api().await?)
+    }
+
+    /// Applies `-wrap-ttl` or its variable to `api`.
+    pub(crate) fn wrapping(&self, api: Api) -> Result<Api, Failure> {
+        let Some(wrap_ttl) = self.wrap_ttl() else { return Ok(api) };
+        api.with_wrap_ttl(wrap_ttl)
+    }
+
+    /// Fails if wrapping is requested. For commands that print secrets and cannot wrap them.
+    pub(crate) fn refuse_wrapping(&self) -> Result<(), Failure> {
+        if self.wrap_ttl().is_none() {
+            return Ok(());
+        }
+        let name = self.environment.name_of("WRAP_TTL");
+        let unset = name.map(|name| format!(", and unset {name}")).unwrap_or_default();
+        Err(Failure::local(format!(
+            "this command's output cannot be wrapped; omit -wrap-ttl{unset}"
+        )))
+    }
+
+    /// Like [`api`](Self::api), with another token or none.
+    pub(crate) async fn api_as(&self, token: Option<String>) -> Result<Api, Failure> {
+        if self.global.wrap_ttl.is_some() && self.wrap_ttl().is_some() {
+            return Err(Failure::local(
+                "this command does not support -wrap-ttl; use read, write, list, kv get, token \
+                 create or login -no-store"
+                    .into(),
+            ));
+        }
+        self.connect(token).await
+    }
+
+    /// An API client that ignores wrapping, for a command's preliminary requests.
+    pub(crate) async fn plain_api(&self) -> Result<Api, Failure> {
+        self.connect(self.token()?).await
+    }
+
+    /// Like [`plain_api`](Self::plain_api), without a token.
+    pub(crate) async fn tokenless_api(&self) -> Result<Api, Failure> {
+        self.connect(None).await
+    }
+
+    async fn connect(&self, token: Option<String>) -> Result<Api, Failure> {
+        let config = self.config(token)?;
+        let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
+        let base = self.node_address()?.trim_end_matches('/').to_owned();
+        let client = Client::connect_with(config, self.options()).await?;
+        Ok(Api::new(client, base, self.style, curl, self.global.output_policy))
+    }
+
+    fn curl(&self, config: &Config) -> Result<Curl, Failure> {
+        let headers = self.headers()?.into_iter();
+        Ok(Curl {
+            program: self.style.program(),
+            ca_file: self.ca_file(),
+            client_certificate: config.client_certificate.clone(),
+            skip_verify: config.danger_accept_invalid_certs,
+            namespace: config.namespace.clone(),
+            wrap_ttl: String::new(),
+            pass_codes: Vec::new(),
+            headers: headers.map(|(name, value)| format!("{name}: {value}")).collect(),
+        })
+    }
+
+    fn wrap_ttl(&self) -> Option<&str> {
+        let wrap_ttl = self.global.wrap_ttl.as_deref().or(self.environment.get("WRAP_TTL"));
+        wrap_ttl.filter(|ttl| !["", "0", "0s"].contains(ttl))
+    }
+
+    fn refuse_printing(&self) -> Result<(), Failure> {
+        if self.global.output_curl_string || self.global.output_policy {
+            return Err(Failure::local(
+                "this command does not support -output-curl-string or -output-policy".into(),
+            ));
+        }
+        Ok(())
+    }
+}

@@ -7,12 +7,11 @@ use std::time::Duration;
 use conclave_sdk::{Client, ConnectOptions, Operation, TokenSource};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use rustix::process::Signal;
 use sd_notify::NotifyState;
 use tokio::sync::{Notify, watch};
 use tracing::{info, warn};
 
-use crate::child::Signals;
+use crate::child::{Signals, termination};
 use crate::dependency::Dependencies;
 use crate::files::{self, Attributes, Transient};
 use crate::{Config, Error, time};
@@ -79,17 +78,6 @@ pub async fn run(
         revoke(&tokens).await;
     }
     outcome
-}
-
-/// Returns on a signal to exit, and calls `reload` on SIGHUP.
-pub(crate) async fn termination(signals: &mut Signals, reload: impl Fn()) {
-    loop {
-        match signals.next().await {
-            Signal::HUP => reload(),
-            Signal::INT | Signal::TERM | Signal::QUIT => return info!("shutting down"),
-            _ => {}
-        }
-    }
 }
 
 fn write_pid(path: std::path::PathBuf) -> Result<Transient, Error> {

@@ -7,7 +7,7 @@ use futures::FutureExt;
 use futures::future::{LocalBoxFuture, join_all};
 use tracing::{error, info};
 
-use crate::config::Block;
+use crate::block::Block;
 use crate::sink::Sink;
 use crate::{Error, metrics, time};
 

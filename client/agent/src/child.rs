@@ -9,6 +9,7 @@ use std::task::Poll;
 use rustix::process::{Pid, Signal, getpgrp, kill_process};
 use tokio::process::Child;
 use tokio::signal::unix::{self, SignalKind};
+use tracing::info;
 
 /// The signals that a supervisor forwards. Once they are caught, they no longer end this process.
 pub struct Signals(Vec<(Signal, unix::Signal)>);
@@ -44,6 +45,17 @@ pub async fn wait(child: &mut Child, signals: &mut Signals) -> io::Result<u8> {
             signal = signals.next() => if !is_from_terminal(signal) {
                 send(child, signal);
             },
+        }
+    }
+}
+
+/// Returns on a signal to exit, and calls `reload` on SIGHUP.
+pub(crate) async fn termination(signals: &mut Signals, reload: impl Fn()) {
+    loop {
+        match signals.next().await {
+            Signal::HUP => reload(),
+            Signal::INT | Signal::TERM | Signal::QUIT => return info!("shutting down"),
+            _ => {}
         }
     }
 }

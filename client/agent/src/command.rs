@@ -6,7 +6,7 @@ use std::time::Duration;
 use rustix::process::{Signal, kill_process_group};
 use tokio::process::Command;
 
-use crate::config::Block;
+use crate::block::Block;
 use crate::{Error, child, time};
 
 /// A program with its arguments, or one string with white space, which `sh` runs.

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
-use crate::config::Block;
+use crate::block::Block;
 use crate::dependency::split_kv2;
 use crate::files::Attributes;
 use crate::listener::{self, Address, Handler, Listener, Request, Response};

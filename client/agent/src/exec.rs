@@ -15,10 +15,9 @@ use tokio::process::Child;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::agent::termination;
-use crate::child::{self, Signals};
+use crate::block::Block;
+use crate::child::{self, Signals, termination};
 use crate::command::CommandLine;
-use crate::config::Block;
 use crate::{Error, time};
 
 /// The rendered `env_template` blocks; `None` until every template has rendered.

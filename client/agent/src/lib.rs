@@ -6,27 +6,34 @@
 //! **A secret leaves only through a configured destination**, never through a log line or an error.
 //! The crate uses the public API only.
 
+// Each paragraph is a layer, which imports only from itself and those below.
 mod agent;
-mod auto_auth;
-pub mod child;
-mod command;
 mod config;
-mod dependency;
+
+mod auto_auth;
 mod docker;
 mod exec;
-mod files;
-mod listener;
 mod log;
-mod metrics;
-mod pattern;
 mod proxy;
 mod render;
+
+mod command;
+mod dependency;
+mod listener;
 mod sink;
 mod template;
+
+mod block;
+pub mod child;
+mod files;
+mod metrics;
+mod mode;
+mod pattern;
 mod time;
 
 pub use agent::run;
-pub use config::{Config, Mode, Source};
+pub use config::{Config, Source};
+pub use mode::Mode;
 
 /// Why the agent could not start or continue. The message contains no secret.
 #[derive(Debug, thiserror::Error)]

@@ -11,7 +11,7 @@ use tracing::Level;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 use tracing_subscriber::{filter::Targets, fmt, prelude::*};
 
-use crate::config::Block;
+use crate::block::Block;
 use crate::{Error, files, time};
 
 pub(crate) struct Settings {

@@ -10,7 +10,7 @@ use data_encoding::BASE64;
 use serde_json::{Value, json};
 use tracing::{error, info};
 
-use crate::config::Block;
+use crate::block::Block;
 use crate::files::{self, Account, Attributes};
 use crate::{Error, time};
 

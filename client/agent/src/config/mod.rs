@@ -1,24 +1,12 @@
 //! The configuration of `conclave agent` and `conclave proxy`. Each component parses its own block.
 
-mod block;
-
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
-pub(crate) use block::{Block, boolean, duration};
-
 use crate::auto_auth::AutoAuth;
+use crate::block::Block;
 use crate::exec::Exec;
-use crate::{Error, docker, files, log, proxy, render};
-
-/// The command that reads a configuration.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mode {
-    /// `conclave agent`.
-    Agent,
-    /// `conclave proxy`, which has no templates and no child process.
-    Proxy,
-}
+use crate::{Error, Mode, docker, files, log, proxy, render};
 
 /// Configuration text in HCL or JSON.
 pub struct Source {

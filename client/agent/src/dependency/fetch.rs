@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::certificate::Bundle;
 use super::{Data, Query};
-use crate::config::Block;
+use crate::block::Block;
 use crate::time;
 
 /// The timing settings of `template_config`.

@@ -23,7 +23,6 @@ use tracing::{debug, warn};
 use self::changes::Changes;
 use self::fetch::Lifetime;
 pub(crate) use self::fetch::{Schedule, split_kv2};
-use crate::template::Stop;
 use crate::time::{self, Task};
 use crate::{files, metrics};
 
@@ -47,6 +46,23 @@ pub(crate) enum Data {
     Keys(Vec<String>),
     Certificate(certificate::Bundle),
     File(Vec<u8>),
+}
+
+/// Why a template's evaluation ended early.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Stop {
+    /// A dependency has not been fetched yet.
+    Pending,
+    /// Fetching a dependency failed and will be retried.
+    Unavailable(String),
+    /// The template is wrong, or does not fit the data.
+    Invalid(String),
+}
+
+impl From<String> for Stop {
+    fn from(message: String) -> Self {
+        Self::Invalid(message)
+    }
 }
 
 /// The dependencies in use. Clones share them.

@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, UnixListener, UnixSocket};
 use tracing::{info, warn};
 
 use crate::Error;
-use crate::config::Block;
+use crate::block::Block;
 use crate::files::{self, Account, Attributes, Transient};
 
 pub(crate) enum Address {

@@ -10,7 +10,7 @@ use rustls::version::{TLS12, TLS13};
 use rustls::{RootCertStore, ServerConfig, SupportedProtocolVersion};
 use tokio_rustls::TlsAcceptor;
 
-use crate::config::Block;
+use crate::block::Block;
 use crate::{Error, files};
 
 pub(crate) struct Tls {

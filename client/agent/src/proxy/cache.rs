@@ -52,7 +52,7 @@ pub(super) enum Lookup<'a> {
 pub(super) struct Vacancy<'a> {
     cache: &'a Cache,
     key: Key,
-    asked: Instant,
+    requested_at: Instant,
     _flight: Option<OwnedMutexGuard<()>>,
 }
 
@@ -83,7 +83,7 @@ impl Cache {
             return Lookup::Miss(Vacancy {
                 cache: self,
                 key,
-                asked: Instant::now(),
+                requested_at: Instant::now(),
                 _flight: guard,
             });
         };
@@ -150,11 +150,11 @@ impl Vacancy<'_> {
         let holder = Token::new(if is_token { text(&auth["client_token"]) } else { request_token });
         let client = client.with_namespace(namespace).and_then(|it| it.with_token(&holder));
         let Ok(client) = client else { return };
-        let lease = (!is_token).then(|| lease(&body, self.asked));
+        let lease = (!is_token).then(|| lease(&body, self.requested_at));
         let (cache, key) = (self.cache.clone(), self.key.clone());
         let entry = Entry {
             response: response.clone(),
-            stored: self.asked,
+            stored: self.requested_at,
             namespace: namespace.to_owned(),
             path: path.to_owned(),
             request_token: request_token.to_owned(),
@@ -214,12 +214,12 @@ async fn renew(client: &Client, lease: Option<LogicalResponse>) -> Result<(), Er
     Ok(())
 }
 
-fn lease(body: &Value, asked: Instant) -> LogicalResponse {
+fn lease(body: &Value, requested_at: Instant) -> LogicalResponse {
     LogicalResponse {
         lease_id: text(&body["lease_id"]).to_owned(),
         lease_duration_s: body["lease_duration"].as_u64().unwrap_or(0),
         renewable: true,
-        asked: asked.into_std(),
+        asked: requested_at.into_std(),
         data: Bytes::new(),
         warnings: Vec::new(),
         request_id: String::new(),

@@ -80,9 +80,9 @@ impl Forwarder {
         for name in [HOST, CONTENT_LENGTH, ACCEPT_ENCODING, EXPECT] {
             request.headers_mut().remove(name);
         }
-        let (own, asked) = (self.namespace.trim_matches('/'), header(request, NAMESPACE));
+        let (own, requested) = (self.namespace.trim_matches('/'), header(request, NAMESPACE));
         if !own.is_empty() {
-            let namespace = format!("{own}/{}", asked.trim_matches('/'));
+            let namespace = format!("{own}/{}", requested.trim_matches('/'));
             set_header(request, NAMESPACE, &namespace)?;
         }
         let injects = match self.token_use {

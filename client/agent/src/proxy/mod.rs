@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 
 use self::cache::{Cache, Selector};
 use self::forward::{Forwarder, TokenUse};
-use crate::config::{self, Block, Mode};
+use crate::block::{self, Block};
 use crate::listener::{self, Address, Handler, Listener, Request, Response, Tls, error, ok};
-use crate::{Error, metrics};
+use crate::{Error, Mode, metrics};
 
 /// The `listener`, `api_proxy` and `cache` blocks.
 pub(crate) struct Settings {
@@ -45,7 +45,7 @@ impl Settings {
         let (mut cache, mut proxy) = (root.block("cache")?, root.block("api_proxy")?);
         let mut token_use = TokenUse::Never;
         for block in [&mut cache, &mut proxy] {
-            let parse = |text: &str| match config::boolean(text) {
+            let parse = |text: &str| match block::boolean(text) {
                 Some(true) => Some(TokenUse::IfMissing),
                 Some(false) => Some(TokenUse::Never),
                 None => (text == "force").then_some(TokenUse::Always),

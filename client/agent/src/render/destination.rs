@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::Error;
+use crate::block::Block;
 use crate::command::CommandLine;
-use crate::config::Block;
 use crate::files::{self, Account, Attributes};
 use crate::template::ExtraFile;
 

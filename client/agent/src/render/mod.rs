@@ -13,10 +13,9 @@ use tokio::time::Instant;
 use tracing::error;
 
 use self::output::Output;
-use crate::config::Block;
-use crate::dependency::{Dependencies, Schedule};
+use crate::block::Block;
+use crate::dependency::{Dependencies, Schedule, Stop};
 use crate::exec::Variables;
-use crate::template::Stop;
 use crate::{Error, metrics, time};
 
 /// The `template`, `env_template` and `template_config` blocks.

@@ -10,10 +10,10 @@ use tokio::time::Instant;
 use tracing::info;
 
 use super::destination::{self, Destination};
+use crate::block::{self, Block};
 use crate::command::CommandLine;
-use crate::config::{self, Block};
-use crate::dependency::{Dependencies, Dependency, Query};
-use crate::template::{Options, Rendered, Stop, Template};
+use crate::dependency::{Dependencies, Dependency, Query, Stop};
+use crate::template::{Options, Rendered, Template};
 use crate::{Error, files, metrics};
 
 pub(crate) struct Output {
@@ -164,8 +164,8 @@ impl Output {
 fn parse_wait(block: &mut Block) -> Result<(Duration, Duration), Error> {
     let (min, max) = if block.has_text("wait") {
         let range = |text: &str| match text.split_once(':') {
-            Some((min, max)) => Some((config::duration(min)?, Some(config::duration(max)?))),
-            None => Some((config::duration(text)?, None)),
+            Some((min, max)) => Some((block::duration(min)?, Some(block::duration(max)?))),
+            None => Some((block::duration(text)?, None)),
         };
         block.parsed("wait", "a range, such as \"2s:10s\"", range)?.unwrap_or_default()
     } else {

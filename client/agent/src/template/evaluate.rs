@@ -5,8 +5,8 @@ use gotmpl::parse::{BranchNode, Expr, ListNode, Node, Number, PipeNode, SmolStr}
 use super::budget::{self, Budget};
 use super::functions::{self, Args};
 use super::value::{Map, Value};
-use super::{ExtraFile, Lookup, OUTPUT_BYTES_MAX, Rendered, Stop, Template, secrets};
-use crate::dependency::Query;
+use super::{ExtraFile, Lookup, OUTPUT_BYTES_MAX, Rendered, Template, secrets};
+use crate::dependency::{Query, Stop};
 use crate::files::{self, Account, Attributes};
 use crate::pattern;
 

@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use gotmpl::parse::{ListNode, Node, Parser};
 
-use crate::dependency::{Data, Query};
+use crate::dependency::{Data, Query, Stop};
 use crate::files::Attributes;
 
 /// A parsed template.
@@ -54,23 +54,6 @@ pub(crate) struct ExtraFile {
     pub(crate) contents: Vec<u8>,
     pub(crate) attributes: Attributes,
     pub(crate) append: bool,
-}
-
-/// Why an evaluation ended early.
-#[derive(Debug, PartialEq)]
-pub(crate) enum Stop {
-    /// A dependency has not been fetched yet.
-    Pending,
-    /// Fetching a dependency failed and will be retried.
-    Unavailable(String),
-    /// The template is wrong, or does not fit the data.
-    Invalid(String),
-}
-
-impl From<String> for Stop {
-    fn from(message: String) -> Self {
-        Self::Invalid(message)
-    }
 }
 
 /// Returns the current data of a dependency.

@@ -29,7 +29,7 @@ type Optional<T> = Result<Option<T>, Error>;
 
 impl<'a> Block<'a> {
     /// The top level of all files together.
-    pub(super) fn root(files: &'a [(&str, Body)], warnings: &'a RefCell<Vec<String>>) -> Self {
+    pub(crate) fn root(files: &'a [(&str, Body)], warnings: &'a RefCell<Vec<String>>) -> Self {
         let entries = files.iter().flat_map(|(file, body)| Entry::all(file, body)).collect();
         Self { location: "configuration".into(), entries, warnings }
     }

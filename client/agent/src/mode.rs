@@ -1,0 +1,10 @@
+//! The two commands that this crate implements.
+
+/// The command that reads a configuration.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// `conclave agent`.
+    Agent,
+    /// `conclave proxy`, which has no templates and no child process.
+    Proxy,
+}

@@ -138,7 +138,7 @@ mod tests {
     fn every_short_value_of_special_characters_round_trips() {
         let alphabet = ['\'', '"', '\\', '\n', '\r', ' ', '#', 'n'];
         for number in 0..8 * 8 * 8 * 8 {
-            let value: String = (0..4).map(|place| alphabet[(number >> (3 * place)) & 7]).collect();
+            let value: String = (0..4).map(|digit| alphabet[(number >> (3 * digit)) & 7]).collect();
             assert_eq!(parse(&line("A", &value).unwrap()).unwrap(), [("A".into(), value)]);
         }
     }

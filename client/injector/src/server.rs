@@ -95,7 +95,7 @@ impl Webhook {
             .keep_alive(false)
             .max_buf_size(SMALL_BODY_BYTES)
             .serve_connection(TokioIo::new(stream), service);
-        // The API server reports a broken connection to whoever creates the pod.
+        // The API server reports a broken connection to the pod's creator.
         let _ = connection.await;
     }
 

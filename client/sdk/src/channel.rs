@@ -137,6 +137,6 @@ fn is_grpc(response: &Response<Body>) -> bool {
 /// Room for an error's data in base64, and for all other response headers.
 const HEAD_BYTES_MAX: u32 = ERROR_DATA_BYTES_MAX / 3 * 4 + (16 << 10);
 
-/// A dead peer is noticed after these two together, while requests wait.
+/// While requests are pending, a dead peer is detected after the sum of these two.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);

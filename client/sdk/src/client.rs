@@ -1,4 +1,4 @@
-//! The client itself: one loop that every call goes through.
+//! The client, and the retry loop that every call goes through.
 
 use std::fmt;
 use std::future::Future;
@@ -58,16 +58,16 @@ pub(crate) struct Shared {
     timeouts: Timeouts,
     retry: RetryLimits,
     read_preference: ReadPreference,
-    /// Whether it is to have sessions, once it has a token.
+    /// Whether to use sessions once the client has a token.
     request_ids: bool,
     sessions: Option<Sessions>,
     seed: AtomicU64,
 }
 
-/// What every request carries.
+/// The metadata of every request.
 #[derive(Clone)]
 struct Identity {
-    /// The name of its header, and the value.
+    /// The header's name and value.
     token: Option<(&'static str, MetadataValue<Ascii>)>,
     namespace: String,
     namespace_header: Option<MetadataValue<Ascii>>,
@@ -88,7 +88,7 @@ impl Client {
         let cluster = Arc::new(Cluster::new(&config, options.clone())?);
         if config.discover {
             cluster.refresh().await;
-            cluster.follow();
+            cluster.start_discovery();
         }
         let sessions = (config.request_ids && config.token.is_some()).then(Sessions::new);
         let shared = Shared {
@@ -124,15 +124,16 @@ impl Client {
         self.derive(|shared| shared.identity.token = None)
     }
 
-    /// For a token with limited uses, one of which a session would cost.
+    /// For a token with limited uses, because opening a session would spend one.
     pub(crate) fn without_request_ids(&self) -> Self {
         self.derive(|shared| shared.request_ids = false)
     }
 
-    /// The same for what takes as long as it must: only a refusal or a lost connection ends it.
-    pub(crate) fn patient(&self) -> Self {
+    /// Returns a client with day-long timeouts and no request IDs, for snapshots and log streams.
+    pub(crate) fn long_running(&self) -> Self {
         self.derive(|shared| {
-            shared.timeouts = Timeouts { attempt: PATIENCE, request: PATIENCE, ..shared.timeouts };
+            shared.timeouts =
+                Timeouts { attempt: LONG_TIMEOUT, request: LONG_TIMEOUT, ..shared.timeouts };
             shared.request_ids = false;
         })
     }
@@ -220,7 +221,7 @@ impl Client {
         }
     }
 
-    /// A gRPC request with token, namespace and time limit.
+    /// Wraps a message in a gRPC request with the token, namespace, headers and timeout.
     pub(crate) fn request<M>(&self, message: M) -> Request<M> {
         let Shared { identity, timeouts, .. } = &*self.shared;
         let mut request = Request::new(message);
@@ -237,7 +238,7 @@ impl Client {
         request
     }
 
-    /// A read.
+    /// Sends a read that is safe to retry.
     pub(crate) async fn send_read<T, F, A>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel) -> A,
@@ -260,7 +261,10 @@ impl Client {
     {
         let route = self.read_route();
         let mut first = self.progress(&route, Replay::Once);
-        let result = self.drive(&route, &mut first, &attempt).await.map_err(End::without_session);
+        let result = self
+            .run_attempts(&route, &mut first, &attempt)
+            .await
+            .map_err(CallError::without_session);
         let code = result.as_ref().err().and_then(Error::code);
         let time_left = first.time_left(runtime::now());
         if !matches!(code, Some(ErrorCode::OutcomeUnknown | ErrorCode::Internal))
@@ -270,10 +274,11 @@ impl Client {
             return result;
         }
         let mut again = self.progress(&route, Replay::Free).within(&first);
-        self.drive(&route, &mut again, &attempt).await.map_err(End::without_session)
+        self.run_attempts(&route, &mut again, &attempt).await.map_err(CallError::without_session)
     }
 
-    /// A write: with a request id wherever the client uses them, its token may, and the path keeps them.
+    /// Sends a write. It carries a request ID if the client uses them, the token may open a
+    /// session, and the path supports them.
     pub(crate) async fn send_write<T, F, A>(&self, attempt: F) -> Result<T, Error>
     where
         F: Fn(Channel, Option<RequestTag>) -> A,
@@ -282,25 +287,25 @@ impl Client {
         let mut progress = self.progress(&Route::Leader, Replay::Tagged);
         while let Some(sessions) = &self.shared.sessions {
             let ticket = match self.ticket(sessions, &progress).await {
-                // No attempt has run: after one that may have, no new session is asked for.
+                // Falling back is safe: once an attempt may have run, no new session is opened.
                 Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => break,
                 Err(error) if error.data() == Some(SESSION_LIMIT) => break,
                 ticket => ticket?,
             };
             let tagged = |channel| attempt(channel, Some(ticket.tag()));
-            match self.drive(&Route::Leader, &mut progress, tagged).await {
-                Ok(answer) => return Ok(answer),
-                Err(End::SessionUnknown) => sessions.forget(&ticket),
-                Err(End::Failed(error)) if error.data() == Some(ErrorCode::ID_NOT_KEPT) => {
-                    // A node of an older version executes what this one refuses.
+            match self.run_attempts(&Route::Leader, &mut progress, tagged).await {
+                Ok(response) => return Ok(response),
+                Err(CallError::SessionUnknown) => sessions.forget(&ticket),
+                Err(CallError::Failed(error)) if error.data() == Some(ErrorCode::ID_NOT_KEPT) => {
+                    // An older node executes requests that this one refuses.
                     if progress.may_have_run() {
                         let message = "a response was lost, and this path has no request IDs";
                         return Err(Error::OutcomeUnknown { message: message.to_owned() });
                     }
                     break;
                 }
-                Err(End::Failed(error)) => {
-                    if progress.met_an_ended_session() {
+                Err(CallError::Failed(error)) => {
+                    if progress.saw_unknown_session() {
                         sessions.forget(&ticket);
                     }
                     return Err(error);
@@ -309,10 +314,12 @@ impl Client {
         }
         progress = self.progress(&Route::Leader, Replay::Once).within(&progress);
         let untagged = |channel| attempt(channel, None);
-        self.drive(&Route::Leader, &mut progress, untagged).await.map_err(End::without_session)
+        self.run_attempts(&Route::Leader, &mut progress, untagged)
+            .await
+            .map_err(CallError::without_session)
     }
 
-    /// A request without an id.
+    /// Sends a request without a request ID.
     pub(crate) async fn call<T, F, A>(
         &self,
         route: Route,
@@ -324,16 +331,17 @@ impl Client {
         A: Future<Output = Result<Response<T>, Status>>,
     {
         let mut progress = self.progress(&route, replay);
-        self.drive(&route, &mut progress, attempt).await.map_err(End::without_session)
+        self.run_attempts(&route, &mut progress, attempt).await.map_err(CallError::without_session)
     }
 
-    /// Sends a request until it is answered, refused, or no longer safe or timely to send.
-    async fn drive<T, F, A>(
+    /// Retries a request until it succeeds, fails permanently, runs out of time or cannot be
+    /// retried safely.
+    async fn run_attempts<T, F, A>(
         &self,
         route: &Route,
         progress: &mut Progress,
         attempt: F,
-    ) -> Result<T, End>
+    ) -> Result<T, CallError>
     where
         F: Fn(Channel) -> A,
         A: Future<Output = Result<Response<T>, Status>>,
@@ -341,13 +349,13 @@ impl Client {
         let cluster = &self.shared.cluster;
         loop {
             let now = runtime::now();
-            let choice = cluster.choose(route, now).map_err(End::Failed)?;
+            let choice = cluster.choose(route, now).map_err(CallError::Failed)?;
             let limit = self.shared.timeouts.attempt.min(progress.time_left(now));
             let (channel, used_grpc) = (choice.channel.clone(), !choice.channel.uses_http());
             let failure = match runtime::within(limit, attempt(choice.channel)).await {
-                Some(Ok(answer)) => {
+                Some(Ok(response)) => {
                     cluster.succeeded(&choice.address);
-                    return Ok(answer.into_inner());
+                    return Ok(response.into_inner());
                 }
                 // The channel has switched to HTTP/1.1, so this happens once and is not counted.
                 Some(Err(status))
@@ -364,8 +372,8 @@ impl Client {
             cluster.failed(&choice.address, &failure, now);
             match progress.after(&failure, cluster.node_count(), now) {
                 Verdict::Again(pause) => runtime::sleep(pause).await,
-                Verdict::NewSession => return Err(End::SessionUnknown),
-                Verdict::Stop(error) => return Err(End::Failed(error)),
+                Verdict::NewSession => return Err(CallError::SessionUnknown),
+                Verdict::Stop(error) => return Err(CallError::Failed(error)),
             }
         }
     }
@@ -375,12 +383,12 @@ impl Client {
         Progress::new(replay, self.limits(route), deadline, self.random())
     }
 
-    /// Spreads clients in time; nothing secret hangs on it.
+    /// A random number for jitter. It is not cryptographically secure.
     pub(crate) fn random(&self) -> u64 {
         xorshift(self.shared.seed.fetch_add(SEED_STEP, Ordering::Relaxed))
     }
 
-    /// One node that was named by the caller is asked a few times only.
+    /// A call to one specific node gets fewer attempts.
     fn limits(&self, route: &Route) -> RetryLimits {
         let mut limits = self.shared.retry;
         if let Route::Node(_) = route {
@@ -389,12 +397,12 @@ impl Client {
         limits
     }
 
-    /// The next number in the session, which is opened where there is none.
+    /// Takes the next sequence number, opening a session if necessary.
     async fn ticket(&self, sessions: &Sessions, progress: &Progress) -> Result<Ticket, Error> {
         loop {
             match sessions.next(runtime::now()) {
                 Next::Number(ticket) => return Ok(ticket),
-                // Boxed, as each write would be as large for what it rarely does.
+                // Boxed, so that this rare path does not enlarge the future of every write.
                 Next::Open => return Box::pin(self.open_session(sessions, progress)).await,
                 Next::Wait if progress.time_left(runtime::now()).is_zero() => {
                     return Err(busy(
@@ -406,14 +414,14 @@ impl Client {
         }
     }
 
-    /// Opens a session in the time that is left, unless another request just did.
+    /// Opens a session within the call's deadline, unless another request just did.
     async fn open_session(
         &self,
         sessions: &Sessions,
         progress: &Progress,
     ) -> Result<Ticket, Error> {
         let time_left = || progress.time_left(runtime::now());
-        // Others may be before this one, each of them refused in its turn.
+        // The wait is bounded, because each request ahead of this one may fail in turn.
         let opening = runtime::within(time_left(), sessions.opening.acquire()).await;
         let Some(opening) = opening.filter(|_| !time_left().is_zero()) else {
             return Err(busy("timed out waiting to open a session"));
@@ -422,31 +430,31 @@ impl Client {
         if let Next::Number(ticket) = sessions.next(runtime::now()) {
             return Ok(ticket);
         }
-        // Short, because a client that goes away leaves it to the cluster, which bounds how many a
-        // token may have; yet far longer than any request.
+        // The TTL is short because an abandoned session counts against the token's limit until it
+        // expires. It is still far longer than any request.
         let ttl = (self.shared.timeouts.request * 4).clamp(SESSION_TTL, SESSION_TTL_MAX);
         let ttl_ms = ttl.as_millis() as u64;
-        let asked = runtime::now();
-        // A session that is opened twice, because an answer was lost, ends unused by itself.
+        let requested_at = runtime::now();
+        // If a response is lost, the retry opens a second session and the first one expires.
         let mut attempts = self.progress(&Route::Leader, Replay::Free).within(progress);
         let open = |channel| {
             let request = self.request(SessionOpenRequest { ttl_ms });
             async move { SessionClient::new(channel).open(request).await }
         };
-        let opened = self.drive(&Route::Leader, &mut attempts, open).await;
-        let opened = opened.map_err(End::without_session)?;
-        Ok(sessions.install(opened, asked))
+        let opened = self.run_attempts(&Route::Leader, &mut attempts, open).await;
+        let opened = opened.map_err(CallError::without_session)?;
+        Ok(sessions.install(opened, requested_at))
     }
 }
 
-/// Why [`Client::drive`] did not bring an answer.
-enum End {
+/// Why [`Client::run_attempts`] failed.
+enum CallError {
     SessionUnknown,
     Failed(Error),
 }
 
-impl End {
-    /// Of a request that carried no id.
+impl CallError {
+    /// The error of a request that carried no request ID.
     fn without_session(self) -> Error {
         match self {
             Self::Failed(error) => error,
@@ -455,7 +463,7 @@ impl End {
     }
 }
 
-/// For a request that others of its client have kept from being sent.
+/// The error of a request that was never sent, because the client's other requests blocked it.
 fn busy(message: &str) -> Error {
     Error::Refused { code: ErrorCode::Busy, message: message.to_owned(), data: None }
 }
@@ -484,7 +492,7 @@ impl Identity {
     }
 }
 
-/// A token goes as a bearer's, unless the caller needs that header for a proxy.
+/// Sends the token as a bearer token, unless the caller uses `Authorization` for a proxy.
 fn token_header(
     token: &Token,
     headers: &[Header],
@@ -502,19 +510,17 @@ fn token_header(
     Ok((name, value))
 }
 
-/// An answer that lists may be of any length: nodes bound it by its count of names.
-pub(crate) const ANSWER_BYTES_MAX: usize = usize::MAX;
-/// Where the typed services find the namespace.
+/// List responses have no byte limit; nodes limit their number of keys.
+pub(crate) const RESPONSE_BYTES_MAX: usize = usize::MAX;
+/// The typed services read the namespace from this header.
 const NAMESPACE_METADATA: &str = "x-vault-namespace";
-/// The life that is asked for a session. Requests take new numbers during its first half.
+/// The minimum session TTL to request. New requests use a session for the first half of its TTL.
 const SESSION_TTL: Duration = Duration::from_secs(120);
-/// Nodes refuse a longer one.
+/// The longest TTL that nodes accept.
 const SESSION_TTL_MAX: Duration = Duration::from_secs(3600);
-/// Between two looks whether an older request has ended.
+/// How often a request polls a full window of sequence numbers.
 const WINDOW_PAUSE: Duration = Duration::from_millis(5);
-/// How long a backup may take on its way.
-const PATIENCE: Duration = Duration::from_secs(24 * 3600);
-/// Attempts at a node that the caller named.
+const LONG_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const NODE_ATTEMPTS_MAX: u32 = 3;
-/// An odd number whose multiples differ in all their bits.
+/// An odd constant (2⁶⁴ divided by the golden ratio) that spreads consecutive seeds.
 const SEED_STEP: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -1,4 +1,4 @@
-//! Which nodes there are, which one leads, and which one to ask next.
+//! Discovers the cluster's members and leader, and selects the node for each attempt.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -16,24 +16,24 @@ use crate::options::ConnectOptions;
 use crate::retry::Failure;
 use crate::runtime;
 
-/// Whom a call is for.
+/// The nodes that may serve a call.
 #[derive(Debug, Clone)]
 pub(crate) enum Route {
-    /// The leader where it is known, else any node.
+    /// The leader if it is known, otherwise any node.
     Leader,
-    /// Each node in turn.
+    /// All nodes, round-robin.
     Any,
-    /// This node and no other.
+    /// Only this node.
     Node(Address),
 }
 
-/// A node to ask, and the way to it.
+/// A selected node and a connection to it.
 pub(crate) struct Choice {
     pub(crate) address: Address,
     pub(crate) channel: Channel,
 }
 
-/// What the client knows of the cluster.
+/// The client's view of the cluster.
 pub(crate) struct Cluster {
     dialer: Dialer,
     overrides: BTreeMap<Address, Address>,
@@ -42,29 +42,29 @@ pub(crate) struct Cluster {
     plain: Vec<Address>,
     state: Mutex<State>,
     /// Wakes the discovery task.
-    wanted: Arc<Notify>,
+    discovery_wanted: Arc<Notify>,
 }
 
 struct State {
     nodes: BTreeMap<Address, Node>,
     leader: Option<Address>,
-    turn: usize,
+    cursor: usize,
 }
 
 struct Node {
     channels: Vec<Channel>,
-    turn: usize,
-    /// Named in the configuration: never dropped.
+    cursor: usize,
+    /// Configured nodes are never dropped by discovery.
     configured: bool,
-    /// It failed, and others are preferred until then.
+    /// After a failure, other nodes are preferred until this time.
     suspect_until: Option<Instant>,
 }
 
 impl Cluster {
     pub(crate) fn new(config: &Config, options: ConnectOptions) -> Result<Self, Error> {
         let mut overrides = BTreeMap::new();
-        for (told, used) in &config.address_overrides {
-            overrides.insert(told.parse()?, used.parse()?);
+        for (advertised, used) in &config.address_overrides {
+            overrides.insert(advertised.parse()?, used.parse()?);
         }
         let addresses = config.addresses.iter().map(|text| text.parse());
         let addresses: Vec<Address> = addresses.collect::<Result<_, _>>()?;
@@ -73,8 +73,8 @@ impl Cluster {
             dialer: Dialer::new(config, options)?,
             overrides,
             connections_per_node: config.connections_per_node.clamp(1, CONNECTIONS_PER_NODE_MAX),
-            state: Mutex::new(State { nodes: BTreeMap::new(), leader: None, turn: 0 }),
-            wanted: Arc::new(Notify::new()),
+            state: Mutex::new(State { nodes: BTreeMap::new(), leader: None, cursor: 0 }),
+            discovery_wanted: Arc::new(Notify::new()),
         };
         for address in addresses {
             let node = cluster.node(&address, true)?;
@@ -87,28 +87,27 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// How many nodes are known.
     pub(crate) fn node_count(&self) -> usize {
         self.lock().nodes.len()
     }
 
-    /// The addresses in use, and the leader's.
+    /// The known addresses, and the leader's.
     pub(crate) fn addresses(&self) -> (Vec<Address>, Option<Address>) {
         let state = self.lock();
         (state.nodes.keys().cloned().collect(), state.leader.clone())
     }
 
-    /// The node to ask next.
+    /// Selects the node for the next attempt.
     pub(crate) fn choose(&self, route: &Route, now: Instant) -> Result<Choice, Error> {
         if let Route::Node(address) = route {
             return self.explicit(address);
         }
         let mut state = self.lock();
         let leader = match route {
-            Route::Leader => state.leader.clone().filter(|leader| state.is_sound(leader, now)),
+            Route::Leader => state.leader.clone().filter(|leader| state.is_healthy(leader, now)),
             Route::Any | Route::Node(_) => None,
         };
-        let address = leader.unwrap_or_else(|| state.next_in_turn(now));
+        let address = leader.unwrap_or_else(|| state.next_round_robin(now));
         let node = state.nodes.get_mut(&address).expect("it was just chosen among them");
         Ok(Choice { channel: node.channel(), address })
     }
@@ -122,20 +121,20 @@ impl Cluster {
         Ok(Choice { address: address.clone(), channel })
     }
 
-    /// Notes that a node answered.
+    /// Clears a node's suspicion.
     pub(crate) fn succeeded(&self, address: &Address) {
         if let Some(node) = self.lock().nodes.get_mut(address) {
             node.suspect_until = None;
         }
     }
 
-    /// Notes that a node failed, so that the next choice falls on another.
+    /// Records a failure. It may trigger discovery and send the next attempt to another node.
     pub(crate) fn failed(&self, address: &Address, failure: &Failure, now: Instant) {
-        if failure.is_of_topology() {
+        if failure.is_topology_change() {
             self.lock().leader.take_if(|leader| leader == address);
-            self.wanted.notify_one();
+            self.discovery_wanted.notify_one();
         }
-        if failure.is_of_node() {
+        if failure.is_node_failure() {
             self.suspect(address, now);
         }
     }
@@ -146,13 +145,14 @@ impl Cluster {
         }
     }
 
-    /// Asks the nodes for leader and members. The answer of the latest term counts; a leader's own
-    /// word ends the round.
+    /// Polls the nodes for the leader and members, and adopts the best-ranked status. It stops at
+    /// the first node that is the leader itself.
     pub(crate) async fn refresh(&self) {
         let mut best: Option<NodeStatusResponse> = None;
-        for Choice { address, channel } in self.round(runtime::now()) {
+        for Choice { address, channel } in self.discovery_order(runtime::now()) {
             // Behind an HTTP proxy, the addresses that the members advertise are usually unreachable.
-            let status = if channel.uses_http() { None } else { ask_status(channel.clone()).await };
+            let status =
+                if channel.uses_http() { None } else { fetch_status(channel.clone()).await };
             if channel.uses_http() {
                 continue;
             }
@@ -161,12 +161,12 @@ impl Cluster {
                 continue;
             };
             self.succeeded(&address);
-            let leads = status.leader_id != 0 && status.leader_id == status.node_id;
-            let newer = best.as_ref().is_none_or(|best| status.rank() > best.rank());
+            let is_leader = status.leader_id != 0 && status.leader_id == status.node_id;
+            let newer = best.as_ref().is_none_or(|best| rank(&status) > rank(best));
             if newer {
                 best = Some(status);
             }
-            if leads {
+            if is_leader {
                 break;
             }
         }
@@ -175,12 +175,13 @@ impl Cluster {
         }
     }
 
-    /// Whom to ask: the supposed leader first, suspects only if there is nobody else.
-    fn round(&self, now: Instant) -> Vec<Choice> {
+    /// The nodes to poll, starting with the presumed leader. Suspect nodes are polled only if there
+    /// are no others.
+    fn discovery_order(&self, now: Instant) -> Vec<Choice> {
         let mut state = self.lock();
         let leader = state.leader.clone();
-        let sound = state.nodes.keys().filter(|node| state.is_sound(node, now)).cloned();
-        let mut addresses: Vec<Address> = sound.collect();
+        let healthy = state.nodes.keys().filter(|node| state.is_healthy(node, now)).cloned();
+        let mut addresses: Vec<Address> = healthy.collect();
         if addresses.is_empty() {
             addresses = state.nodes.keys().cloned().collect();
         }
@@ -193,9 +194,12 @@ impl Cluster {
     }
 
     fn learn(&self, status: &NodeStatusResponse) {
-        let members: BTreeSet<Address> =
-            status.member_api_addrs.iter().filter_map(|text| self.told(text)).collect();
-        let leader = self.told(&status.leader_api_addr);
+        let members: BTreeSet<Address> = status
+            .member_api_addrs
+            .iter()
+            .filter_map(|text| self.resolve_advertised(text))
+            .collect();
+        let leader = self.resolve_advertised(&status.leader_api_addr);
         let mut found = Vec::new();
         for address in members.iter().chain(&leader).take(NODES_MAX) {
             let known = self.lock().nodes.contains_key(address);
@@ -215,13 +219,13 @@ impl Cluster {
         state.leader = leader.filter(|leader| state.nodes.contains_key(leader));
     }
 
-    /// The address to use for one that the cluster told. Nobody who was given addresses with TLS is
-    /// told to do without.
-    fn told(&self, text: &str) -> Option<Address> {
-        let told: Address = (!text.is_empty()).then(|| text.parse().ok())??;
-        let told = Some(told).filter(|told| told.socket().is_none())?;
-        let address = self.overrides.get(&told).cloned().unwrap_or(told);
-        // Plain text to this machine does not allow plain text across the network.
+    /// Maps an advertised address to the one to use. A client that was configured only with TLS
+    /// addresses is never downgraded to plain HTTP.
+    fn resolve_advertised(&self, text: &str) -> Option<Address> {
+        let advertised: Address = (!text.is_empty()).then(|| text.parse().ok())??;
+        let advertised = Some(advertised).filter(|advertised| advertised.socket().is_none())?;
+        let address = self.overrides.get(&advertised).cloned().unwrap_or(advertised);
+        // Plain HTTP on loopback does not allow plain HTTP across the network.
         let allows = |plain: &Address| !plain.is_loopback() || address.is_loopback();
         (!address.is_plain() || self.plain.iter().any(allows)).then_some(address)
     }
@@ -229,20 +233,20 @@ impl Cluster {
     fn node(&self, address: &Address, configured: bool) -> Result<Node, Error> {
         let channels = (0..self.connections_per_node).map(|_| self.dialer.channel(address));
         let channels = channels.collect::<Result<_, _>>()?;
-        Ok(Node { channels, turn: 0, configured, suspect_until: None })
+        Ok(Node { channels, cursor: 0, configured, suspect_until: None })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("no panic while the lock is held")
     }
 
-    /// Follows the cluster in the background until the last owner is gone.
-    pub(crate) fn follow(self: &Arc<Self>) {
+    /// Runs discovery in the background until the cluster is dropped.
+    pub(crate) fn start_discovery(self: &Arc<Self>) {
         let cluster = Arc::downgrade(self);
-        let wanted = self.wanted.clone();
+        let discovery_wanted = self.discovery_wanted.clone();
         runtime::spawn(async move {
             loop {
-                runtime::within(DISCOVERY_INTERVAL, wanted.notified()).await;
+                runtime::within(DISCOVERY_INTERVAL, discovery_wanted.notified()).await;
                 let Some(cluster) = cluster.upgrade() else { return };
                 cluster.refresh().await;
                 drop(cluster);
@@ -254,23 +258,24 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        // The discovery task looks up, finds nobody, and ends.
-        self.wanted.notify_one();
+        // Wakes the discovery task, which then exits.
+        self.discovery_wanted.notify_one();
     }
 }
 
 impl State {
-    fn is_sound(&self, address: &Address, now: Instant) -> bool {
+    fn is_healthy(&self, address: &Address, now: Instant) -> bool {
         let node = self.nodes.get(address);
         node.is_some_and(|node| node.suspect_until.is_none_or(|until| until <= now))
     }
 
-    /// The next sound node in turn, else the one that has been suspect for longest.
-    fn next_in_turn(&mut self, now: Instant) -> Address {
-        self.turn = self.turn.wrapping_add(1);
-        let sound: Vec<&Address> = self.nodes.keys().filter(|n| self.is_sound(n, now)).collect();
-        if !sound.is_empty() {
-            return sound[self.turn % sound.len()].clone();
+    /// The next healthy node in round-robin order, or else the one whose suspicion ends first.
+    fn next_round_robin(&mut self, now: Instant) -> Address {
+        self.cursor = self.cursor.wrapping_add(1);
+        let healthy: Vec<&Address> =
+            self.nodes.keys().filter(|n| self.is_healthy(n, now)).collect();
+        if !healthy.is_empty() {
+            return healthy[self.cursor % healthy.len()].clone();
         }
         let oldest = self.nodes.iter().min_by_key(|(_, node)| node.suspect_until);
         oldest.map(|(address, _)| address.clone()).expect("a client has at least one address")
@@ -279,37 +284,30 @@ impl State {
 
 impl Node {
     fn channel(&mut self) -> Channel {
-        self.turn = (self.turn + 1) % self.channels.len();
-        self.channels[self.turn].clone()
+        self.cursor = (self.cursor + 1) % self.channels.len();
+        self.channels[self.cursor].clone()
     }
 }
 
-async fn ask_status(channel: Channel) -> Option<NodeStatusResponse> {
+async fn fetch_status(channel: Channel) -> Option<NodeStatusResponse> {
     let mut client = OperatorClient::new(channel);
-    let answer = runtime::within(STATUS_TIMEOUT, client.status(NodeStatusRequest {})).await?;
-    answer.ok().map(tonic::Response::into_inner)
+    let response = runtime::within(STATUS_TIMEOUT, client.status(NodeStatusRequest {})).await?;
+    response.ok().map(tonic::Response::into_inner)
 }
 
-/// The order in which statuses are believed: a known leader, then the later term.
-trait Rank {
-    fn rank(&self) -> (bool, u64);
+/// Orders statuses: one that names a leader wins, then the higher term.
+fn rank(status: &NodeStatusResponse) -> (bool, u64) {
+    (!status.leader_api_addr.is_empty(), status.term)
 }
 
-impl Rank for NodeStatusResponse {
-    fn rank(&self) -> (bool, u64) {
-        (!self.leader_api_addr.is_empty(), self.term)
-    }
-}
-
-/// A node that failed is left alone this long, while there are others.
+/// How long a failed node is avoided, if there are others.
 const SUSPECT_FOR: Duration = Duration::from_secs(1);
-/// A node that does not answer discovery by then is passed over.
+/// Discovery skips a node that does not respond within this time.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// A leader that moved without an error is noticed by then.
+/// Bounds how long a leader change goes unnoticed if no request fails.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
-/// Between two rounds, however many requests fail meanwhile.
+/// The minimum time between discovery rounds, however many requests fail.
 const DISCOVERY_PAUSE: Duration = Duration::from_millis(50);
-/// More connections to a node than this only cost.
 const CONNECTIONS_PER_NODE_MAX: usize = 64;
-/// A cluster that claims more members is not believed.
+/// Discovery ignores any members beyond this number.
 const NODES_MAX: usize = 64;

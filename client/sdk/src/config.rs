@@ -1,4 +1,4 @@
-//! What a client needs to know at its start.
+//! The client's configuration.
 
 use std::collections::BTreeMap;
 use std::fmt;

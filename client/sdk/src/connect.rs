@@ -27,9 +27,9 @@ use crate::stream::Stream;
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) address: Address,
-    /// With the name that the certificate must have.
+    /// Includes the name that the certificate must have.
     pub(crate) tls: Option<(TlsConnector, ServerName<'static>)>,
-    /// With its `Proxy-Authorization` value.
+    /// Includes the `Proxy-Authorization` value.
     pub(crate) proxy: Option<(Box<Connector>, Option<HeaderValue>)>,
     pub(crate) http2: bool,
     /// For TCP and TLS together. tonic's own timeout does not report that nothing was sent.
@@ -198,7 +198,7 @@ impl NotSent {
         })
     }
 
-    /// Reads what the conversion to a [`Status`] wrote.
+    /// Reads the kind that the conversion to a [`Status`] stored in its metadata.
     pub(crate) fn kind_of(status: &Status) -> Option<Kind> {
         let number: u32 = status.metadata().get(KIND_KEY)?.to_str().ok()?.parse().ok()?;
         [Kind::Transient, Kind::Permanent, Kind::NoGrpc].into_iter().find(|k| *k as u32 == number)

@@ -1,4 +1,4 @@
-//! What a call may end with.
+//! The errors of the SDK.
 
 use std::fmt;
 
@@ -155,5 +155,6 @@ fn advice_for(code: ErrorCode) -> &'static str {
     }
 }
 
-/// The most [`ErrorData`] that is asked for. A secret's custom metadata is 40 KiB at most, and twice that as JSON.
+/// The largest [`ErrorData`] that the client requests. A secret's custom metadata is at most 40
+/// KiB, and twice that as JSON.
 pub(crate) const ERROR_DATA_BYTES_MAX: u32 = 96 << 10;

@@ -1,4 +1,4 @@
-//! Headers of the caller's own.
+//! Custom request headers.
 
 use tonic::metadata::{Ascii, MetadataKey, MetadataMap, MetadataValue};
 
@@ -17,7 +17,7 @@ impl Header {
     /// itself.
     pub fn new(name: &str, value: &str) -> Result<Self, Error> {
         let refused = |message: String| Error::Config { message };
-        // What stands in the place of a name may be a misplaced value, so it is not repeated.
+        // The name is not quoted, because it may be a misplaced secret value.
         let name: MetadataKey<Ascii> = name
             .parse()
             .map_err(|_| refused("invalid header name; use letters, digits and dashes".into()))?;
@@ -43,7 +43,7 @@ impl Header {
     }
 }
 
-/// HTTP/2 forbids them, or gRPC has its own values for them.
+/// Headers that HTTP/2 forbids or that gRPC sets.
 const RESERVED: [&str; 9] = [
     "connection",
     "content-length",
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_cannot_be_sent_or_is_set_by_the_client_is_refused() {
+    fn invalid_and_reserved_headers_are_refused() {
         for name in ["", "a b", "a-bin", "X-Vault-Token", "grpc-timeout", "Host"] {
             assert!(Header::new(name, "v").is_err(), "{name}");
         }

@@ -1,4 +1,4 @@
-//! Holding a lease or a token: renewed in time, and whoever needs it is told when that ends.
+//! Renews a lease or token in the background, and reports when it is about to expire.
 
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ pub enum Hold {
 #[derive(Debug)]
 pub struct Keeper {
     hold: watch::Receiver<Hold>,
-    /// The expiry time of an ending term, and when to replace it.
+    /// The expiry time of [`Hold::Ending`], and when its replacement is due.
     due: Option<(Instant, Instant)>,
 }
 
@@ -65,7 +65,7 @@ impl Keeper {
     /// Waits for the next state change, which includes each renewal. Returns at once after
     /// [`Hold::Ended`].
     pub async fn changed(&mut self) -> Hold {
-        // An error means that nobody works on it any more, and nothing changes.
+        // An error means that the renewal task has ended, so the state is final.
         let _ = self.hold.changed().await;
         self.hold.borrow_and_update().clone()
     }
@@ -97,31 +97,36 @@ impl Keeper {
 
 impl Client {
     /// Starts renewing the lease in this response. Must be called inside a tokio runtime.
-    pub fn keep(&self, lent: &LogicalResponse) -> Result<Keeper, Error> {
-        if lent.lease_id.is_empty() {
+    pub fn keep(&self, response: &LogicalResponse) -> Result<Keeper, Error> {
+        if response.lease_id.is_empty() {
             let message = "the response has no lease to renew".into();
             return Err(Error::Argument { message });
         }
-        let length = seconds(lent.lease_duration_s);
-        let term = Term { asked: lent.asked, length, last: not_renewable(lent.renewable) };
-        let body = json!({"lease_id": lent.lease_id, "increment": length.as_secs()});
-        Ok(Held::new(self, "sys/leases/renew", body, length).start(term))
+        let ttl = seconds(response.lease_duration_s);
+        let term = Term {
+            requested_at: response.asked,
+            ttl,
+            final_reason: not_renewable(response.renewable),
+        };
+        let body = json!({"lease_id": response.lease_id, "increment": ttl.as_secs()});
+        Ok(Renewer::new(self, "sys/leases/renew", body, ttl).start(term))
     }
 
     /// Starts renewing this client's token.
     pub async fn keep_token(&self) -> Result<Keeper, Error> {
-        let asked = runtime::now();
+        let requested_at = runtime::now();
         let found = self.logical().call(Operation::Read, "auth/token/lookup-self", None).await?;
         let token = found.value()?;
         if token["expire_time"].is_null() {
             return Ok(forever());
         }
-        let length = whole_seconds(&token["ttl"]);
-        // It may be near its end: renewed, it is to live as long as it did at first.
-        let whole = length.max(whole_seconds(&token["creation_ttl"]));
-        let term = Term { asked, length, last: not_renewable(token["renewable"] == true) };
-        let body = json!({"increment": whole.as_secs()});
-        Ok(Held::new(self, "auth/token/renew-self", body, whole).start(term))
+        let ttl = json_seconds(&token["ttl"]);
+        // The token may be close to expiry, so renew it for its creation TTL.
+        let increment = ttl.max(json_seconds(&token["creation_ttl"]));
+        let term =
+            Term { requested_at, ttl, final_reason: not_renewable(token["renewable"] == true) };
+        let body = json!({"increment": increment.as_secs()});
+        Ok(Renewer::new(self, "auth/token/renew-self", body, increment).start(term))
     }
 }
 
@@ -131,128 +136,134 @@ impl Auth {
         if self.ttl.is_zero() {
             return forever();
         }
-        let length = self.ttl.min(LENGTH_MAX);
-        let whole = length.max(seconds(self.creation_ttl_s));
-        let term = Term { asked: self.issued, length, last: not_renewable(self.renewable) };
-        let body = json!({"increment": whole.as_secs()});
-        Held::new(&self.client, "auth/token/renew-self", body, whole).start(term)
+        let ttl = self.ttl.min(TTL_MAX);
+        let increment = ttl.max(seconds(self.creation_ttl_s));
+        let term =
+            Term { requested_at: self.issued, ttl, final_reason: not_renewable(self.renewable) };
+        let body = json!({"increment": increment.as_secs()});
+        Renewer::new(&self.client, "auth/token/renew-self", body, increment).start(term)
     }
 }
 
-/// Holds what needs no renewal.
+/// A keeper for a token that never expires.
 fn forever() -> Keeper {
-    let (told, hold) = watch::channel(Hold::Kept { until: None });
-    // Without its sender, whoever waits for a change would be woken at once.
-    runtime::spawn(async move { told.closed().await });
+    let (sender, hold) = watch::channel(Hold::Kept { until: None });
+    // Keep the sender alive, or waiting for a change would return at once.
+    runtime::spawn(async move { sender.closed().await });
     Keeper { hold, due: None }
 }
 
-/// What is renewed, and how.
-struct Held {
+/// The renewal task of one lease or token.
+struct Renewer {
     client: Client,
     path: &'static str,
     body: Value,
-    /// For how long it is to live from each renewal on.
-    whole: Duration,
-    /// Renewals come after this part of a life, in thousandths.
-    patience: u32,
+    /// The TTL that each renewal requests.
+    increment: Duration,
+    /// The fraction of the TTL after which to renew, in thousandths.
+    renew_after_permille: u32,
 }
 
-/// How long it lives, as it was told last.
+/// The TTL that the cluster last granted.
 struct Term {
-    /// The length counts from here: before the cluster was asked, and so never too long.
-    asked: Instant,
-    length: Duration,
-    /// Why no other term follows, if that is known.
-    last: Option<&'static str>,
+    /// When the request was sent. Counting from here never overestimates the expiry time.
+    requested_at: Instant,
+    ttl: Duration,
+    /// Why it cannot be renewed again, if that is known.
+    final_reason: Option<&'static str>,
 }
 
 impl Term {
     fn end(&self) -> Instant {
-        self.asked + self.length
+        self.requested_at + self.ttl
     }
 
     fn hold(&self) -> Hold {
-        match self.last {
+        match self.final_reason {
             Some(why) => Hold::Ending { at: self.end(), why: why.to_owned() },
             None => Hold::Kept { until: Some(self.end()) },
         }
     }
 }
 
-impl Held {
-    fn new(client: &Client, path: &'static str, body: Value, whole: Duration) -> Self {
-        // Between half of a life and two thirds of it, so that those who began together, after a
-        // deployment say, do not renew together.
-        let patience = 500 + (client.random() % 167) as u32;
-        Self { client: client.clone(), path, body, whole, patience }
+impl Renewer {
+    fn new(client: &Client, path: &'static str, body: Value, increment: Duration) -> Self {
+        // Renew between a half and two thirds of the TTL. The jitter spreads clients that started
+        // together, such as after a deployment.
+        let renew_after_permille = 500 + (client.random() % 167) as u32;
+        Self { client: client.clone(), path, body, increment, renew_after_permille }
     }
 
     fn start(self, term: Term) -> Keeper {
-        let (told, hold) = watch::channel(term.hold());
+        let (sender, hold) = watch::channel(term.hold());
         runtime::spawn(async move {
-            // Whoever dropped the keeper wants no more renewals.
+            // The keeper was dropped.
             tokio::select! {
-                () = told.closed() => {}
-                why = self.keep(term, &told) => { told.send_replace(Hold::Ended { why }); }
+                () = sender.closed() => {}
+                why = self.keep(term, &sender) => { sender.send_replace(Hold::Ended { why }); }
             }
         });
         Keeper { hold, due: None }
     }
 
-    /// Renews until it has ended; why.
-    async fn keep(&self, mut term: Term, told: &watch::Sender<Hold>) -> String {
+    /// Renews until the lease or token ends, and returns the reason.
+    async fn keep(&self, mut term: Term, sender: &watch::Sender<Hold>) -> String {
         loop {
-            if let Some(why) = term.last {
+            if let Some(why) = term.final_reason {
                 runtime::sleep_until(term.end()).await;
                 return why.to_owned();
             }
-            runtime::sleep_until(term.asked + term.length * self.patience / 1000).await;
-            term = match self.renew_before(term.end(), told).await {
+            runtime::sleep_until(term.requested_at + term.ttl * self.renew_after_permille / 1000)
+                .await;
+            term = match self.renew_before(term.end(), sender).await {
                 Ok(term) => term,
                 Err(why) => return why,
             };
-            told.send_replace(term.hold());
+            sender.send_replace(term.hold());
         }
     }
 
-    /// Tries to renew until that works or the end has come.
-    async fn renew_before(&self, end: Instant, told: &watch::Sender<Hold>) -> Result<Term, String> {
+    /// Retries a renewal until it succeeds, fails permanently or `end` has passed.
+    async fn renew_before(
+        &self,
+        end: Instant,
+        sender: &watch::Sender<Hold>,
+    ) -> Result<Term, String> {
         loop {
             let left = end.saturating_duration_since(runtime::now());
-            // A call may wait for a leader longer than this has to live, and who needs it must learn in
-            // time how it stands.
+            // A call may wait for a leader for longer than the remaining TTL. The timeout lets the
+            // keeper report `Ending` before the expiry.
             let outcome = runtime::within((left / 4).max(PAUSE_MIN), self.renew()).await;
             let why = match outcome {
                 Some(Ok(term)) => return Ok(term),
                 Some(Err(error)) if is_final(&error) || left.is_zero() => {
                     return Err(error.to_string());
                 }
-                None if left.is_zero() => return Err(SILENCE.to_owned()),
+                None if left.is_zero() => return Err(TIMED_OUT.to_owned()),
                 Some(Err(error)) => format!("renewal failed and will be retried: {error}"),
-                None => SILENCE.to_owned(),
+                None => TIMED_OUT.to_owned(),
             };
-            told.send_replace(Hold::Ending { at: end, why });
+            sender.send_replace(Hold::Ending { at: end, why });
             runtime::sleep((left / 8).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         }
     }
 
     async fn renew(&self) -> Result<Term, Error> {
-        let (logical, asked) = (self.client.logical(), runtime::now());
-        let answer = logical.call(Operation::Write, self.path, Some(&self.body)).await?;
-        let (length, renewable) = match &answer.auth {
+        let (logical, requested_at) = (self.client.logical(), runtime::now());
+        let response = logical.call(Operation::Write, self.path, Some(&self.body)).await?;
+        let (ttl, renewable) = match &response.auth {
             Some(auth) => {
                 let auth = parse(auth)?;
-                (whole_seconds(&auth["lease_duration"]), auth["renewable"] == true)
+                (json_seconds(&auth["lease_duration"]), auth["renewable"] == true)
             }
-            None => (seconds(answer.lease_duration_s), answer.renewable),
+            None => (seconds(response.lease_duration_s), response.renewable),
         };
-        // It was asked to live as long as ever, so whatever is shorter by more than roundings is all
-        // that the cluster still grants.
-        let capped = length < (self.whole * 9 / 10).max(LENGTH_MIN);
-        let last = not_renewable(renewable)
+        // A TTL that is shorter than the increment by more than rounding was capped at the maximum
+        // TTL.
+        let capped = ttl < (self.increment * 9 / 10).max(TTL_MIN);
+        let final_reason = not_renewable(renewable)
             .or(capped.then_some("it has reached its maximum TTL and can no longer be renewed"));
-        Ok(Term { asked, length, last })
+        Ok(Term { requested_at, ttl, final_reason })
     }
 }
 
@@ -260,25 +271,25 @@ fn not_renewable(renewable: bool) -> Option<&'static str> {
     (!renewable).then_some("it is not renewable")
 }
 
-/// Whether the cluster knows of no such lease any more. Whoever is merely not allowed to renew may be
-/// again, and what it holds lives until its end.
+/// Whether the lease no longer exists. A denied renewal is not final: the permission may return,
+/// and the lease is valid until it expires.
 fn is_final(error: &Error) -> bool {
     matches!(error.code(), Some(ErrorCode::InvalidRequest | ErrorCode::NotFound))
 }
 
-fn whole_seconds(number: &Value) -> Duration {
+fn json_seconds(number: &Value) -> Duration {
     seconds(number.as_u64().unwrap_or(0))
 }
 
 fn seconds(number: u64) -> Duration {
-    Duration::from_secs(number).min(LENGTH_MAX)
+    Duration::from_secs(number).min(TTL_MAX)
 }
 
-const SILENCE: &str = "renewal timed out";
-/// Between two tries to renew.
+const TIMED_OUT: &str = "renewal timed out";
+/// The bounds of the pause between renewal attempts.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
-/// What lives for a shorter time is not renewed again.
-const LENGTH_MIN: Duration = Duration::from_secs(1);
-/// No longer life is believed, so that no sum of times overflows: ten years.
-const LENGTH_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// A shorter TTL is not renewed again.
+const TTL_MIN: Duration = Duration::from_secs(1);
+/// TTLs are capped at ten years, so that time arithmetic cannot overflow.
+const TTL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);

@@ -9,7 +9,7 @@ use conclave_proto::v1::{KvDeleteRequest, KvGetRequest, KvListRequest, KvPutRequ
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::client::{ANSWER_BYTES_MAX, Client};
+use crate::client::{Client, RESPONSE_BYTES_MAX};
 use crate::config::ReadLevel;
 use crate::error::Error;
 use crate::value::{deserialize, zeroize_on_drop};
@@ -159,7 +159,7 @@ impl Kv {
         loop {
             let after = keys.last().cloned().unwrap_or_default();
             let page = match self.page(path, &after, limit).await {
-                // A policy's `pagination_limit` may be lower, and a refusal need not say so.
+                // A policy's `pagination_limit` may be lower, and the error need not say so.
                 Err(error)
                     if limit == LIST_PAGE && error.code() == Some(ErrorCode::PermissionDenied) =>
                 {
@@ -168,7 +168,7 @@ impl Kv {
                 }
                 page => page?,
             };
-            // Where the length of a full page is not known, only an empty one is the end.
+            // Under a policy's limit the page size is unknown, so only an empty page ends the list.
             let is_short = limit == LIST_PAGE && (page.len() as u64) < limit;
             let last = is_short || page.last() <= keys.last();
             keys.extend(page);
@@ -199,7 +199,7 @@ impl Kv {
             .client
             .send_read(|channel| {
                 let request = self.client.request(message.clone());
-                let mut kv = KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+                let mut kv = KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 async move { kv.list(request).await }
             })
             .await;
@@ -270,7 +270,7 @@ pub(crate) fn or_absent<T>(result: Result<T, Error>) -> Result<Option<T>, Error>
     }
 }
 
-/// The position of a fault is told, never the text around it, which is secret.
+/// Parses JSON. An error has only the position, because the text is secret.
 pub(crate) fn parse(data: &[u8]) -> Result<Value, Error> {
     serde_json::from_slice(data).map_err(|error| Error::Answer {
         message: format!("invalid JSON at column {}", error.column()),
@@ -307,9 +307,9 @@ impl From<&[u8]> for SecretData {
     }
 }
 
-/// Names in one page of a list: far below gRPC's limit for an answer.
+/// Keys per page; far below gRPC's limit on the size of a message.
 const LIST_PAGE: u64 = 1000;
-/// Asks for as many names as the caller's policy allows in one page.
+/// Requests as many keys as the caller's policy allows in one page.
 const LIST_PAGE_OF_POLICY: u64 = u64::MAX;
-/// Lost races before `update` gives up. Each is lost to another's success.
+/// Check-and-set conflicts before `update` gives up. Each means that another writer succeeded.
 const UPDATE_ATTEMPTS_MAX: usize = 1000;

@@ -1,4 +1,4 @@
-//! Any operation on any path, as HTTP can do it.
+//! Requests to any API path, with the operations of the HTTP API.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -12,7 +12,7 @@ use serde_json::Value;
 use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::channel::Channel;
-use crate::client::{ANSWER_BYTES_MAX, Client};
+use crate::client::{Client, RESPONSE_BYTES_MAX};
 use crate::config::ReadLevel;
 use crate::error::{ERROR_DATA_BYTES_MAX, Error, ErrorData};
 use crate::mount::{is_built_in, issues_nothing};
@@ -271,5 +271,5 @@ impl Logical {
 }
 
 fn service(channel: Channel) -> LogicalClient<Channel> {
-    LogicalClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    LogicalClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX)
 }

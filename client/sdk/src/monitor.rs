@@ -39,7 +39,7 @@ impl Operator {
         level: &str,
         format: &str,
     ) -> Result<LogStream, Error> {
-        let client = self.client.patient();
+        let client = self.client.long_running();
         client
             .call(Route::Node(address.parse()?), Replay::Free, |channel| {
                 let metadata = client.request(()).into_parts().0;

@@ -1,7 +1,7 @@
-//! The cluster's and its nodes' own affairs.
+//! Administration of the cluster and its nodes.
 //!
-//! What acts on one node takes that node's address; without one it goes to any node, or to the
-//! leader.
+//! A call that acts on one node takes that node's address. The others go to the leader or to any
+//! node.
 
 use std::fmt;
 
@@ -74,13 +74,13 @@ impl Operator {
         secret_threshold: u32,
     ) -> Result<InitResult, Error> {
         let client = &self.client;
-        let made = client
+        let created = client
             .call(route(Some(address), Route::Any)?, Replay::Once, |channel| {
                 let request = client.request(InitRequest { secret_shares, secret_threshold });
                 async move { OperatorClient::new(channel).init(request).await }
             })
             .await?;
-        Ok(InitResult { keys: made.keys, root_token: made.root_token })
+        Ok(InitResult { keys: created.keys, root_token: created.root_token })
     }
 
     /// Submits one key share to the node at `address`. A repeated share counts once, so the call is
@@ -150,13 +150,13 @@ impl Operator {
     /// minutes.
     pub async fn create_join_token(&self, ttl_ms: u64) -> Result<JoinToken, Error> {
         let client = &self.client;
-        let made = client
+        let created = client
             .call(Route::Leader, Replay::Once, |channel| {
                 let request = client.request(CreateJoinTokenRequest { ttl_ms });
                 async move { OperatorClient::new(channel).create_join_token(request).await }
             })
             .await?;
-        Ok(JoinToken { token: made.token, ttl_ms: made.ttl_ms })
+        Ok(JoinToken { token: created.token, ttl_ms: created.ttl_ms })
     }
 
     /// Removes the member with this name or decimal Raft ID. The ID cannot be used again.

@@ -97,7 +97,7 @@ impl Operator {
         if self.pause_status(Route::Leader).await?.is_none() {
             return self.restore_on_older_server(options, open).await;
         }
-        let client = self.client.patient();
+        let client = self.client.long_running();
         let part = |part| RestoreRequest { part: Some(part) };
         let response = client
             .call(Route::Leader, Replay::Once, |channel| {

@@ -1,7 +1,6 @@
-//! The one retry helper: what an attempt's end means, and what to do next.
+//! The retry policy: classifies a failed attempt and decides what to do next.
 //!
-//! The rule that everything here serves: **a request that may have been executed is sent again only
-//! if sending it again cannot execute it twice.**
+//! **A request that may have been executed is retried only if the retry cannot execute it twice.**
 
 use std::error::Error as _;
 use std::time::{Duration, Instant};
@@ -13,27 +12,27 @@ use crate::config::RetryLimits;
 use crate::connect::{Kind, NotSent};
 use crate::error::{Error, ErrorData};
 
-/// Why sending a request again does no harm.
+/// Whether a request that may have been executed can be retried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Replay {
-    /// It has no effect, or only one that does not matter.
+    /// It is idempotent.
     Free,
-    /// It carries a request id, which the cluster executes once.
+    /// It carries a request ID, by which the cluster deduplicates it.
     Tagged,
-    /// It does harm: send again only what was surely not executed.
+    /// It is retried only if it was certainly not executed.
     Once,
 }
 
-/// How an attempt ended without success.
+/// How an attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// A node said so.
+    /// A node returned an error.
     Refused { code: ErrorCode, message: String, data: Option<ErrorData> },
-    /// No connection, so nothing was sent.
+    /// The connection failed, so nothing was sent.
     NotSent { message: String },
     /// Nothing was sent, and a retry at this node would fail in the same way.
     Rejected { message: String },
-    /// Sent, perhaps, and no answer.
+    /// The request may have been sent, but no response arrived.
     Lost { message: String },
 }
 
@@ -42,8 +41,8 @@ impl Failure {
         Self::Lost { message: format!("no response within {} ms", limit.as_millis()) }
     }
 
-    /// Whether the node is better left alone for a while.
-    pub(crate) fn is_of_node(&self) -> bool {
+    /// Whether the node should be avoided for a while.
+    pub(crate) fn is_node_failure(&self) -> bool {
         match self {
             Self::NotSent { .. } | Self::Rejected { .. } | Self::Lost { .. } => true,
             Self::Refused { code, .. } => {
@@ -55,10 +54,10 @@ impl Failure {
         }
     }
 
-    /// Whether what is known of leader and members may be out of date.
-    pub(crate) fn is_of_topology(&self) -> bool {
+    /// Whether the known leader and members may be out of date.
+    pub(crate) fn is_topology_change(&self) -> bool {
         let Self::Refused { code, .. } = self else { return true };
-        matches!(code, ErrorCode::NoLeader | ErrorCode::Unavailable) || self.is_of_node()
+        matches!(code, ErrorCode::NoLeader | ErrorCode::Unavailable) || self.is_node_failure()
     }
 
     fn message(&self) -> &str {
@@ -93,7 +92,7 @@ impl From<Status> for Failure {
     }
 }
 
-/// Refusals by the gRPC layer itself, which knows no error table and executes nothing.
+/// Maps errors of the gRPC layer itself, which carry no [`ErrorCode`] and execute nothing.
 fn foreign_code(code: tonic::Code) -> Option<ErrorCode> {
     match code {
         tonic::Code::Unimplemented => Some(ErrorCode::UnsupportedOperation),
@@ -115,8 +114,7 @@ fn is_connect_error(status: &Status) -> bool {
     false
 }
 
-/// The status' text and that of its innermost cause, which names the real trouble, unless the text
-/// names it already.
+/// The status's message, followed by its root cause unless the message contains that.
 fn describe(status: &Status) -> String {
     let mut innermost = None;
     let mut source = status.source();
@@ -134,15 +132,15 @@ fn describe(status: &Status) -> String {
 /// What to do after a failure.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Send it again after this pause.
+    /// Retry after this pause.
     Again(Duration),
-    /// The session ended before anything was executed with it: open another and go on.
+    /// The session expired before the request could have run. Open another and retry.
     NewSession,
-    /// Tell the caller.
+    /// Return this error.
     Stop(Error),
 }
 
-/// One call's way through its attempts.
+/// The retry state of one call.
 pub(crate) struct Progress {
     replay: Replay,
     limits: RetryLimits,
@@ -151,10 +149,10 @@ pub(crate) struct Progress {
     may_have_run: bool,
     sealed_in_a_row: usize,
     rejected_in_a_row: usize,
-    faults: u32,
+    internal_errors: u32,
     new_sessions: u32,
-    /// What a node last answered: it says more than that another node is gone.
-    answer: Option<(ErrorCode, String, Option<ErrorData>)>,
+    /// The last error from a node. It is more useful than a later connection failure.
+    last_refusal: Option<(ErrorCode, String, Option<ErrorData>)>,
     pause: Backoff,
 }
 
@@ -168,38 +166,37 @@ impl Progress {
             may_have_run: false,
             sealed_in_a_row: 0,
             rejected_in_a_row: 0,
-            faults: 0,
+            internal_errors: 0,
             new_sessions: 0,
-            answer: None,
+            last_refusal: None,
             pause: Backoff::seeded(limits.pause_min, limits.pause_max, seed),
         }
     }
 
-    /// The same with the time that `whole` has left.
-    pub(crate) fn within(self, whole: &Self) -> Self {
-        Self { deadline: whole.deadline, ..self }
+    /// Adopts the deadline of `outer`.
+    pub(crate) fn within(self, outer: &Self) -> Self {
+        Self { deadline: outer.deadline, ..self }
     }
 
-    /// How long the call may still take.
     pub(crate) fn time_left(&self, now: Instant) -> Duration {
         self.deadline.saturating_duration_since(now)
     }
 
-    /// Whether the cluster no longer knew a session of this call.
-    pub(crate) fn met_an_ended_session(&self) -> bool {
+    /// Whether a node reported a session of this call as unknown.
+    pub(crate) fn saw_unknown_session(&self) -> bool {
         self.new_sessions > 0
     }
 
-    /// Whether an attempt ended such that the request may have been executed.
+    /// Whether any attempt may have been executed.
     pub(crate) fn may_have_run(&self) -> bool {
         self.may_have_run
     }
 
-    /// Judges a failure, while `nodes` nodes are known.
+    /// Decides what to do after a failure. `nodes` is the number of known nodes.
     pub(crate) fn after(&mut self, failure: &Failure, nodes: usize, now: Instant) -> Verdict {
         self.attempts += 1;
         if let Failure::Refused { code, message, data } = failure {
-            self.answer = Some((*code, message.clone(), data.clone()));
+            self.last_refusal = Some((*code, message.clone(), data.clone()));
         }
         let is_rejected = matches!(failure, Failure::Rejected { .. });
         self.rejected_in_a_row = if is_rejected { self.rejected_in_a_row + 1 } else { 0 };
@@ -208,7 +205,7 @@ impl Progress {
                 (self.rejected_in_a_row >= nodes).then(|| self.exhausted(message))
             }
             Failure::NotSent { .. } => None,
-            Failure::Lost { message } => self.after_unclear(message),
+            Failure::Lost { message } => self.after_unknown_outcome(message),
             Failure::Refused { code: ErrorCode::SessionUnknown, message, .. }
                 if self.replay == Replay::Tagged =>
             {
@@ -238,11 +235,11 @@ impl Progress {
         if self.sealed_in_a_row >= SEALED_ROUNDS_MAX * nodes.max(1) && !self.may_have_run {
             return refused();
         }
-        if self.may_have_run && is_judged_before_the_request_id(code) {
-            // It says nothing about an earlier attempt whose answer was lost.
+        if self.may_have_run && precedes_deduplication(code) {
+            // The error does not rule out that an earlier attempt ran.
             return Some(Error::OutcomeUnknown { message: message.to_owned() });
         }
-        // Each attempt to open a session is counted against another part of the token's limit.
+        // A token's session limit is split into shards, and a retry may land in one that has room.
         if self.replay == Replay::Free && data.is_some_and(|data| data.as_bytes() == SESSION_LIMIT)
         {
             return if self.attempts >= SESSION_ATTEMPTS_MAX { refused() } else { None };
@@ -252,18 +249,18 @@ impl Progress {
             Retry::Safe => None,
             Retry::WithRequestId => {
                 if code == ErrorCode::Internal {
-                    self.faults += 1;
-                    if self.faults >= FAULTS_MAX || self.replay == Replay::Once {
+                    self.internal_errors += 1;
+                    if self.internal_errors >= INTERNAL_ERRORS_MAX || self.replay == Replay::Once {
                         return refused();
                     }
                 }
-                self.after_unclear(message)
+                self.after_unknown_outcome(message)
             }
         }
     }
 
-    /// The request may have been executed.
-    fn after_unclear(&mut self, message: &str) -> Option<Error> {
+    /// Handles an attempt that may have been executed.
+    fn after_unknown_outcome(&mut self, message: &str) -> Option<Error> {
         self.may_have_run |= self.replay != Replay::Free;
         let stop = self.replay == Replay::Once;
         stop.then(|| Error::OutcomeUnknown { message: message.to_owned() })
@@ -282,7 +279,7 @@ impl Progress {
         if self.attempts < self.limits.attempts_max && now + pause < self.deadline {
             return Verdict::Again(pause);
         }
-        Verdict::Stop(match &self.answer {
+        Verdict::Stop(match &self.last_refusal {
             Some((code, message, data))
                 if !self.may_have_run && *code != ErrorCode::OutcomeUnknown =>
             {
@@ -302,8 +299,8 @@ impl Progress {
     }
 }
 
-/// Refusals that a node gives before it looks whether the request ran before.
-fn is_judged_before_the_request_id(code: ErrorCode) -> bool {
+/// Errors that a node returns before it checks whether the request ID was already executed.
+fn precedes_deduplication(code: ErrorCode) -> bool {
     matches!(
         code,
         ErrorCode::PermissionDenied | ErrorCode::NotFound | ErrorCode::UnsupportedOperation
@@ -331,11 +328,11 @@ impl Backoff {
 
     /// The next delay, shortened by a random amount of up to half.
     pub fn next_delay(&mut self) -> Duration {
-        let whole = self.next.min(self.max);
-        self.next = whole.saturating_mul(2);
+        let full = self.next.min(self.max);
+        self.next = full.saturating_mul(2);
         self.random = xorshift(self.random);
-        let cut = whole.mul_f64(f64::from((self.random >> 40) as u32) / f64::from(1_u32 << 25));
-        whole - cut
+        let cut = full.mul_f64(f64::from((self.random >> 40) as u32) / f64::from(1_u32 << 25));
+        full - cut
     }
 
     /// Starts again from the minimum.
@@ -344,7 +341,7 @@ impl Backoff {
     }
 }
 
-/// Marsaglia's generator with shifts 13, 7, 17: good enough to spread clients.
+/// Marsaglia's xorshift generator with shifts 13, 7 and 17, which is good enough for jitter.
 pub(crate) fn xorshift(mut state: u64) -> u64 {
     state ^= state << 13;
     state ^= state >> 7;
@@ -352,17 +349,18 @@ pub(crate) fn xorshift(mut state: u64) -> u64 {
     state
 }
 
-/// Each node may say twice that it is sealed, or in no cluster yet; then somebody has to act.
+/// A call gives up after this many sealed or uninitialized errors per node in a row, because an
+/// operator has to act.
 const SEALED_ROUNDS_MAX: usize = 2;
-/// Faults of the cluster that one request may meet: more are not a passing trouble.
-const FAULTS_MAX: u32 = 5;
+/// A call gives up after this many internal errors, which are then unlikely to be transient.
+const INTERNAL_ERRORS_MAX: u32 = 5;
 /// The error data with which a node refuses to open another session for a token.
 pub(crate) const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
 
 /// After this many refusals, a write is sent without a request ID.
 const SESSION_ATTEMPTS_MAX: u32 = 3;
 
-/// Sessions a single request may use up.
+/// How often one request may replace an unknown session.
 const NEW_SESSIONS_MAX: u32 = 3;
 
 #[cfg(test)]

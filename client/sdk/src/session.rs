@@ -1,9 +1,9 @@
-//! Request ids: a session that the cluster knows, and numbers in it.
+//! Request IDs: a session in the cluster, and a sequence number within it.
 //!
-//! The cluster remembers what it answered to each number at or above the low-water mark, so a
-//! request that is sent again is answered and not executed again. The mark that goes out with each
-//! request is the lowest number still in flight: everything below was answered, or its caller has
-//! gone away.
+//! The cluster stores the response for each sequence number at or above the low-water mark, and
+//! returns it to a retry instead of executing the request again. Each request carries the lowest
+//! number still in flight as the mark. Every lower request has completed or was abandoned by its
+//! caller.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -13,10 +13,10 @@ use bytes::Bytes;
 use conclave_proto::v1::{RequestTag, SessionOpenResponse};
 use tokio::sync::Semaphore;
 
-/// The sessions of one client: one for new requests, older ones until their requests end.
+/// A client's current session. Tickets keep older sessions alive until their requests end.
 pub(crate) struct Sessions {
     current: Mutex<Option<Arc<Session>>>,
-    /// Its one permit is held by who opens a session, so that many first requests open one.
+    /// Held while opening a session, so that concurrent first requests open only one.
     pub(crate) opening: Semaphore,
 }
 
@@ -25,7 +25,7 @@ impl Sessions {
         Self { current: Mutex::new(None), opening: Semaphore::new(1) }
     }
 
-    /// A number for a new request.
+    /// Takes a sequence number for a new request.
     pub(crate) fn next(&self, now: Instant) -> Next {
         let current = self.lock().clone();
         match current.filter(|session| now < session.renew_at) {
@@ -34,13 +34,13 @@ impl Sessions {
         }
     }
 
-    /// Puts a session in place that was asked for at `asked`.
-    pub(crate) fn install(&self, opened: SessionOpenResponse, asked: Instant) -> Ticket {
-        let life = Duration::from_millis(opened.ttl_ms.min(TTL_MS_MAX));
+    /// Makes a new session current and takes its first number.
+    pub(crate) fn install(&self, opened: SessionOpenResponse, requested_at: Instant) -> Ticket {
+        let ttl = Duration::from_millis(opened.ttl_ms.min(TTL_MS_MAX));
         let session = Arc::new(Session {
             id: opened.session,
-            // The cluster counts from a moment after `asked`, so half of its time is safely inside.
-            renew_at: asked + life / 2,
+            // The cluster's TTL starts after `requested_at`, so half of it is a safe margin.
+            renew_at: requested_at + ttl / 2,
             numbers: Mutex::new(Numbers { next: 1, in_flight: BTreeSet::new() }),
         });
         let ticket = session.next().expect("the first number is inside any window");
@@ -48,12 +48,12 @@ impl Sessions {
         ticket
     }
 
-    /// Gives no more numbers out of the ticket's session.
+    /// Stops using the ticket's session for new requests.
     pub(crate) fn forget(&self, ticket: &Ticket) {
         self.lock().take_if(|current| Arc::ptr_eq(current, &ticket.session));
     }
 
-    /// Ends the session, if there is one; the caller tells the cluster.
+    /// Removes the current session and returns its ID, for the caller to close it in the cluster.
     pub(crate) fn take(&self) -> Option<Bytes> {
         self.lock().take().map(|session| session.id.clone())
     }
@@ -63,13 +63,12 @@ impl Sessions {
     }
 }
 
-/// What a new request has to do.
+/// The next step for a new request.
 pub(crate) enum Next {
-    /// Take this number.
     Number(Ticket),
     /// Open a session first.
     Open,
-    /// Wait until an older request ends: the cluster remembers only so many answers.
+    /// Wait until an older request ends, because the cluster stores a limited number of responses.
     Wait,
 }
 
@@ -102,14 +101,14 @@ impl Session {
     }
 }
 
-/// One request's number. It counts as in flight until it is dropped.
+/// One request's sequence number. It is in flight until the ticket is dropped.
 pub(crate) struct Ticket {
     session: Arc<Session>,
     sequence: u64,
 }
 
 impl Ticket {
-    /// What goes out with an attempt.
+    /// The request ID for an attempt, with the current low-water mark.
     pub(crate) fn tag(&self) -> RequestTag {
         let lowest = self.session.lock().in_flight.first().copied();
         RequestTag {
@@ -126,9 +125,9 @@ impl Drop for Ticket {
     }
 }
 
-/// Numbers from the lowest in flight on; nodes remember 1024 answers of a session.
+/// The range of numbers above the lowest in flight. Nodes store 1,024 responses per session.
 const WINDOW_MAX: u64 = 1000;
-/// A longer life than this is not believed: a day.
+/// A granted TTL is capped at one day.
 const TTL_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 #[cfg(test)]
@@ -165,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_is_left_at_half_of_its_life() {
+    fn a_session_is_replaced_at_half_its_ttl() {
         let sessions = Sessions::new();
         let now = crate::runtime::now();
         drop(sessions.install(opened(b"s", 1000), now));
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn one_slow_request_holds_others_up_before_the_cluster_would_have_to_forget() {
+    fn a_slow_request_blocks_others_once_the_window_is_full() {
         let sessions = Sessions::new();
         let now = crate::runtime::now();
         let slow = sessions.install(opened(b"s", 60_000), now);

@@ -1,4 +1,4 @@
-//! Backups of a cluster, out and in, never held whole.
+//! Downloads and restores snapshots as streams.
 
 use std::io::{self, Read};
 
@@ -21,7 +21,7 @@ use crate::runtime;
 /// A snapshot being downloaded. **It is incomplete until [`SnapshotDownload::next`] returns
 /// `None`.**
 pub struct SnapshotDownload {
-    pieces: Streaming<SnapshotBytes>,
+    chunks: Streaming<SnapshotBytes>,
 }
 
 /// The result of a restore.
@@ -39,8 +39,8 @@ impl SnapshotDownload {
     /// # Errors
     /// The download was interrupted; discard what was received.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
-        match self.pieces.message().await {
-            Ok(piece) => Ok(piece.map(|piece| piece.data)),
+        match self.chunks.message().await {
+            Ok(chunk) => Ok(chunk.map(|chunk| chunk.data)),
             Err(status) => Err(match Failure::from(status) {
                 Failure::Refused { code, message, data } => Error::Refused { code, message, data },
                 Failure::NotSent { message }
@@ -54,14 +54,14 @@ impl SnapshotDownload {
 impl Operator {
     /// Downloads a signed snapshot that contains every write acknowledged before the call.
     pub async fn save_snapshot(&self) -> Result<SnapshotDownload, Error> {
-        let client = self.client.patient();
-        let pieces = client
+        let client = self.client.long_running();
+        let chunks = client
             .send_read(|channel| {
                 let request = client.request(SaveSnapshotRequest {});
                 async move { OperatorClient::new(channel).save_snapshot(request).await }
             })
             .await?;
-        Ok(SnapshotDownload { pieces })
+        Ok(SnapshotDownload { chunks })
     }
 
     /// Replaces the cluster's data with a snapshot, which is fully verified first. `open` must
@@ -76,8 +76,8 @@ impl Operator {
     where
         R: Read + Send + 'static,
     {
-        let client = self.client.patient();
-        // Read once before anything is sent, so that a file that is not there is told as such.
+        let client = self.client.long_running();
+        // Open the file before sending anything, so that a missing file is a local error.
         open().map_err(unreadable)?;
         let restored = client
             .call(Route::Leader, Replay::Once, |channel| {
@@ -95,8 +95,8 @@ impl Operator {
     }
 }
 
-/// The messages of a restore. A file that cannot be read to its end ends them early: the cluster
-/// then refuses what is not whole.
+/// Streams the messages of a restore. A read error ends the stream early, and the cluster then
+/// rejects the incomplete snapshot.
 pub(crate) fn parts<T: Send + 'static>(
     start: T,
     data: impl Fn(Bytes) -> T + Send + 'static,
@@ -109,12 +109,12 @@ pub(crate) fn parts<T: Send + 'static>(
             if sender.blocking_send(message).is_err() {
                 return;
             }
-            let mut piece = vec![0; PART_BYTES];
-            next = match file.read(&mut piece) {
+            let mut chunk = vec![0; PART_BYTES];
+            next = match file.read(&mut chunk) {
                 Ok(0) | Err(_) => None,
                 Ok(read) => {
-                    piece.truncate(read);
-                    Some(data(piece.into()))
+                    chunk.truncate(read);
+                    Some(data(chunk.into()))
                 }
             };
         }

@@ -1,7 +1,8 @@
-//! One connection's bytes, with or without TLS.
+//! The byte stream of one connection, with or without TLS.
 //!
-//! A write costs more than a request does, so those that are made at the same moment leave together. That
-//! is also why writes are not vectored: HTTP/2 would give every message above 256 bytes one of its own.
+//! A socket write costs more than encoding a request, so each write yields once to batch concurrent
+//! requests. For the same reason writes are not vectored: HTTP/2 would then write every message
+//! above 256 bytes separately.
 
 use std::io;
 use std::pin::Pin;
@@ -17,7 +18,7 @@ use crate::runtime;
 /// An open connection.
 pub(crate) struct Stream {
     socket: Pin<Box<dyn Socket>>,
-    /// Whether other tasks have had their turn since the last write.
+    /// Whether this task has yielded since the last write.
     has_yielded: bool,
     /// Set until the first byte arrives on a connection without TLS.
     expects_plain: bool,

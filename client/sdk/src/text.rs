@@ -1,4 +1,4 @@
-//! Text files as editors and shells save them.
+//! Decodes text files in UTF-8 or UTF-16.
 
 /// Decodes a text file in UTF-8 or UTF-16 and removes its byte order mark.
 ///

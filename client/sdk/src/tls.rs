@@ -28,7 +28,7 @@ pub(crate) struct Tls {
     server_name: Option<ServerName<'static>>,
 }
 
-/// With the name that the certificate must have; `None` for an address without TLS.
+/// Includes the name that the certificate must have; `None` for an address without TLS.
 type Handshake = Option<(TlsConnector, ServerName<'static>)>;
 
 impl Tls {
@@ -234,8 +234,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// Whether path validation found no issuer, or a CA certificate in the server's place, which is what
-/// `openssl req -x509` makes. webpki checks the validity period before either.
+/// Whether path validation found no issuer, or found that the server's certificate is a CA
+/// certificate, as `openssl req -x509` creates. webpki checks the validity period before either.
 fn lacks_issuer(error: &rustls::Error) -> bool {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
@@ -254,9 +254,9 @@ mod tests {
 
     use super::*;
 
-    /// A certificate that is its own authority serves both sides.
+    /// One self-signed certificate serves as the CA, the server's and the client's.
     #[test]
-    fn a_certificate_of_ones_own_is_shown_and_a_folder_of_authorities_trusted() {
+    fn a_client_certificate_and_a_ca_directory_complete_a_handshake() {
         let key = rcgen::KeyPair::generate().expect("a key");
         let params = rcgen::CertificateParams::new(vec!["a.example".to_owned()]).expect("a name");
         let certificate = params.self_signed(&key).expect("a certificate");
@@ -273,7 +273,7 @@ mod tests {
         let config_of_client = Arc::new(tls_config(&config).expect("both are there"));
         let name = ServerName::try_from("a.example").expect("a name");
         let mut client = ClientConnection::new(config_of_client, name).expect("a client");
-        let mut server = asks_for(certificate.der(), &key);
+        let mut server = mutual_tls_server(certificate.der(), &key);
         while client.is_handshaking() || server.is_handshaking() {
             let (mut there, mut back) = (Vec::new(), Vec::new());
             client.write_tls(&mut there).expect("in memory");
@@ -314,8 +314,11 @@ mod tests {
         assert!(!accepts(&expired, &expired, "a.example"));
     }
 
-    /// A server with this certificate that takes clients of the same one only.
-    fn asks_for(certificate: &CertificateDer<'static>, key: &rcgen::KeyPair) -> ServerConnection {
+    /// A server that presents this certificate and requires it of its clients.
+    fn mutual_tls_server(
+        certificate: &CertificateDer<'static>,
+        key: &rcgen::KeyPair,
+    ) -> ServerConnection {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
         roots.add(certificate.clone()).expect("it can be an authority");

@@ -35,7 +35,7 @@ impl Settings {
     }
 }
 
-/// Accepts the spellings of Go's `strconv.ParseBool`.
+/// Accepts the values of Go's `strconv.ParseBool`, in any case.
 pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "1" | "t" | "true" => Some(true),

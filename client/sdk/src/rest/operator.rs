@@ -35,10 +35,10 @@ impl Operator for Rest {
             request.into_parts();
         let body = json!({"secret_shares": secret_shares, "secret_threshold": secret_threshold});
         let reply = self.json(Call::put("sys/init", metadata, &body).without_namespace()).await?;
-        let made = value(&reply.data);
-        let keys = texts(&made["keys"]).into_iter().chain(texts(&made["recovery_keys"]));
+        let created = value(&reply.data);
+        let keys = texts(&created["keys"]).into_iter().chain(texts(&created["recovery_keys"]));
         let keys = keys.map(|key| hex::decode(key).unwrap_or_default().into()).collect();
-        Ok(Response::new(v1::InitResponse { keys, root_token: text(&made["root_token"]) }))
+        Ok(Response::new(v1::InitResponse { keys, root_token: text(&created["root_token"]) }))
     }
 
     async fn unseal(&self, request: Request<v1::UnsealRequest>) -> Reply<NodeStatusResponse> {
@@ -105,8 +105,8 @@ impl Operator for Rest {
         let (metadata, _, v1::CreateJoinTokenRequest { ttl_ms }) = request.into_parts();
         let body = if ttl_ms == 0 { json!({}) } else { json!({"ttl_ms": ttl_ms}) };
         let reply = self.json(Call::put("sys/storage/raft/join-token", metadata, &body)).await?;
-        let made = value(&reply.data);
-        let (token, ttl_ms) = (text(&made["token"]), number(&made["ttl_ms"]));
+        let created = value(&reply.data);
+        let (token, ttl_ms) = (text(&created["token"]), number(&created["ttl_ms"]));
         Ok(Response::new(v1::CreateJoinTokenResponse { token, ttl_ms }))
     }
 

@@ -7,7 +7,7 @@ fn progress(replay: Replay) -> Progress {
 }
 
 fn refused(code: ErrorCode) -> Failure {
-    Failure::Refused { code, message: "words".into(), data: None }
+    Failure::Refused { code, message: "message".into(), data: None }
 }
 
 fn unknown_session() -> Failure {
@@ -15,19 +15,19 @@ fn unknown_session() -> Failure {
 }
 
 fn lost() -> Failure {
-    Failure::Lost { message: "words".into() }
+    Failure::Lost { message: "message".into() }
 }
 
-fn judge(progress: &mut Progress, failure: &Failure) -> Verdict {
+fn decide(progress: &mut Progress, failure: &Failure) -> Verdict {
     progress.after(failure, 3, crate::runtime::now())
 }
 
-fn goes_on(verdict: &Verdict) -> bool {
+fn is_retried(verdict: &Verdict) -> bool {
     matches!(verdict, Verdict::Again(_))
 }
 
 fn outcome_unknown() -> Verdict {
-    Verdict::Stop(Error::OutcomeUnknown { message: "words".into() })
+    Verdict::Stop(Error::OutcomeUnknown { message: "message".into() })
 }
 
 #[test]
@@ -39,42 +39,42 @@ fn each_code_is_retried_as_the_table_says() {
                 Retry::Safe => true,
                 Retry::WithRequestId => replay != Replay::Once,
             };
-            let verdict = judge(&mut progress(replay), &refused(code));
-            assert_eq!(goes_on(&verdict), expected, "{code:?} {replay:?}");
+            let verdict = decide(&mut progress(replay), &refused(code));
+            assert_eq!(is_retried(&verdict), expected, "{code:?} {replay:?}");
         }
     }
 }
 
 #[test]
-fn a_lost_answer_is_final_only_for_what_harms_twice() {
-    assert!(goes_on(&judge(&mut progress(Replay::Free), &lost())));
-    assert!(goes_on(&judge(&mut progress(Replay::Tagged), &lost())));
-    assert_eq!(judge(&mut progress(Replay::Once), &lost()), outcome_unknown());
+fn a_lost_response_is_final_only_if_a_retry_is_unsafe() {
+    assert!(is_retried(&decide(&mut progress(Replay::Free), &lost())));
+    assert!(is_retried(&decide(&mut progress(Replay::Tagged), &lost())));
+    assert_eq!(decide(&mut progress(Replay::Once), &lost()), outcome_unknown());
 }
 
 #[test]
-fn a_refusal_does_not_deny_that_an_earlier_attempt_ran() {
+fn a_denial_after_a_lost_response_is_an_unknown_outcome() {
     let mut first = progress(Replay::Tagged);
     let denied = refused(ErrorCode::PermissionDenied);
-    let verdict = judge(&mut first, &denied);
+    let verdict = decide(&mut first, &denied);
     assert!(matches!(verdict, Verdict::Stop(Error::Refused { .. })), "nothing ran");
 
     let mut second = progress(Replay::Tagged);
-    assert!(goes_on(&judge(&mut second, &lost())));
-    assert_eq!(judge(&mut second, &denied), outcome_unknown());
+    assert!(is_retried(&decide(&mut second, &lost())));
+    assert_eq!(decide(&mut second, &denied), outcome_unknown());
 
     let mut judged = progress(Replay::Tagged);
-    assert!(goes_on(&judge(&mut judged, &lost())));
-    let verdict = judge(&mut judged, &refused(ErrorCode::CasMismatch));
+    assert!(is_retried(&decide(&mut judged, &lost())));
+    let verdict = decide(&mut judged, &refused(ErrorCode::CasMismatch));
     assert!(matches!(verdict, Verdict::Stop(Error::Refused { .. })), "it went through the log");
 }
 
 #[test]
-fn what_was_not_sent_is_always_sent_again() {
-    let failure = Failure::NotSent { message: "words".into() };
+fn an_unsent_request_is_always_retried() {
+    let failure = Failure::NotSent { message: "message".into() };
     for replay in [Replay::Free, Replay::Tagged, Replay::Once] {
         let mut progress = progress(replay);
-        assert!(goes_on(&judge(&mut progress, &failure)));
+        assert!(is_retried(&decide(&mut progress, &failure)));
         assert!(!progress.may_have_run());
     }
 }
@@ -82,58 +82,58 @@ fn what_was_not_sent_is_always_sent_again() {
 #[test]
 fn an_unknown_session_is_replaced_only_before_anything_may_have_run() {
     let mut fresh = progress(Replay::Tagged);
-    assert_eq!(judge(&mut fresh, &unknown_session()), Verdict::NewSession);
+    assert_eq!(decide(&mut fresh, &unknown_session()), Verdict::NewSession);
 
     let mut after_refusal = progress(Replay::Tagged);
-    assert!(goes_on(&judge(&mut after_refusal, &refused(ErrorCode::NoLeader))));
-    assert_eq!(judge(&mut after_refusal, &unknown_session()), Verdict::NewSession);
+    assert!(is_retried(&decide(&mut after_refusal, &refused(ErrorCode::NoLeader))));
+    assert_eq!(decide(&mut after_refusal, &unknown_session()), Verdict::NewSession);
 
     let mut after_loss = progress(Replay::Tagged);
-    assert!(goes_on(&judge(&mut after_loss, &lost())));
-    assert_eq!(judge(&mut after_loss, &unknown_session()), outcome_unknown());
+    assert!(is_retried(&decide(&mut after_loss, &lost())));
+    assert_eq!(decide(&mut after_loss, &unknown_session()), outcome_unknown());
 }
 
 #[test]
-fn sessions_are_not_replaced_for_ever() {
+fn session_replacements_are_limited() {
     let mut progress = progress(Replay::Tagged);
     for _ in 0..NEW_SESSIONS_MAX {
-        assert_eq!(judge(&mut progress, &unknown_session()), Verdict::NewSession);
+        assert_eq!(decide(&mut progress, &unknown_session()), Verdict::NewSession);
     }
-    assert_eq!(judge(&mut progress, &unknown_session()), outcome_unknown());
+    assert_eq!(decide(&mut progress, &unknown_session()), outcome_unknown());
 }
 
 #[test]
-fn faults_of_the_cluster_end_the_call_and_unclear_answers_do_not() {
+fn internal_errors_are_limited_but_unknown_outcomes_are_not() {
     let mut tagged = progress(Replay::Tagged);
-    for _ in 0..10 * FAULTS_MAX {
-        assert!(goes_on(&judge(&mut tagged, &refused(ErrorCode::OutcomeUnknown))));
+    for _ in 0..10 * INTERNAL_ERRORS_MAX {
+        assert!(is_retried(&decide(&mut tagged, &refused(ErrorCode::OutcomeUnknown))));
     }
-    for _ in 1..FAULTS_MAX {
-        assert!(goes_on(&judge(&mut tagged, &refused(ErrorCode::Internal))));
+    for _ in 1..INTERNAL_ERRORS_MAX {
+        assert!(is_retried(&decide(&mut tagged, &refused(ErrorCode::Internal))));
     }
-    let verdict = judge(&mut tagged, &refused(ErrorCode::Internal));
+    let verdict = decide(&mut tagged, &refused(ErrorCode::Internal));
     let code = ErrorCode::Internal;
     assert_eq!(
         verdict,
-        Verdict::Stop(Error::Refused { code, message: "words".into(), data: None })
+        Verdict::Stop(Error::Refused { code, message: "message".into(), data: None })
     );
 }
 
 #[test]
-fn at_the_end_an_executed_write_is_not_called_refused() {
+fn a_write_that_may_have_run_is_not_reported_as_refused() {
     let limits = RetryLimits { attempts_max: 2, ..RetryLimits::default() };
     let deadline = crate::runtime::now() + FAR;
     let mut progress = Progress::new(Replay::Tagged, limits, deadline, 7);
-    assert!(goes_on(&judge(&mut progress, &lost())));
-    assert_eq!(judge(&mut progress, &refused(ErrorCode::NoLeader)), outcome_unknown());
+    assert!(is_retried(&decide(&mut progress, &lost())));
+    assert_eq!(decide(&mut progress, &refused(ErrorCode::NoLeader)), outcome_unknown());
 
     let mut progress = Progress::new(Replay::Tagged, limits, deadline, 7);
-    assert!(goes_on(&judge(&mut progress, &refused(ErrorCode::Busy))));
-    let verdict = judge(&mut progress, &refused(ErrorCode::NoLeader));
+    assert!(is_retried(&decide(&mut progress, &refused(ErrorCode::Busy))));
+    let verdict = decide(&mut progress, &refused(ErrorCode::NoLeader));
     let code = ErrorCode::NoLeader;
     assert_eq!(
         verdict,
-        Verdict::Stop(Error::Refused { code, message: "words".into(), data: None })
+        Verdict::Stop(Error::Refused { code, message: "message".into(), data: None })
     );
 }
 
@@ -141,33 +141,33 @@ fn at_the_end_an_executed_write_is_not_called_refused() {
 fn no_pause_reaches_beyond_the_deadline() {
     let deadline = crate::runtime::now() + Duration::from_millis(1);
     let mut progress = Progress::new(Replay::Free, RetryLimits::default(), deadline, 7);
-    let verdict = judge(&mut progress, &lost());
+    let verdict = decide(&mut progress, &lost());
     assert!(matches!(verdict, Verdict::Stop(Error::Unreachable { attempts: 1, .. })));
 }
 
 #[test]
-fn a_wholly_sealed_cluster_is_reported_soon() {
+fn a_sealed_cluster_is_reported_after_two_rounds() {
     let mut progress = progress(Replay::Free);
     let mut attempts = 1;
-    while goes_on(&judge(&mut progress, &refused(ErrorCode::Sealed))) {
+    while is_retried(&decide(&mut progress, &refused(ErrorCode::Sealed))) {
         attempts += 1;
     }
-    assert_eq!(attempts, 3 * SEALED_ROUNDS_MAX, "each of three nodes was asked twice");
+    assert_eq!(attempts, 3 * SEALED_ROUNDS_MAX, "each of three nodes was tried twice");
 }
 
 #[test]
-fn pauses_double_up_to_the_longest_and_keep_at_least_half() {
+fn backoff_doubles_up_to_the_maximum_with_at_most_half_jitter() {
     let longest = Duration::from_millis(100);
     let mut pause = Backoff::seeded(Duration::from_millis(10), longest, 7);
-    for whole_ms in [10, 20, 40, 80, 100, 100] {
-        let whole = Duration::from_millis(whole_ms);
+    for full_ms in [10, 20, 40, 80, 100, 100] {
+        let full = Duration::from_millis(full_ms);
         let taken = pause.next_delay();
-        assert!(whole / 2 <= taken && taken <= whole, "{taken:?} of {whole:?}");
+        assert!(full / 2 <= taken && taken <= full, "{taken:?} of {full:?}");
     }
 }
 
 #[test]
-fn a_status_without_our_number_is_judged_by_what_carried_it() {
+fn a_status_without_an_error_code_is_classified_by_its_grpc_code() {
     let lost = Failure::from(Status::unavailable("gone"));
     assert_eq!(lost, Failure::Lost { message: "gone".into() });
     let foreign = Failure::from(Status::unimplemented("no such service"));
@@ -181,25 +181,25 @@ fn a_status_without_our_number_is_judged_by_what_carried_it() {
 }
 
 #[test]
-fn a_nodes_answer_is_told_rather_than_that_another_node_is_gone() {
+fn a_nodes_error_takes_precedence_over_a_later_connection_failure() {
     let limits = RetryLimits { attempts_max: 3, ..RetryLimits::default() };
     let deadline = crate::runtime::now() + FAR;
     let gone = Failure::NotSent { message: "gone".into() };
     let mut progress = Progress::new(Replay::Free, limits, deadline, 7);
     let (code, data) = (ErrorCode::Unavailable, Some(ErrorData(ErrorCode::JOIN_LATER.into())));
-    let answer = Failure::Refused { code, message: "words".into(), data: data.clone() };
-    assert!(goes_on(&judge(&mut progress, &answer)));
-    assert!(goes_on(&judge(&mut progress, &gone)));
-    let told = Verdict::Stop(Error::Refused { code, message: "words".into(), data });
-    assert_eq!(judge(&mut progress, &gone), told);
+    let refusal = Failure::Refused { code, message: "message".into(), data: data.clone() };
+    assert!(is_retried(&decide(&mut progress, &refusal)));
+    assert!(is_retried(&decide(&mut progress, &gone)));
+    let expected = Verdict::Stop(Error::Refused { code, message: "message".into(), data });
+    assert_eq!(decide(&mut progress, &gone), expected);
 }
 
 #[test]
 fn a_cause_is_named_once() {
     let cause = || std::io::Error::other("broken pipe");
     let status = Status::from_error(Box::new(cause()));
-    let said = describe(&status);
-    assert_eq!(said.matches("broken pipe").count(), 1, "{said}");
+    let message = describe(&status);
+    assert_eq!(message.matches("broken pipe").count(), 1, "{message}");
     let mut status = Status::unavailable("transport error");
     status.set_source(std::sync::Arc::new(cause()));
     assert_eq!(describe(&status), "transport error: broken pipe");

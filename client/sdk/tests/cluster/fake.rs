@@ -1,7 +1,7 @@
-//! Three in-process nodes that share one state and misbehave on request.
+//! Three in-process nodes with shared state and injectable faults.
 //!
-//! They keep the contract that matters to a client: a request id is executed once, a number below
-//! the low-water mark is forgotten, and an unknown session is refused.
+//! They keep the contract that matters to a client: a request ID is executed once, responses below
+//! the low-water mark are discarded, and an unknown session is refused.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -24,24 +24,24 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status};
 
-/// What a node does to a request instead of just answering it.
+/// A fault that a node applies to a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Executes it and loses the answer.
+    /// Executes it and loses the response.
     LoseReply,
-    /// Does not execute it and loses it.
+    /// Loses it without executing it.
     LoseRequest,
-    /// Answers with this error and executes nothing.
-    Answer(ErrorCode),
-    /// Forgets all sessions, then goes on.
+    /// Returns this error and executes nothing.
+    Error(ErrorCode),
+    /// Forgets all sessions, then continues.
     ForgetSessions,
-    /// Executes it, forgets all sessions, and loses the answer.
+    /// Executes it, forgets all sessions, and loses the response.
     LoseReplyAndSessions,
-    /// Never answers.
+    /// Never responds.
     Hang,
 }
 
-/// What all nodes share.
+/// The state that all nodes share.
 #[derive(Default)]
 pub(crate) struct Shared {
     pub(crate) secrets: BTreeMap<String, (u64, bytes::Bytes)>,
@@ -49,32 +49,31 @@ pub(crate) struct Shared {
     pub(crate) sessions_opened: u64,
     /// Executed writes, replays not counted.
     pub(crate) executed: u64,
-    /// (node, what) of each request, discovery left out.
+    /// The node and method of each request, except discovery.
     pub(crate) calls: Vec<(usize, &'static str)>,
     pub(crate) tags: Vec<RequestTag>,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) leader: Option<usize>,
     pub(crate) term: u64,
     pub(crate) addresses: Vec<String>,
-    /// Applied to writes, whichever node gets them.
+    /// Applied to the next writes, on any node.
     pub(crate) write_faults: VecDeque<Fault>,
-    /// A node's answer to everything.
+    /// Applied to every request to a node.
     pub(crate) node_faults: BTreeMap<usize, Fault>,
     pub(crate) session_ttl_ms: u64,
-    /// Loses one in this many replies, if not 0.
+    /// Loses one in this many writes or their responses; 0 loses none.
     pub(crate) lose_every: u64,
     pub(crate) writes_seen: u64,
-    /// What the next renewals of a lease come to: seconds, or a refusal.
+    /// The outcomes of the next renewals: a TTL in seconds, or an error.
     pub(crate) renewals: VecDeque<Result<u64, ErrorCode>>,
-    /// What is saved, and what a restore left.
+    /// The snapshot that a save returns and a restore replaces.
     pub(crate) backup: Vec<u8>,
-    /// Ends a save after its first piece.
+    /// Interrupts a save after its first chunk.
     pub(crate) break_backups: bool,
-    /// What members and backups were asked, in words.
-    pub(crate) told: Vec<String>,
+    /// The arguments of renewals, membership changes and restores.
+    pub(crate) recorded: Vec<String>,
 }
 
-/// The nodes, and how to reach them.
 pub(crate) struct Nodes {
     pub(crate) shared: Arc<Mutex<Shared>>,
     ca_pem: String,
@@ -116,7 +115,7 @@ impl Nodes {
         Client::connect(self.config()).await.expect("a valid configuration")
     }
 
-    /// Ends a node: its connections break, new ones are refused.
+    /// Stops a node's listener, so that new connections are refused.
     pub(crate) async fn stop(&mut self, number: usize) {
         self.tasks[number].abort();
         while !self.tasks[number].is_finished() {
@@ -160,8 +159,8 @@ async fn serve(node: Node, listener: TcpListener, acceptor: TlsAcceptor) {
         .add_service(SessionServer::new(node.clone()))
         .add_service(LogicalServer::new(node.clone()))
         .add_service(OperatorServer::new(node));
-    // Both end with the task that `stop` aborts; connections that tonic began live on, so each
-    // request looks the node's fault up.
+    // `stop` aborts both. Existing connections outlive the task, so each request checks the node's
+    // fault.
     tokio::select! {
         () = accept => {}
         _ = router.serve_with_incoming(incoming) => {}
@@ -179,41 +178,41 @@ impl Node {
         self.shared.lock().expect("no node panics while it holds the lock")
     }
 
-    /// What this node does to everything.
-    async fn enter(&self, what: &'static str) -> Result<(), Status> {
+    /// Records a request and applies the node's fault.
+    async fn enter(&self, method: &'static str) -> Result<(), Status> {
         let fault = {
             let mut shared = self.lock();
-            if what != "status" {
-                shared.calls.push((self.number, what));
+            if method != "status" {
+                shared.calls.push((self.number, method));
             }
             shared.node_faults.get(&self.number).copied()
         };
         match fault {
             None => Ok(()),
             Some(Fault::Hang) => std::future::pending().await,
-            Some(Fault::Answer(code)) if what != "status" => Err(refusal(code)),
-            Some(Fault::Answer(_)) => Ok(()),
+            Some(Fault::Error(code)) if method != "status" => Err(refusal(code)),
+            Some(Fault::Error(_)) => Ok(()),
             Some(_) => Err(Status::unavailable("connection lost")),
         }
     }
 }
 
 impl Shared {
-    /// Executes a put, or repeats its answer.
+    /// Executes a put, or returns its stored response.
     fn execute(&mut self, message: &KvPutRequest) -> Result<KvPutResponse, Status> {
         let Some(tag) = &message.request_id else { return self.put(message).map_err(refusal) };
         self.tags.push(tag.clone());
-        let Some(answers) = self.sessions.get_mut(&tag.session.to_vec()) else {
+        let Some(responses) = self.sessions.get_mut(&tag.session.to_vec()) else {
             return Err(refusal(ErrorCode::SessionUnknown));
         };
-        answers.retain(|sequence, _| *sequence >= tag.low_water);
-        if let Some(answer) = answers.get(&tag.sequence) {
-            return answer.clone().map_err(refusal);
+        responses.retain(|sequence, _| *sequence >= tag.low_water);
+        if let Some(response) = responses.get(&tag.sequence) {
+            return response.clone().map_err(refusal);
         }
-        let answer = self.put(message);
-        let answers = self.sessions.get_mut(&tag.session.to_vec()).expect("it was just there");
-        answers.insert(tag.sequence, answer.clone());
-        answer.map_err(refusal)
+        let response = self.put(message);
+        let responses = self.sessions.get_mut(&tag.session.to_vec()).expect("it was just there");
+        responses.insert(tag.sequence, response.clone());
+        response.map_err(refusal)
     }
 
     fn put(&mut self, message: &KvPutRequest) -> Result<KvPutResponse, ErrorCode> {
@@ -240,10 +239,10 @@ impl Shared {
 }
 
 fn refusal(code: ErrorCode) -> Status {
-    worded(code, &format!("{code:?}"))
+    refusal_with(code, &format!("{code:?}"))
 }
 
-fn worded(code: ErrorCode, message: &str) -> Status {
+fn refusal_with(code: ErrorCode, message: &str) -> Status {
     let mut status = Status::new(code.grpc_code(), message);
     let number = (code as u32).to_string().parse().expect("digits");
     status.metadata_mut().insert("conclave-error", number);
@@ -271,11 +270,11 @@ impl Kv for Node {
         let mut shared = self.lock();
         match fault {
             Some(Fault::LoseRequest) => return Err(lost()),
-            Some(Fault::Answer(code)) => return Err(refusal(code)),
+            Some(Fault::Error(code)) => return Err(refusal(code)),
             Some(Fault::ForgetSessions) => shared.sessions.clear(),
             _ => {}
         }
-        let answer = shared.execute(request.get_ref());
+        let response = shared.execute(request.get_ref());
         match fault {
             Some(Fault::LoseReply) => return Err(lost()),
             Some(Fault::LoseReplyAndSessions) => {
@@ -284,7 +283,7 @@ impl Kv for Node {
             }
             _ => {}
         }
-        answer.map(Response::new)
+        response.map(Response::new)
     }
 
     async fn get(&self, request: Request<KvGetRequest>) -> Result<Response<KvGetResponse>, Status> {
@@ -294,7 +293,7 @@ impl Kv for Node {
             .secrets
             .get(&request.get_ref().path)
             .cloned()
-            .ok_or_else(|| worded(ErrorCode::NotFound, ErrorCode::NOTHING_THERE))?;
+            .ok_or_else(|| refusal_with(ErrorCode::NotFound, ErrorCode::NOTHING_THERE))?;
         Ok(Response::new(KvGetResponse { data, version, ..Default::default() }))
     }
 
@@ -305,8 +304,8 @@ impl Kv for Node {
         self.enter("list").await?;
         let KvListRequest { after, limit, .. } = request.into_inner();
         let shared = self.lock();
-        let behind = shared.secrets.keys().filter(|key| **key > after).cloned();
-        let keys = behind.take(limit as usize).collect();
+        let later = shared.secrets.keys().filter(|key| **key > after).cloned();
+        let keys = later.take(limit as usize).collect();
         Ok(Response::new(KvListResponse { keys, revision: 1 }))
     }
 
@@ -347,8 +346,8 @@ impl Session for Node {
 
 #[tonic::async_trait]
 impl Logical for Node {
-    /// Lends for two seconds at any path, has a token that is about to end, and renews both as it was
-    /// told to.
+    /// Issues a two-second lease at any path, and reports a token that is about to expire. Renewals
+    /// of both follow `renewals`.
     async fn call(
         &self,
         request: Request<LogicalRequest>,
@@ -360,7 +359,7 @@ impl Logical for Node {
         shared.tags.extend(request_id);
         let mut seconds = 2;
         if renews {
-            shared.told.push(String::from_utf8_lossy(&body).into_owned());
+            shared.recorded.push(String::from_utf8_lossy(&body).into_owned());
             seconds = shared.renewals.pop_front().unwrap_or(Ok(2)).map_err(refusal)?;
         }
         Ok(Response::new(match path.as_str() {
@@ -393,7 +392,7 @@ impl Operator for Node {
         request: Request<JoinClusterRequest>,
     ) -> Result<Response<JoinClusterResponse>, Status> {
         self.enter("join").await?;
-        self.lock().told.push(request.into_inner().join_token);
+        self.lock().recorded.push(request.into_inner().join_token);
         Ok(Response::new(JoinClusterResponse {}))
     }
 
@@ -402,7 +401,7 @@ impl Operator for Node {
         request: Request<PromoteMemberRequest>,
     ) -> Result<Response<PromoteMemberResponse>, Status> {
         self.enter("promote").await?;
-        self.lock().told.push(request.into_inner().server_id);
+        self.lock().recorded.push(request.into_inner().server_id);
         Ok(Response::new(PromoteMemberResponse {}))
     }
 
@@ -411,7 +410,7 @@ impl Operator for Node {
         request: Request<DemoteMemberRequest>,
     ) -> Result<Response<DemoteMemberResponse>, Status> {
         self.enter("demote").await?;
-        self.lock().told.push(request.into_inner().server_id);
+        self.lock().recorded.push(request.into_inner().server_id);
         Ok(Response::new(DemoteMemberResponse {}))
     }
 
@@ -421,13 +420,13 @@ impl Operator for Node {
     ) -> Result<Response<Self::SaveSnapshotStream>, Status> {
         self.enter("save").await?;
         let shared = self.lock();
-        let piece = |data: &[u8]| Ok(SnapshotBytes { data: data.to_vec().into() });
-        let mut pieces: Vec<_> = shared.backup.chunks(1000).map(piece).collect();
+        let chunk = |data: &[u8]| Ok(SnapshotBytes { data: data.to_vec().into() });
+        let mut chunks: Vec<_> = shared.backup.chunks(1000).map(chunk).collect();
         if shared.break_backups {
-            pieces.truncate(1);
-            pieces.push(Err(refusal(ErrorCode::Internal)));
+            chunks.truncate(1);
+            chunks.push(Err(refusal(ErrorCode::Internal)));
         }
-        Ok(Response::new(Box::pin(tokio_stream::iter(pieces))))
+        Ok(Response::new(Box::pin(tokio_stream::iter(chunks))))
     }
 
     async fn restore_snapshot(
@@ -449,7 +448,7 @@ impl Operator for Node {
         }
         let mut shared = self.lock();
         shared.backup = backup;
-        shared.told.push(format!("restore {}", start.force));
+        shared.recorded.push(format!("restore {}", start.force));
         Ok(Response::new(RestoreSnapshotResponse { revision: 9, epoch: 2 }))
     }
 
@@ -523,7 +522,7 @@ impl Operator for Node {
     }
 }
 
-/// A TLS stream as tonic's server takes it.
+/// Adapts a TLS stream for tonic's server.
 struct Io(TlsStream<TcpStream>);
 
 impl Connected for Io {

@@ -1,4 +1,4 @@
-//! The client against nodes that lose answers, change leader, forget sessions and die.
+//! The client against nodes that lose responses, change leader, forget sessions and stop.
 #![expect(clippy::disallowed_methods, reason = "the fake nodes are real tasks in real time")]
 
 mod fake;
@@ -11,29 +11,29 @@ use serde_json::json;
 
 use crate::fake::{Fault, Nodes};
 
-/// A call that a broken client would make for ever fails its test instead.
+/// Fails the test if a call hangs.
 async fn soon<T>(future: impl Future<Output = T>) -> T {
     tokio::time::timeout(Duration::from_secs(20), future).await.expect("it ends in time")
 }
 
 fn puts_at(nodes: &Nodes) -> Vec<usize> {
     let calls = nodes.lock().calls.clone();
-    calls.into_iter().filter(|(_, what)| *what == "put").map(|(node, _)| node).collect()
+    calls.into_iter().filter(|(_, method)| *method == "put").map(|(node, _)| node).collect()
 }
 
 #[tokio::test]
-async fn values_come_back_and_metadata_goes_along() {
+async fn values_round_trip_and_requests_carry_metadata() {
     let nodes = Nodes::start(3).await;
     let mut config = nodes.config();
     config.namespace = "team".into();
     let client = Client::connect(config).await.expect("valid");
     let kv = client.kv("secret");
-    assert_eq!(kv.get("a", None).await.expect("answered"), None);
+    assert_eq!(kv.get("a", None).await.expect("a response"), None);
     let written = kv.put("a", json!({"x": 1}), Some(0)).await.expect("written");
     assert_eq!(written.version, 1);
-    let secret = kv.get("a", None).await.expect("answered").expect("there");
+    let secret = kv.get("a", None).await.expect("a response").expect("there");
     assert_eq!(secret.value().expect("JSON"), json!({"x": 1}));
-    assert_eq!(kv.list("").await.expect("answered"), ["a"]);
+    assert_eq!(kv.list("").await.expect("a response"), ["a"]);
     kv.delete("a", &[]).await.expect("deleted");
     let headers = nodes.lock().headers.clone();
     let value = |key: &str| headers.iter().find(|(name, _)| name == key).map(|(_, v)| v.as_str());
@@ -44,7 +44,7 @@ async fn values_come_back_and_metadata_goes_along() {
 }
 
 #[tokio::test]
-async fn the_token_makes_way_for_a_header_that_a_proxy_needs() {
+async fn a_custom_authorization_header_moves_the_token_to_x_vault_token() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     config.headers.push(Header::new("Authorization", "Bearer proxy").expect("valid"));
@@ -63,8 +63,8 @@ async fn a_list_is_read_page_by_page() {
     for name in &names {
         nodes.lock().secrets.insert(name.clone(), (1, "{}".into()));
     }
-    assert_eq!(nodes.client().await.kv("secret").list("").await.expect("answered"), names);
-    let lists = nodes.lock().calls.iter().filter(|(_, what)| *what == "list").count();
+    assert_eq!(nodes.client().await.kv("secret").list("").await.expect("a response"), names);
+    let lists = nodes.lock().calls.iter().filter(|(_, method)| *method == "list").count();
     assert_eq!(lists, 3);
 }
 
@@ -95,13 +95,13 @@ async fn reads_can_prefer_the_leader() {
     config.read_preference = ReadPreference::Leader;
     let client = Client::connect(config).await.expect("valid");
     for _ in 0..4 {
-        client.kv("secret").get("a", None).await.expect("answered");
+        client.kv("secret").get("a", None).await.expect("a response");
     }
     assert!(nodes.lock().calls.iter().all(|call| *call == (1, "get")));
 }
 
 #[tokio::test]
-async fn a_lost_answer_is_asked_for_again_and_executed_once() {
+async fn a_write_with_a_lost_response_is_retried_and_executed_once() {
     let nodes = Nodes::start(3).await;
     let client = nodes.client().await;
     let kv = client.kv("secret");
@@ -110,21 +110,21 @@ async fn a_lost_answer_is_asked_for_again_and_executed_once() {
     assert_eq!(written.version, 1);
     let shared = nodes.lock();
     assert_eq!((shared.executed, shared.writes_seen), (1, 4));
-    // Three of the four attempts reached the state; all carried the same number.
+    // Three of the four attempts reached the state, all with the same sequence number.
     let numbers: Vec<u64> = shared.tags.iter().map(|tag| tag.sequence).collect();
     assert_eq!(numbers, [1, 1, 1]);
 }
 
 #[tokio::test]
-async fn an_internal_or_unclear_answer_is_asked_again_under_the_same_id() {
+async fn internal_errors_and_unknown_outcomes_are_retried_with_the_same_id() {
     let nodes = Nodes::start(3).await;
-    nodes.fault([Fault::Answer(ErrorCode::Internal), Fault::Answer(ErrorCode::OutcomeUnknown)]);
+    nodes.fault([Fault::Error(ErrorCode::Internal), Fault::Error(ErrorCode::OutcomeUnknown)]);
     let kv = nodes.client().await.kv("secret");
     assert_eq!(soon(kv.put("a", json!({}), None)).await.expect("written").version, 1);
 }
 
 #[tokio::test]
-async fn errors_that_stay_are_not_retried() {
+async fn permanent_errors_are_not_retried() {
     let nodes = Nodes::start(3).await;
     let kv = nodes.client().await.kv("secret");
     for code in [
@@ -137,7 +137,7 @@ async fn errors_that_stay_are_not_retried() {
         ErrorCode::TooLarge,
     ] {
         let before = nodes.lock().writes_seen;
-        nodes.fault([Fault::Answer(code)]);
+        nodes.fault([Fault::Error(code)]);
         let error = soon(kv.put("a", json!({}), None)).await.expect_err("refused");
         assert_eq!(error, Error::Refused { code, message: format!("{code:?}"), data: None });
         assert_eq!(nodes.lock().writes_seen, before + 1, "{code:?}");
@@ -152,7 +152,7 @@ async fn a_new_leader_is_found() {
     kv.put("a", json!({}), None).await.expect("written");
     nodes.lock().leader = Some(1);
     nodes.lock().term = 2;
-    nodes.lock().node_faults.insert(0, Fault::Answer(ErrorCode::NoLeader));
+    nodes.lock().node_faults.insert(0, Fault::Error(ErrorCode::NoLeader));
     soon(kv.put("a", json!({}), None)).await.expect("written elsewhere");
     soon(async {
         while client.leader().map(|leader| leader.to_string())
@@ -168,16 +168,16 @@ async fn a_new_leader_is_found() {
 }
 
 #[tokio::test]
-async fn without_a_leader_for_a_while_a_write_waits() {
+async fn a_write_waits_for_a_leader() {
     let nodes = Nodes::start(3).await;
     let kv = nodes.client().await.kv("secret");
     nodes.lock().leader = None;
-    nodes.fault(std::iter::repeat_n(Fault::Answer(ErrorCode::NoLeader), 6));
+    nodes.fault(std::iter::repeat_n(Fault::Error(ErrorCode::NoLeader), 6));
     assert_eq!(soon(kv.put("a", json!({}), None)).await.expect("written").version, 1);
 }
 
 #[tokio::test]
-async fn a_node_that_is_gone_or_hangs_is_passed_over() {
+async fn stopped_and_hanging_nodes_are_skipped() {
     let mut nodes = Nodes::start(3).await;
     let mut config = nodes.config();
     config.timeouts.attempt = Duration::from_millis(300);
@@ -192,14 +192,14 @@ async fn a_node_that_is_gone_or_hangs_is_passed_over() {
     for _ in 0..10 {
         soon(kv.get("a", None)).await.expect("the third node reads");
     }
-    assert!(begun.elapsed() < Duration::from_secs(4), "suspects are not asked each time");
+    assert!(begun.elapsed() < Duration::from_secs(4), "suspects are not tried each time");
 }
 
 #[tokio::test]
-async fn a_node_that_has_not_joined_is_passed_over() {
+async fn an_uninitialized_node_is_skipped() {
     let nodes = Nodes::start(3).await;
     let kv = nodes.client().await.kv("secret");
-    let fault = || Fault::Answer(ErrorCode::NotInitialized);
+    let fault = || Fault::Error(ErrorCode::NotInitialized);
     nodes.lock().node_faults.insert(1, fault());
     for _ in 0..3 {
         soon(kv.get("a", None)).await.expect("another node reads");
@@ -210,7 +210,7 @@ async fn a_node_that_has_not_joined_is_passed_over() {
 }
 
 #[tokio::test]
-async fn nothing_was_sent_to_a_node_that_never_shook_hands() {
+async fn a_handshake_timeout_counts_as_not_sent() {
     let nodes = Nodes::start(1).await;
     let frozen = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let mut config = nodes.config();
@@ -219,12 +219,12 @@ async fn nothing_was_sent_to_a_node_that_never_shook_hands() {
     config.timeouts.connect = Duration::from_millis(50);
     config.retry.attempts_max = 2;
     let kv = Client::connect(config).await.expect("valid").kv("secret");
-    let error = soon(kv.put("a", json!({}), None)).await.expect_err("nobody answers");
+    let error = soon(kv.put("a", json!({}), None)).await.expect_err("no node responds");
     assert!(matches!(error, Error::Unreachable { attempts: 2, .. }), "{error}");
 }
 
 #[tokio::test]
-async fn nobody_there_is_unreachable_and_nothing_was_executed() {
+async fn a_refused_connection_is_reported_as_unreachable() {
     let mut nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     nodes.stop(0).await;
@@ -236,7 +236,7 @@ async fn nobody_there_is_unreachable_and_nothing_was_executed() {
 }
 
 #[tokio::test]
-async fn the_one_node_that_is_left_says_why_nothing_goes() {
+async fn the_error_of_the_last_reachable_node_is_reported() {
     let mut nodes = Nodes::start(3).await;
     let mut config = nodes.config();
     config.discover = false;
@@ -246,14 +246,14 @@ async fn the_one_node_that_is_left_says_why_nothing_goes() {
     nodes.stop(1).await;
     nodes.stop(2).await;
     let code = ErrorCode::Unavailable;
-    nodes.lock().node_faults.insert(0, Fault::Answer(code));
+    nodes.lock().node_faults.insert(0, Fault::Error(code));
     let expected = Error::Refused { code, message: format!("{code:?}"), data: None };
     let error = soon(client.kv("secret").get("a", None)).await.expect_err("no quorum");
     assert_eq!(error, expected);
 }
 
 #[tokio::test]
-async fn a_certificate_of_another_authority_is_refused() {
+async fn a_certificate_from_another_ca_is_refused() {
     let (nodes, others) = (Nodes::start(1).await, Nodes::start(1).await);
     let mut config = nodes.config();
     config.addresses = others.lock().addresses.clone();
@@ -268,7 +268,7 @@ async fn a_certificate_of_another_authority_is_refused() {
 }
 
 #[tokio::test]
-async fn an_ended_session_is_replaced_before_anything_was_executed_with_it() {
+async fn an_expired_session_is_replaced_if_nothing_was_executed() {
     let nodes = Nodes::start(3).await;
     let kv = nodes.client().await.kv("secret");
     kv.put("a", json!({}), None).await.expect("written");
@@ -279,61 +279,61 @@ async fn an_ended_session_is_replaced_before_anything_was_executed_with_it() {
 }
 
 #[tokio::test]
-async fn an_ended_session_after_a_lost_answer_is_told_and_not_executed_again() {
+async fn an_expired_session_after_a_lost_response_is_an_unknown_outcome() {
     let nodes = Nodes::start(3).await;
     let kv = nodes.client().await.kv("secret");
     nodes.fault([Fault::LoseReplyAndSessions]);
-    let error = soon(kv.put("a", json!({}), None)).await.expect_err("nobody can know");
+    let error = soon(kv.put("a", json!({}), None)).await.expect_err("the outcome is unknown");
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
     assert_eq!(nodes.lock().executed, 1);
     assert_eq!(soon(kv.put("a", json!({}), None)).await.expect("goes on").version, 2);
 }
 
 #[tokio::test]
-async fn a_lost_answer_does_not_cost_the_session() {
+async fn a_lost_response_keeps_the_session() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     config.retry.attempts_max = 1;
     let kv = Client::connect(config).await.expect("valid").kv("secret");
     for _ in 0..3 {
         nodes.fault([Fault::LoseReply]);
-        let error = soon(kv.put("a", json!({}), None)).await.expect_err("its answer is lost");
+        let error = soon(kv.put("a", json!({}), None)).await.expect_err("the response is lost");
         assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
     }
     assert_eq!(soon(kv.put("a", json!({}), None)).await.expect("written").version, 4);
     assert_eq!(nodes.lock().sessions_opened, 1);
 }
 
-/// The first write needs a session, which is not what is wrong.
+/// The first write waits for a session, but the error must name the actual cause.
 #[tokio::test]
-async fn a_cluster_that_is_silent_is_not_called_busy() {
+async fn a_hanging_cluster_is_unreachable_rather_than_busy() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     config.timeouts.attempt = Duration::from_millis(100);
     config.timeouts.request = Duration::from_millis(350);
     let kv = Client::connect(config).await.expect("valid").kv("secret");
     nodes.lock().node_faults.insert(0, Fault::Hang);
-    let error = soon(kv.put("a", json!({}), None)).await.expect_err("nobody answers");
+    let error = soon(kv.put("a", json!({}), None)).await.expect_err("no node responds");
     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
 }
 
-/// Whoever opens a session has the others wait; they must not each be refused in turn.
+/// Requests wait while one of them opens a session. Their timeouts must not add up.
 #[tokio::test]
-async fn many_wait_no_longer_for_a_session_than_one() {
+async fn requests_that_wait_for_a_session_keep_their_deadlines() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     config.timeouts.request = Duration::from_millis(500);
     let kv = Client::connect(config).await.expect("valid").kv("secret");
-    nodes.lock().node_faults.insert(0, Fault::Answer(ErrorCode::Busy));
+    nodes.lock().node_faults.insert(0, Fault::Error(ErrorCode::Busy));
     let begun = Instant::now();
     let puts = (0..20)
         .map(|_| kv.clone())
         .map(|kv| tokio::spawn(async move { kv.put("a", json!({}), None).await }));
     for put in puts.collect::<Vec<_>>() {
         let error = soon(put).await.expect("no panic").expect_err("there is no session");
-        // Of some the time ends amid an attempt.
-        let told = matches!(error.code(), Some(ErrorCode::Busy | ErrorCode::Unavailable));
-        assert!(told, "{error}");
+        // Some requests time out during an attempt.
+        let is_expected = matches!(error.code(), Some(ErrorCode::Busy | ErrorCode::Unavailable));
+        assert!(is_expected, "{error}");
     }
     assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
 }
@@ -382,7 +382,7 @@ async fn the_low_water_mark_waits_for_the_slowest_request() {
 }
 
 #[tokio::test]
-async fn what_carries_no_id_is_not_sent_twice() {
+async fn a_write_without_a_request_id_is_not_retried() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     config.request_ids = false;
@@ -392,7 +392,7 @@ async fn what_carries_no_id_is_not_sent_twice() {
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
     let address = nodes.lock().addresses[0].clone();
     let Err(error) = soon(client.operator().init(&address, 5, 3)).await else {
-        panic!("its answer was lost");
+        panic!("the response was lost");
     };
     assert!(matches!(error, Error::OutcomeUnknown { .. }), "{error}");
     assert_eq!(nodes.lock().executed, 2, "one put and one init");
@@ -412,12 +412,12 @@ async fn closing_ends_the_session_and_another_token_has_its_own() {
 }
 
 #[tokio::test]
-async fn who_logged_in_after_connecting_has_request_ids() {
+async fn a_token_added_after_connecting_gets_request_ids() {
     let nodes = Nodes::start(1).await;
     let mut config = nodes.config();
     config.token = None;
-    let nobody = Client::connect(config).await.expect("valid");
-    let kv = nobody.with_token(&Token::new("hvs.other")).expect("a token").kv("secret");
+    let anonymous = Client::connect(config).await.expect("valid");
+    let kv = anonymous.with_token(&Token::new("hvs.other")).expect("a token").kv("secret");
     nodes.fault([Fault::LoseReply]);
     assert_eq!(soon(kv.put("a", json!({}), None)).await.expect("written once").version, 1);
 }
@@ -458,11 +458,11 @@ async fn increments_under_lost_messages_count_exactly() {
 
 async fn saved(client: &Client) -> Result<Vec<u8>, Error> {
     let mut download = client.operator().save_snapshot().await?;
-    let mut whole = Vec::new();
-    while let Some(piece) = download.next().await? {
-        whole.extend_from_slice(&piece);
+    let mut snapshot = Vec::new();
+    while let Some(chunk) = download.next().await? {
+        snapshot.extend_from_slice(&chunk);
     }
-    Ok(whole)
+    Ok(snapshot)
 }
 
 #[tokio::test]
@@ -475,9 +475,9 @@ async fn backups_stream_both_ways() {
     nodes.lock().break_backups = true;
     let broken = soon(saved(&client)).await.expect_err("it broke off");
     assert_eq!(broken.code(), Some(ErrorCode::Internal));
-    // A node that took nothing is asked again, with the whole file.
+    // A retry after a refusal sends the whole file again.
     for force in [false, true] {
-        nodes.fault([Fault::Answer(ErrorCode::NoLeader)]);
+        nodes.fault([Fault::Error(ErrorCode::NoLeader)]);
         let other: Vec<u8> = backup.iter().rev().copied().collect();
         let source = other.clone();
         let open = move || Ok(std::io::Cursor::new(source.clone()));
@@ -486,20 +486,20 @@ async fn backups_stream_both_ways() {
         assert_eq!((restored.revision, restored.epoch), (9, 2));
         assert!(nodes.lock().backup == other);
     }
-    assert_eq!(nodes.lock().told, ["restore false", "restore true"]);
+    assert_eq!(nodes.lock().recorded, ["restore false", "restore true"]);
     let gone = || Err::<std::io::Empty, _>(std::io::ErrorKind::NotFound.into());
     let missing = client.operator().restore_snapshot(false, gone).await;
     assert!(!missing.expect_err("there is no file").is_remote());
 }
 
 #[tokio::test]
-async fn members_change_their_part() {
+async fn membership_calls_pass_their_arguments() {
     let nodes = Nodes::start(1).await;
     let operator = nodes.client().await.operator();
     soon(operator.promote_member("n2")).await.expect("promoted");
     soon(operator.demote_member("3")).await.expect("demoted");
     let address = nodes.lock().addresses[0].clone();
     soon(operator.join(&address, "jt", "", false)).await.expect("joined");
-    assert_eq!(nodes.lock().told, ["n2", "3", "jt"]);
-    assert_eq!(soon(operator.membership()).await.expect("answered"), Default::default());
+    assert_eq!(nodes.lock().recorded, ["n2", "3", "jt"]);
+    assert_eq!(soon(operator.membership()).await.expect("a response"), Default::default());
 }

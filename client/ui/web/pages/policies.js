@@ -142,12 +142,12 @@ function explainer(initial) {
       : names.value
         ? { policies: names.value }
         : { token: session.get()?.token };
-    const asked = lookup("sys/policies/explain", {
+    const request = lookup("sys/policies/explain", {
       ...subject,
       path: path.value.trim(),
       operation: operation.value,
     });
-    const explanation = await (subject.token ? asked.catch(ignore(403)) : asked);
+    const explanation = await (subject.token ? request.catch(ignore(403)) : request);
     if (explanation) return fill(result, verdict(explanation));
     const { capabilities } = await lookup("sys/capabilities-self", { paths: [path.value.trim()] });
     fill(

@@ -13,7 +13,7 @@ use rustix::fs::{FlockOperation, Mode, OFlags, flock, openat};
 pub const LOCK_FILE: &str = "lock";
 
 /// Maximum length of the process ID in a lock file.
-const HOLDER_BYTES_MAX: usize = 20;
+const PID_BYTES_MAX: usize = 20;
 
 /// The lock on a data directory. Dropping it releases the lock.
 #[derive(Debug)]
@@ -26,13 +26,13 @@ impl DirectoryLock {
     ///
     /// # Errors
     /// `ResourceBusy` if another process holds the lock, or any I/O error.
-    pub fn take(root: &File, shown: &str) -> io::Result<Self> {
+    pub fn take(root: &File, display_path: &str) -> io::Result<Self> {
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC | OFlags::NOFOLLOW;
         let file = File::from(openat(root, LOCK_FILE, flags, Mode::from_raw_mode(0o600))?);
         rustix::fs::fchmod(&file, Mode::from_raw_mode(0o600))?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
-            Err(rustix::io::Errno::WOULDBLOCK) => return Err(busy(&file, shown)),
+            Err(rustix::io::Errno::WOULDBLOCK) => return Err(busy(&file, display_path)),
             Err(error) => return Err(error.into()),
         }
         file.set_len(0)?;
@@ -41,18 +41,18 @@ impl DirectoryLock {
     }
 }
 
-fn busy(file: &File, shown: &str) -> io::Error {
-    let holder = holder(file).map_or(String::new(), |pid| format!(" (pid {pid})"));
+fn busy(file: &File, display_path: &str) -> io::Error {
+    let owner = owner(file).map_or(String::new(), |pid| format!(" (pid {pid})"));
     io::Error::new(
         io::ErrorKind::ResourceBusy,
         format!(
-            "data directory {shown} is in use by another process{holder}: stop it, or configure another directory for this node"
+            "data directory {display_path} is in use by another process{owner}: stop it, or configure another directory for this node"
         ),
     )
 }
 
-fn holder(file: &File) -> Option<u32> {
-    let mut buffer = [0; HOLDER_BYTES_MAX];
+fn owner(file: &File) -> Option<u32> {
+    let mut buffer = [0; PID_BYTES_MAX];
     let read = file.read_at(&mut buffer, 0).ok()?;
     std::str::from_utf8(buffer.get(..read)?).ok()?.parse().ok()
 }

@@ -76,7 +76,10 @@ pub trait Disk: Send + Sync + 'static {
 }
 
 /// An open file.
-#[expect(clippy::len_without_is_empty, reason = "asking for the length can fail, nobody asks more")]
+#[expect(
+    clippy::len_without_is_empty,
+    reason = "`len` is fallible, and no caller needs `is_empty`"
+)]
 pub trait File: Send + Sync + 'static {
     /// Reads into `buffer` from `offset`. The read is short only at the end of the file.
     ///

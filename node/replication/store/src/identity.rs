@@ -22,16 +22,20 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use prost::Message;
 
 use crate::disk::{Disk, read_all, write_atomically};
-use frame::Place;
+use frame::FramedFile;
+
+#[doc(hidden)]
+#[expect(deprecated, reason = "keeps the released path")]
+pub use crate::deprecated::Out;
 
 /// The subdirectory that holds these files.
 pub(crate) const DIRECTORY: &str = "node";
-const IDENTITY: Place = Place { path: "node/identity", name: *b"CONCIDT" };
-const BOOT: Place = Place { path: "node/boot", name: *b"CONCBOT" };
-const OUT: Place = Place { path: "node/out", name: *b"CONCOUT" };
+const IDENTITY: FramedFile = FramedFile { path: "node/identity", magic: *b"CONCIDT" };
+const BOOT: FramedFile = FramedFile { path: "node/boot", magic: *b"CONCBOT" };
+const QUARANTINE: FramedFile = FramedFile { path: "node/out", magic: *b"CONCOUT" };
 const SEALED_PATH: &str = "node/sealed-on-purpose";
 /// A longer quarantine message is truncated.
-const OUT_TEXT_BYTES_MAX: usize = 4 << 10;
+const QUARANTINE_MESSAGE_BYTES_MAX: usize = 4 << 10;
 /// The data directory format that this version reads and writes.
 pub const FORMAT_VERSION: u32 = 1;
 
@@ -66,17 +70,17 @@ struct Boot {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct OutRecord {
-    /// The code from [`Out::number`].
+struct QuarantineRecord {
+    /// The code from [`QuarantineReason::code`].
     #[prost(uint32, tag = "1")]
     reason: u32,
     #[prost(string, tag = "2")]
-    text: String,
+    message: String,
 }
 
 /// Why a node is excluded from its cluster. It can return only with an empty disk and a new ID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Out {
+pub enum QuarantineReason {
     /// Its state diverged from that of a majority.
     Quarantined,
     /// Its disk was rolled back: peers have observed more progress than it has.
@@ -125,17 +129,17 @@ pub enum IdentityError {
 #[derive(Clone)]
 pub struct IdentityStore {
     disk: Arc<dyn Disk>,
-    known: Arc<Mutex<Known>>,
+    cached: Arc<Mutex<Cached>>,
 }
 
 /// The cached contents of the files.
-struct Known {
+struct Cached {
     identity: Option<Identity>,
     boot_counter: u64,
     sealed_on_purpose: bool,
-    out: Option<(Out, String)>,
+    quarantine: Option<(QuarantineReason, String)>,
     /// Whether the quarantine flag is on disk.
-    out_saved: bool,
+    quarantine_saved: bool,
 }
 
 impl IdentityStore {
@@ -154,22 +158,22 @@ impl IdentityStore {
             return Err(IdentityError::Newer { found });
         }
         let boot: Option<Boot> = BOOT.read(disk.as_ref())?;
-        let out = read_out(disk.as_ref())?;
-        let known = Known {
+        let quarantine = read_quarantine(disk.as_ref())?;
+        let cached = Cached {
             identity,
             boot_counter: boot.map_or(0, |boot| boot.counter),
             // Fail safe: the file's existence keeps the node sealed, whatever it contains.
             sealed_on_purpose: read_all(disk.as_ref(), SEALED_PATH)?.is_some(),
-            out_saved: out.is_some(),
-            out,
+            quarantine_saved: quarantine.is_some(),
+            quarantine,
         };
-        Ok(Self { disk, known: Arc::new(Mutex::new(known)) })
+        Ok(Self { disk, cached: Arc::new(Mutex::new(cached)) })
     }
 
     /// The node's identity. `None` until one is saved.
     #[must_use]
     pub fn load(&self) -> Option<Identity> {
-        self.known().identity.clone()
+        self.cached().identity.clone()
     }
 
     /// Stores the node's identity durably.
@@ -178,9 +182,9 @@ impl IdentityStore {
     /// Any I/O error. [`Self::load`] then still returns the old identity.
     pub fn save(&self, identity: &Identity) -> Result<(), IdentityError> {
         let identity = Identity { format_version: FORMAT_VERSION, ..identity.clone() };
-        let mut known = self.known();
+        let mut cached = self.cached();
         IDENTITY.write(self.disk.as_ref(), &identity)?;
-        known.identity = Some(identity);
+        cached.identity = Some(identity);
         Ok(())
     }
 
@@ -189,32 +193,32 @@ impl IdentityStore {
     /// # Errors
     /// [`IdentityError::Damaged`] if the counter overflows, or any I/O error.
     pub fn begin_boot(&self) -> Result<u64, IdentityError> {
-        let mut known = self.known();
-        let counter = known.boot_counter.checked_add(1).ok_or(IdentityError::Damaged {
+        let mut cached = self.cached();
+        let counter = cached.boot_counter.checked_add(1).ok_or(IdentityError::Damaged {
             file: BOOT.path,
             what: "the boot counter is out of range",
         })?;
         BOOT.write(self.disk.as_ref(), &Boot { counter })?;
-        known.boot_counter = counter;
+        cached.boot_counter = counter;
         Ok(counter)
     }
 
     /// How often this node was started.
     #[must_use]
     pub fn boot_counter(&self) -> u64 {
-        self.known().boot_counter
+        self.cached().boot_counter
     }
 
     /// Whether an operator sealed this node, so that it must not unseal automatically.
     #[must_use]
     pub fn sealed_on_purpose(&self) -> bool {
-        self.known().sealed_on_purpose
+        self.cached().sealed_on_purpose
     }
 
     /// Why this node is quarantined, with a message for operators. It is never cleared.
     #[must_use]
-    pub fn out(&self) -> Option<(Out, String)> {
-        self.known().out.clone()
+    pub fn quarantine(&self) -> Option<(QuarantineReason, String)> {
+        self.cached().quarantine.clone()
     }
 
     /// Durably quarantines the node. If it already is quarantined, the first reason is kept.
@@ -222,13 +226,19 @@ impl IdentityStore {
     /// # Errors
     /// Any I/O error. The node still stays quarantined until the process exits, and another call
     /// retries writing the first reason.
-    pub fn set_out(&self, why: Out, text: &str) -> Result<(), IdentityError> {
-        let mut known = self.known();
-        let text = &text[..text.floor_char_boundary(OUT_TEXT_BYTES_MAX)];
-        let (why, text) = known.out.get_or_insert_with(|| (why, text.to_owned())).clone();
-        if !known.out_saved {
-            OUT.write(self.disk.as_ref(), &OutRecord { reason: why.number(), text })?;
-            known.out_saved = true;
+    pub fn set_quarantine(
+        &self,
+        reason: QuarantineReason,
+        message: &str,
+    ) -> Result<(), IdentityError> {
+        let mut cached = self.cached();
+        let message = &message[..message.floor_char_boundary(QUARANTINE_MESSAGE_BYTES_MAX)];
+        let (reason, message) =
+            cached.quarantine.get_or_insert_with(|| (reason, message.to_owned())).clone();
+        if !cached.quarantine_saved {
+            QUARANTINE
+                .write(self.disk.as_ref(), &QuarantineRecord { reason: reason.code(), message })?;
+            cached.quarantine_saved = true;
         }
         Ok(())
     }
@@ -238,29 +248,29 @@ impl IdentityStore {
     /// # Errors
     /// Any I/O error.
     pub fn set_sealed_on_purpose(&self, sealed: bool) -> Result<(), IdentityError> {
-        let mut known = self.known();
+        let mut cached = self.cached();
         if sealed {
             write_atomically(self.disk.as_ref(), SEALED_PATH, b"sealed\n")?;
-        } else if known.sealed_on_purpose {
+        } else if cached.sealed_on_purpose {
             match self.disk.remove(SEALED_PATH) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
                 _ => self.disk.sync_dir(DIRECTORY)?,
             }
         }
-        known.sealed_on_purpose = sealed;
+        cached.sealed_on_purpose = sealed;
         Ok(())
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().expect("no holder of what is known panics")
+    fn cached(&self) -> MutexGuard<'_, Cached> {
+        self.cached.lock().expect("the lock is not poisoned")
     }
 }
 
-impl Out {
+impl QuarantineReason {
     const ALL: [Self; 3] = [Self::Quarantined, Self::RolledBack, Self::Fenced];
 
     /// The reason's code on disk. These values must never change.
-    fn number(self) -> u32 {
+    fn code(self) -> u32 {
         match self {
             Self::Quarantined => 1,
             Self::RolledBack => 2,
@@ -271,24 +281,24 @@ impl Out {
 
 /// Reads the quarantine flag. A corrupt or unsupported file also quarantines the node, because the
 /// file is written for no other purpose.
-fn read_out(disk: &dyn Disk) -> io::Result<Option<(Out, String)>> {
+fn read_quarantine(disk: &dyn Disk) -> io::Result<Option<(QuarantineReason, String)>> {
     let unreadable = |what: &str| {
-        let text = format!(
+        let message = format!(
             "{} exists but cannot be read ({what}); this node was excluded from the cluster for an unknown reason",
-            OUT.path
+            QUARANTINE.path
         );
-        Some((Out::Quarantined, text))
+        Some((QuarantineReason::Quarantined, message))
     };
-    let record: OutRecord = match OUT.read(disk) {
+    let record: QuarantineRecord = match QUARANTINE.read(disk) {
         Ok(None) => return Ok(None),
         Ok(Some(record)) => record,
         Err(IdentityError::Io(error)) => return Err(error),
         Err(IdentityError::Damaged { what, .. }) => return Ok(unreadable(what)),
         Err(_) => return Ok(unreadable("a newer version wrote it")),
     };
-    let why = Out::ALL.into_iter().find(|why| why.number() == record.reason);
-    Ok(match why {
-        Some(why) => Some((why, record.text)),
+    let reason = QuarantineReason::ALL.into_iter().find(|reason| reason.code() == record.reason);
+    Ok(match reason {
+        Some(reason) => Some((reason, record.message)),
         None => unreadable("a newer version wrote it"),
     })
 }

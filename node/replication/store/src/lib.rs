@@ -5,7 +5,7 @@
 //! | [`log`] | Raft entries and the vote | `log/` | The log does not open. |
 //! | [`state`] | The state machine | `state/` | It is rebuilt from a snapshot and the log. |
 //! | [`snapshot`] | The newest snapshots | `snapshots/` | An older one, or a peer's, is used. |
-//! | [`identity`] | Node ID, boot counter, flags | `node/` | The node does not start, or the flag counts as set. |
+//! | [`identity`] | Node ID, boot counter, flags | `node/` | Start-up fails, or a flag counts as set. |
 //! | [`high_water`] | Peers' durable progress | `node/seen` | It is learned again. |
 //!
 //! Start with [`log`], which explains what makes a write durable. [`disk`] is the file system
@@ -19,15 +19,20 @@
 //! This crate sees only ciphertext. It knows no encryption key, no consensus library and no
 //! network.
 
+mod deprecated;
 pub mod directory;
 pub mod disk;
+pub mod high_water;
 pub mod identity;
 pub mod log;
-pub mod seen;
 pub mod snapshot;
 pub mod state;
 
 pub use conclave_proto::v1;
+#[doc(hidden)]
+pub use deprecated::seen;
 
 #[cfg(test)]
 mod golden;
+#[cfg(test)]
+mod lcg;

@@ -59,11 +59,7 @@ mod tests {
             disk.fail_syncs(true);
             assert!(write_atomically(&disk, "key", b"the new one").is_err());
             disk.fail_syncs(false);
-            let mut state = seed;
-            disk.power_cut(|| {
-                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                state >> 20
-            });
+            disk.power_cut(crate::lcg::numbers(seed, 1, 20));
             assert_eq!(read_all(&disk, "key").unwrap().unwrap(), b"old");
             write_atomically(&disk, "key", b"the new one").unwrap();
             disk.power_cut(|| seed);

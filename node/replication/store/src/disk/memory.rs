@@ -13,11 +13,11 @@
 
 mod damage;
 mod directory;
+mod faults;
 mod inode;
-mod switches;
 
 pub use damage::{Damage, DamageKind};
-pub use switches::SyncKind;
+pub use faults::SyncKind;
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -25,14 +25,14 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use super::{Disk, File, Open};
 use directory::Tree;
+use faults::{Faults, UNLIMITED};
 use inode::Inode;
-use switches::{Switches, UNLIMITED};
 
 /// An in-memory disk. Clones share the same disk.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     tree: Arc<Mutex<Tree>>,
-    switches: Arc<Switches>,
+    faults: Arc<Faults>,
 }
 
 impl MemoryDisk {
@@ -66,7 +66,7 @@ impl MemoryDisk {
     /// forgotten `fsync` call, a later sync of another kind on the same file covers the skipped
     /// data.
     pub fn skip_fsync_of(&self, kinds: &[SyncKind]) {
-        self.switches.skip(kinds);
+        self.faults.skip(kinds);
     }
 
     /// Makes every sync fail. The affected data stays readable, but becomes durable only if it is
@@ -77,35 +77,35 @@ impl MemoryDisk {
 
     /// Lets `good` more syncs succeed, and fails all later ones.
     pub fn fail_syncs_after(&self, good: u64) {
-        self.switches.good_syncs.store(good, Ordering::Relaxed);
+        self.faults.good_syncs.store(good, Ordering::Relaxed);
     }
 
     /// Makes every write fail.
     pub fn fail_writes(&self, fail: bool) {
-        self.switches.fail_writes.store(fail, Ordering::Relaxed);
+        self.faults.fail_writes.store(fail, Ordering::Relaxed);
     }
 
     /// Makes every rename fail with `StorageFull`, as if the directory had no room for the name.
     pub fn fail_renames_for_space(&self, fail: bool) {
-        self.switches.fail_renames.store(fail, Ordering::Relaxed);
+        self.faults.fail_renames.store(fail, Ordering::Relaxed);
     }
 
     /// Limits the total size of all files. A write or allocation beyond the limit is applied
     /// partially and fails with `StorageFull`. `None` removes the limit.
     pub fn set_space_bytes_max(&self, bytes: Option<u64>) {
-        self.switches.space_bytes_max.store(bytes.unwrap_or(UNLIMITED), Ordering::Relaxed);
+        self.faults.space_bytes_max.store(bytes.unwrap_or(UNLIMITED), Ordering::Relaxed);
     }
 
     /// The total size of all files.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        self.switches.used_bytes.load(Ordering::Relaxed)
+        self.faults.used_bytes.load(Ordering::Relaxed)
     }
 
     /// The number of file and directory syncs so far.
     #[must_use]
     pub fn syncs(&self) -> u64 {
-        self.switches.syncs.load(Ordering::Relaxed)
+        self.faults.syncs.load(Ordering::Relaxed)
     }
 
     /// The path and current contents of every file, including unsynced data.
@@ -115,19 +115,19 @@ impl MemoryDisk {
     }
 
     fn tree(&self) -> MutexGuard<'_, Tree> {
-        self.tree.lock().expect("no holder of the tree panics")
+        self.tree.lock().expect("the lock is not poisoned")
     }
 
     fn recount(&self, tree: &Tree) {
         let used = tree.files().map(|(_, inode)| inode.length()).sum();
-        self.switches.used_bytes.store(used, Ordering::Relaxed);
+        self.faults.used_bytes.store(used, Ordering::Relaxed);
     }
 }
 
 impl Disk for MemoryDisk {
     fn free_bytes(&self) -> io::Result<u64> {
-        let most = self.switches.space_bytes_max.load(Ordering::Relaxed);
-        Ok(most.saturating_sub(self.used_bytes()))
+        let limit = self.faults.space_bytes_max.load(Ordering::Relaxed);
+        Ok(limit.saturating_sub(self.used_bytes()))
     }
 
     fn list(&self, directory: &str) -> io::Result<Vec<String>> {
@@ -140,12 +140,12 @@ impl Disk for MemoryDisk {
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn File>> {
         let inode = self.tree().open(path, how)?;
-        let place = path.to_owned();
-        Ok(Arc::new(MemoryFile { inode, place, switches: Arc::clone(&self.switches) }))
+        let path = path.to_owned();
+        Ok(Arc::new(MemoryFile { inode, path, faults: Arc::clone(&self.faults) }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        if self.switches.fail_renames.load(Ordering::Relaxed) {
+        if self.faults.fail_renames.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let mut tree = self.tree();
@@ -162,7 +162,7 @@ impl Disk for MemoryDisk {
     }
 
     fn sync_dir(&self, directory: &str) -> io::Result<()> {
-        let durable = self.switches.begin_sync(SyncKind::Directory)?;
+        let durable = self.faults.begin_sync(SyncKind::Directory)?;
         self.tree().sync(directory, durable)
     }
 }
@@ -170,8 +170,8 @@ impl Disk for MemoryDisk {
 struct MemoryFile {
     inode: Arc<Inode>,
     /// The path at which the file was opened, which determines its [`SyncKind`].
-    place: String,
-    switches: Arc<Switches>,
+    path: String,
+    faults: Arc<Faults>,
 }
 
 impl File for MemoryFile {
@@ -181,7 +181,7 @@ impl File for MemoryFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let length = self.inode.length();
-        let end = self.switches.begin_write(length, offset + bytes.len() as u64)?;
+        let end = self.faults.begin_write(length, offset + bytes.len() as u64)?;
         let fitting = usize::try_from(end.saturating_sub(offset)).unwrap_or(usize::MAX);
         let written = &bytes[..bytes.len().min(fitting)];
         if !written.is_empty() {
@@ -191,12 +191,12 @@ impl File for MemoryFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let kind = SyncKind::of_file(&self.place, || self.inode.pending_writes());
-        match self.switches.begin_sync(kind) {
+        let kind = SyncKind::of_file(&self.path, || self.inode.pending_writes());
+        match self.faults.begin_sync(kind) {
             Ok(true) => self.inode.sync(),
             Ok(false) => {}
             Err(error) => {
-                self.inode.forget_pending();
+                self.inode.discard_pending();
                 return Err(error);
             }
         }
@@ -210,8 +210,8 @@ impl File for MemoryFile {
 
     fn set_len(&self, bytes: u64) -> io::Result<()> {
         let length = self.inode.length();
-        let end = self.switches.begin_write(length, bytes)?;
-        self.switches.give_back(length.saturating_sub(end));
+        let end = self.faults.begin_write(length, bytes)?;
+        self.faults.release_space(length.saturating_sub(end));
         self.inode.set_len(end);
         if end < bytes { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
     }

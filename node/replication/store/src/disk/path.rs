@@ -5,14 +5,14 @@ use std::io;
 /// Checks a file's path.
 pub(super) fn check_file(path: &str) -> io::Result<()> {
     if path.is_empty() || !is_contained(path) {
-        return Err(refusal(path));
+        return Err(invalid_path(path));
     }
     Ok(())
 }
 
 /// Checks a directory's path; the empty path is the data directory.
 pub(super) fn check_directory(path: &str) -> io::Result<()> {
-    if path.is_empty() || is_contained(path) { Ok(()) } else { Err(refusal(path)) }
+    if path.is_empty() || is_contained(path) { Ok(()) } else { Err(invalid_path(path)) }
 }
 
 /// The directory that holds `path`.
@@ -30,7 +30,7 @@ fn is_contained(path: &str) -> bool {
     path.split('/').all(|part| !matches!(part, "" | "." | "..") && !part.contains('\0'))
 }
 
-fn refusal(path: &str) -> io::Error {
+fn invalid_path(path: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidInput,
         format!(
@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_plain_relative_paths_are_taken() {
+    fn only_normalized_relative_paths_are_accepted() {
         for good in ["a", "log/mark", "a/b/c"] {
             check_file(good).unwrap();
             check_directory(good).unwrap();

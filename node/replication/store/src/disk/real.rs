@@ -30,7 +30,7 @@ const ZEROS_BYTES: usize = 256 << 10;
 pub struct RealDisk {
     root: fs::File,
     usage: Arc<Usage>,
-    shown: PathBuf,
+    display_path: PathBuf,
     _lock: DirectoryLock,
 }
 
@@ -46,12 +46,12 @@ impl RealDisk {
             io::Error::new(error.kind(), format!("data directory {}: {error}", root.display()))
         };
         let directory = open_root(root).map_err(explain)?;
-        let shown = root.display().to_string();
-        let lock = DirectoryLock::take(&directory, &shown).map_err(|error| {
+        let display_path = root.display().to_string();
+        let lock = DirectoryLock::take(&directory, &display_path).map_err(|error| {
             if error.kind() == io::ErrorKind::ResourceBusy { error } else { explain(error) }
         })?;
         let usage = Arc::new(Usage::new(directory.try_clone().map_err(explain)?));
-        Ok(Self { root: directory, usage, shown: root.to_owned(), _lock: lock })
+        Ok(Self { root: directory, usage, display_path: root.to_owned(), _lock: lock })
     }
 
     /// Limits the total size of the data directory, including files not written through this type.
@@ -77,7 +77,7 @@ impl RealDisk {
     /// The path of the data directory.
     #[must_use]
     pub fn path(&self) -> &Path {
-        &self.shown
+        &self.display_path
     }
 
     fn open_directory(&self, directory: &str) -> io::Result<fs::File> {
@@ -114,7 +114,7 @@ impl Disk for RealDisk {
         let space = rustix::fs::fstatvfs(&self.root)?;
         let available = space.f_bavail.saturating_mul(space.f_frsize);
         match self.bytes_max() {
-            Some(most) => Ok(available.min(most.saturating_sub(self.used_bytes()?))),
+            Some(limit) => Ok(available.min(limit.saturating_sub(self.used_bytes()?))),
             None => Ok(available),
         }
     }
@@ -193,10 +193,10 @@ fn open_root(root: &Path) -> io::Result<fs::File> {
 /// Creates a directory and its parents, and syncs their entries. Otherwise a power cut could lose
 /// the data directory, and acknowledged writes with it.
 fn create_durably(directory: &Path) -> io::Result<()> {
-    let missing: Vec<_> = directory.ancestors().take_while(|place| !place.exists()).collect();
+    let missing: Vec<_> = directory.ancestors().take_while(|path| !path.exists()).collect();
     fs::create_dir_all(directory)?;
-    for place in missing {
-        let parent = place.parent().filter(|parent| !parent.as_os_str().is_empty());
+    for path in missing {
+        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
     }
     Ok(())
@@ -215,7 +215,7 @@ impl RealFile {
             return Ok(());
         }
         let length = self.len()?;
-        if bytes > length { self.usage.take(bytes - length) } else { Ok(()) }
+        if bytes > length { self.usage.reserve(bytes - length) } else { Ok(()) }
     }
 }
 
@@ -278,7 +278,10 @@ fn write_zeros(file: &fs::File, from: u64, to: u64) -> io::Result<()> {
     let mut at = from;
     while at < to {
         let piece = (to - at).min(ZEROS_BYTES as u64);
-        file.write_all_at(&zeros[..usize::try_from(piece).expect("at most the piece")], at)?;
+        file.write_all_at(
+            &zeros[..usize::try_from(piece).expect("at most the buffer's length")],
+            at,
+        )?;
         at += piece;
     }
     Ok(())
@@ -299,12 +302,16 @@ mod tests {
     /// The umask is process-wide, so this test changes it in a child process.
     #[test]
     fn modes_do_not_depend_on_the_umask() {
-        let place = tempfile::tempdir().unwrap();
-        let root = place.path().join("data");
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().join("data");
         fs::create_dir(&root).unwrap();
         fs::set_permissions(&root, fs::Permissions::from_mode(0o755)).unwrap();
         let child = std::process::Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "disk::real::tests::files_under_a_strange_umask", "--ignored"])
+            .args([
+                "--exact",
+                "disk::real::tests::creates_files_under_a_restrictive_umask",
+                "--ignored",
+            ])
             .env(CHILD_ROOT, &root)
             .output()
             .unwrap();
@@ -317,9 +324,9 @@ mod tests {
     }
 
     #[test]
-    #[ignore = "the test before runs it in a process of its own"]
-    fn files_under_a_strange_umask() {
-        let root = std::env::var_os(CHILD_ROOT).expect("the parent says where");
+    #[ignore = "modes_do_not_depend_on_the_umask runs it in a child process"]
+    fn creates_files_under_a_restrictive_umask() {
+        let root = std::env::var_os(CHILD_ROOT).expect("the parent test sets the path");
         rustix::process::umask(Mode::from_raw_mode(0o277));
         let disk = RealDisk::open(Path::new(&root)).unwrap();
         disk.create_dir("a/b").unwrap();
@@ -327,22 +334,25 @@ mod tests {
     }
 
     #[test]
-    fn a_second_opener_is_refused_with_the_way_out() {
-        let place = tempfile::tempdir().unwrap();
-        let first = RealDisk::open(place.path()).unwrap();
-        let error = RealDisk::open(place.path()).unwrap_err();
+    fn a_locked_directory_is_refused_with_a_remedy() {
+        let directory = tempfile::tempdir().unwrap();
+        let first = RealDisk::open(directory.path()).unwrap();
+        let error = RealDisk::open(directory.path()).unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
-        let text = error.to_string();
-        assert!(text.contains(&format!("pid {}", std::process::id())), "{text}");
-        assert!(text.contains("stop it, or configure another directory for this node"), "{text}");
+        let message = error.to_string();
+        assert!(message.contains(&format!("pid {}", std::process::id())), "{message}");
+        assert!(
+            message.contains("stop it, or configure another directory for this node"),
+            "{message}"
+        );
         drop(first);
-        RealDisk::open(place.path()).unwrap();
+        RealDisk::open(directory.path()).unwrap();
     }
 
     #[test]
     fn files_are_written_renamed_listed_and_removed() {
-        let place = tempfile::tempdir().unwrap();
-        let disk = RealDisk::open(place.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(directory.path()).unwrap();
         disk.create_dir("d").unwrap();
         disk.create_dir("d").unwrap();
         let file = disk.open("d/x", Open::New).unwrap();
@@ -365,9 +375,9 @@ mod tests {
     }
 
     #[test]
-    fn absent_parents_are_made() {
-        let place = tempfile::tempdir().unwrap();
-        let root = place.path().join("a/b/c");
+    fn missing_parents_are_created() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path().join("a/b/c");
         let disk = RealDisk::open(&root).unwrap();
         assert_eq!(disk.path(), root);
         assert_eq!(disk.list("").unwrap(), ["lock"]);
@@ -375,12 +385,12 @@ mod tests {
 
     #[test]
     fn paths_and_links_that_leave_the_directory_are_refused() {
-        let place = tempfile::tempdir().unwrap();
-        let disk = RealDisk::open(place.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(directory.path()).unwrap();
         assert!(disk.open("../x", Open::Any).is_err());
         assert!(disk.open("/tmp/x", Open::Any).is_err());
         assert!(disk.create_dir("a/../../b").is_err());
-        std::os::unix::fs::symlink("/etc/passwd", place.path().join("link")).unwrap();
+        std::os::unix::fs::symlink("/etc/passwd", directory.path().join("link")).unwrap();
         assert!(disk.open("link", Open::Existing).is_err());
     }
 }

@@ -52,11 +52,11 @@ impl Usage {
     pub(super) fn set_bytes_max(&self, bytes: Option<u64>) {
         self.bytes_max.store(bytes.unwrap_or(UNLIMITED), Ordering::Relaxed);
         // Force a new walk, because growth is not counted while there is no limit.
-        *self.walk.lock().expect("no holder of the walk panics") = None;
+        *self.walk.lock().expect("the lock is not poisoned") = None;
     }
 
     pub(super) fn bytes_max(&self) -> Option<u64> {
-        Some(self.bytes_max.load(Ordering::Relaxed)).filter(|most| *most != UNLIMITED)
+        Some(self.bytes_max.load(Ordering::Relaxed)).filter(|limit| *limit != UNLIMITED)
     }
 
     pub(super) fn used_bytes(&self) -> io::Result<u64> {
@@ -65,9 +65,9 @@ impl Usage {
 
     /// Reserves `bytes` for a growing file. Above the limit, it reserves nothing and fails with
     /// `StorageFull`.
-    pub(super) fn take(&self, bytes: u64) -> io::Result<()> {
-        let Some(most) = self.bytes_max() else { return Ok(()) };
-        let fits = |used: u64| used.saturating_add(bytes) <= most;
+    pub(super) fn reserve(&self, bytes: u64) -> io::Result<()> {
+        let Some(limit) = self.bytes_max() else { return Ok(()) };
+        let fits = |used: u64| used.saturating_add(bytes) <= limit;
         if fits(self.measure(WALK_MS_MIN)?) || fits(self.measure(WALK_FULL_MS_MIN)?) {
             self.grown.fetch_add(bytes, Ordering::Relaxed);
             return Ok(());
@@ -75,13 +75,13 @@ impl Usage {
         Err(io::Error::new(
             io::ErrorKind::StorageFull,
             format!(
-                "the data directory would exceed its limit of {most} bytes: raise storage.raft.data_bytes_max or delete data"
+                "the data directory would exceed its limit of {limit} bytes: raise storage.raft.data_bytes_max or delete data"
             ),
         ))
     }
 
     fn measure(&self, age_ms_max: u64) -> io::Result<u64> {
-        let mut walk = self.walk.lock().expect("no holder of the walk panics");
+        let mut walk = self.walk.lock().expect("the lock is not poisoned");
         let now = now();
         let known =
             walk.filter(|walk| now.duration_since(walk.at) < Duration::from_millis(age_ms_max));
@@ -162,9 +162,9 @@ mod tests {
     }
 
     #[test]
-    fn what_grows_beyond_the_limit_is_refused_and_heals() {
-        let place = tempfile::tempdir().unwrap();
-        let disk = RealDisk::open(place.path()).unwrap();
+    fn growth_beyond_the_limit_fails_until_space_is_freed() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(directory.path()).unwrap();
         disk.set_bytes_max(Some(4 * MIB));
         disk.create_dir("log").unwrap();
         let first = disk.open("log/first", Open::New).unwrap();
@@ -189,25 +189,25 @@ mod tests {
     }
 
     #[test]
-    fn files_that_others_put_there_count_too() {
-        let place = tempfile::tempdir().unwrap();
-        let disk = RealDisk::open(place.path()).unwrap();
-        std::fs::create_dir(place.path().join("state")).unwrap();
-        std::fs::write(place.path().join("state/db"), vec![1; 3 << 20]).unwrap();
+    fn externally_written_files_count_towards_the_limit() {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(directory.path()).unwrap();
+        std::fs::create_dir(directory.path().join("state")).unwrap();
+        std::fs::write(directory.path().join("state/db"), vec![1; 3 << 20]).unwrap();
         disk.set_bytes_max(Some(4 * MIB));
         assert!(disk.used_bytes().unwrap() >= 3 * MIB);
         let file = disk.open("file", Open::New).unwrap();
         assert!(full(file.write_at(0, &vec![1; 2 << 20])));
-        std::fs::write(place.path().join("state/db"), b"").unwrap();
+        std::fs::write(directory.path().join("state/db"), b"").unwrap();
         wait_until(|| !full(file.write_at(0, &vec![1; 2 << 20])));
-        std::fs::write(place.path().join("state/db"), vec![1; 3 << 20]).unwrap();
+        std::fs::write(directory.path().join("state/db"), vec![1; 3 << 20]).unwrap();
         wait_until(|| disk.free_bytes().unwrap() == 0);
     }
 
     #[test]
     fn many_small_writes_are_counted_between_walks() {
-        let place = tempfile::tempdir().unwrap();
-        let disk = RealDisk::open(place.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let disk = RealDisk::open(directory.path()).unwrap();
         disk.set_bytes_max(Some(MIB));
         let file = disk.open("file", Open::New).unwrap();
         let mut written = 0_u64;

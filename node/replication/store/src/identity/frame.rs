@@ -14,17 +14,17 @@ use prost::Message;
 use super::IdentityError;
 use crate::disk::{Disk, read_all, write_atomically};
 
-const BODY_AT: usize = 12;
+const BODY_OFFSET: usize = 12;
 /// The format that this version reads and writes.
 const FORMAT: u8 = b'1';
 
 /// The path and magic bytes of a framed file.
-pub(crate) struct Place {
+pub(crate) struct FramedFile {
     pub(crate) path: &'static str,
-    pub(crate) name: [u8; 7],
+    pub(crate) magic: [u8; 7],
 }
 
-impl Place {
+impl FramedFile {
     /// Replaces the file atomically and durably.
     pub(crate) fn write(&self, disk: &dyn Disk, message: &impl Message) -> io::Result<()> {
         write_atomically(disk, self.path, &self.to_bytes(FORMAT, &message.encode_to_vec()))
@@ -43,9 +43,9 @@ impl Place {
             }
             Err(error) => return Err(error.into()),
         };
-        let body = bytes.get(BODY_AT..).ok_or_else(|| self.damaged("it is too short"))?;
+        let body = bytes.get(BODY_OFFSET..).ok_or_else(|| self.damaged("it is too short"))?;
         let format = bytes[7];
-        if bytes[..7] != self.name || bytes[8..BODY_AT] != self.checksum(format, body) {
+        if bytes[..7] != self.magic || bytes[8..BODY_OFFSET] != self.checksum(format, body) {
             return Err(self.damaged("it does not match its checksum"));
         }
         if format != FORMAT {
@@ -55,7 +55,7 @@ impl Place {
     }
 
     pub(crate) fn to_bytes(&self, format: u8, body: &[u8]) -> Vec<u8> {
-        let mut bytes = self.name.to_vec();
+        let mut bytes = self.magic.to_vec();
         bytes.push(format);
         bytes.extend_from_slice(&self.checksum(format, body));
         bytes.extend_from_slice(body);
@@ -64,7 +64,7 @@ impl Place {
 
     fn checksum(&self, format: u8, body: &[u8]) -> [u8; 4] {
         let mut hasher = crc32fast::Hasher::new();
-        hasher.update(&self.name);
+        hasher.update(&self.magic);
         hasher.update(&[format]);
         hasher.update(body);
         hasher.finalize().to_le_bytes()

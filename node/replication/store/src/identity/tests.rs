@@ -17,7 +17,7 @@ fn open(disk: &MemoryDisk) -> IdentityStore {
 }
 
 #[test]
-fn everything_outlives_a_power_cut() {
+fn identity_boot_counter_and_seal_flag_survive_a_power_cut() {
     let disk = MemoryDisk::new();
     let store = open(&disk);
     assert_eq!((store.load(), store.sealed_on_purpose(), store.boot_counter()), (None, false, 0));
@@ -47,7 +47,7 @@ fn a_failed_write_changes_nothing() {
 }
 
 #[test]
-fn every_flipped_byte_is_noticed() {
+fn every_flipped_byte_is_detected() {
     let disk = MemoryDisk::new();
     open(&disk).save(&identity()).unwrap();
     let file = disk.open(IDENTITY.path, Open::Existing).unwrap();
@@ -62,7 +62,7 @@ fn every_flipped_byte_is_noticed() {
 }
 
 #[test]
-fn a_newer_format_is_refused_with_the_way_out() {
+fn a_newer_directory_format_is_rejected_with_a_remedy() {
     let disk = MemoryDisk::new();
     drop(open(&disk));
     let newer = Identity { format_version: FORMAT_VERSION + 1, ..identity() };
@@ -72,7 +72,7 @@ fn a_newer_format_is_refused_with_the_way_out() {
 }
 
 #[test]
-fn the_bytes_are_these() {
+fn the_stored_format_is_stable() {
     let body = &b"\x0a\x07cluster\x10\x07\x1a\x05alpha\x20\x01"[..];
     let recovery = Some(crate::v1::LogId { term: 3, leader_id: 0, index: 9 });
     let recovered = Identity { recovery, ..identity() };
@@ -86,110 +86,108 @@ fn the_bytes_are_these() {
 }
 
 #[test]
-fn the_bytes_of_the_marks_are_these() {
+fn the_boot_counter_and_quarantine_formats_are_stable() {
     let disk = MemoryDisk::new();
     let store = open(&disk);
     store.begin_boot().unwrap();
-    store.set_out(Out::Fenced, "the cluster went on without it").unwrap();
-    for (place, golden) in [(BOOT, "boot.hex"), (OUT, "out.hex")] {
-        crate::golden::check(golden, &read_all(&disk, place.path).unwrap().unwrap());
+    store.set_quarantine(QuarantineReason::Fenced, "the cluster went on without it").unwrap();
+    for (file, golden) in [(BOOT, "boot.hex"), (QUARANTINE, "out.hex")] {
+        crate::golden::check(golden, &read_all(&disk, file.path).unwrap().unwrap());
     }
 }
 
 #[test]
-fn a_newer_frame_of_any_file_stops_this_program_or_keeps_the_node_out() {
-    for place in [IDENTITY, BOOT] {
+fn a_newer_file_format_is_rejected_or_quarantines_the_node() {
+    for file in [IDENTITY, BOOT] {
         let disk = MemoryDisk::new();
         drop(open(&disk));
-        let bytes = place.to_bytes(b'2', b"");
-        disk.open(place.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
-        let text = IdentityStore::open(Arc::new(disk)).err().unwrap().to_string();
-        assert!(text.contains(&format!("{} has format '2'", place.path)), "{text}");
-        assert!(text.ends_with("run a newer version"), "{text}");
+        let bytes = file.to_bytes(b'2', b"");
+        disk.open(file.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
+        let message = IdentityStore::open(Arc::new(disk)).err().unwrap().to_string();
+        assert!(message.contains(&format!("{} has format '2'", file.path)), "{message}");
+        assert!(message.ends_with("run a newer version"), "{message}");
     }
     for (format, body) in [(b'2', &b""[..]), (b'1', &b"\x08\x63"[..])] {
         let disk = MemoryDisk::new();
         drop(open(&disk));
-        let bytes = OUT.to_bytes(format, body);
-        disk.open(OUT.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
-        let (_, text) = open(&disk).out().unwrap();
-        assert!(text.contains("a newer version wrote it"), "{text}");
+        let bytes = QUARANTINE.to_bytes(format, body);
+        disk.open(QUARANTINE.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
+        let (_, message) = open(&disk).quarantine().unwrap();
+        assert!(message.contains("a newer version wrote it"), "{message}");
     }
 }
 
 #[test]
-fn who_is_out_stays_out_for_the_first_reason() {
-    for why in Out::ALL {
+fn the_first_quarantine_reason_is_kept() {
+    for reason in QuarantineReason::ALL {
         let disk = MemoryDisk::new();
         let store = open(&disk);
-        assert_eq!(store.out(), None);
-        store.set_out(why, "because").unwrap();
-        store.set_out(Out::Fenced, "another").unwrap();
+        assert_eq!(store.quarantine(), None);
+        store.set_quarantine(reason, "because").unwrap();
+        store.set_quarantine(QuarantineReason::Fenced, "another").unwrap();
         disk.power_cut(|| 0);
-        assert_eq!(open(&disk).out(), Some((why, "because".to_owned())));
+        assert_eq!(open(&disk).quarantine(), Some((reason, "because".to_owned())));
     }
 }
 
 #[test]
-fn a_long_text_is_cut_between_characters() {
+fn a_long_quarantine_message_is_truncated_at_a_character_boundary() {
     let disk = MemoryDisk::new();
-    open(&disk).set_out(Out::Fenced, &format!("a{}", "ü".repeat(9_000))).unwrap();
-    let (_, text) = open(&disk).out().unwrap();
-    assert_eq!(text.len(), OUT_TEXT_BYTES_MAX - 1);
+    open(&disk)
+        .set_quarantine(QuarantineReason::Fenced, &format!("a{}", "ü".repeat(9_000)))
+        .unwrap();
+    let (_, message) = open(&disk).quarantine().unwrap();
+    assert_eq!(message.len(), QUARANTINE_MESSAGE_BYTES_MAX - 1);
 }
 
 #[test]
-fn a_damaged_mark_keeps_the_node_out_and_says_so() {
+fn a_corrupt_quarantine_file_still_quarantines_the_node() {
     let disk = MemoryDisk::new();
-    open(&disk).set_out(Out::RolledBack, "its disk went back").unwrap();
-    let file = disk.open(OUT.path, Open::Existing).unwrap();
+    open(&disk).set_quarantine(QuarantineReason::RolledBack, "its disk went back").unwrap();
+    let file = disk.open(QUARANTINE.path, Open::Existing).unwrap();
     for offset in 0..file.len().unwrap() {
         let mut byte = [0];
         file.read_at(offset, &mut byte).unwrap();
         file.write_at(offset, &[byte[0] ^ 0x10]).unwrap();
-        let (_, text) = open(&disk).out().unwrap();
-        assert!(text.contains("node/out exists but cannot be read"), "{text}");
+        let (_, message) = open(&disk).quarantine().unwrap();
+        assert!(message.contains("node/out exists but cannot be read"), "{message}");
         file.write_at(offset, &byte).unwrap();
     }
     file.set_len(0).unwrap();
     let store = open(&disk);
-    assert!(store.out().is_some());
+    assert!(store.quarantine().is_some());
     // The corrupt file already quarantines the node, so it is not overwritten.
-    store.set_out(Out::Fenced, "another").unwrap();
-    assert!(open(&disk).out().unwrap().1.contains("cannot be read"));
+    store.set_quarantine(QuarantineReason::Fenced, "another").unwrap();
+    assert!(open(&disk).quarantine().unwrap().1.contains("cannot be read"));
 }
 
 /// An acknowledged quarantine survives any failed sync and power cut. An unacknowledged one is
 /// either lost or has the first reason.
 #[test]
-fn the_mark_stands_over_power_cuts() {
-    let mut unmarked = 0;
+fn an_acknowledged_quarantine_survives_power_cuts() {
+    let mut lost = 0;
     for seed in 0..400_u64 {
         let disk = MemoryDisk::new();
         let store = open(&disk);
         store.save(&identity()).unwrap();
         disk.fail_syncs_after(seed % 3);
-        let mut said = store.set_out(Out::RolledBack, "first").is_ok();
+        let mut acknowledged = store.set_quarantine(QuarantineReason::RolledBack, "first").is_ok();
         disk.fail_syncs(false);
-        assert_eq!(store.out(), Some((Out::RolledBack, "first".to_owned())));
+        assert_eq!(store.quarantine(), Some((QuarantineReason::RolledBack, "first".to_owned())));
         if seed % 5 == 0 {
-            store.set_out(Out::Fenced, "second").unwrap();
-            said = true;
+            store.set_quarantine(QuarantineReason::Fenced, "second").unwrap();
+            acknowledged = true;
         }
-        let mut state = seed;
-        disk.power_cut(|| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            state >> 20
-        });
+        disk.power_cut(crate::lcg::numbers(seed, 1, 20));
         let store = open(&disk);
         assert_eq!(store.load(), Some(identity()));
-        match store.out() {
+        match store.quarantine() {
             None => {
-                assert!(!said, "seed {seed}");
-                unmarked += 1;
+                assert!(!acknowledged, "seed {seed}");
+                lost += 1;
             }
-            found => assert_eq!(found, Some((Out::RolledBack, "first".to_owned()))),
+            found => assert_eq!(found, Some((QuarantineReason::RolledBack, "first".to_owned()))),
         }
     }
-    assert!((50..250).contains(&unmarked), "{unmarked} of 400 cuts came before the mark");
+    assert!((50..250).contains(&lost), "{lost} of 400 cuts lost the flag");
 }

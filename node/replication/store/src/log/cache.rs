@@ -18,13 +18,13 @@ struct Cached {
     index: u64,
     bytes: usize,
     /// The append operation that added the entry.
-    ticket: u64,
+    operation_id: u64,
 }
 
 impl Cache {
-    pub(super) fn push(&mut self, entry: Entry, index: u64, bytes: usize, ticket: u64) {
+    pub(super) fn push(&mut self, entry: Entry, index: u64, bytes: usize, operation_id: u64) {
         self.bytes += bytes;
-        self.entries.push_back(Cached { entry, index, bytes, ticket });
+        self.entries.push_back(Cached { entry, index, bytes, operation_id });
     }
 
     pub(super) fn first_index(&self) -> Option<u64> {
@@ -53,7 +53,8 @@ impl Cache {
     /// operation `written` stay, because they are not on disk yet.
     pub(super) fn evict(&mut self, bytes_max: usize, written: u64) {
         while self.bytes > bytes_max {
-            let Some(first) = self.entries.pop_front_if(|cached| cached.ticket <= written) else {
+            let Some(first) = self.entries.pop_front_if(|cached| cached.operation_id <= written)
+            else {
                 return;
             };
             self.bytes -= first.bytes;
@@ -83,6 +84,6 @@ impl Cache {
 }
 
 /// Size on disk of a record whose body has `encoded` bytes.
-pub(super) fn weight(encoded: usize) -> usize {
+pub(super) fn record_bytes(encoded: usize) -> usize {
     encoded + RECORD_HEADER_BYTES
 }

@@ -23,7 +23,7 @@ pub(super) const RECORD_HEADER_BYTES: usize = 9;
 /// Batches start at offsets that are multiples of this.
 pub(super) const ALIGNMENT: usize = 8;
 /// Buffer capacity that a batch keeps for reuse. It is enough for any group.
-const KEPT_BYTES_MAX: usize = 2 * super::GROUP_BYTES_MAX;
+const BUFFER_BYTES_MAX: usize = 2 * super::GROUP_BYTES_MAX;
 
 /// The type of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -69,14 +69,14 @@ impl Batch {
     /// Starts an empty batch for `offset` in the segment `sequence`.
     pub(super) fn begin(sequence: u64, offset: u64) -> Self {
         let mut batch = Self { bytes: Vec::new(), sequence, offset, count: 0 };
-        batch.begin_anew(sequence, offset);
+        batch.reset(sequence, offset);
         batch
     }
 
     /// Empties the batch for a new position, reusing its buffer.
-    pub(super) fn begin_anew(&mut self, sequence: u64, offset: u64) {
+    pub(super) fn reset(&mut self, sequence: u64, offset: u64) {
         self.bytes.clear();
-        self.bytes.shrink_to(KEPT_BYTES_MAX);
+        self.bytes.shrink_to(BUFFER_BYTES_MAX);
         self.bytes.resize(BATCH_HEADER_BYTES, 0);
         self.sequence = sequence;
         self.offset = offset;
@@ -143,21 +143,21 @@ impl<'a> ReadBatch<'a> {
     pub(super) fn parse(segment: &'a [u8], sequence: u64, offset: usize) -> Option<Self> {
         let header = segment.get(offset..offset.checked_add(BATCH_HEADER_BYTES)?)?;
         if header[..4] != BATCH_MAGIC
-            || number_u32(header, 4)? != checksum(sequence, offset as u64, &[&header[8..]])
+            || read_u32(header, 4)? != checksum(sequence, offset as u64, &[&header[8..]])
         {
             return None;
         }
         let number = u64::from_le_bytes(header.get(8..16)?.try_into().ok()?);
-        let (length, count) = (number_u32(header, 16)? as usize, number_u32(header, 20)?);
-        let mut at = offset + BATCH_HEADER_BYTES;
-        let end = at.checked_add(length).filter(|end| *end <= segment.len())?;
+        let (length, count) = (read_u32(header, 16)? as usize, read_u32(header, 20)?);
+        let mut position = offset + BATCH_HEADER_BYTES;
+        let end = position.checked_add(length).filter(|end| *end <= segment.len())?;
         let mut records = Vec::new();
         for _ in 0..count {
-            let record = parse_record(segment.get(..end)?, sequence, at)?;
-            at = record.extent.to as usize;
+            let record = parse_record(segment.get(..end)?, sequence, position)?;
+            position = record.extent.to as usize;
             records.push(record);
         }
-        (at.next_multiple_of(ALIGNMENT) == end).then_some(Self { number, records, end })
+        (position.next_multiple_of(ALIGNMENT) == end).then_some(Self { number, records, end })
     }
 }
 
@@ -165,17 +165,17 @@ impl<'a> ReadBatch<'a> {
 /// faults into the syncs of votes alone.
 #[cfg(any(test, feature = "testing"))]
 pub(crate) fn is_votes_only(batch: &[u8]) -> bool {
-    let mut at = BATCH_HEADER_BYTES;
-    let Some(count) = number_u32(batch, 20) else { return false };
+    let mut position = BATCH_HEADER_BYTES;
+    let Some(count) = read_u32(batch, 20) else { return false };
     if !batch.starts_with(&BATCH_MAGIC) || count == 0 {
         return false;
     }
     for _ in 0..count {
-        let Some(length) = number_u32(batch, at) else { return false };
-        if batch.get(at + 8) != Some(&(Kind::Vote as u8)) {
+        let Some(length) = read_u32(batch, position) else { return false };
+        if batch.get(position + 8) != Some(&(Kind::Vote as u8)) {
             return false;
         }
-        at = at.saturating_add(RECORD_HEADER_BYTES).saturating_add(length as usize);
+        position = position.saturating_add(RECORD_HEADER_BYTES).saturating_add(length as usize);
     }
     true
 }
@@ -189,8 +189,8 @@ pub(super) fn find_later_batch(
 ) -> Option<u64> {
     (offset.next_multiple_of(ALIGNMENT)..segment.len())
         .step_by(ALIGNMENT)
-        .filter(|at| segment[*at..].starts_with(&BATCH_MAGIC))
-        .filter_map(|at| ReadBatch::parse(segment, sequence, at))
+        .filter(|position| segment[*position..].starts_with(&BATCH_MAGIC))
+        .filter_map(|position| ReadBatch::parse(segment, sequence, position))
         .map(|batch| batch.number)
         .find(|found| *found > number)
 }
@@ -199,21 +199,21 @@ pub(super) fn find_later_batch(
 /// segment offset `base`.
 pub(super) fn entry_body(bytes: &Bytes, base: u32, sequence: u64, offset: u32) -> Option<Bytes> {
     let start = offset.checked_sub(base)? as usize;
-    let length = number_u32(bytes.get(start..)?, 0)? as usize;
+    let length = read_u32(bytes.get(start..)?, 0)? as usize;
     let end = start.checked_add(RECORD_HEADER_BYTES)?.checked_add(length)?;
     let record = bytes.get(start..end)?;
-    let valid = number_u32(record, 4)? == record_checksum(sequence, u64::from(offset), record);
+    let valid = read_u32(record, 4)? == record_checksum(sequence, u64::from(offset), record);
     (valid && record[8] == Kind::Entry as u8).then(|| bytes.slice(start + RECORD_HEADER_BYTES..end))
 }
 
-fn parse_record(batch: &[u8], sequence: u64, at: usize) -> Option<ReadRecord<'_>> {
-    let length = number_u32(batch.get(at..)?, 0)? as usize;
-    let end = at.checked_add(RECORD_HEADER_BYTES)?.checked_add(length)?;
-    let record = batch.get(at..end)?;
-    if number_u32(record, 4)? != record_checksum(sequence, at as u64, record) {
+fn parse_record(batch: &[u8], sequence: u64, position: usize) -> Option<ReadRecord<'_>> {
+    let length = read_u32(batch.get(position..)?, 0)? as usize;
+    let end = position.checked_add(RECORD_HEADER_BYTES)?.checked_add(length)?;
+    let record = batch.get(position..end)?;
+    if read_u32(record, 4)? != record_checksum(sequence, position as u64, record) {
         return None;
     }
-    let extent = Extent { from: u32::try_from(at).ok()?, to: u32::try_from(end).ok()? };
+    let extent = Extent { from: u32::try_from(position).ok()?, to: u32::try_from(end).ok()? };
     Some(ReadRecord { kind: record[8], body: &record[RECORD_HEADER_BYTES..], extent })
 }
 
@@ -232,8 +232,8 @@ pub(super) fn checksum(sequence: u64, offset: u64, parts: &[&[u8]]) -> u32 {
     hasher.finalize()
 }
 
-pub(super) fn number_u32(bytes: &[u8], at: usize) -> Option<u32> {
-    Some(u32::from_le_bytes(bytes.get(at..at.checked_add(4)?)?.try_into().ok()?))
+pub(super) fn read_u32(bytes: &[u8], position: usize) -> Option<u32> {
+    Some(u32::from_le_bytes(bytes.get(position..position.checked_add(4)?)?.try_into().ok()?))
 }
 
 fn narrow(offset: u64) -> u32 {

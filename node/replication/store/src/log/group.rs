@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::ahead::is_full;
+use super::preallocator::is_full;
 use super::shared::{Committed, Queued};
 
 /// A group and its write progress. If the disk fills up, writing stops at a record boundary and
@@ -18,7 +18,7 @@ pub(super) struct Group {
 
 /// Why a group could not be written.
 #[derive(Debug)]
-pub(super) enum Halt {
+pub(super) enum WriteError {
     /// There is no space for another segment. The journal is intact, and the write may be retried.
     Full(io::Error),
     /// The contents of the disk are unknown. The journal must not be used again.
@@ -35,14 +35,14 @@ impl Group {
     }
 }
 
-impl Halt {
+impl WriteError {
     /// Classifies the error of a step that is safe to retry after the disk was full.
-    pub(super) fn for_space(error: io::Error) -> Self {
+    pub(super) fn retryable(error: io::Error) -> Self {
         if is_full(&error) { Self::Full(error) } else { Self::Failed(error) }
     }
 }
 
-impl From<io::Error> for Halt {
+impl From<io::Error> for WriteError {
     fn from(error: io::Error) -> Self {
         Self::Failed(error)
     }

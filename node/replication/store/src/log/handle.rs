@@ -4,7 +4,7 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::figures::{LogFigures, LogProgress};
+use super::metrics::{LogMetrics, LogProgress};
 use super::recover::recover;
 use super::shared::Shared;
 use super::writer::LogWriter;
@@ -31,7 +31,7 @@ impl Log {
     /// not vote. Otherwise any I/O error.
     pub fn open(disk: Arc<dyn Disk>, config: LogConfig) -> Result<(Self, LogWriter), LogError> {
         let (journal, index) = recover(disk, &config)?;
-        let shared = Arc::new(Shared::new(journal.standing(), index, config.cache_bytes_max));
+        let shared = Arc::new(Shared::new(journal.summary(), index, config.cache_bytes_max));
         let writer = LogWriter::new(Arc::clone(&shared), journal);
         Ok((Self { closer: Arc::new(Closer { shared }) }, writer))
     }
@@ -39,13 +39,13 @@ impl Log {
     /// The bounds of the log, including queued operations.
     #[must_use]
     pub fn state(&self) -> LogState {
-        self.shared().standing().state()
+        self.shared().summary().state()
     }
 
     /// The newest vote, queued or saved.
     #[must_use]
     pub fn vote(&self) -> Option<Vote> {
-        self.shared().standing().vote
+        self.shared().summary().vote
     }
 
     /// Appends entries. They are readable on return, and durable when `done` is called.
@@ -77,12 +77,12 @@ impl Log {
     /// # Errors
     /// `InvalidData` if an entry is corrupt, or any I/O error.
     pub fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let found = self.shared().find(range, bytes_max);
+        let plan = self.shared().find(range, bytes_max);
         let mut entries = Vec::new();
-        for piece in &found.pieces {
-            piece.read_into(&mut entries)?;
+        for span in &plan.spans {
+            span.read_into(&mut entries)?;
         }
-        entries.extend(found.recent);
+        entries.extend(plan.cached);
         Ok(entries)
     }
 
@@ -90,15 +90,15 @@ impl Log {
     ///
     /// # Errors
     /// As [`Log::read`], or if an entry is not in the log.
-    pub fn for_each_from(&self, mut from: u64, mut take: impl FnMut(Entry)) -> io::Result<()> {
+    pub fn for_each_from(&self, mut from: u64, mut visit: impl FnMut(Entry)) -> io::Result<()> {
         let end = self.state().last.map_or(0, |last| last.index + 1);
         while from < end {
-            let entries = self.read(from..end, PART_BYTES)?;
+            let entries = self.read(from..end, CHUNK_BYTES)?;
             if entries.is_empty() {
                 return Err(io::Error::other(format!("entry {from} is not in the log")));
             }
             from += entries.len() as u64;
-            entries.into_iter().for_each(&mut take);
+            entries.into_iter().for_each(&mut visit);
         }
         Ok(())
     }
@@ -124,8 +124,8 @@ impl Log {
 
     /// Counts and sizes for metrics.
     #[must_use]
-    pub fn figures(&self) -> LogFigures {
-        self.shared().figures()
+    pub fn metrics(&self) -> LogMetrics {
+        self.shared().metrics()
     }
 
     /// Stops the writer once all queued operations are durable. Later operations fail.
@@ -145,4 +145,4 @@ impl Drop for Closer {
 }
 
 /// Bytes per read in [`Log::for_each_from`].
-const PART_BYTES: usize = 4 << 20;
+const CHUNK_BYTES: usize = 4 << 20;

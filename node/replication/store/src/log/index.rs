@@ -44,7 +44,7 @@ pub(super) enum IndexChange {
 }
 
 /// Consecutive entries that one read of a segment returns.
-pub(super) struct Piece {
+pub(super) struct Span {
     segment: Arc<Segment>,
     first: u64,
     offsets: Vec<u32>,
@@ -88,23 +88,23 @@ impl Index {
 
     /// Plans the reads for `range`, up to `bytes_max` but for at least one entry. Also returns
     /// their total size.
-    pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> (Vec<Piece>, usize) {
-        let (mut pieces, mut bytes, mut next) = (Vec::new(), 0, range.start);
+    pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> (Vec<Span>, usize) {
+        let (mut spans, mut bytes, mut next) = (Vec::new(), 0, range.start);
         let start = self.runs.partition_point(|run| run.next() <= range.start);
         for run in self.runs.range(start..) {
-            let first = pieces.is_empty();
+            let first = spans.is_empty();
             if next >= range.end || (bytes >= bytes_max && !first) || run.first > next {
                 break;
             }
-            let piece = run.piece(next..range.end, bytes_max - bytes, first);
-            if piece.offsets.is_empty() {
+            let span = run.span(next..range.end, bytes_max - bytes, first);
+            if span.offsets.is_empty() {
                 break;
             }
-            next = piece.next();
-            bytes += piece.bytes();
-            pieces.push(piece);
+            next = span.next();
+            bytes += span.bytes();
+            spans.push(span);
         }
-        (pieces, bytes)
+        (spans, bytes)
     }
 
     fn push(&mut self, segment: Arc<Segment>, index: u64, extent: Extent) {
@@ -146,15 +146,15 @@ impl Run {
     /// The size on disk of the entries of `range` that are in this run.
     fn bytes_of(&self, range: &Range<u64>) -> u64 {
         let offset_of = |index: u64| {
-            let place = usize::try_from(index.saturating_sub(self.first)).ok();
-            place.and_then(|place| self.offsets.get(place)).copied().unwrap_or(self.end)
+            let position = usize::try_from(index.saturating_sub(self.first)).ok();
+            position.and_then(|position| self.offsets.get(position)).copied().unwrap_or(self.end)
         };
         u64::from(offset_of(range.end).saturating_sub(offset_of(range.start)))
     }
 
     /// The part of `range` in this run that fits `bytes_max`. With `at_least_one`, the first entry
     /// may exceed the limit.
-    fn piece(&self, range: Range<u64>, bytes_max: usize, at_least_one: bool) -> Piece {
+    fn span(&self, range: Range<u64>, bytes_max: usize, at_least_one: bool) -> Span {
         let from = usize::try_from(range.start - self.first).expect("inside the table");
         let to =
             usize::try_from(range.end.min(self.next()) - self.first).expect("inside the table");
@@ -164,16 +164,16 @@ impl Run {
         let count = if at_least_one { count.max(1) } else { count };
         let offsets = self.offsets[from..from + count].to_vec();
         let end = if count == 0 { self.offsets[from] } else { self.end_of(from + count - 1) };
-        Piece { segment: Arc::clone(&self.segment), first: range.start, offsets, end }
+        Span { segment: Arc::clone(&self.segment), first: range.start, offsets, end }
     }
 
     /// An upper bound for the end offset of the run's record number `position`.
-    fn end_of(&self, place: usize) -> u32 {
-        self.offsets.get(place + 1).copied().unwrap_or(self.end)
+    fn end_of(&self, position: usize) -> u32 {
+        self.offsets.get(position + 1).copied().unwrap_or(self.end)
     }
 }
 
-impl Piece {
+impl Span {
     pub(super) fn next(&self) -> u64 {
         self.first + self.offsets.len() as u64
     }
@@ -206,7 +206,7 @@ impl Piece {
             .filter(|entry| entry.id.is_some_and(|id| id.index == index))
             .ok_or_else(|| self.damage(index))?;
         if entry.encoded_len() != length {
-            let what = "has a part that this version does not support: run the newer version that wrote it";
+            let what = "has a field that this version does not support: run the newer version that wrote it";
             return Err(invalid(format!("{}: entry {index} {what}", self.segment.path)));
         }
         Ok(entry)
@@ -214,9 +214,9 @@ impl Piece {
 
     fn damage(&self, index: u64) -> io::Error {
         invalid(format!(
-            "{} is damaged: entry {index} does not read back: {}",
+            "{} is damaged: entry {index} is corrupt: {}",
             self.segment.path,
-            super::WAY_OUT
+            super::REMEDY
         ))
     }
 }

@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::ahead::{Ahead, NEXT_PATH};
-use super::figures::LogEvent;
 use super::format::{
     ALIGNMENT, BATCH_HEADER_BYTES, Batch, Extent, Kind, RECORD_HEADER_BYTES, Truncated,
 };
-use super::group::{Group, Halt};
+use super::group::{Group, WriteError};
 use super::index::IndexChange;
-use super::mark::{Mark, MarkFile};
-use super::segment::{BATCHES_AT, Segment, SegmentHeader};
+use super::metrics::LogEvent;
+use super::preallocator::{NEXT_PATH, Preallocator};
+use super::segment::{BATCHES_OFFSET, Segment, SegmentHeader};
 use super::shared::{Committed, Operation};
-use super::standing::{Standing, Step};
+use super::summary::{Step, Summary};
+use super::sync_mark::{SyncMark, SyncMarkFile};
 use crate::disk::Disk;
 
 /// A larger group is split into several batches.
@@ -24,12 +24,12 @@ const BATCH_BYTES_MAX: usize = 8 << 20;
 
 type Observer<'a> = &'a dyn Fn(LogEvent);
 
-/// The write side of the journal. It must not be used after [`Halt::Failed`].
+/// The write side of the journal. It must not be used after [`WriteError::Failed`].
 pub(super) struct Journal {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) boot_id: Vec<u8>,
-    pub(super) ahead: Ahead,
-    pub(super) mark: MarkFile,
+    pub(super) preallocator: Preallocator,
+    pub(super) mark: SyncMarkFile,
     /// Sequence numbers and paths of the closed segments, oldest first.
     pub(super) closed: VecDeque<(u64, String)>,
     pub(super) active: Arc<Segment>,
@@ -38,25 +38,29 @@ pub(super) struct Journal {
     /// Offset of the next batch in the active segment.
     pub(super) end: u64,
     pub(super) last_batch: u64,
-    pub(super) standing: Standing,
+    pub(super) summary: Summary,
     /// Records that are not written yet. They will start at `end`.
     pub(super) batch: Batch,
 }
 
 impl Journal {
-    pub(super) fn standing(&self) -> Standing {
-        self.standing
+    pub(super) fn summary(&self) -> Summary {
+        self.summary
     }
 
     /// Writes and syncs the remaining operations of a group, in order.
-    pub(super) fn commit(&mut self, group: &mut Group, observer: Observer<'_>) -> Result<(), Halt> {
+    pub(super) fn commit(
+        &mut self,
+        group: &mut Group,
+        observer: Observer<'_>,
+    ) -> Result<(), WriteError> {
         while self.put_next(group, observer)? {}
         let committed = &mut group.committed;
         if !self.batch.is_empty() {
             self.flush(committed, observer)?;
         }
         committed.segments = self.closed.len() as u64 + 1;
-        committed.last = self.standing.last;
+        committed.last = self.summary.last;
         Ok(())
     }
 
@@ -69,32 +73,32 @@ impl Journal {
             paths.push(path);
         }
         if !paths.is_empty() {
-            self.ahead.remove(paths);
+            self.preallocator.remove(paths);
         }
     }
 
     pub(super) fn start_thread(&mut self) -> io::Result<()> {
-        self.ahead.start_thread()
+        self.preallocator.start_thread()
     }
 
     pub(super) fn stop_thread(&mut self) {
-        self.ahead.stop_thread();
+        self.preallocator.stop_thread();
     }
 
     /// Records the last synced batch in the sync mark.
     pub(super) fn write_mark(&mut self) -> io::Result<()> {
-        self.mark.write(Mark {
+        self.mark.write(SyncMark {
             batch: self.last_batch,
-            last: self.standing.last,
-            vote: self.standing.vote,
+            last: self.summary.last,
+            vote: self.summary.vote,
             boot_id: self.boot_id.clone(),
             segment: self.active.sequence,
-            ..Mark::default()
+            ..SyncMark::default()
         })
     }
 
     /// Adds the group's next operation to the journal. Returns false if none is left.
-    fn put_next(&mut self, group: &mut Group, observer: Observer<'_>) -> Result<bool, Halt> {
+    fn put_next(&mut self, group: &mut Group, observer: Observer<'_>) -> Result<bool, WriteError> {
         let Group { queued, committed, operations, entries } = group;
         let Some(next) = queued.get(*operations) else { return Ok(false) };
         self.put_operation(&next.operation, entries, committed, observer)?;
@@ -111,13 +115,13 @@ impl Journal {
         entries: &mut usize,
         committed: &mut Committed,
         observer: Observer<'_>,
-    ) -> Result<(), Halt> {
+    ) -> Result<(), WriteError> {
         match operation {
             Operation::Append(all) => {
                 while let Some(entry) = all.get(*entries) {
                     let extent = self.put(Kind::Entry, entry, committed, observer)?;
-                    let id = entry.id.expect("the queue takes entries with an id only");
-                    self.standing.apply(&Step::Entry(id));
+                    let id = entry.id.expect("the queue rejects entries without an ID");
+                    self.summary.apply(&Step::Entry(id));
                     let segment = Arc::clone(&self.active);
                     let change = IndexChange::Entry { segment, index: id.index, extent };
                     committed.changes.push(change);
@@ -127,20 +131,20 @@ impl Journal {
             }
             Operation::Vote(vote) => {
                 self.put(Kind::Vote, vote, committed, observer)?;
-                self.standing.apply(&Step::Vote(*vote));
+                self.summary.apply(&Step::Vote(*vote));
             }
             Operation::Truncate(last) => {
                 let record = Truncated { last: *last };
                 self.put(Kind::Truncated, &record, committed, observer)?;
-                self.standing.apply(&Step::Truncate(*last));
-                committed.changes.push(IndexChange::Truncate(self.standing.next_index()));
+                self.summary.apply(&Step::Truncate(*last));
+                committed.changes.push(IndexChange::Truncate(self.summary.next_index()));
             }
             Operation::Purge(through) => {
                 self.put(Kind::Purged, through, committed, observer)?;
-                self.standing.apply(&Step::Purge(*through));
-                committed.changes.push(IndexChange::Purge(self.standing.first_kept()));
+                self.summary.apply(&Step::Purge(*through));
+                committed.changes.push(IndexChange::Purge(self.summary.first_unpurged()));
             }
-            Operation::Refuse(_) => {}
+            Operation::Reject(_) => {}
         }
         Ok(())
     }
@@ -153,7 +157,7 @@ impl Journal {
         message: &impl Message,
         committed: &mut Committed,
         observer: Observer<'_>,
-    ) -> Result<Extent, Halt> {
+    ) -> Result<Extent, WriteError> {
         let bytes = (RECORD_HEADER_BYTES + message.encoded_len()).next_multiple_of(ALIGNMENT);
         let fits = self.has_room(bytes) && self.batch.len() + bytes <= BATCH_BYTES_MAX;
         if !fits && !self.batch.is_empty() {
@@ -179,31 +183,34 @@ impl Journal {
         committed.bytes += bytes.len() as u64;
         self.end += bytes.len() as u64;
         self.last_batch = number;
-        self.batch.begin_anew(self.active.sequence, self.end);
+        self.batch.reset(self.active.sequence, self.end);
         self.write_mark()
     }
 
     /// Switches to a new segment with room for at least `bytes`. **The batch must be empty.**
-    fn rotate(&mut self, bytes: usize, observer: Observer<'_>) -> Result<(), Halt> {
-        let file = self.ahead.take((BATCHES_AT + bytes) as u64).map_err(Halt::for_space)?;
+    fn rotate(&mut self, bytes: usize, observer: Observer<'_>) -> Result<(), WriteError> {
+        let file = self
+            .preallocator
+            .take((BATCHES_OFFSET + bytes) as u64)
+            .map_err(WriteError::retryable)?;
         let header = SegmentHeader {
             sequence: self.active.sequence + 1,
             first_batch: self.last_batch + 1,
-            standing: Some(self.standing),
+            summary: Some(self.summary),
         };
         let length = file.len()?;
         let segment = Segment::install(self.disk.as_ref(), file, NEXT_PATH, &header)?;
         self.length = length;
         let old = std::mem::replace(&mut self.active, Arc::new(segment));
         self.closed.push_back((old.sequence, old.path.clone()));
-        self.end = BATCHES_AT as u64;
-        self.batch.begin_anew(self.active.sequence, self.end);
+        self.end = BATCHES_OFFSET as u64;
+        self.batch.reset(self.active.sequence, self.end);
         // Sync the mark before anything in the new segment is acknowledged. Otherwise, losing the
         // segment would leave a shorter log that looks intact.
         self.write_mark()?;
         self.mark.sync()?;
         observer(LogEvent::SegmentBegan { sequence: header.sequence });
-        Ok(self.ahead.begin_next(Arc::downgrade(&old))?)
+        Ok(self.preallocator.begin_next(Arc::downgrade(&old))?)
     }
 
     /// Whether the active segment has room for the current batch plus `bytes`.

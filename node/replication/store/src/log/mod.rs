@@ -67,28 +67,32 @@
 //! An entry is readable as soon as it is queued. The newest entries are cached in memory, including
 //! all that are not yet on disk. Older entries are located through an in-memory index of offsets.
 
-mod ahead;
 mod cache;
-mod figures;
 mod format;
 mod group;
 mod handle;
 mod index;
 mod journal;
-mod mark;
+mod metrics;
+mod preallocator;
 mod recover;
 mod segment;
 mod shared;
-mod standing;
+mod summary;
+mod sync_mark;
 mod synced;
 mod writer;
 
 #[cfg(any(test, feature = "testing"))]
 pub(crate) use format::is_votes_only;
 
-pub use figures::{LogEvent, LogFigures, LogProgress};
 pub use handle::Log;
+pub use metrics::{LogEvent, LogMetrics, LogProgress};
 pub use writer::LogWriter;
+
+#[doc(hidden)]
+#[expect(deprecated, reason = "keeps the released path")]
+pub use crate::deprecated::LogFigures;
 
 use std::io;
 
@@ -110,7 +114,7 @@ pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
 /// The log's subdirectory of the data directory.
 const DIRECTORY: &str = "log";
-const WAY_OUT: &str = "this node cannot vote with a damaged log: rejoin it with `conclaved rejoin` or, if the quorum is lost, see `conclaved recover`";
+const REMEDY: &str = "this node cannot vote with a damaged log: rejoin it with `conclaved rejoin` or, if the quorum is lost, see `conclaved recover`";
 
 /// Settings of the log.
 #[derive(Debug, Clone)]
@@ -149,7 +153,7 @@ pub enum LogError {
 }
 
 fn damaged(file: &str, what: impl std::fmt::Display) -> LogError {
-    LogError::Damaged { file: file.to_owned(), what: format!("{what}: {WAY_OUT}") }
+    LogError::Damaged { file: file.to_owned(), what: format!("{what}: {REMEDY}") }
 }
 
 #[cfg(test)]

@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::ahead::{Ahead, NEXT_PATH};
 use super::format::{Batch, Kind, ReadBatch, ReadRecord, Truncated, find_later_batch};
-use super::group::Halt;
+use super::group::WriteError;
 use super::index::{Index, IndexChange};
 use super::journal::Journal;
-use super::mark::{self, Mark, MarkFile};
-use super::segment::{BATCHES_AT, Segment, SegmentHeader, sequence_of};
-use super::standing::{Standing, Step};
+use super::preallocator::{NEXT_PATH, Preallocator};
+use super::segment::{BATCHES_OFFSET, Segment, SegmentHeader, sequence_of};
+use super::summary::{Step, Summary};
+use super::sync_mark::{self, SyncMark, SyncMarkFile};
 use super::{DIRECTORY, LogConfig, LogError, SEGMENT_BYTES_MAX, SEGMENT_BYTES_MIN, damaged};
 use crate::disk::{Disk, File, Open};
 use crate::v1::{LogId, Vote};
@@ -34,11 +34,11 @@ pub(super) fn recover(
         .filter_map(|name| Some((sequence_of(&name)?, format!("{DIRECTORY}/{name}"))))
         .collect();
     sequences.sort();
-    match (sequences.is_empty(), MarkFile::open(disk.as_ref())?) {
+    match (sequences.is_empty(), SyncMarkFile::open(disk.as_ref())?) {
         (false, Some((file, mark))) => resume(disk, config, sequences, file, &mark),
-        (false, None) => Err(mark::missing()),
+        (false, None) => Err(sync_mark::missing()),
         (true, Some((_, mark))) if mark.batch > 0 => {
-            Err(damaged(mark::PATH, "it names a batch, and there is no segment at all"))
+            Err(damaged(sync_mark::PATH, "it records a synced batch, but the log has no segments"))
         }
         (true, _) => begin(disk, config),
     }
@@ -47,22 +47,23 @@ pub(super) fn recover(
 /// Creates an empty journal. The sync mark comes first, because a segment without one counts as
 /// corruption.
 fn begin(disk: Arc<dyn Disk>, config: &LogConfig) -> Result<(Journal, Index), LogError> {
-    let mark = MarkFile::create(disk.as_ref(), &config.boot_id)?;
-    let mut ahead = new_ahead(&disk, config);
-    let header = SegmentHeader { sequence: 1, first_batch: 1, standing: Some(Standing::default()) };
-    let file = ahead.take(0)?;
+    let mark = SyncMarkFile::create(disk.as_ref(), &config.boot_id)?;
+    let mut preallocator = new_preallocator(&disk, config);
+    let header = SegmentHeader { sequence: 1, first_batch: 1, summary: Some(Summary::default()) };
+    let file = preallocator.take(0)?;
     let installed = Segment::install(disk.as_ref(), file, NEXT_PATH, &header);
-    let active = Arc::new(installed.map_err(|(Halt::Full(error) | Halt::Failed(error))| error)?);
+    let active =
+        Arc::new(installed.map_err(|(WriteError::Full(error) | WriteError::Failed(error))| error)?);
     let journal = Journal {
         boot_id: config.boot_id.to_vec(),
-        ahead,
+        preallocator,
         mark,
         closed: VecDeque::new(),
         length: active.file.len()?,
-        end: BATCHES_AT as u64,
+        end: BATCHES_OFFSET as u64,
         last_batch: 0,
-        standing: Standing::default(),
-        batch: Batch::begin(active.sequence, BATCHES_AT as u64),
+        summary: Summary::default(),
+        batch: Batch::begin(active.sequence, BATCHES_OFFSET as u64),
         active,
         disk,
     };
@@ -73,8 +74,8 @@ fn resume(
     disk: Arc<dyn Disk>,
     config: &LogConfig,
     mut sequences: Vec<(u64, String)>,
-    mark_file: MarkFile,
-    mark: &Mark,
+    mark_file: SyncMarkFile,
+    mark: &SyncMark,
 ) -> Result<(Journal, Index), LogError> {
     let leftovers = split_leftovers(&mut sequences)?;
     let same_boot = mark.boot_id == config.boot_id;
@@ -97,31 +98,31 @@ fn resume(
     let tail = torn_tail(&replay, &active, &bytes, end, same_boot)?;
     bytes[end..end + tail].fill(0);
     let unsynced = if replay.batch > mark.batch { last.start } else { end };
-    write_again(active.file.as_ref(), &bytes, unsynced..end + tail)?;
+    rewrite(active.file.as_ref(), &bytes, unsynced..end + tail)?;
     disk.sync_dir(DIRECTORY)?;
     sequences.pop();
     let mut journal = Journal {
         boot_id: config.boot_id.to_vec(),
-        ahead: new_ahead(&disk, config),
+        preallocator: new_preallocator(&disk, config),
         mark: mark_file,
         closed: sequences.into(),
         length: bytes.len() as u64,
         end: end as u64,
         last_batch: replay.batch,
-        standing: replay.standing,
+        summary: replay.summary,
         batch: Batch::begin(active.sequence, end as u64),
         active,
         disk,
     };
     journal.write_mark()?;
-    journal.ahead.remove(leftovers);
+    journal.preallocator.remove(leftovers);
     journal.remove_before(replay.index.oldest_segment());
     Ok((journal, replay.index))
 }
 
-fn new_ahead(disk: &Arc<dyn Disk>, config: &LogConfig) -> Ahead {
+fn new_preallocator(disk: &Arc<dyn Disk>, config: &LogConfig) -> Preallocator {
     let bytes = config.segment_bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
-    Ahead::new(Arc::clone(disk), bytes.next_multiple_of(8))
+    Preallocator::new(Arc::clone(disk), bytes.next_multiple_of(8))
 }
 
 /// Keeps the newest run of consecutively numbered segments, and returns the paths of older ones.
@@ -133,7 +134,7 @@ fn split_leftovers(sequences: &mut Vec<(u64, String)>) -> Result<Vec<String>, Lo
         return Err(damaged(path, "another segment has the same number"));
     }
     let gap = pairs.clone().rposition(|((a, _), (b, _))| a.checked_add(1) != Some(*b));
-    let kept = sequences.split_off(gap.map_or(0, |place| place + 1));
+    let kept = sequences.split_off(gap.map_or(0, |position| position + 1));
     Ok(std::mem::replace(sequences, kept).into_iter().map(|(_, path)| path).collect())
 }
 
@@ -151,21 +152,21 @@ fn read_segment(segment: &Segment, bytes: &mut Vec<u8>) -> Result<(), LogError> 
 
 /// The state after replaying the segments read so far.
 struct Replay<'a> {
-    mark: &'a Mark,
+    mark: &'a SyncMark,
     /// Path of the previous segment, if any.
     previous: Option<String>,
     batch: u64,
-    standing: Standing,
+    summary: Summary,
     index: Index,
 }
 
 impl<'a> Replay<'a> {
-    fn new(mark: &'a Mark) -> Self {
+    fn new(mark: &'a SyncMark) -> Self {
         Self {
             mark,
             previous: None,
             batch: 0,
-            standing: Standing::default(),
+            summary: Summary::default(),
             index: Index::default(),
         }
     }
@@ -174,9 +175,9 @@ impl<'a> Replay<'a> {
     /// belongs at the end of that range.
     fn read(&mut self, segment: &Arc<Segment>, bytes: &[u8]) -> Result<Range<usize>, LogError> {
         let header = SegmentHeader::parse(&segment.path, bytes)?;
-        self.join(&header)?;
+        self.check_continuity(&header)?;
         self.check_mark()?;
-        let mut last = BATCHES_AT..BATCHES_AT;
+        let mut last = BATCHES_OFFSET..BATCHES_OFFSET;
         while let Some(batch) = ReadBatch::parse(bytes, segment.sequence, last.end)
             && batch.number == self.batch + 1
         {
@@ -191,22 +192,22 @@ impl<'a> Replay<'a> {
     }
 
     /// Checks that a segment continues where the previous one ended.
-    fn join(&mut self, header: &SegmentHeader) -> Result<(), LogError> {
+    fn check_continuity(&mut self, header: &SegmentHeader) -> Result<(), LogError> {
         let before = header.first_batch.saturating_sub(1);
         match self.previous.replace(header.path()) {
             None => {
                 self.batch = before;
-                self.standing = header.standing();
+                self.summary = header.summary();
             }
             Some(previous) if self.batch != before => {
                 let what = format!(
-                    "it ends at batch {}, the next segment begins after {before}",
+                    "it ends at batch {}, but the next segment begins after {before}",
                     self.batch
                 );
                 return Err(damaged(&previous, what));
             }
-            Some(_) if self.standing != header.standing() => {
-                return Err(damaged(&header.path(), "its header contradicts the segment before"));
+            Some(_) if self.summary != header.summary() => {
+                return Err(damaged(&header.path(), "its header contradicts the previous segment"));
             }
             Some(_) => {}
         }
@@ -216,21 +217,21 @@ impl<'a> Replay<'a> {
     fn apply(&mut self, segment: &Arc<Segment>, record: &ReadRecord<'_>) -> Result<(), LogError> {
         let step = parse_step(&segment.path, record)?;
         if let Step::Entry(id) = step
-            && !self.standing.accepts(id.index)
+            && !self.summary.accepts(id.index)
         {
-            let what = format!("entry {} does not follow the one before", id.index);
+            let what = format!("entry {} does not follow the previous entry", id.index);
             return Err(damaged(&segment.path, what));
         }
-        self.standing.apply(&step);
+        self.summary.apply(&step);
         match step {
             Step::Entry(LogId { index, .. }) => {
                 let segment = Arc::clone(segment);
                 self.index.apply(IndexChange::Entry { segment, index, extent: record.extent });
             }
             Step::Truncate(_) => {
-                self.index.apply(IndexChange::Truncate(self.standing.next_index()));
+                self.index.apply(IndexChange::Truncate(self.summary.next_index()));
             }
-            Step::Purge(_) => self.index.apply(IndexChange::Purge(self.standing.first_kept())),
+            Step::Purge(_) => self.index.apply(IndexChange::Purge(self.summary.first_unpurged())),
             Step::Vote(_) => {}
         }
         Ok(())
@@ -239,10 +240,10 @@ impl<'a> Replay<'a> {
     /// Checks that the log and the sync mark agree on the last entry and the vote at the marked
     /// batch.
     fn check_mark(&self) -> Result<(), LogError> {
-        let agrees = self.standing.last == self.mark.last && self.standing.vote == self.mark.vote;
+        let agrees = self.summary.last == self.mark.last && self.summary.vote == self.mark.vote;
         if self.batch == self.mark.batch && !agrees {
-            let what = format!("it and the log disagree about batch {}", self.batch);
-            return Err(damaged(mark::PATH, what));
+            let what = format!("it contradicts the log at batch {}", self.batch);
+            return Err(damaged(sync_mark::PATH, what));
         }
         Ok(())
     }
@@ -250,20 +251,20 @@ impl<'a> Replay<'a> {
     /// Checks that no acknowledged segment, batch or entry is missing.
     fn check_complete(&self, newest: &Segment) -> Result<(), LogError> {
         if newest.sequence < self.mark.segment {
-            let what = format!("segment {} began after it, and is missing", self.mark.segment);
+            let what = format!("the later segment {} is missing", self.mark.segment);
             return Err(damaged(&newest.path, what));
         }
         if self.batch < self.mark.batch {
             let what = format!(
-                "it ends at batch {}, and batch {} was acknowledged",
+                "it ends at batch {}, but batch {} was acknowledged",
                 self.batch, self.mark.batch
             );
             return Err(damaged(&newest.path, what));
         }
-        if !self.index.covers(&self.standing.range()) {
+        if !self.index.covers(&self.summary.range()) {
             let what = format!(
                 "segments before it are missing, from entry {} on",
-                self.standing.range().start
+                self.summary.range().start
             );
             return Err(damaged(&newest.path, what));
         }
@@ -274,12 +275,12 @@ impl<'a> Replay<'a> {
 fn parse_step(path: &str, record: &ReadRecord<'_>) -> Result<Step, LogError> {
     /// An entry of which only the ID is decoded.
     #[derive(Clone, PartialEq, Message)]
-    struct Identified {
+    struct EntryId {
         #[prost(message, optional, tag = "1")]
         id: Option<LogId>,
     }
 
-    let garbled = |_| damaged(path, "a record does not decode");
+    let undecodable = |_| damaged(path, "a record does not decode");
     let Some(kind) = Kind::from_byte(record.kind) else {
         let what = format!(
             "it holds a record of kind {}, which this version does not support: run the newer version that wrote it",
@@ -289,12 +290,14 @@ fn parse_step(path: &str, record: &ReadRecord<'_>) -> Result<Step, LogError> {
     };
     Ok(match kind {
         Kind::Entry => {
-            let entry = Identified::decode(record.body).map_err(garbled)?;
+            let entry = EntryId::decode(record.body).map_err(undecodable)?;
             Step::Entry(entry.id.ok_or_else(|| damaged(path, "an entry has no id"))?)
         }
-        Kind::Truncated => Step::Truncate(Truncated::decode(record.body).map_err(garbled)?.last),
-        Kind::Purged => Step::Purge(LogId::decode(record.body).map_err(garbled)?),
-        Kind::Vote => Step::Vote(Vote::decode(record.body).map_err(garbled)?),
+        Kind::Truncated => {
+            Step::Truncate(Truncated::decode(record.body).map_err(undecodable)?.last)
+        }
+        Kind::Purged => Step::Purge(LogId::decode(record.body).map_err(undecodable)?),
+        Kind::Vote => Step::Vote(Vote::decode(record.body).map_err(undecodable)?),
     })
 }
 
@@ -311,12 +314,12 @@ fn torn_tail(
     let Some(last) = tail.iter().rposition(|byte| *byte != 0) else { return Ok(0) };
     if let Some(later) = find_later_batch(bytes, newest.sequence, end, replay.batch) {
         let what =
-            format!("batch {} is valid and the one after batch {} is not", later, replay.batch);
+            format!("batch {} is valid, but the one after batch {} is not", later, replay.batch);
         return Err(damaged(&newest.path, what));
     }
     if same_boot && replay.batch != replay.mark.batch {
         let what = format!(
-            "the batch after batch {} is not valid, and the machine was not restarted since",
+            "the batch after batch {} is not valid, and the machine has not rebooted since it was written",
             replay.batch
         );
         return Err(damaged(&newest.path, what));
@@ -331,7 +334,7 @@ fn torn_tail(
 /// Rewrites `range` and syncs. The range covers the zeroed torn tail, and the newest batch if that
 /// may be unsynced. A sync alone is not enough: after a failed sync the kernel marks the pages
 /// clean and does not write them again.
-fn write_again(file: &dyn File, bytes: &[u8], range: Range<usize>) -> io::Result<()> {
+fn rewrite(file: &dyn File, bytes: &[u8], range: Range<usize>) -> io::Result<()> {
     if !range.is_empty() {
         file.write_at(range.start as u64, &bytes[range])?;
     }

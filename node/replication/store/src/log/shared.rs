@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use prost::Message;
 
-use super::cache::{Cache, weight};
-use super::figures::{LogFigures, LogProgress};
-use super::index::{Index, IndexChange, Piece};
-use super::standing::{Standing, Step};
+use super::cache::{Cache, record_bytes};
+use super::index::{Index, IndexChange, Span};
+use super::metrics::{LogMetrics, LogProgress};
+use super::summary::{Step, Summary};
 use super::synced::Synced;
 use super::{Done, GROUP_BYTES_MAX, RECORD_BYTES_MAX};
 use crate::v1::{Entry, LogId, Vote};
@@ -23,12 +23,12 @@ pub(super) enum Operation {
     Truncate(Option<LogId>),
     Purge(LogId),
     /// An invalid operation. It writes nothing, and only its own callback receives the error.
-    Refuse(io::Error),
+    Reject(io::Error),
 }
 
 /// A queued operation with its sequence number and callback.
 pub(super) struct Queued {
-    pub(super) ticket: u64,
+    pub(super) operation_id: u64,
     pub(super) operation: Operation,
     bytes: usize,
     pub(super) callback: Callback,
@@ -39,9 +39,9 @@ pub(super) struct Callback(Option<Done>);
 
 /// Why the log accepts no more operations. Unlike an [`io::Error`], it can be cloned.
 #[derive(Debug, Clone)]
-pub(super) struct Ending {
+pub(super) struct CloseReason {
     kind: io::ErrorKind,
-    text: String,
+    message: String,
 }
 
 /// What a group changed on disk.
@@ -68,100 +68,100 @@ struct State {
     /// Needs no limit of its own, because Raft bounds its outstanding appends.
     queue: VecDeque<Queued>,
     queued_bytes: usize,
-    ticket: u64,
+    operation_id: u64,
     /// Reflects all submitted operations, including queued ones.
-    standing: Standing,
+    summary: Summary,
     cache: Cache,
     /// Reflects only completed operations.
     index: Index,
     on_disk: Synced,
     /// Whether the writer is waiting for disk space.
     full: bool,
-    ending: Option<Ending>,
+    close_reason: Option<CloseReason>,
     waker: Option<Waker>,
-    figures: LogFigures,
+    metrics: LogMetrics,
 }
 
 /// The sources of a read: spans on disk, followed by entries from the cache.
-pub(super) struct Found {
-    pub(super) pieces: Vec<Piece>,
-    pub(super) recent: Vec<Entry>,
+pub(super) struct ReadPlan {
+    pub(super) spans: Vec<Span>,
+    pub(super) cached: Vec<Entry>,
 }
 
 impl Shared {
-    pub(super) fn new(standing: Standing, index: Index, cache_bytes_max: usize) -> Self {
+    pub(super) fn new(summary: Summary, index: Index, cache_bytes_max: usize) -> Self {
         let state = State {
-            on_disk: Synced::new(standing.last),
+            on_disk: Synced::new(summary.last),
             full: false,
             queue: VecDeque::new(),
             queued_bytes: 0,
-            ticket: 0,
-            standing,
+            operation_id: 0,
+            summary,
             cache: Cache::default(),
             index,
-            ending: None,
+            close_reason: None,
             waker: None,
-            figures: LogFigures::default(),
+            metrics: LogMetrics::default(),
         };
         Self { state: Mutex::new(state), queued: Condvar::new(), cache_bytes_max }
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        self.state().standing
+    pub(super) fn summary(&self) -> Summary {
+        self.state().summary
     }
 
     pub(super) fn append(&self, entries: Vec<Entry>, done: Done) {
-        self.submit(done, |state, ticket| state.append(entries, ticket));
+        self.submit(done, |state, operation_id| state.append(entries, operation_id));
     }
 
     pub(super) fn save_vote(&self, vote: Vote, done: Done) {
         self.submit(done, |state, _| {
-            state.standing.apply(&Step::Vote(vote));
-            (Operation::Vote(vote), weight(vote.encoded_len()))
+            state.summary.apply(&Step::Vote(vote));
+            (Operation::Vote(vote), record_bytes(vote.encoded_len()))
         });
     }
 
     pub(super) fn truncate(&self, last: Option<LogId>, done: Done) {
-        self.submit(done, |state, ticket| {
-            state.standing.apply(&Step::Truncate(last));
-            let next = state.standing.next_index();
+        self.submit(done, |state, operation_id| {
+            state.summary.apply(&Step::Truncate(last));
+            let next = state.summary.next_index();
             state.cache.truncate(next);
-            state.on_disk.cut(ticket, state.standing.last);
-            (Operation::Truncate(last), weight(0))
+            state.on_disk.truncate(operation_id, state.summary.last);
+            (Operation::Truncate(last), record_bytes(0))
         });
     }
 
     pub(super) fn purge(&self, through: LogId, done: Done) {
         self.submit(done, |state, _| {
-            state.standing.apply(&Step::Purge(through));
-            let below = state.standing.first_kept();
+            state.summary.apply(&Step::Purge(through));
+            let below = state.summary.first_unpurged();
             state.cache.purge(below);
-            (Operation::Purge(through), weight(0))
+            (Operation::Purge(through), record_bytes(0))
         });
     }
 
     /// Locates up to `bytes_max` of the entries in `range`, without any I/O.
-    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> Found {
+    pub(super) fn find(&self, range: Range<u64>, bytes_max: usize) -> ReadPlan {
         let state = self.state();
-        let stored = state.standing.range();
+        let stored = state.summary.range();
         if !stored.contains(&range.start) {
-            return Found { pieces: Vec::new(), recent: Vec::new() };
+            return ReadPlan { spans: Vec::new(), cached: Vec::new() };
         }
         let end = range.end.min(stored.end);
         let cached_from = state.cache.first_index().unwrap_or(stored.end);
         let on_disk = range.start..end.min(cached_from);
         if on_disk.is_empty() {
-            let recent = state.cache.read(range.start..end, bytes_max, true);
-            return Found { pieces: Vec::new(), recent };
+            let cached = state.cache.read(range.start..end, bytes_max, true);
+            return ReadPlan { spans: Vec::new(), cached };
         }
-        let (pieces, bytes) = state.index.plan(on_disk.clone(), bytes_max);
-        let whole = pieces.last().is_some_and(|piece| piece.next() == on_disk.end);
-        let recent = if whole {
+        let (spans, bytes) = state.index.plan(on_disk.clone(), bytes_max);
+        let is_complete = spans.last().is_some_and(|span| span.next() == on_disk.end);
+        let cached = if is_complete {
             state.cache.read(on_disk.end..end, bytes_max.saturating_sub(bytes), false)
         } else {
             Vec::new()
         };
-        Found { pieces, recent }
+        ReadPlan { spans, cached }
     }
 
     pub(super) fn bytes_of(&self, range: &Range<u64>) -> u64 {
@@ -179,30 +179,30 @@ impl Shared {
     pub(super) fn progress(&self) -> LogProgress {
         let state = self.state();
         LogProgress {
-            last: state.standing.last,
+            last: state.summary.last,
             synced: state.on_disk.last(),
-            asked: state.ticket,
-            answered: state.on_disk.ticket(),
+            asked: state.operation_id,
+            answered: state.on_disk.operation_id(),
             full: state.full,
         }
     }
 
-    pub(super) fn figures(&self) -> LogFigures {
+    pub(super) fn metrics(&self) -> LogMetrics {
         let state = self.state();
-        LogFigures {
+        LogMetrics {
             queued_operations: state.queue.len() as u64,
             queued_bytes: state.queued_bytes as u64,
             cache_bytes: state.cache.bytes() as u64,
-            ..state.figures
+            ..state.metrics
         }
     }
 
     /// Rejects further operations. Queued ones are still written.
     pub(super) fn close(&self) {
         let mut state = self.state();
-        state.ending.get_or_insert_with(|| Ending {
+        state.close_reason.get_or_insert_with(|| CloseReason {
             kind: io::ErrorKind::BrokenPipe,
-            text: "the log was closed: start the node again".to_owned(),
+            message: "the log was closed: start the node again".to_owned(),
         });
         let waker = state.waker.clone();
         drop(state);
@@ -212,20 +212,18 @@ impl Shared {
     /// Blocks until an operation is queued. Returns false once the log is closed and drained.
     pub(super) fn wait(&self) -> bool {
         let mut state = self.state();
-        while state.queue.is_empty() && state.ending.is_none() {
-            state = self.queued.wait(state).expect("no holder of the state panics");
+        while state.queue.is_empty() && state.close_reason.is_none() {
+            state = self.queued.wait(state).expect("the lock is not poisoned");
         }
         !state.queue.is_empty()
     }
 
     /// Sleeps for `pause`. Returns false as soon as the log is closed.
     pub(super) fn pause(&self, pause: Duration) -> bool {
-        let open = |state: &mut State| state.ending.is_none();
+        let open = |state: &mut State| state.close_reason.is_none();
         let state = self.state();
-        let (mut state, _) = self
-            .queued
-            .wait_timeout_while(state, pause, open)
-            .expect("no holder of the state panics");
+        let (mut state, _) =
+            self.queued.wait_timeout_while(state, pause, open).expect("the lock is not poisoned");
         open(&mut state)
     }
 
@@ -250,29 +248,29 @@ impl Shared {
 
     /// Applies a durable group to the index, the cache and the metrics. Returns the oldest segment
     /// that still holds an entry.
-    pub(super) fn settle(&self, group: &[Queued], committed: Committed) -> Option<u64> {
+    pub(super) fn complete(&self, group: &[Queued], committed: Committed) -> Option<u64> {
         let mut state = self.state();
-        let figures = &mut state.figures;
-        figures.groups += 1;
-        figures.operations += group.len() as u64;
-        figures.entries += committed.entries;
-        figures.syncs += committed.syncs;
-        figures.bytes += committed.bytes;
-        figures.segments = committed.segments;
+        let metrics = &mut state.metrics;
+        metrics.groups += 1;
+        metrics.operations += group.len() as u64;
+        metrics.entries += committed.entries;
+        metrics.syncs += committed.syncs;
+        metrics.bytes += committed.bytes;
+        metrics.segments = committed.segments;
         for change in committed.changes {
             state.index.apply(change);
         }
         if let Some(last) = group.last() {
-            state.cache.evict(self.cache_bytes_max, last.ticket);
-            state.on_disk.settle(last.ticket, committed.last);
+            state.cache.evict(self.cache_bytes_max, last.operation_id);
+            state.on_disk.complete(last.operation_id, committed.last);
         }
         state.index.oldest_segment()
     }
 
     /// Closes the log permanently and returns the operations that are still queued.
-    pub(super) fn fail(&self, ending: Ending) -> Vec<Queued> {
+    pub(super) fn fail(&self, close_reason: CloseReason) -> Vec<Queued> {
         let mut state = self.state();
-        state.ending = Some(ending);
+        state.close_reason = Some(close_reason);
         state.queued_bytes = 0;
         let rest = state.queue.drain(..).collect();
         drop(state);
@@ -283,15 +281,15 @@ impl Shared {
     fn submit(&self, done: Done, make: impl FnOnce(&mut State, u64) -> (Operation, usize)) {
         let callback = Callback(Some(done));
         let mut state = self.state();
-        if let Some(ending) = state.ending.clone() {
+        if let Some(close_reason) = state.close_reason.clone() {
             drop(state);
-            return callback.call(Err(ending.to_error()));
+            return callback.call(Err(close_reason.to_error()));
         }
-        state.ticket += 1;
-        let ticket = state.ticket;
-        let (operation, bytes) = make(&mut state, ticket);
+        state.operation_id += 1;
+        let operation_id = state.operation_id;
+        let (operation, bytes) = make(&mut state, operation_id);
         state.queued_bytes += bytes;
-        state.queue.push_back(Queued { ticket, operation, bytes, callback });
+        state.queue.push_back(Queued { operation_id, operation, bytes, callback });
         let waker = state.waker.clone();
         drop(state);
         self.wake(waker);
@@ -305,48 +303,48 @@ impl Shared {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of the state panics")
+        self.state.lock().expect("the lock is not poisoned")
     }
 }
 
 impl State {
     /// Validates entries and adds all or none of them to the cache. Returns the operation to queue
     /// and its size.
-    fn append(&mut self, entries: Vec<Entry>, ticket: u64) -> (Operation, usize) {
-        let mut standing = self.standing;
+    fn append(&mut self, entries: Vec<Entry>, operation_id: u64) -> (Operation, usize) {
+        let mut summary = self.summary;
         let mut bytes = 0;
-        let mut weights = Vec::with_capacity(entries.len());
+        let mut sizes = Vec::with_capacity(entries.len());
         for entry in &entries {
             match entry.id {
-                Some(id) if standing.accepts(id.index) => standing.apply(&Step::Entry(id)),
-                id => return (refuse_order(id, standing.last), weight(0)),
+                Some(id) if summary.accepts(id.index) => summary.apply(&Step::Entry(id)),
+                id => return (reject_out_of_order(id, summary.last), record_bytes(0)),
             }
             let encoded = entry.encoded_len();
             if encoded > RECORD_BYTES_MAX {
-                return (refuse_size(encoded), weight(0));
+                return (reject_oversized(encoded), record_bytes(0));
             }
-            weights.push(weight(encoded));
-            bytes += weight(encoded);
+            sizes.push(record_bytes(encoded));
+            bytes += record_bytes(encoded);
         }
-        for (entry, weight) in entries.iter().zip(weights) {
+        for (entry, record_bytes) in entries.iter().zip(sizes) {
             let index = entry.id.map_or(0, |id| id.index);
-            self.cache.push(entry.clone(), index, weight, ticket);
+            self.cache.push(entry.clone(), index, record_bytes, operation_id);
         }
-        self.standing = standing;
+        self.summary = summary;
         (Operation::Append(entries), bytes.max(1))
     }
 }
 
-fn refuse_order(id: Option<LogId>, last: Option<LogId>) -> Operation {
-    let text = format!("an entry {id:?} cannot follow {last:?}: append entries in order");
-    Operation::Refuse(io::Error::new(io::ErrorKind::InvalidInput, text))
+fn reject_out_of_order(id: Option<LogId>, last: Option<LogId>) -> Operation {
+    let message = format!("an entry {id:?} cannot follow {last:?}: append entries in order");
+    Operation::Reject(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
-fn refuse_size(encoded: usize) -> Operation {
-    let text = format!(
-        "an entry of {encoded} bytes is above the bound of {RECORD_BYTES_MAX}: propose smaller ones"
+fn reject_oversized(encoded: usize) -> Operation {
+    let message = format!(
+        "an entry of {encoded} bytes exceeds the limit of {RECORD_BYTES_MAX}: propose smaller ones"
     );
-    Operation::Refuse(io::Error::new(io::ErrorKind::InvalidInput, text))
+    Operation::Reject(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
 impl Callback {
@@ -360,29 +358,29 @@ impl Callback {
 impl Drop for Callback {
     fn drop(&mut self) {
         if let Some(done) = self.0.take() {
-            done(Err(Ending::writer_gone().to_error()));
+            done(Err(CloseReason::writer_stopped().to_error()));
         }
     }
 }
 
-impl Ending {
+impl CloseReason {
     pub(super) fn after(error: &io::Error) -> Self {
         Self {
             kind: error.kind(),
-            text: format!(
+            message: format!(
                 "a log write failed and the state on disk is unknown; restart this node: {error}"
             ),
         }
     }
 
-    pub(super) fn writer_gone() -> Self {
+    pub(super) fn writer_stopped() -> Self {
         Self {
             kind: io::ErrorKind::BrokenPipe,
-            text: "the log writer has stopped: restart this node".to_owned(),
+            message: "the log writer has stopped: restart this node".to_owned(),
         }
     }
 
     pub(super) fn to_error(&self) -> io::Error {
-        io::Error::new(self.kind, self.text.clone())
+        io::Error::new(self.kind, self.message.clone())
     }
 }

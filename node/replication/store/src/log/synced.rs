@@ -9,38 +9,38 @@ use crate::v1::LogId;
 pub(super) struct Synced {
     on_disk: Option<LogId>,
     /// The newest completed operation.
-    ticket: u64,
+    operation_id: u64,
     /// Each queued truncation's operation ID and last kept entry. Bounded by the queue's length.
-    cuts: VecDeque<(u64, Option<LogId>)>,
+    truncations: VecDeque<(u64, Option<LogId>)>,
 }
 
 impl Synced {
     pub(super) fn new(on_disk: Option<LogId>) -> Self {
-        Self { on_disk, ticket: 0, cuts: VecDeque::new() }
+        Self { on_disk, operation_id: 0, truncations: VecDeque::new() }
     }
 
-    pub(super) fn ticket(&self) -> u64 {
-        self.ticket
+    pub(super) fn operation_id(&self) -> u64 {
+        self.operation_id
     }
 
     pub(super) fn last(&self) -> Option<LogId> {
-        let cuts = self.cuts.iter().map(|(_, last)| *last);
-        cuts.fold(
+        let truncations = self.truncations.iter().map(|(_, last)| *last);
+        truncations.fold(
             self.on_disk,
             |lowest, last| if index(last) < index(lowest) { last } else { lowest },
         )
     }
 
     /// Records a queued truncation that keeps the entries up to `last`.
-    pub(super) fn cut(&mut self, ticket: u64, last: Option<LogId>) {
-        self.cuts.push_back((ticket, last));
+    pub(super) fn truncate(&mut self, operation_id: u64, last: Option<LogId>) {
+        self.truncations.push_back((operation_id, last));
     }
 
     /// Records that all operations up to `operation_id` are durable.
-    pub(super) fn settle(&mut self, ticket: u64, on_disk: Option<LogId>) {
-        self.ticket = ticket;
+    pub(super) fn complete(&mut self, operation_id: u64, on_disk: Option<LogId>) {
+        self.operation_id = operation_id;
         self.on_disk = on_disk;
-        while self.cuts.pop_front_if(|(cut, _)| *cut <= ticket).is_some() {}
+        while self.truncations.pop_front_if(|(id, _)| *id <= operation_id).is_some() {}
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 
 use super::format::ReadBatch;
-use super::segment::BATCHES_AT;
+use super::segment::BATCHES_OFFSET;
 use super::*;
 use crate::disk::{Disk, MemoryDisk, Open, RealDisk, read_all};
 use crate::v1::entry::Payload;
@@ -23,7 +23,7 @@ struct Rig {
 }
 
 /// Callback results in call order: the operation's number and whether it succeeded.
-type Answers = Arc<Mutex<Vec<(usize, bool)>>>;
+type Results = Arc<Mutex<Vec<(usize, bool)>>>;
 
 fn config(boot: u8) -> LogConfig {
     LogConfig { segment_bytes: SEGMENT_BYTES_MIN, cache_bytes_max: 3_000, boot_id: [boot; 16] }
@@ -46,9 +46,9 @@ fn ignore() -> Done {
     Box::new(|_| {})
 }
 
-fn note(answers: &Answers, number: usize) -> Done {
-    let answers = Arc::clone(answers);
-    Box::new(move |result| answers.lock().unwrap().push((number, result.is_ok())))
+fn record_result(results: &Results, number: usize) -> Done {
+    let results = Arc::clone(results);
+    Box::new(move |result| results.lock().unwrap().push((number, result.is_ok())))
 }
 
 fn open(disk: &MemoryDisk, boot: u8) -> Result<(Log, LogWriter), LogError> {
@@ -91,24 +91,24 @@ impl Rig {
 #[test]
 fn entries_are_readable_before_and_durable_after_the_callback() {
     let mut rig = Rig::new();
-    let answers = Answers::default();
-    rig.log.append(vec![entry(1, 0, 10), entry(1, 1, 10)], note(&answers, 0));
-    rig.log.save_vote(vote(4), note(&answers, 1));
+    let results = Results::default();
+    rig.log.append(vec![entry(1, 0, 10), entry(1, 1, 10)], record_result(&results, 0));
+    rig.log.save_vote(vote(4), record_result(&results, 1));
     assert_eq!(rig.indexes(), [0, 1]);
     assert_eq!(rig.log.vote(), Some(vote(4)));
-    assert!(answers.lock().unwrap().is_empty());
+    assert!(results.lock().unwrap().is_empty());
     let before = rig.disk.syncs();
     assert!(rig.writer.drain());
     assert!(!rig.writer.drain());
     assert_eq!(rig.disk.syncs() - before, 1, "one group takes one sync");
-    assert_eq!(*answers.lock().unwrap(), [(0, true), (1, true)]);
+    assert_eq!(*results.lock().unwrap(), [(0, true), (1, true)]);
     rig.disk.power_cut(|| 0);
     let rig = Rig::on(rig.disk, 2);
     assert_eq!((rig.indexes(), rig.log.vote()), (vec![0, 1], Some(vote(4))));
 }
 
 #[test]
-fn what_no_sync_covered_is_gone_after_a_power_cut() {
+fn unsynced_entries_are_lost_in_a_power_cut() {
     let mut rig = Rig::new();
     rig.append(1, 0..3, 10);
     rig.disk.fail_syncs(true);
@@ -119,7 +119,7 @@ fn what_no_sync_covered_is_gone_after_a_power_cut() {
 }
 
 #[test]
-fn recovery_syncs_what_it_shows() {
+fn recovery_syncs_entries_before_exposing_them() {
     let mut rig = Rig::new();
     rig.disk.fail_syncs(true);
     rig.append(1, 0..3, 10);
@@ -135,33 +135,34 @@ fn recovery_syncs_what_it_shows() {
 fn an_append_that_leaves_a_gap_is_refused_and_changes_nothing() {
     let mut rig = Rig::new();
     rig.append(1, 5..7, 10);
-    let answers = Answers::default();
+    let results = Results::default();
     for (number, bad) in [entry(1, 8, 1), entry(1, 6, 1), Entry::default()].into_iter().enumerate()
     {
-        rig.log.append(vec![bad], note(&answers, number));
+        rig.log.append(vec![bad], record_result(&results, number));
     }
-    rig.log.append(vec![entry(1, 7, 1)], note(&answers, 3));
+    rig.log.append(vec![entry(1, 7, 1)], record_result(&results, 3));
     rig.writer.drain();
-    assert_eq!(*answers.lock().unwrap(), [(0, false), (1, false), (2, false), (3, true)]);
+    assert_eq!(*results.lock().unwrap(), [(0, false), (1, false), (2, false), (3, true)]);
     let found = rig.log.read(5..u64::MAX, usize::MAX).unwrap();
     assert_eq!(found.len(), 3);
     assert!(rig.log.read(4..9, usize::MAX).unwrap().is_empty(), "its start is not stored");
 }
 
 #[test]
-fn the_last_index_of_all_is_refused() {
+fn the_maximum_index_is_rejected() {
     let mut rig = Rig::new();
-    let answers = Answers::default();
-    rig.log.append(vec![entry(1, u64::MAX, 1)], note(&answers, 0));
-    rig.log.append(vec![entry(1, u64::MAX - 1, 1), entry(1, u64::MAX, 1)], note(&answers, 1));
-    rig.log.append(vec![entry(1, u64::MAX - 1, 1)], note(&answers, 2));
+    let results = Results::default();
+    rig.log.append(vec![entry(1, u64::MAX, 1)], record_result(&results, 0));
+    rig.log
+        .append(vec![entry(1, u64::MAX - 1, 1), entry(1, u64::MAX, 1)], record_result(&results, 1));
+    rig.log.append(vec![entry(1, u64::MAX - 1, 1)], record_result(&results, 2));
     rig.writer.drain();
-    assert_eq!(*answers.lock().unwrap(), [(0, false), (1, false), (2, true)]);
+    assert_eq!(*results.lock().unwrap(), [(0, false), (1, false), (2, true)]);
     assert_eq!(rig.restart().log.state().last, Some(id(1, u64::MAX - 1)));
 }
 
 #[test]
-fn a_purge_beyond_the_end_lets_the_log_go_on_behind_a_snapshot() {
+fn appends_continue_after_a_purge_beyond_the_end() {
     let mut rig = Rig::new();
     rig.append(1, 0..3, 10);
     rig.log.purge(id(2, 9), ignore());
@@ -172,7 +173,7 @@ fn a_purge_beyond_the_end_lets_the_log_go_on_behind_a_snapshot() {
 }
 
 #[test]
-fn segments_without_entries_go_and_the_vote_stays() {
+fn purged_segments_are_deleted_and_the_vote_survives() {
     let mut rig = Rig::new();
     rig.log.save_vote(vote(9), ignore());
     for at in 0..20 {
@@ -201,12 +202,12 @@ fn a_record_longer_than_a_segment_gets_one_of_its_own() {
 }
 
 #[test]
-fn who_goes_through_the_log_meets_every_entry_once() {
+fn for_each_from_visits_every_entry_once() {
     let mut rig = Rig::new();
     (5..10).for_each(|index| rig.append(1, index..index + 1, 3 << 20));
-    let mut met = Vec::new();
-    rig.log.for_each_from(6, |entry| met.push(entry.id.unwrap().index)).unwrap();
-    assert_eq!(met, [6, 7, 8, 9]);
+    let mut visited = Vec::new();
+    rig.log.for_each_from(6, |entry| visited.push(entry.id.unwrap().index)).unwrap();
+    assert_eq!(visited, [6, 7, 8, 9]);
     assert!(rig.log.for_each_from(4, drop).is_err(), "its start is not stored");
     assert!(rig.log.for_each_from(10, drop).is_ok());
 }
@@ -233,7 +234,7 @@ fn reads_stop_at_the_byte_bound_and_return_one_entry_at_least() {
 }
 
 #[test]
-fn the_bytes_of_entries_are_known_again_after_a_restart() {
+fn entry_sizes_survive_a_restart() {
     let mut rig = Rig::new();
     rig.append(1, 0..30, 600);
     let bytes = |rig: &Rig| [0..30, 0..10, 10..90, 30..90].map(|range| rig.log.bytes_of(range));
@@ -245,47 +246,47 @@ fn the_bytes_of_entries_are_known_again_after_a_restart() {
 }
 
 #[test]
-fn entries_in_memory_are_bounded() {
+fn the_cache_is_bounded_but_keeps_unwritten_entries() {
     let mut rig = Rig::new();
     rig.append(1, 0..100, 300);
-    assert!(rig.log.figures().cache_bytes <= 3_000);
+    assert!(rig.log.metrics().cache_bytes <= 3_000);
     rig.log.append((100..130).map(|at| entry(1, at, 300)).collect(), ignore());
-    assert!(rig.log.figures().cache_bytes > 9_000, "what is not on disk stays");
+    assert!(rig.log.metrics().cache_bytes > 9_000, "unwritten entries stay cached");
     assert_eq!(rig.indexes().len(), 130);
     rig.writer.drain();
-    assert!(rig.log.figures().cache_bytes <= 3_000);
+    assert!(rig.log.metrics().cache_bytes <= 3_000);
     assert_eq!(rig.indexes().len(), 130);
 }
 
 #[test]
 fn a_failed_sync_fails_its_group_and_everything_later() {
     let mut rig = Rig::new();
-    let answers = Answers::default();
+    let results = Results::default();
     rig.disk.fail_syncs(true);
-    rig.log.append(vec![entry(1, 0, 10)], note(&answers, 0));
-    rig.log.save_vote(vote(1), note(&answers, 1));
+    rig.log.append(vec![entry(1, 0, 10)], record_result(&results, 0));
+    rig.log.save_vote(vote(1), record_result(&results, 1));
     assert!(rig.writer.drain());
     assert!(rig.writer.has_failed());
     rig.disk.fail_syncs(false);
-    rig.log.purge(id(1, 0), note(&answers, 2));
-    rig.log.truncate_after(None, note(&answers, 3));
+    rig.log.purge(id(1, 0), record_result(&results, 2));
+    rig.log.truncate_after(None, record_result(&results, 3));
     assert!(!rig.writer.drain());
-    assert_eq!(*answers.lock().unwrap(), [(0, false), (1, false), (2, false), (3, false)]);
+    assert_eq!(*results.lock().unwrap(), [(0, false), (1, false), (2, false), (3, false)]);
 }
 
 #[test]
 fn a_failed_write_fails_the_group() {
     let mut rig = Rig::new();
-    let answers = Answers::default();
+    let results = Results::default();
     rig.disk.fail_writes(true);
-    rig.log.append((0..9).map(|at| entry(1, at, 1_000)).collect(), note(&answers, 0));
+    rig.log.append((0..9).map(|at| entry(1, at, 1_000)).collect(), record_result(&results, 0));
     rig.writer.drain();
     assert!(rig.writer.has_failed());
-    assert_eq!(*answers.lock().unwrap(), [(0, false)]);
+    assert_eq!(*results.lock().unwrap(), [(0, false)]);
 }
 
 #[test]
-fn what_is_synced_follows_groups_truncations_and_restarts() {
+fn the_synced_entry_tracks_groups_truncations_and_restarts() {
     let mut rig = Rig::new();
     assert_eq!(rig.log.synced(), None);
     rig.append(1, 0..3, 10);
@@ -317,47 +318,47 @@ fn what_is_synced_follows_groups_truncations_and_restarts() {
 }
 
 #[test]
-fn each_callback_is_called_once_when_the_writer_or_a_callback_ends_early() {
+fn callbacks_run_once_if_the_writer_is_dropped_or_a_callback_panics() {
     let rig = Rig::new();
-    let answers = Answers::default();
-    rig.log.save_vote(vote(1), note(&answers, 0));
+    let results = Results::default();
+    rig.log.save_vote(vote(1), record_result(&results, 0));
     drop(rig.writer);
-    rig.log.save_vote(vote(2), note(&answers, 1));
-    assert_eq!(*answers.lock().unwrap(), [(0, false), (1, false)]);
+    rig.log.save_vote(vote(2), record_result(&results, 1));
+    assert_eq!(*results.lock().unwrap(), [(0, false), (1, false)]);
 
     let mut rig = Rig::new();
-    let answers = Answers::default();
-    rig.log.save_vote(vote(1), note(&answers, 0));
+    let results = Results::default();
+    rig.log.save_vote(vote(1), record_result(&results, 0));
     rig.log.save_vote(vote(2), Box::new(|_| panic!("a caller's bug")));
-    rig.log.save_vote(vote(3), note(&answers, 2));
+    rig.log.save_vote(vote(3), record_result(&results, 2));
     let drained = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| rig.writer.drain()));
     assert!(drained.is_err());
-    assert_eq!(*answers.lock().unwrap(), [(0, true), (2, false)]);
+    assert_eq!(*results.lock().unwrap(), [(0, true), (2, false)]);
 }
 
 #[test]
-fn a_closed_log_takes_nothing_more_and_finishes_what_it_took() {
+fn a_closed_log_rejects_new_operations_and_completes_queued_ones() {
     let Rig { log, writer, .. } = Rig::new();
-    let answers = Answers::default();
-    log.save_vote(vote(1), note(&answers, 0));
+    let results = Results::default();
+    log.save_vote(vote(1), record_result(&results, 0));
     log.close();
-    log.save_vote(vote(2), note(&answers, 1));
+    log.save_vote(vote(2), record_result(&results, 1));
     writer.run();
-    assert_eq!(*answers.lock().unwrap(), [(1, false), (0, true)]);
+    assert_eq!(*results.lock().unwrap(), [(1, false), (0, true)]);
 }
 
 #[test]
 fn the_waker_and_the_observer_are_called() {
     let mut rig = Rig::new();
-    let (woken, seen) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(Vec::new())));
-    let (waker, events) = (Arc::clone(&woken), Arc::clone(&seen));
+    let (woken, observed) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(Vec::new())));
+    let (waker, events) = (Arc::clone(&woken), Arc::clone(&observed));
     rig.writer.set_waker(Arc::new(move || *waker.lock().unwrap() += 1));
     rig.writer.set_observer(Box::new(move |event| events.lock().unwrap().push(event)));
     rig.append(1, 0..2, 10);
     assert_eq!(*woken.lock().unwrap(), 1);
-    let seen = seen.lock().unwrap();
+    let observed = observed.lock().unwrap();
     assert!(matches!(
-        seen[..],
+        observed[..],
         [
             LogEvent::WriteBegins { .. },
             LogEvent::SyncBegins,
@@ -365,8 +366,8 @@ fn the_waker_and_the_observer_are_called() {
             LogEvent::GroupEnded { operations: 1 }
         ]
     ));
-    let figures = rig.log.figures();
-    assert_eq!((figures.groups, figures.operations, figures.entries, figures.syncs), (1, 1, 2, 1));
+    let metrics = rig.log.metrics();
+    assert_eq!((metrics.groups, metrics.operations, metrics.entries, metrics.syncs), (1, 1, 2, 1));
 }
 
 /// Shows that the in-memory disk exposes a missing `fsync`.
@@ -381,9 +382,9 @@ fn a_skipped_fsync_loses_acknowledged_entries() {
 }
 
 #[test]
-fn real_files_and_threads() {
-    let place = tempfile::tempdir().unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(place.path()).unwrap());
+fn the_writer_thread_works_on_real_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(directory.path()).unwrap());
     let config = LogConfig { segment_bytes: 64 << 10, ..config(1) };
     let (log, writer) = Log::open(Arc::clone(&disk), config.clone()).unwrap();
     let thread = std::thread::Builder::new().spawn(move || writer.run()).unwrap();
@@ -417,16 +418,16 @@ fn one_of_each() -> Rig {
 }
 
 #[test]
-fn the_bytes_of_a_segment_and_a_mark_are_these() {
+fn the_segment_and_sync_mark_formats_are_stable() {
     let rig = one_of_each();
     let path = format!("{DIRECTORY}/{}", rig.segments()[0]);
     assert_eq!(path, "log/00000000000000000001-00000000000000000000.log");
     crate::golden::check("log_segment.hex", &read_all(&rig.disk, &path).unwrap().unwrap());
-    crate::golden::check("log_mark.hex", &read_all(&rig.disk, mark::PATH).unwrap().unwrap());
+    crate::golden::check("log_mark.hex", &read_all(&rig.disk, sync_mark::PATH).unwrap().unwrap());
     // A later segment, whose header has a non-empty summary.
     let mut rig = rig;
     rig.append(3, 2..3, 5_000);
     let path = format!("{DIRECTORY}/{}", rig.segments()[1]);
     let bytes = read_all(&rig.disk, &path).unwrap().unwrap();
-    crate::golden::check("log_segment_header.hex", &bytes[..BATCHES_AT]);
+    crate::golden::check("log_segment_header.hex", &bytes[..BATCHES_OFFSET]);
 }

@@ -4,13 +4,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::figures::LogEvent;
-use super::group::{Group, Halt};
+use super::group::{Group, WriteError};
 use super::journal::Journal;
-use super::shared::{Ending, Operation, Queued, Shared};
+use super::metrics::LogEvent;
+use super::shared::{CloseReason, Operation, Queued, Shared};
 
 /// Retry interval while the disk is full.
-const SPACE_PAUSE: Duration = Duration::from_millis(200);
+const SPACE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The log's single writer. In production a thread calls [`LogWriter::run`]; the simulator calls
 /// [`LogWriter::drain`]. All operations fail once the writer is dropped.
@@ -50,16 +50,16 @@ impl LogWriter {
         }
         match self.journal.commit(&mut group, &self.observer) {
             Ok(()) => {
-                self.note_space(None);
+                self.set_disk_full(None);
                 self.finish(group);
                 true
             }
-            Err(Halt::Full(error)) => {
-                self.note_space(Some(&error));
+            Err(WriteError::Full(error)) => {
+                self.set_disk_full(Some(&error));
                 self.waiting = Some(group);
                 false
             }
-            Err(Halt::Failed(error)) => {
+            Err(WriteError::Failed(error)) => {
                 self.fail(group.queued, &error);
                 true
             }
@@ -103,25 +103,29 @@ impl LogWriter {
     }
 
     fn wait(&self) -> bool {
-        if self.waits_for_space() { self.shared.pause(SPACE_PAUSE) } else { self.shared.wait() }
+        if self.waits_for_space() {
+            self.shared.pause(SPACE_RETRY_INTERVAL)
+        } else {
+            self.shared.wait()
+        }
     }
 
     fn finish(&mut self, group: Group) {
-        let oldest = self.shared.settle(&group.queued, group.committed);
+        let oldest = self.shared.complete(&group.queued, group.committed);
         let operations = group.queued.len();
-        group.queued.into_iter().for_each(answer);
+        group.queued.into_iter().for_each(acknowledge);
         (self.observer)(LogEvent::GroupEnded { operations });
         self.journal.remove_before(oldest);
     }
 
     /// Records whether the disk is full, and logs each transition once.
-    fn note_space(&mut self, missing: Option<&io::Error>) {
-        if self.full == missing.is_some() {
+    fn set_disk_full(&mut self, error: Option<&io::Error>) {
+        if self.full == error.is_some() {
             return;
         }
-        self.full = missing.is_some();
+        self.full = error.is_some();
         self.shared.set_full(self.full);
-        match missing {
+        match error {
             Some(error) => tracing::error!(
                 %error,
                 "the Raft log is out of disk space and writes are blocked: free space, or raise storage.raft.data_bytes_max"
@@ -133,10 +137,10 @@ impl LogWriter {
     fn fail(&mut self, group: Vec<Queued>, error: &io::Error) {
         tracing::error!(%error, "cannot write the Raft log; the process will exit");
         self.failed = true;
-        let ending = Ending::after(error);
-        let rest = self.shared.fail(ending.clone());
+        let close_reason = CloseReason::after(error);
+        let rest = self.shared.fail(close_reason.clone());
         for queued in group.into_iter().chain(rest) {
-            queued.callback.call(Err(ending.to_error()));
+            queued.callback.call(Err(close_reason.to_error()));
         }
     }
 }
@@ -145,14 +149,14 @@ impl Drop for LogWriter {
     fn drop(&mut self) {
         if !self.failed {
             // Dropping the queued operations calls their callbacks with an error.
-            drop(self.shared.fail(Ending::writer_gone()));
+            drop(self.shared.fail(CloseReason::writer_stopped()));
         }
     }
 }
 
-fn answer(queued: Queued) {
+fn acknowledge(queued: Queued) {
     queued.callback.call(match queued.operation {
-        Operation::Refuse(error) => Err(error),
+        Operation::Reject(error) => Err(error),
         _ => Ok(()),
     });
 }

@@ -8,14 +8,14 @@
 //! `*.damaged`, and the next older one is used. The caller must check that the log still reaches
 //! back to it. Reading or writing holds at most one chunk in memory.
 
-mod chain;
-mod draft;
 mod frame;
 mod reader;
+mod verifier;
+mod writer;
 
-pub use draft::SnapshotReceiver;
 pub use frame::FRAME_BYTES_MAX;
 pub use reader::SnapshotReader;
+pub use writer::SnapshotReceiver;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -26,12 +26,12 @@ use bytes::Bytes;
 use crate::disk::{Disk, Open};
 use crate::state::{Export, StateError};
 use crate::v1::SnapshotHeader;
-use chain::Chain;
-use draft::Draft;
+use verifier::ChunkVerifier;
+use writer::SnapshotWriter;
 
 const DIRECTORY: &str = "snapshots";
 const SUFFIX: &str = ".snapshot";
-const SET_ASIDE: &str = ".damaged";
+const DAMAGED_SUFFIX: &str = ".damaged";
 /// How many of the newest snapshots are kept.
 pub const SNAPSHOTS_KEPT: usize = 2;
 
@@ -71,7 +71,7 @@ pub enum SnapshotError {
 
 /// What [`SnapshotStore::newest`] found.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "it is taken apart where it is made")]
+#[expect(clippy::large_enum_variant, reason = "callers destructure it immediately")]
 pub enum Newest {
     /// There is no snapshot.
     None,
@@ -115,9 +115,9 @@ impl SnapshotStore {
             if let Some(name) = Name::parse(&file) {
                 catalogue.names.insert(name);
                 catalogue.next_sequence = catalogue.next_sequence.max(name.sequence + 1);
-            } else if file.ends_with(SET_ASIDE) {
+            } else if file.ends_with(DAMAGED_SUFFIX) {
                 catalogue.damaged.push(path);
-            } else if file.ends_with(draft::SUFFIX) {
+            } else if file.ends_with(writer::SUFFIX) {
                 disk.remove(&path)?;
             }
         }
@@ -142,11 +142,16 @@ impl SnapshotStore {
             snapshot_id: format!("{}-{}-{}-{sequence}", id.term, id.leader_id, id.index),
             ..export.header().clone()
         };
-        let mut draft = Draft::begin(self, header, sequence, Chain::light().trusting())?;
+        let mut writer = SnapshotWriter::begin(
+            self,
+            header,
+            sequence,
+            ChunkVerifier::without_state_hash().trusting_digests(),
+        )?;
         while let Some(chunk) = export.next_chunk()? {
-            draft.push(&chunk)?;
+            writer.push(&chunk)?;
         }
-        draft.finish()
+        writer.finish()
     }
 
     /// Starts storing a snapshot received from a peer.
@@ -155,8 +160,9 @@ impl SnapshotStore {
     /// Any I/O error.
     pub fn receive(&self, header: SnapshotHeader) -> Result<SnapshotReceiver, SnapshotError> {
         let sequence = self.take_sequence();
-        let draft = Draft::begin(self, header, sequence, Chain::light())?;
-        Ok(SnapshotReceiver::new(draft))
+        let writer =
+            SnapshotWriter::begin(self, header, sequence, ChunkVerifier::without_state_hash())?;
+        Ok(SnapshotReceiver::new(writer))
     }
 
     /// The newest intact snapshot. Each file is fully verified once per process. A corrupt one is
@@ -242,10 +248,13 @@ impl SnapshotStore {
         let mut reader = SnapshotReader::open(file, path)?;
         let index = reader.header().last_log_id.map_or(0, |id| id.index);
         if index != name.index {
-            return Err(damaged(path, format!("it is the snapshot at {index} under another name")));
+            return Err(damaged(
+                path,
+                format!("its log index {index} does not match its file name"),
+            ));
         }
         if !self.catalogue().verified.contains(&name) {
-            reader.verify(Chain::whole())?;
+            reader.verify(ChunkVerifier::with_state_hash())?;
             let mut catalogue = self.catalogue();
             catalogue.verified.insert(name);
             self.prune(&mut catalogue);
@@ -254,7 +263,7 @@ impl SnapshotStore {
     }
 
     /// Renames a complete, verified file to its final name, and deletes obsolete snapshots.
-    fn adopt(&self, from: &str, name: Name) -> io::Result<()> {
+    fn install(&self, from: &str, name: Name) -> io::Result<()> {
         let mut catalogue = self.catalogue();
         self.disk.rename(from, &name.path())?;
         self.disk.sync_dir(DIRECTORY)?;
@@ -271,7 +280,7 @@ impl SnapshotStore {
         let mut catalogue = self.catalogue();
         if catalogue.names.remove(&name) {
             catalogue.verified.remove(&name);
-            let path = format!("{}{SET_ASIDE}", name.path());
+            let path = format!("{}{DAMAGED_SUFFIX}", name.path());
             match self.disk.rename(&name.path(), &path) {
                 // The file was deleted externally, so there is nothing to move.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -311,7 +320,7 @@ impl SnapshotStore {
     }
 
     fn catalogue(&self) -> MutexGuard<'_, Catalogue> {
-        self.catalogue.lock().expect("no holder of the catalogue panics")
+        self.catalogue.lock().expect("the lock is not poisoned")
     }
 }
 

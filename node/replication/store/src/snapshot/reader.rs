@@ -6,15 +6,15 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
-use super::chain::Chain;
 use super::frame::{self, FILE_HEADER_BYTES, Frame, Kind, Trailer};
+use super::verifier::ChunkVerifier;
 use super::{SnapshotError, damaged};
 use crate::disk::File;
 use crate::state::SNAPSHOT_FORMAT;
 use crate::v1::{SnapshotChunk, SnapshotHeader};
 
 /// The file is evicted from the page cache each time this many bytes have been read.
-const DROP_BYTES: u64 = 8 << 20;
+const EVICT_BYTES: u64 = 8 << 20;
 
 /// Reads a stored snapshot chunk by chunk.
 pub struct SnapshotReader {
@@ -23,7 +23,7 @@ pub struct SnapshotReader {
     header: SnapshotHeader,
     begin: u64,
     offset: u64,
-    chain: Chain,
+    verifier: ChunkVerifier,
     ended: bool,
 }
 
@@ -50,7 +50,7 @@ impl SnapshotReader {
             path: path.to_owned(),
             begin: first.end,
             offset: first.end,
-            chain: Chain::light(),
+            verifier: ChunkVerifier::without_state_hash(),
             ended: false,
         })
     }
@@ -78,14 +78,14 @@ impl SnapshotReader {
             return Ok(None);
         }
         let Frame { kind, body, end } = frame::decode(self.file.as_ref(), &self.path, self.offset)?;
-        if self.offset / DROP_BYTES != end / DROP_BYTES {
+        if self.offset / EVICT_BYTES != end / EVICT_BYTES {
             // A snapshot is read only once, so leave the page cache to the state machine.
             self.file.drop_cache();
         }
         self.offset = end;
         if kind == Kind::Chunk as u8 {
             let chunk: SnapshotChunk = parse(&self.path, body)?;
-            self.chain.push(&chunk).map_err(|what| damaged(&self.path, what))?;
+            self.verifier.push(&chunk).map_err(|what| damaged(&self.path, what))?;
             return Ok(Some(chunk));
         }
         if kind != Kind::Trailer as u8 {
@@ -131,12 +131,12 @@ impl SnapshotReader {
     /// an import does.
     #[must_use]
     pub fn danger_unchecked(self) -> Self {
-        self.checking(Chain::light().trusting())
+        self.with_verifier(ChunkVerifier::without_state_hash().trusting_digests())
     }
 
     /// Rewinds the reader and checks chunks with `verifier`.
-    pub(super) fn checking(mut self, chain: Chain) -> Self {
-        self.rewind(chain);
+    pub(super) fn with_verifier(mut self, verifier: ChunkVerifier) -> Self {
+        self.rewind(verifier);
         self
     }
 
@@ -149,27 +149,27 @@ impl SnapshotReader {
     }
 
     /// Verifies the whole file, then rewinds.
-    pub(super) fn verify(&mut self, chain: Chain) -> Result<(), SnapshotError> {
-        self.rewind(chain);
+    pub(super) fn verify(&mut self, verifier: ChunkVerifier) -> Result<(), SnapshotError> {
+        self.rewind(verifier);
         while self.next_chunk()?.is_some() {}
-        self.rewind(Chain::light());
+        self.rewind(ChunkVerifier::without_state_hash());
         Ok(())
     }
 
-    fn rewind(&mut self, chain: Chain) {
+    fn rewind(&mut self, verifier: ChunkVerifier) {
         self.offset = self.begin;
-        self.chain = chain;
+        self.verifier = verifier;
         self.ended = false;
     }
 
     fn check_end(&self, trailer: &Trailer) -> Result<(), SnapshotError> {
-        if *trailer != self.chain.trailer() {
+        if *trailer != self.verifier.trailer() {
             return Err(damaged(&self.path, "its trailer does not match its chunks"));
         }
         if self.file.len()? != self.offset {
             return Err(damaged(&self.path, "unexpected data after the trailer"));
         }
-        self.chain.finish(&self.header).map_err(|what| damaged(&self.path, what))
+        self.verifier.finish(&self.header).map_err(|what| damaged(&self.path, what))
     }
 }
 

@@ -12,7 +12,7 @@ use crate::v1::entry::Payload;
 use crate::v1::{Blank, Command, Entry, Key, LogId, SnapshotChunk, SnapshotRecord, Write};
 
 /// Corrupts a snapshot in transit.
-type Spoil = fn(&mut Sent);
+type Corruption = fn(&mut Sent);
 
 /// A snapshot as a peer sends it.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,10 +26,10 @@ fn sent(index: u64, sizes: &[usize]) -> Sent {
     let mut chunks = Vec::new();
     for (number, size) in (0_u64..).zip(sizes) {
         let records: Vec<_> = (0..3_u8)
-            .map(|place| SnapshotRecord {
-                key: Bytes::from(vec![place, number as u8]),
+            .map(|position| SnapshotRecord {
+                key: Bytes::from(vec![position, number as u8]),
                 revision: index,
-                value: Bytes::from(vec![place; *size]),
+                value: Bytes::from(vec![position; *size]),
             })
             .collect();
         records.iter().for_each(|record| hash.add_record(record));
@@ -172,22 +172,22 @@ fn an_unfinished_snapshot_leaves_nothing() {
 }
 
 #[test]
-fn what_a_peer_sends_wrong_is_not_stored() {
+fn an_invalid_snapshot_from_a_peer_is_not_stored() {
     let good = sent(4, &[10, 20]);
-    let spoilt: [(&str, Spoil); 7] = [
+    let cases: [(&str, Corruption); 7] = [
         ("found where", |sent| sent.chunks.swap(0, 1)),
         ("does not match its digest", |sent| sent.chunks[1].records[0].revision += 1),
         ("does not match its digest", |sent| sent.chunks[0].digest = Bytes::new()),
-        ("records of", |sent| drop(sent.chunks.pop())),
-        ("records of", |sent| sent.header.record_count += 1),
+        ("records instead of", |sent| drop(sent.chunks.pop())),
+        ("records instead of", |sent| sent.header.record_count += 1),
         ("state hash", |sent| sent.header.state_hash = Bytes::from_static(&[1; 64])),
         ("state hash", |sent| sent.header.state_hash = Bytes::new()),
     ];
-    for (what, spoil) in spoilt {
+    for (what, corrupt) in cases {
         let disk = MemoryDisk::new();
         let store = store(&disk);
         let mut bad = good.clone();
-        spoil(&mut bad);
+        corrupt(&mut bad);
         let error = receive(&store, &bad).unwrap_err().to_string();
         assert!(error.contains(what) && error.contains("fetch a snapshot"), "{error}");
         assert!(store.latest().unwrap().is_none());
@@ -196,7 +196,7 @@ fn what_a_peer_sends_wrong_is_not_stored() {
 }
 
 #[test]
-fn a_damaged_newest_one_is_set_aside_and_the_older_one_serves() {
+fn a_corrupt_snapshot_is_moved_aside_and_the_older_one_is_used() {
     let disk = MemoryDisk::new();
     let first = store(&disk);
     receive(&first, &sent(1, &[10])).unwrap();
@@ -205,7 +205,7 @@ fn a_damaged_newest_one_is_set_aside_and_the_older_one_serves() {
     disk.open(&path, Open::Existing).unwrap().write_at(100, b"?").unwrap();
     let store = self::store(&disk);
     assert_eq!(latest(&store), Some(sent(1, &[10])));
-    assert_eq!(store.damaged(), [format!("{path}{SET_ASIDE}")]);
+    assert_eq!(store.damaged(), [format!("{path}{DAMAGED_SUFFIX}")]);
 
     let older = format!("{DIRECTORY}/{}", files(&disk)[0]);
     disk.open(&older, Open::Existing).unwrap().write_at(100, b"?").unwrap();
@@ -220,7 +220,7 @@ fn a_damaged_newest_one_is_set_aside_and_the_older_one_serves() {
 }
 
 #[test]
-fn a_flipped_or_cut_byte_is_noticed() {
+fn flipped_bytes_and_truncation_are_detected() {
     let disk = MemoryDisk::new();
     receive(&store(&disk), &sent(1, &[10, 0, 30])).unwrap();
     let path = format!("{DIRECTORY}/{}", files(&disk)[0]);
@@ -242,7 +242,7 @@ fn a_flipped_or_cut_byte_is_noticed() {
 }
 
 #[test]
-fn the_bytes_of_a_snapshot_are_these() {
+fn the_stored_format_is_stable() {
     let disk = MemoryDisk::new();
     receive(&store(&disk), &sent(1, &[4, 2])).unwrap();
     let path = format!("{DIRECTORY}/{}", files(&disk)[0]);
@@ -251,9 +251,9 @@ fn the_bytes_of_a_snapshot_are_these() {
 }
 
 #[test]
-fn real_files() {
-    let place = tempfile::tempdir().unwrap();
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(place.path()).unwrap());
+fn a_snapshot_round_trips_on_real_files() {
+    let directory = tempfile::tempdir().unwrap();
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::open(directory.path()).unwrap());
     let store = SnapshotStore::open(Arc::clone(&disk)).unwrap();
     let header = store.save(state(300).export().unwrap(), b"c").unwrap().header().clone();
     let store = SnapshotStore::open(disk).unwrap();
@@ -261,7 +261,7 @@ fn real_files() {
 }
 
 #[test]
-fn a_full_disk_stores_nothing_and_heals() {
+fn a_full_disk_stores_nothing_until_space_is_freed() {
     let disk = MemoryDisk::new();
     let store = store(&disk);
     receive(&store, &sent(1, &[10])).unwrap();
@@ -276,7 +276,7 @@ fn a_full_disk_stores_nothing_and_heals() {
 }
 
 #[test]
-fn a_file_under_another_name_is_damage() {
+fn a_renamed_snapshot_counts_as_corrupt() {
     let disk = MemoryDisk::new();
     let first = store(&disk);
     receive(&first, &sent(1, &[10])).unwrap();
@@ -298,7 +298,7 @@ fn a_file_under_another_name_is_damage() {
 }
 
 #[test]
-fn a_snapshot_that_is_deleted_or_spoilt_later_gives_way_to_the_older_one() {
+fn deletion_or_corruption_after_verification_is_detected() {
     let disk = MemoryDisk::new();
     let store = store(&disk);
     for index in 1..4 {
@@ -316,7 +316,7 @@ fn a_snapshot_that_is_deleted_or_spoilt_later_gives_way_to_the_older_one() {
 }
 
 #[test]
-fn a_newer_format_asks_for_the_newer_program() {
+fn a_newer_format_is_rejected_and_its_file_is_kept() {
     let disk = MemoryDisk::new();
     let mut later = sent(5, &[10]);
     later.header.format = 2;
@@ -391,18 +391,14 @@ proptest! {
     /// After any power cut, the newest snapshot is intact and no older than the last acknowledged
     /// one.
     #[test]
-    fn a_power_cut_leaves_a_whole_snapshot(syncs in 0..8_u64, seed: u64, sizes in prop::collection::vec(0..900_usize, 0..6)) {
+    fn a_power_cut_leaves_an_intact_snapshot(syncs in 0..8_u64, seed: u64, sizes in prop::collection::vec(0..900_usize, 0..6)) {
         let disk = MemoryDisk::new();
         let before = store(&disk);
         receive(&before, &sent(1, &sizes)).unwrap();
         disk.fail_syncs_after(syncs);
         let stored = receive(&before, &sent(2, &sizes)).is_ok();
         disk.fail_syncs(false);
-        let mut state = seed;
-        disk.power_cut(|| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(seed | 1);
-            state >> 24
-        });
+        disk.power_cut(crate::lcg::numbers(seed, seed | 1, 24));
         let found = latest(&store(&disk)).unwrap();
         prop_assert!(found == sent(2, &sizes) || (!stored && found == sent(1, &sizes)));
         prop_assert!(files(&disk).iter().all(|file| file.ends_with(SUFFIX)));
@@ -421,7 +417,7 @@ proptest! {
 }
 
 #[test]
-fn the_digest_chain_is_the_states() {
+fn chunk_digests_match_the_state_machines() {
     let chunk = &sent(1, &[3]).chunks[0];
     let digest: ChunkDigest = derive_chunk_digest(&CHUNK_DIGEST_FIRST, &chunk.records);
     assert_eq!(chunk.digest, digest[..]);

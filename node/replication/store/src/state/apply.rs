@@ -18,9 +18,9 @@ use super::cluster::{ClusterStep, Effect, Replacement};
 use super::key;
 use super::limits::validate;
 use super::record::SNAPSHOT_FORMAT;
-use super::restore::UnderWay;
-use super::revisions::Revisions;
-use super::shared::{ApplyTurn, Position, Shared};
+use super::restore::ActiveRestore;
+use super::revision_cache::RevisionCache;
+use super::shared::{ApplyState, Position, Shared};
 use super::types::{Outcome, StateError};
 use super::undo::Undo;
 use super::{history, session, tree};
@@ -30,7 +30,7 @@ use crate::v1::{Command, Entry, LogId, StoredMembership};
 
 impl Shared {
     pub(crate) fn apply(&self, entry: &Entry) -> Result<Outcome, StateError> {
-        let mut turn = self.apply_turn();
+        let mut apply_state = self.apply_lock();
         self.make_room()?;
         let id = self.next_id(entry)?;
         let unknown = |what: &str| StateError::Unknown { index: id.index, what: what.into() };
@@ -53,7 +53,7 @@ impl Shared {
                 if restores_later_format(&command) {
                     return Err(unknown("it restores a backup of a later format"));
                 }
-                self.apply_command(&mut turn, id, &command, bytes.len())
+                self.apply_command(&mut apply_state, id, &command, bytes.len())
             }
         }
     }
@@ -61,12 +61,12 @@ impl Shared {
     /// Applies backpressure: flushes a full overlay and spills a full undo buffer. The work is
     /// proportional to what entries add.
     fn make_room(&self) -> Result<(), StateError> {
-        let (is_batch, is_full, must_spill) = {
+        let (is_active_full, is_full, must_spill) = {
             let memory = self.read();
             let is_full = memory.overlay.bytes() >= self.config.overlay_bytes_max;
-            (memory.overlay.is_batch(), is_full, memory.undo.must_spill())
+            (memory.overlay.is_active_full(), is_full, memory.undo.must_spill())
         };
-        if is_batch {
+        if is_active_full {
             self.write().freeze();
         }
         if is_full {
@@ -92,7 +92,7 @@ impl Shared {
 
     fn apply_command(
         &self,
-        turn: &mut ApplyTurn,
+        apply_state: &mut ApplyState,
         id: LogId,
         command: &Command,
         bytes: usize,
@@ -101,21 +101,21 @@ impl Shared {
             let memory = self.read();
             let position = &memory.position;
             let now_ms = position.stamped_ms.max(command.stamped_ms);
-            let restore = position.restore.clone().filter(|restore| !restore.has_lapsed(now_ms));
+            let restore = position.restore.clone().filter(|restore| !restore.has_timed_out(now_ms));
             let scrubbed = memory.scrub.as_ref().map(|round| round.cursor.clone());
             (now_ms, position.hash, position.record_count, restore, scrubbed)
         };
         let mut changes = Changes::new(self, id.index);
-        let mut next_expiry_ms = session::sweep(&mut changes, turn.next_expiry_ms, now_ms)?;
+        let mut next_expiry_ms = session::sweep(&mut changes, apply_state.next_expiry_ms, now_ms)?;
         let mut effect = if validate(command, bytes).is_err() {
             Effect::only(Outcome::ConditionFailed, restore)
         } else if let Some(change) = &command.cluster {
             let changes = &mut changes;
             ClusterStep { shared: self, changes, id, now_ms, restore }.run(change)?
         } else {
-            let revisions = &mut turn.revisions;
+            let revisions = &mut apply_state.revisions;
             let outcome = execute(&mut changes, revisions, command, now_ms)?;
-            let writes_core = command.writes.iter().any(key::may_be_of_core);
+            let writes_core = command.writes.iter().any(key::may_write_core);
             Effect { writes_core, ..Effect::only(outcome, restore) }
         };
         if command.session.is_some() || effect.replacement.is_some() {
@@ -124,29 +124,30 @@ impl Shared {
         let outcome = effect.outcome.clone();
         match effect.replacement.take() {
             Some(replacement) => {
-                turn.revisions = Revisions::default();
+                apply_state.revisions = RevisionCache::default();
                 self.install_replacement(id, now_ms, replacement, &effect);
             }
             None => {
-                let revisions = &mut turn.revisions;
+                let revisions = &mut apply_state.revisions;
                 let finished = changes.finish(revisions, hash, count, scrubbed.as_ref());
                 self.install(id, now_ms, finished, effect);
             }
         }
-        turn.next_expiry_ms = next_expiry_ms;
+        apply_state.next_expiry_ms = next_expiry_ms;
         Ok(outcome)
     }
 
     /// Makes an entry's changes visible atomically.
     fn install(&self, id: LogId, stamped_ms: u64, finished: Finished, effect: Effect) {
-        let generation = |restore: &UnderWay| restore.as_ref().map(|restore| restore.generation());
+        let generation =
+            |restore: &ActiveRestore| restore.as_ref().map(|restore| restore.generation());
         let before = generation(&self.read().position.restore);
-        let given_up = before.filter(|before| generation(&effect.restore) != Some(*before));
+        let aborted = before.filter(|before| generation(&effect.restore) != Some(*before));
         // Lock out the flusher. It must not delete an aborted restore's records before it has
         // written metadata that no longer refers to them.
-        let _flusher = given_up.map(|_| self.flush_turn());
+        let _flusher = aborted.map(|_| self.flush_lock());
         let mut memory = self.write();
-        if let Some(generation) = given_up {
+        if let Some(generation) = aborted {
             memory.staging.remove(&generation);
             memory.garbage = true;
         }
@@ -167,13 +168,13 @@ impl Shared {
             memory.core_revision = id.index;
         }
         if let Some(round) = &mut memory.scrub {
-            round.sum.plus(&finished.below);
+            round.sum.plus(&finished.scrub_delta);
         }
         if let Some(epoch) = effect.epoch {
             memory.position.epoch = epoch;
         }
         memory.unflushed = true;
-        memory.remember_checkpoint();
+        memory.record_checkpoint();
     }
 
     /// Atomically makes a restored generation the live state. The next flush writes its metadata,
@@ -186,7 +187,7 @@ impl Shared {
         effect: &Effect,
     ) {
         let Replacement { generation, hash, count, epochs } = replacement;
-        let _flusher = self.flush_turn();
+        let _flusher = self.flush_lock();
         let mut memory = self.write();
         let position = Position {
             log_id: Some(id),
@@ -200,7 +201,7 @@ impl Shared {
         memory.replace(generation, position, Undo::new(self.config.undo_bytes_max));
         memory.put(key::epoch(), None, Some(epochs));
         memory.unflushed = true;
-        memory.remember_checkpoint();
+        memory.record_checkpoint();
     }
 
     /// Advances past an entry that changes no record.
@@ -211,7 +212,7 @@ impl Shared {
             memory.position.membership = membership;
         }
         memory.unflushed = true;
-        memory.remember_checkpoint();
+        memory.record_checkpoint();
     }
 }
 
@@ -225,7 +226,7 @@ fn restores_later_format(command: &Command) -> bool {
 
 fn execute(
     changes: &mut Changes<'_>,
-    revisions: &mut Revisions,
+    revisions: &mut RevisionCache,
     command: &Command,
     now_ms: u64,
 ) -> Result<Outcome, StateError> {
@@ -249,7 +250,7 @@ fn execute(
         history::append(changes, &command.event)?;
     }
     if let Some(request) = &command.request_id {
-        session::remember(changes, request)?;
+        session::store_result(changes, request)?;
     }
     Ok(Outcome::Applied { revision: changes.revision() })
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::hash::SetHash;
 use super::record::Record;
-use super::revisions::Revisions;
+use super::revision_cache::RevisionCache;
 use super::shared::Shared;
 use super::types::StateError;
 
@@ -63,12 +63,12 @@ impl<'a> Changes<'a> {
         range: &Range<Bytes>,
         limit: usize,
     ) -> Result<Vec<Bytes>, StateError> {
-        let ticket = self.shared.read().newest();
+        let read_point = self.shared.read().newest();
         let mut keys = Vec::new();
         let mut from = Some(range.start.clone());
         while let Some(start) = from.filter(|_| keys.len() < limit) {
             let wanted = limit - keys.len();
-            let page = self.shared.page_at(ticket, &start, &range.end, wanted.max(PAGE_MIN))?;
+            let page = self.shared.page_at(read_point, &start, &range.end, wanted.max(PAGE_MIN))?;
             keys.extend(page.found.into_iter().map(|(key, _)| key).take(wanted));
             from = page.next;
         }
@@ -79,40 +79,40 @@ impl<'a> Changes<'a> {
     /// revision cache. `scrubbed` is the cursor of the running scrub, if any.
     pub(crate) fn finish(
         self,
-        revisions: &mut Revisions,
+        revisions: &mut RevisionCache,
         mut hash: SetHash,
         mut count: u64,
         scrubbed: Option<&Bytes>,
     ) -> Finished {
-        let mut below = SetHash::default();
+        let mut scrub_delta = SetHash::default();
         let mut changed = Vec::with_capacity(self.records.len());
         for (key, change) in self.records {
             if !change.written || change.before == change.after {
                 continue;
             }
-            let is_below = scrubbed.is_some_and(|cursor| key < *cursor);
+            let is_scrubbed = scrubbed.is_some_and(|cursor| key < *cursor);
             if let Some(before) = &change.before {
-                let known = revisions.share(&key, before.revision);
-                let share = known.unwrap_or_else(|| before.share(&key));
-                hash.minus(&share);
-                if is_below {
-                    below.minus(&share);
+                let known = revisions.hash_term(&key, before.revision);
+                let hash_term = known.unwrap_or_else(|| before.hash_term(&key));
+                hash.minus(&hash_term);
+                if is_scrubbed {
+                    scrub_delta.minus(&hash_term);
                 }
                 count -= 1;
             }
-            let share = change.after.as_ref().map(|after| after.share(&key));
-            if let Some(share) = &share {
-                hash.plus(share);
-                if is_below {
-                    below.plus(share);
+            let hash_term = change.after.as_ref().map(|after| after.hash_term(&key));
+            if let Some(hash_term) = &hash_term {
+                hash.plus(hash_term);
+                if is_scrubbed {
+                    scrub_delta.plus(hash_term);
                 }
                 count += 1;
             }
             let revision = change.after.as_ref().map_or(0, |after| after.revision);
-            revisions.remember(key.clone(), revision, share);
+            revisions.insert(key.clone(), revision, hash_term);
             changed.push((key, change));
         }
-        Finished { changed, hash, count, below }
+        Finished { changed, hash, count, scrub_delta }
     }
 
     fn slot(&mut self, key: &Bytes) -> Result<&mut Change, StateError> {
@@ -133,7 +133,7 @@ pub(crate) struct Finished {
     pub(crate) hash: SetHash,
     pub(crate) count: u64,
     /// The change to the hash of the records that the running scrub has already passed.
-    pub(crate) below: SetHash,
+    pub(crate) scrub_delta: SetHash,
 }
 
 /// Minimum page size, so that a scan for one key skips several deleted keys per page.

@@ -9,7 +9,7 @@ use super::epoch;
 use super::hash::SetHash;
 use super::key;
 use super::record::{Generation, Record};
-use super::restore::{Restore, Step, UnderWay};
+use super::restore::{ActiveRestore, Restore, Step};
 use super::shared::Shared;
 use super::types::{Outcome, StateError};
 use crate::v1::cluster_change::Kind;
@@ -22,8 +22,8 @@ use crate::v1::{
 pub(crate) struct Effect {
     pub(crate) outcome: Outcome,
     /// The restore in progress after the entry.
-    pub(crate) restore: UnderWay,
-    /// Whether the entry may have written one of the core's rows, such as the mount table.
+    pub(crate) restore: ActiveRestore,
+    /// Whether the entry may have written one of the core's rows, such as namespaces and quotas.
     pub(crate) writes_core: bool,
     /// The new epoch, if the entry raised it.
     pub(crate) epoch: Option<u64>,
@@ -40,11 +40,11 @@ pub(crate) struct Replacement {
 }
 
 impl Effect {
-    pub(crate) fn only(outcome: Outcome, restore: UnderWay) -> Self {
+    pub(crate) fn only(outcome: Outcome, restore: ActiveRestore) -> Self {
         Self { outcome, restore, writes_core: false, epoch: None, replacement: None }
     }
 
-    fn applied(index: u64, restore: UnderWay) -> Self {
+    fn applied(index: u64, restore: ActiveRestore) -> Self {
         Self::only(Outcome::Applied { revision: index }, restore)
     }
 }
@@ -56,7 +56,7 @@ pub(crate) struct ClusterStep<'a, 'b> {
     pub(crate) id: LogId,
     pub(crate) now_ms: u64,
     /// The restore in progress before the entry.
-    pub(crate) restore: UnderWay,
+    pub(crate) restore: ActiveRestore,
 }
 
 impl ClusterStep<'_, '_> {
@@ -73,7 +73,7 @@ impl ClusterStep<'_, '_> {
     }
 
     fn recovered(self, recovered: &Recovered) -> Result<Effect, StateError> {
-        let record = epoch::present(self.changes)?;
+        let record = epoch::read(self.changes)?;
         if recovered.epoch <= epoch::newest(&record) {
             return Ok(Effect::only(Outcome::ConditionFailed, self.restore));
         }
@@ -84,7 +84,7 @@ impl ClusterStep<'_, '_> {
             stamped_ms: self.now_ms,
             survivor: recovered.survivor,
         };
-        self.changes.put(&key::epoch(), epoch::raised(record, change))?;
+        self.changes.put(&key::epoch(), epoch::append(record, change))?;
         let effect = Effect::applied(self.id.index, self.restore);
         Ok(Effect { epoch: Some(recovered.epoch), ..effect })
     }
@@ -96,25 +96,25 @@ impl ClusterStep<'_, '_> {
     }
 
     fn chunk(self, chunk: &RestoreChunk) -> Result<Effect, StateError> {
-        let Some(restore) = self.named(&chunk.restore_id) else { return Ok(self.failed()) };
-        let chunk = chunk.chunk.as_ref().expect("the limits ask for one");
+        let Some(restore) = self.matching(&chunk.restore_id) else { return Ok(self.failed()) };
+        let chunk = chunk.chunk.as_ref().expect("validation requires a chunk");
         match restore.step(chunk, self.now_ms) {
-            Step::Taken(next, writes) => {
+            Step::Accepted(next, writes) => {
                 self.shared.engine.write_in_parts(writes)?;
                 Ok(Effect::applied(self.id.index, Some(next)))
             }
-            Step::Again => Ok(Effect::applied(self.id.index, self.restore)),
-            Step::Misfit => Ok(Effect::only(Outcome::RestoreFailed, None)),
+            Step::Duplicate => Ok(Effect::applied(self.id.index, self.restore)),
+            Step::Invalid => Ok(Effect::only(Outcome::RestoreFailed, None)),
         }
     }
 
     fn commit(self, commit: &RestoreCommit) -> Result<Effect, StateError> {
-        let Some(restore) = self.named(&commit.restore_id) else { return Ok(self.failed()) };
+        let Some(restore) = self.matching(&commit.restore_id) else { return Ok(self.failed()) };
         let generation = restore.generation();
-        let Some((count, mut hash)) = restore.whole() else {
+        let Some((count, mut hash)) = restore.verified_totals() else {
             return Ok(Effect::only(Outcome::RestoreFailed, None));
         };
-        let record = epoch::present(self.changes)?;
+        let record = epoch::read(self.changes)?;
         let raised = epoch::newest(&record) + 1;
         let change = EpochChange {
             epoch: raised,
@@ -123,7 +123,7 @@ impl ClusterStep<'_, '_> {
             stamped_ms: self.now_ms,
             survivor: 0,
         };
-        let epochs = Record { revision: self.id.index, value: epoch::raised(record, change) };
+        let epochs = Record { revision: self.id.index, value: epoch::append(record, change) };
         hash.add(&key::epoch(), epochs.revision, &epochs.value);
         let replacement = Replacement { generation, hash, count: count + 1, epochs };
         let effect = Effect::applied(self.id.index, None);
@@ -131,13 +131,13 @@ impl ClusterStep<'_, '_> {
     }
 
     fn abort(self, restore_id: &Bytes) -> Effect {
-        match self.named(restore_id) {
+        match self.matching(restore_id) {
             Some(_) => Effect::applied(self.id.index, None),
             None => self.failed(),
         }
     }
 
-    fn named(&self, restore_id: &Bytes) -> Option<&Restore> {
+    fn matching(&self, restore_id: &Bytes) -> Option<&Restore> {
         self.restore.as_deref().filter(|restore| restore.restore_id == *restore_id)
     }
 

@@ -41,7 +41,7 @@ pub fn open_directory(
     boot_id: [u8; 16],
 ) -> Result<(State, Option<Rebuilt>), StateError> {
     open_or_set_aside(directory, || {
-        let watchdog = watch(opening_time_max(directory), end_process)?;
+        let watchdog = watch(opening_time_max(directory), exit_process)?;
         let engine = kind.open(directory, cache_bytes)?;
         let state = State::open_in_boot(engine, config.clone(), boot_id);
         drop(watchdog);
@@ -130,7 +130,7 @@ fn watch(limit: Duration, expired: impl FnOnce() + Send + 'static) -> io::Result
     Ok(watchdog)
 }
 
-fn end_process() {
+fn exit_process() {
     tracing::error!(
         "opening the state machine timed out and the process will exit; restart it to rebuild the state from snapshot and log"
     );

@@ -1,15 +1,15 @@
 //! The interface to the ordered key-value store that holds the state on disk.
 
+pub(super) mod cache;
 #[cfg(test)]
 pub(super) mod interrupted;
 #[cfg(any(test, feature = "testing"))]
 pub(super) mod memory;
 mod page_file;
-pub(super) mod recent;
 pub(super) mod redb;
 pub(super) mod sled;
 mod sled_files;
-mod sled_watch;
+mod sled_watchdog;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -26,7 +26,7 @@ pub(crate) fn load(engine: &dyn StateEngine, generation: Generation) -> Result<u
 }
 
 /// Reads the epoch record while an entry is applied.
-pub(crate) fn present(changes: &mut Changes<'_>) -> Result<EpochRecord, StateError> {
+pub(crate) fn read(changes: &mut Changes<'_>) -> Result<EpochRecord, StateError> {
     decode(changes.get(&key::epoch())?)
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn newest(record: &EpochRecord) -> u64 {
 }
 
 /// Appends a change to the epoch record and returns its new encoding.
-pub(crate) fn raised(mut record: EpochRecord, change: EpochChange) -> Bytes {
+pub(crate) fn append(mut record: EpochRecord, change: EpochChange) -> Bytes {
     record.changes.push(change);
     let excess = record.changes.len().saturating_sub(EPOCH_CHANGES_MAX);
     record.changes.drain(..excess);

@@ -15,7 +15,7 @@ use ring::digest;
 use super::key;
 use super::key_filter::KeyFilter;
 use super::record::SNAPSHOT_FORMAT;
-use super::shared::{Found, Shared};
+use super::shared::{Scanned, Shared};
 use super::types::StateError;
 use super::view::View;
 use crate::v1::{SnapshotChunk, SnapshotHeader, SnapshotRecord};
@@ -27,7 +27,7 @@ pub struct Export {
     header: SnapshotHeader,
     /// The keys that remain to be read. `None` at the end.
     rest: Option<Range<Bytes>>,
-    ready: VecDeque<(Bytes, Found)>,
+    ready: VecDeque<(Bytes, Scanned)>,
     number: u64,
     digest: ChunkDigest,
     /// The next key filter. An export visits every key, so it fills the filter as a side effect.
@@ -59,12 +59,12 @@ pub fn derive_chunk_digest(previous: &ChunkDigest, records: &[SnapshotRecord]) -
 impl Export {
     pub(crate) fn begin(shared: &Arc<Shared>) -> Result<Self, StateError> {
         // Block applies, so that the view and the header describe the same revision.
-        let _applier = shared.apply_turn();
+        let _applier = shared.apply_lock();
         if shared.read().position.restore.is_some() {
             return Err(StateError::Restoring);
         }
         let filter = shared.write().begin_filter();
-        let view = View::open_exported(shared);
+        let view = View::open_for_export(shared);
         let memory = shared.read();
         let position = &memory.position;
         let header = SnapshotHeader {
@@ -112,7 +112,7 @@ impl Export {
             records.push(record);
         }
         if records.is_empty() {
-            self.shared.write().adopt_filter(&self.filter);
+            self.shared.write().activate_filter(&self.filter);
             return Ok(None);
         }
         self.digest = derive_chunk_digest(&self.digest, &records);

@@ -5,8 +5,8 @@
 
 use super::engine::Writes;
 use super::overlay::Frozen;
-use super::record::{Generation, Meta, SLOT_FIRST, SLOT_LAST};
-use super::shared::{FlushTurn, Shared};
+use super::record::{Generation, Meta, SPILL_GENERATION_FIRST, SPILL_GENERATION_LAST};
+use super::shared::{FlushState, Shared};
 use super::types::StateError;
 use super::undo::Undo;
 
@@ -14,37 +14,37 @@ impl Shared {
     /// Flushes the whole overlay. Returns true if more work is ready: a new full batch, or garbage
     /// from a replaced state or a finished export.
     pub(crate) fn flush(&self) -> Result<bool, StateError> {
-        let mut turn = self.flush_turn();
-        let batches = turn.batches_since_sync;
-        self.flush_in(&mut turn)?;
+        let mut flusher = self.flush_lock();
+        let batches = flusher.batches_since_sync;
+        self.flush_locked(&mut flusher)?;
         // The state is idle, so sync now instead of waiting for more batches.
-        if batches > 0 && batches == turn.batches_since_sync {
-            self.sync(&mut turn)?;
+        if batches > 0 && batches == flusher.batches_since_sync {
+            self.sync(&mut flusher)?;
         }
-        self.clear_up(&mut turn)
+        self.maintain(&mut flusher)
     }
 
     /// Like [`Self::flush`], but writes only the oldest batch. If there is garbage to delete, it
     /// writes all batches, because an older batch's metadata may still refer to that garbage.
     pub(crate) fn flush_batch(&self) -> Result<bool, StateError> {
-        let mut turn = self.flush_turn();
+        let mut flusher = self.flush_lock();
         if self.read().garbage {
-            self.flush_in(&mut turn)?;
+            self.flush_locked(&mut flusher)?;
         } else {
-            self.flush_oldest(&mut turn)?;
+            self.flush_oldest(&mut flusher)?;
         }
-        self.clear_up(&mut turn)
+        self.maintain(&mut flusher)
     }
 
     /// Flushes one batch from the apply thread when the overlay is full. Skips maintenance.
     pub(crate) fn flush_inline(&self) -> Result<(), StateError> {
         let bytes_max = self.config.overlay_bytes_max;
-        let turn = self.flush_turn_while(|memory| memory.overlay.bytes() >= bytes_max);
-        turn.map_or(Ok(()), |mut turn| self.flush_oldest(&mut turn))
+        let flusher = self.flush_lock_while(|memory| memory.overlay.bytes() >= bytes_max);
+        flusher.map_or(Ok(()), |mut flusher| self.flush_oldest(&mut flusher))
     }
 
     /// Writes the oldest frozen batch, or the active layer if none is frozen.
-    fn flush_oldest(&self, turn: &mut FlushTurn) -> Result<(), StateError> {
+    fn flush_oldest(&self, flusher: &mut FlushState) -> Result<(), StateError> {
         let frozen = {
             let mut memory = self.write();
             if memory.overlay.frozen().is_none() {
@@ -52,31 +52,31 @@ impl Shared {
             }
             memory.overlay.frozen()
         };
-        frozen.map_or(Ok(()), |frozen| self.write_frozen(turn, &frozen))
+        frozen.map_or(Ok(()), |frozen| self.write_frozen(flusher, &frozen))
     }
 
     /// Runs a step of maintenance: spilling, garbage collection, syncing and pruning. Returns true
     /// if more work is ready.
-    fn clear_up(&self, turn: &mut FlushTurn) -> Result<bool, StateError> {
+    fn maintain(&self, flusher: &mut FlushState) -> Result<bool, StateError> {
         let spilled = self.spill(Undo::is_half_full)?;
-        let swept = self.sweep_garbage()?;
-        if turn.batches_since_sync >= SYNC_BATCHES {
-            self.sync(turn)?;
+        let swept = self.collect_garbage()?;
+        if flusher.batches_since_sync >= SYNC_BATCHES {
+            self.sync(flusher)?;
         }
         let mut memory = self.write();
         let pruned = memory.undo.prune_some();
         Ok(memory.overlay.has_batch() || spilled || swept || pruned)
     }
 
-    fn sync(&self, turn: &mut FlushTurn) -> Result<(), StateError> {
+    fn sync(&self, flusher: &mut FlushState) -> Result<(), StateError> {
         self.engine.flush()?;
-        turn.batches_since_sync = 0;
+        flusher.batches_since_sync = 0;
         Ok(())
     }
 
     /// Spills before-images from the apply thread until the undo buffer has room.
     pub(crate) fn spill_inline(&self) -> Result<(), StateError> {
-        let Some(_turn) = self.flush_turn_while(|memory| memory.undo.must_spill()) else {
+        let Some(_flusher) = self.flush_lock_while(|memory| memory.undo.must_spill()) else {
             return Ok(());
         };
         while self.spill(Undo::must_spill)? {}
@@ -91,9 +91,9 @@ impl Shared {
                 "the engine returned data that was never written".into(),
             ));
         }
-        let _applier = self.apply_turn();
-        let mut turn = self.flush_turn();
-        self.flush_in(&mut turn)?;
+        let _applier = self.apply_lock();
+        let mut flusher = self.flush_lock();
+        self.flush_locked(&mut flusher)?;
         self.engine.flush()?;
         let mut meta = {
             let memory = self.read();
@@ -111,7 +111,7 @@ impl Shared {
         Ok(self.engine.flush()?)
     }
 
-    pub(crate) fn flush_in(&self, turn: &mut FlushTurn) -> Result<(), StateError> {
+    pub(crate) fn flush_locked(&self, flusher: &mut FlushState) -> Result<(), StateError> {
         // Earlier frozen batches must be written first, because the active layer builds on them.
         let until = {
             let mut memory = self.write();
@@ -123,22 +123,22 @@ impl Shared {
             let Some(frozen) = frozen.filter(|frozen| frozen.index() <= until) else {
                 return Ok(());
             };
-            self.write_frozen(turn, &frozen)?;
+            self.write_frozen(flusher, &frozen)?;
             // Spill between batches. Otherwise concurrent applies could fill the undo buffer and
             // wait for the whole flush.
             self.spill(Undo::is_half_full)?;
         }
     }
 
-    fn write_frozen(&self, turn: &mut FlushTurn, frozen: &Frozen) -> Result<(), StateError> {
+    fn write_frozen(&self, flusher: &mut FlushState, frozen: &Frozen) -> Result<(), StateError> {
         let mut writes = Writes::with_capacity(frozen.layer.len() + 1);
         for (key, pending) in &frozen.layer {
             frozen.generation.write(&mut writes, key, pending.stored(), pending.record.as_ref());
         }
         frozen.meta.write(&mut writes);
         self.engine.write(writes)?;
-        turn.batches_since_sync += 1;
-        self.write().overlay.thaw();
+        flusher.batches_since_sync += 1;
+        self.write().overlay.pop_frozen();
         Ok(())
     }
 
@@ -150,14 +150,14 @@ impl Shared {
         if !wanted(&self.read().undo) {
             return Ok(false);
         }
-        let free = self.free_slot()?;
-        let with_slot = |(revision, own): (u64, Option<_>)| Some((revision, own.or(free)?));
-        let export = self.read().undo.exports().find_map(with_slot);
-        let Some((revision, slot)) = export else { return Ok(false) };
-        let images = self.write().undo.begin_spill(revision, slot, SPILL_BYTES);
+        let free = self.free_spill_generation()?;
+        let with_generation = |(revision, own): (u64, Option<_>)| Some((revision, own.or(free)?));
+        let export = self.read().undo.exports().find_map(with_generation);
+        let Some((revision, spill_generation)) = export else { return Ok(false) };
+        let images = self.write().undo.begin_spill(revision, spill_generation, SPILL_BYTES);
         let mut writes = Writes::with_capacity(images.len());
         for (key, record) in &images {
-            slot.write(&mut writes, key, None, Some(record));
+            spill_generation.write(&mut writes, key, None, Some(record));
         }
         self.engine.write_in_parts(writes)?;
         let mut memory = self.write();
@@ -167,9 +167,9 @@ impl Shared {
     }
 
     /// Finds an unused, empty spill generation.
-    fn free_slot(&self) -> Result<Option<Generation>, StateError> {
-        let taken = self.read().undo.slots();
-        for number in SLOT_FIRST..=SLOT_LAST {
+    fn free_spill_generation(&self) -> Result<Option<Generation>, StateError> {
+        let taken = self.read().undo.spill_generations();
+        for number in SPILL_GENERATION_FIRST..=SPILL_GENERATION_LAST {
             let free = !taken.contains(&Generation(number))
                 && self.engine.range(&[number], &[number + 1], 1)?.is_empty();
             if free {
@@ -181,7 +181,7 @@ impl Shared {
 
     /// Deletes one batch from a generation that is not live, staged or used for spilling. Returns
     /// true if it deleted anything.
-    pub(crate) fn sweep_garbage(&self) -> Result<bool, StateError> {
+    pub(crate) fn collect_garbage(&self) -> Result<bool, StateError> {
         // Imports start and end under the flush lock, so this set stays valid during the deletion.
         let kept = {
             let memory = self.read();
@@ -189,11 +189,13 @@ impl Shared {
                 return Ok(false);
             }
             let mut kept = memory.staging.clone();
-            kept.extend(memory.undo.slots());
+            kept.extend(memory.undo.spill_generations());
             kept.insert(memory.generation);
             kept
         };
-        for number in (1..=SLOT_LAST).filter(|number| !kept.contains(&Generation(*number))) {
+        for number in
+            (1..=SPILL_GENERATION_LAST).filter(|number| !kept.contains(&Generation(*number)))
+        {
             let pairs = self.engine.range(&[number], &[number + 1], GARBAGE_BATCH)?;
             if !pairs.is_empty() {
                 let deletes = pairs.into_iter().map(|(key, _)| (key, None)).collect();

@@ -156,7 +156,7 @@ mod tests {
         }
 
         #[test]
-        fn every_part_of_a_record_counts(key in any::<Vec<u8>>(), revision in 0..u64::MAX, value in any::<Vec<u8>>()) {
+        fn key_revision_and_value_each_affect_the_hash(key in any::<Vec<u8>>(), revision in 0..u64::MAX, value in any::<Vec<u8>>()) {
             let hash = |key: &[u8], revision, value: &[u8]| {
                 let mut hash = SetHash::default();
                 hash.add(key, revision, value);

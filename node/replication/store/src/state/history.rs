@@ -55,8 +55,8 @@ pub(crate) fn append(changes: &mut Changes<'_>, event: &[u8]) -> Result<(), Stat
 
 impl View {
     /// The events after a revision, oldest first, until they reach `bytes_max`, and the revision up
-    /// to which they are complete. `None` if some were discarded, or if `after` is not a revision of
-    /// the current epoch.
+    /// to which they are complete. `None` if some were discarded, or if `after` is not a revision
+    /// of the current epoch.
     ///
     /// # Errors
     /// As [`View::get`].

@@ -16,7 +16,7 @@ use super::key;
 use super::key_filter::KeyFilter;
 use super::record::{Generation, Record, SNAPSHOT_FORMAT};
 use super::restore::check_record;
-use super::shared::{ApplyTurn, Position, Shared};
+use super::shared::{ApplyState, Position, Shared};
 use super::types::StateError;
 use super::undo::Undo;
 use crate::v1::{SnapshotChunk, SnapshotHeader, SnapshotRecord};
@@ -45,7 +45,7 @@ impl Import {
             return Err(StateError::Snapshot(what));
         }
         let generation = shared.reserve_generation()?;
-        let filter = Arc::new(KeyFilter::with_room(header.record_count));
+        let filter = Arc::new(KeyFilter::with_capacity(header.record_count));
         Ok(Self {
             shared: Arc::clone(shared),
             header,
@@ -98,7 +98,7 @@ impl Import {
             return Err(StateError::Snapshot("its records do not match its state hash".into()));
         }
         if self.epoch != self.header.epoch.max(EPOCH_FIRST) {
-            return Err(StateError::Snapshot("its records are of another epoch".into()));
+            return Err(StateError::Snapshot("its epoch record does not match its header".into()));
         }
         self.switch()
     }
@@ -127,8 +127,8 @@ impl Import {
     fn switch(&self) -> Result<(), StateError> {
         // Flush most of the data before taking the locks that block applies.
         self.shared.engine.flush()?;
-        let mut applier = self.shared.apply_turn();
-        let _flusher = self.shared.flush_turn();
+        let mut applier = self.shared.apply_lock();
+        let _flusher = self.shared.flush_lock();
         let position = Position {
             log_id: self.header.last_log_id,
             membership: self.header.membership.clone(),
@@ -147,15 +147,15 @@ impl Import {
         memory.filter = Some(Arc::clone(&self.filter));
         memory.unflushed = false;
         memory.checkpoints.clear();
-        memory.remember_checkpoint();
-        *applier = ApplyTurn::default();
+        memory.record_checkpoint();
+        *applier = ApplyState::default();
         Ok(())
     }
 }
 
 impl Drop for Import {
     fn drop(&mut self) {
-        let _flusher = self.shared.flush_turn();
+        let _flusher = self.shared.flush_lock();
         let mut memory = self.shared.write();
         if memory.staging.remove(&self.generation) {
             memory.garbage = true;

@@ -33,7 +33,7 @@ pub(crate) struct DirectoryId([u8; DIRECTORY_ID_BYTES]);
 impl DirectoryId {
     /// Derives the id of a path; the root's path is empty.
     pub(crate) fn derive(segments: &[Bytes]) -> Self {
-        RECENT_IDS.with_borrow_mut(|recent| recent.of(segments))
+        ID_CACHE.with_borrow_mut(|cache| cache.get(segments))
     }
 
     fn hash(path: &[u8]) -> Self {
@@ -83,30 +83,30 @@ fn encodes(path: &[u8], segments: &[Bytes]) -> bool {
 }
 
 thread_local! {
-    static RECENT_IDS: RefCell<RecentIds> = const { RefCell::new(RecentIds(Vec::new())) };
+    static ID_CACHE: RefCell<IdCache> = const { RefCell::new(IdCache(Vec::new())) };
 }
 
 /// A per-thread cache of directory IDs. Requests use the same few directories, and hashing their
 /// paths each time would cost more than finding the rows.
-struct RecentIds(Vec<Option<(Vec<u8>, DirectoryId)>>);
+struct IdCache(Vec<Option<(Vec<u8>, DirectoryId)>>);
 
-impl RecentIds {
-    fn of(&mut self, segments: &[Bytes]) -> DirectoryId {
-        self.0.resize(RECENT_IDS_MAX, None);
+impl IdCache {
+    fn get(&mut self, segments: &[Bytes]) -> DirectoryId {
+        self.0.resize(ID_CACHE_SLOTS, None);
         // Encrypted names look random, so the last name's final bytes select the slot. The latest
         // lookup replaces the slot's occupant.
         let end = segments.last().and_then(|name| name.last_chunk::<8>());
         let number = end.map_or(0, |end| u64::from_be_bytes(*end));
-        let place = &mut self.0[number as usize % RECENT_IDS_MAX];
-        if let Some((known, id)) = place
+        let slot = &mut self.0[number as usize % ID_CACHE_SLOTS];
+        if let Some((known, id)) = slot
             && encodes(known, segments)
         {
             return *id;
         }
         let path = encode_path(segments);
         let id = DirectoryId::hash(&path);
-        if path.len() <= RECENT_PATH_BYTES_MAX {
-            *place = Some((path, id));
+        if path.len() <= CACHED_PATH_BYTES_MAX {
+            *slot = Some((path, id));
         }
         id
     }
@@ -138,9 +138,9 @@ pub(crate) fn row_at(segments: &[Bytes], flat: bool) -> Option<Bytes> {
     Some(DirectoryId::derive(directory).child(kind, name))
 }
 
-/// Whether a write may affect one of the core's rows, such as the mount table. Their second path
-/// segment is all zeros. A path without a second segment is conservatively included.
-pub(crate) fn may_be_of_core(write: &Write) -> bool {
+/// Whether a write may affect one of the core's rows, such as namespaces and quotas. Their second
+/// path segment is all zeros. A path without a second segment is conservatively included.
+pub(crate) fn may_write_core(write: &Write) -> bool {
     let segment = write.key.as_ref().and_then(|key| key.segments.get(1));
     segment.is_none_or(|segment| segment.iter().all(|byte| *byte == 0))
 }
@@ -228,14 +228,14 @@ pub(crate) fn event(sequence: u64) -> Bytes {
 }
 
 /// Whether a key belongs to a row or directory. A restore keeps only those records.
-pub(crate) fn is_of_tree(key: &[u8]) -> bool {
+pub(crate) fn is_tree_key(key: &[u8]) -> bool {
     matches!(key.first(), Some(&(SPACE_TREE | SPACE_ROOT)))
 }
 
 /// Maps a key to one of `slots` cache slots. Keys consist of hashes and ciphertext, so a CRC
 /// spreads them well enough.
-pub(crate) fn place_of(key: &[u8], places: usize) -> usize {
-    crc32fast::hash(key) as usize % places
+pub(crate) fn slot_of(key: &[u8], slots: usize) -> usize {
+    crc32fast::hash(key) as usize % slots
 }
 
 /// Every logical key.
@@ -244,7 +244,7 @@ pub(crate) fn everything() -> Range<Bytes> {
 }
 
 /// Whether a key has a valid layout. Imports, restores and conditions are checked with it.
-pub(crate) fn is_plausible(key: &[u8]) -> bool {
+pub(crate) fn is_well_formed(key: &[u8]) -> bool {
     let Some((space, rest)) = key.split_first() else { return false };
     match *space {
         SPACE_TREE => match rest.get(DIRECTORY_ID_BYTES) {
@@ -287,19 +287,19 @@ const SPACE_OWNER: u8 = 0x06;
 const SPACE_EPOCH: u8 = 0x07;
 const SPACE_HISTORY: u8 = 0x08;
 const DIRECTORY_LABEL: &[u8] = b"conclave/directory/1";
-/// With [`RECENT_PATH_BYTES_MAX`], this bounds the cache to 256 KiB per thread.
-const RECENT_IDS_MAX: usize = 512;
+/// With [`CACHED_PATH_BYTES_MAX`], this bounds the cache to 256 KiB per thread.
+const ID_CACHE_SLOTS: usize = 512;
 /// Longer paths are not cached, because they are rarely hot.
-const RECENT_PATH_BYTES_MAX: usize = 512;
+const CACHED_PATH_BYTES_MAX: usize = 512;
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn what_was_derived_before_changes_no_id() {
+    fn cached_directory_ids_match_computed_ones() {
         // Use more paths than the cache holds. Some are too long to cache, and some share a slot.
-        let names = (1..=2 * RECENT_IDS_MAX).flat_map(|length| {
+        let names = (1..=2 * ID_CACHE_SLOTS).flat_map(|length| {
             let mut random = vec![b'n'; length];
             random.extend_from_slice(&length.to_be_bytes());
             [vec![b'n'; length], random].map(Bytes::from)

@@ -14,24 +14,24 @@ pub(crate) struct KeyFilter {
 
 impl KeyFilter {
     /// An empty filter with room for `keys` keys, and for as many again that are added later.
-    pub(crate) fn with_room(keys: u64) -> Self {
+    pub(crate) fn with_capacity(keys: u64) -> Self {
         let words = (keys / KEYS_PER_WORD).clamp(WORDS_MIN, WORDS_MAX);
         Self { words: (0..words).map(|_| AtomicU64::new(0)).collect() }
     }
 
     pub(crate) fn add(&self, key: &[u8]) {
-        let (word, bits) = self.place(key);
+        let (word, bits) = self.locate(key);
         word.fetch_or(bits, Ordering::Relaxed);
     }
 
     /// False only if the key was never added.
-    pub(crate) fn may_hold(&self, key: &[u8]) -> bool {
-        let (word, bits) = self.place(key);
+    pub(crate) fn may_contain(&self, key: &[u8]) -> bool {
+        let (word, bits) = self.locate(key);
         word.load(Ordering::Relaxed) & bits == bits
     }
 
     /// The word for a key, and the mask of its four bits.
-    fn place(&self, key: &[u8]) -> (&AtomicU64, u64) {
+    fn locate(&self, key: &[u8]) -> (&AtomicU64, u64) {
         let mixed = u64::from(crc32fast::hash(key)).wrapping_mul(MIXER);
         let word = ((mixed >> 32) * self.words.len() as u64) >> 32;
         let bit = |shift: u32| 1_u64 << ((mixed >> shift) & 63);
@@ -52,13 +52,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_holds_what_was_added_and_little_else() {
+    fn there_are_no_false_negatives_and_few_false_positives() {
         let keys = 2 * KEYS_PER_WORD * WORDS_MIN;
-        let filter = KeyFilter::with_room(keys / 2);
+        let filter = KeyFilter::with_capacity(keys / 2);
         let (added, others) = (0..keys, keys..keys + 10_000);
         added.clone().for_each(|key| filter.add(&key.to_be_bytes()));
-        assert!(added.into_iter().all(|key| filter.may_hold(&key.to_be_bytes())));
-        let wrong = others.filter(|key| filter.may_hold(&key.to_be_bytes())).count();
+        assert!(added.into_iter().all(|key| filter.may_contain(&key.to_be_bytes())));
+        let wrong = others.filter(|key| filter.may_contain(&key.to_be_bytes())).count();
         assert!(wrong < 1_000, "{wrong} of 10,000");
     }
 }

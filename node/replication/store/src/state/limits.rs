@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use prost::Message;
 
 use super::hash::StateHash;
-use super::key::{KEY_BYTES_MAX, SESSION_ID_BYTES, is_of_tree, is_plausible};
+use super::key::{KEY_BYTES_MAX, SESSION_ID_BYTES, is_tree_key, is_well_formed};
 use super::record::SNAPSHOT_FORMAT;
 use crate::v1::cluster_change::Kind as ClusterKind;
 use crate::v1::condition::Kind as ConditionKind;
@@ -120,7 +120,7 @@ fn validate_condition(condition: &Condition) -> Result<(), InvalidCommand> {
     match &condition.kind {
         None => Err(InvalidCommand::NoKind),
         Some(ConditionKind::Record(record)) => {
-            let names_one = is_of_tree(&record.key) && is_plausible(&record.key);
+            let names_one = is_tree_key(&record.key) && is_well_formed(&record.key);
             if names_one { Ok(()) } else { Err(InvalidCommand::NoKey) }
         }
         Some(ConditionKind::Key(row)) => validate_key(row.key.as_ref()).map(|_| ()),
@@ -173,7 +173,7 @@ fn validate_alone(command: &Command) -> Result<(), InvalidCommand> {
         && command.writes.is_empty()
         && command.event.is_empty()
         && command.session.is_none();
-    check_cluster(alone, "command has something else")
+    check_cluster(alone, "command has other operations")
 }
 
 fn validate_cluster(change: &ClusterChange) -> Result<(), InvalidCommand> {

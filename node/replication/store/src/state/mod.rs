@@ -40,7 +40,7 @@ mod open;
 mod overlay;
 mod record;
 mod restore;
-mod revisions;
+mod revision_cache;
 mod scrub;
 mod session;
 mod shared;
@@ -131,7 +131,7 @@ impl State {
 
     /// The cluster time in milliseconds and the epoch, as of the newest applied entry.
     #[must_use]
-    pub fn moment(&self) -> (u64, u64) {
+    pub fn time_and_epoch(&self) -> (u64, u64) {
         let memory = self.shared.read();
         (memory.position.stamped_ms, memory.position.epoch())
     }

@@ -34,7 +34,7 @@ pub(crate) fn open(
     if meta.closed_in_boot.as_deref() != Some(&boot_id[..]) {
         scan(&*engine, generation, key::everything(), position.record_count, &position.hash)?;
         if let Some(restore) = &position.restore {
-            settle_staged(&*engine, restore)?;
+            recover_staged(&*engine, restore)?;
         }
     }
     position.epoch = epoch::load(&*engine, generation)?;
@@ -52,12 +52,12 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
     let damaged = |what: &str| StateError::Damaged(what.into());
     let generation = u8::try_from(meta.generation).ok();
     let generation = generation.filter(|number| (1..=GENERATION_MAX).contains(number));
-    let generation = generation.ok_or_else(|| damaged("the metadata names no generation"))?;
+    let generation = generation.ok_or_else(|| damaged("the metadata has an invalid generation"))?;
     let hash = meta.state_hash.as_ref().try_into();
-    let hash = hash.map_err(|_| damaged("the metadata holds no state hash"))?;
+    let hash = hash.map_err(|_| damaged("the metadata has an invalid state hash"))?;
     let restore = meta.restore.clone();
-    if restore.as_ref().is_some_and(|restore| !restore.is_plausible()) {
-        return Err(damaged("the metadata describes no restore"));
+    if restore.as_ref().is_some_and(|restore| !restore.is_well_formed()) {
+        return Err(damaged("the metadata has invalid restore progress"));
     }
     let position = Position {
         log_id: meta.log_id,
@@ -74,8 +74,8 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
 /// Verifies an unfinished restore's staged records, and deletes those beyond its last key.
 /// Replaying the log stages later chunks again. Without the deletion, records that a torn batch
 /// left from entries after the restore would become part of the backup.
-fn settle_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
-    let damaged = || StateError::Damaged("the metadata describes no restore".into());
+fn recover_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
+    let damaged = || StateError::Damaged("the metadata has invalid restore progress".into());
     let (count, hash, last_key) = restore.staged().ok_or_else(damaged)?;
     let end = Bytes::from([last_key, &[0][..]].concat());
     let (generation, all) = (restore.generation(), key::everything());
@@ -106,8 +106,8 @@ fn scan(
         let pairs = engine.range(&from, &to, SCAN_PAGE)?;
         let Some((last, _)) = pairs.last() else { break };
         from = [last, &[0][..]].concat();
-        for (at, value) in pairs {
-            let key: Bytes = Generation::logical(at);
+        for (engine_key, value) in pairs {
+            let key: Bytes = Generation::logical(engine_key);
             let head = Head::parse(value.into())
                 .ok_or_else(|| StateError::Damaged("a record's head is malformed".into()))?;
             let record = generation.complete(engine, &key, head)?;

@@ -62,17 +62,17 @@ impl Overlay {
         match self.active.entry(key) {
             // `before` is frozen or already stored, so the engine holds it when this layer is
             // written.
-            Entry::Vacant(place) => {
-                place.insert(Pending { record: after, stored: before.map(Record::stored) });
+            Entry::Vacant(entry) => {
+                entry.insert(Pending { record: after, stored: before.map(Record::stored) });
             }
-            Entry::Occupied(mut place) => {
-                self.active_bytes -= cost(place.key(), place.get().record.as_ref());
-                if after.is_none() && place.get().stored.is_none() {
+            Entry::Occupied(mut entry) => {
+                self.active_bytes -= cost(entry.key(), entry.get().record.as_ref());
+                if after.is_none() && entry.get().stored.is_none() {
                     // The record was created and deleted within this layer, so nothing needs
                     // writing.
-                    self.active_bytes -= cost(&place.remove_entry().0, None);
+                    self.active_bytes -= cost(&entry.remove_entry().0, None);
                 } else {
-                    place.get_mut().record = after;
+                    entry.get_mut().record = after;
                 }
             }
         }
@@ -100,7 +100,7 @@ impl Overlay {
     }
 
     /// Whether the active layer has reached the batch size.
-    pub(crate) fn is_batch(&self) -> bool {
+    pub(crate) fn is_active_full(&self) -> bool {
         self.active_bytes >= self.batch_bytes
     }
 
@@ -112,7 +112,7 @@ impl Overlay {
     }
 
     /// Drops the oldest frozen batch, after the engine has stored it.
-    pub(crate) fn thaw(&mut self) {
+    pub(crate) fn pop_frozen(&mut self) {
         self.frozen.pop_front();
     }
 

@@ -44,7 +44,7 @@ impl Record {
     }
 
     /// The record's contribution to the state hash.
-    pub(crate) fn share(&self, key: &[u8]) -> SetHash {
+    pub(crate) fn hash_term(&self, key: &[u8]) -> SetHash {
         SetHash::of(key, self.revision, &self.value)
     }
 }
@@ -96,10 +96,10 @@ pub(crate) struct Generation(pub(crate) u8);
 
 impl Generation {
     pub(crate) fn head(self, key: &[u8]) -> Vec<u8> {
-        let mut at = Vec::with_capacity(2 + key.len());
-        at.extend_from_slice(&[self.0, AREA_HEAD]);
-        at.extend_from_slice(key);
-        at
+        let mut engine_key = Vec::with_capacity(2 + key.len());
+        engine_key.extend_from_slice(&[self.0, AREA_HEAD]);
+        engine_key.extend_from_slice(key);
+        engine_key
     }
 
     /// Strips the prefix from a head's engine key, leaving the logical key.
@@ -132,7 +132,7 @@ impl Generation {
         if !head.is_long() {
             return head.into_record(key);
         }
-        let mut value = Vec::with_capacity(head.bytes.min(VALUE_BYTES_SANE));
+        let mut value = Vec::with_capacity(head.bytes.min(PREALLOCATION_BYTES_MAX));
         value.extend_from_slice(&head.part);
         for number in 1..=parts(head.bytes) {
             match engine.get(&self.part(key, head.revision, number))? {
@@ -177,13 +177,13 @@ impl Generation {
     }
 
     fn part(self, key: &[u8], revision: u64, number: u16) -> Vec<u8> {
-        let mut at = Vec::with_capacity(4 + key.len() + 10);
-        at.extend_from_slice(&[self.0, AREA_PART]);
-        at.extend_from_slice(&(key.len() as u16).to_be_bytes());
-        at.extend_from_slice(key);
-        at.extend_from_slice(&revision.to_be_bytes());
-        at.extend_from_slice(&number.to_be_bytes());
-        at
+        let mut engine_key = Vec::with_capacity(4 + key.len() + 10);
+        engine_key.extend_from_slice(&[self.0, AREA_PART]);
+        engine_key.extend_from_slice(&(key.len() as u16).to_be_bytes());
+        engine_key.extend_from_slice(key);
+        engine_key.extend_from_slice(&revision.to_be_bytes());
+        engine_key.extend_from_slice(&number.to_be_bytes());
+        engine_key
     }
 }
 
@@ -264,9 +264,10 @@ pub const SNAPSHOT_FORMAT: u32 = 1;
 pub(crate) const GENERATION_FIRST: Generation = Generation(1);
 /// The highest generation that holds a state. Numbers wrap around and are reused.
 pub(crate) const GENERATION_MAX: u8 = 250;
-/// Generations from here to [`SLOT_LAST`] hold before-images spilled for running exports.
-pub(crate) const SLOT_FIRST: u8 = 251;
-pub(crate) const SLOT_LAST: u8 = 253;
+/// Generations from here to [`SPILL_GENERATION_LAST`] hold before-images spilled for running
+/// exports.
+pub(crate) const SPILL_GENERATION_FIRST: u8 = 251;
+pub(crate) const SPILL_GENERATION_LAST: u8 = 253;
 
 const META_KEY: &[u8] = b"\0meta";
 const AREA_HEAD: u8 = 0x01;
@@ -276,5 +277,5 @@ const HEAD_BYTES: usize = 16;
 pub(crate) const PART_BYTES: usize = 4_000;
 const HEAD_PART_BYTES: usize = PART_BYTES - HEAD_BYTES;
 /// Caps preallocation, so that a corrupt length cannot make a reader reserve gigabytes.
-const VALUE_BYTES_SANE: usize = 2 * super::limits::VALUE_BYTES_MAX;
+const PREALLOCATION_BYTES_MAX: usize = 2 * super::limits::VALUE_BYTES_MAX;
 const _: () = assert!(key::KEY_BYTES_MAX <= u16::MAX as usize, "a part's key length has 16 bits");

@@ -38,10 +38,10 @@ pub(crate) struct Restore {
     generation: u32,
     /// The index of the restore's first entry, which becomes the revision of every staged record.
     #[prost(uint64, tag = "3")]
-    begun_at: u64,
+    begin_index: u64,
     /// Cluster time of the last step.
     #[prost(uint64, tag = "4")]
-    stepped_ms: u64,
+    last_step_ms: u64,
     #[prost(uint64, tag = "5")]
     next_number: u64,
     #[prost(bytes = "bytes", tag = "6")]
@@ -51,21 +51,21 @@ pub(crate) struct Restore {
     last_key: Bytes,
     /// The totals in the backup's header.
     #[prost(message, required, tag = "8")]
-    promised: Sum,
+    expected: Totals,
     /// The backup's last log index. No record may have a higher revision.
     #[prost(uint64, tag = "9")]
     newest: u64,
     /// The totals of the records received so far.
     #[prost(message, required, tag = "10")]
-    came: Sum,
+    received: Totals,
     /// The totals of the records staged so far.
     #[prost(message, required, tag = "11")]
-    kept: Sum,
+    staged: Totals,
 }
 
 /// The count and hash of a set of records.
 #[derive(Clone, PartialEq, Message)]
-struct Sum {
+struct Totals {
     #[prost(uint64, tag = "1")]
     records: u64,
     #[prost(bytes = "bytes", tag = "2")]
@@ -75,11 +75,11 @@ struct Sum {
 /// The result of applying a chunk.
 pub(crate) enum Step {
     /// The chunk is valid. The writes must reach the engine before the entry counts as applied.
-    Taken(Arc<Restore>, Writes),
+    Accepted(Arc<Restore>, Writes),
     /// The chunk repeats the previous one, because its proposer retried.
-    Again,
+    Duplicate,
     /// The chunk is invalid or out of order, so the restore cannot succeed.
-    Misfit,
+    Invalid,
 }
 
 impl Restore {
@@ -94,43 +94,43 @@ impl Restore {
         Self {
             restore_id: begin.restore_id.clone(),
             generation: u32::from(generation.0),
-            begun_at: index,
-            stepped_ms: now_ms,
+            begin_index: index,
+            last_step_ms: now_ms,
             next_number: 0,
             digest: Bytes::from_static(&CHUNK_DIGEST_FIRST),
             last_key: Bytes::new(),
-            promised: Sum { records: header.record_count, hash: header.state_hash },
+            expected: Totals { records: header.record_count, hash: header.state_hash },
             newest: header.last_log_id.map_or(0, |id| id.index),
-            came: Sum::of(0, &SetHash::default()),
-            kept: Sum::of(0, &SetHash::default()),
+            received: Totals::of(0, &SetHash::default()),
+            staged: Totals::of(0, &SetHash::default()),
         }
     }
 
     pub(crate) fn generation(&self) -> Generation {
-        Generation(u8::try_from(self.generation).expect("checked when it was read or made"))
+        Generation(u8::try_from(self.generation).expect("validated when it was loaded or created"))
     }
 
     /// Whether progress that was loaded from metadata is well-formed.
-    pub(crate) fn is_plausible(&self) -> bool {
+    pub(crate) fn is_well_formed(&self) -> bool {
         (1..=u32::from(GENERATION_MAX)).contains(&self.generation)
             && self.digest.len() == size_of::<ChunkDigest>()
-            && self.came.set_hash().is_some()
-            && self.kept.set_hash().is_some()
+            && self.received.set_hash().is_some()
+            && self.staged.set_hash().is_some()
     }
 
     /// Whether the restore has been idle for longer than [`RESTORE_IDLE_MS_MAX`].
-    pub(crate) fn has_lapsed(&self, now_ms: u64) -> bool {
-        now_ms > self.stepped_ms.saturating_add(RESTORE_IDLE_MS_MAX)
+    pub(crate) fn has_timed_out(&self, now_ms: u64) -> bool {
+        now_ms > self.last_step_ms.saturating_add(RESTORE_IDLE_MS_MAX)
     }
 
     /// Verifies the next chunk and prepares its writes.
     pub(crate) fn step(&self, chunk: &SnapshotChunk, now_ms: u64) -> Step {
         if chunk.number.checked_add(1) == Some(self.next_number) && chunk.digest == self.digest {
-            return Step::Again;
+            return Step::Duplicate;
         }
         match self.stage(chunk, now_ms) {
-            Some((next, writes)) => Step::Taken(Arc::new(next), writes),
-            None => Step::Misfit,
+            Some((next, writes)) => Step::Accepted(Arc::new(next), writes),
+            None => Step::Invalid,
         }
     }
 
@@ -139,45 +139,45 @@ impl Restore {
         if chunk.number != self.next_number || chunk.digest != digest[..] {
             return None;
         }
-        let (mut came, mut kept) = (self.came.set_hash()?, self.kept.set_hash()?);
-        let (mut kept_count, mut last_key) = (self.kept.records, self.last_key.clone());
+        let (mut received, mut staged) = (self.received.set_hash()?, self.staged.set_hash()?);
+        let (mut staged_count, mut last_key) = (self.staged.records, self.last_key.clone());
         let mut writes = Writes::with_capacity(chunk.records.len());
         for record in &chunk.records {
             check_record(&last_key, self.newest, record).ok()?;
-            came.add_record(record);
-            if key::is_of_tree(&record.key) {
-                let moved = Record { revision: self.begun_at, value: record.value.clone() };
-                kept.add(&record.key, moved.revision, &moved.value);
-                kept_count += 1;
-                self.generation().write(&mut writes, &record.key, None, Some(&moved));
+            received.add_record(record);
+            if key::is_tree_key(&record.key) {
+                let rewritten = Record { revision: self.begin_index, value: record.value.clone() };
+                staged.add(&record.key, rewritten.revision, &rewritten.value);
+                staged_count += 1;
+                self.generation().write(&mut writes, &record.key, None, Some(&rewritten));
             }
             last_key.clone_from(&record.key);
         }
-        let came = Sum::of(self.came.records + chunk.records.len() as u64, &came);
+        let received = Totals::of(self.received.records + chunk.records.len() as u64, &received);
         let next = Self {
-            stepped_ms: now_ms,
+            last_step_ms: now_ms,
             next_number: self.next_number + 1,
             digest: Bytes::copy_from_slice(&digest),
             // Copy the key, because a slice would keep the whole chunk in memory.
             last_key: Bytes::copy_from_slice(&last_key),
-            came,
-            kept: Sum::of(kept_count, &kept),
+            received,
+            staged: Totals::of(staged_count, &staged),
             ..self.clone()
         };
         Some((next, writes))
     }
 
     /// The count and hash of the staged records, if the received records match the backup's header.
-    pub(crate) fn whole(&self) -> Option<(u64, SetHash)> {
-        if self.came != self.promised {
+    pub(crate) fn verified_totals(&self) -> Option<(u64, SetHash)> {
+        if self.received != self.expected {
             return None;
         }
-        Some((self.kept.records, self.kept.set_hash()?))
+        Some((self.staged.records, self.staged.set_hash()?))
     }
 
     /// The count and hash of the records staged so far, and the last key received.
     pub(crate) fn staged(&self) -> Option<(u64, SetHash, &Bytes)> {
-        Some((self.kept.records, self.kept.set_hash()?, &self.last_key))
+        Some((self.staged.records, self.staged.set_hash()?, &self.last_key))
     }
 
     fn chain(&self) -> Option<ChunkDigest> {
@@ -185,7 +185,7 @@ impl Restore {
     }
 }
 
-impl Sum {
+impl Totals {
     fn of(records: u64, hash: &SetHash) -> Self {
         Self { records, hash: Bytes::copy_from_slice(&hash.value().0) }
     }
@@ -203,7 +203,7 @@ pub(crate) fn check_record(
     newest: u64,
     record: &SnapshotRecord,
 ) -> Result<(), &'static str> {
-    if last >= &record.key[..] || !key::is_plausible(&record.key) {
+    if last >= &record.key[..] || !key::is_well_formed(&record.key) {
         return Err("its keys are not in order");
     }
     if record.value.len() > VALUE_BYTES_MAX || !(1..=newest).contains(&record.revision) {
@@ -229,4 +229,4 @@ pub(crate) fn free_generation(
 }
 
 /// The restore in progress, if any.
-pub(crate) type UnderWay = Option<Arc<Restore>>;
+pub(crate) type ActiveRestore = Option<Arc<Restore>>;

@@ -30,7 +30,7 @@ pub struct Scrub {
     /// The number of the round in progress.
     round: Option<u64>,
     /// A range that the cursor has passed but that failed to read. The next step retries it.
-    unread: Option<Stretch>,
+    unread: Option<ScrubRange>,
     records_done: bool,
     files_done: bool,
 }
@@ -45,7 +45,7 @@ pub(crate) struct Round {
 }
 
 /// A range of keys, with a view from when the cursor moved past it.
-struct Stretch {
+struct ScrubRange {
     view: View,
     keys: Range<Bytes>,
     filter: Option<Arc<KeyFilter>>,
@@ -85,8 +85,8 @@ impl Shared {
         limit: usize,
     ) -> Result<bool, StateError> {
         let number = *scrub.round.get_or_insert_with(|| self.begin_round());
-        let stretch = scrub.unread.take().map_or_else(|| self.next_stretch(number, limit), Ok)?;
-        let sum = scrub.unread.insert(stretch).sum(limit)?;
+        let range = scrub.unread.take().map_or_else(|| self.next_range(number, limit), Ok)?;
+        let sum = scrub.unread.insert(range).sum(limit)?;
         scrub.unread = None;
 
         let mut memory = self.write();
@@ -97,17 +97,17 @@ impl Shared {
             return Ok(false);
         }
         if round.sum != expected {
-            let what = "the engine's records do not add up to the state hash";
+            let what = "the engine's records do not match the state hash";
             return Err(StateError::Damaged(what.into()));
         }
         if let Some(filter) = memory.scrub.take().and_then(|round| round.filter) {
-            memory.adopt_filter(&filter);
+            memory.activate_filter(&filter);
         }
         Ok(true)
     }
 
     fn begin_round(&self) -> u64 {
-        let _applier = self.apply_turn();
+        let _applier = self.apply_lock();
         let mut memory = self.write();
         memory.scrubs += 1;
         let (number, cursor) = (memory.scrubs, key::everything().start);
@@ -118,7 +118,7 @@ impl Shared {
 
     /// Moves the cursor past about `limit` records, or past [`RECORD_BYTES`] of values if that is
     /// less.
-    fn next_stretch(self: &Arc<Self>, number: u64, limit: usize) -> Result<Stretch, StateError> {
+    fn next_range(self: &Arc<Self>, number: u64, limit: usize) -> Result<ScrubRange, StateError> {
         let rest = self.write().round(number)?.cursor.clone()..key::everything().end;
         let page = View::open(self).page(&rest, limit)?;
         let mut bytes = 0;
@@ -129,14 +129,14 @@ impl Shared {
         });
         let keys = rest.start..too_much.or(page.next).unwrap_or(rest.end);
 
-        let _applier = self.apply_turn();
+        let _applier = self.apply_lock();
         let filter = {
             let mut memory = self.write();
             let round = memory.round(number)?;
             round.cursor = keys.end.clone();
             round.filter.clone()
         };
-        Ok(Stretch { view: View::open(self), keys, filter })
+        Ok(ScrubRange { view: View::open(self), keys, filter })
     }
 }
 
@@ -147,14 +147,14 @@ impl Memory {
     }
 }
 
-impl Stretch {
+impl ScrubRange {
     fn sum(&self, limit: usize) -> Result<SetHash, StateError> {
         let (mut sum, mut from) = (SetHash::default(), Some(self.keys.start.clone()));
         while let Some(start) = from {
             let page = self.view.page(&(start..self.keys.end.clone()), limit)?;
             for (key, found) in page.found {
                 self.filter.iter().for_each(|filter| filter.add(&key));
-                sum.plus(&self.view.complete(&key, found)?.share(&key));
+                sum.plus(&self.view.complete(&key, found)?.hash_term(&key));
             }
             from = page.next;
         }

@@ -34,7 +34,7 @@ pub(crate) struct Session {
 
 /// The stored result of an executed request.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Remembered {
+pub(crate) struct StoredResult {
     #[prost(bytes = "bytes", tag = "1")]
     pub(crate) fingerprint: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -62,7 +62,7 @@ pub(crate) fn admit(
     let outcome = match changes.get(&id.request(request.sequence))? {
         Some(record) => {
             let revision = record.revision;
-            let remembered: Remembered = decode(&record.value)?;
+            let remembered: StoredResult = decode(&record.value)?;
             Some(if remembered.fingerprint == request.fingerprint {
                 Outcome::Replayed { revision, reply: remembered.reply }
             } else {
@@ -77,11 +77,14 @@ pub(crate) fn admit(
 }
 
 /// Stores an executed request's result, unless the request closed its own session.
-pub(crate) fn remember(changes: &mut Changes<'_>, request: &RequestId) -> Result<(), StateError> {
+pub(crate) fn store_result(
+    changes: &mut Changes<'_>,
+    request: &RequestId,
+) -> Result<(), StateError> {
     let Some(id) = SessionId::parse(&request.session) else { return Ok(()) };
     let Some(mut session) = load(changes, id)? else { return Ok(()) };
     let remembered =
-        Remembered { fingerprint: request.fingerprint.clone(), reply: request.reply.clone() };
+        StoredResult { fingerprint: request.fingerprint.clone(), reply: request.reply.clone() };
     changes.put(&id.request(request.sequence), encode(&remembered))?;
     session.remembered += 1;
     store(changes, id, &session)
@@ -168,12 +171,12 @@ fn open(
         }
         None => {}
     }
-    let at = key::owner(&open.owner);
-    let count = load_count(changes, &at)?;
+    let count_key = key::owner(&open.owner);
+    let count = load_count(changes, &count_key)?;
     if count >= SESSIONS_PER_OWNER_MAX {
         return Ok(Some(Outcome::SessionLimit));
     }
-    changes.put(&at, Bytes::copy_from_slice(&(count + 1).to_be_bytes()))?;
+    changes.put(&count_key, Bytes::copy_from_slice(&(count + 1).to_be_bytes()))?;
     let (owner, ttl_ms) = (open.owner.clone(), open.ttl_ms);
     let expiry_ms = now_ms.saturating_add(ttl_ms);
     store(changes, id, &Session { owner, ttl_ms, expiry_ms, low_water: 0, remembered: 0 })?;
@@ -190,15 +193,15 @@ fn end(
 ) -> Result<(bool, usize), StateError> {
     let Some(mut session) = load(changes, id)? else { return Ok((true, 0)) };
     let requests = changes.scan(&id.requests(session.low_water, None), limit)?;
-    let deleted = forget(changes, &mut session, &requests)?;
+    let deleted = delete_results(changes, &mut session, &requests)?;
     if session.remembered > 0 {
         store(changes, id, &session)?;
         return Ok((false, deleted));
     }
-    let at = key::owner(&session.owner);
-    match load_count(changes, &at)?.saturating_sub(1) {
-        0 => changes.delete(&at)?,
-        count => changes.put(&at, Bytes::copy_from_slice(&count.to_be_bytes()))?,
+    let count_key = key::owner(&session.owner);
+    match load_count(changes, &count_key)?.saturating_sub(1) {
+        0 => changes.delete(&count_key)?,
+        count => changes.put(&count_key, Bytes::copy_from_slice(&count.to_be_bytes()))?,
     };
     changes.delete(&id.record())?;
     Ok((true, deleted))
@@ -219,16 +222,16 @@ fn raise_low_water(
         return Ok(());
     }
     // No result exists below the previous mark, and most clients advance it by one request.
-    let requests = if low_water - from <= NAMED_REQUESTS_MAX {
+    let requests = if low_water - from <= LOOKUP_REQUESTS_MAX {
         (from..low_water).map(|sequence| id.request(sequence)).collect()
     } else {
         changes.scan(&id.requests(from, Some(low_water)), REQUESTS_PER_SESSION_MAX as usize)?
     };
-    forget(changes, session, &requests).map(|_| ())
+    delete_results(changes, session, &requests).map(|_| ())
 }
 
 /// Deletes stored results of a session, and returns how many existed.
-fn forget(
+fn delete_results(
     changes: &mut Changes<'_>,
     session: &mut Session,
     requests: &[Bytes],
@@ -259,8 +262,8 @@ fn store(changes: &mut Changes<'_>, id: SessionId, session: &Session) -> Result<
     changes.put(&id.record(), encode(session)).map(|_| ())
 }
 
-fn load_count(changes: &mut Changes<'_>, at: &Bytes) -> Result<u32, StateError> {
-    let Some(record) = changes.get(at)? else { return Ok(0) };
+fn load_count(changes: &mut Changes<'_>, count_key: &Bytes) -> Result<u32, StateError> {
+    let Some(record) = changes.get(count_key)? else { return Ok(0) };
     let bytes = record.value.as_ref().try_into();
     let bytes = bytes.map_err(|_| StateError::Damaged("an owner's count is malformed".into()))?;
     Ok(u32::from_be_bytes(bytes))
@@ -281,7 +284,7 @@ fn decode<M: Message + Default>(value: &Bytes) -> Result<M, StateError> {
 }
 
 /// If the low-water mark advances by at most this much, results are looked up by key, not scanned.
-const NAMED_REQUESTS_MAX: u64 = 16;
+const LOOKUP_REQUESTS_MAX: u64 = 16;
 /// Maximum number of sessions that the sweep checks per entry.
 const SWEPT_SESSIONS_MAX: usize = 16;
 /// Maximum number of stored results that the sweep deletes per entry.

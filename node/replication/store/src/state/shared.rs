@@ -1,6 +1,6 @@
 //! State shared by apply, flush and readers, and the read path across its layers.
 //!
-//! The lock order is `apply_turn`, `flush_turn`, `memory`. The `memory` lock is held briefly, and
+//! The lock order is `apply_lock`, `flush_lock`, `memory`. The `memory` lock is held briefly, and
 //! never across an engine call.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -10,14 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::engine::StateEngine;
-use super::engine::recent::RecentEngine;
+use super::engine::cache::CachedEngine;
 use super::epoch::EPOCH_FIRST;
 use super::hash::{SetHash, StateHash};
 use super::key_filter::KeyFilter;
 use super::overlay::{Overlay, successor};
 use super::record::{Generation, Head, LAYOUT, Meta, Record};
-use super::restore::{UnderWay, free_generation};
-use super::revisions::Revisions;
+use super::restore::{ActiveRestore, free_generation};
+use super::revision_cache::RevisionCache;
 use super::scrub::Round;
 use super::types::{Applied, StateConfig, StateError};
 use super::undo::Undo;
@@ -27,22 +27,22 @@ pub(crate) struct Shared {
     pub(crate) engine: Arc<dyn StateEngine>,
     pub(crate) config: StateConfig,
     pub(crate) boot_id: [u8; 16],
-    apply_turn: Mutex<ApplyTurn>,
-    flush_turn: Mutex<FlushTurn>,
+    apply_lock: Mutex<ApplyState>,
+    flush_lock: Mutex<FlushState>,
     memory: RwLock<Memory>,
 }
 
 /// State guarded by the apply lock.
 #[derive(Default)]
-pub(crate) struct ApplyTurn {
+pub(crate) struct ApplyState {
     /// No session expires before this cluster time. 0 forces a check.
     pub(crate) next_expiry_ms: u64,
-    pub(crate) revisions: Revisions,
+    pub(crate) revisions: RevisionCache,
 }
 
 /// State guarded by the flush lock.
 #[derive(Default)]
-pub(crate) struct FlushTurn {
+pub(crate) struct FlushState {
     pub(crate) batches_since_sync: u32,
 }
 
@@ -51,7 +51,8 @@ pub(crate) struct Memory {
     pub(crate) replaced: u64,
     pub(crate) generation: Generation,
     pub(crate) position: Position,
-    /// The newest entry that may have written one of the core's rows, such as the mount table.
+    /// The newest entry that may have written one of the core's rows, such as namespaces and
+    /// quotas.
     pub(crate) core_revision: u64,
     /// Whether something was applied since the overlay was last frozen.
     pub(crate) unflushed: bool,
@@ -84,7 +85,7 @@ pub(crate) struct Position {
     pub(crate) record_count: u64,
     /// The cluster's epoch. 0 means the first epoch.
     pub(crate) epoch: u64,
-    pub(crate) restore: UnderWay,
+    pub(crate) restore: ActiveRestore,
 }
 
 impl Position {
@@ -123,20 +124,20 @@ impl Position {
 
 /// The revision at which a reader sees the state.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ticket {
+pub(crate) struct ReadPoint {
     pub(crate) replaced: u64,
     pub(crate) revision: u64,
     /// Whether the reader is an export, whose before-images may be spilled to the engine.
-    pub(crate) exported: bool,
+    pub(crate) is_export: bool,
 }
 
 /// A scan result: a complete record from memory, or only a record's head from the engine.
-pub(crate) enum Found {
+pub(crate) enum Scanned {
     Record(Record),
     Head(Head),
 }
 
-impl Found {
+impl Scanned {
     pub(crate) fn value_bytes(&self) -> usize {
         match self {
             Self::Record(record) => record.value.len(),
@@ -147,7 +148,7 @@ impl Found {
 
 /// One page of a scan, in key order.
 pub(crate) struct Page {
-    pub(crate) found: Vec<(Bytes, Found)>,
+    pub(crate) found: Vec<(Bytes, Scanned)>,
     /// The start of the next page, or `None` at the end. An empty page need not be the last.
     pub(crate) next: Option<Bytes>,
 }
@@ -170,7 +171,7 @@ impl Shared {
             position,
             unflushed: false,
             overlay: Overlay::new(engine.batch_bytes()),
-            filter: is_empty.then(|| Arc::new(KeyFilter::with_room(0))),
+            filter: is_empty.then(|| Arc::new(KeyFilter::with_capacity(0))),
             next_filter: None,
             undo: Undo::new(config.undo_bytes_max),
             checkpoint_entries: config.checkpoint_entries.max(1),
@@ -181,51 +182,51 @@ impl Shared {
             scrubs: 0,
         };
         Self {
-            engine: Arc::new(RecentEngine::new(engine)),
+            engine: Arc::new(CachedEngine::new(engine)),
             config,
             boot_id,
-            apply_turn: Mutex::default(),
-            flush_turn: Mutex::default(),
+            apply_lock: Mutex::default(),
+            flush_lock: Mutex::default(),
             memory: RwLock::new(memory),
         }
     }
 
-    pub(crate) fn apply_turn(&self) -> MutexGuard<'_, ApplyTurn> {
-        self.apply_turn.lock().expect("no applier panics in its turn")
+    pub(crate) fn apply_lock(&self) -> MutexGuard<'_, ApplyState> {
+        self.apply_lock.lock().expect("the lock is not poisoned")
     }
 
-    pub(crate) fn flush_turn(&self) -> MutexGuard<'_, FlushTurn> {
-        self.flush_turn.lock().expect("no flusher panics in its turn")
+    pub(crate) fn flush_lock(&self) -> MutexGuard<'_, FlushState> {
+        self.flush_lock.lock().expect("the lock is not poisoned")
     }
 
     /// Takes the flush lock for an apply that needs room. Returns `None` as soon as the flusher has
     /// made room. It polls, because a lagging flusher holds the lock across many batches.
-    pub(crate) fn flush_turn_while(
+    pub(crate) fn flush_lock_while(
         &self,
         is_full: impl Fn(&Memory) -> bool,
-    ) -> Option<MutexGuard<'_, FlushTurn>> {
+    ) -> Option<MutexGuard<'_, FlushState>> {
         while is_full(&self.read()) {
-            match self.flush_turn.try_lock() {
-                Err(TryLockError::WouldBlock) => std::thread::sleep(ROOM_PAUSE),
-                turn => return Some(turn.expect("no flusher panics in its turn")),
+            match self.flush_lock.try_lock() {
+                Err(TryLockError::WouldBlock) => std::thread::sleep(ROOM_POLL_INTERVAL),
+                locked => return Some(locked.expect("the lock is not poisoned")),
             }
         }
         None
     }
 
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Memory> {
-        self.memory.read().expect("nothing panics while the state is locked")
+        self.memory.read().expect("the lock is not poisoned")
     }
 
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, Memory> {
-        self.memory.write().expect("nothing panics while the state is locked")
+        self.memory.write().expect("the lock is not poisoned")
     }
 
     /// The newest version of a record. **The caller must hold the apply lock.**
     pub(crate) fn newest(&self, key: &[u8]) -> Result<Option<Record>, StateError> {
         let generation = {
             let memory = self.read();
-            if memory.filter.as_ref().is_some_and(|filter| !filter.may_hold(key)) {
+            if memory.filter.as_ref().is_some_and(|filter| !filter.may_contain(key)) {
                 return Ok(None);
             }
             if let Some(record) = memory.overlay.get(key) {
@@ -240,64 +241,67 @@ impl Shared {
     /// Reads a record as of the read point's revision.
     pub(crate) fn record_at(
         &self,
-        ticket: Ticket,
+        read_point: ReadPoint,
         key: &[u8],
     ) -> Result<Option<Record>, StateError> {
-        let found = self.unspilled_record_at(ticket, key);
+        let found = self.unspilled_record_at(read_point, key);
         // Check the spilled before-images last, so that one that is being spilled is not missed.
-        let Some(slot) = self.slot(ticket)? else { return found };
-        let spilled = slot.load(&*self.engine, key);
+        let Some(spill_generation) = self.spill_generation(read_point)? else { return found };
+        let spilled = spill_generation.load(&*self.engine, key);
         // If the export has expired, its spilled before-images may have been deleted.
-        self.read().check(ticket)?;
+        self.read().check(read_point)?;
         spilled?.map_or(found, |record| Ok(Some(record)))
     }
 
     /// The generation that holds this reader's spilled before-images, if any.
-    fn slot(&self, ticket: Ticket) -> Result<Option<Generation>, StateError> {
-        if !ticket.exported {
+    fn spill_generation(&self, read_point: ReadPoint) -> Result<Option<Generation>, StateError> {
+        if !read_point.is_export {
             return Ok(None);
         }
         let memory = self.read();
-        memory.check(ticket)?;
-        Ok(memory.undo.slot(ticket.revision))
+        memory.check(read_point)?;
+        Ok(memory.undo.spill_generation(read_point.revision))
     }
 
     fn unspilled_record_at(
         &self,
-        ticket: Ticket,
+        read_point: ReadPoint,
         key: &[u8],
     ) -> Result<Option<Record>, StateError> {
         let generation = {
             let memory = self.read();
-            memory.check(ticket)?;
-            if let Some(record) = memory.undo.before(ticket.revision, key) {
+            memory.check(read_point)?;
+            if let Some(record) = memory.undo.before(read_point.revision, key) {
                 return Ok(Some(record.clone()));
             }
             if let Some(newest) = memory.overlay.get(key) {
-                return Ok(newest.clone().filter(|record| record.revision <= ticket.revision));
+                return Ok(newest.clone().filter(|record| record.revision <= read_point.revision));
             }
             memory.generation
         };
-        let loaded = self.load_at(ticket, generation, key);
+        let loaded = self.load_at(read_point, generation, key);
         if let Ok(Some(_)) = loaded {
             return loaded;
         }
         // The engine's record is absent, newer or unreadable. If a concurrent write caused that,
         // the undo buffer has the right version.
         let memory = self.read();
-        memory.check(ticket)?;
-        memory.undo.before(ticket.revision, key).map_or(loaded, |record| Ok(Some(record.clone())))
+        memory.check(read_point)?;
+        memory
+            .undo
+            .before(read_point.revision, key)
+            .map_or(loaded, |record| Ok(Some(record.clone())))
     }
 
     /// Reads a record from the engine. `None` if it is absent or newer than the read point.
     fn load_at(
         &self,
-        ticket: Ticket,
+        read_point: ReadPoint,
         generation: Generation,
         key: &[u8],
     ) -> Result<Option<Record>, StateError> {
         let Some(bytes) = self.engine.get(&generation.head(key))? else { return Ok(None) };
-        let head = self.head_at(ticket, key, bytes)?;
+        let head = self.head_at(read_point, key, bytes)?;
         head.map(|head| generation.complete(&*self.engine, key, head)).transpose()
     }
 
@@ -305,13 +309,13 @@ impl Shared {
     /// verified, because a corrupt revision would make the record look absent.
     fn head_at(
         &self,
-        ticket: Ticket,
+        read_point: ReadPoint,
         key: &[u8],
         bytes: Bytes,
     ) -> Result<Option<Head>, StateError> {
         let damaged = |what: &str| StateError::Damaged(what.into());
         let head = Head::parse(bytes).ok_or_else(|| damaged("a record's head is malformed"))?;
-        if head.revision <= ticket.revision {
+        if head.revision <= read_point.revision {
             return Ok(Some(head));
         }
         if head.revision > self.read().position.index() {
@@ -327,7 +331,7 @@ impl Shared {
 
     /// Reserves an empty generation for an import or restore.
     pub(crate) fn reserve_generation(&self) -> Result<Generation, StateError> {
-        let mut flusher = self.flush_turn();
+        let mut flusher = self.flush_lock();
         loop {
             let (current, taken) = {
                 let memory = self.read();
@@ -341,8 +345,8 @@ impl Shared {
             if !self.read().garbage {
                 return Err(StateError::Snapshot("too many imports are in progress".into()));
             }
-            self.flush_in(&mut flusher)?;
-            self.sweep_garbage()?;
+            self.flush_locked(&mut flusher)?;
+            self.collect_garbage()?;
         }
     }
 
@@ -352,14 +356,14 @@ impl Shared {
     /// overlay is in the engine, and one that changed during the scan is in the undo buffer.
     pub(crate) fn page_at(
         &self,
-        ticket: Ticket,
+        read_point: ReadPoint,
         from: &[u8],
         to: &[u8],
         limit: usize,
     ) -> Result<Page, StateError> {
         let (overlaid, generation) = {
             let memory = self.read();
-            memory.check(ticket)?;
+            memory.check(read_point)?;
             (memory.overlay.page(from, to, limit), memory.generation)
         };
         let mut end = overlaid.last.as_deref().map(successor);
@@ -376,14 +380,14 @@ impl Shared {
             merged.insert(Generation::logical(key), Some(Candidate::Engine(value)));
         }
         for (key, record) in overlaid.records {
-            let record = record.filter(|record| record.revision <= ticket.revision);
+            let record = record.filter(|record| record.revision <= read_point.revision);
             merged.insert(key, record.map(Candidate::Record));
         }
         let changed = {
             let memory = self.read();
-            memory.check(ticket)?;
+            memory.check(read_point)?;
             let upper: &[u8] = end.as_deref().unwrap_or(to);
-            let changed = memory.undo.range(ticket.revision, from, upper).take(limit);
+            let changed = memory.undo.range(read_point.revision, from, upper).take(limit);
             changed.map(|(key, record)| (key.clone(), record.clone())).collect::<Vec<_>>()
         };
         if changed.len() == limit
@@ -394,20 +398,20 @@ impl Shared {
         for (key, record) in changed {
             merged.insert(key, Some(Candidate::Record(record)));
         }
-        self.merge_spilled(ticket, from, to, &mut end, limit, &mut merged)?;
+        self.merge_spilled(read_point, from, to, &mut end, limit, &mut merged)?;
         if let Some(end) = &end {
             merged.split_off(end);
         }
         let mut found = Vec::with_capacity(merged.len());
         for (key, candidate) in merged {
-            let seen = match candidate {
+            let scanned = match candidate {
                 None => None,
-                Some(Candidate::Record(record)) => Some(Found::Record(record)),
+                Some(Candidate::Record(record)) => Some(Scanned::Record(record)),
                 Some(Candidate::Engine(bytes)) => {
-                    self.head_at(ticket, &key, bytes.into())?.map(Found::Head)
+                    self.head_at(read_point, &key, bytes.into())?.map(Scanned::Head)
                 }
             };
-            found.extend(seen.map(|seen| (key, seen)));
+            found.extend(scanned.map(|scanned| (key, scanned)));
         }
         Ok(Page { found, next: end.filter(|end| end.as_ref() < to) })
     }
@@ -416,16 +420,16 @@ impl Shared {
     /// them, the page ends at the last one.
     fn merge_spilled(
         &self,
-        ticket: Ticket,
+        read_point: ReadPoint,
         from: &[u8],
         to: &[u8],
         end: &mut Option<Bytes>,
         limit: usize,
         merged: &mut BTreeMap<Bytes, Option<Candidate>>,
     ) -> Result<(), StateError> {
-        let Some(slot) = self.slot(ticket)? else { return Ok(()) };
-        let upper = slot.head(end.as_deref().unwrap_or(to));
-        let pairs = self.engine.range(&slot.head(from), &upper, limit)?;
+        let Some(spill_generation) = self.spill_generation(read_point)? else { return Ok(()) };
+        let upper = spill_generation.head(end.as_deref().unwrap_or(to));
+        let pairs = self.engine.range(&spill_generation.head(from), &upper, limit)?;
         if pairs.len() == limit
             && let Some((last, _)) = pairs.last()
         {
@@ -434,7 +438,7 @@ impl Shared {
         for (key, value) in pairs {
             merged.insert(Generation::logical(key), Some(Candidate::Engine(value)));
         }
-        self.read().check(ticket)
+        self.read().check(read_point)
     }
 }
 
@@ -447,12 +451,12 @@ enum Candidate {
 impl Memory {
     /// A read point for the newest revision, which retains no before-images. **The caller must hold
     /// the apply lock.**
-    pub(crate) fn newest(&self) -> Ticket {
-        Ticket { replaced: self.replaced, revision: u64::MAX, exported: false }
+    pub(crate) fn newest(&self) -> ReadPoint {
+        ReadPoint { replaced: self.replaced, revision: u64::MAX, is_export: false }
     }
 
-    pub(crate) fn check(&self, ticket: Ticket) -> Result<(), StateError> {
-        if ticket.replaced != self.replaced || self.undo.has_expired(ticket.revision) {
+    pub(crate) fn check(&self, read_point: ReadPoint) -> Result<(), StateError> {
+        if read_point.replaced != self.replaced || self.undo.has_expired(read_point.revision) {
             return Err(StateError::ViewExpired);
         }
         Ok(())
@@ -469,13 +473,13 @@ impl Memory {
     /// Starts a new key filter, to which the caller must add every existing key. Keys that are
     /// created concurrently are added automatically.
     pub(crate) fn begin_filter(&mut self) -> Arc<KeyFilter> {
-        let filter = Arc::new(KeyFilter::with_room(self.position.record_count));
+        let filter = Arc::new(KeyFilter::with_capacity(self.position.record_count));
         self.next_filter = Some(Arc::clone(&filter));
         filter
     }
 
     /// Activates a completed filter, unless a newer one was started or the state was replaced.
-    pub(crate) fn adopt_filter(&mut self, filled: &Arc<KeyFilter>) {
+    pub(crate) fn activate_filter(&mut self, filled: &Arc<KeyFilter>) {
         if self.next_filter.as_ref().is_some_and(|next| Arc::ptr_eq(next, filled)) {
             self.filter = self.next_filter.take();
         }
@@ -506,7 +510,7 @@ impl Memory {
         self.scrub = None;
     }
 
-    pub(crate) fn remember_checkpoint(&mut self) {
+    pub(crate) fn record_checkpoint(&mut self) {
         let index = self.position.index();
         if index == 0 || !index.is_multiple_of(self.checkpoint_entries) {
             return;
@@ -522,4 +526,4 @@ impl Memory {
 pub const CHECKPOINT_ENTRIES: u64 = 1_024;
 const CHECKPOINTS_MAX: usize = 64;
 /// Polling interval while apply waits for the flusher to make room.
-const ROOM_PAUSE: Duration = Duration::from_millis(1);
+const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(1);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::changes::Changes;
 use super::key;
-use super::revisions::Revisions;
+use super::revision_cache::RevisionCache;
 use super::types::StateError;
 use crate::v1::condition::Kind;
 use crate::v1::{Condition, RecordCondition, Write};
@@ -42,10 +42,10 @@ fn record_condition(key: Bytes, revision: u64) -> Condition {
 /// Whether a condition holds before the entry's writes.
 pub(crate) fn holds(
     changes: &mut Changes<'_>,
-    revisions: &mut Revisions,
+    revisions: &mut RevisionCache,
     condition: &Condition,
 ) -> Result<bool, StateError> {
-    let (at, expected) = match &condition.kind {
+    let (record_key, expected) = match &condition.kind {
         Some(Kind::Record(record)) => (Some(record.key.clone()), record.revision),
         Some(Kind::Key(row)) => (row.key.as_ref().and_then(key::row), row.revision),
         Some(Kind::Children(children)) => {
@@ -53,14 +53,14 @@ pub(crate) fn holds(
         }
         None => return Ok(false),
     };
-    let Some(at) = at else { return Ok(false) };
-    if let Some(revision) = revisions.get(&at) {
+    let Some(record_key) = record_key else { return Ok(false) };
+    if let Some(revision) = revisions.get(&record_key) {
         return Ok(revision == expected);
     }
     // Copy the key, because a cached slice would keep the whole entry in memory.
-    let at = Bytes::copy_from_slice(&at);
-    let revision = changes.get(&at)?.map_or(0, |record| record.revision);
-    revisions.remember(at, revision, None);
+    let record_key = Bytes::copy_from_slice(&record_key);
+    let revision = changes.get(&record_key)?.map_or(0, |record| record.revision);
+    revisions.insert(record_key, revision, None);
     Ok(revision == expected)
 }
 
@@ -70,10 +70,10 @@ pub(crate) fn write(changes: &mut Changes<'_>, writes: &[Write]) -> Result<(), S
     let mut touched = Touched::new();
     for write in writes {
         let Some(row) = &write.key else { continue };
-        let Some(at) = key::row(row) else { continue };
+        let Some(record_key) = key::row(row) else { continue };
         let change = match &write.value {
-            Some(value) => i64::from(changes.put(&at, value.clone())?),
-            None => -i64::from(changes.delete(&at)?),
+            Some(value) => i64::from(changes.put(&record_key, value.clone())?),
+            None => -i64::from(changes.delete(&record_key)?),
         };
         if change != 0 && !row.flat {
             let parent = row.segments.len() - 1;
@@ -99,8 +99,8 @@ fn update_directory(
     path: &[Bytes],
     change: i64,
 ) -> Result<i64, StateError> {
-    let at = key::directory(path);
-    let before = match changes.get(&at)? {
+    let record_key = key::directory(path);
+    let before = match changes.get(&record_key)? {
         Some(record) => parse_count(&record.value)?,
         None => 0,
     };
@@ -108,9 +108,9 @@ fn update_directory(
         StateError::Damaged("a directory counts fewer children than it has".into())
     })?;
     if after == 0 {
-        changes.delete(&at)?;
+        changes.delete(&record_key)?;
     } else {
-        changes.put(&at, Bytes::copy_from_slice(&after.to_be_bytes()))?;
+        changes.put(&record_key, Bytes::copy_from_slice(&after.to_be_bytes()))?;
     }
     Ok(i64::from(after > 0) - i64::from(before > 0))
 }

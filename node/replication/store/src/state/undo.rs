@@ -31,7 +31,7 @@ pub(crate) struct Undo {
     /// The revision of the last entry that added a before-image.
     changed_at: u64,
     /// Before-images of closed views, waiting to be inherited or dropped.
-    left: VecDeque<Kept>,
+    orphans: VecDeque<ImageRef>,
     bytes: usize,
     bytes_max: usize,
 }
@@ -41,10 +41,10 @@ pub(crate) struct Undo {
 struct Views {
     count: usize,
     /// How many of the views are exports, whose before-images may be spilled to the engine.
-    copies: usize,
+    exports: usize,
     /// The generation that holds their spilled before-images.
-    slot: Option<Generation>,
-    kept: VecDeque<Kept>,
+    spill_generation: Option<Generation>,
+    owned: VecDeque<ImageRef>,
 }
 
 struct Image {
@@ -54,10 +54,10 @@ struct Image {
 }
 
 /// A reference to a before-image.
-struct Kept {
+struct ImageRef {
     key: Bytes,
     /// The revisions whose views read this before-image from memory.
-    life: Range<u64>,
+    visible: Range<u64>,
 }
 
 impl Undo {
@@ -65,20 +65,20 @@ impl Undo {
         Self { bytes_max, ..Self::default() }
     }
 
-    pub(crate) fn register(&mut self, revision: u64, exported: bool) {
+    pub(crate) fn register(&mut self, revision: u64, is_export: bool) {
         let views = self.open.entry(revision).or_default();
         views.count += 1;
-        views.copies += usize::from(exported);
+        views.exports += usize::from(is_export);
     }
 
-    pub(crate) fn release(&mut self, revision: u64, exported: bool) {
+    pub(crate) fn release(&mut self, revision: u64, is_export: bool) {
         let Some(views) = self.open.get_mut(&revision) else { return };
         views.count -= 1;
-        views.copies -= usize::from(exported);
+        views.exports -= usize::from(is_export);
         if views.count == 0 {
-            self.left.append(&mut views.kept);
+            self.orphans.append(&mut views.owned);
             self.open.remove(&revision);
-            self.prune(PRUNED_AT_ONCE);
+            self.prune(PRUNE_BATCH);
         }
     }
 
@@ -95,31 +95,31 @@ impl Undo {
     ) -> bool {
         let mut added = 0;
         for (key, record) in replaced {
-            let life = record.revision..revision;
-            let Some(keeper) = self.keeper(&life) else { continue };
-            keeper.kept.push_back(Kept { key: key.clone(), life });
+            let visible = record.revision..revision;
+            let Some(owner) = self.owner(&visible) else { continue };
+            owner.owned.push_back(ImageRef { key: key.clone(), visible });
             let images = self.images.entry(key.clone()).or_insert_with(|| Vec::with_capacity(1));
             images.push(Image { record: record.clone(), until: revision });
             self.bytes += cost(key, record);
             self.changed_at = revision;
             added += 1;
         }
-        let mut copy_expired = false;
+        let mut export_expired = false;
         // Prune more than was added, so that the backlog from closed views shrinks.
-        while !self.prune(PRUNED_AT_ONCE.max(2 * added))
+        while !self.prune(PRUNE_BATCH.max(2 * added))
             && self.bytes > self.bytes_max
             && let Some((oldest, views)) = self.open.pop_first()
         {
             self.floor = oldest + 1;
-            self.left = views.kept;
-            copy_expired |= views.copies > 0;
+            self.orphans = views.owned;
+            export_expired |= views.exports > 0;
         }
-        copy_expired
+        export_expired
     }
 
     /// The before-image that a view at `revision` sees, if the record has changed since.
     pub(crate) fn before(&self, revision: u64, key: &[u8]) -> Option<&Record> {
-        alive_at(self.images.get(key)?, revision)
+        visible_at(self.images.get(key)?, revision)
     }
 
     /// Like [`Undo::before`], for every key in `from..to`.
@@ -131,42 +131,43 @@ impl Undo {
     ) -> impl Iterator<Item = (&Bytes, &Record)> {
         self.images
             .range::<[u8], _>(bounds(from, if self.changed_at > revision { to } else { from }))
-            .filter_map(move |(key, images)| Some((key, alive_at(images, revision)?)))
+            .filter_map(move |(key, images)| Some((key, visible_at(images, revision)?)))
     }
 
     /// Prunes a bounded number of closed views' before-images, because apply is blocked meanwhile.
     /// Returns true if more remain.
     pub(crate) fn prune_some(&mut self) -> bool {
-        self.prune(PRUNED_AT_ONCE)
+        self.prune(PRUNE_BATCH)
     }
 
     fn prune(&mut self, limit: usize) -> bool {
         for _ in 0..limit {
-            let Some(kept) = self.left.pop_front() else { break };
-            self.hand_on(kept);
+            let Some(owned) = self.orphans.pop_front() else { break };
+            self.reassign(owned);
         }
-        if self.left.is_empty() {
-            self.left.shrink_to(PRUNED_AT_ONCE);
+        if self.orphans.is_empty() {
+            self.orphans.shrink_to(PRUNE_BATCH);
         }
-        !self.left.is_empty()
+        !self.orphans.is_empty()
     }
 
     /// Passes a before-image to the newest view that needs it, or drops it.
-    fn hand_on(&mut self, kept: Kept) {
-        if let Some(keeper) = self.keeper(&kept.life) {
-            return keeper.kept.push_back(kept);
+    fn reassign(&mut self, owned: ImageRef) {
+        if let Some(owner) = self.owner(&owned.visible) {
+            return owner.owned.push_back(owned);
         }
-        let images = self.images.get_mut(&kept.key).expect("what is kept has its image");
-        let image = images.remove(images.partition_point(|image| image.until <= kept.life.start));
+        let images = self.images.get_mut(&owned.key).expect("every reference has a before-image");
+        let image =
+            images.remove(images.partition_point(|image| image.until <= owned.visible.start));
         if images.is_empty() {
-            self.images.remove(&kept.key);
+            self.images.remove(&owned.key);
         }
-        self.bytes -= cost(&kept.key, &image.record);
+        self.bytes -= cost(&owned.key, &image.record);
     }
 
-    fn keeper(&mut self, life: &Range<u64>) -> Option<&mut Views> {
-        let (newest, views) = self.open.range_mut(..life.end).next_back()?;
-        life.contains(newest).then_some(views)
+    fn owner(&mut self, visible: &Range<u64>) -> Option<&mut Views> {
+        let (newest, views) = self.open.range_mut(..visible.end).next_back()?;
+        visible.contains(newest).then_some(views)
     }
 
     /// Whether the flusher should spill before-images to the engine.
@@ -182,32 +183,33 @@ impl Undo {
     /// The revision and spill generation of each export that has before-images to spill, newest
     /// first. It skips revisions that also have an ordinary view, which needs them in memory.
     pub(crate) fn exports(&self) -> impl Iterator<Item = (u64, Option<Generation>)> {
-        let can_spill = |views: &Views| views.copies == views.count && !views.kept.is_empty();
-        let copies = self.open.iter().rev().filter(move |(_, views)| can_spill(views));
-        copies.map(|(revision, views)| (*revision, views.slot))
+        let can_spill = |views: &Views| views.exports == views.count && !views.owned.is_empty();
+        let exports = self.open.iter().rev().filter(move |(_, views)| can_spill(views));
+        exports.map(|(revision, views)| (*revision, views.spill_generation))
     }
 
-    pub(crate) fn slot(&self, revision: u64) -> Option<Generation> {
-        self.open.get(&revision)?.slot
+    pub(crate) fn spill_generation(&self, revision: u64) -> Option<Generation> {
+        self.open.get(&revision)?.spill_generation
     }
 
-    pub(crate) fn slots(&self) -> Vec<Generation> {
-        self.open.values().filter_map(|views| views.slot).collect()
+    pub(crate) fn spill_generations(&self) -> Vec<Generation> {
+        self.open.values().filter_map(|views| views.spill_generation).collect()
     }
 
     /// Returns about `bytes_max` of the before-images owned by the export at `revision`. From now
-    /// on, that export also reads from the generation `slot`.
+    /// on, that export also reads from the generation `spill_generation`.
     pub(crate) fn begin_spill(
         &mut self,
         revision: u64,
-        slot: Generation,
+        spill_generation: Generation,
         bytes_max: usize,
     ) -> Vec<(Bytes, Record)> {
         let Some(views) = self.open.get_mut(&revision) else { return Vec::new() };
-        views.slot = Some(slot);
+        views.spill_generation = Some(spill_generation);
         let (mut spilled, mut bytes) = (Vec::new(), 0);
-        for Kept { key, .. } in &views.kept {
-            let record = alive_at(&self.images[key], revision).expect("what is kept has its image");
+        for ImageRef { key, .. } in &views.owned {
+            let record = visible_at(&self.images[key], revision)
+                .expect("every reference has a before-image");
             spilled.push((key.clone(), record.clone()));
             bytes += cost(key, record);
             if bytes >= bytes_max {
@@ -221,8 +223,8 @@ impl Undo {
     /// Returns false if the export has ended.
     pub(crate) fn end_spill(&mut self, revision: u64, count: usize) -> bool {
         let Some(views) = self.open.get_mut(&revision) else { return false };
-        for Kept { key, life } in views.kept.drain(..count).collect::<Vec<_>>() {
-            self.hand_on(Kept { key, life: life.start..revision });
+        for ImageRef { key, visible } in views.owned.drain(..count).collect::<Vec<_>>() {
+            self.reassign(ImageRef { key, visible: visible.start..revision });
         }
         true
     }
@@ -233,7 +235,7 @@ impl Undo {
     }
 }
 
-fn alive_at(images: &[Image], revision: u64) -> Option<&Record> {
+fn visible_at(images: &[Image], revision: u64) -> Option<&Record> {
     let image = images.get(images.partition_point(|image| image.until <= revision))?;
     (image.record.revision <= revision).then_some(&image.record)
 }
@@ -243,4 +245,4 @@ fn cost(key: &Bytes, record: &Record) -> usize {
 }
 
 /// Before-images pruned per step, which takes about 2 ms.
-const PRUNED_AT_ONCE: usize = 1_024;
+const PRUNE_BATCH: usize = 1_024;

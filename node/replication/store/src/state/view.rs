@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::key::{self, ChildKind, DirectoryId};
 use super::record::Record;
-use super::shared::{Found, Page, Shared, Ticket};
+use super::shared::{Page, ReadPoint, Scanned, Shared};
 use super::tree;
 use super::types::{Child, Row, StateError};
 use crate::v1::Key;
@@ -17,7 +17,7 @@ use crate::v1::Key;
 /// records stay in memory. If they exceed their size limit, the oldest views expire.
 pub struct View {
     shared: Arc<Shared>,
-    ticket: Ticket,
+    read_point: ReadPoint,
     stamped_ms: u64,
     core_revision: u64,
 }
@@ -29,29 +29,29 @@ impl View {
 
     /// Opens a view for an export. Its before-images may be spilled to the engine, so write volume
     /// alone does not expire it.
-    pub(crate) fn open_exported(shared: &Arc<Shared>) -> Self {
+    pub(crate) fn open_for_export(shared: &Arc<Shared>) -> Self {
         Self::open_as(shared, true)
     }
 
-    fn open_as(shared: &Arc<Shared>, exported: bool) -> Self {
+    fn open_as(shared: &Arc<Shared>, is_export: bool) -> Self {
         let mut memory = shared.write();
-        let ticket =
-            Ticket { replaced: memory.replaced, revision: memory.position.index(), exported };
-        memory.undo.register(ticket.revision, exported);
+        let read_point =
+            ReadPoint { replaced: memory.replaced, revision: memory.position.index(), is_export };
+        memory.undo.register(read_point.revision, is_export);
         let (stamped_ms, core_revision) = (memory.position.stamped_ms, memory.core_revision);
         drop(memory);
-        Self { shared: Arc::clone(shared), ticket, stamped_ms, core_revision }
+        Self { shared: Arc::clone(shared), read_point, stamped_ms, core_revision }
     }
 
     /// The index of the newest entry that the view reflects.
     #[must_use]
     pub fn revision(&self) -> u64 {
-        self.ticket.revision
+        self.read_point.revision
     }
 
-    /// The newest entry in this view that may have written one of the core's rows, such as the
-    /// mount table. Those rows have an all-zero second path segment. Views with the same core
-    /// revision have the same core rows, so callers can use it to validate caches.
+    /// The newest entry in this view that may have written one of the core's rows, such as
+    /// namespaces and quotas. Those rows have an all-zero second path segment. Views with the same
+    /// core revision have the same core rows, so callers can use it to validate caches.
     #[must_use]
     pub fn core_revision(&self) -> u64 {
         self.core_revision
@@ -76,8 +76,8 @@ impl View {
     /// # Errors
     /// As [`View::get`].
     pub fn get_at(&self, segments: &[Bytes], flat: bool) -> Result<Option<Row>, StateError> {
-        let Some(at) = key::row_at(segments, flat) else { return Ok(None) };
-        let record = self.shared.record_at(self.ticket, &at)?;
+        let Some(record_key) = key::row_at(segments, flat) else { return Ok(None) };
+        let record = self.shared.record_at(self.read_point, &record_key)?;
         Ok(record.map(|record| Row { revision: record.revision, value: record.value }))
     }
 
@@ -87,7 +87,7 @@ impl View {
     /// # Errors
     /// As [`View::get`].
     pub fn directory_revision(&self, directory: &[Bytes]) -> Result<u64, StateError> {
-        let record = self.shared.record_at(self.ticket, &key::directory(directory))?;
+        let record = self.shared.record_at(self.read_point, &key::directory(directory))?;
         Ok(record.map_or(0, |record| record.revision))
     }
 
@@ -147,7 +147,8 @@ impl View {
     /// # Errors
     /// As [`View::get`].
     pub fn tally(&self, directory: &[Bytes]) -> Result<(u64, Vec<Bytes>), StateError> {
-        let Some(record) = self.shared.record_at(self.ticket, &key::directory(directory))? else {
+        let Some(record) = self.shared.record_at(self.read_point, &key::directory(directory))?
+        else {
             return Ok((0, Vec::new()));
         };
         let id = DirectoryId::derive(directory);
@@ -161,33 +162,33 @@ impl View {
     }
 
     pub(crate) fn page(&self, range: &Range<Bytes>, limit: usize) -> Result<Page, StateError> {
-        self.shared.page_at(self.ticket, &range.start, &range.end, limit)
+        self.shared.page_at(self.read_point, &range.start, &range.end, limit)
     }
 
     /// Turns a scan result into a complete, verified record.
-    pub(crate) fn complete(&self, key: &[u8], found: Found) -> Result<Record, StateError> {
+    pub(crate) fn complete(&self, key: &[u8], found: Scanned) -> Result<Record, StateError> {
         match found {
-            Found::Record(record) => Ok(record),
+            Scanned::Record(record) => Ok(record),
             // Read it again, because its other parts may have been replaced since the scan.
-            Found::Head(head) if head.is_long() => self
+            Scanned::Head(head) if head.is_long() => self
                 .record(key)?
                 .ok_or_else(|| StateError::Damaged("a large record is missing".into())),
-            Found::Head(head) => head.into_record(key),
+            Scanned::Head(head) => head.into_record(key),
         }
     }
 
     /// A whole record, by its logical key.
     pub(crate) fn record(&self, key: &[u8]) -> Result<Option<Record>, StateError> {
-        self.shared.record_at(self.ticket, key)
+        self.shared.record_at(self.read_point, key)
     }
 }
 
 impl Drop for View {
     fn drop(&mut self) {
         let mut memory = self.shared.write();
-        if memory.check(self.ticket).is_ok() {
-            memory.undo.release(self.ticket.revision, self.ticket.exported);
-            memory.garbage |= self.ticket.exported;
+        if memory.check(self.read_point).is_ok() {
+            memory.undo.release(self.read_point.revision, self.read_point.is_export);
+            memory.garbage |= self.read_point.is_export;
         }
     }
 }

@@ -9,8 +9,8 @@ const PAGE_BYTES: usize = 4_096;
 
 /// The condition of the state directory after a power cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Left {
-    AsItWas,
+pub(crate) enum Condition {
+    Intact,
     Cut,
     /// Each page comes from either the current or an older copy.
     Mixed,
@@ -18,9 +18,9 @@ pub(crate) enum Left {
     Deleted,
 }
 
-impl Left {
+impl Condition {
     pub(crate) const ALL: [Self; 5] =
-        [Self::AsItWas, Self::Cut, Self::Mixed, Self::Older, Self::Deleted];
+        [Self::Intact, Self::Cut, Self::Mixed, Self::Older, Self::Deleted];
 
     /// Creates the directory `to` from the current state `from` and its earlier copy `older`.
     pub(crate) fn make(
@@ -32,7 +32,7 @@ impl Left {
     ) -> io::Result<()> {
         match self {
             Self::Deleted => Ok(()),
-            Self::AsItWas => copy(from, to),
+            Self::Intact => copy(from, to),
             Self::Older => copy(older, to),
             Self::Cut => {
                 copy(from, to)?;
@@ -41,8 +41,8 @@ impl Left {
             Self::Mixed => {
                 copy(from, to)?;
                 each_file(to, &mut |path| {
-                    let place = path.strip_prefix(to).expect("it is below it");
-                    mix(path, &older.join(place), random)
+                    let relative = path.strip_prefix(to).expect("it is below it");
+                    mix(path, &older.join(relative), random)
                 })
             }
         }
@@ -57,11 +57,11 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
     }
     for entry in fs::read_dir(from)? {
         let entry = entry?;
-        let place = to.join(entry.file_name());
+        let target = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            copy(&entry.path(), &place)?;
+            copy(&entry.path(), &target)?;
         } else {
-            match fs::copy(entry.path(), place) {
+            match fs::copy(entry.path(), target) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }

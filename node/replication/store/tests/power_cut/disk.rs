@@ -14,7 +14,7 @@ use conclave_store::disk::{Disk, File, MemoryDisk, Open, RealDisk};
 
 /// A kind of operation at which the power can be cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Moment {
+pub(crate) enum CutPoint {
     Append,
     Vote,
     Truncate,
@@ -43,8 +43,8 @@ pub(crate) enum Work {
 /// before or after that takes effect.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
-    pub(crate) moment: Moment,
-    pub(crate) later: u64,
+    pub(crate) point: CutPoint,
+    pub(crate) skip: u64,
     pub(crate) done: bool,
 }
 
@@ -72,10 +72,10 @@ struct TracedFile {
     real: Arc<dyn File>,
     model: Arc<dyn File>,
     /// The kind of the last write, which also classifies the next sync.
-    last: Mutex<Moment>,
+    last: Mutex<CutPoint>,
 }
 
-impl Moment {
+impl CutPoint {
     pub(crate) const ALL: [Self; 11] = [
         Self::Append,
         Self::Vote,
@@ -92,13 +92,13 @@ impl Moment {
 }
 
 impl Plan {
-    pub(crate) fn draw(moment: Moment, random: &mut impl FnMut() -> u64) -> Self {
-        let span = match moment {
-            Moment::SegmentRoll | Moment::SnapshotWrite | Moment::Recovery => 24,
-            Moment::SnapshotRename | Moment::Identity => 12,
+    pub(crate) fn draw(point: CutPoint, random: &mut impl FnMut() -> u64) -> Self {
+        let span = match point {
+            CutPoint::SegmentRoll | CutPoint::SnapshotWrite | CutPoint::Recovery => 24,
+            CutPoint::SnapshotRename | CutPoint::Identity => 12,
             _ => 8,
         };
-        Self { moment, later: random() % span, done: random().is_multiple_of(2) }
+        Self { point, skip: random() % span, done: random().is_multiple_of(2) }
     }
 }
 
@@ -122,8 +122,8 @@ impl TracedDisk {
     }
 
     /// Passes a cut point that is not an operation of this disk, such as an engine flush.
-    pub(crate) fn meet(&self, moment: Moment) {
-        let _ = self.shared.step(moment, || Ok(()));
+    pub(crate) fn reach(&self, point: CutPoint) {
+        let _ = self.shared.step(point, || Ok(()));
     }
 
     pub(crate) fn is_dead(&self) -> bool {
@@ -137,16 +137,16 @@ impl TracedDisk {
 
 impl Shared {
     fn tracer(&self) -> MutexGuard<'_, Tracer> {
-        self.tracer.lock().expect("no holder of the tracer panics")
+        self.tracer.lock().expect("the lock is not poisoned")
     }
 
     /// Runs an operation unless the power is cut before it.
-    fn step<T>(&self, moment: Moment, run: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn step<T>(&self, point: CutPoint, run: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         let cut = || io::Error::other("the power is cut");
         if self.dead.load(Ordering::Relaxed) {
             return Err(cut());
         }
-        let Some(plan) = self.tracer().meet(moment) else { return run() };
+        let Some(plan) = self.tracer().reach(point) else { return run() };
         if plan.done {
             run()?;
         }
@@ -172,39 +172,39 @@ impl Shared {
 
 impl Tracer {
     /// Counts an operation, and returns the plan if the power must be cut at it.
-    fn meet(&mut self, moment: Moment) -> Option<Plan> {
-        let moment = if self.work == Work::Opening { Moment::Recovery } else { moment };
-        let plan = self.plan.as_mut().filter(|plan| plan.moment == moment)?;
-        if plan.later == 0 {
+    fn reach(&mut self, point: CutPoint) -> Option<Plan> {
+        let point = if self.work == Work::Opening { CutPoint::Recovery } else { point };
+        let plan = self.plan.as_mut().filter(|plan| plan.point == point)?;
+        if plan.skip == 0 {
             return self.plan.take();
         }
-        plan.later -= 1;
+        plan.skip -= 1;
         None
     }
 
     /// Classifies a directory operation on `path`.
-    fn of_names(&self, path: &str) -> Moment {
+    fn classify_directory_change(&self, path: &str) -> CutPoint {
         match path.split('/').next() {
-            Some("log") if self.work == Work::Purge => Moment::Purge,
-            Some("log") => Moment::SegmentRoll,
-            Some("snapshots") => Moment::SnapshotRename,
-            _ => Moment::Identity,
+            Some("log") if self.work == Work::Purge => CutPoint::Purge,
+            Some("log") => CutPoint::SegmentRoll,
+            Some("snapshots") => CutPoint::SnapshotRename,
+            _ => CutPoint::Identity,
         }
     }
 
     /// Classifies a write to the file at `path`.
-    fn of_write(&self, path: &str, bytes: &[u8]) -> Moment {
+    fn classify_write(&self, path: &str, bytes: &[u8]) -> CutPoint {
         match (path.split('/').next(), path) {
-            (Some("snapshots"), _) => Moment::SnapshotWrite,
-            (_, "log/mark") => Moment::Mark,
+            (Some("snapshots"), _) => CutPoint::SnapshotWrite,
+            (_, "log/mark") => CutPoint::Mark,
             (Some("log"), _) if bytes.starts_with(b"CBAT") => match self.work {
-                Work::Vote => Moment::Vote,
-                Work::Truncate => Moment::Truncate,
-                Work::Purge => Moment::Purge,
-                _ => Moment::Append,
+                Work::Vote => CutPoint::Vote,
+                Work::Truncate => CutPoint::Truncate,
+                Work::Purge => CutPoint::Purge,
+                _ => CutPoint::Append,
             },
-            (Some("log"), _) => Moment::SegmentRoll,
-            _ => Moment::Identity,
+            (Some("log"), _) => CutPoint::SegmentRoll,
+            _ => CutPoint::Identity,
         }
     }
 }
@@ -217,15 +217,15 @@ impl Disk for TracedDisk {
 
     fn create_dir(&self, directory: &str) -> io::Result<()> {
         let Shared { real, model, .. } = &*self.shared;
-        let moment = self.shared.tracer().of_names(directory);
-        self.shared.step(moment, || {
+        let point = self.shared.tracer().classify_directory_change(directory);
+        self.shared.step(point, || {
             self.shared.both(directory, real.create_dir(directory), model.create_dir(directory))
         })
     }
 
     fn open(&self, path: &str, how: Open) -> io::Result<Arc<dyn File>> {
-        let moment = self.shared.tracer().of_names(path);
-        let (real, model) = self.shared.step(moment, || {
+        let point = self.shared.tracer().classify_directory_change(path);
+        let (real, model) = self.shared.step(point, || {
             let (real, model) =
                 (self.shared.real.open(path, how), self.shared.model.open(path, how));
             match (real, model) {
@@ -240,22 +240,22 @@ impl Disk for TracedDisk {
                 }
             }
         })?;
-        let last = Mutex::new(self.shared.tracer().of_write(path, b""));
+        let last = Mutex::new(self.shared.tracer().classify_write(path, b""));
         let shared = Arc::clone(&self.shared);
         Ok(Arc::new(TracedFile { shared, path: path.to_owned(), real, model, last }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         let Shared { real, model, .. } = &*self.shared;
-        let moment = self.shared.tracer().of_names(to);
+        let point = self.shared.tracer().classify_directory_change(to);
         self.shared
-            .step(moment, || self.shared.both(to, real.rename(from, to), model.rename(from, to)))
+            .step(point, || self.shared.both(to, real.rename(from, to), model.rename(from, to)))
     }
 
     fn remove(&self, path: &str) -> io::Result<()> {
         let Shared { real, model, .. } = &*self.shared;
-        let moment = self.shared.tracer().of_names(path);
-        self.shared.step(moment, || self.shared.both(path, real.remove(path), model.remove(path)))
+        let point = self.shared.tracer().classify_directory_change(path);
+        self.shared.step(point, || self.shared.both(path, real.remove(path), model.remove(path)))
     }
 
     fn free_bytes(&self) -> io::Result<u64> {
@@ -264,24 +264,24 @@ impl Disk for TracedDisk {
 
     fn sync_dir(&self, directory: &str) -> io::Result<()> {
         let Shared { real, model, .. } = &*self.shared;
-        let moment = self.shared.tracer().of_names(directory);
-        self.shared.step(moment, || {
+        let point = self.shared.tracer().classify_directory_change(directory);
+        self.shared.step(point, || {
             self.shared.both(directory, real.sync_dir(directory), model.sync_dir(directory))
         })
     }
 }
 
 impl TracedFile {
-    fn last(&self) -> Moment {
-        *self.last.lock().expect("no holder of the moment panics")
+    fn last(&self) -> CutPoint {
+        *self.last.lock().expect("the lock is not poisoned")
     }
 
     fn both<T: PartialEq + std::fmt::Debug>(
         &self,
-        moment: Moment,
+        point: CutPoint,
         run: impl Fn(&dyn File) -> io::Result<T>,
     ) -> io::Result<T> {
-        self.shared.step(moment, || {
+        self.shared.step(point, || {
             self.shared.both(&self.path, run(self.real.as_ref()), run(self.model.as_ref()))
         })
     }
@@ -300,9 +300,9 @@ impl File for TracedFile {
     }
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let moment = self.shared.tracer().of_write(&self.path, bytes);
-        *self.last.lock().expect("no holder of the moment panics") = moment;
-        self.both(moment, |file| file.write_at(offset, bytes))
+        let point = self.shared.tracer().classify_write(&self.path, bytes);
+        *self.last.lock().expect("the lock is not poisoned") = point;
+        self.both(point, |file| file.write_at(offset, bytes))
     }
 
     fn sync(&self) -> io::Result<()> {

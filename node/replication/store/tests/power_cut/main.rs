@@ -24,8 +24,8 @@ use conclave_store::disk::{MemoryDisk, SyncKind};
 use conclave_store::state::EngineKind;
 use tempfile::TempDir;
 
-use derived::Left;
-use disk::{Moment, Plan, TracedDisk};
+use derived::Condition;
+use disk::{CutPoint, Plan, TracedDisk};
 use model::Model;
 use node::Node;
 
@@ -40,8 +40,8 @@ const STEPS_MAX: u64 = 150;
 #[derive(Debug, Default)]
 struct Coverage {
     cuts: u64,
-    at: BTreeMap<Moment, u64>,
-    left: BTreeMap<Left, u64>,
+    at: BTreeMap<CutPoint, u64>,
+    condition: BTreeMap<Condition, u64>,
     /// Boots in which the state was discarded, was reused, or was installed from a snapshot.
     rebuilt: u64,
     resumed: u64,
@@ -49,7 +49,7 @@ struct Coverage {
 }
 
 /// One node's sequence of boots for one seed.
-struct Life {
+struct Run {
     engine: EngineKind,
     memory: MemoryDisk,
     model: Model,
@@ -59,7 +59,7 @@ struct Life {
     before: Option<(TempDir, TempDir)>,
 }
 
-impl Life {
+impl Run {
     fn new(seed: u64, skipped: &[SyncKind]) -> Self {
         let memory = MemoryDisk::new();
         memory.skip_fsync_of(skipped);
@@ -71,20 +71,20 @@ impl Life {
     /// Runs one boot up to its power cut.
     fn boot(&mut self, plan: Option<Plan>, coverage: &mut Coverage) -> Result<(), String> {
         self.boot += 1;
-        let (place, older) = (directory(), directory());
-        let state = place.path().join("state");
-        self.leave_state(&state, coverage);
-        let disk = TracedDisk::new(place.path(), self.memory.clone(), plan)
+        let (root, older) = (directory(), directory());
+        let state = root.path().join("state");
+        self.corrupt_state(&state, coverage);
+        let disk = TracedDisk::new(root.path(), self.memory.clone(), plan)
             .expect("a new directory can be written");
         let ended = self.live(&disk, &state, older.path(), coverage);
         let dead = disk.is_dead();
         if let Some(plan) = plan.filter(|_| dead) {
-            *coverage.at.entry(plan.moment).or_default() += 1;
+            *coverage.at.entry(plan.point).or_default() += 1;
             coverage.cuts += 1;
         }
         disk.cut();
         self.memory.power_cut(&mut self.random);
-        self.before = Some((place, older));
+        self.before = Some((root, older));
         // Ignore errors after the power cut, which makes every operation fail.
         if dead { Ok(()) } else { ended }
     }
@@ -121,38 +121,40 @@ impl Life {
         derived::copy(state, &kept).map_err(|error| error.to_string())
     }
 
-    fn leave_state(&mut self, to: &Path, coverage: &mut Coverage) {
-        let Some((place, older)) = &self.before else { return };
-        let kept = place.path().join("state.kept");
-        let from = if kept.exists() { kept } else { place.path().join("state") };
-        let place = (self.random)() % Left::ALL.len() as u64;
-        let left = Left::ALL[place as usize];
-        *coverage.left.entry(left).or_default() += 1;
-        left.make(&from, older.path(), to, &mut self.random).expect("directories can be copied");
+    fn corrupt_state(&mut self, to: &Path, coverage: &mut Coverage) {
+        let Some((root, older)) = &self.before else { return };
+        let kept = root.path().join("state.kept");
+        let from = if kept.exists() { kept } else { root.path().join("state") };
+        let choice = (self.random)() % Condition::ALL.len() as u64;
+        let condition = Condition::ALL[choice as usize];
+        *coverage.condition.entry(condition).or_default() += 1;
+        condition
+            .make(&from, older.path(), to, &mut self.random)
+            .expect("directories can be copied");
     }
 }
 
 /// Runs `CUTS` boots that end in power cuts, and one final boot.
 fn live(seed: u64, skipped: &[SyncKind], coverage: &mut Coverage) -> Result<(), String> {
-    let mut life = Life::new(seed, skipped);
+    let mut run = Run::new(seed, skipped);
     for cut in 0..CUTS {
-        let moments = Moment::ALL.len() as u64;
-        let moment = Moment::ALL[((seed * CUTS + cut) % moments) as usize];
-        let plan = Plan::draw(moment, &mut life.random);
-        life.boot(Some(plan), coverage)
-            .map_err(|what| format!("in boot {} (planned: {plan:?}): {what}", life.boot))?;
+        let points = CutPoint::ALL.len() as u64;
+        let point = CutPoint::ALL[((seed * CUTS + cut) % points) as usize];
+        let plan = Plan::draw(point, &mut run.random);
+        run.boot(Some(plan), coverage)
+            .map_err(|what| format!("in boot {} (planned: {plan:?}): {what}", run.boot))?;
     }
-    life.boot(None, coverage).map_err(|what| format!("in the last boot: {what}"))
+    run.boot(None, coverage).map_err(|what| format!("in the last boot: {what}"))
 }
 
 fn explain(seed: u64, what: &str) -> String {
     format!(
-        "seed {seed}, {what}\nreplay: POWER_CUT_SEED={seed} cargo test -p conclave-store --test power_cut what_was_acknowledged"
+        "seed {seed}, {what}\nreplay: POWER_CUT_SEED={seed} cargo test -p conclave-store --test power_cut acknowledged_data"
     )
 }
 
 #[test]
-fn what_was_acknowledged_outlives_every_power_cut() {
+fn acknowledged_data_survives_every_power_cut() {
     let number = |name| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let seeds = match number("POWER_CUT_SEED") {
         Some(seed) => seed..seed + 1,
@@ -167,11 +169,11 @@ fn what_was_acknowledged_outlives_every_power_cut() {
     println!("{coverage:?}");
     if seeds.end - seeds.start >= SEEDS {
         assert!(coverage.cuts >= 200, "{coverage:?}");
-        for moment in Moment::ALL {
-            let cuts = coverage.at.get(&moment).copied().unwrap_or(0);
-            assert!(cuts >= 10, "{moment:?} was cut {cuts} times: {coverage:?}");
+        for point in CutPoint::ALL {
+            let cuts = coverage.at.get(&point).copied().unwrap_or(0);
+            assert!(cuts >= 10, "{point:?} was cut {cuts} times: {coverage:?}");
         }
-        assert!(coverage.left.len() == Left::ALL.len(), "{coverage:?}");
+        assert!(coverage.condition.len() == Condition::ALL.len(), "{coverage:?}");
         let states = [coverage.rebuilt, coverage.resumed, coverage.installed];
         assert!(states.iter().all(|count| *count >= 10), "{coverage:?}");
     }
@@ -179,7 +181,7 @@ fn what_was_acknowledged_outlives_every_power_cut() {
 
 /// Tests the test: skipping any kind of sync must make some seed fail.
 #[test]
-fn a_forgotten_sync_is_found() {
+fn a_skipped_sync_is_detected() {
     let kinds =
         [SyncKind::Directory, SyncKind::Log, SyncKind::Vote, SyncKind::Snapshot, SyncKind::Other];
     for kind in kinds {
@@ -193,7 +195,7 @@ fn a_forgotten_sync_is_found() {
 }
 
 fn directory() -> TempDir {
-    tempfile::tempdir().expect("there is a place for temporary files")
+    tempfile::tempdir().expect("a temporary directory can be created")
 }
 
 /// A small generator (xorshift64*).

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_store::identity::{Identity, Out};
+use conclave_store::identity::{Identity, QuarantineReason};
 use conclave_store::log::{Log, LogState};
 use conclave_store::state::{MemoryEngine, State, StateConfig, StateHash};
 use conclave_store::v1::entry::Payload;
@@ -59,8 +59,8 @@ pub(crate) struct Model {
     /// The highest acknowledged boot counter.
     pub(crate) boot_counter: u64,
     pub(crate) identity: Register<Option<Identity>>,
-    pub(crate) seen: Register<Option<Seen>>,
-    pub(crate) out: Register<Option<(Out, String)>>,
+    pub(crate) high_water: Register<Option<Seen>>,
+    pub(crate) quarantine: Register<Option<(QuarantineReason, String)>>,
 }
 
 impl Content {
@@ -115,7 +115,7 @@ impl<T: Clone + PartialEq + std::fmt::Debug> Register<T> {
         self.possible.last().expect("there is always one")
     }
 
-    fn adopt(&mut self, what: &str, found: T) -> Result<(), String> {
+    fn check(&mut self, what: &str, found: T) -> Result<(), String> {
         if !self.possible.contains(&found) {
             return Err(format!("{what} is {found:?}, and could be {:?}", self.possible));
         }
@@ -138,19 +138,19 @@ impl Model {
             snapshot: 0,
             boot_counter: 0,
             identity: Register::new(None),
-            seen: Register::new(None),
-            out: Register::new(None),
+            high_water: Register::new(None),
+            quarantine: Register::new(None),
         }
     }
 
     /// Records a submitted change, and returns the number of changes so far.
-    pub(crate) fn ask(&mut self, change: Change) -> usize {
+    pub(crate) fn submit(&mut self, change: Change) -> usize {
         self.changes.push(change);
         self.changes.len()
     }
 
     /// The log after all submitted changes.
-    pub(crate) fn asked(&self) -> Content {
+    pub(crate) fn submitted(&self) -> Content {
         self.after(self.changes.len())
     }
 
@@ -167,7 +167,7 @@ impl Model {
 
     /// Commits the entries up to `index`. **They must have been acknowledged.**
     pub(crate) fn commit(&mut self, index: u64) {
-        let content = self.asked();
+        let content = self.submitted();
         for (_, entry) in content.entries.range(self.committed + 1..index + 1) {
             self.reference.apply(entry).expect("the reference applies what a node applies");
             self.hashes.insert(index_of(entry), self.reference.applied().state_hash);
@@ -180,7 +180,7 @@ impl Model {
     }
 
     /// Checks the log that was recovered after a power cut, and continues from its content.
-    pub(crate) fn adopt_log(&mut self, log: &Log) -> Result<(), String> {
+    pub(crate) fn check_log(&mut self, log: &Log) -> Result<(), String> {
         let found = Content::of_log(log)?;
         let kept = (self.acknowledged..=self.changes.len())
             .find(|kept| self.after(*kept) == found)
@@ -199,15 +199,15 @@ impl Model {
     }
 
     /// Checks the recovered identity, high-water mark and quarantine flag, and continues from them.
-    pub(crate) fn adopt_files(
+    pub(crate) fn check_files(
         &mut self,
         identity: Option<Identity>,
-        seen: Option<Seen>,
-        out: Option<(Out, String)>,
+        high_water: Option<Seen>,
+        quarantine: Option<(QuarantineReason, String)>,
     ) -> Result<(), String> {
-        self.identity.adopt("the identity", identity)?;
-        self.seen.adopt("what was seen", seen)?;
-        self.out.adopt("the mark of being out", out)
+        self.identity.check("the identity", identity)?;
+        self.high_water.check("the high-water mark", high_water)?;
+        self.quarantine.check("the quarantine flag", quarantine)
     }
 }
 
@@ -217,16 +217,16 @@ fn index_of(entry: &Entry) -> u64 {
 
 /// An entry with one write per size in `values`. Every third write is a deletion.
 pub(crate) fn entry(term: u64, index: u64, values: &[usize]) -> Entry {
-    let key = |place: usize| Key {
+    let key = |position: usize| Key {
         segments: vec![
             Bytes::from_static(b"d"),
-            Bytes::from(format!("{}", (index as usize + place) % 37)),
+            Bytes::from(format!("{}", (index as usize + position) % 37)),
         ],
         flat: false,
     };
-    let writes = values.iter().enumerate().map(|(place, bytes)| Write {
-        key: Some(key(place)),
-        value: (!(index as usize + place).is_multiple_of(3))
+    let writes = values.iter().enumerate().map(|(position, bytes)| Write {
+        key: Some(key(position)),
+        value: (!(index as usize + position).is_multiple_of(3))
             .then(|| Bytes::from(vec![(term + index) as u8; *bytes])),
     });
     let command = Command { writes: writes.collect(), stamped_ms: index, ..Command::default() };

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use conclave_store::disk::Disk;
-use conclave_store::identity::{FORMAT_VERSION, Identity, IdentityStore, Out};
+use conclave_store::high_water::HighWaterStore;
+use conclave_store::identity::{FORMAT_VERSION, Identity, IdentityStore, QuarantineReason};
 use conclave_store::log::{Done, Log, LogConfig, LogWriter, SEGMENT_BYTES_MIN};
-use conclave_store::seen::SeenStore;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{EngineKind, Rebuilt, State, StateError, open_directory};
 use conclave_store::v1::{LogId, Seen, Vote};
 
-use crate::disk::{Moment, TracedDisk, Work};
+use crate::disk::{CutPoint, TracedDisk, Work};
 use crate::model::{Change, Model, STATE, entry};
 
 const PEER: u64 = 2;
@@ -27,9 +27,9 @@ pub(crate) struct Node {
     snapshots: SnapshotStore,
     state: State,
     identity: IdentityStore,
-    seen: SeenStore,
+    high_water: HighWaterStore,
     /// The numbers of the acknowledged changes.
-    answers: Arc<Mutex<Vec<usize>>>,
+    acknowledged: Arc<Mutex<Vec<usize>>>,
     /// Whether the state directory was discarded.
     pub(crate) rebuilt: bool,
     /// Whether the state directory held a usable, non-empty state.
@@ -46,16 +46,16 @@ impl Node {
         state: &Path,
         boot: u8,
     ) -> Result<Self, String> {
-        let text = |error: &dyn std::fmt::Display| error.to_string();
+        let describe = |error: &dyn std::fmt::Display| error.to_string();
         let port: Arc<dyn Disk> = Arc::new(disk.clone());
-        let identity = IdentityStore::open(Arc::clone(&port)).map_err(|e| text(&e))?;
-        let seen = SeenStore::open(Arc::clone(&port)).map_err(|e| text(&e))?;
+        let identity = IdentityStore::open(Arc::clone(&port)).map_err(|e| describe(&e))?;
+        let high_water = HighWaterStore::open(Arc::clone(&port)).map_err(|e| describe(&e))?;
         let boot_id = [boot; 16];
         let config =
             LogConfig { segment_bytes: SEGMENT_BYTES_MIN, cache_bytes_max: 4_000, boot_id };
-        let (log, writer) = Log::open(Arc::clone(&port), config).map_err(|e| text(&e))?;
-        let snapshots = SnapshotStore::open(port).map_err(|e| text(&e))?;
-        let (state, rebuilt) = open_state(engine, state, boot_id).map_err(|e| text(&e))?;
+        let (log, writer) = Log::open(Arc::clone(&port), config).map_err(|e| describe(&e))?;
+        let snapshots = SnapshotStore::open(port).map_err(|e| describe(&e))?;
+        let (state, rebuilt) = open_state(engine, state, boot_id).map_err(|e| describe(&e))?;
         Ok(Self {
             disk: disk.clone(),
             log,
@@ -63,8 +63,8 @@ impl Node {
             snapshots,
             state,
             identity,
-            seen,
-            answers: Arc::default(),
+            high_water,
+            acknowledged: Arc::default(),
             rebuilt,
             resumed: false,
             installed: false,
@@ -73,8 +73,12 @@ impl Node {
 
     /// Checks the recovered data against the model, and rebuilds the state if necessary.
     pub(crate) fn check(&mut self, model: &mut Model) -> Result<(), String> {
-        model.adopt_log(&self.log)?;
-        model.adopt_files(self.identity.load(), self.seen.of(PEER), self.identity.out())?;
+        model.check_log(&self.log)?;
+        model.check_files(
+            self.identity.load(),
+            self.high_water.get(PEER),
+            self.identity.quarantine(),
+        )?;
         if self.identity.boot_counter() < model.boot_counter {
             return Err(format!("start {} would be counted again", model.boot_counter));
         }
@@ -124,14 +128,14 @@ impl Node {
     }
 
     fn install(&self) -> Result<(), String> {
-        let text = |error: &dyn std::fmt::Display| error.to_string();
-        let newest = self.snapshots.latest().map_err(|e| text(&e))?;
+        let describe = |error: &dyn std::fmt::Display| error.to_string();
+        let newest = self.snapshots.latest().map_err(|e| describe(&e))?;
         let mut newest = newest.ok_or("there is none")?;
-        let mut import = self.state.import(newest.header().clone()).map_err(|e| text(&e))?;
-        while let Some(chunk) = newest.next_chunk().map_err(|e| text(&e))? {
-            import.push(chunk).map_err(|e| text(&e))?;
+        let mut import = self.state.import(newest.header().clone()).map_err(|e| describe(&e))?;
+        while let Some(chunk) = newest.next_chunk().map_err(|e| describe(&e))? {
+            import.push(chunk).map_err(|e| describe(&e))?;
         }
-        import.finish().map(drop).map_err(|e| text(&e))
+        import.finish().map(drop).map_err(|e| describe(&e))
     }
 
     fn applied(&self) -> u64 {
@@ -175,13 +179,13 @@ impl Node {
             15 | 16 => {
                 self.disk.begin(Work::Other);
                 self.state.flush().map_err(|error| error.to_string())?;
-                self.disk.meet(Moment::EngineFlush);
+                self.disk.reach(CutPoint::EngineFlush);
             }
             17 | 18 => return self.snapshot(model),
             19 | 20 => self.purge(model, random),
             21 => self.identity(model),
-            22 => self.seen(model),
-            _ => self.out(model, random),
+            22 => self.high_water(model),
+            _ => self.quarantine(model, random),
         }
         if !random().is_multiple_of(4) {
             self.drain(model);
@@ -191,29 +195,29 @@ impl Node {
 
     pub(crate) fn drain(&mut self, model: &mut Model) {
         while self.writer.drain() {}
-        for number in self.answers.lock().expect("no callback panics").drain(..) {
+        for number in self.acknowledged.lock().expect("no callback panics").drain(..) {
             model.acknowledged = model.acknowledged.max(number);
         }
     }
 
     fn done(&self, number: usize) -> Done {
-        let answers = Arc::clone(&self.answers);
+        let acknowledged = Arc::clone(&self.acknowledged);
         Box::new(move |result| {
             if result.is_ok() {
-                answers.lock().expect("no callback panics").push(number);
+                acknowledged.lock().expect("no callback panics").push(number);
             }
         })
     }
 
     fn append(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
         self.disk.begin(Work::Append);
-        let next = model.asked().last().map_or(1, |last| last.index + 1);
+        let next = model.submitted().last().map_or(1, |last| last.index + 1);
         let mut entries = Vec::new();
         let mut number = 0;
         for index in next..next + 1 + random() % 4 {
             let values: Vec<_> = (0..1 + random() % 3).map(|_| (random() % 900) as usize).collect();
             entries.push(entry(model.term, index, &values));
-            number = model.ask(Change::Entry(entries[entries.len() - 1].clone()));
+            number = model.submit(Change::Entry(entries[entries.len() - 1].clone()));
         }
         self.log.append(entries, self.done(number));
     }
@@ -222,31 +226,31 @@ impl Node {
         self.disk.begin(Work::Vote);
         model.term += 1;
         let vote = Vote { term: model.term, node_id: 1, committed: false };
-        let number = model.ask(Change::Vote(vote));
+        let number = model.submit(Change::Vote(vote));
         self.log.save_vote(vote, self.done(number));
     }
 
     /// Truncates a random number of uncommitted entries.
     fn truncate(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
         self.disk.begin(Work::Truncate);
-        let content = model.asked();
+        let content = model.submitted();
         let open = content.last().map_or(0, |last| last.index) - model.committed;
         let kept = model.committed + random() % (open + 1);
         let last = content.entries.get(&kept).and_then(|entry| entry.id).or(content.purged);
-        let number = model.ask(Change::Truncate(last));
+        let number = model.submit(Change::Truncate(last));
         self.log.truncate_after(last, self.done(number));
     }
 
     /// Purges a random number of the entries that the newest snapshot covers.
     fn purge(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
         self.disk.begin(Work::Purge);
-        let content = model.asked();
+        let content = model.submitted();
         let purgeable = content.entries.range(..=model.snapshot).count() as u64;
         let Some(count) = purgeable.checked_sub(1) else { return };
-        let place = (random() % (count + 1)).max(random() % (count + 1));
-        let through = content.entries.values().nth(place as usize).and_then(|entry| entry.id);
+        let position = (random() % (count + 1)).max(random() % (count + 1));
+        let through = content.entries.values().nth(position as usize).and_then(|entry| entry.id);
         let through = through.expect("it is one of them");
-        let number = model.ask(Change::Purge(through));
+        let number = model.submit(Change::Purge(through));
         self.log.purge(through, self.done(number));
     }
 
@@ -278,25 +282,25 @@ impl Node {
         model.identity.set(Some(identity), saved);
     }
 
-    fn seen(&mut self, model: &mut Model) {
+    fn high_water(&mut self, model: &mut Model) {
         self.disk.begin(Work::Other);
         let durable = Some(LogId { term: model.term, leader_id: 1, index: model.committed });
         let now = Seen { node_id: PEER, boot_counter: 1, vote_term: model.term, durable };
-        self.seen.saw(&now);
-        let now = self.seen.of(PEER);
-        let saved = self.seen.save().is_ok();
-        model.seen.set(now, saved);
+        self.high_water.observe(&now);
+        let now = self.high_water.get(PEER);
+        let saved = self.high_water.save().is_ok();
+        model.high_water.set(now, saved);
     }
 
-    fn out(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
+    fn quarantine(&mut self, model: &mut Model, random: &mut impl FnMut() -> u64) {
         self.disk.begin(Work::Other);
         if !random().is_multiple_of(8) {
             return;
         }
-        let first = model.out.newest().clone();
-        let mark = first.unwrap_or((Out::Fenced, format!("in term {}", model.term)));
-        let saved = self.identity.set_out(mark.0, &mark.1).is_ok();
-        model.out.set(Some(mark), saved);
+        let first = model.quarantine.newest().clone();
+        let flag = first.unwrap_or((QuarantineReason::Fenced, format!("in term {}", model.term)));
+        let saved = self.identity.set_quarantine(flag.0, &flag.1).is_ok();
+        model.quarantine.set(Some(flag), saved);
     }
 }
 

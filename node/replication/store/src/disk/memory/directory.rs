@@ -11,14 +11,14 @@ use crate::disk::{Open, path};
 pub(super) type Random<'a> = dyn FnMut() -> u64 + 'a;
 
 /// Which unsynced changes survive a power cut.
-pub(super) enum Fate {
+pub(super) enum Survival {
     /// The first `n` changes survive.
     Prefix(usize),
     /// Each change survives with probability 1/2.
     Subset,
 }
 
-impl Fate {
+impl Survival {
     pub(super) fn draw(random: &mut Random<'_>, changes: usize) -> Self {
         match random() % 4 {
             0 => Self::Prefix(0),
@@ -156,7 +156,8 @@ impl Tree {
         let inode = self.open(path, Open::Any)?;
         inode.replace(bytes);
         let name = path::name(path).to_owned();
-        self.directory_mut(path::parent(path))?.settle(&Change::Link(name, Node::File(inode)));
+        self.directory_mut(path::parent(path))?
+            .apply_durably(&Change::Link(name, Node::File(inode)));
         Ok(())
     }
 
@@ -164,7 +165,7 @@ impl Tree {
     pub(super) fn delete(&mut self, path: &str) -> io::Result<()> {
         self.file(path)?;
         let name = path::name(path).to_owned();
-        self.directory_mut(path::parent(path))?.settle(&Change::Unlink(name));
+        self.directory_mut(path::parent(path))?.apply_durably(&Change::Unlink(name));
         Ok(())
     }
 
@@ -205,13 +206,13 @@ impl Tree {
     pub(super) fn power_cut(&mut self, random: &mut Random<'_>) {
         let before = std::mem::take(self);
         self.directories.clear();
-        for (place, directory) in before.directories {
-            if place.is_empty() || self.holds_directory(&place) {
-                self.directories.insert(place, directory.after_power_cut(random));
+        for (directory_path, directory) in before.directories {
+            if directory_path.is_empty() || self.has_directory(&directory_path) {
+                self.directories.insert(directory_path, directory.after_power_cut(random));
             }
         }
         // If a directory's entry survived but its contents did not, it exists and is empty.
-        let places: Vec<_> = self
+        let paths: Vec<_> = self
             .directories
             .iter()
             .flat_map(|(parent, directory)| {
@@ -220,15 +221,15 @@ impl Tree {
                 inner.map(|(name, _)| join(parent, name)).collect::<Vec<_>>()
             })
             .collect();
-        for place in places {
-            self.directories.entry(place).or_default();
+        for directory_path in paths {
+            self.directories.entry(directory_path).or_default();
         }
     }
 
-    fn holds_directory(&self, place: &str) -> bool {
-        let parent = self.directories.get(path::parent(place));
+    fn has_directory(&self, directory_path: &str) -> bool {
+        let parent = self.directories.get(path::parent(directory_path));
         matches!(
-            parent.and_then(|parent| parent.live.get(path::name(place))),
+            parent.and_then(|parent| parent.live.get(path::name(directory_path))),
             Some(Node::Directory)
         )
     }
@@ -260,16 +261,16 @@ impl Directory {
     }
 
     /// Applies a change durably, without syncing other pending changes.
-    fn settle(&mut self, change: &Change) {
+    fn apply_durably(&mut self, change: &Change) {
         change.apply(&mut self.live);
         change.apply(&mut self.durable);
     }
 
     fn after_power_cut(self, random: &mut Random<'_>) -> Self {
         let mut left = self.durable;
-        let mut fate = Fate::draw(random, self.pending.len());
+        let mut survival = Survival::draw(random, self.pending.len());
         for change in self.pending {
-            if fate.keeps(random) {
+            if survival.keeps(random) {
                 change.apply(&mut left);
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard};
 
-use super::directory::{Fate, Random};
+use super::directory::{Random, Survival};
 
 /// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
@@ -29,7 +29,7 @@ enum Change {
 impl Inode {
     pub(super) fn read_at(&self, offset: u64, buffer: &mut [u8]) -> usize {
         let data = self.data();
-        let from = place(offset).min(data.live.len());
+        let from = to_usize(offset).min(data.live.len());
         let count = buffer.len().min(data.live.len() - from);
         buffer[..count].copy_from_slice(&data.live[from..from + count]);
         count
@@ -75,7 +75,7 @@ impl Inode {
     }
 
     /// Simulates a failed sync: unsynced data stays readable, but never becomes durable.
-    pub(super) fn forget_pending(&self) {
+    pub(super) fn discard_pending(&self) {
         self.data().pending.clear();
     }
 
@@ -87,20 +87,29 @@ impl Inode {
     /// The file as a power cut leaves it.
     pub(super) fn after_power_cut(&self, random: &mut Random<'_>) -> Self {
         let data = self.data();
-        let mut left = data.durable.clone();
+        let mut surviving = data.durable.clone();
         let sectors = data.pending.iter().flat_map(Change::sectors);
-        let mut fate = Fate::draw(random, sectors.clone().count());
+        let mut survival = Survival::draw(random, sectors.clone().count());
         for change in sectors {
-            if fate.keeps(random) {
-                change.apply(&mut left);
+            if survival.keeps(random) {
+                change.apply(&mut surviving);
             }
         }
         // A file system may store the length before the data.
         let longest = data.live.len();
-        if matches!(fate, Fate::Subset) && left.len() < longest && random().is_multiple_of(2) {
-            left.resize(longest, 0);
+        if matches!(survival, Survival::Subset)
+            && surviving.len() < longest
+            && random().is_multiple_of(2)
+        {
+            surviving.resize(longest, 0);
         }
-        Self { data: Mutex::new(Data { live: left.clone(), durable: left, pending: Vec::new() }) }
+        Self {
+            data: Mutex::new(Data {
+                live: surviving.clone(),
+                durable: surviving,
+                pending: Vec::new(),
+            }),
+        }
     }
 
     fn change(&self, change: Change) {
@@ -110,7 +119,7 @@ impl Inode {
     }
 
     fn data(&self) -> MutexGuard<'_, Data> {
-        self.data.lock().expect("no holder of the data panics")
+        self.data.lock().expect("the lock is not poisoned")
     }
 }
 
@@ -118,13 +127,13 @@ impl Change {
     fn apply(&self, file: &mut Vec<u8>) {
         match self {
             Self::Write { offset, bytes } => {
-                let end = place(*offset) + bytes.len();
+                let end = to_usize(*offset) + bytes.len();
                 if file.len() < end {
                     file.resize(end, 0);
                 }
-                file[place(*offset)..end].copy_from_slice(bytes);
+                file[to_usize(*offset)..end].copy_from_slice(bytes);
             }
-            Self::Length(length) => file.resize(place(*length), 0),
+            Self::Length(length) => file.resize(to_usize(*length), 0),
         }
     }
 
@@ -135,7 +144,7 @@ impl Change {
         let (mut at, mut rest) = (*offset, bytes.as_slice());
         while !rest.is_empty() {
             let (piece, after) =
-                rest.split_at(rest.len().min(place(SECTOR_BYTES - at % SECTOR_BYTES)));
+                rest.split_at(rest.len().min(to_usize(SECTOR_BYTES - at % SECTOR_BYTES)));
             pieces.push(Self::Write { offset: at, bytes: piece.to_vec() });
             at += piece.len() as u64;
             rest = after;
@@ -144,6 +153,6 @@ impl Change {
     }
 }
 
-fn place(offset: u64) -> usize {
+fn to_usize(offset: u64) -> usize {
     usize::try_from(offset).expect("a file in memory fits in memory")
 }

@@ -7,16 +7,11 @@ fn read(disk: &MemoryDisk, path: &str) -> Option<Vec<u8>> {
 }
 
 fn numbers(seed: u64) -> impl FnMut() -> u64 {
-    let mut state = seed;
-    move || {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        state >> 24
-    }
+    crate::lcg::numbers(seed, 1_442_695_040_888_963_407, 24)
 }
 
 #[test]
-fn a_crash_keeps_what_was_written_and_cuts_off_who_wrote_it() {
+fn a_crash_keeps_written_data_and_disconnects_open_files() {
     let disk = MemoryDisk::new();
     let file = disk.open("x", Open::New).unwrap();
     file.write_at(0, b"one").unwrap();
@@ -87,7 +82,7 @@ fn a_skipped_fsync_makes_nothing_durable() {
 }
 
 #[test]
-fn a_full_disk_refuses_growth_and_heals() {
+fn a_full_disk_refuses_growth_until_space_is_freed() {
     let disk = MemoryDisk::new();
     disk.set_space_bytes_max(Some(10));
     let file = disk.open("x", Open::New).unwrap();
@@ -128,7 +123,7 @@ fn syncs_are_skipped_by_kind() {
 }
 
 #[test]
-fn directories_are_skipped_alone() {
+fn skipping_only_directory_syncs_loses_new_files() {
     let disk = MemoryDisk::new();
     disk.skip_fsync_of(&[SyncKind::Directory]);
     disk.open("x", Open::New).unwrap().sync().unwrap();
@@ -139,7 +134,7 @@ fn directories_are_skipped_alone() {
 
 /// A batch with a vote and a purge is synced, but a batch of votes alone is not.
 #[test]
-fn a_skipped_sync_of_votes_forgets_votes_only() {
+fn skipping_vote_syncs_loses_only_batches_of_votes() {
     let disk = MemoryDisk::new();
     let config = || crate::log::LogConfig {
         segment_bytes: 1 << 16,
@@ -176,7 +171,7 @@ fn a_torn_file_may_have_its_length_and_not_its_data() {
 }
 
 #[test]
-fn each_kind_of_damage_does_what_it_says_and_outlives_a_power_cut() {
+fn each_kind_of_corruption_changes_its_files_durably() {
     let older = vec![("d/a".to_owned(), b"older".to_vec())];
     for kind in DamageKind::ALL {
         for seed in 0..50 {

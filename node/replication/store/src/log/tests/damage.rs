@@ -11,15 +11,15 @@ use crate::v1::Blank;
 type Files = Vec<(String, Vec<u8>)>;
 
 /// A log's bounds, vote and entries.
-type Held = (LogState, Option<Vote>, Vec<Entry>);
+type Content = (LogState, Option<Vote>, Vec<Entry>);
 
 /// A log with several segments, a purge and a truncation, all acknowledged.
-fn rich() -> Rig {
-    rich_at_each_step(&mut |_| {})
+fn sample() -> Rig {
+    build_sample(&mut |_| {})
 }
 
 /// Builds that log with one record per batch, and calls `step` after each batch.
-fn rich_at_each_step(step: &mut dyn FnMut(&Rig)) -> Rig {
+fn build_sample(step: &mut dyn FnMut(&Rig)) -> Rig {
     let mut rig = Rig::new();
     let mut end = |rig: &mut Rig| {
         while rig.writer.drain() {}
@@ -47,13 +47,13 @@ fn rich_at_each_step(step: &mut dyn FnMut(&Rig)) -> Rig {
 }
 
 /// The files and the log's content after each step.
-fn moments() -> Vec<(Files, Held)> {
-    let mut moments = Vec::new();
-    rich_at_each_step(&mut |rig| moments.push((rig.disk.contents(), content(&rig.log))));
-    moments
+fn history() -> Vec<(Files, Content)> {
+    let mut history = Vec::new();
+    build_sample(&mut |rig| history.push((rig.disk.contents(), content(&rig.log))));
+    history
 }
 
-fn content(log: &Log) -> Held {
+fn content(log: &Log) -> Content {
     let first = log.state().purged.map_or(0, |purged| purged.index + 1);
     (log.state(), log.vote(), log.read(first..u64::MAX, usize::MAX).unwrap())
 }
@@ -70,14 +70,14 @@ fn copy_of(files: &[(String, Vec<u8>)]) -> MemoryDisk {
 /// Opens corrupt files in the same boot and in a later one. The log must refuse to open or contain
 /// all acknowledged data. Returns the number of refusals.
 fn check(files: &[(String, Vec<u8>)], what: &str) -> usize {
-    let expected = content(&rich_log());
+    let expected = content(&sample_log());
     let mut refused = 0;
     for boot in [1, 2] {
         match open(&copy_of(files), boot) {
             Ok((log, _writer)) => assert_eq!(content(&log), expected, "{what}"),
             Err(LogError::Damaged { file, what }) => {
                 assert!(
-                    files.iter().any(|(path, _)| *path == file) || file == mark::PATH,
+                    files.iter().any(|(path, _)| *path == file) || file == sync_mark::PATH,
                     "{file}"
                 );
                 assert!(what.contains("rejoin") || what.contains("run the"), "{what}");
@@ -89,14 +89,14 @@ fn check(files: &[(String, Vec<u8>)], what: &str) -> usize {
     refused
 }
 
-fn rich_log() -> Log {
+fn sample_log() -> Log {
     static LOG: std::sync::OnceLock<Log> = std::sync::OnceLock::new();
-    LOG.get_or_init(|| rich().log).clone()
+    LOG.get_or_init(|| sample().log).clone()
 }
 
 #[test]
 fn a_flipped_byte_is_refused_or_harmless() {
-    let files = rich().disk.contents();
+    let files = sample().disk.contents();
     assert!(files.len() >= 4, "{} files", files.len());
     let mut refused = 0;
     for (number, (path, bytes)) in files.iter().enumerate() {
@@ -116,8 +116,8 @@ fn a_flipped_byte_is_refused_or_harmless() {
 }
 
 #[test]
-fn a_cut_or_missing_file_is_refused_or_harmless() {
-    let files = rich().disk.contents();
+fn a_truncated_or_missing_file_is_refused_or_harmless() {
+    let files = sample().disk.contents();
     for number in 0..files.len() {
         for length in (0..files[number].1.len()).step_by(37) {
             let mut damaged = files.clone();
@@ -134,7 +134,7 @@ fn a_cut_or_missing_file_is_refused_or_harmless() {
 
 #[test]
 fn a_zeroed_page_is_refused_or_harmless() {
-    let files = rich().disk.contents();
+    let files = sample().disk.contents();
     let mut refused = 0;
     for (number, (path, bytes)) in files.iter().enumerate() {
         for size in [64, 512, 4_096] {
@@ -151,7 +151,7 @@ fn a_zeroed_page_is_refused_or_harmless() {
 
 #[test]
 fn swapped_files_are_refused_or_harmless() {
-    let files = rich().disk.contents();
+    let files = sample().disk.contents();
     for left in 0..files.len() {
         for right in left + 1..files.len() {
             let mut damaged = files.clone();
@@ -166,23 +166,20 @@ fn swapped_files_are_refused_or_harmless() {
 /// Applies two random corruptions. If one rolls the sync mark back, the other may leave a valid
 /// older log, which only peers can detect.
 #[test]
-fn several_damages_are_refused_or_harmless_or_leave_a_whole_older_log() {
-    let moments = moments();
-    let (now, held_now) = moments.last().unwrap();
+fn double_corruption_is_refused_or_harmless_or_leaves_a_valid_older_log() {
+    let history = history();
+    let (now, current) = history.last().unwrap();
     let (mut refused, mut older, mut done) = (0, 0, [0; DamageKind::ALL.len()]);
     for seed in 0..1_500_u64 {
-        let mut state = seed;
-        let mut random = || {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(seed | 1);
-            state >> 24
-        };
+        let mut random = crate::lcg::numbers(seed, seed | 1, 24);
         let disk = copy_of(now);
-        let then = &moments[(random() % moments.len() as u64) as usize].0;
+        let then = &history[(random() % history.len() as u64) as usize].0;
         let mut damages = Vec::new();
         for _ in 0..2 {
-            let place = (random() % DamageKind::ALL.len() as u64) as usize;
-            if let Some(damage) = disk.damage(DamageKind::ALL[place], "log/", then, &mut random) {
-                done[place] += 1;
+            let position = (random() % DamageKind::ALL.len() as u64) as usize;
+            if let Some(damage) = disk.damage(DamageKind::ALL[position], "log/", then, &mut random)
+            {
+                done[position] += 1;
                 damages.push(damage.what);
             }
         }
@@ -190,12 +187,12 @@ fn several_damages_are_refused_or_harmless_or_leave_a_whole_older_log() {
             match open(&copy_of(&disk.contents()), boot) {
                 Err(LogError::Damaged { .. }) => refused += 1,
                 Err(error) => panic!("seed {seed}, {damages:?}: {error}"),
-                Ok((log, _writer)) if content(&log) == *held_now => {}
+                Ok((log, _writer)) if content(&log) == *current => {}
                 Ok((log, _writer)) => {
                     let found = content(&log);
-                    let whole = moments.iter().any(|(_, held)| *held == found);
-                    let mark_too = damages.iter().any(|what| what.contains(mark::PATH));
-                    assert!(whole && mark_too, "seed {seed}, {damages:?}: {:?}", found.0);
+                    let is_consistent = history.iter().any(|(_, earlier)| *earlier == found);
+                    let mark_too = damages.iter().any(|what| what.contains(sync_mark::PATH));
+                    assert!(is_consistent && mark_too, "seed {seed}, {damages:?}: {:?}", found.0);
                     older += 1;
                 }
             }
@@ -209,63 +206,70 @@ fn several_damages_are_refused_or_harmless_or_leave_a_whole_older_log() {
 /// log that opens must match exactly one step, never a mix. It may match an earlier step only if
 /// the sync mark was rolled back too, which only peers can detect.
 #[test]
-fn older_copies_are_refused_or_harmless_or_a_whole_older_log() {
-    let moments = moments();
-    let (now, held_now) = moments.last().unwrap();
-    let (mut refused, mut as_now, mut as_then) = (0, 0, 0);
-    for (then, _) in moments.iter().rev().skip(1) {
+fn rolled_back_files_are_refused_or_harmless_or_leave_a_valid_older_log() {
+    let history = history();
+    let (now, current) = history.last().unwrap();
+    let (mut refused, mut intact, mut older) = (0, 0, 0);
+    for (then, _) in history.iter().rev().skip(1) {
         for subset in 1..1_u32 << then.len() {
-            let put_back: BTreeMap<_, _> = then
+            let rolled_back: BTreeMap<_, _> = then
                 .iter()
                 .zip(0..)
                 .filter(|(_, at)| subset >> at & 1 == 1)
                 .map(|(file, _)| file.clone())
                 .collect();
-            for later_stay in [true, false] {
+            for keep_newer in [true, false] {
                 let mut files: BTreeMap<_, _> = now.iter().cloned().collect();
-                if !later_stay {
+                if !keep_newer {
                     files.retain(|path, _| then.iter().any(|(old, _)| old == path));
                 }
-                files.extend(put_back.clone());
+                files.extend(rolled_back.clone());
                 match open(&copy_of(&files.into_iter().collect::<Vec<_>>()), 2) {
                     Err(LogError::Damaged { .. }) => refused += 1,
                     Err(error) => panic!("{error}"),
-                    Ok((log, _writer)) if content(&log) == *held_now => as_now += 1,
+                    Ok((log, _writer)) if content(&log) == *current => intact += 1,
                     Ok((log, _writer)) => {
                         let found = content(&log);
-                        assert!(moments.iter().any(|(_, held)| *held == found), "{:?}", found.0);
-                        assert!(put_back.contains_key(mark::PATH), "an older log, the mark of now");
-                        as_then += 1;
+                        assert!(
+                            history.iter().any(|(_, earlier)| *earlier == found),
+                            "{:?}",
+                            found.0
+                        );
+                        assert!(
+                            rolled_back.contains_key(sync_mark::PATH),
+                            "an older log with the current mark"
+                        );
+                        older += 1;
                     }
                 }
             }
         }
     }
-    assert!(refused > 150 && as_now > 150 && as_then > 100, "{refused} {as_now} {as_then}");
+    assert!(refused > 150 && intact > 150 && older > 100, "{refused} {intact} {older}");
 }
 
 #[test]
-fn a_newer_segment_or_mark_stops_this_program_and_says_so() {
-    let rig = rich();
+fn a_newer_segment_or_sync_mark_format_is_rejected() {
+    let rig = sample();
     let path = format!("{DIRECTORY}/{}", rig.segments()[0]);
     let mut bytes = read_all(&rig.disk, &path).unwrap().unwrap();
     bytes[8] = 2;
-    segment::renew_checksum(&mut bytes);
+    segment::recompute_checksum(&mut bytes);
     let disk = copy_of(&rig.disk.contents());
     disk.replace(&path, &bytes).unwrap();
-    let text = open(&disk, 1).err().unwrap().to_string();
-    assert!(text.starts_with(&format!("{path} is damaged: it has format 2")), "{text}");
-    assert!(text.contains("run the version that wrote it"), "{text}");
+    let message = open(&disk, 1).err().unwrap().to_string();
+    assert!(message.starts_with(&format!("{path} is damaged: it has format 2")), "{message}");
+    assert!(message.contains("run the version that wrote it"), "{message}");
 
     let disk = copy_of(&rig.disk.contents());
-    mark::write_format(&disk, 2);
-    let text = open(&disk, 1).err().unwrap().to_string();
-    assert!(text.contains("log/mark is damaged: it has format 2"), "{text}");
-    assert!(text.contains("run the newer version"), "{text}");
+    sync_mark::write_format(&disk, 2);
+    let message = open(&disk, 1).err().unwrap().to_string();
+    assert!(message.contains("log/mark is damaged: it has format 2"), "{message}");
+    assert!(message.contains("run the newer version"), "{message}");
 }
 
 #[test]
-fn an_entry_with_an_unknown_part_is_not_read_without_it() {
+fn an_entry_with_an_unknown_field_is_rejected() {
     /// A blank entry with an additional field.
     #[derive(Clone, PartialEq, Message)]
     struct Later {
@@ -281,12 +285,12 @@ fn an_entry_with_an_unknown_part_is_not_read_without_it() {
     rig.append(1, 0..1, 1);
     let path = format!("{DIRECTORY}/{}", rig.segments()[0]);
     let mut bytes = read_all(&rig.disk, &path).unwrap().unwrap();
-    let number = ReadBatch::parse(&bytes, 1, BATCHES_AT).unwrap().number;
+    let number = ReadBatch::parse(&bytes, 1, BATCHES_OFFSET).unwrap().number;
     for (more, known) in [(0, true), (7, false)] {
-        let mut batch = Batch::begin(1, BATCHES_AT as u64);
+        let mut batch = Batch::begin(1, BATCHES_OFFSET as u64);
         batch.put(Kind::Entry, &Later { id: Some(id(1, 0)), blank: Some(Blank {}), more });
         let batch = batch.finish(number);
-        bytes[BATCHES_AT..BATCHES_AT + batch.len()].copy_from_slice(batch);
+        bytes[BATCHES_OFFSET..BATCHES_OFFSET + batch.len()].copy_from_slice(batch);
         let disk = copy_of(&rig.disk.contents());
         disk.replace(&path, &bytes).unwrap();
         let (log, _writer) = open(&disk, 1).unwrap();
@@ -298,19 +302,19 @@ fn an_entry_with_an_unknown_part_is_not_read_without_it() {
 
 /// Three acknowledged batches, with the sync mark rolled back to the first. Returns the files, the
 /// segment's path, and the end offsets of the first two batches.
-fn two_batches() -> (Vec<(String, Vec<u8>)>, String, usize, usize) {
+fn three_batches() -> (Vec<(String, Vec<u8>)>, String, usize, usize) {
     let mut rig = Rig::new();
     rig.append(1, 0..2, 40);
-    let old_mark = read_all(&rig.disk, mark::PATH).unwrap().unwrap();
+    let old_mark = read_all(&rig.disk, sync_mark::PATH).unwrap().unwrap();
     rig.append(1, 2..4, 40);
     rig.append(1, 4..6, 40);
     let path = format!("{DIRECTORY}/{}", rig.segments()[0]);
     let bytes = read_all(&rig.disk, &path).unwrap().unwrap();
-    let first = ReadBatch::parse(&bytes, 1, BATCHES_AT).unwrap().end;
+    let first = ReadBatch::parse(&bytes, 1, BATCHES_OFFSET).unwrap().end;
     let second = ReadBatch::parse(&bytes, 1, first).unwrap().end;
     let mut files = rig.disk.contents();
     for (path, bytes) in &mut files {
-        if path == mark::PATH {
+        if path == sync_mark::PATH {
             bytes.clone_from(&old_mark);
         }
     }
@@ -325,8 +329,8 @@ fn flipped(files: &[(String, Vec<u8>)], path: &str, offset: usize) -> MemoryDisk
 }
 
 #[test]
-fn a_torn_tail_is_dropped_after_another_boot_only() {
-    let (files, path, _, second) = two_batches();
+fn a_torn_tail_beyond_a_stale_sync_mark_is_dropped_only_after_a_reboot() {
+    let (files, path, _, second) = three_batches();
     let torn = flipped(&files, &path, second + 30);
     let (log, writer) = open(&torn, 2).unwrap();
     assert_eq!(log.state().last, Some(id(1, 3)));
@@ -337,11 +341,14 @@ fn a_torn_tail_is_dropped_after_another_boot_only() {
     assert_eq!(rig.restart().indexes(), [0, 1, 2, 3, 4]);
 
     let error = open(&flipped(&files, &path, second + 30), 1).err().unwrap();
-    assert!(error.to_string().contains("the machine was not restarted since"), "{error}");
+    assert!(
+        error.to_string().contains("the machine has not rebooted since it was written"),
+        "{error}"
+    );
 }
 
 #[test]
-fn a_torn_tail_right_behind_the_mark_is_dropped_in_the_same_boot() {
+fn a_torn_tail_directly_after_the_sync_mark_is_dropped_in_the_same_boot() {
     let mut rig = Rig::new();
     rig.append(1, 0..2, 40);
     rig.disk.fail_syncs(true);
@@ -349,26 +356,29 @@ fn a_torn_tail_right_behind_the_mark_is_dropped_in_the_same_boot() {
     rig.disk.fail_syncs(false);
     let path = format!("{DIRECTORY}/{}", rig.segments()[0]);
     let bytes = read_all(&rig.disk, &path).unwrap().unwrap();
-    let end = ReadBatch::parse(&bytes, 1, BATCHES_AT).unwrap().end;
+    let end = ReadBatch::parse(&bytes, 1, BATCHES_OFFSET).unwrap().end;
     let torn = flipped(&rig.disk.contents(), &path, end + 30);
     assert_eq!(open(&torn, 1).unwrap().0.state().last, Some(id(1, 1)));
 }
 
 #[test]
-fn an_invalid_batch_before_a_valid_one_is_damage_in_any_boot() {
-    let (files, path, first, _) = two_batches();
+fn an_invalid_batch_before_a_valid_one_is_corruption_in_any_boot() {
+    let (files, path, first, _) = three_batches();
     for offset in [first, first + 5, first + 30] {
         for boot in [1, 2] {
             let error = open(&flipped(&files, &path, offset), boot).err().unwrap();
-            let text = error.to_string();
-            assert!(text.starts_with(&format!("{path} is damaged")), "{text}");
-            assert!(text.contains("batch 3 is valid and the one after batch 1 is not"), "{text}");
+            let message = error.to_string();
+            assert!(message.starts_with(&format!("{path} is damaged")), "{message}");
+            assert!(
+                message.contains("batch 3 is valid, but the one after batch 1 is not"),
+                "{message}"
+            );
         }
     }
 }
 
 #[test]
-fn a_log_behind_its_mark_is_damage_in_any_boot() {
+fn a_log_shorter_than_its_sync_mark_is_corrupt_in_any_boot() {
     let mut rig = Rig::new();
     rig.append(1, 0..2, 40);
     let old = rig.disk.contents();
@@ -376,20 +386,20 @@ fn a_log_behind_its_mark_is_damage_in_any_boot() {
     rig.writer.drain();
     let mut files = rig.disk.contents();
     for (path, bytes) in &mut files {
-        if path != mark::PATH {
+        if path != sync_mark::PATH {
             bytes.clone_from(&old.iter().find(|(name, _)| name == path).unwrap().1);
         }
     }
     for boot in [1, 2] {
-        let text = open(&copy_of(&files), boot).err().unwrap().to_string();
-        assert!(text.contains("batch 2 was acknowledged"), "{text}");
+        let message = open(&copy_of(&files), boot).err().unwrap().to_string();
+        assert!(message.contains("batch 2 was acknowledged"), "{message}");
     }
 }
 
 /// Regression test for simulation seeds 493 and 798. A power cut rolls the sync mark back, and the
 /// newest segment is lost. The remaining segments look like an intact, shorter log.
 #[test]
-fn the_newest_segment_is_missed_although_a_power_cut_set_the_mark_back() {
+fn a_missing_newest_segment_is_detected_after_a_power_cut() {
     for boot in [1, 2] {
         let mut rig = Rig::new();
         let mut next = 0;
@@ -400,29 +410,29 @@ fn the_newest_segment_is_missed_although_a_power_cut_set_the_mark_back() {
         rig.disk.power_cut(|| 0);
         let newest = format!("{DIRECTORY}/{}", rig.segments()[2]);
         rig.disk.remove(&newest).unwrap();
-        let text = open(&rig.disk, boot).err().expect("a segment is missing").to_string();
-        assert!(text.contains("segment 3 began after it, and is missing"), "{text}");
+        let message = open(&rig.disk, boot).err().expect("a segment is missing").to_string();
+        assert!(message.contains("the later segment 3 is missing"), "{message}");
     }
 }
 
 #[test]
-fn a_record_of_a_later_version_stops_this_one() {
+fn an_unknown_record_kind_is_rejected() {
     let rig = Rig::new();
     let path = format!("{DIRECTORY}/{}", rig.segments()[0]);
     drop(rig.writer);
     let mut bytes = read_all(&rig.disk, &path).unwrap().unwrap();
-    let mut batch = format::Batch::begin(1, BATCHES_AT as u64);
+    let mut batch = format::Batch::begin(1, BATCHES_OFFSET as u64);
     batch.put(format::Kind::Vote, &vote(1));
     let batch = batch.finish(1);
-    bytes[BATCHES_AT..BATCHES_AT + batch.len()].copy_from_slice(batch);
+    bytes[BATCHES_OFFSET..BATCHES_OFFSET + batch.len()].copy_from_slice(batch);
     // Change the record to an unknown kind, and recompute its checksum.
-    let record = BATCHES_AT + format::BATCH_HEADER_BYTES;
+    let record = BATCHES_OFFSET + format::BATCH_HEADER_BYTES;
     bytes[record + 8] = 200;
     let end = record + format::RECORD_HEADER_BYTES + prost::Message::encoded_len(&vote(1));
     let parts = [&bytes[record..record + 4], &bytes[record + 8..end]];
     let checksum = format::checksum(1, record as u64, &parts);
     bytes[record + 4..record + 8].copy_from_slice(&checksum.to_le_bytes());
     rig.disk.open(&path, Open::Existing).unwrap().write_at(0, &bytes).unwrap();
-    let text = open(&rig.disk, 1).err().unwrap().to_string();
-    assert!(text.contains("kind 200") && text.contains("run the newer version"), "{text}");
+    let message = open(&rig.disk, 1).err().unwrap().to_string();
+    assert!(message.contains("kind 200") && message.contains("run the newer version"), "{message}");
 }

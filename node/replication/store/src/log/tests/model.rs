@@ -91,14 +91,14 @@ struct Model {
     changes: Vec<Change>,
     /// For each operation, the length of `changes` after it.
     ends: Vec<usize>,
-    answers: Answers,
+    results: Results,
     term: u64,
 }
 
 impl Model {
     fn new() -> Self {
         let rig = Some(Rig::new());
-        Self { rig, changes: Vec::new(), ends: Vec::new(), answers: Answers::default(), term: 1 }
+        Self { rig, changes: Vec::new(), ends: Vec::new(), results: Results::default(), term: 1 }
     }
 
     fn rig(&mut self) -> &mut Rig {
@@ -160,14 +160,14 @@ impl Model {
     /// The ID of the entry `share` thousandths into the log. The lowest shares give the purged ID.
     fn pick(&self, share: usize) -> Option<LogId> {
         let content = self.content();
-        let place = share * (content.entries.len() + 1) / 1_000;
-        if place == 0 { content.purged } else { content.entries.values().nth(place - 1)?.id }
+        let position = share * (content.entries.len() + 1) / 1_000;
+        if position == 0 { content.purged } else { content.entries.values().nth(position - 1)?.id }
     }
 
     fn begin(&mut self, changes: impl IntoIterator<Item = Change>) -> Done {
         self.changes.extend(changes);
         self.ends.push(self.changes.len());
-        note(&self.answers, self.ends.len() - 1)
+        record_result(&self.results, self.ends.len() - 1)
     }
 
     fn read(&mut self, start: usize, bytes_max: usize) {
@@ -196,9 +196,9 @@ impl Model {
         let interrupted = open(&disk, boot).is_err();
         disk.fail_syncs(false);
         let boot = if interrupted { interrupt(&disk, boot, cut) } else { boot };
-        self.check_answers();
+        self.check_results();
         self.rig = Some(Rig::on(disk, boot));
-        self.adopt();
+        self.check_recovered();
     }
 
     /// Checks that the synced entry is in the model, and is its last entry if nothing is queued.
@@ -218,30 +218,30 @@ impl Model {
     }
 
     /// Frees disk space and checks that every submitted operation succeeds.
-    fn heal(&mut self) {
+    fn free_space(&mut self) {
         self.rig().disk.set_space_bytes_max(None);
         while self.rig().writer.drain() {}
         assert!(!self.rig().writer.waits_for_space());
-        self.check_answers();
-        assert!(self.answers.lock().unwrap().iter().all(|(_, good)| *good));
+        self.check_results();
+        assert!(self.results.lock().unwrap().iter().all(|(_, good)| *good));
         self.check_synced();
     }
 
     /// Checks that every callback was called exactly once, and the successful ones in order.
-    fn check_answers(&self) {
-        let answers = self.answers.lock().unwrap();
-        let mut numbers: Vec<_> = answers.iter().map(|(number, _)| *number).collect();
+    fn check_results(&self) {
+        let results = self.results.lock().unwrap();
+        let mut numbers: Vec<_> = results.iter().map(|(number, _)| *number).collect();
         numbers.sort_unstable();
         assert!(numbers.into_iter().eq(0..self.ends.len()));
         let good: Vec<_> =
-            answers.iter().filter(|(_, good)| *good).map(|(number, _)| *number).collect();
+            results.iter().filter(|(_, good)| *good).map(|(number, _)| *number).collect();
         assert!(good.iter().copied().eq(0..good.len()));
     }
 
     /// Checks that the recovered log is a prefix of the submitted changes that includes all
     /// acknowledged ones. The model continues from that prefix.
-    fn adopt(&mut self) {
-        let good = self.answers.lock().unwrap().iter().filter(|(_, good)| *good).count();
+    fn check_recovered(&mut self) {
+        let good = self.results.lock().unwrap().iter().filter(|(_, good)| *good).count();
         let acknowledged = good.checked_sub(1).map_or(0, |last| self.ends[last]);
         let found = Content::of_log(&self.rig.as_ref().unwrap().log);
         let kept = (acknowledged..=self.changes.len())
@@ -249,8 +249,8 @@ impl Model {
             .expect("the log is a prefix that holds everything acknowledged");
         self.changes.truncate(kept);
         self.ends = vec![kept];
-        self.answers = Answers::default();
-        self.answers.lock().unwrap().push((0, true));
+        self.results = Results::default();
+        self.results.lock().unwrap().push((0, true));
     }
 }
 
@@ -260,11 +260,7 @@ fn interrupt(disk: &MemoryDisk, boot: u8, cut: Option<u64>) -> u8 {
         disk.crash();
         return boot;
     };
-    let mut state = seed;
-    disk.power_cut(|| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(seed | 1);
-        state >> 24
-    });
+    disk.power_cut(crate::lcg::numbers(seed, seed | 1, 24));
     boot + 1
 }
 
@@ -292,7 +288,7 @@ fn cases() -> u32 {
 }
 
 #[test]
-fn the_log_keeps_what_it_acknowledged() {
+fn acknowledged_operations_survive_crashes_and_power_cuts() {
     let mut runner = TestRunner::new(ProptestConfig::with_cases(cases()));
     let waited = Cell::new(0);
     let actions = prop::collection::vec(action(), 1..60);
@@ -305,7 +301,7 @@ fn the_log_keeps_what_it_acknowledged() {
             waited.set(waited.get() + u32::from(writer.waits_for_space()));
             model.check_synced();
         }
-        model.heal();
+        model.free_space();
         model.end(None, None);
         Ok(())
     });

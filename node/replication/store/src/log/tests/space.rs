@@ -7,15 +7,15 @@ fn fill(rig: &Rig) {
 }
 
 #[test]
-fn a_full_disk_answers_nothing_and_heals() {
+fn a_full_disk_delays_acknowledgements_until_there_is_space() {
     let mut rig = Rig::new();
     rig.append(1, 0..2, 100);
-    let answers = Answers::default();
+    let results = Results::default();
     fill(&rig);
     // Some entries fit in the current segment, but they are not acknowledged either.
-    rig.log.append((2..9).map(|at| entry(1, at, 1_000)).collect(), note(&answers, 0));
-    rig.log.save_vote(vote(3), note(&answers, 1));
-    rig.log.truncate_after(Some(id(1, 7)), note(&answers, 2));
+    rig.log.append((2..9).map(|at| entry(1, at, 1_000)).collect(), record_result(&results, 0));
+    rig.log.save_vote(vote(3), record_result(&results, 1));
+    rig.log.truncate_after(Some(id(1, 7)), record_result(&results, 2));
     for _ in 0..3 {
         assert!(!rig.writer.drain());
         assert!(rig.writer.waits_for_space() && !rig.writer.has_failed());
@@ -23,18 +23,18 @@ fn a_full_disk_answers_nothing_and_heals() {
     }
     assert_eq!(rig.log.synced(), Some(id(1, 1)));
     assert_eq!(rig.indexes().len(), 8, "readable at once, as always");
-    assert!(answers.lock().unwrap().is_empty());
+    assert!(results.lock().unwrap().is_empty());
     rig.disk.set_space_bytes_max(None);
     while rig.writer.drain() {}
     assert!(!rig.writer.waits_for_space() && !rig.log.progress().full);
-    assert_eq!(*answers.lock().unwrap(), [(0, true), (1, true), (2, true)]);
+    assert_eq!(*results.lock().unwrap(), [(0, true), (1, true), (2, true)]);
     rig.disk.power_cut(|| 0);
     let rig = Rig::on(rig.disk, 2);
     assert_eq!((rig.indexes().len(), rig.log.vote()), (8, Some(vote(3))));
 }
 
 #[test]
-fn a_failed_try_leaves_no_file_and_takes_no_space() {
+fn a_failed_preallocation_leaves_no_file() {
     let mut rig = Rig::new();
     fill(&rig);
     let before = rig.disk.contents().into_iter().map(|(path, _)| path).collect::<Vec<_>>();
@@ -47,29 +47,29 @@ fn a_failed_try_leaves_no_file_and_takes_no_space() {
 }
 
 #[test]
-fn a_directory_without_space_for_a_name_is_a_full_disk_too() {
+fn a_rename_without_space_counts_as_a_full_disk() {
     let mut rig = Rig::new();
     rig.disk.fail_renames_for_space(true);
-    let answers = Answers::default();
-    rig.log.append((0..9).map(|at| entry(1, at, 1_000)).collect(), note(&answers, 0));
+    let results = Results::default();
+    rig.log.append((0..9).map(|at| entry(1, at, 1_000)).collect(), record_result(&results, 0));
     assert!(!rig.writer.drain() && rig.writer.waits_for_space());
     rig.disk.fail_renames_for_space(false);
     while rig.writer.drain() {}
-    assert_eq!(*answers.lock().unwrap(), [(0, true)]);
+    assert_eq!(*results.lock().unwrap(), [(0, true)]);
     assert_eq!(rig.restart().indexes().len(), 9);
 }
 
 #[test]
-fn a_full_disk_is_opened() {
+fn the_log_opens_on_a_full_disk() {
     let mut rig = Rig::new();
     rig.append(1, 0..9, 700);
     fill(&rig);
     rig.log.append((9..19).map(|at| entry(1, at, 700)).collect(), ignore());
     assert!(!rig.writer.drain());
-    let answers = Answers::default();
-    rig.log.save_vote(vote(1), note(&answers, 0));
+    let results = Results::default();
+    rig.log.save_vote(vote(1), record_result(&results, 0));
     drop(rig.writer);
-    assert_eq!(*answers.lock().unwrap(), [(0, false)]);
+    assert_eq!(*results.lock().unwrap(), [(0, false)]);
     rig.disk.crash();
     let rig = Rig::on(rig.disk, 1);
     assert!(rig.indexes().len() >= 9);
@@ -77,24 +77,24 @@ fn a_full_disk_is_opened() {
 }
 
 #[test]
-fn a_failed_sync_while_space_is_missing_ends_the_log() {
+fn a_failed_sync_after_a_full_disk_is_fatal() {
     let mut rig = Rig::new();
     fill(&rig);
-    let answers = Answers::default();
-    rig.log.append((0..9).map(|at| entry(1, at, 1_000)).collect(), note(&answers, 0));
+    let results = Results::default();
+    rig.log.append((0..9).map(|at| entry(1, at, 1_000)).collect(), record_result(&results, 0));
     assert!(!rig.writer.drain());
     rig.disk.set_space_bytes_max(None);
     rig.disk.fail_syncs(true);
     assert!(rig.writer.drain() && rig.writer.has_failed());
-    assert_eq!(*answers.lock().unwrap(), [(0, false)]);
+    assert_eq!(*results.lock().unwrap(), [(0, false)]);
 }
 
 /// With threads and real files, the writer waits for space, resumes by itself, and stops on close.
 #[test]
-fn the_thread_waits_heals_and_ends() {
+fn the_writer_thread_waits_for_space_until_it_is_freed_or_the_log_closes() {
     for close_while_full in [false, true] {
-        let place = tempfile::tempdir().unwrap();
-        let real = Arc::new(RealDisk::open(place.path()).unwrap());
+        let directory = tempfile::tempdir().unwrap();
+        let real = Arc::new(RealDisk::open(directory.path()).unwrap());
         let disk: Arc<dyn Disk> = real.clone();
         let config = LogConfig { segment_bytes: 64 << 10, ..config(1) };
         let (log, writer) = Log::open(Arc::clone(&disk), config.clone()).unwrap();

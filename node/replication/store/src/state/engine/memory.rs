@@ -82,7 +82,7 @@ impl MemoryEngine {
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().expect("nothing panics while the engine is locked")
+        self.inner.lock().expect("the lock is not poisoned")
     }
 }
 

@@ -24,7 +24,7 @@ use super::Verified;
 pub(super) struct PageFile {
     file: File,
     /// Held by writers, and by [`PageFile::verify`] because it may read any page.
-    turn: Mutex<()>,
+    write_lock: Mutex<()>,
     /// Bytes written since the last sync.
     unsynced: AtomicU64,
     /// One checksum per page, or 0 if it is not known yet.
@@ -39,7 +39,7 @@ impl PageFile {
     pub(super) fn new(file: File) -> io::Result<Self> {
         let pages = Self {
             file,
-            turn: Mutex::default(),
+            write_lock: Mutex::default(),
             unsynced: AtomicU64::new(0),
             checksums: RwLock::default(),
             damaged: AtomicBool::new(false),
@@ -59,7 +59,7 @@ impl PageFile {
     }
 
     pub(super) fn set_len(&self, len: u64) -> io::Result<()> {
-        let _turn = self.turn();
+        let _guard = self.write_lock();
         self.file.set_len(len)?;
         self.resize(len);
         Ok(())
@@ -74,7 +74,7 @@ impl PageFile {
     }
 
     pub(super) fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let _turn = self.turn();
+        let _guard = self.write_lock();
         let end = offset + data.len() as u64;
         if self.checksums().len() as u64 * PAGE_BYTES < end {
             self.resize(end);
@@ -101,10 +101,10 @@ impl PageFile {
 
     /// Reads about the next `bytes_max` from disk and verifies their checksums.
     pub(super) fn verify(&self, bytes_max: usize) -> io::Result<Verified> {
-        let mut buffer = vec![0; STRETCH_BYTES];
-        for _ in 0..(bytes_max / STRETCH_BYTES).max(1) {
+        let mut buffer = vec![0; VERIFY_READ_BYTES];
+        for _ in 0..(bytes_max / VERIFY_READ_BYTES).max(1) {
             let offset = self.next.load(Ordering::Relaxed);
-            let _turn = self.turn();
+            let _guard = self.write_lock();
             let got = read_from_disk(&self.file, offset, &mut buffer)?;
             if got == 0 {
                 self.next.store(0, Ordering::Relaxed);
@@ -113,7 +113,7 @@ impl PageFile {
             if let Some(damage) = self.compare(offset, &buffer[..got]) {
                 return Ok(Verified::Damaged(damage));
             }
-            self.next.store(offset + STRETCH_BYTES as u64, Ordering::Relaxed);
+            self.next.store(offset + VERIFY_READ_BYTES as u64, Ordering::Relaxed);
         }
         Ok(Verified::More)
     }
@@ -137,16 +137,16 @@ impl PageFile {
         None
     }
 
-    fn turn(&self) -> MutexGuard<'_, ()> {
-        self.turn.lock().expect("nothing panics while a page changes")
+    fn write_lock(&self) -> MutexGuard<'_, ()> {
+        self.write_lock.lock().expect("the lock is not poisoned")
     }
 
     fn checksums(&self) -> RwLockReadGuard<'_, Vec<AtomicU32>> {
-        self.checksums.read().expect("nothing panics while they become more or fewer")
+        self.checksums.read().expect("the lock is not poisoned")
     }
 
     fn resize(&self, file_bytes: u64) {
-        let mut checksums = self.checksums.write().expect("nothing panics in here");
+        let mut checksums = self.checksums.write().expect("the lock is not poisoned");
         checksums.resize_with(file_bytes.div_ceil(PAGE_BYTES) as usize, AtomicU32::default);
     }
 }
@@ -177,7 +177,7 @@ fn whole_pages(offset: u64, bytes: &[u8]) -> impl Iterator<Item = (usize, &[u8])
 /// The page size of both redb and the kernel.
 pub(super) const PAGE_BYTES: u64 = 4 << 10;
 /// Size of each read in [`PageFile::verify`], which blocks writes while it runs.
-const STRETCH_BYTES: usize = 64 << 10;
+const VERIFY_READ_BYTES: usize = 64 << 10;
 
 #[cfg(test)]
 mod tests {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_changed_is_never_read() {
+    fn reading_a_corrupt_page_fails() {
         let (path, file) = filled(40);
         let mut page = [0; PAGE_BYTES as usize];
         file.read(20 * PAGE_BYTES, &mut page).unwrap();
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_reads_is_found_too() {
+    fn verify_finds_corruption_in_unread_pages() {
         let (path, file) = filled(40);
         assert_eq!(verify_all(&file), Verified::Whole);
         damage(&path, 39 * PAGE_BYTES + 9);
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_from_before_are_known_once_they_were_read() {
+    fn existing_pages_are_checksummed_on_first_read() {
         let (path, file) = filled(2);
         drop(file);
         let file = PageFile::new(path.reopen().unwrap()).unwrap();
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_pages_and_other_lengths_are_no_damage() {
+    fn partial_writes_and_resizes_are_not_corruption() {
         let (mut path, file) = filled(3);
         file.write(PAGE_BYTES - 7, &[9; 20]).unwrap();
         assert_eq!(verify_all(&file), Verified::Whole);

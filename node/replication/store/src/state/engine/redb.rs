@@ -10,7 +10,7 @@
 //! batches, which leaves the engine at an earlier batch boundary. After a machine crash, opening
 //! the state verifies every record against the state hash.
 
-mod held;
+mod stored_value;
 mod tree;
 mod value_log;
 
@@ -22,7 +22,7 @@ use std::sync::{Mutex, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
-use self::held::{Held, Place};
+use self::stored_value::{StoredValue, ValuePointer};
 pub(super) use self::tree::FILE;
 use self::tree::Tree;
 use self::value_log::ValueLog;
@@ -36,20 +36,20 @@ use super::{EngineError, StateEngine, Verified, Writes};
 pub(crate) struct RedbEngine {
     tree: Tree,
     values: ValueLog,
-    gathered: RwLock<Pairs>,
+    buffered: RwLock<Pairs>,
     writer: Mutex<Writer>,
     /// Whether [`StateEngine::verify`] has finished the tree and moved on to the value log.
     tree_verified: AtomicBool,
 }
 
 /// Pairs to commit. `None` is a deletion.
-type Pairs = BTreeMap<Vec<u8>, Option<Held>>;
+type Pairs = BTreeMap<Vec<u8>, Option<StoredValue>>;
 
 /// State guarded by the write lock.
 #[derive(Default)]
 struct Writer {
     /// An upper bound for the memory used by buffered pairs.
-    gathered_bytes: usize,
+    buffered_bytes: usize,
     compaction: Option<Compaction>,
     /// The first write error. Later writes fail too, because each retry would append its values
     /// again.
@@ -75,52 +75,57 @@ impl RedbEngine {
         let engine = Self {
             tree: Tree::open(directory, cache_bytes)?,
             values: ValueLog::open(directory).map_err(failure)?,
-            gathered: RwLock::default(),
+            buffered: RwLock::default(),
             writer: Mutex::default(),
             tree_verified: AtomicBool::new(false),
         };
         let mut next = Some(Vec::new());
         while let Some(from) = next {
-            let stretch = engine.tree.stretch(&from)?;
-            for (_, place) in &stretch.places {
-                engine.live_value(*place)?;
+            let scan = engine.tree.scan(&from)?;
+            for (_, pointer) in &scan.pointers {
+                engine.live_value(*pointer)?;
             }
-            engine.values.count(stretch.places.into_iter().map(|(_, place)| place), &[]);
-            next = stretch.next;
+            let live = scan.pointers.into_iter().map(|(_, pointer)| pointer);
+            engine.values.update_live_bytes(live, &[]);
+            next = scan.next;
         }
         engine.values.remove_dead().map_err(failure)?;
         Ok(engine)
     }
 
-    fn held(&self, key: &[u8]) -> Result<Option<Held>, EngineError> {
-        let gathered = self.gathered().get(key).cloned();
-        gathered.map_or_else(|| self.tree.get(key), Ok)
+    fn lookup(&self, key: &[u8]) -> Result<Option<StoredValue>, EngineError> {
+        let buffered = self.buffered().get(key).cloned();
+        buffered.map_or_else(|| self.tree.get(key), Ok)
     }
 
     /// Resolves `stored`, the result of a recent lookup of `key`, to the value.
-    fn value(&self, key: &[u8], mut held: Option<Held>) -> Result<Option<Bytes>, EngineError> {
+    fn value(
+        &self,
+        key: &[u8],
+        mut stored: Option<StoredValue>,
+    ) -> Result<Option<Bytes>, EngineError> {
         loop {
-            let place = match held {
+            let pointer = match stored {
                 None => return Ok(None),
-                Some(Held::Short(value)) => return Ok(Some(value)),
-                Some(Held::Long(place)) => place,
+                Some(StoredValue::Inline(value)) => return Ok(Some(value)),
+                Some(StoredValue::Pointer(pointer)) => pointer,
             };
-            if let Some(value) = self.values.read(place).map_err(failure)? {
+            if let Some(value) = self.values.read(pointer).map_err(failure)? {
                 return Ok(Some(value.into()));
             }
             // The segment was deleted after the lookup, so the value was replaced or moved. Each
             // further retry needs another whole segment to be created and deleted.
-            held = self.held(key)?;
-            if held == Some(Held::Long(place)) {
-                return Err(failure(self.values.note_damage(place.segment)));
+            stored = self.lookup(key)?;
+            if stored == Some(StoredValue::Pointer(pointer)) {
+                return Err(failure(self.values.mark_damaged(pointer.segment)));
             }
         }
     }
 
     /// Reads a value from the value log. **No other thread may be writing.**
-    fn live_value(&self, place: Place) -> Result<Vec<u8>, EngineError> {
-        let value = self.values.read(place).map_err(failure)?;
-        value.ok_or_else(|| failure(self.values.note_damage(place.segment)))
+    fn live_value(&self, pointer: ValuePointer) -> Result<Vec<u8>, EngineError> {
+        let value = self.values.read(pointer).map_err(failure)?;
+        value.ok_or_else(|| failure(self.values.mark_damaged(pointer.segment)))
     }
 
     /// Up to `limit` pairs in `from..to`, including deletions, and the key to continue from if
@@ -132,12 +137,13 @@ impl RedbEngine {
         to: &[u8],
         limit: usize,
     ) -> Result<(Pairs, Option<Vec<u8>>), EngineError> {
-        let copy = |(key, held): (&Vec<u8>, &Option<Held>)| (key.clone(), held.clone());
-        let mut gathered: Pairs =
-            self.gathered().range::<[u8], _>(bounds(from, to)).take(limit).map(copy).collect();
-        let stored = self.tree.range(from, to, limit)?;
-        let mut pairs: Pairs = stored.into_iter().map(|(key, held)| (key, Some(held))).collect();
-        pairs.append(&mut gathered);
+        let copy = |(key, stored): (&Vec<u8>, &Option<StoredValue>)| (key.clone(), stored.clone());
+        let mut buffered: Pairs =
+            self.buffered().range::<[u8], _>(bounds(from, to)).take(limit).map(copy).collect();
+        let committed = self.tree.range(from, to, limit)?;
+        let mut pairs: Pairs =
+            committed.into_iter().map(|(key, stored)| (key, Some(stored))).collect();
+        pairs.append(&mut buffered);
         // The first `limit` keys of the union are among the first `limit` keys of each source.
         let next = pairs.keys().nth(limit - 1).map(|last| Vec::from(successor(last)));
         if let Some(next) = &next {
@@ -148,22 +154,22 @@ impl RedbEngine {
 
     /// Appends the large values to the value log and buffers all pairs, which makes them readable.
     /// Returns the number of bytes appended.
-    fn gather(&self, writer: &mut Writer, writes: Writes) -> Result<usize, EngineError> {
-        let is_long = |value: &[u8]| value.len() > SHORT_BYTES_MAX;
+    fn buffer(&self, writer: &mut Writer, writes: Writes) -> Result<usize, EngineError> {
+        let is_long = |value: &[u8]| value.len() > INLINE_BYTES_MAX;
         let values = writes.iter().filter_map(|(_, value)| value.as_deref());
         let long: Vec<_> = values.filter(|value| is_long(value)).collect();
         let bytes_before = self.values.bytes();
-        let mut places = self.values.append(&long).map_err(failure)?.into_iter();
+        let mut pointers = self.values.append(&long).map_err(failure)?.into_iter();
         for (key, value) in writes {
-            writer.gathered_bytes += key.len() + GATHERED_OVERHEAD_BYTES;
-            let held = value.map(|value| {
+            writer.buffered_bytes += key.len() + BUFFERED_OVERHEAD_BYTES;
+            let stored = value.map(|value| {
                 if is_long(&value) {
-                    return Held::Long(places.next().expect("every long value has its place"));
+                    return StoredValue::Pointer(pointers.next().expect("one per large value"));
                 }
-                writer.gathered_bytes += value.len();
-                Held::Short(value.into())
+                writer.buffered_bytes += value.len();
+                StoredValue::Inline(value.into())
             });
-            self.gathered_mut().insert(key, held);
+            self.buffered_mut().insert(key, stored);
         }
         Ok((self.values.bytes() - bytes_before) as usize)
     }
@@ -175,21 +181,21 @@ impl RedbEngine {
         };
         let (mut next, mut moved, mut spent_bytes) = (Some(next), Writes::new(), 0);
         while let Some(from) = next.take_if(|_| spent_bytes < bytes_max) {
-            let stretch = self.tree.stretch(&from)?;
-            next = stretch.next;
-            for (key, place) in stretch.places {
+            let scan = self.tree.scan(&from)?;
+            next = scan.next;
+            for (key, pointer) in scan.pointers {
                 if spent_bytes >= bytes_max {
                     next = Some(key);
                     break;
                 }
-                if segments.contains(&place.segment) && !self.gathered().contains_key(&key) {
-                    moved.push((key, Some(self.live_value(place)?)));
-                    spent_bytes += place.bytes as usize;
+                if segments.contains(&pointer.segment) && !self.buffered().contains_key(&key) {
+                    moved.push((key, Some(self.live_value(pointer)?)));
+                    spent_bytes += pointer.bytes as usize;
                 }
             }
-            spent_bytes += STRETCH_WORTH_BYTES;
+            spent_bytes += SCAN_COST_BYTES;
         }
-        self.gather(writer, moved)?;
+        self.buffer(writer, moved)?;
         writer.compaction = next.map(|next| Compaction { segments, next });
         Ok(writer.compaction.is_none())
     }
@@ -197,13 +203,14 @@ impl RedbEngine {
     /// Commits the buffered pairs to the tree. Only then is each segment's live size known, so this
     /// also deletes dead segments and may start a compaction.
     fn commit(&self, writer: &mut Writer) -> Result<(), EngineError> {
-        if self.gathered().is_empty() {
+        if self.buffered().is_empty() {
             return Ok(());
         }
-        let replaced = self.tree.write(&self.gathered())?;
-        let committed = std::mem::take(&mut *self.gathered_mut());
-        writer.gathered_bytes = 0;
-        self.values.count(committed.values().flatten().filter_map(Held::place), &replaced);
+        let replaced = self.tree.write(&self.buffered())?;
+        let committed = std::mem::take(&mut *self.buffered_mut());
+        writer.buffered_bytes = 0;
+        let added = committed.values().flatten().filter_map(StoredValue::pointer);
+        self.values.update_live_bytes(added, &replaced);
         self.values.remove_dead().map_err(failure)?;
         if writer.compaction.is_none() {
             let segments = self.values.sparsest();
@@ -215,29 +222,29 @@ impl RedbEngine {
 
     /// Runs `write` under the write lock. After an error, all writes fail until the engine is
     /// reopened.
-    fn in_turn(
+    fn with_writer(
         &self,
         write: impl FnOnce(&mut Writer) -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let mut writer = self.writer.lock().expect("no writer panics in its turn");
+        let mut writer = self.writer.lock().expect("the lock is not poisoned");
         if let Some(earlier) = &writer.failure {
             return Err(failure(earlier));
         }
         write(&mut writer).inspect_err(|EngineError(what)| writer.failure = Some(what.clone()))
     }
 
-    fn gathered(&self) -> RwLockReadGuard<'_, Pairs> {
-        self.gathered.read().expect("nothing panics while it gathers")
+    fn buffered(&self) -> RwLockReadGuard<'_, Pairs> {
+        self.buffered.read().expect("the lock is not poisoned")
     }
 
-    fn gathered_mut(&self) -> RwLockWriteGuard<'_, Pairs> {
-        self.gathered.write().expect("nothing panics while it gathers")
+    fn buffered_mut(&self) -> RwLockWriteGuard<'_, Pairs> {
+        self.buffered.write().expect("the lock is not poisoned")
     }
 }
 
 impl StateEngine for RedbEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.value(key, self.held(key)?)
+        self.value(key, self.lookup(key)?)
     }
 
     fn range(
@@ -250,19 +257,19 @@ impl StateEngine for RedbEngine {
         while let Some(from) = next.filter(|from| found.len() < limit && &from[..] < to) {
             let pairs;
             (pairs, next) = self.page(&from, to, limit - found.len())?;
-            for (key, held) in pairs {
-                found.extend(self.value(&key, held)?.map(|value| (key, value.into())));
+            for (key, stored) in pairs {
+                found.extend(self.value(&key, stored)?.map(|value| (key, value.into())));
             }
         }
         Ok(found)
     }
 
     fn write(&self, writes: Writes) -> Result<(), EngineError> {
-        self.in_turn(|writer| {
-            let appended_bytes = self.gather(writer, writes)?;
-            let is_compacted = self.compact(writer, MOVED_FACTOR * appended_bytes)?;
-            let is_full = writer.gathered_bytes >= GATHERED_BYTES_MAX;
-            if appended_bytes < GATHERING_BYTES_MIN || is_compacted || is_full {
+        self.with_writer(|writer| {
+            let appended_bytes = self.buffer(writer, writes)?;
+            let is_compacted = self.compact(writer, COMPACTION_FACTOR * appended_bytes)?;
+            let is_full = writer.buffered_bytes >= BUFFERED_BYTES_MAX;
+            if appended_bytes < BUFFERING_BYTES_MIN || is_compacted || is_full {
                 self.commit(writer)?;
             }
             Ok(())
@@ -283,7 +290,7 @@ impl StateEngine for RedbEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        self.in_turn(|writer| self.commit(writer))
+        self.with_writer(|writer| self.commit(writer))
     }
 
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
@@ -303,11 +310,11 @@ impl StateEngine for RedbEngine {
     }
 
     fn clear(&self) -> Result<(), EngineError> {
-        self.in_turn(|writer| {
+        self.with_writer(|writer| {
             self.tree.clear()?;
-            self.gathered_mut().clear();
+            self.buffered_mut().clear();
             *writer = Writer::default();
-            self.values.count_none();
+            self.values.reset_live_bytes();
             self.values.remove_dead().map_err(failure)
         })
     }
@@ -317,7 +324,7 @@ impl StateEngine for RedbEngine {
     }
 }
 
-fn open_or_make(path: &Path) -> std::io::Result<File> {
+fn open_or_create(path: &Path) -> std::io::Result<File> {
     File::options().read(true).write(true).create(true).truncate(false).open(path)
 }
 
@@ -327,21 +334,21 @@ fn failure(error: impl std::fmt::Display) -> EngineError {
 
 /// Values up to this size are stored in the tree. Several share a page, and scans read them with
 /// their keys.
-const SHORT_BYTES_MAX: usize = 512;
+const INLINE_BYTES_MAX: usize = 512;
 /// In a large batch, adjacent keys share a page copy and a hot key is written only once.
 const BATCH_BYTES: usize = 1 << 20;
 /// A batch that appends less to the value log is committed immediately, because small writes gain
 /// nothing from buffering.
-const GATHERING_BYTES_MIN: usize = 256 << 10;
+const BUFFERING_BYTES_MIN: usize = 256 << 10;
 /// Room for about 20,000 value pointers.
-const GATHERED_BYTES_MAX: usize = 3 << 20;
+const BUFFERED_BYTES_MAX: usize = 3 << 20;
 /// Memory overhead of a buffered pair.
-const GATHERED_OVERHEAD_BYTES: usize = 96;
+const BUFFERED_OVERHEAD_BYTES: usize = 96;
 /// Bytes that compaction moves per byte appended. It must outrun the appends.
-const MOVED_FACTOR: usize = 2;
+const COMPACTION_FACTOR: usize = 2;
 /// The compaction budget charged for scanning one page of keys. At this rate, 64 bytes per pair are
 /// appended during a full scan.
-const STRETCH_WORTH_BYTES: usize = 128 << 10;
+const SCAN_COST_BYTES: usize = 128 << 10;
 /// Limit of unsynced data. The kernel would otherwise buffer 30 seconds of writes, and then stall
 /// the Raft log while it writes them back.
 const UNSYNCED_BYTES_MAX: u64 = 2 << 20;

@@ -13,16 +13,16 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::sled_files::SledFiles;
-use super::sled_watch::{SledWatch, end_process};
+use super::sled_watchdog::{SledWatchdog, exit_process};
 use super::{EngineError, StateEngine, Verified, Writes};
 
 /// A sled database in one directory.
 pub(crate) struct SledEngine {
     db: sled::Db,
     files: SledFiles,
-    watch: SledWatch,
+    watchdog: SledWatchdog,
     /// Serializes batches, to avoid a deadlock in sled's thread pool.
-    turn: Mutex<()>,
+    write_lock: Mutex<()>,
     /// Set once a page fails sled's own checksum.
     corrupted: AtomicBool,
 }
@@ -45,16 +45,22 @@ impl SledEngine {
         loop {
             match catch_unwind(AssertUnwindSafe(|| config.open())) {
                 Ok(Ok(db)) => {
-                    let watch = SledWatch::start(PATIENCE, end_process)
+                    let watchdog = SledWatchdog::start(WRITE_TIMEOUT, exit_process)
                         .map_err(|error| EngineError(error.to_string()))?;
-                    let (files, turn) = (SledFiles::new(path), Mutex::default());
-                    return Ok(Self { db, files, watch, turn, corrupted: AtomicBool::new(false) });
+                    let (files, write_lock) = (SledFiles::new(path), Mutex::default());
+                    return Ok(Self {
+                        db,
+                        files,
+                        watchdog,
+                        write_lock,
+                        corrupted: AtomicBool::new(false),
+                    });
                 }
                 // The previous owner, or a child that it has just forked, may briefly still hold
                 // sled's lock. The data directory's lock already guarantees exclusive access.
                 Ok(Err(error)) if is_locked(&error) && tries < LOCK_TRIES_MAX => {
                     tries += 1;
-                    std::thread::sleep(LOCK_PAUSE);
+                    std::thread::sleep(LOCK_RETRY_INTERVAL);
                 }
                 Ok(Err(error)) => return Err(failure(&error)),
                 Err(_) => return Err(EngineError("sled panicked while opening its files".into())),
@@ -139,8 +145,8 @@ impl StateEngine for SledEngine {
             }
             batch.insert(key, value);
         }
-        let _turn = self.turn.lock().expect("sled's panics end the process");
-        let _writing = self.watch.writing();
+        let _guard = self.write_lock.lock().expect("sled's panics end the process");
+        let _writing = self.watchdog.writing();
         self.db.apply_batch(batch).map_err(|error| self.failure(&error))?;
         // Flush, so that sled's thread pool is idle before the next batch.
         self.db.flush().map_err(|error| self.failure(&error))?;
@@ -148,13 +154,13 @@ impl StateEngine for SledEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        let _writing = self.watch.writing();
+        let _writing = self.watchdog.writing();
         self.db.flush().map(|_| ()).map_err(|error| self.failure(&error))
     }
 
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
-        let settle = || self.flush().map_err(std::io::Error::other);
-        let verified = self.files.verify(bytes_max, &settle);
+        let flush = || self.flush().map_err(std::io::Error::other);
+        let verified = self.files.verify(bytes_max, &flush);
         verified.map_err(|error| EngineError(error.to_string()))
     }
 
@@ -163,7 +169,7 @@ impl StateEngine for SledEngine {
     }
 
     fn clear(&self) -> Result<(), EngineError> {
-        let _writing = self.watch.writing();
+        let _writing = self.watchdog.writing();
         self.db.clear().map_err(|error| self.failure(&error))
     }
 
@@ -177,7 +183,7 @@ fn failure(error: &sled::Error) -> EngineError {
 }
 
 /// The write timeout: 40 times the longest write measured on a slow disk.
-const PATIENCE: Duration = Duration::from_secs(120);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// The name of sled's main file.
 pub(super) const FILE: &str = "db";
 /// sled's default segment size. It is set explicitly because [`SledFiles`] parses the segments.
@@ -188,4 +194,4 @@ const TOUCH_BYTES: usize = 1 << 10;
 /// (a read does so once).
 const SHORT_BYTES: usize = 2 * TOUCH_BYTES;
 const LOCK_TRIES_MAX: u32 = 100;
-const LOCK_PAUSE: Duration = Duration::from_millis(20);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);

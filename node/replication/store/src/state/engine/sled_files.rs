@@ -46,25 +46,25 @@ struct Progress {
     /// The highest LSN that any segment header reports as being on disk.
     stable_lsn: i64,
     /// Checksums of sled's immutable files: its settings and page table snapshots.
-    small: BTreeMap<PathBuf, u32>,
+    immutable: BTreeMap<PathBuf, u32>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 struct Segment {
     lsn: i64,
     /// Offset of the end of the last valid message.
-    good: usize,
-    whole: bool,
+    valid: usize,
+    is_complete: bool,
 }
 
 /// Reads segments from disk.
-struct Look<'a> {
+struct SegmentReader<'a> {
     file: &'a File,
     buffer: Vec<u8>,
-    settle: &'a dyn Fn() -> io::Result<()>,
+    flush: &'a dyn Fn() -> io::Result<()>,
 }
 
-impl Look<'_> {
+impl SegmentReader<'_> {
     /// Reads a segment, which may be partial, and evicts it from the page cache.
     fn read(&mut self, offset: u64) -> io::Result<&[u8]> {
         let got = read_from_disk(self.file, offset, &mut self.buffer)?;
@@ -85,7 +85,7 @@ impl SledFiles {
     pub(super) fn verify(
         &self,
         bytes_max: usize,
-        settle: &dyn Fn() -> io::Result<()>,
+        flush: &dyn Fn() -> io::Result<()>,
     ) -> io::Result<Verified> {
         let mut progress = self.progress();
         let file = match File::open(self.directory.join(FILE)) {
@@ -95,16 +95,16 @@ impl SledFiles {
             }
             Err(error) => return Err(error),
         };
-        let mut look = Look { file: &file, buffer: vec![0; SEGMENT_BYTES], settle };
+        let mut reader = SegmentReader { file: &file, buffer: vec![0; SEGMENT_BYTES], flush };
         for _ in 0..(bytes_max / SEGMENT_BYTES).max(1) {
             let length = file.metadata()?.len();
             if progress.offset >= length {
                 // sled truncates free segments from the end of the file.
                 progress.segments.split_off(&length);
                 progress.offset = 0;
-                return self.verify_small(&mut progress);
+                return self.verify_immutable(&mut progress);
             }
-            if let Some(damaged) = progress.take(&mut look)? {
+            if let Some(damaged) = progress.verify_next(&mut reader)? {
                 return Ok(damaged);
             }
         }
@@ -113,8 +113,8 @@ impl SledFiles {
 
     /// Checks that sled's settings and page table snapshots are unchanged. sled never rewrites them
     /// under the same name.
-    fn verify_small(&self, progress: &mut Progress) -> io::Result<Verified> {
-        let mut small = BTreeMap::new();
+    fn verify_immutable(&self, progress: &mut Progress) -> io::Result<Verified> {
+        let mut immutable = BTreeMap::new();
         for entry in fs::read_dir(&self.directory)? {
             let path = entry?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -123,43 +123,43 @@ impl SledFiles {
             if name != SETTINGS_FILE && !is_snapshot {
                 continue;
             }
-            let Some(bytes) = read_small(&path)? else { continue };
+            let Some(bytes) = read_if_exists(&path)? else { continue };
             let checksum = crc32fast::hash(&bytes);
-            if progress.small.get(&path).is_some_and(|before| *before != checksum) {
+            if progress.immutable.get(&path).is_some_and(|before| *before != checksum) {
                 return Ok(Verified::Damaged(format!("the engine's file {name} has changed")));
             }
-            small.insert(path, checksum);
+            immutable.insert(path, checksum);
         }
-        progress.small = small;
+        progress.immutable = immutable;
         Ok(Verified::Whole)
     }
 
     fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().expect("no reader of the engine's files panics")
+        self.progress.lock().expect("the lock is not poisoned")
     }
 }
 
 impl Progress {
     /// Verifies the segment at `offset` and advances to the next one.
-    fn take(&mut self, look: &mut Look<'_>) -> io::Result<Option<Verified>> {
+    fn verify_next(&mut self, reader: &mut SegmentReader<'_>) -> io::Result<Option<Verified>> {
         let mut before = None;
-        for _ in 0..LOOKS_MAX {
-            let bytes = look.read(self.offset)?;
-            let Some(what) = self.judge(bytes) else { break };
+        for _ in 0..READS_MAX {
+            let bytes = reader.read(self.offset)?;
+            let Some(what) = self.check_segment(bytes) else { break };
             let checksum = crc32fast::hash(bytes);
             if before == Some(checksum) {
                 let what = format!("the engine's segment at {}: {what}", self.offset);
                 return Ok(Some(Verified::Damaged(what)));
             }
             before = Some(checksum);
-            (look.settle)()?;
+            (reader.flush)()?;
         }
         self.offset += SEGMENT_BYTES as u64;
         Ok(None)
     }
 
     /// Returns a segment's defect, if any. Records a valid segment for the next pass.
-    fn judge(&mut self, bytes: &[u8]) -> Option<&'static str> {
+    fn check_segment(&mut self, bytes: &[u8]) -> Option<&'static str> {
         if bytes.iter().all(|byte| *byte == 0) {
             // A free segment. sled truncates the file from several threads, so a late truncation
             // can extend it with zeros again.
@@ -169,26 +169,28 @@ impl Progress {
         let before = self.segments.get(&self.offset).copied();
         let (now, stable_lsn) = parse(bytes).unzip();
         self.stable_lsn = self.stable_lsn.max(stable_lsn.unwrap_or(0));
-        let objection = self.objection(before, now);
-        if objection.is_none()
+        let defect = self.defect(before, now);
+        if defect.is_none()
             && let Some(now) = now
         {
             self.segments.insert(self.offset, now);
         }
-        objection
+        defect
     }
 
-    fn objection(&self, before: Option<Segment>, now: Option<Segment>) -> Option<&'static str> {
+    fn defect(&self, before: Option<Segment>, now: Option<Segment>) -> Option<&'static str> {
         match (before, now) {
             (None, None) => None,
             (Some(_), None) => Some("its header is missing"),
-            (Some(before), Some(now)) if now.lsn < before.lsn => Some("it is an older one"),
-            (Some(before), Some(now)) if now.lsn == before.lsn && now.good < before.good => {
+            (Some(before), Some(now)) if now.lsn < before.lsn => {
+                Some("its sequence number has decreased")
+            }
+            (Some(before), Some(now)) if now.lsn == before.lsn && now.valid < before.valid => {
                 Some("a message is missing")
             }
             (_, Some(now)) => {
                 let full = now.lsn.checked_add(SEGMENT_BYTES as i64)? <= self.stable_lsn;
-                (full && !now.whole).then_some("a message is corrupt")
+                (full && !now.is_complete).then_some("a message is corrupt")
             }
         }
     }
@@ -207,8 +209,8 @@ fn parse(bytes: &[u8]) -> Option<(Segment, i64)> {
     if lsn < 0 || !(lsn as usize).is_multiple_of(SEGMENT_BYTES) {
         return None;
     }
-    let (good, whole) = walk(bytes, lsn as u64 / SEGMENT_BYTES as u64);
-    Some((Segment { lsn, good, whole }, stable_lsn))
+    let (valid, is_complete) = walk(bytes, lsn as u64 / SEGMENT_BYTES as u64);
+    Some((Segment { lsn, valid, is_complete }, stable_lsn))
 }
 
 /// Returns the offset at which a segment's valid messages end, and whether they fill the segment.
@@ -231,19 +233,19 @@ fn message(bytes: &[u8], segment_number: u64) -> Option<(u8, usize)> {
     let crc = u32::from_le_bytes(bytes.get(..4)?.try_into().ok()?);
     let kind = *bytes.get(4)?;
     let mut rest = bytes.get(5..)?;
-    let length = usize::try_from(number(&mut rest)?).ok()?;
-    let segment = number(&mut rest)?;
-    let _page = number(&mut rest)?;
+    let length = usize::try_from(varint(&mut rest)?).ok()?;
+    let segment = varint(&mut rest)?;
+    let _page = varint(&mut rest)?;
     let header = bytes.len() - rest.len();
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(rest.get(..length)?);
     hasher.update(&bytes[4..header]);
-    let good = hasher.finalize() == crc ^ u32::MAX && kind != 0 && segment == segment_number;
-    good.then_some((kind, header + length))
+    let valid = hasher.finalize() == crc ^ u32::MAX && kind != 0 && segment == segment_number;
+    valid.then_some((kind, header + length))
 }
 
 /// Consumes one of sled's variable-length integers.
-fn number(bytes: &mut &[u8]) -> Option<u64> {
+fn varint(bytes: &mut &[u8]) -> Option<u64> {
     let (first, rest) = bytes.split_first()?;
     let (value, length) = match *first {
         0..=240 => (u64::from(*first), 0),
@@ -261,7 +263,7 @@ fn number(bytes: &mut &[u8]) -> Option<u64> {
 }
 
 /// Reads a whole file. `None` if it has been deleted since it was listed.
-fn read_small(path: &Path) -> io::Result<Option<Vec<u8>>> {
+fn read_if_exists(path: &Path) -> io::Result<Option<Vec<u8>>> {
     match fs::read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -270,7 +272,7 @@ fn read_small(path: &Path) -> io::Result<Option<Vec<u8>>> {
 }
 
 /// Maximum reads of a suspect segment. If it differs each time, sled is still writing it.
-const LOOKS_MAX: u32 = 4;
+const READS_MAX: u32 = 4;
 const SETTINGS_FILE: &str = "conf";
 const SNAPSHOT_PREFIX: &str = "snap.";
 const SEGMENT_HEADER_BYTES: usize = 20;

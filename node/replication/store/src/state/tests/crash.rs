@@ -33,7 +33,7 @@ fn replay(state: &State, entries: &[Entry]) -> StateHash {
 }
 
 #[test]
-fn after_a_crash_the_log_leads_to_the_same_state() {
+fn replaying_the_log_after_a_crash_gives_the_same_state() {
     let mut torn = 0;
     for seed in 0..150 {
         let mut rng = numbers(seed);
@@ -65,11 +65,11 @@ fn after_a_crash_the_log_leads_to_the_same_state() {
         state.flush().unwrap();
         assert_eq!(open(&engine).unwrap().applied().state_hash, expected);
     }
-    assert!(torn > 5, "the tears were met: {torn}");
+    assert!(torn > 5, "torn batches were exercised: {torn}");
 }
 
 #[test]
-fn a_state_at_rest_loses_nothing() {
+fn an_idle_state_is_synced() {
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
     let expected = replay(&state, &entries(1, 30));
@@ -93,7 +93,7 @@ fn every_flipped_bit_is_found() {
 }
 
 #[test]
-fn a_damaged_row_is_an_error_and_no_value() {
+fn reading_a_corrupt_row_fails() {
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
     run(&state, &writes(vec![put("k", vec![7; 9_000])]));
@@ -105,7 +105,7 @@ fn a_damaged_row_is_an_error_and_no_value() {
 }
 
 #[test]
-fn only_a_close_in_this_boot_spares_the_scan() {
+fn only_a_clean_shutdown_in_this_boot_skips_verification() {
     let boot = [7; 16];
     let engine = Arc::new(MemoryEngine::new());
     let open = |boot| {
@@ -144,11 +144,11 @@ fn records_without_metadata_are_refused() {
 }
 
 #[test]
-fn engines_keep_it_in_files() {
-    KINDS.into_iter().for_each(keeps_it_in_files);
+fn disk_engines_persist_the_state() {
+    KINDS.into_iter().for_each(check_persistence);
 }
 
-fn keeps_it_in_files(kind: EngineKind) {
+fn check_persistence(kind: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let entries = entries(5, 200);
     let expected = replay(&fresh(), &entries);

@@ -68,7 +68,7 @@ fn engine(text: &mut String) {
 }
 
 #[test]
-fn layouts_are_as_they_were() {
+fn the_stored_format_is_stable() {
     let mut text = String::new();
     keys(&mut text);
     records(&mut text);

@@ -1,12 +1,12 @@
 //! Tests of the state machine: against a simple model, with failing engines, and with threads.
 
-mod absence;
 mod crash;
+mod export;
 mod golden;
 mod history;
+mod import;
+mod key_filter;
 mod model;
-mod pauses;
-mod replace;
 mod restore;
 mod rules;
 mod scrub;

@@ -183,7 +183,7 @@ fn check_view(view: &View, model: &Model) {
 }
 
 /// Runs the steps and returns the state hash after each. `skip_flushes` ignores the flush steps.
-fn play(state: &State, steps: &[Step], flush_apart: bool) -> Vec<StateHash> {
+fn play(state: &State, steps: &[Step], skip_flushes: bool) -> Vec<StateHash> {
     let mut versions = vec![Model::default()];
     let mut views = Vec::new();
     let mut hashes = Vec::new();
@@ -209,7 +209,7 @@ fn play(state: &State, steps: &[Step], flush_apart: bool) -> Vec<StateHash> {
                 assert_eq!(state.apply(&entry).unwrap(), Outcome::Nothing);
                 versions.push(model.clone());
             }
-            Step::Flush if !flush_apart => assert!(!state.flush().unwrap()),
+            Step::Flush if !skip_flushes => assert!(!state.flush().unwrap()),
             Step::OpenView => views.push(state.view()),
             Step::DropView(_) if views.is_empty() => {}
             Step::DropView(at) => {
@@ -235,7 +235,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 192, ..ProptestConfig::default() })]
 
     #[test]
-    fn behaves_as_the_model_whenever_it_flushes(steps in steps()) {
+    fn the_state_matches_the_model_under_any_flush_schedule(steps in steps()) {
         let engine = Arc::new(MemoryEngine::new());
         let first = play(&open(&engine).unwrap(), &steps, false);
         // With no room in the overlay, every apply flushes.
@@ -266,7 +266,7 @@ fn a_row_and_a_directory_of_one_name_are_two_children() {
 }
 
 #[test]
-fn the_order_of_writes_within_a_command_does_not_show() {
+fn the_order_of_writes_within_a_command_does_not_matter() {
     let (one, other) = (fresh(), fresh());
     run(&one, &writes(vec![put("d/x", "1")]));
     run(&other, &writes(vec![put("d/x", "1")]));

@@ -47,7 +47,7 @@ fn at_time(command: Command, stamped_ms: u64) -> Command {
 }
 
 /// Splits a backup into chunks of `records` records each.
-fn cut(header: &SnapshotHeader, chunks: &[SnapshotChunk], records: usize) -> Vec<SnapshotChunk> {
+fn split(header: &SnapshotHeader, chunks: &[SnapshotChunk], records: usize) -> Vec<SnapshotChunk> {
     let all: Vec<SnapshotRecord> =
         chunks.iter().flat_map(|chunk| chunk.records.iter().cloned()).collect();
     assert_eq!(all.len() as u64, header.record_count);
@@ -80,11 +80,11 @@ fn original(seed: u64, rows: u64) -> State {
 fn tree(state: &State) -> BTreeMap<Bytes, Bytes> {
     let (_, chunks) = chunks(state);
     let records = chunks.into_iter().flat_map(|chunk| chunk.records);
-    let tree = records.filter(|record| layout_is_of_tree(&record.key));
+    let tree = records.filter(|record| is_tree_key(&record.key));
     tree.map(|record| (record.key, record.value)).collect()
 }
 
-fn layout_is_of_tree(key: &[u8]) -> bool {
+fn is_tree_key(key: &[u8]) -> bool {
     key[0] == 1 || key[0] == 2
 }
 
@@ -137,7 +137,7 @@ fn the_newest_epochs_are_kept() {
 fn a_backup_replaces_everything_in_one_step() {
     let from = original(1, 60);
     let (header, chunks) = chunks(&from);
-    let parts = cut(&header, &chunks, 7);
+    let parts = split(&header, &chunks, 7);
     let state = fresh();
     run(&state, &writes(vec![put("mine", "x")]));
     run(&state, &Command { session: open_session(2, "me", 1_000), ..Command::default() });
@@ -181,10 +181,10 @@ fn a_backup_replaces_everything_in_one_step() {
 }
 
 #[test]
-fn what_does_not_fit_gives_the_restore_up() {
+fn invalid_data_aborts_a_restore() {
     let from = original(2, 30);
     let (header, chunks) = chunks(&from);
-    let parts = cut(&header, &chunks, 5);
+    let parts = split(&header, &chunks, 5);
     let wrong_hash =
         SnapshotHeader { state_hash: Bytes::copy_from_slice(&[1; 64]), ..header.clone() };
     let wrong_count = SnapshotHeader { record_count: header.record_count + 1, ..header.clone() };
@@ -222,10 +222,10 @@ fn what_does_not_fit_gives_the_restore_up() {
 }
 
 #[test]
-fn another_begin_an_abort_or_a_minute_ends_it() {
+fn a_new_restore_an_abort_a_timeout_or_an_import_ends_a_restore() {
     let from = original(3, 20);
     let (header, chunks) = chunks(&from);
-    let parts = cut(&header, &chunks, 5);
+    let parts = split(&header, &chunks, 5);
     let state = fresh();
     for number in [1, 2] {
         run(&state, &begin(number, &header));
@@ -314,30 +314,30 @@ fn a_crash_before_the_first_batch_leaves_an_empty_state() {
 
 /// Regression test for a replica divergence that the simulator found.
 #[test]
-fn what_a_torn_batch_leaves_of_later_entries_is_no_part_of_a_restore() {
+fn records_from_a_torn_batch_do_not_become_part_of_a_restore() {
     let (header, chunks) = chunks(&original(6, 10));
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
     run(&state, &begin(1, &header));
     state.flush().unwrap();
     let before = engine.range(&[0], &[255], usize::MAX).unwrap();
-    let go_on = |state: &State| {
+    let resume = |state: &State| {
         for command in [chunk(1, &chunks[0]), commit(1), writes(vec![put("later", "one")])] {
             run(state, &command);
         }
         state.flush().unwrap();
         state.applied().state_hash
     };
-    let expected = go_on(&state);
+    let expected = resume(&state);
     // Simulate a torn batch: its records are stored, but its metadata is not.
     engine.write(before.into_iter().map(|(key, value)| (key, Some(value))).collect()).unwrap();
     let state = open(&engine).unwrap();
     assert!(state.is_restoring());
-    assert_eq!(go_on(&state), expected);
+    assert_eq!(resume(&state), expected);
 }
 
 #[test]
-fn nothing_of_a_restore_is_deleted_while_metadata_on_its_way_names_it() {
+fn staged_records_are_kept_while_unflushed_metadata_refers_to_them() {
     let (header, chunks) = chunks(&original(6, 10));
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
@@ -358,7 +358,7 @@ fn log(seed: u64) -> Vec<Entry> {
     let backups: Vec<_> = (0..2)
         .map(|number| {
             let (header, chunks) = chunks(&original(seed + number, 5 + rng() % 25));
-            let parts = cut(&header, &chunks, 1 + (rng() % 6) as usize);
+            let parts = split(&header, &chunks, 1 + (rng() % 6) as usize);
             (header, parts)
         })
         .collect();
@@ -395,21 +395,21 @@ fn model(entries: &[Entry]) -> (Vec<Outcome>, BTreeMap<Vec<Bytes>, Bytes>, u64) 
     let mut rows: BTreeMap<Vec<Bytes>, Bytes> = BTreeMap::new();
     let mut epoch = 1;
     // The restore ID, the records so far, the expected record count, and the last step's time.
-    let mut under_way: Option<(Bytes, Vec<SnapshotRecord>, u64, u64)> = None;
+    let mut active: Option<(Bytes, Vec<SnapshotRecord>, u64, u64)> = None;
     let mut outcomes = Vec::new();
     for entry in entries {
         let Some(entry::Payload::Command(bytes)) = &entry.payload else { continue };
         let command = Command::decode(bytes.clone()).unwrap();
         let now_ms = command.stamped_ms;
         let applied = Outcome::Applied { revision: entry.id.unwrap().index };
-        under_way = under_way.filter(|(_, _, _, at)| now_ms <= at + RESTORE_IDLE_MS_MAX);
+        active = active.filter(|(_, _, _, at)| now_ms <= at + RESTORE_IDLE_MS_MAX);
         outcomes.push(match command.cluster.and_then(|change| change.kind) {
             Some(Kind::RestoreBegin(begin)) => {
                 let count = begin.header.unwrap().record_count;
-                under_way = Some((begin.restore_id, Vec::new(), count, now_ms));
+                active = Some((begin.restore_id, Vec::new(), count, now_ms));
                 applied
             }
-            Some(Kind::RestoreChunk(chunk)) => match &mut under_way {
+            Some(Kind::RestoreChunk(chunk)) => match &mut active {
                 Some((id, records, _, at)) if *id == chunk.restore_id => {
                     records.extend(chunk.chunk.unwrap().records);
                     *at = now_ms;
@@ -417,7 +417,7 @@ fn model(entries: &[Entry]) -> (Vec<Outcome>, BTreeMap<Vec<Bytes>, Bytes>, u64) 
                 }
                 _ => Outcome::RestoreFailed,
             },
-            Some(Kind::RestoreCommit(commit)) => match under_way.take() {
+            Some(Kind::RestoreCommit(commit)) => match active.take() {
                 Some((id, records, count, _)) if id == commit.restore_id => {
                     if records.len() as u64 == count {
                         epoch += 1;
@@ -428,14 +428,14 @@ fn model(entries: &[Entry]) -> (Vec<Outcome>, BTreeMap<Vec<Bytes>, Bytes>, u64) 
                     }
                 }
                 other => {
-                    under_way = other;
+                    active = other;
                     Outcome::RestoreFailed
                 }
             },
-            Some(Kind::RestoreAbort(abort)) => match under_way.take() {
+            Some(Kind::RestoreAbort(abort)) => match active.take() {
                 Some((id, ..)) if id == abort.restore_id => applied,
                 other => {
-                    under_way = other;
+                    active = other;
                     Outcome::RestoreFailed
                 }
             },
@@ -490,7 +490,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_restore_survives_any_crash_and_every_replica_comes_to_the_same(seed: u64) {
+    fn a_restore_survives_any_crash_and_replicas_converge(seed: u64) {
         let entries = log(seed % 1_000_000);
         let (outcomes, rows, epoch) = model(&entries);
         let steady = fresh();
@@ -538,7 +538,7 @@ proptest! {
         prop_assert_eq!(again.applied().state_hash, expected.state_hash);
         while again.flush().unwrap() {}
         let kept = again.shared.read().staging.len() + 1;
-        let held = (1..=250_u8).filter(|at| !engine.range(&[*at], &[at + 1], 1).unwrap().is_empty());
-        prop_assert!(held.count() <= kept);
+        let used = (1..=250_u8).filter(|at| !engine.range(&[*at], &[at + 1], 1).unwrap().is_empty());
+        prop_assert!(used.count() <= kept);
     }
 }

@@ -10,7 +10,7 @@ fn unknown(result: Result<Outcome, StateError>) -> bool {
 }
 
 #[test]
-fn what_is_not_understood_whole_stops_the_node() {
+fn unsupported_or_out_of_order_entries_stop_the_node() {
     let state = fresh();
     let good = entry_at(1, &writes(vec![put("k", "v")]));
     let with = |bytes: Vec<u8>| {
@@ -58,7 +58,7 @@ fn membership_is_kept_with_its_entry() {
 }
 
 #[test]
-fn a_condition_is_about_the_newest_state_whatever_was_asked_before() {
+fn conditions_never_see_a_stale_cached_revision() {
     let state = fresh();
     let holds = |condition: Condition| {
         let command = Command { conditions: vec![condition], ..Command::default() };
@@ -81,7 +81,7 @@ fn a_condition_is_about_the_newest_state_whatever_was_asked_before() {
 }
 
 #[test]
-fn what_was_known_of_a_state_is_forgotten_with_it() {
+fn an_import_clears_the_revision_cache() {
     let (one, other) = (fresh(), fresh());
     run(&one, &writes(vec![put("d/k", "one")]));
     run(&other, &writes(vec![put("d/k", "other")]));
@@ -95,7 +95,7 @@ fn what_was_known_of_a_state_is_forgotten_with_it() {
 }
 
 #[test]
-fn conditions_of_older_logs_name_what_today_s_do() {
+fn legacy_condition_kinds_are_still_evaluated() {
     let state = fresh();
     let made = next_index(&state);
     run(&state, &writes(vec![put("d/k", "1")]));
@@ -111,7 +111,7 @@ fn conditions_of_older_logs_name_what_today_s_do() {
 }
 
 #[test]
-fn what_waits_is_moved_at_once_only_where_it_fills_a_batch() {
+fn has_batch_is_true_only_for_a_full_batch() {
     let state = fresh();
     run(&state, &writes(vec![put("d/short", "v")]));
     assert!(!state.has_batch(), "a few bytes wait for more");
@@ -123,7 +123,7 @@ fn what_waits_is_moved_at_once_only_where_it_fills_a_batch() {
 }
 
 #[test]
-fn what_was_applied_after_a_batch_waits_for_more() {
+fn flush_batch_leaves_later_changes_in_the_overlay() {
     let state = fresh();
     let long = vec![0_u8; MemoryEngine::new().batch_bytes()];
     run(&state, &writes(vec![put("d/long", long)]));
@@ -137,7 +137,7 @@ fn what_was_applied_after_a_batch_waits_for_more() {
 }
 
 #[test]
-fn a_command_that_breaks_a_limit_has_an_outcome() {
+fn a_committed_invalid_command_fails_without_stopping_the_node() {
     let long = "s".repeat(SEGMENT_BYTES_MAX + 1);
     let deep = "d/".repeat(SEGMENTS_MAX + 1);
     let bare = Write { key: None, value: None };
@@ -191,7 +191,7 @@ fn a_command_that_breaks_a_limit_has_an_outcome() {
 }
 
 #[test]
-fn checkpoints_are_remembered_for_a_while() {
+fn the_newest_checkpoints_are_kept() {
     let state = fresh();
     let mut hash = None;
     for index in 1..=CHECKPOINT_ENTRIES * 66 {

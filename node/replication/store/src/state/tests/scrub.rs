@@ -30,7 +30,7 @@ fn round(state: &State, page: usize) -> Result<(), StateError> {
 }
 
 #[test]
-fn entries_applied_meanwhile_do_not_disturb_it() {
+fn concurrent_applies_cause_no_false_alarm() {
     for seed in 0..40 {
         let mut rng = numbers(seed);
         let engine = Arc::new(MemoryEngine::new());
@@ -60,7 +60,7 @@ fn interruptible(seed: u64) -> (Arc<InterruptedEngine>, State) {
 /// In a large state, each of the scrub's reads waits for the disk, so it must not block applies.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a scrub that hangs must not hang the test")]
-fn entries_are_applied_in_the_midst_of_each_of_its_reads() {
+fn scrub_reads_do_not_block_applies() {
     for seed in 0..10 {
         let (engine, state) = interruptible(seed);
         let (applier, mut rng) = (state.clone(), numbers(100 + seed));
@@ -69,14 +69,14 @@ fn entries_are_applied_in_the_midst_of_each_of_its_reads() {
             applier.flush().unwrap();
             Ok(())
         });
-        let (tell, told) = std::sync::mpsc::channel();
-        std::thread::spawn(move || tell.send(round(&state, 30)));
-        told.recv_timeout(Duration::from_secs(30)).expect("no apply waits for it").unwrap();
+        let (sender, receiver) = std::sync::mpsc::channel();
+        std::thread::spawn(move || sender.send(round(&state, 30)));
+        receiver.recv_timeout(Duration::from_secs(30)).expect("no apply waits for it").unwrap();
     }
 }
 
 #[test]
-fn what_could_not_be_read_is_read_again() {
+fn a_failed_read_is_retried_without_restarting_the_round() {
     let (engine, state) = interruptible(1);
     let mut rng = numbers(2);
     engine.interrupt(move || match rng() % 10 {
@@ -206,7 +206,7 @@ fn flip_bits(kind: EngineKind) {
 /// A start skips verification after a clean shutdown in the same boot. A corrupt state must
 /// therefore not be marked clean, or every restart would hit the corruption again.
 #[test]
-fn a_state_that_cannot_be_read_is_not_closed_in_good_order() {
+fn a_corrupt_state_is_not_marked_as_cleanly_closed() {
     KINDS.into_iter().for_each(damage_unscanned);
 }
 

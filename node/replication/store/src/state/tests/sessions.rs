@@ -162,7 +162,7 @@ fn an_owner_has_a_bounded_number_of_sessions() {
 }
 
 #[test]
-fn a_session_that_is_opened_again_takes_no_more_room() {
+fn reopening_a_session_adds_no_records() {
     let state = fresh();
     let open = |stamped_ms, ttl_ms| {
         let session = open_session(1, "one", ttl_ms);
@@ -176,21 +176,21 @@ fn a_session_that_is_opened_again_takes_no_more_room() {
 }
 
 #[test]
-fn a_full_session_forgets_nothing_and_is_swept_in_bounded_steps() {
+fn a_full_session_keeps_its_results_and_expires_in_bounded_steps() {
     let state = fresh();
     let session = open_session(1, "one", 1_000);
     run(&state, &Command { session, stamped_ms: 1, ..Command::default() });
-    let ask = |sequence, low_water| {
+    let submit = |sequence, low_water| {
         let request_id = request(1, sequence, low_water, "f");
         run(&state, &Command { request_id, ..Command::default() })
     };
     for sequence in 0..u64::from(REQUESTS_PER_SESSION_MAX) {
-        assert!(matches!(ask(sequence, 0), Outcome::Applied { .. }));
+        assert!(matches!(submit(sequence, 0), Outcome::Applied { .. }));
     }
-    assert_eq!(ask(5_000, 0), Outcome::SessionLimit);
-    assert!(matches!(ask(0, 0), Outcome::Replayed { revision: 2, .. }));
-    assert!(matches!(ask(5_000, 1), Outcome::Applied { .. }), "the mark made room");
-    assert_eq!(ask(0, 0), Outcome::SessionUnknown, "below the mark");
+    assert_eq!(submit(5_000, 0), Outcome::SessionLimit);
+    assert!(matches!(submit(0, 0), Outcome::Replayed { revision: 2, .. }));
+    assert!(matches!(submit(5_000, 1), Outcome::Applied { .. }), "the mark made room");
+    assert_eq!(submit(0, 0), Outcome::SessionUnknown, "below the mark");
 
     // An expired session is unknown immediately, although deleting it takes several entries.
     let late = 1 << 40;
@@ -209,7 +209,7 @@ fn a_full_session_forgets_nothing_and_is_swept_in_bounded_steps() {
 }
 
 #[test]
-fn a_request_that_closes_its_session_is_not_remembered() {
+fn a_request_that_closes_its_session_stores_no_result() {
     let state = fresh();
     let session = open_session(1, "one", 1_000);
     run(&state, &Command { session, ..Command::default() });

@@ -137,12 +137,12 @@ fn stress(engine: Arc<dyn StateEngine>, entries: u64) {
 }
 
 #[test]
-fn views_hold_while_entries_are_applied_and_flushed() {
+fn views_stay_consistent_while_entries_are_applied_and_flushed() {
     stress(Arc::new(MemoryEngine::new()), ENTRIES);
 }
 
 #[test]
-fn views_hold_on_disk() {
+fn views_stay_consistent_on_disk() {
     for kind in KINDS {
         let directory = tempfile::tempdir().unwrap();
         stress(on_disk(kind, &directory), ENTRIES / 6);

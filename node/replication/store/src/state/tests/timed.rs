@@ -1,9 +1,10 @@
-//! Tests with wall-clock thresholds. They need an idle machine, and run with `--features timed-tests`.
+//! Tests with wall-clock thresholds. They need an idle machine, and run with `--features
+//! timed-tests`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::pauses::fill;
+use super::export::fill;
 use super::*;
 
 #[expect(clippy::disallowed_methods, reason = "a pause is measured")]
@@ -50,7 +51,7 @@ fn longest_apply(state: &State, rows: u64) -> Duration {
 
 /// Runs once with an undo buffer that holds all changes, and once with one that must spill.
 #[test]
-fn applies_do_not_wait_for_a_copy() {
+fn applies_do_not_wait_for_an_export() {
     const ROWS: u64 = 16 << 10;
     let undos = [64 << 20, 512 << 10];
     for (kind, undo_bytes_max) in

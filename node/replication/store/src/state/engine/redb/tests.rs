@@ -30,7 +30,7 @@ fn batch(rng: &mut impl FnMut() -> u64, keys: u64) -> Writes {
     let pairs = if rng().is_multiple_of(5) { 3 } else { 250 };
     let write = |_| {
         let number = rng() % keys;
-        let bytes = [16, SHORT_BYTES_MAX, SHORT_BYTES_MAX + 16, 4_000, 4_000][rng() as usize % 5];
+        let bytes = [16, INLINE_BYTES_MAX, INLINE_BYTES_MAX + 16, 4_000, 4_000][rng() as usize % 5];
         (key(number), (!rng().is_multiple_of(8)).then(|| value(number, rng(), bytes)))
     };
     (0..pairs).map(write).collect()
@@ -66,13 +66,13 @@ fn verify_all(engine: &RedbEngine) -> Verified {
 }
 
 #[test]
-fn it_is_an_ordered_map_whatever_is_gathered_or_moved() {
+fn it_matches_an_ordered_map_during_buffering_and_compaction() {
     let (directory, mut rng, mut model) = (tempfile::tempdir().unwrap(), numbers(1), Model::new());
     let engine = open(&directory).unwrap();
-    let (mut gathering, mut compacting) = (0, 0);
+    let (mut buffering, mut compacting) = (0, 0);
     for _ in 0..300 {
         write(&engine, &mut model, batch(&mut rng, 12_000));
-        gathering += u32::from(!engine.gathered().is_empty());
+        buffering += u32::from(!engine.buffered().is_empty());
         compacting += u32::from(engine.writer.lock().unwrap().compaction.is_some());
         for _ in 0..10 {
             let (from, limit) = (rng() % 12_000, rng() as usize % 40);
@@ -84,13 +84,13 @@ fn it_is_an_ordered_map_whatever_is_gathered_or_moved() {
             assert!(found.iter().map(|(key, value)| (key, value)).eq(expected));
         }
     }
-    assert!(gathering > 100 && compacting > 5, "both were met: {gathering}, {compacting}");
+    assert!(buffering > 100 && compacting > 5, "both were exercised: {buffering}, {compacting}");
     assert!(everything(&engine) == model);
     assert_eq!(verify_all(&engine), Verified::Whole);
 }
 
 #[test]
-fn a_kill_leaves_the_end_of_a_batch_and_all_that_was_flushed() {
+fn a_crash_keeps_flushed_data_and_ends_at_a_batch_boundary() {
     let (directory, mut rng, mut model) = (tempfile::tempdir().unwrap(), numbers(2), Model::new());
     let mut lost = 0;
     for _ in 0..25 {
@@ -109,13 +109,13 @@ fn a_kill_leaves_the_end_of_a_batch_and_all_that_was_flushed() {
         assert!(ends.contains(&model));
         lost += u32::from(ends.last() != Some(&model));
     }
-    assert!(lost > 5, "something was gathered: {lost}");
+    assert!(lost > 5, "buffered batches were lost: {lost}");
 }
 
 /// Each batch writes one value that is never overwritten, so only compaction can free a segment.
 /// Most pairs in the tree are inline values, which compaction must scan past.
 #[test]
-fn the_log_stays_short_however_much_is_written() {
+fn compaction_bounds_the_value_log() {
     let (directory, mut model) = (tempfile::tempdir().unwrap(), Model::new());
     let engine = open(&directory).unwrap();
     let short = (1 << 20..).take(60_000).map(|number| (key(number), Some(Vec::new())));
@@ -136,23 +136,23 @@ fn the_log_stays_short_however_much_is_written() {
 }
 
 #[test]
-fn what_is_gathered_is_bounded() {
+fn the_write_buffer_is_bounded() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(&directory).unwrap();
     for round in 0..50 {
         let numbers = round * 1_000..(round + 1) * 1_000;
         engine.write(numbers.map(|number| (key(number), Some(vec![0; 600]))).collect()).unwrap();
-        assert!(engine.gathered().len() * GATHERED_OVERHEAD_BYTES < GATHERED_BYTES_MAX);
+        assert!(engine.buffered().len() * BUFFERED_OVERHEAD_BYTES < BUFFERED_BYTES_MAX);
     }
 }
 
 #[test]
-fn a_reader_whose_segment_has_gone_finds_what_stands_there_now() {
+fn a_read_retries_if_its_segment_was_deleted() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(&directory).unwrap();
     let put = |number, bytes| (key(number), Some(value(number, 0, bytes)));
     engine.write(vec![put(1, 1_024), put(2, 1_024), put(3, 5 << 20)]).unwrap();
-    let found = [1, 2, 3].map(|number| (key(number), engine.held(&key(number)).unwrap()));
+    let found = [1, 2, 3].map(|number| (key(number), engine.lookup(&key(number)).unwrap()));
     let first = segments(&directory).remove(0);
     engine.write(vec![put(2, 2_048), (key(3), None)]).unwrap();
     let bytes = log_bytes(&directory);
@@ -160,12 +160,12 @@ fn a_reader_whose_segment_has_gone_finds_what_stands_there_now() {
     assert_eq!(log_bytes(&directory), bytes, "deleting moves nothing");
     engine.write(vec![put(4, 1_024)]).unwrap();
     assert!(!first.exists(), "the first was moved, the second replaced, the third deleted");
-    let now = found.map(|(key, held)| engine.value(&key, held).unwrap().map(Vec::from));
+    let now = found.map(|(key, stored)| engine.value(&key, stored).unwrap().map(Vec::from));
     assert_eq!(now, [put(1, 1_024).1, put(2, 2_048).1, None]);
 }
 
 #[test]
-fn readers_miss_nothing_while_it_is_written() {
+fn readers_miss_no_key_during_concurrent_writes() {
     let directory = tempfile::tempdir().unwrap();
     let engine = open(&directory).unwrap();
     let put = |number, version| (key(number), Some(value(number, version, 4_000)));
@@ -201,7 +201,7 @@ fn filled(directory: &TempDir) -> (RedbEngine, PathBuf) {
 }
 
 #[test]
-fn a_damaged_value_is_never_read_and_the_engine_not_opened_again() {
+fn a_corrupt_value_fails_reads_and_reopening() {
     let flip = |file: &fs::File| file.write_all_at(&[0xaa], 999_999).unwrap();
     let cut = |file: &fs::File| file.set_len(999_999).unwrap();
     for damage in [flip, cut] {
@@ -216,7 +216,7 @@ fn a_damaged_value_is_never_read_and_the_engine_not_opened_again() {
 }
 
 #[test]
-fn damage_that_nobody_reads_is_found_in_every_segment() {
+fn verify_finds_unread_corruption_in_every_segment() {
     for which in 0..2 {
         let directory = tempfile::tempdir().unwrap();
         let (engine, _) = filled(&directory);
@@ -228,7 +228,7 @@ fn damage_that_nobody_reads_is_found_in_every_segment() {
 }
 
 #[test]
-fn the_files_are_verified_to_the_end_while_more_is_appended_than_read() {
+fn verification_completes_even_if_appends_outrun_it() {
     let directory = tempfile::tempdir().unwrap();
     let (engine, _) = filled(&directory);
     let is_whole = |number| {
@@ -252,16 +252,16 @@ fn after_a_write_that_failed_nothing_more_is_appended() {
 }
 
 #[test]
-fn it_is_not_opened_without_a_segment_that_it_needs() {
+fn opening_fails_if_a_live_segment_is_missing() {
     let directory = tempfile::tempdir().unwrap();
     let (_, first) = filled(&directory);
     fs::remove_file(first).unwrap();
-    let refusal = open(&directory).err().unwrap().to_string();
-    assert!(refusal.contains("0000000000.values is corrupt"), "{refusal}");
+    let error = open(&directory).err().unwrap().to_string();
+    assert!(error.contains("0000000000.values is corrupt"), "{error}");
 }
 
 #[test]
-fn a_tree_from_before_the_value_log_is_not_taken_for_an_empty_one() {
+fn a_tree_with_the_old_layout_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let db = ::redb::Database::create(directory.path().join(FILE)).unwrap();
     let transaction = db.begin_write().unwrap();

@@ -17,8 +17,8 @@ use rustix::io::Errno;
 
 use super::super::EngineError;
 use super::super::page_file::PageFile;
-use super::held::{Held, Place};
-use super::{Pairs, failure, open_or_make};
+use super::stored_value::{StoredValue, ValuePointer};
+use super::{Pairs, failure, open_or_create};
 
 /// A redb database with one table. **Writes must not be concurrent.**
 pub(super) struct Tree {
@@ -31,8 +31,8 @@ pub(super) struct Tree {
 type Table = ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 /// The value pointers found in a range of keys.
-pub(super) struct Stretch {
-    pub(super) places: Vec<(Vec<u8>, Place)>,
+pub(super) struct PointerScan {
+    pub(super) pointers: Vec<(Vec<u8>, ValuePointer)>,
     /// The key at which to continue. `None` at the end of the tree.
     pub(super) next: Option<Vec<u8>>,
 }
@@ -41,7 +41,7 @@ impl Tree {
     /// Opens or creates the database in the existing `directory`, with a cache of up to
     /// `cache_bytes`.
     pub(super) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
-        let file = open_or_make(&directory.join(FILE)).map_err(failure)?;
+        let file = open_or_create(&directory.join(FILE)).map_err(failure)?;
         lock(&file)?;
         let file = Arc::new(PageFile::new(file).map_err(failure)?);
         let mut builder = Builder::new();
@@ -59,8 +59,12 @@ impl Tree {
         Ok(Self { db, pairs, file })
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Held>, EngineError> {
-        self.pairs().get(key).map_err(failure)?.map(|held| Held::decode(held.value())).transpose()
+    pub(super) fn get(&self, key: &[u8]) -> Result<Option<StoredValue>, EngineError> {
+        self.pairs()
+            .get(key)
+            .map_err(failure)?
+            .map(|stored| StoredValue::decode(stored.value()))
+            .transpose()
     }
 
     /// At most `limit` pairs with `from <= key < to`, ascending.
@@ -69,44 +73,49 @@ impl Tree {
         from: &[u8],
         to: &[u8],
         limit: usize,
-    ) -> Result<Vec<(Vec<u8>, Held)>, EngineError> {
+    ) -> Result<Vec<(Vec<u8>, StoredValue)>, EngineError> {
         let (pairs, mut found) = (self.pairs(), Vec::new());
         for pair in pairs.range(from..to).map_err(failure)?.take(limit) {
-            let (key, held) = pair.map_err(failure)?;
-            found.push((key.value().to_vec(), Held::decode(held.value())?));
+            let (key, stored) = pair.map_err(failure)?;
+            found.push((key.value().to_vec(), StoredValue::decode(stored.value())?));
         }
         Ok(found)
     }
 
-    /// Collects the value pointers among the next [`STRETCH_PAIRS`] pairs, starting at `from`.
-    pub(super) fn stretch(&self, from: &[u8]) -> Result<Stretch, EngineError> {
-        let (pairs, mut places) = (self.pairs(), Vec::new());
+    /// Collects the value pointers among the next [`SCAN_PAIRS`] pairs, starting at `from`.
+    pub(super) fn scan(&self, from: &[u8]) -> Result<PointerScan, EngineError> {
+        let (pairs, mut pointers) = (self.pairs(), Vec::new());
         for (number, pair) in pairs.range(from..).map_err(failure)?.enumerate() {
-            let (key, held) = pair.map_err(failure)?;
-            if number == STRETCH_PAIRS {
-                return Ok(Stretch { places, next: Some(key.value().to_vec()) });
+            let (key, stored) = pair.map_err(failure)?;
+            if number == SCAN_PAIRS {
+                return Ok(PointerScan { pointers, next: Some(key.value().to_vec()) });
             }
-            places.extend(Place::decode(held.value()).map(|place| (key.value().to_vec(), place)));
+            pointers.extend(
+                ValuePointer::decode(stored.value()).map(|pointer| (key.value().to_vec(), pointer)),
+            );
         }
-        Ok(Stretch { places, next: None })
+        Ok(PointerScan { pointers, next: None })
     }
 
     /// Commits the pairs atomically. Returns the pointers that were overwritten or deleted.
-    pub(super) fn write(&self, writes: &Pairs) -> Result<Vec<Place>, EngineError> {
+    pub(super) fn write(&self, writes: &Pairs) -> Result<Vec<ValuePointer>, EngineError> {
         let transaction = self.db.begin_write().map_err(failure)?;
         let mut pairs = transaction.open_table(PAIRS).map_err(failure)?;
         let mut replaced = Vec::new();
-        for (key, held) in writes {
-            let encoded = held.as_ref().map(Held::encode);
+        for (key, stored) in writes {
+            let encoded = stored.as_ref().map(StoredValue::encode);
             let before = match &encoded {
                 Some(encoded) => pairs.insert(&key[..], &encoded[..]),
                 None => pairs.remove(&key[..]),
             };
-            let before = before.map_err(failure)?.map(|before| Place::decode(before.value()));
-            let was_short = before.is_some_and(|place| place.is_none());
+            let before =
+                before.map_err(failure)?.map(|before| ValuePointer::decode(before.value()));
+            let was_inline = before.is_some_and(|pointer| pointer.is_none());
             // A pointer is shorter than the inline value that it replaces, but redb merges nearly
             // empty pages only on removal.
-            if let (true, Some(Held::Long(_)), Some(encoded)) = (was_short, held, &encoded) {
+            if let (true, Some(StoredValue::Pointer(_)), Some(encoded)) =
+                (was_inline, stored, &encoded)
+            {
                 pairs.remove(&key[..]).map_err(failure)?;
                 pairs.insert(&key[..], &encoded[..]).map_err(failure)?;
             }
@@ -114,7 +123,7 @@ impl Tree {
         }
         drop(pairs);
         transaction.commit().map_err(failure)?;
-        self.show_newest()?;
+        self.refresh_table()?;
         Ok(replaced)
     }
 
@@ -123,16 +132,16 @@ impl Tree {
         transaction.delete_table(PAIRS).map_err(failure)?;
         transaction.open_table(PAIRS).map_err(failure)?;
         transaction.commit().map_err(failure)?;
-        self.show_newest()
+        self.refresh_table()
     }
 
     fn pairs(&self) -> Arc<Table> {
-        Arc::clone(&self.pairs.read().expect("nothing panics while it replaces the table"))
+        Arc::clone(&self.pairs.read().expect("the lock is not poisoned"))
     }
 
-    fn show_newest(&self) -> Result<(), EngineError> {
+    fn refresh_table(&self) -> Result<(), EngineError> {
         let newest = Arc::new(newest(&self.db)?);
-        *self.pairs.write().expect("nothing panics while it replaces the table") = newest;
+        *self.pairs.write().expect("the lock is not poisoned") = newest;
         Ok(())
     }
 }
@@ -143,7 +152,7 @@ impl Tree {
 fn lock(file: &File) -> Result<(), EngineError> {
     for _ in 0..LOCK_TRIES_MAX {
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
-            Err(Errno::WOULDBLOCK) => std::thread::sleep(LOCK_PAUSE),
+            Err(Errno::WOULDBLOCK) => std::thread::sleep(LOCK_RETRY_INTERVAL),
             locked => return locked.map_err(failure),
         }
     }
@@ -183,9 +192,9 @@ impl StorageBackend for Unsynced {
 const PAIRS: TableDefinition<&[u8], &[u8]> = TableDefinition::new("held");
 pub(in super::super) const FILE: &str = "pairs.redb";
 /// Pairs per scan step. This bounds how long a scan pins a version of the tree, and its memory use.
-const STRETCH_PAIRS: usize = 8_192;
+const SCAN_PAIRS: usize = 8_192;
 const LOCK_TRIES_MAX: u32 = 100;
-const LOCK_PAUSE: Duration = Duration::from_millis(20);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[cfg(test)]
 mod tests {
@@ -194,16 +203,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_that_follow_short_values_come_to_share_their_pages() {
+    fn pages_merge_when_pointers_replace_inline_values() {
         let directory = tempfile::tempdir().unwrap();
         let tree = Tree::open(directory.path(), 1 << 20).unwrap();
-        let pages_with = |held: Held| {
-            let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(held.clone()));
+        let pages_with = |stored: StoredValue| {
+            let pair = |number: u32| (number.to_be_bytes().to_vec(), Some(stored.clone()));
             assert_eq!(tree.write(&(0..2_000).map(pair).collect()).unwrap(), []);
             tree.pairs().stats().unwrap().leaf_pages()
         };
-        let before = pages_with(Held::Short(vec![0; 500].into()));
-        let after = pages_with(Held::Long(Place { segment: 0, offset: 0, bytes: 900, crc: 0 }));
+        let before = pages_with(StoredValue::Inline(vec![0; 500].into()));
+        let after = pages_with(StoredValue::Pointer(ValuePointer {
+            segment: 0,
+            offset: 0,
+            bytes: 900,
+            crc: 0,
+        }));
         assert!(5 * after < before, "{before} pages, then {after}");
     }
 }

@@ -13,8 +13,8 @@ use std::{fs, io};
 
 use super::super::Verified;
 use super::super::page_file::{PAGE_BYTES, PageFile};
-use super::held::Place;
-use super::open_or_make;
+use super::open_or_create;
+use super::stored_value::ValuePointer;
 
 /// Invariant: a position is never reused while the log is open. **Only one thread at a time may
 /// append, update live sizes or delete segments.** Reads may be concurrent.
@@ -56,18 +56,18 @@ impl ValueLog {
     }
 
     /// Reads and verifies a value. `None` if its segment does not exist.
-    pub(super) fn read(&self, place: Place) -> io::Result<Option<Vec<u8>>> {
-        let Some(segment) = self.segments().get(&place.segment).cloned() else { return Ok(None) };
-        let mut value = vec![0; place.bytes as usize];
-        match segment.file.read(place.offset.into(), &mut value) {
-            Ok(()) if crc32fast::hash(&value) == place.crc => Ok(Some(value)),
+    pub(super) fn read(&self, pointer: ValuePointer) -> io::Result<Option<Vec<u8>>> {
+        let Some(segment) = self.segments().get(&pointer.segment).cloned() else { return Ok(None) };
+        let mut value = vec![0; pointer.bytes as usize];
+        match segment.file.read(pointer.offset.into(), &mut value) {
+            Ok(()) if crc32fast::hash(&value) == pointer.crc => Ok(Some(value)),
             Err(error) if error.raw_os_error().is_some() => Err(error),
-            _ => Err(io::Error::other(self.note_damage(place.segment))),
+            _ => Err(io::Error::other(self.mark_damaged(pointer.segment))),
         }
     }
 
     /// Appends the values with one write, and returns a pointer to each.
-    pub(super) fn append(&self, values: &[&[u8]]) -> io::Result<Vec<Place>> {
+    pub(super) fn append(&self, values: &[&[u8]]) -> io::Result<Vec<ValuePointer>> {
         if values.is_empty() {
             return Ok(Vec::new());
         }
@@ -75,32 +75,45 @@ impl ValueLog {
         let start = load(&segment.bytes);
         let bytes: usize = values.iter().map(|value| value.len()).sum();
         let padded_bytes = bytes.next_multiple_of(PAGE_BYTES as usize);
-        let (mut pages, mut places) = (Vec::with_capacity(padded_bytes), Vec::new());
+        let (mut pages, mut pointers) = (Vec::with_capacity(padded_bytes), Vec::new());
         for value in values {
             let offset = u32::try_from(start + pages.len() as u64).map_err(io::Error::other)?;
             let bytes = u32::try_from(value.len()).map_err(io::Error::other)?;
-            places.push(Place { segment: number, offset, bytes, crc: crc32fast::hash(value) });
+            pointers.push(ValuePointer {
+                segment: number,
+                offset,
+                bytes,
+                crc: crc32fast::hash(value),
+            });
             pages.extend_from_slice(value);
         }
         pages.resize(padded_bytes, 0);
         segment.file.write(start, &pages)?;
         segment.bytes.store(start + pages.len() as u64, Ordering::Relaxed);
-        Ok(places)
+        Ok(pointers)
     }
 
     /// Updates the segments' live sizes for pointers that the tree gained and lost.
-    pub(super) fn count(&self, held: impl Iterator<Item = Place>, replaced: &[Place]) {
+    pub(super) fn update_live_bytes(
+        &self,
+        added: impl Iterator<Item = ValuePointer>,
+        replaced: &[ValuePointer],
+    ) {
         let segments = self.segments();
-        for place in held {
-            segments[&place.segment].live_bytes.fetch_add(place.bytes.into(), Ordering::Relaxed);
+        for pointer in added {
+            segments[&pointer.segment]
+                .live_bytes
+                .fetch_add(pointer.bytes.into(), Ordering::Relaxed);
         }
-        for place in replaced {
-            segments[&place.segment].live_bytes.fetch_sub(place.bytes.into(), Ordering::Relaxed);
+        for pointer in replaced {
+            segments[&pointer.segment]
+                .live_bytes
+                .fetch_sub(pointer.bytes.into(), Ordering::Relaxed);
         }
     }
 
     /// Resets all live sizes, after the tree was cleared.
-    pub(super) fn count_none(&self) {
+    pub(super) fn reset_live_bytes(&self) {
         self.segments().values().for_each(|segment| segment.live_bytes.store(0, Ordering::Relaxed));
     }
 
@@ -126,7 +139,7 @@ impl ValueLog {
         }
         closed.retain(|(_, segment)| is_sparse(load(&segment.live_bytes), load(&segment.bytes)));
         closed.sort_by_key(|(_, segment)| 100 * load(&segment.live_bytes) / load(&segment.bytes));
-        closed.into_iter().map(|(number, _)| number).take(EMPTIED_SEGMENTS_MAX).collect()
+        closed.into_iter().map(|(number, _)| number).take(COMPACTED_SEGMENTS_MAX).collect()
     }
 
     /// Syncs the most recently closed segment if it has unsynced data, and the newest segment if it
@@ -146,7 +159,7 @@ impl ValueLog {
             return Ok(Verified::Whole);
         };
         let from = match segment.file.verify(bytes_max)? {
-            Verified::Damaged(_) => return Ok(Verified::Damaged(self.note_damage(number))),
+            Verified::Damaged(_) => return Ok(Verified::Damaged(self.mark_damaged(number))),
             Verified::Whole => number,
             Verified::More => number + 1,
         };
@@ -155,7 +168,7 @@ impl ValueLog {
     }
 
     /// Marks the log as corrupt, and returns an error message that names the segment.
-    pub(super) fn note_damage(&self, number: u32) -> String {
+    pub(super) fn mark_damaged(&self, number: u32) -> String {
         self.damaged.store(true, Ordering::Release);
         format!("the engine's file {} is corrupt", path("".as_ref(), number).display())
     }
@@ -193,17 +206,17 @@ impl ValueLog {
     }
 
     fn segments(&self) -> RwLockReadGuard<'_, Segments> {
-        self.segments.read().expect("nothing panics while a segment comes or goes")
+        self.segments.read().expect("the lock is not poisoned")
     }
 
     fn segments_mut(&self) -> RwLockWriteGuard<'_, Segments> {
-        self.segments.write().expect("nothing panics while a segment comes or goes")
+        self.segments.write().expect("the lock is not poisoned")
     }
 }
 
 impl Segment {
     fn open(path: &Path) -> io::Result<Arc<Self>> {
-        let file = PageFile::new(open_or_make(path)?)?;
+        let file = PageFile::new(open_or_create(path)?)?;
         let bytes = AtomicU64::new(file.len()?.next_multiple_of(PAGE_BYTES));
         Ok(Arc::new(Self { file, bytes, live_bytes: AtomicU64::new(0) }))
     }
@@ -229,4 +242,4 @@ const SEGMENT_BYTES_MIN: u64 = 4 << 20;
 const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 /// Segments per compaction. Moved values exist twice until it ends, which costs at most 1/16 of a
 /// large log.
-const EMPTIED_SEGMENTS_MAX: usize = 4;
+const COMPACTED_SEGMENTS_MAX: usize = 4;

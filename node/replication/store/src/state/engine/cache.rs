@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
 
-use super::super::key::place_of;
+use super::super::key::slot_of;
 use super::super::record;
 use super::{EngineError, StateEngine, Verified, Writes};
 
@@ -16,59 +16,61 @@ use super::{EngineError, StateEngine, Verified, Writes};
 ///
 /// Invariant: once a write has returned, no read returns the previous value. The later parts of a
 /// large value are never cached, because the scrub reads them here and must see the stored bytes.
-pub(crate) struct RecentEngine {
+pub(crate) struct CachedEngine {
     engine: Arc<dyn StateEngine>,
     /// Direct-mapped: a key's hash selects its slot, and the latest read replaces the occupant.
-    places: Vec<Mutex<Option<Seen>>>,
+    slots: Vec<Mutex<Option<Cached>>>,
     /// Incremented by each write, so that a value read before a write is not cached after it.
     writes: AtomicU64,
 }
 
-struct Seen {
+struct Cached {
     key: Vec<u8>,
     value: Option<Bytes>,
 }
 
-impl RecentEngine {
+impl CachedEngine {
     pub(crate) fn new(engine: Arc<dyn StateEngine>) -> Self {
-        let places = (0..PLACES).map(|_| Mutex::default()).collect();
-        Self { engine, places, writes: AtomicU64::new(0) }
+        let slots = (0..SLOTS).map(|_| Mutex::default()).collect();
+        Self { engine, slots, writes: AtomicU64::new(0) }
     }
 
-    fn at(&self, place: usize) -> MutexGuard<'_, Option<Seen>> {
-        self.places[place].lock().expect("nothing panics while it has a place")
+    fn lock_slot(&self, slot: usize) -> MutexGuard<'_, Option<Cached>> {
+        self.slots[slot].lock().expect("the lock is not poisoned")
     }
 
-    fn remember(&self, key: &[u8], value: Option<&Bytes>, writes: u64) {
+    fn insert(&self, key: &[u8], value: Option<&Bytes>, writes: u64) {
         if value.is_some_and(|value| value.len() > VALUE_BYTES_MAX) {
             return;
         }
-        let seen = Seen { key: key.to_vec(), value: value.cloned() };
-        let mut place = self.at(place_of(key, PLACES));
+        let cached = Cached { key: key.to_vec(), value: value.cloned() };
+        let mut slot = self.lock_slot(slot_of(key, SLOTS));
         // A concurrent write increments the counter before it clears the slot, so a stale value is
         // either rejected here or cleared there.
         if self.writes.load(Ordering::Acquire) == writes {
-            *place = Some(seen);
+            *slot = Some(cached);
         }
     }
 
-    fn forget_all(&self) {
+    fn invalidate_all(&self) {
         self.writes.fetch_add(1, Ordering::AcqRel);
-        (0..PLACES).for_each(|place| *self.at(place) = None);
+        (0..SLOTS).for_each(|slot| *self.lock_slot(slot) = None);
     }
 }
 
-impl StateEngine for RecentEngine {
+impl StateEngine for CachedEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         if !record::is_head(key) {
             return self.engine.get(key);
         }
-        if let Some(seen) = self.at(place_of(key, PLACES)).as_ref().filter(|seen| seen.key == key) {
-            return Ok(seen.value.clone());
+        if let Some(cached) =
+            self.lock_slot(slot_of(key, SLOTS)).as_ref().filter(|cached| cached.key == key)
+        {
+            return Ok(cached.value.clone());
         }
         let writes = self.writes.load(Ordering::Acquire);
         let value = self.engine.get(key)?;
-        self.remember(key, value.as_ref(), writes);
+        self.insert(key, value.as_ref(), writes);
         Ok(value)
     }
 
@@ -83,10 +85,10 @@ impl StateEngine for RecentEngine {
 
     fn write(&self, writes: Writes) -> Result<(), EngineError> {
         let heads = writes.iter().filter(|(key, _)| record::is_head(key));
-        let places: Vec<_> = heads.map(|(key, _)| place_of(key, PLACES)).collect();
+        let slots: Vec<_> = heads.map(|(key, _)| slot_of(key, SLOTS)).collect();
         let written = self.engine.write(writes);
         self.writes.fetch_add(1, Ordering::AcqRel);
-        places.into_iter().for_each(|place| *self.at(place) = None);
+        slots.into_iter().for_each(|slot| *self.lock_slot(slot) = None);
         written
     }
 
@@ -112,7 +114,7 @@ impl StateEngine for RecentEngine {
 
     fn clear(&self) -> Result<(), EngineError> {
         let cleared = self.engine.clear();
-        self.forget_all();
+        self.invalidate_all();
         cleared
     }
 
@@ -122,7 +124,7 @@ impl StateEngine for RecentEngine {
 }
 
 /// With [`VALUE_BYTES_MAX`], this bounds the cache to 8 MiB.
-const PLACES: usize = 2048;
+const SLOTS: usize = 2048;
 /// Admits every record stored as a single part, such as a small secret with all its versions. The
 /// head of a multi-part record is larger, and rarely hot.
 const VALUE_BYTES_MAX: usize = record::PART_BYTES - 1;
@@ -139,37 +141,37 @@ mod tests {
     }
 
     #[test]
-    fn a_write_is_seen_by_everybody_who_reads_after_it() {
+    fn reads_after_a_write_return_the_new_value() {
         let raw = Arc::new(InterruptedEngine::default());
-        let recent = Arc::new(RecentEngine::new(raw.clone()));
+        let cache = Arc::new(CachedEngine::new(raw.clone()));
         let key = Generation(1).head(b"key");
-        assert_eq!(recent.get(&key).unwrap(), None);
-        recent.write(put(&key, "one")).unwrap();
-        assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"one"[..]));
-        recent.write(put(&key, "two")).unwrap();
-        assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"two"[..]));
+        assert_eq!(cache.get(&key).unwrap(), None);
+        cache.write(put(&key, "one")).unwrap();
+        assert_eq!(cache.get(&key).unwrap().as_deref(), Some(&b"one"[..]));
+        cache.write(put(&key, "two")).unwrap();
+        assert_eq!(cache.get(&key).unwrap().as_deref(), Some(&b"two"[..]));
 
-        let recent = Arc::new(RecentEngine::new(raw.clone()));
-        let (overtaking, at) = (recent.clone(), key.clone());
-        raw.interrupt(move || overtaking.write(put(&at, "three")));
+        let cache = Arc::new(CachedEngine::new(raw.clone()));
+        let (overtaking, raced_key) = (cache.clone(), key.clone());
+        raw.interrupt(move || overtaking.write(put(&raced_key, "three")));
         // This read began before the write, so it may return the old value. Later reads may not.
-        assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"two"[..]));
-        assert_eq!(recent.get(&key).unwrap().as_deref(), Some(&b"three"[..]));
-        recent.clear().unwrap();
-        assert_eq!(recent.get(&key).unwrap(), None);
+        assert_eq!(cache.get(&key).unwrap().as_deref(), Some(&b"two"[..]));
+        assert_eq!(cache.get(&key).unwrap().as_deref(), Some(&b"three"[..]));
+        cache.clear().unwrap();
+        assert_eq!(cache.get(&key).unwrap(), None);
     }
 
     #[test]
-    fn what_was_read_lately_is_not_searched_again_but_for_parts_of_long_values() {
+    fn heads_are_cached_but_later_parts_are_not() {
         let raw = Arc::new(MemoryEngine::new());
-        let recent = RecentEngine::new(raw.clone());
+        let cache = CachedEngine::new(raw.clone());
         let (head, part) = (Generation(1).head(b"key"), [&[1, 2][..], b"key"].concat());
         raw.write([put(&head, "one"), put(&part, "one")].concat()).unwrap();
         for key in [&head, &part] {
-            recent.get(key).unwrap();
+            cache.get(key).unwrap();
         }
         raw.write([put(&head, "two"), put(&part, "two")].concat()).unwrap();
-        assert_eq!(recent.get(&head).unwrap().as_deref(), Some(&b"one"[..]));
-        assert_eq!(recent.get(&part).unwrap().as_deref(), Some(&b"two"[..]));
+        assert_eq!(cache.get(&head).unwrap().as_deref(), Some(&b"one"[..]));
+        assert_eq!(cache.get(&part).unwrap().as_deref(), Some(&b"two"[..]));
     }
 }

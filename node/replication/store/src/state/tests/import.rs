@@ -18,7 +18,7 @@ fn filled(count: u64) -> State {
 }
 
 #[test]
-fn a_copy_behaves_as_the_original() {
+fn an_imported_state_behaves_like_the_original() {
     let state = filled(300);
     let (header, chunks) = chunks(&state);
     assert!(chunks.len() > 3, "several chunks");
@@ -42,7 +42,7 @@ fn a_copy_behaves_as_the_original() {
 
 /// Caches of the core's rows rely on this revision alone for invalidation.
 #[test]
-fn whatever_may_change_the_cores_rows_raises_their_revision() {
+fn any_possible_write_to_a_core_row_raises_the_core_revision() {
     let state = fresh();
     let mount = Bytes::from_static(&[7; 16]);
     let row = |mount: &Bytes| vec![Bytes::from_static(b"namespace"), mount.clone(), mount.clone()];
@@ -51,13 +51,13 @@ fn whatever_may_change_the_cores_rows_raises_their_revision() {
         (row(&mount), false),
         (vec![mount.clone()], true),
     ];
-    for (segments, is_of_core) in cases {
+    for (segments, is_core) in cases {
         for value in [Some(Bytes::new()), None] {
             let (view, before) = (state.view(), state.core_revision());
             let key = Some(Key { segments: segments.clone(), flat: value.is_none() });
             run(&state, &writes(vec![put("n/m/other", "x"), Write { key, value }]));
             let newest = state.view();
-            let expected = if is_of_core { newest.revision() } else { before };
+            let expected = if is_core { newest.revision() } else { before };
             assert_eq!(newest.core_revision(), expected, "{segments:?}");
             assert_eq!((state.core_revision(), view.core_revision()), (expected, before));
         }
@@ -70,7 +70,7 @@ fn whatever_may_change_the_cores_rows_raises_their_revision() {
 }
 
 #[test]
-fn an_export_is_not_disturbed_by_what_is_applied_meanwhile() {
+fn an_export_is_isolated_from_concurrent_applies() {
     let state = filled(200);
     let (_, before) = chunks(&state);
     let mut export = state.export().unwrap();
@@ -90,7 +90,7 @@ fn an_export_is_not_disturbed_by_what_is_applied_meanwhile() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_and_changes_nothing() {
+fn an_invalid_import_is_rejected_and_changes_nothing() {
     let (header, chunks) = chunks(&filled(300));
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
@@ -172,7 +172,7 @@ fn a_crash_leaves_the_old_state_or_the_new_one() {
 }
 
 #[test]
-fn states_are_replaced_again_and_again() {
+fn the_state_can_be_replaced_repeatedly() {
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
     for round in 0..5 {

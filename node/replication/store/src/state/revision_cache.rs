@@ -7,43 +7,43 @@
 use bytes::Bytes;
 
 use super::hash::SetHash;
-use super::key::place_of;
+use super::key::slot_of;
 
 /// A direct-mapped cache. Invariant: a cached revision is always the record's newest.
 #[derive(Default)]
-pub(crate) struct Revisions(Vec<Option<Newest>>);
+pub(crate) struct RevisionCache(Vec<Option<Cached>>);
 
 #[derive(Clone)]
-struct Newest {
+struct Cached {
     key: Bytes,
     /// 0 if the record is absent.
     revision: u64,
     /// The record's contribution to the state hash, if it has been computed.
-    share: Option<SetHash>,
+    hash_term: Option<SetHash>,
 }
 
-impl Revisions {
+impl RevisionCache {
     /// A record's revision, which is 0 if it is absent. `None` on a cache miss.
     pub(crate) fn get(&self, key: &[u8]) -> Option<u64> {
-        self.newest(key).map(|newest| newest.revision)
+        self.cached(key).map(|cached| cached.revision)
     }
 
     /// The cached contribution to the state hash of the record at `revision`.
-    pub(crate) fn share(&self, key: &[u8], revision: u64) -> Option<SetHash> {
-        self.newest(key).filter(|newest| newest.revision == revision)?.share
+    pub(crate) fn hash_term(&self, key: &[u8], revision: u64) -> Option<SetHash> {
+        self.cached(key).filter(|cached| cached.revision == revision)?.hash_term
     }
 
     /// Caches a record's revision, replacing the slot's occupant. **Call this for every change.**
-    pub(crate) fn remember(&mut self, key: Bytes, revision: u64, share: Option<SetHash>) {
-        self.0.resize(PLACES, None);
-        let place = place_of(&key, PLACES);
-        self.0[place] = Some(Newest { key, revision, share });
+    pub(crate) fn insert(&mut self, key: Bytes, revision: u64, hash_term: Option<SetHash>) {
+        self.0.resize(SLOTS, None);
+        let slot = slot_of(&key, SLOTS);
+        self.0[slot] = Some(Cached { key, revision, hash_term });
     }
 
-    fn newest(&self, key: &[u8]) -> Option<&Newest> {
-        self.0.get(place_of(key, PLACES))?.as_ref().filter(|newest| newest.key == key)
+    fn cached(&self, key: &[u8]) -> Option<&Cached> {
+        self.0.get(slot_of(key, SLOTS))?.as_ref().filter(|cached| cached.key == key)
     }
 }
 
 /// Each slot takes about 200 bytes.
-const PLACES: usize = 2_048;
+const SLOTS: usize = 2_048;

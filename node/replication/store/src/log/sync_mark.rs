@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::format::number_u32;
+use super::format::read_u32;
 use super::{DIRECTORY, LogError, damaged};
 use crate::disk::{Disk, File, Open};
 use crate::v1::{LogId, Vote};
@@ -24,11 +24,11 @@ use crate::v1::{LogId, Vote};
 pub(super) const PATH: &str = "log/mark";
 const MAGIC: [u8; 4] = *b"CMRK";
 const SLOT_BYTES: usize = 512;
-const BODY_AT: usize = 12;
+const BODY_OFFSET: usize = 12;
 
 /// The body of one slot.
 #[derive(Clone, PartialEq, Message)]
-pub(super) struct Mark {
+pub(super) struct SyncMark {
     /// Incremented on each write. The slot with the higher number is the current one.
     #[prost(uint64, tag = "1")]
     pub(super) sequence: u64,
@@ -51,19 +51,19 @@ pub(super) struct Mark {
 }
 
 /// The sync mark's file, open for writing.
-pub(super) struct MarkFile {
+pub(super) struct SyncMarkFile {
     file: Arc<dyn File>,
     sequence: u64,
 }
 
-impl MarkFile {
+impl SyncMarkFile {
     /// Durably creates the file, with the mark of an empty log.
     pub(super) fn create(disk: &dyn Disk, boot_id: &[u8]) -> io::Result<Self> {
         let file = disk.open(PATH, Open::Any)?;
         file.set_len(0)?;
         file.allocate(2 * SLOT_BYTES as u64)?;
         let mut mark = Self { file, sequence: 0 };
-        mark.write(Mark { boot_id: boot_id.to_vec(), ..Mark::default() })?;
+        mark.write(SyncMark { boot_id: boot_id.to_vec(), ..SyncMark::default() })?;
         mark.file.sync()?;
         disk.sync_dir(DIRECTORY)?;
         Ok(mark)
@@ -74,7 +74,7 @@ impl MarkFile {
     ///
     /// # Errors
     /// [`LogError::Damaged`] if a newer version wrote it, or any I/O error.
-    pub(super) fn open(disk: &dyn Disk) -> Result<Option<(Self, Mark)>, LogError> {
+    pub(super) fn open(disk: &dyn Disk) -> Result<Option<(Self, SyncMark)>, LogError> {
         let file = match disk.open(PATH, Open::Existing) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -94,10 +94,10 @@ impl MarkFile {
     }
 
     /// Writes the next mark over the older slot.
-    pub(super) fn write(&mut self, mark: Mark) -> io::Result<()> {
+    pub(super) fn write(&mut self, mark: SyncMark) -> io::Result<()> {
         self.sequence += 1;
         let slot = self.sequence % 2 * SLOT_BYTES as u64;
-        self.file.write_at(slot, &to_bytes(&Mark { sequence: self.sequence, ..mark }))
+        self.file.write_at(slot, &to_bytes(&SyncMark { sequence: self.sequence, ..mark }))
     }
 
     /// Makes the last written mark durable.
@@ -111,22 +111,22 @@ pub(super) fn missing() -> LogError {
     damaged(PATH, "it is missing or not valid, so the acknowledged entries are unknown")
 }
 
-fn to_bytes(mark: &Mark) -> Vec<u8> {
+fn to_bytes(mark: &SyncMark) -> Vec<u8> {
     let body = mark.encode_to_vec();
     let length = u32::try_from(body.len()).expect("a mark is short").to_le_bytes();
     let mut bytes = vec![0; SLOT_BYTES];
     bytes[..4].copy_from_slice(&MAGIC);
     bytes[4..8].copy_from_slice(&checksum(&length, &body).to_le_bytes());
-    bytes[8..BODY_AT].copy_from_slice(&length);
-    bytes[BODY_AT..BODY_AT + body.len()].copy_from_slice(&body);
+    bytes[8..BODY_OFFSET].copy_from_slice(&length);
+    bytes[BODY_OFFSET..BODY_OFFSET + body.len()].copy_from_slice(&body);
     bytes
 }
 
-fn parse(slot: &[u8]) -> Option<Mark> {
-    let length = slot.get(8..BODY_AT)?;
-    let body = slot.get(BODY_AT..BODY_AT.checked_add(number_u32(slot, 8)? as usize)?)?;
-    let valid = slot[..4] == MAGIC && number_u32(slot, 4)? == checksum(length, body);
-    if valid { Mark::decode(body).ok() } else { None }
+fn parse(slot: &[u8]) -> Option<SyncMark> {
+    let length = slot.get(8..BODY_OFFSET)?;
+    let body = slot.get(BODY_OFFSET..BODY_OFFSET.checked_add(read_u32(slot, 8)? as usize)?)?;
+    let valid = slot[..4] == MAGIC && read_u32(slot, 4)? == checksum(length, body);
+    if valid { SyncMark::decode(body).ok() } else { None }
 }
 
 fn checksum(length: &[u8], body: &[u8]) -> u32 {
@@ -139,6 +139,6 @@ fn checksum(length: &[u8], body: &[u8]) -> u32 {
 /// Rewrites the mark with another format version, as a newer release would.
 #[cfg(test)]
 pub(super) fn write_format(disk: &dyn Disk, format: u32) {
-    let (mut file, mark) = MarkFile::open(disk).unwrap().unwrap();
-    file.write(Mark { format, ..mark }).unwrap();
+    let (mut file, mark) = SyncMarkFile::open(disk).unwrap().unwrap();
+    file.write(SyncMark { format, ..mark }).unwrap();
 }

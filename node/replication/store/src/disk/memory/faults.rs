@@ -21,7 +21,7 @@ pub enum SyncKind {
     Other,
 }
 
-pub(super) struct Switches {
+pub(super) struct Faults {
     /// Bit set of the [`SyncKind`]s that are skipped.
     skipped: AtomicU32,
     /// How many more syncs succeed before all fail.
@@ -56,7 +56,7 @@ impl SyncKind {
     }
 }
 
-impl Default for Switches {
+impl Default for Faults {
     fn default() -> Self {
         Self {
             skipped: AtomicU32::default(),
@@ -70,7 +70,7 @@ impl Default for Switches {
     }
 }
 
-impl Switches {
+impl Faults {
     pub(super) fn skip(&self, kinds: &[SyncKind]) {
         let bits = kinds.iter().fold(0, |bits, kind| bits | kind.bit());
         self.skipped.store(bits, Ordering::Relaxed);
@@ -81,7 +81,7 @@ impl Switches {
         self.syncs.fetch_add(1, Ordering::Relaxed);
         let good = self.good_syncs.load(Ordering::Relaxed);
         if good == 0 {
-            return Err(io::Error::other("this disk was told to fail syncs"));
+            return Err(io::Error::other("injected sync failure"));
         }
         if good != UNLIMITED {
             self.good_syncs.store(good - 1, Ordering::Relaxed);
@@ -93,7 +93,7 @@ impl Switches {
     /// may be written, which is below `end` if the disk is full.
     pub(super) fn begin_write(&self, length: u64, end: u64) -> io::Result<u64> {
         if self.fail_writes.load(Ordering::Relaxed) {
-            return Err(io::Error::other("this disk was told to fail writes"));
+            return Err(io::Error::other("injected write failure"));
         }
         if end <= length {
             return Ok(end);
@@ -105,7 +105,7 @@ impl Switches {
         Ok(length + growth)
     }
 
-    pub(super) fn give_back(&self, bytes: u64) {
+    pub(super) fn release_space(&self, bytes: u64) {
         let used = self.used_bytes.load(Ordering::Relaxed);
         self.used_bytes.store(used.saturating_sub(bytes), Ordering::Relaxed);
     }

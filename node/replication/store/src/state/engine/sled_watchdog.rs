@@ -16,7 +16,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::time::Duration;
 
 /// Watches the writes of one database.
-pub(super) struct SledWatch {
+pub(super) struct SledWatchdog {
     writes: Arc<Writes>,
     /// Dropping this stops the watchdog thread.
     _alive: Sender<()>,
@@ -32,11 +32,11 @@ struct Writes {
 /// A guard for a write in progress.
 pub(super) struct Writing<'a>(&'a Writes);
 
-impl SledWatch {
+impl SledWatchdog {
     /// Starts the watchdog. It calls `stuck` once, when a write has taken between one and two times
     /// `timeout`.
     pub(super) fn start(
-        patience: Duration,
+        timeout: Duration,
         stuck: impl FnOnce() + Send + 'static,
     ) -> io::Result<Self> {
         let writes = Arc::new(Writes::default());
@@ -44,7 +44,7 @@ impl SledWatch {
         let watched = Arc::clone(&writes);
         std::thread::Builder::new().name("sled-watch".to_owned()).spawn(move || {
             let mut before = (0, 0);
-            while dropped.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {
+            while dropped.recv_timeout(timeout) == Err(RecvTimeoutError::Timeout) {
                 let now = watched.now();
                 if now == before && now.0 != now.1 {
                     return stuck();
@@ -75,7 +75,7 @@ impl Drop for Writing<'_> {
 }
 
 /// Logs the stuck write and exits the process.
-pub(super) fn end_process() {
+pub(super) fn exit_process() {
     tracing::error!(
         "a write to the state engine timed out and the process will exit; restart it to reopen or rebuild the state"
     );
@@ -87,17 +87,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_write_that_is_stuck_is_noticed() {
-        let (told, heard) = mpsc::channel();
-        let watch = SledWatch::start(Duration::from_millis(20), move || {
-            told.send(()).expect("the test waits");
+    fn only_a_stuck_write_triggers_the_watchdog() {
+        let (sender, receiver) = mpsc::channel();
+        let watchdog = SledWatchdog::start(Duration::from_millis(20), move || {
+            sender.send(()).expect("the test waits");
         });
-        let watch = watch.unwrap();
+        let watchdog = watchdog.unwrap();
         for _ in 0..50 {
-            drop(watch.writing());
+            drop(watchdog.writing());
         }
-        assert_eq!(heard.recv_timeout(Duration::from_millis(100)), Err(RecvTimeoutError::Timeout));
-        let _stuck = watch.writing();
-        heard.recv_timeout(Duration::from_secs(30)).unwrap();
+        assert_eq!(
+            receiver.recv_timeout(Duration::from_millis(100)),
+            Err(RecvTimeoutError::Timeout)
+        );
+        let _stuck = watchdog.writing();
+        receiver.recv_timeout(Duration::from_secs(30)).unwrap();
     }
 }

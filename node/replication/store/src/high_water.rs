@@ -15,16 +15,16 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use crate::disk::Disk;
-use crate::identity::{DIRECTORY, IdentityError, frame::Place};
+use crate::identity::{DIRECTORY, IdentityError, frame::FramedFile};
 use crate::v1::{LogId, Seen, SeenPeers};
 
-const SEEN: Place = Place { path: "node/seen", name: *b"CONCSEN" };
+const FILE: FramedFile = FramedFile { path: "node/seen", magic: *b"CONCSEN" };
 /// Maximum number of tracked peers. Further peers are ignored.
 const PEERS_MAX: usize = 1_024;
 
 /// The high-water marks of all peers. Clones share the same store.
 #[derive(Clone)]
-pub struct SeenStore {
+pub struct HighWaterStore {
     disk: Arc<dyn Disk>,
     peers: Arc<Mutex<Peers>>,
     /// The value of `Peers::changes` at the last save. This lock is held during the write, so that
@@ -39,7 +39,7 @@ struct Peers {
     changes: u64,
 }
 
-impl SeenStore {
+impl HighWaterStore {
     /// Loads the high-water marks of a data directory. A missing or corrupt file counts as empty.
     ///
     /// # Errors
@@ -47,8 +47,8 @@ impl SeenStore {
     pub fn open(disk: Arc<dyn Disk>) -> io::Result<Self> {
         disk.create_dir(DIRECTORY)?;
         disk.sync_dir("")?;
-        let kept: SeenPeers = match SEEN.read(disk.as_ref()) {
-            Ok(kept) => kept.unwrap_or_default(),
+        let stored: SeenPeers = match FILE.read(disk.as_ref()) {
+            Ok(stored) => stored.unwrap_or_default(),
             Err(IdentityError::Io(error)) => return Err(error),
             Err(error @ IdentityError::Damaged { .. }) => {
                 tracing::warn!(
@@ -60,19 +60,19 @@ impl SeenStore {
             Err(error) => return Err(io::Error::new(io::ErrorKind::Unsupported, error)),
         };
         let mut peers = Peers::default();
-        kept.peers.iter().for_each(|seen| peers.note(seen));
+        stored.peers.iter().for_each(|seen| peers.raise(seen));
         peers.changes = 0;
         Ok(Self { disk, peers: Arc::new(Mutex::new(peers)), saved: Arc::default() })
     }
 
     /// Records a peer's durable progress. Each field keeps its own maximum.
-    pub fn saw(&self, now: &Seen) {
-        self.peers().note(now);
+    pub fn observe(&self, now: &Seen) {
+        self.peers().raise(now);
     }
 
     /// A peer's high-water mark.
     #[must_use]
-    pub fn of(&self, node_id: u64) -> Option<Seen> {
+    pub fn get(&self, node_id: u64) -> Option<Seen> {
         self.peers().by_id.get(&node_id).copied()
     }
 
@@ -91,38 +91,38 @@ impl SeenStore {
     /// # Errors
     /// Any I/O error. The next call retries.
     pub fn save(&self) -> io::Result<()> {
-        let mut saved = self.saved.lock().expect("no holder of the file panics");
+        let mut saved = self.saved.lock().expect("the lock is not poisoned");
         let (now, changes) = {
             let peers = self.peers();
             (SeenPeers { peers: peers.by_id.values().copied().collect() }, peers.changes)
         };
         if *saved != changes {
-            SEEN.write(self.disk.as_ref(), &now)?;
+            FILE.write(self.disk.as_ref(), &now)?;
             *saved = changes;
         }
         Ok(())
     }
 
     fn peers(&self) -> MutexGuard<'_, Peers> {
-        self.peers.lock().expect("no holder of what was seen panics")
+        self.peers.lock().expect("the lock is not poisoned")
     }
 }
 
 impl Peers {
-    fn note(&mut self, now: &Seen) {
+    fn raise(&mut self, now: &Seen) {
         let full = self.by_id.len() >= PEERS_MAX;
         if full && !self.by_id.contains_key(&now.node_id) {
             return;
         }
         let known = self.by_id.get(&now.node_id).copied();
-        let risen = known.map_or(*now, |known| Seen {
+        let raised = known.map_or(*now, |known| Seen {
             node_id: now.node_id,
             boot_counter: known.boot_counter.max(now.boot_counter),
             vote_term: known.vote_term.max(now.vote_term),
             durable: later(known.durable, now.durable),
         });
-        if known != Some(risen) {
-            self.by_id.insert(now.node_id, risen);
+        if known != Some(raised) {
+            self.by_id.insert(now.node_id, raised);
             self.changes += 1;
         }
     }
@@ -130,8 +130,8 @@ impl Peers {
 
 /// The later of two entries, by term and then index. A tie keeps `known`.
 fn later(known: Option<LogId>, now: Option<LogId>) -> Option<LogId> {
-    let place = |id: Option<LogId>| id.map(|id| (id.term, id.index));
-    if place(now) > place(known) { now } else { known }
+    let order = |id: Option<LogId>| id.map(|id| (id.term, id.index));
+    if order(now) > order(known) { now } else { known }
 }
 
 #[cfg(test)]
@@ -141,8 +141,8 @@ mod tests {
     use super::*;
     use crate::disk::{MemoryDisk, Open, read_all};
 
-    fn open(disk: &MemoryDisk) -> SeenStore {
-        SeenStore::open(Arc::new(disk.clone())).unwrap()
+    fn open(disk: &MemoryDisk) -> HighWaterStore {
+        HighWaterStore::open(Arc::new(disk.clone())).unwrap()
     }
 
     fn seen(node_id: u64, boot_counter: u64, vote_term: u64, durable: Option<(u64, u64)>) -> Seen {
@@ -150,36 +150,36 @@ mod tests {
         Seen { node_id, boot_counter, vote_term, durable }
     }
 
-    fn all(store: &SeenStore) -> Vec<Seen> {
+    fn all(store: &HighWaterStore) -> Vec<Seen> {
         store.peers().by_id.values().copied().collect()
     }
 
     #[test]
-    fn each_figure_rises_by_itself() {
+    fn each_field_keeps_its_own_maximum() {
         let store = open(&MemoryDisk::new());
-        assert_eq!(store.of(2), None);
-        store.saw(&seen(2, 5, 1, Some((2, 9))));
-        store.saw(&seen(2, 4, 3, Some((1, 90))));
-        store.saw(&seen(2, 0, 0, None));
-        assert_eq!(store.of(2), Some(seen(2, 5, 3, Some((2, 9)))));
-        store.saw(&seen(2, 0, 0, Some((2, 10))));
-        assert_eq!(store.of(2), Some(seen(2, 5, 3, Some((2, 10)))));
+        assert_eq!(store.get(2), None);
+        store.observe(&seen(2, 5, 1, Some((2, 9))));
+        store.observe(&seen(2, 4, 3, Some((1, 90))));
+        store.observe(&seen(2, 0, 0, None));
+        assert_eq!(store.get(2), Some(seen(2, 5, 3, Some((2, 9)))));
+        store.observe(&seen(2, 0, 0, Some((2, 10))));
+        assert_eq!(store.get(2), Some(seen(2, 5, 3, Some((2, 10)))));
     }
 
     #[test]
-    fn what_was_saved_outlives_a_power_cut_and_is_written_only_when_it_changed() {
+    fn a_save_is_durable_and_skipped_if_nothing_changed() {
         let disk = MemoryDisk::new();
         let store = open(&disk);
         let before = disk.syncs();
         store.save().unwrap();
         assert_eq!(disk.syncs(), before, "nothing was seen, nothing is written");
-        store.saw(&seen(3, 1, 1, None));
+        store.observe(&seen(3, 1, 1, None));
         store.save().unwrap();
         let saved = disk.syncs();
-        store.saw(&seen(3, 1, 0, None));
+        store.observe(&seen(3, 1, 0, None));
         store.save().unwrap();
         assert_eq!(disk.syncs(), saved);
-        store.saw(&seen(4, 1, 1, None));
+        store.observe(&seen(4, 1, 1, None));
         disk.power_cut(|| 0);
         let store = open(&disk);
         assert_eq!(all(&store), [seen(3, 1, 1, None)]);
@@ -189,34 +189,34 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_save_is_tried_again() {
+    fn a_failed_save_is_retried() {
         let disk = MemoryDisk::new();
         let store = open(&disk);
-        store.saw(&seen(3, 1, 1, None));
+        store.observe(&seen(3, 1, 1, None));
         disk.fail_syncs(true);
         assert!(store.save().is_err());
         disk.fail_syncs(false);
         store.save().unwrap();
         disk.power_cut(|| 0);
-        assert_eq!(open(&disk).of(3), Some(seen(3, 1, 1, None)));
+        assert_eq!(open(&disk).get(3), Some(seen(3, 1, 1, None)));
     }
 
     #[test]
-    fn strangers_are_bounded_and_those_known_stay() {
+    fn the_peer_limit_ignores_new_peers_but_updates_known_ones() {
         let store = open(&MemoryDisk::new());
-        (0..2 * PEERS_MAX as u64).for_each(|id| store.saw(&seen(id, 1, 1, None)));
+        (0..2 * PEERS_MAX as u64).for_each(|id| store.observe(&seen(id, 1, 1, None)));
         assert_eq!(all(&store).len(), PEERS_MAX);
-        store.saw(&seen(7, 2, 1, None));
-        assert_eq!(store.of(7), Some(seen(7, 2, 1, None)));
+        store.observe(&seen(7, 2, 1, None));
+        assert_eq!(store.get(7), Some(seen(7, 2, 1, None)));
     }
 
     #[test]
-    fn a_damaged_file_says_nothing_and_is_replaced() {
+    fn a_corrupt_file_counts_as_empty_and_is_replaced() {
         let disk = MemoryDisk::new();
         let store = open(&disk);
-        store.saw(&seen(3, 1, 1, Some((1, 4))));
+        store.observe(&seen(3, 1, 1, Some((1, 4))));
         store.save().unwrap();
-        let file = disk.open(SEEN.path, Open::Existing).unwrap();
+        let file = disk.open(FILE.path, Open::Existing).unwrap();
         for offset in 0..file.len().unwrap() {
             let mut byte = [0];
             file.read_at(offset, &mut byte).unwrap();
@@ -226,35 +226,35 @@ mod tests {
         }
         file.set_len(5).unwrap();
         let store = open(&disk);
-        store.saw(&seen(3, 9, 1, None));
+        store.observe(&seen(3, 9, 1, None));
         store.save().unwrap();
         assert_eq!(all(&open(&disk)), [seen(3, 9, 1, None)]);
     }
 
     #[test]
-    fn a_newer_format_stops_this_program() {
+    fn a_newer_format_is_rejected() {
         let disk = MemoryDisk::new();
         drop(open(&disk));
-        let bytes = SEEN.to_bytes(b'2', b"");
-        disk.open(SEEN.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
-        let error = SeenStore::open(Arc::new(disk)).err().unwrap();
+        let bytes = FILE.to_bytes(b'2', b"");
+        disk.open(FILE.path, Open::New).unwrap().write_at(0, &bytes).unwrap();
+        let error = HighWaterStore::open(Arc::new(disk)).err().unwrap();
         assert_eq!(error.kind(), io::ErrorKind::Unsupported);
         assert!(error.to_string().contains("node/seen has format '2'"), "{error}");
     }
 
     #[test]
-    fn the_bytes_are_these() {
+    fn the_stored_format_is_stable() {
         let disk = MemoryDisk::new();
         let store = open(&disk);
-        store.saw(&seen(300, 2, 9, None));
-        store.saw(&seen(5, 1, 7, Some((7, 1_000))));
+        store.observe(&seen(300, 2, 9, None));
+        store.observe(&seen(5, 1, 7, Some((7, 1_000))));
         store.save().unwrap();
-        crate::golden::check("seen.hex", &read_all(&disk, SEEN.path).unwrap().unwrap());
+        crate::golden::check("seen.hex", &read_all(&disk, FILE.path).unwrap().unwrap());
     }
 
     #[derive(Debug, Clone)]
     enum Action {
-        Saw(Seen),
+        Observe(Seen),
         Retain(Vec<u64>),
         Save,
         FailedSave(u64),
@@ -263,9 +263,9 @@ mod tests {
 
     fn action() -> impl Strategy<Value = Action> {
         let durable = prop::option::of((0..4_u64, 0..6_u64));
-        let figures = (0..4_u64, 0..5_u64, 0..5_u64, durable);
+        let fields = (0..4_u64, 0..5_u64, 0..5_u64, durable);
         prop_oneof![
-            8 => figures.prop_map(|(id, boot, vote, durable)| Action::Saw(seen(id, boot, vote, durable))),
+            8 => fields.prop_map(|(id, boot, vote, durable)| Action::Observe(seen(id, boot, vote, durable))),
             1 => prop::collection::vec(0..4_u64, 1..4).prop_map(Action::Retain),
             4 => Just(Action::Save),
             1 => (0..3_u64).prop_map(Action::FailedSave),
@@ -281,12 +281,12 @@ mod tests {
     }
 
     impl Model {
-        fn saw(&mut self, now: &Seen) {
+        fn observe(&mut self, now: &Seen) {
             let known = self.now.entry(now.node_id).or_insert(*now);
             known.boot_counter = known.boot_counter.max(now.boot_counter);
             known.vote_term = known.vote_term.max(now.vote_term);
-            let place = |id: Option<LogId>| id.map_or((0, 0, 0), |id| (1, id.term, id.index));
-            if place(now.durable) > place(known.durable) {
+            let order = |id: Option<LogId>| id.map_or((0, 0, 0), |id| (1, id.term, id.index));
+            if order(now.durable) > order(known.durable) {
                 known.durable = now.durable;
             }
         }
@@ -294,15 +294,15 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_never_goes_back(actions in prop::collection::vec(action(), 1..60)) {
+        fn high_water_marks_match_the_model(actions in prop::collection::vec(action(), 1..60)) {
             let disk = MemoryDisk::new();
             let mut store = open(&disk);
             let mut model = Model { possible: vec![BTreeMap::new()], ..Model::default() };
             for action in actions {
                 match action {
-                    Action::Saw(now) => {
-                        model.saw(&now);
-                        store.saw(&now);
+                    Action::Observe(now) => {
+                        model.observe(&now);
+                        store.observe(&now);
                     }
                     Action::Retain(ids) => {
                         model.now.retain(|id, _| ids.contains(id));
@@ -321,11 +321,7 @@ mod tests {
                         disk.fail_syncs(false);
                     }
                     Action::Cut(seed) => {
-                        let mut state = seed;
-                        disk.power_cut(|| {
-                            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-                            state >> 20
-                        });
+                        disk.power_cut(crate::lcg::numbers(seed, 1, 20));
                         store = open(&disk);
                         let found = store.peers().by_id.clone();
                         prop_assert!(model.possible.contains(&found), "{found:?}");

@@ -4,30 +4,30 @@ use super::frame::Trailer;
 use crate::state::{CHUNK_DIGEST_FIRST, ChunkDigest, SetHash, derive_chunk_digest};
 use crate::v1::{SnapshotChunk, SnapshotHeader};
 
-pub(super) struct Chain {
+pub(super) struct ChunkVerifier {
     chunks: u64,
     records: u64,
     digest: ChunkDigest,
     /// Whether chunk digests are recomputed and compared, rather than trusted.
-    derives: bool,
+    checks_digests: bool,
     hash: Option<SetHash>,
 }
 
-impl Chain {
+impl ChunkVerifier {
     /// A verifier that also checks the state hash, at the cost of one SHA-512 per record.
-    pub(super) fn whole() -> Self {
-        Self { hash: Some(SetHash::default()), ..Self::light() }
+    pub(super) fn with_state_hash() -> Self {
+        Self { hash: Some(SetHash::default()), ..Self::without_state_hash() }
     }
 
     /// A verifier that checks everything except the state hash.
-    pub(super) fn light() -> Self {
-        Self { chunks: 0, records: 0, digest: CHUNK_DIGEST_FIRST, derives: true, hash: None }
+    pub(super) fn without_state_hash() -> Self {
+        Self { chunks: 0, records: 0, digest: CHUNK_DIGEST_FIRST, checks_digests: true, hash: None }
     }
 
     /// Trusts the chunks' digests. **The caller must have just computed or checked them, or check
     /// them next.** Frame checksums protect them on disk.
-    pub(super) fn trusting(self) -> Self {
-        Self { derives: false, ..self }
+    pub(super) fn trusting_digests(self) -> Self {
+        Self { checks_digests: false, ..self }
     }
 
     /// Verifies the next chunk.
@@ -35,7 +35,7 @@ impl Chain {
         if chunk.number != self.chunks {
             return Err(format!("chunk {} found where {} was expected", chunk.number, self.chunks));
         }
-        let digest = if self.derives {
+        let digest = if self.checks_digests {
             derive_chunk_digest(&self.digest, &chunk.records)
         } else {
             ChunkDigest::try_from(&chunk.digest[..]).unwrap_or_default()
@@ -59,11 +59,14 @@ impl Chain {
     /// Checks that the chunks so far match the header's record count and state hash.
     pub(super) fn finish(&self, header: &SnapshotHeader) -> Result<(), String> {
         if self.records != header.record_count {
-            return Err(format!("it has {} records of {}", self.records, header.record_count));
+            return Err(format!(
+                "it has {} records instead of {}",
+                self.records, header.record_count
+            ));
         }
         match &self.hash {
             Some(hash) if header.state_hash != hash.value().0[..] => {
-                Err("its records do not add up to its state hash".to_owned())
+                Err("its records do not match its state hash".to_owned())
             }
             _ => Ok(()),
         }

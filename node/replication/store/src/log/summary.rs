@@ -17,7 +17,7 @@ pub(super) enum Step {
 /// The result of all records so far. Each segment's header stores it, so that older segments can be
 /// deleted.
 #[derive(Clone, Copy, PartialEq, Message)]
-pub(super) struct Standing {
+pub(super) struct Summary {
     /// The newest entry that was purged.
     #[prost(message, optional, tag = "1")]
     pub(super) purged: Option<LogId>,
@@ -31,7 +31,7 @@ pub(super) struct Standing {
     pub(super) vote: Option<Vote>,
 }
 
-impl Standing {
+impl Summary {
     pub(super) fn state(&self) -> LogState {
         LogState { purged: self.purged, last: self.last }
     }
@@ -64,20 +64,20 @@ impl Standing {
 
     /// The index that follows the newest entry.
     pub(super) fn next_index(&self) -> u64 {
-        index(self.last).unwrap_or(0)
+        index_after(self.last).unwrap_or(0)
     }
 
     /// The lowest index that is not purged.
-    pub(super) fn first_kept(&self) -> u64 {
-        index(self.purged).unwrap_or(0)
+    pub(super) fn first_unpurged(&self) -> u64 {
+        index_after(self.purged).unwrap_or(0)
     }
 
     fn truncate(&mut self, last: Option<LogId>) {
         let kept = later(last, self.purged);
-        if index(kept) < index(self.last) {
+        if index_after(kept) < index_after(self.last) {
             self.last = kept;
         }
-        if self.first_index.map(|first| first.saturating_add(1)) > index(self.last) {
+        if self.first_index.map(|first| first.saturating_add(1)) > index_after(self.last) {
             self.first_index = None;
             self.last = self.purged;
         }
@@ -85,22 +85,22 @@ impl Standing {
 
     fn purge(&mut self, through: LogId) {
         self.purged = later(Some(through), self.purged);
-        if index(self.last) <= index(self.purged) {
+        if index_after(self.last) <= index_after(self.purged) {
             self.last = self.purged;
             self.first_index = None;
         }
-        let first_kept = self.first_kept();
-        self.first_index = self.first_index.map(|first| first.max(first_kept));
+        let first_unpurged = self.first_unpurged();
+        self.first_index = self.first_index.map(|first| first.max(first_unpurged));
     }
 }
 
 /// The index after `id`. `None` sorts before every entry.
-fn index(id: Option<LogId>) -> Option<u64> {
+fn index_after(id: Option<LogId>) -> Option<u64> {
     id.map(|id| id.index.saturating_add(1))
 }
 
 fn later(left: Option<LogId>, right: Option<LogId>) -> Option<LogId> {
-    if index(left) > index(right) { left } else { right }
+    if index_after(left) > index_after(right) { left } else { right }
 }
 
 #[cfg(test)]
@@ -111,38 +111,38 @@ mod tests {
         LogId { term: 1, leader_id: 1, index }
     }
 
-    fn standing(steps: &[Step]) -> Standing {
-        let mut standing = Standing::default();
-        steps.iter().for_each(|step| standing.apply(step));
-        standing
+    fn summary(steps: &[Step]) -> Summary {
+        let mut summary = Summary::default();
+        steps.iter().for_each(|step| summary.apply(step));
+        summary
     }
 
     #[test]
-    fn the_range_follows_every_step() {
+    fn the_range_tracks_appends_purges_and_truncations() {
         let mut steps = vec![Step::Entry(id(0)), Step::Entry(id(1)), Step::Entry(id(2))];
-        assert_eq!(standing(&steps).range(), 0..3);
+        assert_eq!(summary(&steps).range(), 0..3);
         steps.push(Step::Purge(id(0)));
-        assert_eq!(standing(&steps).range(), 1..3);
+        assert_eq!(summary(&steps).range(), 1..3);
         steps.push(Step::Truncate(Some(id(1))));
-        assert_eq!(standing(&steps).range(), 1..2);
+        assert_eq!(summary(&steps).range(), 1..2);
         steps.push(Step::Truncate(None));
-        assert_eq!(standing(&steps).state(), LogState { purged: Some(id(0)), last: Some(id(0)) });
-        assert_eq!(standing(&steps).range(), 0..0);
-        assert!(standing(&steps).accepts(1) && !standing(&steps).accepts(0));
+        assert_eq!(summary(&steps).state(), LogState { purged: Some(id(0)), last: Some(id(0)) });
+        assert_eq!(summary(&steps).range(), 0..0);
+        assert!(summary(&steps).accepts(1) && !summary(&steps).accepts(0));
         steps.push(Step::Purge(id(9)));
-        assert_eq!(standing(&steps).state(), LogState { purged: Some(id(9)), last: Some(id(9)) });
-        assert!(standing(&steps).accepts(10));
+        assert_eq!(summary(&steps).state(), LogState { purged: Some(id(9)), last: Some(id(9)) });
+        assert!(summary(&steps).accepts(10));
     }
 
     #[test]
     fn a_truncation_of_everything_leaves_an_empty_log() {
-        let empty = standing(&[Step::Entry(id(0)), Step::Truncate(None)]);
-        assert_eq!(empty, Standing::default());
+        let empty = summary(&[Step::Entry(id(0)), Step::Truncate(None)]);
+        assert_eq!(empty, Summary::default());
     }
 
     #[test]
     fn a_truncation_beyond_the_end_and_a_purge_backwards_change_nothing() {
-        let before = standing(&[Step::Entry(id(5)), Step::Entry(id(6)), Step::Purge(id(5))]);
+        let before = summary(&[Step::Entry(id(5)), Step::Entry(id(6)), Step::Purge(id(5))]);
         let mut after = before;
         after.apply(&Step::Truncate(Some(id(8))));
         after.apply(&Step::Purge(id(3)));

@@ -26,19 +26,19 @@ const ZEROS_BYTES: usize = 32 << 10;
 const SYNC_BYTES: u64 = 2 << 20;
 /// Delay between two segment deletions. Discarding a gigabyte at once stalls the disk, and with it
 /// the log writer.
-const REMOVAL_PAUSE: Duration = Duration::from_millis(50);
+const REMOVAL_INTERVAL: Duration = Duration::from_millis(50);
 
-pub(super) struct Ahead {
+pub(super) struct Preallocator {
     disk: Arc<dyn Disk>,
     segment_bytes: u64,
-    second: Option<Second>,
+    worker: Option<Worker>,
 }
 
 /// The background thread.
-struct Second {
+struct Worker {
     jobs: SyncSender<Job>,
     /// Whether a file was requested and has not been taken yet.
-    under_way: bool,
+    pending: bool,
     prepared: Receiver<io::Result<Arc<dyn File>>>,
     thread: JoinHandle<()>,
 }
@@ -49,9 +49,9 @@ enum Job {
     Remove(Vec<String>),
 }
 
-impl Ahead {
+impl Preallocator {
     pub(super) fn new(disk: Arc<dyn Disk>, segment_bytes: u64) -> Self {
-        Self { disk, segment_bytes, second: None }
+        Self { disk, segment_bytes, worker: None }
     }
 
     /// Starts the background thread, which takes over preallocation and deletion.
@@ -59,15 +59,15 @@ impl Ahead {
         let (jobs, queue) = sync_channel(JOBS_MAX);
         let (results, prepared) = sync_channel(1);
         let (disk, segment_bytes) = (Arc::clone(&self.disk), self.segment_bytes);
-        let work = move || work(disk.as_ref(), segment_bytes, &queue, &results);
-        let thread = std::thread::Builder::new().name("log-ahead".to_owned()).spawn(work)?;
-        jobs.send(Job::Prepare(Weak::new())).map_err(|_| gone())?;
-        self.second = Some(Second { jobs, under_way: true, prepared, thread });
+        let run_worker = move || run_worker(disk.as_ref(), segment_bytes, &queue, &results);
+        let thread = std::thread::Builder::new().name("log-ahead".to_owned()).spawn(run_worker)?;
+        jobs.send(Job::Prepare(Weak::new())).map_err(|_| worker_stopped())?;
+        self.worker = Some(Worker { jobs, pending: true, prepared, thread });
         Ok(())
     }
 
     pub(super) fn stop_thread(&mut self) {
-        if let Some(Second { jobs, prepared, thread, .. }) = self.second.take() {
+        if let Some(Worker { jobs, prepared, thread, .. }) = self.worker.take() {
             drop((jobs, prepared));
             if thread.join().is_err() {
                 tracing::error!("the thread that prepares log segments had panicked");
@@ -78,9 +78,9 @@ impl Ahead {
     /// Returns a zeroed, synced file of at least `bytes` at [`NEXT_PATH`]. If the disk is full, it
     /// leaves no file and may be retried.
     pub(super) fn take(&mut self, bytes: u64) -> io::Result<Arc<dyn File>> {
-        if let Some(second) = self.second.as_mut().filter(|second| second.under_way) {
-            second.under_way = false;
-            match second.prepared.recv().map_err(|_| gone())? {
+        if let Some(worker) = self.worker.as_mut().filter(|worker| worker.pending) {
+            worker.pending = false;
+            match worker.prepared.recv().map_err(|_| worker_stopped())? {
                 Ok(file) if bytes <= self.segment_bytes => return Ok(file),
                 // The file is too small, or the disk was full and may have space by now.
                 Ok(_) => {}
@@ -93,23 +93,23 @@ impl Ahead {
 
     /// Requests the next file. Call it after the previous one was renamed to succeed `closed`.
     pub(super) fn begin_next(&mut self, closed: Weak<Segment>) -> io::Result<()> {
-        let Some(second) = &mut self.second else { return Ok(()) };
-        second.jobs.send(Job::Prepare(closed)).map_err(|_| gone())?;
-        second.under_way = true;
+        let Some(worker) = &mut self.worker else { return Ok(()) };
+        worker.jobs.send(Job::Prepare(closed)).map_err(|_| worker_stopped())?;
+        worker.pending = true;
         Ok(())
     }
 
     /// Deletes obsolete segments. Any that cannot be deleted remain until the next start.
     pub(super) fn remove(&self, paths: Vec<String>) {
-        let Some(second) = &self.second else { return remove_all(self.disk.as_ref(), &paths) };
-        if second.jobs.send(Job::Remove(paths)).is_err() {
+        let Some(worker) = &self.worker else { return remove_all(self.disk.as_ref(), &paths) };
+        if worker.jobs.send(Job::Remove(paths)).is_err() {
             tracing::warn!("old log segments stay on disk until the next start");
         }
     }
 }
 
 /// The background thread's loop. It deletes one old segment per job, and more when it is idle.
-fn work(
+fn run_worker(
     disk: &dyn Disk,
     segment_bytes: u64,
     jobs: &Receiver<Job>,
@@ -119,7 +119,7 @@ fn work(
     // The last closed segment stays cached, because slightly lagging followers still read it.
     let mut last_closed = Weak::<Segment>::new();
     loop {
-        match jobs.recv_timeout(if old.is_empty() { Duration::MAX } else { REMOVAL_PAUSE }) {
+        match jobs.recv_timeout(if old.is_empty() { Duration::MAX } else { REMOVAL_INTERVAL }) {
             Ok(Job::Remove(paths)) => old.extend(paths),
             Ok(Job::Prepare(closed)) => {
                 if let Some(before) = std::mem::replace(&mut last_closed, closed).upgrade() {
@@ -158,12 +158,15 @@ fn zeroed(disk: &dyn Disk, bytes: u64) -> io::Result<Arc<dyn File>> {
     file.allocate(bytes)?;
     // A block that is only reserved costs a metadata write on first use. A written one does not.
     let zeros = vec![0; ZEROS_BYTES];
-    let mut at = 0;
-    while at < bytes {
-        let piece = (bytes - at).min(ZEROS_BYTES as u64);
-        file.write_at(at, &zeros[..usize::try_from(piece).expect("at most the piece")])?;
-        at += piece;
-        if at < bytes && at.is_multiple_of(SYNC_BYTES) {
+    let mut offset = 0;
+    while offset < bytes {
+        let length = (bytes - offset).min(ZEROS_BYTES as u64);
+        file.write_at(
+            offset,
+            &zeros[..usize::try_from(length).expect("at most the buffer's length")],
+        )?;
+        offset += length;
+        if offset < bytes && offset.is_multiple_of(SYNC_BYTES) {
             file.sync()?;
         }
     }
@@ -186,6 +189,6 @@ fn remove_all(disk: &dyn Disk, paths: &[String]) {
     }
 }
 
-fn gone() -> io::Error {
+fn worker_stopped() -> io::Error {
     io::Error::other("the thread that prepares log segments has stopped: restart this node")
 }

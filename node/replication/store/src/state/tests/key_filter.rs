@@ -11,7 +11,7 @@ fn change(rng: &mut impl FnMut() -> u64) -> Command {
 }
 
 #[test]
-fn keys_that_a_copy_met_and_those_that_came_meanwhile_are_known() {
+fn the_filter_includes_exported_and_concurrently_created_keys() {
     for seed in 0..4 {
         let mut rng = numbers(seed);
         let (state, searching) = (fresh(), fresh());
@@ -36,22 +36,22 @@ fn keys_that_a_copy_met_and_those_that_came_meanwhile_are_known() {
 }
 
 #[test]
-fn a_state_that_was_opened_searches_no_more_after_a_copy_or_a_scrub() {
-    searches_no_more_after(|state| drop(chunks(state)));
-    searches_no_more_after(|state| {
+fn an_export_or_scrub_builds_the_filter_after_a_restart() {
+    check_filter_is_built_by(|state| drop(chunks(state)));
+    check_filter_is_built_by(|state| {
         let mut scrub = Scrub::default();
         while !state.scrub(&mut scrub, 1).unwrap() {}
     });
 }
 
-fn searches_no_more_after(meets_every_key: impl FnOnce(&State)) {
+fn check_filter_is_built_by(visit_all_keys: impl FnOnce(&State)) {
     let engine = Arc::new(MemoryEngine::new());
     let state = open(&engine).unwrap();
     run(&state, &writes(vec![put("d/k", "v")]));
     state.flush().unwrap();
     let state = open(&engine).unwrap();
     assert!(state.shared.read().filter.is_none());
-    meets_every_key(&state);
+    visit_all_keys(&state);
     // Store a corrupt record under the new key, so that searching the engine for it would fail.
     let at = crate::state::key::row(&key("d/new")).unwrap();
     engine.write(vec![(GENERATION_FIRST.head(&at), Some(vec![0]))]).unwrap();

@@ -17,7 +17,7 @@ pub(super) fn fill(state: &State, rows: u64, bytes: usize) {
 
 /// Repeatedly overwrites the records between an export's chunks. The undo buffer is much smaller
 /// than the changes.
-fn copy_under_writes(engine: Arc<dyn StateEngine>, rows: u64) {
+fn export_under_writes(engine: Arc<dyn StateEngine>, rows: u64) {
     let tight = StateConfig { undo_bytes_max: 256 << 10, ..ROOMY };
     let state = State::open(engine, tight).unwrap();
     fill(&state, rows, 3_000);
@@ -39,7 +39,7 @@ fn copy_under_writes(engine: Arc<dyn StateEngine>, rows: u64) {
         assert_eq!(state.view().revision(), state.applied_id().unwrap().index);
     }
     assert_eq!(*export.header(), expected_header);
-    assert!(copied == expected, "the copy is that of its own revision");
+    assert!(copied == expected, "the export reflects its own revision");
     drop(export);
     while state.flush().unwrap() {}
     let left = state.shared.engine.range(&[251], &[255], 1).unwrap();
@@ -47,20 +47,20 @@ fn copy_under_writes(engine: Arc<dyn StateEngine>, rows: u64) {
 }
 
 #[test]
-fn a_copy_ends_however_much_is_written_meanwhile() {
-    copy_under_writes(Arc::new(MemoryEngine::new()), 1_500);
+fn an_export_completes_under_constant_writes() {
+    export_under_writes(Arc::new(MemoryEngine::new()), 1_500);
 }
 
 #[test]
-fn a_copy_ends_on_disk_too() {
+fn an_export_completes_under_constant_writes_on_disk() {
     for kind in KINDS {
         let directory = tempfile::tempdir().unwrap();
-        copy_under_writes(on_disk(kind, &directory), 400);
+        export_under_writes(on_disk(kind, &directory), 400);
     }
 }
 
 #[test]
-fn what_a_crash_leaves_of_a_copy_is_swept() {
+fn spilled_before_images_are_deleted_after_a_crash() {
     let engine = Arc::new(MemoryEngine::new());
     let tight = StateConfig { undo_bytes_max: 20_000, ..ROOMY };
     let state = State::open(Arc::clone(&engine) as Arc<dyn StateEngine>, tight).unwrap();
@@ -76,7 +76,7 @@ fn what_a_crash_leaves_of_a_copy_is_swept() {
 
 /// The test holds the flush lock throughout, as a lagging flusher does.
 #[test]
-fn an_applier_without_room_waits_for_room_and_not_for_the_flusher() {
+fn a_blocked_apply_waits_for_room_and_not_for_the_flush_lock() {
     let tight = StateConfig { overlay_bytes_max: 10_000, ..ROOMY };
     let state = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
     assert!(!state.is_congested());
@@ -84,20 +84,20 @@ fn an_applier_without_room_waits_for_room_and_not_for_the_flusher() {
     assert!(state.is_congested());
     let (done, applied) = std::sync::mpsc::channel();
     std::thread::scope(|scope| {
-        let mut turn = state.shared.flush_turn();
+        let mut flusher = state.shared.flush_lock();
         scope.spawn(|| {
             run(&state, &writes(vec![put("next", "one")]));
             done.send(()).unwrap();
         });
         assert!(applied.recv_timeout(Duration::from_millis(100)).is_err(), "there is no room");
-        state.shared.flush_in(&mut turn).unwrap();
+        state.shared.flush_locked(&mut flusher).unwrap();
         applied.recv_timeout(Duration::from_secs(30)).expect("there is room");
     });
 }
 
 /// Reading the undo buffer blocks applies, so a page must stay small however much has changed.
 #[test]
-fn what_changed_since_a_copy_began_comes_in_pages() {
+fn scans_of_an_old_view_return_bounded_pages() {
     let state = fresh();
     let rows = || (0..1_000).map(|number| format!("d/{number}"));
     run(&state, &writes(rows().map(|row| put(&row, "old")).collect()));
@@ -117,7 +117,7 @@ fn what_changed_since_a_copy_began_comes_in_pages() {
 
 /// Requests overlap, and each adds a row to the same directory, which rewrites its record.
 #[test]
-fn a_copy_keeps_nothing_that_only_ended_requests_needed() {
+fn an_export_does_not_retain_the_before_images_of_closed_views() {
     let tight = StateConfig { undo_bytes_max: 20_000, ..ROOMY };
     let state = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
     run(&state, &writes(vec![put("d/first", "one")]));
@@ -130,11 +130,11 @@ fn a_copy_keeps_nothing_that_only_ended_requests_needed() {
     }
     state.flush().unwrap();
     assert!(export.next_chunk().unwrap().as_slice() == expected);
-    assert!(state.shared.read().undo.slots().is_empty(), "nothing had to be written down");
+    assert!(state.shared.read().undo.spill_generations().is_empty(), "nothing was spilled");
 }
 
 #[test]
-fn copies_of_several_revisions_all_end() {
+fn concurrent_exports_at_different_revisions_all_complete() {
     let tight = StateConfig { undo_bytes_max: 40_000, ..ROOMY };
     let state = State::open(Arc::new(MemoryEngine::new()), tight).unwrap();
     let copies = [40, 20, 10].map(|rows| {

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use prost::Message;
 
-use super::chain::Chain;
 use super::frame::{self, FILE_HEADER_BYTES, Kind};
 use super::reader::SnapshotReader;
+use super::verifier::ChunkVerifier;
 use super::{DIRECTORY, Name, SnapshotError, SnapshotStore, damaged};
 use crate::disk::{File, Open};
 use crate::v1::{SnapshotChunk, SnapshotHeader};
@@ -17,7 +17,7 @@ pub(super) const SUFFIX: &str = ".tmp";
 const SYNC_BYTES: u64 = 4 << 20;
 
 /// A snapshot under a temporary name. Dropping it unfinished deletes the file.
-pub(super) struct Draft {
+pub(super) struct SnapshotWriter {
     store: SnapshotStore,
     path: String,
     name: Name,
@@ -28,22 +28,22 @@ pub(super) struct Draft {
     /// Verifies the synced part. `None` before the first sync.
     read_back: Option<SnapshotReader>,
     header: SnapshotHeader,
-    chain: Chain,
+    verifier: ChunkVerifier,
     finished: bool,
 }
 
-impl Draft {
+impl SnapshotWriter {
     /// Creates the file. Reading it back checks the state hash, so `verifier` need not.
     pub(super) fn begin(
         store: &SnapshotStore,
         header: SnapshotHeader,
         sequence: u64,
-        chain: Chain,
+        verifier: ChunkVerifier,
     ) -> Result<Self, SnapshotError> {
         let path = format!("{DIRECTORY}/{sequence:020}{SUFFIX}");
         let index = header.last_log_id.map_or(0, |id| id.index);
         let file = store.disk.open(&path, Open::New)?;
-        let mut draft = Self {
+        let mut writer = Self {
             store: store.clone(),
             path,
             name: Name { index, sequence },
@@ -52,26 +52,26 @@ impl Draft {
             synced: 0,
             read_back: None,
             header,
-            chain,
+            verifier,
             finished: false,
         };
-        draft.file.write_at(0, &frame::file_header())?;
-        let header = draft.header.clone();
-        draft.put(Kind::Header, &header)?;
-        Ok(draft)
+        writer.file.write_at(0, &frame::file_header())?;
+        let header = writer.header.clone();
+        writer.put(Kind::Header, &header)?;
+        Ok(writer)
     }
 
     pub(super) fn push(&mut self, chunk: &SnapshotChunk) -> Result<(), SnapshotError> {
-        self.chain.push(chunk).map_err(|what| damaged(&self.path, what))?;
+        self.verifier.push(chunk).map_err(|what| damaged(&self.path, what))?;
         self.put(Kind::Chunk, chunk)
     }
 
     pub(super) fn finish(mut self) -> Result<SnapshotReader, SnapshotError> {
-        self.chain.finish(&self.header).map_err(|what| damaged(&self.path, what))?;
-        let trailer = self.chain.trailer();
+        self.verifier.finish(&self.header).map_err(|what| damaged(&self.path, what))?;
+        let trailer = self.verifier.trailer();
         self.put(Kind::Trailer, &trailer)?;
         self.sync()?;
-        self.store.adopt(&self.path, self.name)?;
+        self.store.install(&self.path, self.name)?;
         self.finished = true;
         SnapshotReader::open(Arc::clone(&self.file), &self.name.path())
     }
@@ -95,7 +95,7 @@ impl Draft {
         let mut reader = match self.read_back.take() {
             Some(reader) => reader,
             None => SnapshotReader::open(Arc::clone(&self.file), &self.path)?
-                .checking(Chain::whole().trusting()),
+                .with_verifier(ChunkVerifier::with_state_hash().trusting_digests()),
         };
         reader.read_to(self.offset)?;
         self.read_back = Some(reader);
@@ -104,7 +104,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for SnapshotWriter {
     fn drop(&mut self) {
         if !self.finished {
             self.store.remove(&self.path);
@@ -114,12 +114,12 @@ impl Drop for Draft {
 
 /// Stores a snapshot received from a peer. Dropping it unfinished deletes the partial file.
 pub struct SnapshotReceiver {
-    draft: Draft,
+    writer: SnapshotWriter,
 }
 
 impl SnapshotReceiver {
-    pub(super) fn new(draft: Draft) -> Self {
-        Self { draft }
+    pub(super) fn new(writer: SnapshotWriter) -> Self {
+        Self { writer }
     }
 
     /// Appends the next chunk.
@@ -127,7 +127,7 @@ impl SnapshotReceiver {
     /// # Errors
     /// [`SnapshotError::Damaged`] if the chunk does not follow the previous one, or any I/O error.
     pub fn push(&mut self, chunk: SnapshotChunk) -> Result<(), SnapshotError> {
-        self.draft.push(&chunk)
+        self.writer.push(&chunk)
     }
 
     /// Syncs the file, verifies its record count and state hash, and adds it to the store. It
@@ -137,6 +137,6 @@ impl SnapshotReceiver {
     /// [`SnapshotError::Damaged`] if it is incomplete or corrupt, or any I/O error. The existing
     /// snapshots are then unchanged.
     pub fn finish(self) -> Result<SnapshotReader, SnapshotError> {
-        self.draft.finish()
+        self.writer.finish()
     }
 }

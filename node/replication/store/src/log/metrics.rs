@@ -47,7 +47,7 @@ pub struct LogProgress {
 
 /// Counters since the log was opened, and current sizes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct LogFigures {
+pub struct LogMetrics {
     /// Group commits completed.
     pub groups: u64,
     /// Operations completed.

@@ -14,60 +14,60 @@ use super::failure;
 
 /// A small value, or a pointer to a large one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Held {
-    Short(Bytes),
-    Long(Place),
+pub(super) enum StoredValue {
+    Inline(Bytes),
+    Pointer(ValuePointer),
 }
 
 /// The position and checksum of a value in the value log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct ValuePointer {
     pub(super) segment: u32,
     pub(super) offset: u32,
     pub(super) bytes: u32,
     pub(super) crc: u32,
 }
 
-impl Held {
+impl StoredValue {
     pub(super) fn encode(&self) -> Vec<u8> {
         match self {
-            Self::Short(value) => [&[SHORT], &value[..]].concat(),
-            Self::Long(Place { segment, offset, bytes, crc }) => {
+            Self::Inline(value) => [&[INLINE], &value[..]].concat(),
+            Self::Pointer(ValuePointer { segment, offset, bytes, crc }) => {
                 let numbers = [segment, offset, bytes, crc].map(|number| number.to_be_bytes());
-                [&[LONG], numbers.as_flattened()].concat()
+                [&[POINTER], numbers.as_flattened()].concat()
             }
         }
     }
 
     pub(super) fn decode(encoded: &[u8]) -> Result<Self, EngineError> {
         match encoded {
-            [SHORT, value @ ..] => Ok(Self::Short(Bytes::copy_from_slice(value))),
-            _ => {
-                Place::decode(encoded).map(Self::Long).ok_or_else(|| failure("a pair is malformed"))
-            }
+            [INLINE, value @ ..] => Ok(Self::Inline(Bytes::copy_from_slice(value))),
+            _ => ValuePointer::decode(encoded)
+                .map(Self::Pointer)
+                .ok_or_else(|| failure("a pair is malformed")),
         }
     }
 
-    pub(super) fn place(&self) -> Option<Place> {
+    pub(super) fn pointer(&self) -> Option<ValuePointer> {
         match self {
-            Self::Short(_) => None,
-            Self::Long(place) => Some(*place),
+            Self::Inline(_) => None,
+            Self::Pointer(pointer) => Some(*pointer),
         }
     }
 }
 
-impl Place {
-    /// Decodes a [`Held`]. `None` unless it is a valid pointer.
+impl ValuePointer {
+    /// Decodes a [`StoredValue`]. `None` unless it is a valid pointer.
     pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
-        let (numbers, []) = encoded.strip_prefix(&[LONG])?.as_chunks() else { return None };
+        let (numbers, []) = encoded.strip_prefix(&[POINTER])?.as_chunks() else { return None };
         let [segment, offset, bytes, crc] =
             <[_; 4]>::try_from(numbers).ok()?.map(u32::from_be_bytes);
         Some(Self { segment, offset, bytes, crc })
     }
 }
 
-const SHORT: u8 = 0x00;
-const LONG: u8 = 0x01;
+const INLINE: u8 = 0x00;
+const POINTER: u8 = 0x01;
 
 #[cfg(test)]
 mod tests {
@@ -76,18 +76,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_laid_out_as_drawn() {
-        assert_eq!(Held::Short(Bytes::from_static(b"ab")).encode(), b"\0ab");
-        let long = Held::Long(Place { segment: 2, offset: 3, bytes: 4, crc: 5 }).encode();
+    fn the_stored_format_is_stable() {
+        assert_eq!(StoredValue::Inline(Bytes::from_static(b"ab")).encode(), b"\0ab");
+        let long =
+            StoredValue::Pointer(ValuePointer { segment: 2, offset: 3, bytes: 4, crc: 5 }).encode();
         assert_eq!(long, [1, 0, 0, 0, 2, 0, 0, 0, 3, 0, 0, 0, 4, 0, 0, 0, 5]);
     }
 
     proptest! {
         #[test]
-        fn what_decodes_encodes_as_it_was(kind in 0..3_u8, rest in proptest::collection::vec(any::<u8>(), 0..22)) {
+        fn valid_encodings_round_trip(kind in 0..3_u8, rest in proptest::collection::vec(any::<u8>(), 0..22)) {
             let encoded = [&[kind], &rest[..]].concat();
-            let is_good = kind == SHORT || kind == LONG && rest.len() == 16;
-            let again = Held::decode(&encoded).ok().map(|held| held.encode());
+            let is_good = kind == INLINE || kind == POINTER && rest.len() == 16;
+            let again = StoredValue::decode(&encoded).ok().map(|stored| stored.encode());
             prop_assert_eq!(again, is_good.then_some(encoded));
         }
     }

@@ -286,7 +286,7 @@ pub trait LedgerView: Send + Sync {
         limit: usize,
     ) -> Result<Vec<Child>, LedgerError>;
 
-    /// About `bytes_max` of the events after a revision; `None` if the history does not cover it.
+    /// Roughly `bytes_max` bytes of the events after a revision; `None` if the history lacks them.
     ///
     /// # Errors
     /// `ViewExpired`, `Damaged`.

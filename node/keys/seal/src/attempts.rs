@@ -1,8 +1,9 @@
-//! What holders of shares decide together on an unsealed cluster: a new root token, new shares.
+//! Root token generation and rekeying: the operations that share holders authorize on an unsealed
+//! cluster.
 //!
-//! One attempt of each kind at a time. An attempt belongs to one leadership and to one set of
-//! shares: where either has changed it is gone, and its holders begin again. What was given stands
-//! in locked memory and nowhere else.
+//! At most one attempt of each kind is in progress. An attempt is bound to the leader's Raft term
+//! and to the seal record's revision. If either changes, the attempt is discarded and the holders
+//! start again. Submitted shares are kept only in locked memory.
 
 use std::sync::Arc;
 
@@ -12,28 +13,29 @@ use zeroize::Zeroizing;
 
 use crate::ceremony::{Progress, make_nonce};
 use crate::error::{SealError, invalid};
-use crate::given::{Given, shamir_recipient};
 use crate::rekey_attempt::{RekeyAttempt, RekeyPlan, RekeyStatus, RekeyStep};
 use crate::shamir::Share;
+use crate::share_set::{ShareSet, shamir_recipient};
 
-/// As of when something is asked: the leadership, and the set of shares in force.
+/// The Raft term and the seal record under which the leader handles a request.
 #[derive(Clone, Copy)]
-pub struct Seat<'a> {
-    /// The consensus term in which this node leads.
+pub struct Leadership<'a> {
+    /// The Raft term in which this node is the leader.
     pub term: u64,
-    /// Read behind a read barrier of that term.
+    /// The current seal record, read behind a read barrier in that term.
     pub record: &'a SealRecord,
 }
 
-/// What became of a share for a root token.
+/// The result of submitting a share for root token generation.
 pub enum RootStep {
-    /// More are needed.
+    /// More shares are needed.
     More,
-    /// Enough: a root token may be made, and is to be hidden by this one-time pad.
+    /// The shares are valid. The caller may create a root token, and must encode it with this
+    /// one-time pad.
     Granted(Zeroizing<String>),
 }
 
-/// The attempts under way. Pure: no I/O, no clock.
+/// The root generation and rekey attempts in progress. It does no I/O and reads no clock.
 pub struct Attempts {
     rng: Arc<dyn Rng>,
     term: u64,
@@ -43,68 +45,72 @@ pub struct Attempts {
 
 struct RootAttempt {
     nonce: String,
-    /// Of the seal record.
+    /// The revision of the seal record when the attempt started.
     revision: u64,
     otp: Zeroizing<String>,
-    given: Given,
+    submitted: ShareSet,
 }
 
 impl Attempts {
-    /// None is under way.
+    /// Starts with no attempt in progress.
     pub fn new(rng: Arc<dyn Rng>) -> Self {
         Self { rng, term: 0, root: None, rekey: None }
     }
 
-    /// Forgets all of them. A node that is sealed does so.
+    /// Discards all attempts and their shares. A node calls this when it seals.
     pub fn forget(&mut self) {
         (self.root, self.rekey) = (None, None);
     }
 
-    fn take(&mut self, seat: Seat<'_>) {
-        if self.term != seat.term {
+    fn discard_stale(&mut self, leadership: Leadership<'_>) {
+        if self.term != leadership.term {
             self.forget();
-            self.term = seat.term;
+            self.term = leadership.term;
         }
-        self.root.take_if(|attempt| attempt.revision != seat.record.revision);
-        self.rekey.take_if(|attempt| attempt.is_overtaken(seat.record));
+        self.root.take_if(|attempt| attempt.revision != leadership.record.revision);
+        self.rekey.take_if(|attempt| attempt.is_stale(leadership.record));
     }
 
-    /// How far the attempt at a root token is; an empty nonce where none is under way.
-    pub fn root_progress(&mut self, seat: Seat<'_>) -> Progress {
-        self.take(seat);
+    /// The progress of root token generation. The nonce is empty if there is no attempt.
+    pub fn root_progress(&mut self, leadership: Leadership<'_>) -> Progress {
+        self.discard_stale(leadership);
         let progress = |attempt: &RootAttempt| Progress {
-            given: attempt.given.count(),
+            given: attempt.submitted.count(),
             nonce: attempt.nonce.clone(),
         };
         self.root.as_ref().map(progress).unwrap_or_default()
     }
 
-    /// Begins to collect shares for a root token.
+    /// Starts root token generation. `otp` is the one-time pad for the token.
     ///
     /// # Errors
-    /// `Invalid` where an attempt is under way or the cluster has no shares.
+    /// `Invalid` if an attempt is in progress or the cluster has no shares.
     pub fn start_root(
         &mut self,
-        seat: Seat<'_>,
+        leadership: Leadership<'_>,
         otp: Zeroizing<String>,
     ) -> Result<Progress, SealError> {
-        self.take(seat);
-        shamir_recipient(seat.record)?;
+        self.discard_stale(leadership);
+        shamir_recipient(leadership.record)?;
         if self.root.is_some() {
             return invalid("root generation already in progress; finish it, or cancel it first");
         }
         let nonce = make_nonce(&*self.rng);
-        let revision = seat.record.revision;
-        self.root = Some(RootAttempt { nonce, revision, otp, given: Given::default() });
-        Ok(self.root_progress(seat))
+        let revision = leadership.record.revision;
+        self.root = Some(RootAttempt { nonce, revision, otp, submitted: ShareSet::default() });
+        Ok(self.root_progress(leadership))
     }
 
-    /// Ends the attempt at a root token, if there is one; with a nonce, only the one that has it.
+    /// Cancels root token generation, if it is in progress. A given `nonce` must match.
     ///
     /// # Errors
-    /// `Invalid` for the nonce of another attempt.
-    pub fn cancel_root(&mut self, seat: Seat<'_>, nonce: Option<&str>) -> Result<(), SealError> {
-        self.take(seat);
+    /// `Invalid` if the nonce is wrong.
+    pub fn cancel_root(
+        &mut self,
+        leadership: Leadership<'_>,
+        nonce: Option<&str>,
+    ) -> Result<(), SealError> {
+        self.discard_stale(leadership);
         if let (Some(attempt), Some(nonce)) = (&self.root, nonce) {
             check_nonce(&attempt.nonce, nonce)?;
         }
@@ -112,88 +118,92 @@ impl Attempts {
         Ok(())
     }
 
-    /// Takes a share for a root token. The attempt stays until [`Self::end_root`], so that it can be
-    /// granted again where the token could not be stored.
+    /// Submits a share for root token generation. The attempt lasts until [`Self::end_root`], so
+    /// the holders can resubmit if the token could not be stored.
     ///
     /// # Errors
-    /// `Invalid` for no attempt, another nonce, or a share that is malformed or was given; the
-    /// attempt stays as it is. `WrongShares` where all of them together are not right, without a
-    /// word on which is not; they are forgotten, and the attempt waits for the first share again.
-    pub fn give_to_root(
+    /// `Invalid` if there is no attempt, the nonce is wrong, or the share is malformed or a
+    /// duplicate; the attempt is unchanged. `WrongShares` if the combined shares do not unwrap the
+    /// root key; all are discarded, and the error does not reveal which one was wrong.
+    pub fn submit_root_share(
         &mut self,
-        seat: Seat<'_>,
+        leadership: Leadership<'_>,
         nonce: &str,
         share: Share,
     ) -> Result<RootStep, SealError> {
-        self.take(seat);
-        let (index, recipient) = shamir_recipient(seat.record)?;
+        self.discard_stale(leadership);
+        let (index, recipient) = shamir_recipient(leadership.record)?;
         let Some(attempt) = &mut self.root else {
             return invalid("no root generation in progress; start one first");
         };
         check_nonce(&attempt.nonce, nonce)?;
-        add_new(&mut attempt.given, share)?;
-        if attempt.given.count() < recipient.threshold {
+        add_new(&mut attempt.submitted, share)?;
+        if attempt.submitted.count() < recipient.threshold {
             return Ok(RootStep::More);
         }
-        let opened = attempt.given.open(seat.record, index);
-        attempt.given.clear();
-        opened.map(|_| RootStep::Granted(attempt.otp.clone()))
+        let unwrapped = attempt.submitted.unwrap_root_key(leadership.record, index);
+        attempt.submitted.clear();
+        unwrapped.map(|_| RootStep::Granted(attempt.otp.clone()))
     }
 
-    /// Ends the attempt with this nonce: its token was made.
+    /// Ends the attempt with this nonce, after its root token was stored.
     pub fn end_root(&mut self, nonce: &str) {
         self.root.take_if(|attempt| attempt.nonce == nonce);
     }
 
-    /// How far the attempt at new shares is.
-    pub fn rekey_status(&mut self, seat: Seat<'_>) -> RekeyStatus {
-        self.take(seat);
+    /// The progress of the rekey attempt.
+    pub fn rekey_status(&mut self, leadership: Leadership<'_>) -> RekeyStatus {
+        self.discard_stale(leadership);
         self.rekey.as_ref().map(RekeyAttempt::status).unwrap_or_default()
     }
 
-    /// Begins to collect shares for new ones.
+    /// Starts a rekey.
     ///
     /// # Errors
-    /// `Invalid` where an attempt is under way, the numbers are out of range or the cluster has no
-    /// shares.
+    /// `Invalid` if an attempt is in progress, the share count or threshold is invalid, or the
+    /// cluster has no shares.
     pub fn start_rekey(
         &mut self,
-        seat: Seat<'_>,
+        leadership: Leadership<'_>,
         plan: RekeyPlan,
     ) -> Result<RekeyStatus, SealError> {
-        self.take(seat);
-        shamir_recipient(seat.record)?;
+        self.discard_stale(leadership);
+        shamir_recipient(leadership.record)?;
         if self.rekey.is_some() {
             return invalid("rekey already in progress; finish it, or cancel it first");
         }
-        self.rekey = Some(RekeyAttempt::new(&*self.rng, plan, seat.record.revision)?);
-        Ok(self.rekey_status(seat))
+        self.rekey = Some(RekeyAttempt::new(&*self.rng, plan, leadership.record.revision)?);
+        Ok(self.rekey_status(leadership))
     }
 
-    /// Makes shares for a cluster that has none, replacing an unfinished attempt to do so.
-    /// **The caller has checked the authorization.**
+    /// Generates shares for a cluster that has none, replacing any unfinished attempt to do so.
+    /// **The caller must have authorized the request.**
     ///
     /// # Errors
-    /// `Invalid` if the cluster has shares or the numbers are out of range.
+    /// `Invalid` if the cluster has shares, or the share count or threshold is invalid.
     pub fn make_first_shares(
         &mut self,
-        seat: Seat<'_>,
+        leadership: Leadership<'_>,
         plan: RekeyPlan,
     ) -> Result<RekeyStep, SealError> {
-        self.take(seat);
-        if shamir_recipient(seat.record).is_ok() {
+        self.discard_stale(leadership);
+        if shamir_recipient(leadership.record).is_ok() {
             return invalid("this cluster already has key shares; start a rekey to replace them");
         }
-        let attempt = RekeyAttempt::new(&*self.rng, plan, seat.record.revision)?;
-        self.rekey.insert(attempt).make(&*self.rng, seat.record)
+        let attempt = RekeyAttempt::new(&*self.rng, plan, leadership.record.revision)?;
+        self.rekey.insert(attempt).generate_keys(&*self.rng, leadership.record)
     }
 
-    /// Ends the attempt at new shares, if there is one; with a nonce, only the one that has it.
+    /// Cancels the rekey, if one is in progress. A given `nonce` must match.
     ///
     /// # Errors
-    /// `Invalid` for the nonce of another attempt.
-    pub fn cancel_rekey(&mut self, seat: Seat<'_>, nonce: Option<&str>) -> Result<(), SealError> {
-        self.take(seat);
+    /// `Invalid` if the nonce is wrong.
+    pub fn cancel_rekey(
+        &mut self,
+        leadership: Leadership<'_>,
+        nonce: Option<&str>,
+    ) -> Result<(), SealError> {
+        self.discard_stale(leadership);
         if let (Some(attempt), Some(nonce)) = (&self.rekey, nonce) {
             check_nonce(attempt.nonce(), nonce)?;
         }
@@ -201,64 +211,67 @@ impl Attempts {
         Ok(())
     }
 
-    /// Takes a share of the set in force for new ones.
+    /// Submits one of the current shares to authorize the rekey.
     ///
     /// # Errors
-    /// As [`Self::give_to_root`].
-    pub fn give_to_rekey(
+    /// As [`Self::submit_root_share`].
+    pub fn submit_rekey_share(
         &mut self,
-        seat: Seat<'_>,
+        leadership: Leadership<'_>,
         nonce: &str,
         share: Share,
     ) -> Result<RekeyStep, SealError> {
-        self.take(seat);
+        self.discard_stale(leadership);
         let attempt = self.rekey.as_mut().ok_or_else(no_rekey)?;
         check_nonce(attempt.nonce(), nonce)?;
-        attempt.give(&*self.rng, seat.record, share)
+        attempt.submit(&*self.rng, leadership.record, share)
     }
 
-    /// Begins the verification of the new shares over, under another nonce.
+    /// Restarts the verification of the new shares with a new nonce.
     ///
     /// # Errors
-    /// `Invalid` where nothing is to be verified.
-    pub fn restart_verification(&mut self, seat: Seat<'_>) -> Result<RekeyStatus, SealError> {
-        self.take(seat);
+    /// `Invalid` if no verification is in progress.
+    pub fn restart_verification(
+        &mut self,
+        leadership: Leadership<'_>,
+    ) -> Result<RekeyStatus, SealError> {
+        self.discard_stale(leadership);
         let attempt = self.rekey.as_mut().ok_or_else(no_rekey)?;
         attempt.restart_verification(&*self.rng)?;
         Ok(attempt.status())
     }
 
-    /// Takes one of the new shares, as proof that they have arrived.
+    /// Submits one of the new shares, to prove that its holder received it.
     ///
     /// # Errors
-    /// As [`Self::give_to_root`].
-    pub fn give_to_verification(
+    /// As [`Self::submit_root_share`].
+    pub fn submit_verification_share(
         &mut self,
-        seat: Seat<'_>,
+        leadership: Leadership<'_>,
         nonce: &str,
         share: Share,
     ) -> Result<RekeyStep, SealError> {
-        self.take(seat);
+        self.discard_stale(leadership);
         let attempt = self.rekey.as_mut().ok_or_else(no_rekey)?;
-        attempt.verify(seat.record, nonce, share)
+        attempt.verify(leadership.record, nonce, share)
     }
 
-    /// Ends the attempt whose new set is in force now.
+    /// Ends the rekey attempt with this nonce, after its root key was installed.
     pub fn end_rekey(&mut self, nonce: &str) {
         self.rekey.take_if(|attempt| attempt.nonce() == nonce);
     }
 }
 
-/// Takes a share that was not given before.
-pub(crate) fn add_new(given: &mut Given, share: Share) -> Result<(), SealError> {
-    if given.add(share)? {
+/// Adds a share, and rejects a duplicate.
+pub(crate) fn add_new(submitted: &mut ShareSet, share: Share) -> Result<(), SealError> {
+    if submitted.add(share)? {
         Ok(())
     } else {
         invalid("this share was already provided; provide another")
     }
 }
 
-/// Compares in constant time: who knows the nonce takes part.
+/// Compares in constant time, because knowing the nonce lets a caller take part in the attempt.
 pub(crate) fn check_nonce(nonce: &str, given: &str) -> Result<(), SealError> {
     let pairs = nonce.bytes().zip(given.bytes());
     let differ = pairs.fold(0, |differ, (a, b)| std::hint::black_box(differ | (a ^ b)));

@@ -6,33 +6,33 @@ use std::time::Duration;
 use conclave_barrier::{Recipient, RootKey, make_recipient};
 use conclave_ports::Ports;
 
-use crate::config::{self, KeySource, read_key, secret_key};
 use crate::envelope::unwrap;
 use crate::error::SealError;
 use crate::key_service::{Ciphertext, KeyService};
+use crate::static_key::{self, KeySource, read_key, secret_key};
 
 /// A seal that needs no operator.
 pub struct AutoSeal {
-    /// Identifies it in messages.
+    /// The seal's name in error messages.
     pub name: String,
     /// A disabled seal only decrypts, until the cluster has migrated away from it.
     pub disabled: bool,
-    /// Where its key is.
+    /// Where the seal's key is kept.
     pub backend: Backend,
 }
 
 /// Where the key of an [`AutoSeal`] is.
 pub enum Backend {
-    /// On the node.
+    /// A static key on the node.
     Static(KeySource),
-    /// In a key service of this seal type.
+    /// A key service, with its seal type, such as `awskms`.
     Service(&'static str, Arc<dyn KeyService>),
 }
 
 impl AutoSeal {
     pub(crate) fn kind(&self) -> &'static str {
         match self.backend {
-            Backend::Static(_) => config::KIND,
+            Backend::Static(_) => static_key::KIND,
             Backend::Service(kind, _) => kind,
         }
     }
@@ -44,7 +44,7 @@ impl AutoSeal {
     ) -> Result<Ciphertext, SealError> {
         match &self.backend {
             Backend::Static(source) => {
-                let key = config::recipient(read_key(source)?);
+                let key = static_key::recipient(read_key(source)?);
                 let wrapped = make_recipient(part, &NO_CLUSTER, &key, &*ports.rng).wrapped_root_key;
                 Ok(Ciphertext { key_id: String::new(), bytes: wrapped.into() })
             }
@@ -54,14 +54,14 @@ impl AutoSeal {
         }
     }
 
-    /// `None` if the part was encrypted with another key, or was modified.
+    /// Decrypts this seal's part of a seal key. `None` if the part was modified or has another key.
     pub(crate) async fn decrypt(
         &self,
         part: &Ciphertext,
         ports: &Ports,
     ) -> Result<Option<RootKey>, SealError> {
         let Backend::Service(_, service) = &self.backend else {
-            let (kind, wrapped_root_key) = (config::KIND.to_owned(), part.bytes.clone().into());
+            let (kind, wrapped_root_key) = (static_key::KIND.to_owned(), part.bytes.clone().into());
             let recipient = Recipient { kind, shares: 1, threshold: 1, wrapped_root_key };
             return self.unwrap_static(&recipient, NO_CLUSTER);
         };
@@ -94,6 +94,6 @@ impl AutoSeal {
     }
 }
 
-/// A part is bound to its cluster by the envelope around it.
+/// A part needs no cluster ID: the root key's own encryption binds the envelope to its cluster.
 const NO_CLUSTER: [u8; 16] = [0; 16];
 const CALL_TIME_MAX: Duration = Duration::from_secs(20);

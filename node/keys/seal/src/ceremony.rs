@@ -1,4 +1,4 @@
-//! The unseal ceremony: shares come in one by one, from several people.
+//! The unseal ceremony, in which several operators each submit one share.
 
 use std::sync::Arc;
 
@@ -6,15 +6,16 @@ use conclave_barrier::{NewRecipient, RootKey, SealKey, SealRecord};
 use conclave_memory::SecretKey;
 use conclave_ports::Rng;
 
-use crate::config::unseal_by_hand;
 use crate::error::SealError;
-use crate::given::{Given, KEY_BYTES, KIND, shamir_recipient};
 use crate::shamir::{self, Share};
+use crate::share_set::{KEY_BYTES, KIND, ShareSet, shamir_recipient};
+use crate::static_key::unseal_with_submitted_key;
 
-/// A new Shamir set: the recipient for `Barrier::initialise` and the shares to hand out.
+/// Generates a seal key and splits it. Returns the recipient for `Barrier::initialise` and the
+/// shares to distribute.
 ///
 /// # Errors
-/// `Invalid` for numbers that [`shamir::split`] refuses.
+/// `Invalid` if [`shamir::split`] rejects the share count or threshold.
 pub fn make_shamir(
     rng: &dyn Rng,
     shares: u8,
@@ -27,71 +28,71 @@ pub fn make_shamir(
     Ok((recipient, split))
 }
 
-/// How far an attempt is.
+/// The progress of an attempt to collect shares.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Progress {
-    /// Different shares given.
+    /// The number of distinct shares submitted.
     pub given: u8,
-    /// Of the attempt under way; empty where none is.
+    /// Identifies the attempt; empty if none is in progress.
     pub nonce: String,
 }
 
-/// Collects shares until the threshold is reached. Pure: no I/O, no clock.
+/// Collects unseal shares until the threshold is reached. It does no I/O and reads no clock.
 pub struct Ceremony {
     rng: Arc<dyn Rng>,
     nonce: String,
-    given: Given,
+    submitted: ShareSet,
 }
 
 impl Ceremony {
-    /// No attempt is under way.
+    /// Starts with no attempt in progress.
     pub fn new(rng: Arc<dyn Rng>) -> Self {
-        Self { rng, nonce: String::new(), given: Given::default() }
+        Self { rng, nonce: String::new(), submitted: ShareSet::default() }
     }
 
-    /// How far the attempt is.
+    /// The progress of the current attempt.
     pub fn progress(&self) -> Progress {
-        Progress { given: self.given.count(), nonce: self.nonce.clone() }
+        Progress { given: self.submitted.count(), nonce: self.nonce.clone() }
     }
 
-    /// Forgets the attempt and its shares.
+    /// Discards the attempt and its shares.
     pub fn reset(&mut self) {
-        self.given.clear();
+        self.submitted.clear();
         self.nonce.clear();
     }
 
-    /// Takes one share; the root key once enough are there and they are right.
+    /// Submits a share. Returns the root key once the threshold of valid shares is reached.
     ///
-    /// The first share starts an attempt with a nonce of its own. A share given before does not
-    /// count again and is no error: two people may paste the same one. Where the cluster has no shares,
-    /// its static key stands for all of them: else nothing would open a node that was sealed on purpose.
+    /// The first share starts an attempt with a new nonce. A duplicate is ignored, because two
+    /// operators may paste the same share. A cluster without shares accepts its static key instead;
+    /// otherwise a manually sealed node could not be unsealed.
     ///
     /// # Errors
-    /// `Invalid` for a malformed share or a wrong static key, the attempt stays as
-    /// it is; `WrongShares` where the threshold is reached and the root key does not open, without a
-    /// word on which share was wrong, and the attempt starts over.
-    pub fn give(
+    /// `Invalid` for a malformed share or a wrong static key; the attempt is unchanged.
+    /// `WrongShares` if the combined shares do not unwrap the root key; the attempt is reset, and
+    /// the error does not reveal which share was wrong.
+    pub fn submit(
         &mut self,
         record: &SealRecord,
         share: Share,
     ) -> Result<Option<RootKey>, SealError> {
         let Ok((index, recipient)) = shamir_recipient(record) else {
-            return unseal_by_hand(record, &share).map(Some);
+            return unseal_with_submitted_key(record, &share).map(Some);
         };
-        let begins = self.given.is_empty();
-        if self.given.add(share)? && begins {
+        let is_first = self.submitted.is_empty();
+        if self.submitted.add(share)? && is_first {
             self.nonce = make_nonce(&*self.rng);
         }
-        if self.given.count() < recipient.threshold {
+        if self.submitted.count() < recipient.threshold {
             return Ok(None);
         }
-        let opened = self.given.open(record, index);
+        let unwrapped = self.submitted.unwrap_root_key(record, index);
         self.reset();
-        opened.map(Some)
+        unwrapped.map(Some)
     }
 }
 
-/// 122 random bits, written as a version 4 UUID (RFC 9562).
+/// 122 random bits, formatted as a version 4 UUID (RFC 9562).
 pub(crate) fn make_nonce(rng: &dyn Rng) -> String {
     let mut bytes = [0; 16];
     rng.fill(&mut bytes);

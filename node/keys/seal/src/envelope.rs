@@ -1,23 +1,24 @@
-//! How the seal record stores key services and all-of seals.
+//! The stored format of seals that use key services, or several seals together.
 //!
-//! Each seal encrypts a random 32-byte part, and all parts of a recipient make its seal key. A key
-//! service therefore never sees the root key. The recipient's kind lists the seal types, such as
-//! `awskms+pkcs11`, and its `wrapped_root_key` is an `Envelope`.
+//! Each seal encrypts a random 32-byte part, and a recipient's seal key is derived from all its
+//! parts. A key service therefore never sees the root key. The recipient's kind lists the seal
+//! types, such as `awskms+pkcs11`, and its `wrapped_root_key` is an `Envelope`.
 //!
 //! ```text
 //! seal key = HKDF-SHA256(salt = the encoded ciphertexts, key = part 1 ‖ … ‖ part n)
 //! ```
 //!
-//! If shares are required too, the kind ends in `+shamir`, and the envelope wraps a mask key instead
-//! of the root key. The shares' recipient is stored under that mask, so neither is of use alone:
+//! If shares are required too, the kind ends in `+shamir`, and the envelope wraps a mask key
+//! instead of the root key. The shares' recipient is stored masked, so neither the seals nor the
+//! shares unseal alone:
 //!
 //! ```text
 //! mask key = HKDF-SHA256(salt = cluster id, key = root key)
 //! stored   = the shares' AEAD ciphertext XOR HKDF-SHA256(salt = cluster id, key = mask key)
 //! ```
 //!
-//! A mask covers one ciphertext only, because new shares always come with a new root key. An unsealed
-//! node can add and remove it, so a migration keeps the shares.
+//! A mask is never used for two ciphertexts, because new shares always come with a new root key. An
+//! unsealed node can add and remove the mask, so a seal migration keeps the shares.
 
 use conclave_barrier::{
     NewRecipient, Recipient, RootKey, SealKey, SealRecord, make_recipient, unwrap_root_key,
@@ -28,15 +29,15 @@ use prost::Message;
 use ring::hkdf;
 use zeroize::Zeroizing;
 
-use crate::given::KIND as SHAMIR;
 use crate::key_service::Ciphertext;
+use crate::share_set::KIND as SHAMIR;
 
 /// New seal keys, ready to wrap a root key without further calls to a key service.
 pub struct SealKeys(pub(crate) Vec<(NewRecipient, Vec<Ciphertext>)>);
 
 impl SealKeys {
-    /// All recipients of a seal record. **`shares` wraps the same root key, and is present if the
-    /// seal requires shares.**
+    /// Wraps the root key with each seal key, and returns all recipients of the seal record.
+    /// **`shares` must wrap the same root key, and must be present if the seal requires shares.**
     pub fn wrap(
         &self,
         root_key: &RootKey,
@@ -72,7 +73,7 @@ pub fn share_recipient(record: &SealRecord) -> Option<&Recipient> {
     record.recipients.iter().find(|one| one.kind == SHAMIR)
 }
 
-/// The record in the form that shares decrypt, for a node that has its root key.
+/// Removes any mask from the shares' recipient with the root key, so that shares can decrypt it.
 pub fn unmasked(record: SealRecord, root_key: &RootKey) -> SealRecord {
     if !is_masked(&record) {
         return record;
@@ -86,13 +87,14 @@ pub(crate) struct Envelope {
     /// One for each seal type in the recipient's kind, in that order.
     #[prost(message, repeated, tag = "1")]
     pub(crate) parts: Vec<Ciphertext>,
-    /// The barrier's AEAD of the root key or the mask key.
+    /// The encrypted root key or mask key.
     #[prost(bytes = "bytes", tag = "2")]
     pub(crate) wrapped: bytes::Bytes,
 }
 
 impl Envelope {
-    /// `None` unless there is one part for each seal. An envelope without parts would need no key.
+    /// Parses a recipient's envelope. `None` unless it has one part for each seal; an envelope
+    /// without parts would need no key at all.
     pub(crate) fn of(recipient: &Recipient) -> Option<Self> {
         let envelope = Self::decode(recipient.wrapped_root_key.clone()).ok()?;
         let count = envelope.parts.len();
@@ -112,7 +114,7 @@ pub(crate) fn derive_seal_key(keys: &[RootKey], parts: &[Ciphertext]) -> SealKey
     SealKey::new(derive(&joined, &salt, "conclave v1 seal key of parts"))
 }
 
-/// Decrypts the barrier's AEAD in one recipient.
+/// Unwraps the key in a single recipient. `None` if `key` is wrong.
 pub(crate) fn unwrap(recipient: Recipient, cluster_id: [u8; 16], key: &SealKey) -> Option<RootKey> {
     let recipients = vec![recipient];
     let record = SealRecord { cluster_id, cluster_name: String::new(), recipients, revision: 0 };
@@ -144,7 +146,7 @@ fn toggle_mask(shares: &mut Recipient, mask: &RootKey, cluster_id: &[u8; 16]) {
     shares.wrapped_root_key = masked.collect();
 }
 
-/// HKDF-SHA256 (RFC 5869).
+/// `HKDF-SHA256(salt, IKM = key, info = label)` (RFC 5869).
 fn derive<const N: usize>(key: &[u8], salt: &[u8], label: &str) -> SecretKey<N> {
     struct Length(usize);
     impl hkdf::KeyType for Length {

@@ -1,15 +1,15 @@
-//! What can go wrong on the way to the root key.
+//! The errors of unsealing, rekeying and root token generation.
 
-/// Why no root key came out. No variant carries a share or a key.
+/// A seal operation failed. No variant contains a share or a key.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum SealError {
-    /// Shares and threshold out of range, a malformed or repeated share. The text says which.
+    /// The request is invalid, such as a threshold out of range or a malformed or duplicate share.
     #[error("{0}")]
     Invalid(String),
-    /// Enough shares, but together they are not the key; progress was reset.
+    /// The threshold was reached, but the shares do not unwrap the root key. The attempt was reset.
     #[error("the provided shares do not unseal this cluster; the attempt was reset")]
     WrongShares,
-    /// A configured key is absent, unreadable or not the cluster's.
+    /// A configured key is missing, unreadable or wrong, or a key service failed.
     #[error("cannot use the seal key: {0}")]
     Provider(String),
 }

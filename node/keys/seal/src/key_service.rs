@@ -27,16 +27,17 @@ pub trait KeyService: Send + Sync + 'static {
     }
 }
 
-/// What a [`KeyService`] decrypted.
+/// A key that a [`KeyService`] decrypted.
 pub type Plaintext = Zeroizing<Vec<u8>>;
 
-/// What a [`KeyService`] encrypted. It is stored in the seal record.
+/// A key that a [`KeyService`] encrypted. It is stored in the seal record.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Ciphertext {
-    /// The key and its version, named alike on all nodes. When it changes, the root key is re-wrapped.
+    /// Identifies the service's key and its version, identically on all nodes. When it changes, the
+    /// root key is rewrapped.
     #[prost(string, tag = "1")]
     pub key_id: String,
-    /// In the service's own format.
+    /// The ciphertext, in the service's own format.
     #[prost(bytes = "vec", tag = "2")]
     pub bytes: Vec<u8>,
 }

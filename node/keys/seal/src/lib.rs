@@ -1,26 +1,25 @@
-//! How a node obtains the root key: from Shamir shares, a static key, a key service, or several of
-//! them ([`Seals`]). Also the other operations that share holders authorize.
-//!
-//! It owns secret sharing, the ceremonies and the reading of configured keys. The invariant: a
-//! set of shares or a key either opens the wrapped root key of the seal record, whose AEAD is the
-//! check, or nothing is learned, least of all which share was wrong. It must never know what the
-//! root key protects, nor who asks.
+//! How a node obtains the root key: from Shamir shares ([`Ceremony`]), a static key, a key service,
+//! or a combination ([`Seals`]). Share holders also authorize rekeying and root token generation
+//! ([`Attempts`]).
 //!
 //! ```text
 //! shares ──combine──→ seal key ─┐
-//! key services ─────→ seal key ─┼─ opens one recipient of the seal record ──→ root key
+//! key services ─────→ seal key ─┼─ unwraps one recipient of the seal record ──→ root key
 //! file or variable ─→ seal key ─┘
 //! ```
+//!
+//! The only check of a key or a set of shares is whether it decrypts the wrapped root key. A
+//! failure therefore reveals nothing else, in particular not which share was wrong. The crate never
+//! knows what the root key protects or who the caller is.
 
 mod error;
 
-/// Shamir's secret sharing over GF(256), constant-time.
 pub mod shamir;
 
-mod given;
+mod share_set;
 
 mod ceremony;
-mod config;
+mod static_key;
 
 mod auto_seal;
 mod envelope;
@@ -30,19 +29,23 @@ mod seals;
 mod attempts;
 mod rekey_attempt;
 
+mod deprecated;
 #[cfg(test)]
 mod testing;
 
-pub use attempts::{Attempts, RootStep, Seat};
+pub use attempts::{Attempts, Leadership, RootStep};
 pub use auto_seal::{AutoSeal, Backend};
 pub use ceremony::{Ceremony, Progress, make_shamir};
-pub use config::{
-    KeySource, SealConfig, StaticKeyMatch, auto_unseal, match_static_key, static_recipient,
-    static_recipient_of,
-};
 pub use envelope::{SealKeys, is_automatic, share_recipient, unmasked};
 pub use error::SealError;
 pub use key_service::{Ciphertext, KeyService, KeyServiceConfig, Plaintext};
 pub use rekey_attempt::{RekeyPlan, RekeyStatus, RekeyStep};
 pub use seals::{SealMode, Seals};
 pub use shamir::Share;
+pub use static_key::{
+    KeySource, SealConfig, StaticKeyMatch, auto_unseal, match_static_key, static_recipient,
+    static_recipient_of,
+};
+
+#[doc(hidden)]
+pub use deprecated::*;

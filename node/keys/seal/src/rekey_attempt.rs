@@ -1,14 +1,14 @@
-//! New shares, and a new root key under them, in the place of the old ones.
+//! A rekey attempt, which replaces the shares and the root key.
 //!
 //! ```text
-//! shares in force ──enough──→ new shares ───────────────────────────────→ replaced
-//!                                  └─ handed out ── enough of them given ──┘
+//! current shares ──threshold──→ new shares ─────────────────────────────→ installed
+//!                                   └─ returned ── threshold verified ──┘
 //! ```
 //!
-//! The old set is in force until the new one has replaced it, by one entry: at no time are there
-//! two, or none. Without verification the new shares are handed out once they are in force, so an
-//! answer that is lost then is lost for good; with verification they take force once enough of them
-//! came back.
+//! One log entry installs the new shares, so exactly one set is valid at any time. Without
+//! verification, the new shares are returned only after they are installed, and a lost response
+//! loses them permanently. With verification, they are returned first and installed once a
+//! threshold of them has been submitted back.
 
 use conclave_barrier::{NewRoot, Recipient, RootKey, SealRecord, make_recipient};
 use conclave_memory::SecretBytes;
@@ -18,125 +18,127 @@ use zeroize::Zeroizing;
 use crate::attempts::{add_new, check_nonce};
 use crate::ceremony::{Progress, make_nonce, make_shamir};
 use crate::error::{SealError, invalid};
-use crate::given::{Given, checked, shamir_recipient};
 use crate::shamir::{self, Share};
+use crate::share_set::{ShareSet, shamir_recipient, validate_share};
 
-/// What the new set is to be.
+/// The parameters of a rekey.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RekeyPlan {
-    /// How many shares are handed out.
+    /// The number of new shares.
     pub shares: u8,
-    /// How many of them are needed.
+    /// The number of new shares needed to unseal.
     pub threshold: u8,
-    /// Whether the new set waits until enough of its shares came back.
+    /// Whether a threshold of the new shares must be submitted before they are installed.
     pub verify: bool,
 }
 
-/// How far an attempt is.
+/// The progress of a rekey.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RekeyStatus {
-    /// Shares of the set in force; an empty nonce where no attempt is under way.
+    /// The current shares submitted so far. The nonce is empty if no rekey is in progress.
     pub progress: Progress,
-    /// Of the attempt under way.
+    /// The parameters of the rekey in progress.
     pub plan: RekeyPlan,
-    /// New shares that came back; an empty nonce while none are to.
+    /// The new shares submitted so far. The nonce is empty unless a verification is in progress.
     pub verification: Progress,
 }
 
-/// What became of a share.
+/// The result of submitting a share for a rekey.
 pub enum RekeyStep {
-    /// More are needed.
+    /// More shares are needed.
     More,
-    /// These are to be handed out and to come back under this nonce. The old set is in force.
+    /// The caller must distribute the new shares for verification. The old shares are still valid.
     Verify {
-        /// Of the new set.
+        /// The new shares.
         shares: Vec<Share>,
-        /// Of the verification.
+        /// The nonce to submit them with.
         nonce: String,
     },
-    /// This root key is to take force. The new shares are its only recipient so far.
-    /// Until the attempt is ended, a share that took part asks for the same again: the entry may
-    /// have failed.
+    /// The caller must install this root key, whose only recipient so far is the new shares.
+    ///
+    /// The commit may fail, so resubmitting an accepted share returns this step again until the
+    /// attempt is ended.
     Replace {
-        /// What the entry brings.
+        /// The root key to install.
         root: NewRoot,
-        /// To be handed out once it is in force, whatever became of the attempt meanwhile; none where
-        /// they were before.
+        /// The new shares, to return once the root key is installed, even if the attempt has ended
+        /// by then. Empty if `Verify` already returned them.
         shares: Vec<Share>,
     },
 }
 
-/// An attempt under way.
+/// A rekey in progress.
 pub(crate) struct RekeyAttempt {
     nonce: String,
-    /// Of the seal record.
+    /// The revision of the seal record when the attempt started.
     revision: u64,
     plan: RekeyPlan,
-    given: Given,
-    made: Option<Made>,
+    submitted: ShareSet,
+    new_keys: Option<NewKeys>,
 }
 
-/// The new set.
-struct Made {
+/// The new root key and shares, generated once the rekey is authorized.
+struct NewKeys {
     root_key: RootKey,
     recipient: Recipient,
-    /// Those that nobody was given yet.
+    /// Empty if the shares were already returned for verification.
     shares: Vec<SecretBytes>,
     verification: Option<Verification>,
 }
 
 struct Verification {
     nonce: String,
-    given: Given,
+    submitted: ShareSet,
     passed: bool,
 }
 
 impl RekeyAttempt {
     pub(crate) fn new(rng: &dyn Rng, plan: RekeyPlan, revision: u64) -> Result<Self, SealError> {
-        shamir::check_numbers(plan.shares, plan.threshold)?;
+        shamir::check_threshold(plan.shares, plan.threshold)?;
         let nonce = make_nonce(rng);
-        Ok(Self { nonce, revision, plan, given: Given::default(), made: None })
+        Ok(Self { nonce, revision, plan, submitted: ShareSet::default(), new_keys: None })
     }
 
     pub(crate) fn nonce(&self) -> &str {
         &self.nonce
     }
 
-    /// Whether the seal record is another one than the attempt began with, and not by itself.
-    pub(crate) fn is_overtaken(&self, record: &SealRecord) -> bool {
-        let is_own = |made: &Made| record.recipients.contains(&made.recipient);
-        record.revision != self.revision && !self.made.as_ref().is_some_and(is_own)
+    /// Whether something other than this attempt has changed the seal record since it started.
+    pub(crate) fn is_stale(&self, record: &SealRecord) -> bool {
+        let is_own = |new_keys: &NewKeys| record.recipients.contains(&new_keys.recipient);
+        record.revision != self.revision && !self.new_keys.as_ref().is_some_and(is_own)
     }
 
     pub(crate) fn status(&self) -> RekeyStatus {
-        let verification = self.made.as_ref().and_then(|made| made.verification.as_ref());
+        let verification =
+            self.new_keys.as_ref().and_then(|new_keys| new_keys.verification.as_ref());
         RekeyStatus {
-            progress: Progress { given: self.given.count(), nonce: self.nonce.clone() },
+            progress: Progress { given: self.submitted.count(), nonce: self.nonce.clone() },
             plan: self.plan,
             verification: verification.map(Verification::progress).unwrap_or_default(),
         }
     }
 
-    pub(crate) fn give(
+    pub(crate) fn submit(
         &mut self,
         rng: &dyn Rng,
         record: &SealRecord,
         share: Share,
     ) -> Result<RekeyStep, SealError> {
-        if let Some(made) = &self.made {
-            return self.give_again(made, share);
+        if let Some(new_keys) = &self.new_keys {
+            return self.resubmit(new_keys, share);
         }
         let (index, recipient) = shamir_recipient(record)?;
-        add_new(&mut self.given, share)?;
-        if self.given.count() < recipient.threshold {
+        add_new(&mut self.submitted, share)?;
+        if self.submitted.count() < recipient.threshold {
             return Ok(RekeyStep::More);
         }
-        self.given.open(record, index).inspect_err(|_| self.given.clear())?;
-        self.make(rng, record)
+        self.submitted.unwrap_root_key(record, index).inspect_err(|_| self.submitted.clear())?;
+        self.generate_keys(rng, record)
     }
 
-    /// Makes the new shares and root key, once that is authorized.
-    pub(crate) fn make(
+    /// Generates the new shares and root key. The rekey must already be authorized.
+    pub(crate) fn generate_keys(
         &mut self,
         rng: &dyn Rng,
         record: &SealRecord,
@@ -148,27 +150,28 @@ impl RekeyAttempt {
             let verification = Verification::new(rng);
             let nonce = verification.nonce.clone();
             let verification = Some(verification);
-            self.made = Some(Made { root_key, recipient, shares: Vec::new(), verification });
+            self.new_keys = Some(NewKeys { root_key, recipient, shares: Vec::new(), verification });
             return Ok(RekeyStep::Verify { shares, nonce });
         }
         let shares = shares.into_iter().map(SecretBytes::new).collect();
-        let made = Made { root_key, recipient, shares, verification: None };
-        let step = self.replace(&made);
-        self.made = Some(made);
+        let new_keys = NewKeys { root_key, recipient, shares, verification: None };
+        let step = self.replace(&new_keys);
+        self.new_keys = Some(new_keys);
         Ok(step)
     }
 
-    /// The new set is made. Whoever allowed it may ask again for it to be put in force.
-    fn give_again(&self, made: &Made, share: Share) -> Result<RekeyStep, SealError> {
-        if made.verification.is_some() {
+    /// Handles a share after the new keys were generated. Only a share that authorized the rekey
+    /// can retry the installation.
+    fn resubmit(&self, new_keys: &NewKeys, share: Share) -> Result<RekeyStep, SealError> {
+        if new_keys.verification.is_some() {
             return invalid(
                 "the rekey is awaiting verification; submit the new shares to the verify endpoint",
             );
         }
-        if !self.given.has(&checked(share)?) {
+        if !self.submitted.has(&validate_share(share)?) {
             return invalid("the threshold was reached; submit the last share again");
         }
-        Ok(self.replace(made))
+        Ok(self.replace(new_keys))
     }
 
     pub(crate) fn restart_verification(&mut self, rng: &dyn Rng) -> Result<(), SealError> {
@@ -187,46 +190,48 @@ impl RekeyAttempt {
         let (new, verification) = self.verification()?;
         check_nonce(&verification.nonce, nonce)?;
         if verification.passed {
-            if !verification.given.has(&checked(share)?) {
+            if !verification.submitted.has(&validate_share(share)?) {
                 return invalid("the threshold was reached; submit the last share again");
             }
         } else {
-            add_new(&mut verification.given, share)?;
-            if verification.given.count() < threshold {
+            add_new(&mut verification.submitted, share)?;
+            if verification.submitted.count() < threshold {
                 return Ok(RekeyStep::More);
             }
-            let future = SealRecord { recipients: vec![new], ..record.clone() };
-            let opened = verification.given.open(&future, 0);
-            opened.inspect_err(|_| verification.given.clear())?;
+            let proposed = SealRecord { recipients: vec![new], ..record.clone() };
+            let unwrapped = verification.submitted.unwrap_root_key(&proposed, 0);
+            unwrapped.inspect_err(|_| verification.submitted.clear())?;
             verification.passed = true;
         }
-        let made = self.made.as_ref().expect("what was verified is made");
-        Ok(self.replace(made))
+        let new_keys = self.new_keys.as_ref().expect("a verification has new keys");
+        Ok(self.replace(new_keys))
     }
 
     fn verification(&mut self) -> Result<(Recipient, &mut Verification), SealError> {
-        let made = self.made.as_mut();
-        match made.and_then(|made| Some((made.recipient.clone(), made.verification.as_mut()?))) {
+        let new_keys = self.new_keys.as_mut();
+        match new_keys.and_then(|new_keys| {
+            Some((new_keys.recipient.clone(), new_keys.verification.as_mut()?))
+        }) {
             Some(found) => Ok(found),
             None => invalid("no rekey verification in progress; submit the current shares first"),
         }
     }
 
-    fn replace(&self, made: &Made) -> RekeyStep {
-        // The attempt keeps its own, to be asked again.
-        let (key, recipients) = (made.root_key.danger_copy(), vec![made.recipient.clone()]);
+    fn replace(&self, new_keys: &NewKeys) -> RekeyStep {
+        // Return copies, so that the installation can be retried.
+        let (key, recipients) = (new_keys.root_key.danger_copy(), vec![new_keys.recipient.clone()]);
         let root = NewRoot { key, recipients, revision: self.revision };
-        let shares = made.shares.iter().map(|share| Zeroizing::new(share.expose().to_vec()));
+        let shares = new_keys.shares.iter().map(|share| Zeroizing::new(share.expose().to_vec()));
         RekeyStep::Replace { root, shares: shares.collect() }
     }
 }
 
 impl Verification {
     fn new(rng: &dyn Rng) -> Self {
-        Self { nonce: make_nonce(rng), given: Given::default(), passed: false }
+        Self { nonce: make_nonce(rng), submitted: ShareSet::default(), passed: false }
     }
 
     fn progress(&self) -> Progress {
-        Progress { given: self.given.count(), nonce: self.nonce.clone() }
+        Progress { given: self.submitted.count(), nonce: self.nonce.clone() }
     }
 }

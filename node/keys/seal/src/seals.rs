@@ -8,11 +8,11 @@ use futures::stream::FuturesUnordered;
 use subtle::ConstantTimeEq as _;
 
 use crate::auto_seal::{AutoSeal, Backend};
-use crate::config::{self, KIND as STATIC, read_key};
 use crate::envelope::{self, Envelope, SealKeys, derive_seal_key, is_automatic, seal_types};
 use crate::error::SealError;
-use crate::given::KIND as SHAMIR;
 use crate::key_service::Ciphertext;
+use crate::share_set::KIND as SHAMIR;
+use crate::static_key::{self, KIND as STATIC, read_key};
 
 /// Which of the enabled seals are needed to unseal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,8 @@ impl Seals {
         self.seals.iter().any(|seal| seal.kind() != STATIC)
     }
 
-    /// Makes seal keys for the enabled seals, and checks that each seal decrypts what it encrypted.
+    /// Generates seal keys for the enabled seals, and checks that each seal decrypts what it
+    /// encrypted.
     ///
     /// # Errors
     /// `Provider`, naming a seal that failed.
@@ -71,10 +72,11 @@ impl Seals {
         if self.seals.is_empty() || !is_automatic(record) {
             return Ok(None);
         }
-        self.open_any(record).await.map(Some)
+        self.unwrap_any(record).await.map(Some)
     }
 
-    /// The record in the form that shares decrypt, for a sealed node.
+    /// Removes any mask from the shares' recipient with the configured seals, so that shares can
+    /// decrypt it. A sealed node uses this.
     ///
     /// # Errors
     /// `Provider` if the record requires seals in addition to the shares, and one of them fails.
@@ -82,7 +84,7 @@ impl Seals {
         if !envelope::is_masked(&record) {
             return Ok(record);
         }
-        let mask = self.open_any(&record).await?;
+        let mask = self.unwrap_any(&record).await?;
         Ok(envelope::remove_mask(record, &mask))
     }
 
@@ -143,7 +145,8 @@ impl Seals {
         self.seals.iter().filter(|seal| !seal.disabled)
     }
 
-    /// The seals of each recipient.
+    /// The enabled seals, grouped by recipient: one group per seal in `Any` mode, otherwise a
+    /// single group.
     fn groups(&self) -> Vec<Vec<&AutoSeal>> {
         let size = if self.mode == SealMode::Any { 1 } else { usize::MAX };
         self.enabled().collect::<Vec<_>>().chunks(size).map(<[_]>::to_vec).collect()
@@ -160,7 +163,7 @@ impl Seals {
     ) -> Result<(NewRecipient, Vec<Ciphertext>), SealError> {
         let kind = self.kind_of(group);
         if let (STATIC, Backend::Static(source)) = (kind.as_str(), &group[0].backend) {
-            return Ok((config::recipient(read_key(source)?), Vec::new()));
+            return Ok((static_key::recipient(read_key(source)?), Vec::new()));
         }
         let (mut keys, mut parts) = (Vec::new(), Vec::new());
         for seal in group {
@@ -179,16 +182,17 @@ impl Seals {
         Ok((NewRecipient { kind, shares: 1, threshold: 1, key }, parts))
     }
 
-    async fn open_any(&self, record: &SealRecord) -> Result<RootKey, SealError> {
+    async fn unwrap_any(&self, record: &SealRecord) -> Result<RootKey, SealError> {
         let recipients = record.recipients.iter().filter(|one| one.kind != SHAMIR);
-        let attempts = recipients.map(|one| self.open(one, record.cluster_id)).collect();
+        let attempts =
+            recipients.map(|one| self.unwrap_recipient(one, record.cluster_id)).collect();
         first_key(attempts).await?.ok_or_else(|| {
-            let why = if self.has_key_service() { WRONG_KEY } else { config::WRONG_KEY };
+            let why = if self.has_key_service() { WRONG_KEY } else { static_key::WRONG_KEY };
             SealError::Provider(why.to_owned())
         })
     }
 
-    async fn open(&self, recipient: &Recipient, cluster_id: [u8; 16]) -> Attempt {
+    async fn unwrap_recipient(&self, recipient: &Recipient, cluster_id: [u8; 16]) -> Attempt {
         if let Some(kind) = seal_types(recipient).find(|kind| self.of_kind(kind).next().is_none()) {
             return Err(SealError::Provider(format!(
                 "the cluster uses a seal of type {kind:?}, which is not configured; add its block, \
@@ -204,7 +208,8 @@ impl Seals {
         let mut keys = Vec::new();
         for (kind, part) in seal_types(recipient).zip(&parts) {
             let attempts = self.of_kind(kind).map(|seal| seal.decrypt(part, &self.ports)).collect();
-            // A rejected part takes the same steps as a wrong one, and fails at the same AEAD.
+            // Substitute a random key for a rejected part, so that it fails at the same step as a
+            // wrong one. A distinct failure would be a padding oracle (CVE-2023-2197).
             let substitute = RootKey::make(&*self.ports.rng);
             keys.push(first_key(attempts).await?.unwrap_or(substitute));
         }
@@ -217,7 +222,7 @@ impl Seals {
     }
 }
 
-/// `None` stands for a wrong key.
+/// The result of trying one key. `None` means that the key is wrong.
 type Attempt = Result<Option<RootKey>, SealError>;
 
 /// Runs the attempts concurrently, so that a service that hangs does not delay one that works.

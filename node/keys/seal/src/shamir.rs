@@ -1,43 +1,44 @@
-//! Shamir's secret sharing, byte by byte.
+//! Shamir's secret sharing over GF(2⁸), byte by byte (Shamir 1979).
 //!
-//! For each byte s of the secret a polynomial f of degree t − 1 over GF(2⁸) with f(0) = s and all
-//! other coefficients uniform, zero included; a share is f(x) for one x of 1..=n (Shamir 1979).
-//! Fewer than t shares fit every secret equally well, which a coefficient that is never zero would
-//! break.
+//! For each byte s of the secret, f is a random polynomial of degree at most t − 1 with f(0) = s.
+//! Share x, for x in 1..=n, holds f(x). The other coefficients are uniform, including zero.
+//! Excluding zero would let fewer than t shares leak information about the secret.
 //!
 //! ```text
 //! share:  y for each byte of the secret │ x 1
 //! ```
 //!
-//! The field is AES's, modulo x⁸ + x⁴ + x³ + x + 1. No table, branch or index depends on a secret.
+//! The field is that of AES, modulo x⁸ + x⁴ + x³ + x + 1. No table lookup, branch or index depends
+//! on a secret.
 
 use conclave_ports::Rng;
 use zeroize::Zeroizing;
 
 use crate::error::{SealError, invalid};
 
-/// A share: `secret_len` bytes of y, then one byte of x.
+/// A share: one y coordinate for each byte of the secret, then the x coordinate.
 pub type Share = Zeroizing<Vec<u8>>;
 
-/// Splits `secret` into `shares`, any `threshold` of which give it back.
+/// `share x = f(x) ‖ x`, where f is a random polynomial with `f(0) = secret`. Any `threshold` of
+/// the `shares` reconstruct the secret.
 ///
 /// # Errors
-/// `Invalid` unless 1 ≤ threshold ≤ shares and the secret has a byte; a threshold of 1 is for a
-/// single share only, since several would be copies of the secret.
+/// `Invalid` if the secret is empty, or unless 1 ≤ threshold ≤ shares. A threshold of 1 allows only
+/// one share, because each share would be a copy of the secret.
 pub fn split(
     rng: &dyn Rng,
     secret: &[u8],
     shares: u8,
     threshold: u8,
 ) -> Result<Vec<Share>, SealError> {
-    check_numbers(shares, threshold)?;
+    check_threshold(shares, threshold)?;
     if secret.is_empty() {
         return invalid("there is no secret to split");
     }
-    // With room for x from the start: a buffer that grew would leave y behind.
+    // Reserve room for x now, because a reallocation would leave an unwiped copy of y.
     let share = || Zeroizing::new(Vec::with_capacity(secret.len() + 1));
     let mut split: Vec<Share> = (0..shares).map(|_| share()).collect();
-    // Drawn at once: whoever has the coefficients needs one share only, so they are as good as a key.
+    // The coefficients are as sensitive as the secret: with them, one share reveals it.
     let degree = usize::from(threshold) - 1;
     let mut random = Zeroizing::new(vec![0; degree * secret.len()]);
     rng.fill(&mut random);
@@ -55,12 +56,13 @@ pub fn split(
     Ok(split)
 }
 
-/// Gives the secret that all of `shares` lie on, which is the one that was split if at least the
-/// threshold of right shares is among them and no wrong one. Whether it is, a caller must check by
-/// other means: any shares give some secret.
+/// `secret = f(0)`, by Lagrange interpolation.
+///
+/// The result is the original secret only if at least the threshold of shares is present and all
+/// are correct. Any shares yield some value, so the caller must verify it.
 ///
 /// # Errors
-/// `Invalid` for no shares, shares of different or too small a length, x = 0, or one x twice.
+/// `Invalid` for no shares, shares of unequal or too short a length, x = 0, or a duplicate x.
 pub fn combine(shares: &[Share]) -> Result<Zeroizing<Vec<u8>>, SealError> {
     let shares: Vec<&[u8]> = shares.iter().map(|share| share.as_slice()).collect();
     combine_slices(&shares)
@@ -78,7 +80,7 @@ pub(crate) fn combine_slices(shares: &[&[u8]]) -> Result<Zeroizing<Vec<u8>>, Sea
     Ok(secret)
 }
 
-pub(crate) fn check_numbers(shares: u8, threshold: u8) -> Result<(), SealError> {
+pub(crate) fn check_threshold(shares: u8, threshold: u8) -> Result<(), SealError> {
     if shares == 0 || threshold == 0 {
         return invalid("shares and threshold must be at least 1");
     }
@@ -93,7 +95,7 @@ pub(crate) fn check_numbers(shares: u8, threshold: u8) -> Result<(), SealError> 
     Ok(())
 }
 
-/// The x of each share.
+/// Validates the shares and returns their x coordinates.
 fn check_shares(shares: &[&[u8]]) -> Result<Vec<u8>, SealError> {
     let Some(first) = shares.first() else {
         return invalid("there are no shares to combine");
@@ -122,7 +124,8 @@ fn evaluate(coefficients: &[u8], x: u8) -> u8 {
     coefficients.iter().rev().fold(0, |sum, coefficient| multiply(sum, x) ^ coefficient)
 }
 
-/// Lagrange's basis at 0: `∏ xj / (xj − xi)` over all j ≠ i. The x are no secrets.
+/// The Lagrange basis polynomial at 0: `∏ xj / (xj − xi)` over all j ≠ i. The x coordinates are
+/// public.
 fn weight_at_zero(xs: &[u8], at: usize) -> u8 {
     let others = xs.iter().enumerate().filter(|(other, _)| *other != at);
     others.fold(1, |weight, (_, x)| multiply(weight, multiply(*x, invert(x ^ xs[at]))))
@@ -138,7 +141,7 @@ fn multiply(mut a: u8, b: u8) -> u8 {
     product
 }
 
-/// All ones for 1, all zeros for 0. `black_box` keeps the compiler from making it a branch again.
+/// `0xff` for 1 and `0x00` for 0. `black_box` keeps the compiler from turning this into a branch.
 fn mask(bit: u8) -> u8 {
     std::hint::black_box(bit).wrapping_neg()
 }

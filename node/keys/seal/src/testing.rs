@@ -1,4 +1,4 @@
-//! A seeded source, and a ledger in memory that holds just enough for an initialisation.
+//! Test support: random sources, and a minimal in-memory ledger for initializing a cluster.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use conclave_barrier::{Barrier, NewRecipient, SealRecord, seal_record};
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use futures::FutureExt;
 
-/// A seeded source (SplitMix64). Good enough to be different each time, and nothing more.
+/// A seeded SplitMix64 generator. It is not cryptographically secure.
 pub(crate) struct TestRng(Mutex<u64>);
 
 impl TestRng {
@@ -34,7 +34,7 @@ impl Rng for TestRng {
     }
 }
 
-/// A source that gives what a test says.
+/// A random source that returns predetermined bytes.
 pub(crate) struct Scripted(Mutex<Vec<u8>>);
 
 impl Scripted {
@@ -73,9 +73,9 @@ impl Spawn for Unused {
 #[derive(Default)]
 struct Rows(Mutex<BTreeMap<Key, Row>>);
 
-struct Table(Arc<Rows>);
+struct MemoryLedger(Arc<Rows>);
 
-impl Ledger for Table {
+impl Ledger for MemoryLedger {
     fn write_point(&self) -> Option<ReadPoint> {
         None
     }
@@ -135,13 +135,13 @@ pub(crate) fn ports(seed: u64) -> Ports {
     Ports { clock: Arc::new(Unused), rng: Arc::new(TestRng::new(seed)), spawn: Arc::new(Unused) }
 }
 
-/// A cluster with these recipients: its seal record and its root key.
+/// Initializes a cluster with these recipients, and returns its seal record and root key.
 pub(crate) fn initialised(recipients: Vec<NewRecipient>) -> (SealRecord, [u8; 32]) {
     let ports = ports(99);
-    let ledger: Arc<dyn Ledger> = Arc::new(Table(Arc::default()));
+    let ledger: Arc<dyn Ledger> = Arc::new(MemoryLedger(Arc::default()));
     let barrier = Barrier::initialise(Arc::clone(&ledger), ports, [1; 16], "test", recipients)
         .now_or_never()
-        .expect("the ledger in memory answers at once")
+        .expect("the in-memory ledger never waits")
         .unwrap();
     (seal_record(&*ledger.view()).unwrap().unwrap(), *barrier.root_key().danger_expose())
 }

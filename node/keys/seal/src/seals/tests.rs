@@ -10,7 +10,7 @@ use super::*;
 use crate::testing::ports;
 use crate::{Ceremony, KeyService, KeySource, Plaintext, Share, make_shamir, unmasked};
 
-/// XORs with its byte. Zero is an unreachable service.
+/// A key service that XORs with this byte. 0 simulates an unreachable service.
 struct Xor(u8);
 
 impl KeyService for Xor {
@@ -44,7 +44,7 @@ fn now<T>(future: impl Future<Output = T>) -> T {
 }
 
 fn root_key() -> RootKey {
-    RootKey::new(config::secret_key(&[7; 32]).unwrap())
+    RootKey::new(static_key::secret_key(&[7; 32]).unwrap())
 }
 
 fn is_root_key(attempt: Attempt) -> bool {
@@ -83,12 +83,12 @@ fn any_needs_one_seal_and_all_needs_every_seal() {
 fn required_shares_and_seals_are_useless_alone() {
     let seals = seals(SealMode::AllAndShares, &THREE);
     let (record, share) = sealed(&seals);
-    let give = |record: &SealRecord| Ceremony::new(ports(2).rng).give(record, share.clone());
+    let submit = |record: &SealRecord| Ceremony::new(ports(2).rng).submit(record, share.clone());
     assert!(matches!(now(seals.unseal(&record)), Ok(None)));
-    assert!(!is_root_key(Ok(Some(now(seals.open_any(&record)).unwrap()))));
-    assert_eq!(give(&record).err(), Some(SealError::WrongShares));
-    assert!(is_root_key(give(&now(seals.unmask(record.clone())).unwrap())));
-    assert!(is_root_key(give(&unmasked(record, &root_key()))));
+    assert!(!is_root_key(Ok(Some(now(seals.unwrap_any(&record)).unwrap()))));
+    assert_eq!(submit(&record).err(), Some(SealError::WrongShares));
+    assert!(is_root_key(submit(&now(seals.unmask(record.clone())).unwrap())));
+    assert!(is_root_key(submit(&unmasked(record, &root_key()))));
 }
 
 #[test]

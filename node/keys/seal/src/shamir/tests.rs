@@ -22,9 +22,9 @@ fn multiplication_is_that_of_aes() {
     assert_eq!(multiply(0x57, 0x10), 0x07);
 }
 
-/// The whole field against schoolbook multiplication and reduction of polynomials.
+/// Compares every product with schoolbook polynomial multiplication and reduction.
 #[test]
-fn multiplication_is_right_everywhere() {
+fn multiplication_matches_the_schoolbook_method() {
     for a in 0..=255_u8 {
         for b in 0..=255_u8 {
             let mut product = 0_u16;
@@ -50,8 +50,8 @@ fn every_element_but_zero_has_an_inverse() {
     }
 }
 
-/// By hand: f(x) = 57 + 83·x, so f(1) = 57 ^ 83 = d4, f(2) = 57 ^ 1d = 4a, f(3) = 57 ^ 9e = c9; and
-/// g(x) = 00 + 00·x: a zero coefficient is as good as any other.
+/// In hex: f(x) = 57 + 83·x, so f(1) = 57 ^ 83 = d4, f(2) = 57 ^ 1d = 4a, f(3) = 57 ^ 9e = c9. The
+/// second byte uses g(x) = 00 + 00·x, because a zero coefficient must be allowed.
 #[test]
 fn shares_are_as_computed_by_hand() {
     let shares = split(&Scripted::new(&[0x83, 0x00]), &[0x57, 0x00], 3, 2).unwrap();
@@ -62,8 +62,8 @@ fn shares_are_as_computed_by_hand() {
     assert_eq!(combine(&shares[1..]).unwrap().as_slice(), [0x57, 0x00]);
 }
 
-/// By hand: f(x) = 01 + 02·x + 03·x², so f(1) = 00, f(2) = 01 ^ 04 ^ 0c = 09, f(3) = 01 ^ 06 ^ 0f =
-/// 08 (3² = 05, 3·05 = 0f).
+/// In hex: f(x) = 01 + 02·x + 03·x², so f(1) = 00, f(2) = 01 ^ 04 ^ 0c = 09, and f(3) = 01 ^ 06 ^
+/// 0f = 08 (3² = 05, 3·05 = 0f).
 #[test]
 fn a_threshold_of_three_by_hand() {
     let shares = split(&Scripted::new(&[2, 3]), &[1], 3, 3).unwrap();
@@ -81,7 +81,7 @@ fn a_single_share_is_the_secret_and_its_x() {
 }
 
 #[test]
-fn impossible_numbers_are_refused() {
+fn invalid_counts_and_thresholds_are_refused() {
     for (shares, threshold) in [(0, 0), (1, 0), (0, 1), (2, 3), (254, 255), (2, 1), (255, 1)] {
         assert!(
             refused(split(&TestRng::new(1), b"key", shares, threshold)),
@@ -107,9 +107,9 @@ fn malformed_shares_are_refused() {
     assert!(refused(combine(&[share(&[1, 2]), share(&[9, 2])])), "one x twice");
 }
 
-/// Every coefficient is uniform, zero included: the first share minus the secret is the coefficient
-/// of a threshold of 2. Pearson's χ² with 255 degrees of freedom exceeds 341 once in 3,000 times;
-/// the seed is fixed. A source that never gives zero would show as more than 1,000.
+/// With a threshold of 2, the first share XOR the secret is the coefficient. Pearson's χ² with 255
+/// degrees of freedom exceeds 341 once in 3,000 runs, and the seed is fixed. If zero were excluded,
+/// χ² would exceed 1,000.
 #[test]
 fn coefficients_are_uniform() {
     const DRAWS: usize = 256 * 1024;
@@ -125,9 +125,9 @@ fn coefficients_are_uniform() {
     assert!(counts[0] > 0);
 }
 
-/// The highest coefficient of a larger threshold too: the share at every x of one byte is uniform.
+/// With a threshold of 3, a single share is uniform whatever the secret is.
 #[test]
-fn one_share_says_nothing() {
+fn one_share_reveals_nothing() {
     let mut seen = [[0_u32; 256]; 2];
     for seed in 0..20_000 {
         for (secret, seen) in [0, 0xff].iter().zip(&mut seen) {

@@ -1,4 +1,4 @@
-//! The configured seal, and the static key.
+//! The static seal: reading its configured key and unsealing with it.
 
 use std::fmt;
 use std::io::Read;
@@ -13,31 +13,31 @@ use zeroize::Zeroizing;
 
 use crate::error::{SealError, invalid};
 
-/// How the seal record names this kind of recipient.
+/// The recipient kind of a static seal in the seal record.
 pub(crate) const KIND: &str = "static";
 pub(crate) const WRONG_KEY: &str = "the configured static key is not this cluster's; configure the right key, \
     add it as `previous_key`, or unseal with the recovery shares";
 const KEY_BYTES: usize = 32;
-/// More than any spelling of a key takes.
+/// More than any encoding of a key needs.
 const KEY_FILE_BYTES_MAX: usize = 1024;
 
-/// How this node gets at the root key, as its configuration says.
+/// How this node is configured to obtain the root key.
 pub enum SealConfig {
-    /// By shares that people give.
+    /// From shares that operators submit.
     Shamir,
-    /// A 32-byte key, base64 or hex, in a file or in an environment variable. A file may also hold
-    /// the 32 bytes as they are. The file is looked at first.
+    /// From a 32-byte static key: raw, in base64 or in hex. The file takes precedence over the
+    /// variable.
     Static {
-        /// Where the key stands.
+        /// The file that contains the key.
         key_file: Option<PathBuf>,
-        /// The variable that holds it.
+        /// The environment variable that contains the key.
         key_env: Option<String>,
     },
     /// A static key and, during a rotation, the key that it replaces.
     StaticKeys {
-        /// The key that is to wrap the root key.
+        /// The key that should wrap the root key.
         current: KeySource,
-        /// Unseals until the root key is wrapped by the current key.
+        /// The key that unseals until the root key is rewrapped with `current`.
         previous: Option<KeySource>,
     },
 }
@@ -79,7 +79,7 @@ impl fmt::Debug for KeySource {
     }
 }
 
-/// Which of the configured static keys opens a seal record.
+/// Which of the configured static keys unwraps the root key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StaticKeyMatch {
     /// The current key.
@@ -117,17 +117,18 @@ impl SealConfig {
 /// The recipient of the current static key, for `Barrier::initialise`.
 ///
 /// # Errors
-/// `Provider` where the configuration names no static key or the key cannot be read. The text never
-/// has any of the key.
+/// `Provider` if no static key is configured or it cannot be read. The message never contains any
+/// part of the key.
 pub fn static_recipient(config: &SealConfig) -> Result<NewRecipient, SealError> {
     config.current_key().map(recipient)
 }
 
-/// The static recipient of a cluster, to wrap another root key for; None where it has none.
+/// The static key that wraps the cluster's root key, as a recipient for a new root key. `None` if
+/// the cluster has no static seal.
 ///
 /// # Errors
-/// `Provider` where the configuration does not lead to the very key that opens it now: another one
-/// would lock the other nodes out.
+/// `Provider` if no configured key unwraps the current root key. Wrapping with a different key
+/// would lock out the other nodes.
 pub fn static_recipient_of(
     config: &SealConfig,
     record: &SealRecord,
@@ -139,11 +140,11 @@ pub fn static_recipient_of(
         .map_or_else(|| provider(WRONG_KEY), |found| Ok(Some(recipient(found.key))))
 }
 
-/// Opens the root key with the current or the previous static key; None where the configuration or
-/// the record has none.
+/// Unwraps the root key with the current or the previous static key. `None` if the configuration or
+/// the record has no static seal.
 ///
 /// # Errors
-/// `Provider` where a key cannot be read, or neither is the key of a static recipient.
+/// `Provider` if a key cannot be read, or neither key matches.
 pub fn auto_unseal(config: &SealConfig, record: &SealRecord) -> Result<Option<RootKey>, SealError> {
     if !config.is_static() || !has_static_recipient(record) {
         return Ok(None);
@@ -151,10 +152,10 @@ pub fn auto_unseal(config: &SealConfig, record: &SealRecord) -> Result<Option<Ro
     find_key(config, record)?.map_or_else(|| provider(WRONG_KEY), |found| Ok(Some(found.root_key)))
 }
 
-/// Which configured key opens the record.
+/// Finds which configured static key unwraps the root key.
 ///
 /// # Errors
-/// `Provider` where a key cannot be read.
+/// `Provider` if a key cannot be read.
 pub fn match_static_key(
     config: &SealConfig,
     record: &SealRecord,
@@ -165,17 +166,17 @@ pub fn match_static_key(
     Ok(find_key(config, record)?.map_or(StaticKeyMatch::Neither, |found| found.which))
 }
 
-/// The configured key that opens a record.
+/// The configured key that matched, and the root key that it unwrapped.
 struct Found {
     which: StaticKeyMatch,
     key: SealKey,
     root_key: RootKey,
 }
 
-/// The previous key is read only if the current one does not open the record.
+/// Tries the current key. The previous key is read only if that fails.
 fn find_key(config: &SealConfig, record: &SealRecord) -> Result<Option<Found>, SealError> {
     let attempt = |which, key: SealKey| {
-        Ok(open(record, &key)?.map(|root_key| Found { which, key, root_key }))
+        Ok(unwrap_static(record, &key)?.map(|root_key| Found { which, key, root_key }))
     };
     match (attempt(StaticKeyMatch::Current, config.current_key()?)?, config) {
         (None, SealConfig::StaticKeys { previous: Some(previous), .. }) => {
@@ -193,20 +194,24 @@ pub(crate) fn recipient(key: SealKey) -> NewRecipient {
     NewRecipient { kind: KIND.to_owned(), shares: 1, threshold: 1, key }
 }
 
-/// The root key, by a static key that a person gives in the place of shares.
+/// Unwraps the root key with a static key that an operator submitted instead of a share.
 ///
 /// # Errors
-/// `Invalid` where it is not the cluster's.
-pub(crate) fn unseal_by_hand(record: &SealRecord, given: &[u8]) -> Result<RootKey, SealError> {
-    let opened = secret_key(given).map(|key| open(record, &SealKey::new(key))).transpose()?;
-    opened.flatten().map_or_else(
+/// `Invalid` if it is not the cluster's key.
+pub(crate) fn unseal_with_submitted_key(
+    record: &SealRecord,
+    given: &[u8],
+) -> Result<RootKey, SealError> {
+    let unwrapped =
+        secret_key(given).map(|key| unwrap_static(record, &SealKey::new(key))).transpose()?;
+    unwrapped.flatten().map_or_else(
         || invalid("this cluster has no shares; provide its static key, in hex or base64"),
         Ok,
     )
 }
 
 /// The root key, if `key` is one of the record's static keys.
-fn open(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, SealError> {
+fn unwrap_static(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, SealError> {
     let recipients = record.recipients.iter().enumerate();
     for (index, _) in recipients.filter(|(_, recipient)| recipient.kind == KIND) {
         match unwrap_root_key(record, index, key) {
@@ -234,7 +239,8 @@ pub(crate) fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
     Ok(SealKey::new(key))
 }
 
-/// At most [`KEY_FILE_BYTES_MAX`] bytes and one more, in a buffer that never grows.
+/// Reads up to [`KEY_FILE_BYTES_MAX`] + 1 bytes. The buffer never grows, so it leaves no unwiped
+/// copy.
 fn read_file(path: &Path) -> std::io::Result<Zeroizing<Vec<u8>>> {
     let mut file = std::fs::File::open(path)?;
     let mut bytes = Zeroizing::new(vec![0; KEY_FILE_BYTES_MAX + 1]);
@@ -249,7 +255,8 @@ fn read_file(path: &Path) -> std::io::Result<Zeroizing<Vec<u8>>> {
     Ok(bytes)
 }
 
-/// The key in one of its spellings. Thirty-two hex digits are not a raw key: they are half of one.
+/// Parses a key that is raw, hex or base64. 32 hex digits are rejected: they encode only 16 bytes,
+/// and must not pass as a raw key.
 fn parse_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
     if bytes.len() == KEY_BYTES && !bytes.iter().all(u8::is_ascii_hexdigit) {
         return secret_key(bytes);
@@ -263,7 +270,7 @@ fn parse_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
 }
 
 fn decode_base64(alphabet: &GeneralPurpose, text: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
-    // The decoder asks for room by its own estimate, which is above the exact size.
+    // The decoder needs room for its own estimate, which exceeds the exact size.
     let mut decoded = Zeroizing::new([0; KEY_FILE_BYTES_MAX]);
     let len = alphabet.decode_slice(text, decoded.as_mut_slice()).ok()?;
     secret_key(&decoded[..len])

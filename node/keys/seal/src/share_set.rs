@@ -1,4 +1,4 @@
-//! Shares of one set, collected until they open the root key.
+//! The shares submitted during one attempt.
 
 use conclave_barrier::{BarrierError, Recipient, RootKey, SealKey, SealRecord, unwrap_root_key};
 use conclave_memory::{SecretBytes, SecretKey};
@@ -6,16 +6,17 @@ use conclave_memory::{SecretBytes, SecretKey};
 use crate::error::{SealError, invalid};
 use crate::shamir::{self, Share};
 
-/// How the seal record names the recipient that shares open.
+/// The recipient kind of the Shamir seal in the seal record.
 pub(crate) const KIND: &str = "shamir";
 pub(crate) const KEY_BYTES: usize = 32;
 const SHARE_BYTES: usize = KEY_BYTES + 1;
 
-/// Different shares, in locked memory. At most 255, since an attempt ends at its threshold.
+/// Distinct shares, in locked memory. There are at most 255, because an attempt ends at its
+/// threshold.
 #[derive(Default)]
-pub(crate) struct Given(Vec<SecretBytes>);
+pub(crate) struct ShareSet(Vec<SecretBytes>);
 
-impl Given {
+impl ShareSet {
     pub(crate) fn count(&self) -> u8 {
         u8::try_from(self.0.len()).expect("an attempt ends by 255 shares")
     }
@@ -28,12 +29,12 @@ impl Given {
         self.0.clear();
     }
 
-    /// Takes a share; false where it was given before. Compares in constant time.
+    /// Adds a share. Returns false for a duplicate, which is detected in constant time.
     ///
     /// # Errors
-    /// `Invalid` for what cannot be a share.
+    /// `Invalid` if the share is malformed.
     pub(crate) fn add(&mut self, share: Share) -> Result<bool, SealError> {
-        let share = checked(share)?;
+        let share = validate_share(share)?;
         let new = !self.has(&share);
         if new {
             self.0.push(share);
@@ -41,14 +42,18 @@ impl Given {
         Ok(new)
     }
 
-    /// Whether this share is one of them.
+    /// Whether this share was submitted.
     pub(crate) fn has(&self, share: &SecretBytes) -> bool {
-        self.0.iter().any(|given| given.ct_eq(share))
+        self.0.iter().any(|known| known.ct_eq(share))
     }
 
-    /// Opens the recipient with all of them. Any failure is the same one: a share of a wrong x says
-    /// no more than one of a wrong y.
-    pub(crate) fn open(&self, record: &SealRecord, recipient: usize) -> Result<RootKey, SealError> {
+    /// Combines the shares and unwraps the root key of the recipient at this index. A wrong x and a
+    /// wrong y coordinate give the same error, so neither identifies the bad share.
+    pub(crate) fn unwrap_root_key(
+        &self,
+        record: &SealRecord,
+        recipient: usize,
+    ) -> Result<RootKey, SealError> {
         let shares: Vec<&[u8]> = self.0.iter().map(SecretBytes::expose).collect();
         let combined = shamir::combine_slices(&shares).map_err(|_| SealError::WrongShares)?;
         let key = SecretKey::<KEY_BYTES>::fill_with(|key| key.copy_from_slice(&combined));
@@ -60,15 +65,15 @@ impl Given {
     }
 }
 
-/// The share in locked memory, if it can be one.
-pub(crate) fn checked(share: Share) -> Result<SecretBytes, SealError> {
+/// Validates a share's length and x coordinate, and moves it into locked memory.
+pub(crate) fn validate_share(share: Share) -> Result<SecretBytes, SealError> {
     if share.len() != SHARE_BYTES || share[KEY_BYTES] == 0 {
         return invalid("invalid key share; provide it exactly as issued");
     }
     Ok(SecretBytes::new(share))
 }
 
-/// The recipient that shares open, and its place in the record.
+/// The record's Shamir recipient and its index.
 pub(crate) fn shamir_recipient(record: &SealRecord) -> Result<(usize, &Recipient), SealError> {
     let recipients = record.recipients.iter().enumerate();
     match recipients.into_iter().find(|(_, recipient)| recipient.kind == KIND) {

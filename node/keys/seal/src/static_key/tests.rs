@@ -2,7 +2,7 @@ use super::*;
 use crate::make_shamir;
 use crate::testing::{TestRng, initialised};
 
-/// A key whose base64 differs by alphabet: it has `+` and `/`.
+/// A key whose base64 contains `+` and `/`, so that the two alphabets differ.
 fn key() -> [u8; 32] {
     std::array::from_fn(|at| if at % 2 == 0 { 0xfb } else { 0xef })
 }
@@ -11,9 +11,9 @@ struct KeyFile(tempfile::TempDir);
 
 impl KeyFile {
     fn new(content: &[u8]) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        std::fs::write(folder.path().join("seal.key"), content).unwrap();
-        Self(folder)
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("seal.key"), content).unwrap();
+        Self(directory)
     }
 
     fn config(&self) -> SealConfig {
@@ -30,14 +30,14 @@ fn provider_error<T>(result: Result<T, SealError>) -> String {
 }
 
 #[test]
-fn every_spelling_of_a_key_unseals() {
+fn every_encoding_of_a_key_unseals() {
     let raw = KeyFile::new(&key());
     let (record, root_key) = initialised(vec![static_recipient(&raw.config()).unwrap()]);
     let standard = STANDARD.encode(key());
     let url_safe = URL_SAFE.encode(key());
     assert!(standard.contains(['+', '/']) && url_safe.contains(['-', '_']));
     let hex = hex::encode(key());
-    let spellings = [
+    let encodings = [
         standard.clone(),
         standard.trim_end_matches('=').to_owned(),
         format!("{standard}\n"),
@@ -47,22 +47,22 @@ fn every_spelling_of_a_key_unseals() {
         format!("  {hex}\r\n"),
         format!("\u{feff}{hex}\r\n"),
     ];
-    for spelling in spellings {
-        let file = KeyFile::new(spelling.as_bytes());
-        let opened = auto_unseal(&file.config(), &record).unwrap().expect("a static recipient");
-        assert_eq!(opened.danger_expose(), &root_key, "{spelling:?}");
+    for encoding in encodings {
+        let file = KeyFile::new(encoding.as_bytes());
+        let unwrapped = auto_unseal(&file.config(), &record).unwrap().expect("a static recipient");
+        assert_eq!(unwrapped.danger_expose(), &root_key, "{encoding:?}");
     }
-    let opened = auto_unseal(&raw.config(), &record).unwrap().unwrap();
-    assert_eq!(opened.danger_expose(), &root_key);
+    let unwrapped = auto_unseal(&raw.config(), &record).unwrap().unwrap();
+    assert_eq!(unwrapped.danger_expose(), &root_key);
 }
 
 #[test]
-fn the_recipient_says_what_it_is() {
+fn the_static_recipient_has_its_kind_and_one_share() {
     let recipient = static_recipient(&KeyFile::new(&key()).config()).unwrap();
     assert_eq!((recipient.kind.as_str(), recipient.shares, recipient.threshold), ("static", 1, 1));
 }
 
-/// What is not a key is refused, and no error has any of what stands there.
+/// An invalid key is rejected, and the error does not quote the file's contents.
 #[test]
 fn bad_keys_are_refused_without_being_shown() {
     let canary = "canarycanary";
@@ -86,9 +86,9 @@ fn bad_keys_are_refused_without_being_shown() {
 }
 
 #[test]
-fn an_absent_key_says_where_it_was_looked_for() {
-    let folder = tempfile::tempdir().unwrap();
-    let key_file = Some(folder.path().join("absent.key"));
+fn the_error_names_the_source_of_a_missing_key() {
+    let directory = tempfile::tempdir().unwrap();
+    let key_file = Some(directory.path().join("absent.key"));
     let why = provider_error(static_recipient(&SealConfig::Static { key_file, key_env: None }));
     assert!(why.contains("absent.key") && why.contains("not found"), "{why}");
     let key_env = Some("CONCLAVE_TEST_UNSET".to_owned());
@@ -99,7 +99,8 @@ fn an_absent_key_says_where_it_was_looked_for() {
     provider_error(static_recipient(&SealConfig::Shamir));
 }
 
-/// A process cannot safely set its own variables, so this test runs itself again with one set.
+/// A process cannot safely set its own environment, so this test reruns itself with the variable
+/// set.
 #[test]
 fn a_variable_is_read() {
     const VARIABLE: &str = "CONCLAVE_TEST_SEAL_KEY";
@@ -117,7 +118,7 @@ fn a_variable_is_read() {
         Err(_) => {
             for value in ["no key".to_owned(), hex::encode(key())] {
                 let status = std::process::Command::new(std::env::current_exe().unwrap())
-                    .args(["--exact", "config::tests::a_variable_is_read"])
+                    .args(["--exact", "static_key::tests::a_variable_is_read"])
                     .env(VARIABLE, value)
                     .stdout(std::process::Stdio::null())
                     .status()
@@ -129,7 +130,7 @@ fn a_variable_is_read() {
 }
 
 #[test]
-fn a_cluster_without_a_static_recipient_is_left_to_people() {
+fn a_shamir_cluster_does_not_auto_unseal() {
     let (recipient, _) = make_shamir(&TestRng::new(1), 3, 2).unwrap();
     let (record, _) = initialised(vec![recipient]);
     let file = KeyFile::new(&key());
@@ -138,7 +139,7 @@ fn a_cluster_without_a_static_recipient_is_left_to_people() {
 }
 
 #[test]
-fn another_clusters_key_is_told() {
+fn another_clusters_key_is_reported() {
     let (record, _) = initialised(vec![static_recipient(&KeyFile::new(&key()).config()).unwrap()]);
     let other = KeyFile::new(&[9; 32]);
     let why = provider_error(auto_unseal(&other.config(), &record));
@@ -159,8 +160,8 @@ fn the_previous_key_unseals_until_the_current_one_does() {
     ] {
         assert_eq!(match_static_key(&config, &record), Ok(expected));
         assert_eq!(auto_unseal(&config, &record).unwrap().unwrap().danger_expose(), &root_key);
-        let in_force = static_recipient_of(&config, &record).unwrap().unwrap();
-        assert!(unwrap_root_key(&record, 0, &in_force.key).is_ok());
+        let current = static_recipient_of(&config, &record).unwrap().unwrap();
+        assert!(unwrap_root_key(&record, 0, &current.key).is_ok());
     }
     assert_eq!(match_static_key(&keys("02", Some("03")), &record), Ok(StaticKeyMatch::Neither));
     assert!(!format!("{:?}", literal("01")).contains("01"));

@@ -15,7 +15,7 @@ use crate::{BackupError, layout};
 pub(crate) const META: &str = "meta.json";
 pub(crate) const STATE: &str = "state.bin";
 pub(crate) const SUMS: &str = "SHA256SUMS";
-pub(crate) const SEALED: &str = "SHA256SUMS.sealed";
+pub(crate) const SIGNATURE: &str = "SHA256SUMS.sealed";
 
 pub(crate) const BLOCK_BYTES: usize = 512;
 /// Two blocks of zeros end an archive.
@@ -112,7 +112,7 @@ impl<R: Read> Members<R> {
     }
 
     /// Reads a small member into memory.
-    pub(crate) fn read_whole(
+    pub(crate) fn read_member(
         &mut self,
         name: &str,
         bytes_max: u64,

@@ -23,6 +23,8 @@ mod schedule;
 mod spool;
 mod store;
 
+mod deprecated;
+
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 #[cfg(test)]
@@ -36,9 +38,8 @@ pub use store::{BackupStore, DirectoryStore};
 pub use verify::{Verified, inspect, verify};
 pub use write::{BackupInfo, BackupWriter};
 
-// Compatibility with version 0.1.0.
 #[doc(hidden)]
-pub use self::BackupInfo as About;
+pub use deprecated::*;
 
 /// A backup cannot be written or trusted.
 #[derive(Debug, thiserror::Error)]

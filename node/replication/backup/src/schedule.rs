@@ -32,7 +32,8 @@ pub struct ScheduleStatus {
 }
 
 impl ScheduleStatus {
-    /// A start far in the future came from a wrong clock, and must not suspend the schedule.
+    /// Whether a backup should start. A recorded start far in the future came from a wrong clock,
+    /// and does not suspend the schedule.
     pub fn is_due(&self, interval: Duration, now_ms: u64) -> bool {
         now_ms >= self.next_start_ms(interval) || self.start_ms > now_ms + CLOCK_SKEW_MS_MAX
     }
@@ -63,7 +64,7 @@ impl ScheduleStatus {
         [self.success_ms, self.first_start_ms].into_iter().find(|ms| *ms > 0)
     }
 
-    /// The API's response.
+    /// The status as the API returns it.
     pub fn render(&self, interval: Duration) -> Value {
         json!({
             "consecutive_errors": self.consecutive_errors,
@@ -115,7 +116,7 @@ impl Series {
         own.is_empty() && !others.is_empty()
     }
 
-    /// Names sort by time.
+    /// The file name of a backup started at `now_ms`. Names sort by time.
     pub fn name(&self, now_ms: u64) -> String {
         let time = jiff::Timestamp::from_millisecond(now_ms as i64).unwrap_or_default();
         format!("{}{}{:03}Z.snap", self.prefix, time.strftime("%Y%m%dT%H%M%S."), now_ms % 1000)

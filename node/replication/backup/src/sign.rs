@@ -3,7 +3,7 @@
 //! ```text
 //! signature  = Ed25519(seed, len(domain) u64 ‖ domain ‖ len(sums) u64 ‖ sums)        (RFC 8032)
 //!              domain = "conclave v1 backup", sums = the bytes of SHA256SUMS, lengths big-endian
-//! sealed     = "conclave-backup-1 " ‖ hex(public key) ‖ " " ‖ hex(signature) ‖ "\n"
+//! file       = "conclave-backup-1 " ‖ hex(public key) ‖ " " ‖ hex(signature) ‖ "\n"
 //! ```
 //!
 //! The seed is generated at initialization and stored behind the barrier. The public key in a file
@@ -21,12 +21,12 @@ use crate::{BackupError, changed, layout};
 /// Signs a cluster's backups. It has no `Debug`.
 pub struct BackupKey(Ed25519KeyPair);
 
-/// Verifies a cluster's backups. Its text is 64 hexadecimal digits.
+/// Verifies a cluster's backups. It is displayed as 64 hexadecimal digits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PublicKey([u8; 32]);
 
 impl BackupKey {
-    /// The seed of a new key.
+    /// Generates the seed of a new key.
     #[must_use]
     pub fn make_seed(ports: &Ports) -> Zeroizing<Vec<u8>> {
         let mut seed = Zeroizing::new(vec![0; 32]);
@@ -46,19 +46,19 @@ impl BackupKey {
         PublicKey(self.0.public_key().as_ref().try_into().expect("an Ed25519 key has 32 bytes"))
     }
 
-    /// The content of `SHA256SUMS.sealed`.
-    pub(crate) fn seal(&self, sums: &[u8]) -> Vec<u8> {
+    /// `Ed25519(seed, domain ‖ sums)`, each length-prefixed, formatted as `SHA256SUMS.signature_file`.
+    pub(crate) fn sign(&self, sums: &[u8]) -> Vec<u8> {
         let signature = self.0.sign(&message(sums));
-        format!("{WORD} {} {}\n", self.public(), hex::encode(signature)).into_bytes()
+        format!("{MAGIC} {} {}\n", self.public(), hex::encode(signature)).into_bytes()
     }
 }
 
 /// Verifies the signature and returns its key.
-pub(crate) fn signer(sealed: &[u8], sums: &[u8]) -> Result<PublicKey, BackupError> {
-    let text = std::str::from_utf8(sealed).ok().and_then(|text| text.strip_suffix('\n'));
-    let mut words = text.unwrap_or_default().split(' ');
-    let parts = (words.next(), words.next(), words.next(), words.next());
-    let (Some(WORD), Some(key), Some(signature), None) = parts else {
+pub(crate) fn signer(signature_file: &[u8], sums: &[u8]) -> Result<PublicKey, BackupError> {
+    let text = std::str::from_utf8(signature_file).ok().and_then(|text| text.strip_suffix('\n'));
+    let mut fields = text.unwrap_or_default().split(' ');
+    let parts = (fields.next(), fields.next(), fields.next(), fields.next());
+    let (Some(MAGIC), Some(key), Some(signature), None) = parts else {
         return Err(layout("its signature has an unsupported format"));
     };
     let key: PublicKey = key.parse().map_err(layout)?;
@@ -96,7 +96,7 @@ impl FromStr for PublicKey {
 }
 
 impl PublicKey {
-    /// From 32 bytes.
+    /// Reads a key; `None` unless it has 32 bytes.
     #[must_use]
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         bytes.try_into().ok().map(Self)
@@ -110,5 +110,5 @@ impl PublicKey {
 }
 
 const DOMAIN: &[u8] = b"conclave v1 backup";
-const WORD: &str = "conclave-backup-1";
+const MAGIC: &str = "conclave-backup-1";
 pub(crate) const BYTES_MAX: u64 = 512;

@@ -20,7 +20,7 @@ pub fn key(seed: [u8; 32]) -> BackupKey {
     BackupKey::from_seed(&seed).unwrap()
 }
 
-/// A state with these rows and a member.
+/// A state with this many rows and one member.
 pub fn state(rows: u64) -> State {
     let config = StateConfig {
         overlay_bytes_max: 64 << 20,
@@ -66,13 +66,13 @@ pub fn save(state: &State, seed: [u8; 32]) -> Vec<u8> {
     let dir = SpoolDir::temporary().unwrap();
     let path = dir.path().to_owned();
     let mut writer = BackupWriter::begin(state, info, key(seed), dir).unwrap();
-    let mut whole = Vec::new();
-    while let Some(piece) = writer.next_piece().unwrap() {
-        whole.extend_from_slice(&piece);
+    let mut backup = Vec::new();
+    while let Some(chunk) = writer.next_piece().unwrap() {
+        backup.extend_from_slice(&chunk);
     }
     drop(writer);
     assert!(!path.exists(), "a backup leaves nothing behind");
-    whole
+    backup
 }
 
 pub fn check(backup: &[u8]) -> Result<Verified, BackupError> {

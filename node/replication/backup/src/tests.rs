@@ -1,4 +1,4 @@
-//! Backups: what is written comes back, and nothing else is believed.
+//! Round trips of backups, and rejection of modified or malformed ones.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -8,12 +8,12 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use ring::digest::{SHA256, digest};
 
-use super::archive::{END_BYTES, META, SEALED, STATE, SUMS, header, padding};
+use super::archive::{END_BYTES, META, SIGNATURE, STATE, SUMS, header, padding};
 use super::testing::*;
 use super::write::sums;
 use super::*;
 
-/// Why it was refused.
+/// The error message for a backup that must be rejected.
 fn refused(backup: &[u8]) -> String {
     check(backup).err().expect("it must be refused").to_string()
 }
@@ -36,7 +36,7 @@ fn members(backup: &[u8]) -> Vec<(String, Vec<u8>)> {
     members
 }
 
-/// An archive of any members.
+/// Builds an archive from arbitrary members.
 fn tar(members: &[(String, Vec<u8>)]) -> Vec<u8> {
     let mut tar = Vec::new();
     for (name, content) in members {
@@ -54,15 +54,15 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     gzip.finish().unwrap()
 }
 
-/// Sums and signature that fit the first two members, by this key.
+/// Recomputes the checksums of the first two members, and signs them with this key.
 fn resign(members: &mut [(String, Vec<u8>)], seed: [u8; 32]) {
     let sums = sums(&members[0].1, digest(&SHA256, &members[1].1).as_ref());
-    members[3].1 = key(seed).seal(&sums);
+    members[3].1 = key(seed).sign(&sums);
     members[2].1 = sums;
 }
 
 #[test]
-fn what_is_saved_comes_back() {
+fn a_saved_backup_verifies_and_round_trips() {
     let state = state(300);
     let backup = save(&state, SEED);
     let mut verified = check(&backup).unwrap();
@@ -79,7 +79,7 @@ fn what_is_saved_comes_back() {
         records += chunk.records.len() as u64;
     }
     assert_eq!(records, verified.manifest.record_count);
-    // Compression is no part of what was signed.
+    // The signature does not cover the compression.
     assert!(check(&gzip(&tar(&members(&backup)))).is_ok());
     let mut file = tempfile::tempfile().unwrap();
     file.write_all(&backup).unwrap();
@@ -87,9 +87,9 @@ fn what_is_saved_comes_back() {
     assert_eq!(inspect(file).unwrap(), verified.manifest);
 }
 
-/// Where the archive's own tool reads it, an operator can look inside without ours.
+/// Operators can inspect a backup with `tar` and `sha256sum`.
 #[test]
-fn other_tools_read_it() {
+fn tar_and_sha256sum_read_a_backup() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("b.tar.gz");
     std::fs::write(&file, save(&state(3), SEED)).unwrap();
@@ -112,14 +112,14 @@ fn other_tools_read_it() {
 fn golden_layouts() {
     let backup = members(&save(&state(3), SEED));
     let mut text = String::new();
-    for name in [META, STATE, SUMS, SEALED] {
+    for name in [META, STATE, SUMS, SIGNATURE] {
         text += &format!("header {name}: {}\n", hex::encode(header(name, 5, 9)));
     }
     text += &format!("large: {}\n", hex::encode(&header(STATE, 1 << 40, 9)[124..136]));
     text += &String::from_utf8(backup[0].1.clone()).unwrap();
     let sums = sums(b"meta", &[1; 32]);
     text += &String::from_utf8(sums.clone()).unwrap();
-    text += &String::from_utf8(key(SEED).seal(&sums)).unwrap();
+    text += &String::from_utf8(key(SEED).sign(&sums)).unwrap();
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/golden.txt");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(file, &text).unwrap();
@@ -128,10 +128,10 @@ fn golden_layouts() {
     assert!(golden == text, "backups made before could not be read any more. Now:\n{text}");
 }
 
-/// A flipped bit is refused, or lies where it changes nothing of what was signed (in gzip's own
-/// header, in the bits that fill a byte).
+/// A flipped bit is rejected unless it leaves the signed data unchanged, as in the gzip header or
+/// padding bits.
 #[test]
-fn a_flipped_bit_changes_nothing_that_is_believed() {
+fn a_flipped_bit_never_changes_verified_data() {
     let backup = save(&state(20), SEED);
     let original = check(&backup).unwrap().manifest;
     let (mut tried, mut harmless) = (0, 0);
@@ -152,7 +152,7 @@ fn a_flipped_bit_changes_nothing_that_is_believed() {
 }
 
 #[test]
-fn a_cut_file_is_refused() {
+fn a_truncated_file_is_refused() {
     let backup = save(&state(20), SEED);
     for length in (0..backup.len()).step_by(997).chain(backup.len() - 20..backup.len()) {
         refused(&backup[..length]);
@@ -164,7 +164,7 @@ fn a_cut_file_is_refused() {
 }
 
 #[test]
-fn nothing_may_follow() {
+fn trailing_data_is_refused() {
     let backup = save(&state(5), SEED);
     for rest in [&b"\0"[..], b"x", &backup, &gzip(b""), &gzip(b"more")] {
         let text = refused(&[&backup[..], rest].concat());
@@ -208,9 +208,9 @@ fn spliced_and_reordered_members_are_refused() {
     }
 }
 
-/// Another reading of a header that says the same to a lenient reader: a link, an owner, a mode.
+/// A lenient tar reader would accept these changes to the file type, owner, mode, link or prefix.
 #[test]
-fn a_header_has_one_spelling() {
+fn a_non_canonical_tar_header_is_refused() {
     let plain = tar(&members(&save(&state(3), SEED)));
     for (at, byte) in [(156, b'1'), (156, 0), (108, b'7'), (103, b'7'), (157, b'x'), (345, b'a')] {
         let mut other = plain.clone();
@@ -224,30 +224,30 @@ fn a_header_has_one_spelling() {
 }
 
 #[test]
-fn who_signs_must_be_known() {
+fn an_unexpected_signer_is_refused() {
     let backup = save(&state(5), [8; 32]);
     let verified = check(&backup).unwrap();
     verified.check_signer(None).unwrap();
     verified.check_signer(Some(key([8; 32]).public())).unwrap();
     let text = verified.check_signer(Some(key(SEED).public())).unwrap_err().to_string();
     assert!(text.contains("from another cluster, or a forgery"), "{text}");
-    // A forger who signs anew cannot keep the key's name.
+    // A forger who re-signs cannot keep the original key in the manifest.
     let mut forged = members(&save(&state(5), SEED));
     resign(&mut forged, [8; 32]);
     let text = refused(&gzip(&tar(&forged)));
     assert!(text.contains("names another key"), "{text}");
-    for sealed in [&b""[..], b"conclave-backup-1 x y\n", b"conclave-backup-2 00 00\n"] {
-        forged[3].1 = sealed.to_vec();
+    for signature_file in [&b""[..], b"conclave-backup-1 x y\n", b"conclave-backup-2 00 00\n"] {
+        forged[3].1 = signature_file.to_vec();
         refused(&gzip(&tar(&forged)));
     }
 }
 
-/// Sums and signature are right: the cluster's own key signed a state that is none.
+/// The cluster's own key signs a state that is corrupt or does not match the manifest.
 #[test]
-fn a_state_is_checked_even_where_its_signature_is_right() {
-    let whole = members(&save(&state(20), SEED));
+fn a_correctly_signed_corrupt_state_is_refused() {
+    let backup = members(&save(&state(20), SEED));
     let other = members(&save(&state(21), SEED));
-    let mut wrong = whole.clone();
+    let mut wrong = backup.clone();
     wrong[1].1 = other[1].1.clone();
     resign(&mut wrong, SEED);
     let text = refused(&gzip(&tar(&wrong)));
@@ -255,7 +255,7 @@ fn a_state_is_checked_even_where_its_signature_is_right() {
         text.contains("length does not match") || text.contains("does not match the state"),
         "{text}"
     );
-    let mut wrong = whole;
+    let mut wrong = backup;
     let middle = wrong[1].1.len() / 2;
     wrong[1].1[middle] ^= 1;
     resign(&mut wrong, SEED);
@@ -264,20 +264,20 @@ fn a_state_is_checked_even_where_its_signature_is_right() {
 }
 
 #[test]
-fn a_bomb_does_not_go_off() {
-    let whole = members(&save(&state(3), SEED));
-    let mut bomb = whole.clone();
+fn decompression_bombs_are_refused() {
+    let backup = members(&save(&state(3), SEED));
+    let mut bomb = backup.clone();
     bomb[0].1 = vec![b' '; 1 << 20];
     let text = refused(&gzip(&tar(&bomb)));
     assert!(text.contains("meta.json claims 1048576 bytes"), "{text}");
-    let mut bomb = whole;
+    let mut bomb = backup;
     bomb[1].1 = vec![0; 64 << 20];
     let text = refused(&gzip(&tar(&bomb)));
     assert!(text.contains("state.bin claims 67108864 bytes"), "{text}");
 }
 
 #[test]
-fn the_spool_forgets_what_a_crash_left() {
+fn opening_the_spool_removes_leftovers() {
     let directory = tempfile::tempdir().unwrap();
     let spool = Spool::open(directory.path()).unwrap();
     let room = spool.make_dir().unwrap();

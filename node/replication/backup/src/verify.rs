@@ -10,8 +10,8 @@ use conclave_store::snapshot::{SnapshotReader, SnapshotStore};
 use flate2::bufread::GzDecoder;
 use ring::digest::{Context, SHA256};
 
-use crate::archive::{META, Members, SEALED, STATE, SUMS};
-use crate::write::{PIECE_BYTES, sums};
+use crate::archive::{META, Members, SIGNATURE, STATE, SUMS};
+use crate::write::{CHUNK_BYTES, sums};
 use crate::{BackupError, Manifest, PublicKey, SpoolDir, changed, layout, manifest, sign};
 
 /// A fully verified backup.
@@ -32,19 +32,19 @@ pub struct Verified {
 /// The first failed check.
 pub fn verify(archive: File, dir: SpoolDir) -> Result<Verified, BackupError> {
     let archive_bytes = archive.metadata()?.len();
-    let reader = BufReader::with_capacity(PIECE_BYTES, archive);
+    let reader = BufReader::with_capacity(CHUNK_BYTES, archive);
     let mut members = Members::new(GzDecoder::new(reader));
-    let meta = members.read_whole(META, manifest::BYTES_MAX)?;
+    let meta = members.read_member(META, manifest::BYTES_MAX)?;
     let manifest = Manifest::decode(&meta)?;
     let state_path = state_path(dir.path(), manifest.index);
     let state_digest = unpack_state(&mut members, &manifest, archive_bytes, &state_path)?;
-    let found_sums = members.read_whole(SUMS, SUMS_BYTES_MAX)?;
-    let sealed = members.read_whole(SEALED, sign::BYTES_MAX)?;
+    let found_sums = members.read_member(SUMS, SUMS_BYTES_MAX)?;
+    let signature_file = members.read_member(SIGNATURE, sign::BYTES_MAX)?;
     check_end(members)?;
     if found_sums != sums(&meta, state_digest.as_ref()) {
         return Err(changed("its content does not match SHA256SUMS"));
     }
-    let signed_by = sign::signer(&sealed, &found_sums)?;
+    let signed_by = sign::signer(&signature_file, &found_sums)?;
     if manifest.backup_key != signed_by.to_string() {
         return Err(changed("meta.json names another key than the one that signed"));
     }
@@ -74,7 +74,7 @@ impl Verified {
 pub fn inspect(archive: File) -> Result<Manifest, BackupError> {
     let reader = BufReader::new(archive);
     let mut members = Members::new(GzDecoder::new(reader));
-    Manifest::decode(&members.read_whole(META, manifest::BYTES_MAX)?)
+    Manifest::decode(&members.read_member(META, manifest::BYTES_MAX)?)
 }
 
 /// Unpacks the state file and returns its digest.
@@ -92,7 +92,7 @@ fn unpack_state(
     fs::create_dir_all(path.parent().expect("the state lies in a directory"))?;
     let mut file = File::create_new(path)?;
     let mut digest = Context::new(&SHA256);
-    let (mut left, mut buffer) = (bytes, vec![0; PIECE_BYTES]);
+    let (mut left, mut buffer) = (bytes, vec![0; CHUNK_BYTES]);
     while left > 0 {
         let read = members.read_some(left, &mut buffer)?;
         digest.update(&buffer[..read]);
@@ -112,7 +112,8 @@ fn check_end(members: Members<GzDecoder<BufReader<File>>>) -> Result<(), BackupE
     Err(layout("unexpected data after the end of the archive"))
 }
 
-/// Opening an unknown snapshot verifies it, including its set hash.
+/// Opens the unpacked snapshot, which verifies it and its state hash, and compares it with the
+/// manifest.
 fn open_state(dir: &Path, manifest: &Manifest) -> Result<SnapshotReader, BackupError> {
     let store = SnapshotStore::open(Arc::new(RealDisk::open(dir)?))?;
     let Some(state) = store.latest()? else { return Err(layout("it has no state")) };
@@ -124,7 +125,7 @@ fn state_path(dir: &Path, index: u64) -> PathBuf {
     dir.join("snapshots").join(format!("{index:020}-{:020}.snapshot", 0))
 }
 
-/// The one snapshot below a directory.
+/// The path of the only snapshot file under `dir`.
 pub(crate) fn find_state(dir: &Path) -> io::Result<PathBuf> {
     for entry in fs::read_dir(dir.join("snapshots"))? {
         let path = entry?.path();

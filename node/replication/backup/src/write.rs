@@ -12,7 +12,7 @@ use flate2::write::GzEncoder;
 use flate2::{Compression, GzBuilder};
 use ring::digest::{Context, SHA256, digest};
 
-use crate::archive::{BLOCK_BYTES, END_BYTES, META, SEALED, STATE, SUMS, header, padding};
+use crate::archive::{BLOCK_BYTES, END_BYTES, META, SIGNATURE, STATE, SUMS, header, padding};
 use crate::manifest::ManifestInfo;
 use crate::{BackupError, BackupKey, Manifest, SpoolDir, verify};
 
@@ -105,23 +105,23 @@ impl BackupWriter {
         let Some(mut gzip) = self.gzip.take() else { return Ok(None) };
         match self.stage {
             Stage::Meta => {
-                self.put_whole(&mut gzip, META, &self.manifest.encode())?;
+                self.write_member(&mut gzip, META, &self.manifest.encode())?;
                 gzip.write_all(&header(STATE, self.left, self.mtime_seconds))?;
                 self.stage = Stage::State;
             }
-            Stage::State if self.left > 0 => self.put_state(&mut gzip)?,
+            Stage::State if self.left > 0 => self.write_state(&mut gzip)?,
             Stage::State => {
                 gzip.write_all(&vec![0; padding(self.manifest.state_bytes)])?;
                 self.stage = Stage::Sums;
             }
             Stage::Sums => return self.finish(gzip).map(Some),
         }
-        let piece = Bytes::from(std::mem::take(gzip.get_mut()));
+        let chunk = Bytes::from(std::mem::take(gzip.get_mut()));
         self.gzip = Some(gzip);
-        Ok(Some(piece))
+        Ok(Some(chunk))
     }
 
-    fn put_whole(
+    fn write_member(
         &self,
         gzip: &mut GzEncoder<Vec<u8>>,
         name: &str,
@@ -133,19 +133,19 @@ impl BackupWriter {
         gzip.write_all(&[0; BLOCK_BYTES][..padding(bytes)])
     }
 
-    fn put_state(&mut self, gzip: &mut GzEncoder<Vec<u8>>) -> io::Result<()> {
-        let room = usize::try_from(self.left).unwrap_or(usize::MAX).min(PIECE_BYTES);
-        let mut piece = vec![0; room];
-        self.state.read_exact(&mut piece)?;
-        self.digest.update(&piece);
-        self.left -= piece.len() as u64;
-        gzip.write_all(&piece)
+    fn write_state(&mut self, gzip: &mut GzEncoder<Vec<u8>>) -> io::Result<()> {
+        let room = usize::try_from(self.left).unwrap_or(usize::MAX).min(CHUNK_BYTES);
+        let mut chunk = vec![0; room];
+        self.state.read_exact(&mut chunk)?;
+        self.digest.update(&chunk);
+        self.left -= chunk.len() as u64;
+        gzip.write_all(&chunk)
     }
 
     fn finish(&self, mut gzip: GzEncoder<Vec<u8>>) -> io::Result<Bytes> {
         let sums = sums(&self.manifest.encode(), self.digest.clone().finish().as_ref());
-        self.put_whole(&mut gzip, SUMS, &sums)?;
-        self.put_whole(&mut gzip, SEALED, &self.key.seal(&sums))?;
+        self.write_member(&mut gzip, SUMS, &sums)?;
+        self.write_member(&mut gzip, SIGNATURE, &self.key.sign(&sums))?;
         gzip.write_all(&[0; END_BYTES])?;
         gzip.finish().map(Bytes::from)
     }
@@ -182,5 +182,5 @@ fn rfc3339(wall_ms: u64) -> String {
         .map_or_else(String::new, |time| time.to_string())
 }
 
-pub(crate) const PIECE_BYTES: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES: usize = 256 << 10;
 const ATTEMPTS_MAX: u32 = 5;

@@ -16,23 +16,23 @@ use serde_json::{Map, Value};
 
 use crate::Core;
 
-/// What a node is asked to do.
+/// An operation outside the pipeline.
 #[derive(Debug, Clone)]
 pub struct Ceremony {
-    /// Of the API, or what comes nearest to it.
+    /// The API path, or the closest equivalent.
     pub path: &'static str,
-    /// As the API has it.
+    /// The API operation.
     pub operation: Operation,
-    /// **No secret**: every field stands in the log as it is.
+    /// The request's fields. They are logged in plaintext, so they **must not be secret**.
     pub request: Map<String, Value>,
-    /// Where the client or the member came from; empty where that is not known.
+    /// The address of the client or member. Empty if it is unknown.
     pub remote_address: String,
-    /// The member that asked; empty for a client.
+    /// The member that sent the request. Empty for a client.
     pub member: String,
 }
 
-/// One of them on its way through the audit log.
-#[must_use = "the record of how it ended"]
+/// The audit context of a [`Ceremony`] whose request has been logged.
+#[must_use = "call `end` to log the outcome"]
 pub struct CeremonyTrail {
     devices: Devices,
     ports: Ports,
@@ -41,17 +41,18 @@ pub struct CeremonyTrail {
 }
 
 enum Devices {
-    /// Of the configuration alone: what an API enabled is not known without a key.
+    /// Only the devices in the configuration file. Those enabled through the API are stored
+    /// encrypted.
     Configured(Audit),
     All(Arc<OpenDevices>),
 }
 
 impl CeremonyTrail {
-    /// Logs what a node without a key is asked for, on those devices of its configuration that `on`
-    /// picks. Nothing of it may be done before.
+    /// Logs a request on a node without keys, to the configured devices that `on` selects. The
+    /// operation must not start before this succeeds.
     ///
     /// # Errors
-    /// `Unavailable`: no device takes the record.
+    /// `Unavailable` if no device accepts the record.
     pub async fn begin_without_key(
         places: &dyn AuditPlaces,
         on: impl Fn(&WantedDevice) -> bool,
@@ -66,10 +67,10 @@ impl CeremonyTrail {
         Self::log(Devices::Configured(audit), ports, ceremony).await
     }
 
-    /// Logs what an unsealed node is asked for beside its pipeline, on every device.
+    /// Logs a request on an unsealed node, to every device.
     ///
     /// # Errors
-    /// `Unavailable`: no device takes the record. As of a read.
+    /// `Unavailable` if no device accepts the record, or the error of reading the device table.
     pub async fn begin(core: &Core, ceremony: Ceremony) -> Result<Self, Error> {
         let kernel = core.kernel();
         let mut tx = kernel.transaction();
@@ -81,18 +82,19 @@ impl CeremonyTrail {
     async fn log(devices: Devices, ports: &Ports, ceremony: Ceremony) -> Result<Self, Error> {
         let id = format_uuid(&ports.random());
         let trail = Self { devices, ports: ports.clone(), ceremony, id };
-        let (body, readable) = shown(&trail.ceremony.request);
+        let (body, readable) = plaintext_body(&trail.ceremony.request);
         let record = trail.record(&body, &readable, &[], "");
         trail.audit().request(&record).await.map_err(|_| blocked())?;
         Ok(trail)
     }
 
-    /// Logs how it ended. What was done cannot be undone, and what it gave can be had only once: where
-    /// no device takes this record the node's log says so, and the answer stands.
-    pub async fn end(self, answer: Result<Map<String, Value>, &Error>) {
-        let (body, readable) = shown(&self.ceremony.request);
-        let (data, readable_response) = shown(answer.as_ref().unwrap_or(&Map::new()));
-        let error = answer.as_ref().err().map_or("", |error| error.message.as_str());
+    /// Logs the outcome. If no device accepts the record, that goes to the server log and the
+    /// response is still sent: the operation cannot be undone, and its result is available only
+    /// once.
+    pub async fn end(self, outcome: Result<Map<String, Value>, &Error>) {
+        let (body, readable) = plaintext_body(&self.ceremony.request);
+        let (data, readable_response) = plaintext_body(outcome.as_ref().unwrap_or(&Map::new()));
+        let error = outcome.as_ref().err().map_or("", |error| error.message.as_str());
         let record = self.record(&body, &readable, &readable_response, error);
         let response = ResponsePart { data: &data, ..ResponsePart::default() };
         if self.audit().response(&record, &response).await.is_err() {
@@ -141,11 +143,11 @@ impl CeremonyTrail {
     }
 }
 
-/// As the log takes it: empty where there is nothing, and the names of all fields.
-fn shown(fields: &Map<String, Value>) -> (Vec<u8>, Vec<String>) {
+/// The JSON body of a record, empty without fields, and the names of the fields to log unhashed.
+fn plaintext_body(fields: &Map<String, Value>) -> (Vec<u8>, Vec<String>) {
     let body = match fields.is_empty() {
         true => Vec::new(),
-        false => serde_json::to_vec(fields).expect("a map of texts and values is JSON"),
+        false => serde_json::to_vec(fields).expect("a JSON map serializes"),
     };
     (body, fields.keys().cloned().collect())
 }

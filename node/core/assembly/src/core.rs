@@ -94,15 +94,15 @@ impl Core {
         new.begins_at(now_ms);
         mounts::create_table(&mut tx)?;
         conclave_sys_api::record_first_version(&mut tx, now_ms)?;
-        let text = tokens::create_root(new.barrier(), ports, &mut tx, now_ms)?;
+        let root_token = tokens::create_root(new.barrier(), ports, &mut tx, now_ms)?;
         for (name, bytes) in &secrets {
             cluster_secrets::put(&mut tx, name, bytes)?;
         }
         let barrier = new.commit(tx).await.map_err(errors::from_barrier)?;
-        Ok((barrier, text))
+        Ok((barrier, root_token))
     }
 
-    /// Serves a request. [`Self::access`] says on which node it must run.
+    /// Serves a request. [`Self::access`] determines the node on which it must run.
     ///
     /// # Errors
     /// A write may have been executed only after `OutcomeUnknown` or `Internal`.
@@ -147,9 +147,9 @@ impl Core {
         placement::route_template(self.kernel(), operation, path)
     }
 
-    /// The length of the namespace prefix of `path`. `named` is the namespace in the header.
-    pub fn namespace_bytes(&self, named: &str, path: &str) -> usize {
-        routing::namespace_bytes(self.kernel(), named, path)
+    /// The length of the namespace prefix of `path`. `header` is the namespace header.
+    pub fn namespace_bytes(&self, header: &str, path: &str) -> usize {
+        routing::namespace_bytes(self.kernel(), header, path)
     }
 
     /// Counts a request against its rate quota, if it has one. `path` starts at the root namespace,
@@ -229,7 +229,7 @@ impl Core {
         join_tokens::load_secret(self.kernel(), id).await
     }
 
-    /// Uses a join token. Of concurrent calls, one succeeds and the others get `PermissionDenied`.
+    /// Consumes a join token. Of concurrent calls, one succeeds and the others get `PermissionDenied`.
     pub async fn consume_join_token(&self, id: &[u8]) -> Result<(), Error> {
         join_tokens::consume(self.kernel(), id).await
     }

@@ -1,4 +1,4 @@
-//! The core as its doors see it, on a ledger in memory.
+//! Tests of the assembled core, on an in-memory ledger.
 
 mod api_inventory;
 mod approle;

@@ -1,5 +1,5 @@
-//! Which paths of the Vault API are served, and to whom, held against a list of them; which are not, and
-//! why.
+//! Compares the routes with `api_inventory.txt`, which lists the paths of the Vault API, and with
+//! `api_not_there.txt`, which explains the paths that are not served.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use super::routes;
 const INVENTORY: &str = include_str!("../api_inventory.txt");
 const NOT_THERE: &str = include_str!("../api_not_there.txt");
 
-/// What the node answers beside the core, in every state.
+/// The routes that the node serves outside the core, also while it is sealed.
 const OF_THE_NODE: [(&str, &str); 6] = [
     ("GH", "sys/health"),
     ("G", "sys/leader"),
@@ -29,7 +29,7 @@ type Entry = (char, &'static str);
 const NO_TOKEN: char = '°';
 const SUDO: char = '†';
 
-/// The entries of a list with what is said of each: its mark, or the reason after it.
+/// Maps each entry of a list to its reason, if it has one, or else to its authorization mark.
 fn entries(text: &'static str) -> BTreeMap<Entry, &'static str> {
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let mut entries = BTreeMap::new();
@@ -40,7 +40,7 @@ fn entries(text: &'static str) -> BTreeMap<Entry, &'static str> {
         let (pattern, said) = rest.split_once(": ").unwrap_or((rest, mark));
         for operation in operations.chars() {
             let before = entries.insert((operation, pattern), said);
-            assert_eq!(before, None, "{operation} {pattern} stands twice");
+            assert_eq!(before, None, "{operation} {pattern} is listed twice");
         }
     }
     entries
@@ -55,11 +55,11 @@ fn operation(letter: char) -> Option<Operation> {
         'S' => Operation::Scan,
         'X' => Operation::Patch,
         'H' => return None,
-        _ => panic!("{letter} is no operation"),
+        _ => panic!("{letter} is not an operation"),
     })
 }
 
-/// A path that the pattern takes; whoever serves the pattern serves that.
+/// A path that matches the pattern.
 fn sample(pattern: &str) -> String {
     let segment = |segment: &str| match segment.as_bytes()[0] {
         b':' => "x".to_owned(),
@@ -69,7 +69,7 @@ fn sample(pattern: &str) -> String {
     pattern.split('/').map(segment).collect::<Vec<_>>().join("/")
 }
 
-/// The engines by the names that the list has for them.
+/// The routes of each engine, under the engine's name in the inventory.
 fn engine_routes() -> BTreeMap<&'static str, &'static [Route]> {
     let of = |engine: Arc<dyn Engine>, version: &str| {
         engine.routes(&MountOptions::from([("version".to_owned(), version.to_owned())]))
@@ -83,7 +83,7 @@ fn engine_routes() -> BTreeMap<&'static str, &'static [Route]> {
     ])
 }
 
-/// What is needed beside policies, where the entry is served.
+/// The authorization mark of the route that serves an entry. `None` if no route does.
 fn mark_of((letter, pattern): Entry) -> Option<String> {
     let mark = |anybody: bool, sudo: bool| {
         let mark = if anybody { Some(NO_TOKEN) } else { sudo.then_some(SUDO) };
@@ -104,13 +104,13 @@ fn mark_of((letter, pattern): Entry) -> Option<String> {
     let slash = if operation.lists() { "/" } else { "" };
     let relative = [relative, slash].concat();
     let engines = engine_routes();
-    let routes = engines.get(kind).unwrap_or_else(|| panic!("{kind} is no engine of ours"));
+    let routes = engines.get(kind).unwrap_or_else(|| panic!("unknown engine {kind}"));
     let route = routes.find_route(operation, &relative)?;
     mark(route.public, route.sudo)
 }
 
 #[test]
-fn what_is_not_served_stands_in_the_list_with_a_reason_and_nothing_else_does() {
+fn exactly_the_missing_routes_are_listed_with_a_reason() {
     let (inventory, not_there) = (entries(INVENTORY), entries(NOT_THERE));
     for entry in inventory.keys() {
         let (served, listed) = (mark_of(*entry).is_some(), not_there.contains_key(entry));
@@ -123,7 +123,7 @@ fn what_is_not_served_stands_in_the_list_with_a_reason_and_nothing_else_does() {
 }
 
 #[test]
-fn whom_a_path_serves_is_as_the_list_says() {
+fn token_and_sudo_requirements_match_the_inventory() {
     let wrong = entries(INVENTORY).into_iter().filter_map(|(entry, listed)| {
         let mark = mark_of(entry).filter(|mark| mark != listed)?;
         Some(format!("{entry:?} is listed with {listed:?} and has {mark:?}"))

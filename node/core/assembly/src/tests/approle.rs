@@ -1,5 +1,4 @@
-//! What the core does for AppRole: uses that count once, tokens that tell whose they are, rows that are
-//! swept.
+//! AppRole in a whole core: single-use secret IDs, token metadata and cleanup.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -25,7 +24,7 @@ impl Machines {
         let machines = Self { bench, core };
         machines.write("sys/auth/approle", &json!({"type": "approle"})).unwrap();
         machines.write("auth/approle/role/web", &json!({"role_id": "web-id"})).unwrap();
-        // The first sweep indexes the role names, in a row that stays.
+        // The first sweep indexes the role names in a permanent row.
         finish(machines.core.maintain()).unwrap();
         machines
     }
@@ -58,9 +57,8 @@ impl Machines {
     }
 }
 
-/// THREATS row 87: of two logins at once, on two nodes, one has the last use.
 #[test]
-fn row_087_a_raced_secret_id_yields_one_token() {
+fn two_nodes_that_race_for_a_single_use_secret_id_issue_one_token() {
     let machines = Machines::new();
     let once = machines.make(&json!({"num_uses": 1}));
     let rival = machines.bench.core_with(Arc::new(AppRole::new()));
@@ -77,10 +75,10 @@ fn row_087_a_raced_secret_id_yields_one_token() {
     assert_eq!(late.message, "invalid role or secret ID");
 }
 
-/// Machines that share a role tell different things of it. All that log in at once are let in, at the first
-/// attempt, and the last one's words stand.
+/// Concurrent logins to one role that report different metadata all commit at the first attempt.
+/// The last one's metadata is kept.
 #[test]
-fn logins_that_tell_other_things_do_not_race() {
+fn logins_with_different_metadata_do_not_conflict() {
     let machines = Machines::new();
     let [mine, theirs, others] =
         ["a", "b", "c"].map(|zone| machines.make(&json!({"metadata": {"zone": zone}})));
@@ -102,14 +100,14 @@ fn logins_that_tell_other_things_do_not_race() {
     let before = attempts();
     machines.log_in(&mine).unwrap();
     *machines.bench.ledger.before_commit.lock().unwrap() = None;
-    assert_eq!(attempts(), before + 2, "the rival's and this one");
+    assert_eq!(attempts(), before + 2, "one commit for each login");
     let known = machines.bench.read(&format!("identity/entity/id/{entity}")).unwrap();
     assert_eq!(known["aliases"][0]["metadata"], json!({"role_name": "web", "zone": "a"}));
 }
 
-/// A backup may hold a secret id with uses that were taken after it was made.
+/// The secret ID may have been used after the backup was taken.
 #[test]
-fn a_secret_id_with_a_count_of_uses_does_not_outlive_a_restore() {
+fn a_restore_invalidates_secret_ids_with_a_use_limit() {
     let machines = Machines::new();
     let plain = machines.make(&json!({}));
     let before = machines.bench.ledger.row_count();
@@ -120,15 +118,14 @@ fn a_secret_id_with_a_count_of_uses_does_not_outlive_a_restore() {
     for _ in 0..4 {
         finish(machines.core.maintain()).unwrap();
     }
-    // The epoch brings a data key of its own, whose messages are counted in a row.
-    assert_eq!(machines.bench.ledger.row_count(), before + 1, "it is swept");
+    // The new epoch has its own data key, and one row counts that key's encryptions.
+    assert_eq!(machines.bench.ledger.row_count(), before + 1, "the secret ID is swept");
     assert!(machines.log_in(&plain).is_ok());
     assert!(machines.log_in(&machines.make(&json!({"num_uses": 1}))).is_ok());
 }
 
-/// The token is named after the mount, and knows its role.
 #[test]
-fn a_token_tells_whose_it_is() {
+fn a_token_records_its_mount_and_role() {
     let machines = Machines::new();
     let secret_id = machines.make(&json!({"metadata": {"zone": "a"}}));
     let token = text(&machines.log_in(&secret_id).unwrap());
@@ -138,19 +135,22 @@ fn a_token_tells_whose_it_is() {
     assert_eq!(shown["meta"], json!({"role_name": "web", "zone": "a"}));
     assert_eq!(shown["path"], "auth/approle/login");
     machines.write("auth/approle/role/web/policies", &json!({"policies": "root"})).unwrap();
-    assert_eq!(code(machines.log_in(&secret_id)), ErrorCode::InvalidRequest, "THREATS row 13");
+    assert_eq!(
+        code(machines.log_in(&secret_id)),
+        ErrorCode::InvalidRequest,
+        "no role may grant root"
+    );
 }
 
-/// The leader sweeps what has ended, whoever asks or not.
 #[test]
-fn secret_ids_that_ended_leave_no_row() {
+fn the_leader_sweeps_expired_secret_ids() {
     let machines = Machines::new();
     let before = machines.bench.ledger.row_count();
     for _ in 0..300 {
         machines.make(&json!({"ttl": "10m"}));
     }
     machines.bench.pass(2 * 3600);
-    // Time is known by entries, and every cluster has some.
+    // The sweep uses the time of the last log entry, so commit one.
     machines.write("auth/approle/role/web", &json!({"token_ttl": 60})).unwrap();
     for _ in 0..4 {
         finish(machines.core.maintain()).unwrap();
@@ -159,7 +159,7 @@ fn secret_ids_that_ended_leave_no_row() {
 }
 
 #[test]
-fn a_token_answers_to_its_own_role_whatever_its_secret_id_says() {
+fn secret_id_metadata_cannot_change_the_role_of_a_token() {
     let machines = Machines::new();
     machines.write("auth/approle/role/other", &json!({})).unwrap();
     let secret_id = machines.make(&json!({"metadata": r#"{"role_name":"other"}"#}));
@@ -173,7 +173,7 @@ fn a_token_answers_to_its_own_role_whatever_its_secret_id_says() {
 }
 
 #[test]
-fn who_asks_for_lock_out_hears_that_there_is_none() {
+fn configuring_lockout_warns_that_approle_has_none() {
     let machines = Machines::new();
     let warnings = |path: &str, body: Value| {
         let request = machines.bench.request(Operation::Write, path, body.to_string().as_bytes());

@@ -1,4 +1,4 @@
-//! Cores on one ledger, each with devices in memory.
+//! Audit logging, with in-memory devices.
 
 mod anchors;
 mod callers;
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use crate::core::Core;
 use crate::testing::{Bench, code};
 
-/// A node's places: each device has a file in memory.
+/// The audit devices of one node. Each writes to an in-memory file.
 struct Places {
     world: Arc<Executor>,
     configured: Vec<WantedDevice>,
@@ -76,7 +76,7 @@ impl AuditPlaces for Places {
     }
 }
 
-/// One node of the bench's cluster.
+/// A node of the bench's cluster that has audit devices.
 struct Node {
     core: Core,
     places: Arc<Places>,
@@ -84,7 +84,7 @@ struct Node {
 }
 
 impl Node {
-    /// A node whose configuration names these devices, with their filters.
+    /// Starts a node whose configuration file declares these devices, each a path and a filter.
     fn with(bench: &Bench, devices: &[(&str, Option<&str>)]) -> Self {
         let world = Arc::new(Executor::default());
         let configured = devices.iter().map(|(path, filter)| {
@@ -136,14 +136,14 @@ impl Node {
         self.call(bench, Operation::Read, path, &Value::Null)
     }
 
-    /// The records of requests and answers in a device's log.
+    /// The request and response records in a device's log.
     fn records(&self, path: &str) -> Vec<Value> {
         let text = self.places.sink(path).text();
         let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         lines.filter(|line| line["type"] != "device").collect()
     }
 
-    /// What was logged since the last time.
+    /// The records of `file/` after the first `seen`. Advances `seen`.
     fn fresh(&self, seen: &mut usize) -> Vec<Value> {
         let records = self.records("file/");
         let fresh = records[*seen..].to_vec();
@@ -169,7 +169,7 @@ fn node() -> (Bench, Node) {
     (bench, node)
 }
 
-/// A token that may read `secret/data/open` and nothing else.
+/// Creates a token that may only read `secret/data/open`.
 fn weak_token(bench: &Bench) -> String {
     let policy = json!({"policy": r#"path "secret/data/open" { capabilities = ["read"] }"#});
     bench.write("sys/policies/acl/weak", &policy).unwrap();
@@ -185,7 +185,7 @@ fn with_token(bench: &Bench, token: &str, operation: Operation, path: &str) -> R
 }
 
 #[test]
-fn a_read_waits_once_for_both_its_records_and_a_write_for_each() {
+fn a_read_appends_both_records_together_and_a_write_separately() {
     let bench = Bench::new();
     let node = Node::with(&bench, &[("file/", None)]);
     let appends = || node.places.sink("file/").change(|memory| memory.appends);
@@ -198,7 +198,7 @@ fn a_read_waits_once_for_both_its_records_and_a_write_for_each() {
 }
 
 #[test]
-fn what_is_served_has_a_record_before_and_after() {
+fn a_served_request_has_a_request_and_a_response_record() {
     let (bench, node) = node();
     let body = json!({"data": {"password": "canary-1"}});
     node.write(&bench, "secret/data/app", &body).unwrap();
@@ -222,7 +222,7 @@ fn what_is_served_has_a_record_before_and_after() {
     assert!(!text.contains("canary-1") && !text.contains(&bench.root_token));
 }
 
-/// For readers of the log: what a line of the pipeline looks like. Hashes are cut.
+/// Shows the format of a request record. Hashes are masked.
 #[test]
 fn golden_line_of_a_request() {
     let (bench, node) = node();
@@ -243,7 +243,7 @@ fn golden_line_of_a_request() {
 }
 
 #[test]
-fn what_is_denied_is_logged_with_who_asked_and_not_executed() {
+fn a_denied_request_is_logged_with_its_caller_and_not_executed() {
     let (bench, node) = node();
     let (token, before) = (weak_token(&bench), bench.ledger.revision());
     let mut request = with_token(&bench, &token, Operation::Write, "secret/data/closed");
@@ -264,7 +264,7 @@ fn what_is_denied_is_logged_with_who_asked_and_not_executed() {
 }
 
 #[test]
-fn whoever_has_no_token_or_a_bad_one_is_logged_too() {
+fn requests_with_a_missing_or_invalid_token_are_logged() {
     let (bench, node) = node();
     let anonymous = Request { token: None, ..bench.request(Operation::Read, "secret/data/a", b"") };
     assert_eq!(code(node.send(&anonymous)), ErrorCode::PermissionDenied);
@@ -278,10 +278,9 @@ fn whoever_has_no_token_or_a_bad_one_is_logged_too() {
     assert!(!node.places.sink("file/").text().contains("canary"));
 }
 
-/// Whatever the end of a request with a canonical path is, it has both records, in this order, and
-/// the answer's says why it failed.
+/// The response record of a failed request includes the error.
 #[test]
-fn every_canonical_path_has_both_records_whatever_its_end() {
+fn a_request_with_a_canonical_path_has_both_records_whatever_its_outcome() {
     let (bench, node) = node();
     let mut seen = 0;
     let mut requests = Vec::new();
@@ -305,7 +304,7 @@ fn every_canonical_path_has_both_records_whatever_its_end() {
     }
     let unclean = bench.request(Operation::Read, "secret//data", b"");
     assert_eq!(code(node.send(&unclean)), ErrorCode::InvalidRequest);
-    assert_eq!(node.fresh(&mut seen), Vec::<Value>::new(), "it is no path of ours");
+    assert_eq!(node.fresh(&mut seen), Vec::<Value>::new(), "a non-canonical path is not logged");
 }
 
 #[test]
@@ -319,7 +318,7 @@ fn without_a_quorum_the_refusal_is_logged() {
 }
 
 #[test]
-fn where_no_device_takes_the_record_nothing_is_executed() {
+fn nothing_is_executed_while_no_device_accepts_records() {
     let (bench, node) = node();
     node.read(&bench, "secret/config").unwrap();
     let (sink, before) = (node.places.sink("file/"), bench.ledger.revision());
@@ -341,7 +340,7 @@ fn where_no_device_takes_the_record_nothing_is_executed() {
 }
 
 #[test]
-fn an_answer_without_a_record_is_withheld() {
+fn a_response_that_cannot_be_logged_is_withheld() {
     let (bench, node) = node();
     node.read(&bench, "secret/config").unwrap();
     let sink = node.places.sink("file/");
@@ -357,7 +356,7 @@ fn an_answer_without_a_record_is_withheld() {
 }
 
 #[test]
-fn a_request_that_runs_again_is_logged_once() {
+fn a_request_that_is_rerun_after_a_conflict_is_logged_once() {
     let (bench, node) = node();
     node.write(&bench, "secret/data/a", &json!({"data": {"a": "1"}})).unwrap();
     let (rival, mut lost) = (bench.rival(), 0);
@@ -366,7 +365,7 @@ fn a_request_that_runs_again_is_logged_once() {
     let race = move || {
         if lost < 2 {
             lost += 1;
-            // The rival's own commit passes here, too.
+            // The hook is not called for the peer's own commit.
             let _ = testing::finish(rival.handle(&put));
         }
     };
@@ -378,9 +377,9 @@ fn a_request_that_runs_again_is_logged_once() {
     assert_eq!(kinds, ["request", "response"]);
 }
 
-/// Its request before a byte moves, its answer when the last one has moved, or none will.
+/// The request is logged before the transfer starts, and the response when it completes or fails.
 #[test]
-fn a_streaming_route_is_logged_at_its_beginning_and_at_its_end() {
+fn a_streaming_route_is_logged_at_its_start_and_end() {
     let (bench, node) = node();
     // The device is opened by the first request.
     node.read(&bench, "secret/config").unwrap();
@@ -396,7 +395,7 @@ fn a_streaming_route_is_logged_at_its_beginning_and_at_its_end() {
         assert_eq!(kinds(&node.records("file/")[before..]), ["request"]);
         let answer = match whole {
             true => Ok(Response::empty()),
-            false => Err(Error::new(ErrorCode::Unavailable, "it broke off")),
+            false => Err(Error::new(ErrorCode::Unavailable, "the stream was interrupted")),
         };
         let told = node.world.run(admitted.conclude(&request, answer));
         assert_eq!(told.is_err(), failed);
@@ -412,8 +411,9 @@ fn a_streaming_route_is_logged_at_its_beginning_and_at_its_end() {
     assert!(!records[before + 1]["error"].is_null());
 }
 
+/// CVE-2025-62513 and CVE-2025-62705.
 #[test]
-fn row_069_what_a_warning_or_an_error_repeats_is_hidden() {
+fn input_quoted_in_warnings_and_errors_is_hashed() {
     let (bench, node) = node();
     node.write(&bench, "secret/data/a", &json!({"data": {"canary": 1}, "]canary": 1})).unwrap();
     node.write(&bench, "sys/mounts/b", &json!({"type": "\"canary"})).unwrap_err();
@@ -425,7 +425,7 @@ fn row_069_what_a_warning_or_an_error_repeats_is_hidden() {
 }
 
 #[test]
-fn an_overwrite_that_is_denied_is_logged_so_whatever_key_it_has() {
+fn a_denied_overwrite_with_an_idempotency_key_is_logged_as_denied() {
     let (bench, node) = node();
     let token = weak_token(&bench);
     let policy = json!({"policy": r#"path "secret/data/a" { capabilities = ["create"] }"#});
@@ -438,9 +438,9 @@ fn an_overwrite_that_is_denied_is_logged_so_whatever_key_it_has() {
     assert_eq!(logged["auth"]["policy_results"], json!({"allowed": false}));
 }
 
-/// THREATS row 67: neither a token nor an accessor is in the log, wherever it stands.
+/// CVE-2024-8365.
 #[test]
-fn row_067_tokens_and_accessors_are_in_no_line() {
+fn tokens_and_accessors_are_never_logged_in_plaintext() {
     let (bench, node) = node();
     let made = node.write(&bench, "auth/token/create", &json!({"ttl": "1h"})).unwrap();
     let (token, accessor) =
@@ -462,9 +462,9 @@ fn row_067_tokens_and_accessors_are_in_no_line() {
     assert!(!text.contains(token) && !text.contains(accessor) && !text.contains(&bench.root_token));
 }
 
-/// THREATS row 71: a malformed value is in no line, nor is the error that it caused.
+/// CVE-2025-4166: a parse error must not copy the value into the log.
 #[test]
-fn row_071_parse_errors_keep_the_value_to_themselves() {
+fn malformed_values_are_never_logged_in_plaintext() {
     let (bench, node) = node();
     for body in [
         r#"{"data":"canary-1"}"#,
@@ -483,9 +483,8 @@ fn row_071_parse_errors_keep_the_value_to_themselves() {
     assert!(node.records("file/").len() == 7 * 4 * 2 && !text.contains("canary-1"));
 }
 
-/// THREATS row 112: a second use stands out in the log, and the secret is nowhere in it.
 #[test]
-fn row_112_a_second_use_of_a_wrapping_token_is_an_alarm() {
+fn a_second_use_of_a_wrapping_token_raises_an_alarm() {
     let (bench, node) = node();
     node.write(&bench, "secret/data/app", &json!({"data": {"x": "canary"}})).unwrap();
     let mut seen = 0;
@@ -505,7 +504,10 @@ fn row_112_a_second_use_of_a_wrapping_token_is_an_alarm() {
         let answer = node.write(&bench, "sys/wrapping/unwrap", &body);
         assert_eq!(answer.is_ok(), attempt == 1);
         let records = node.fresh(&mut seen);
-        assert_eq!(&records[0]["request"]["data"]["token"], hidden, "whose it was can be found");
+        assert_eq!(
+            &records[0]["request"]["data"]["token"], hidden,
+            "the hash identifies the token"
+        );
         assert_eq!(records[1]["alarm"], alarm);
     }
     let own =

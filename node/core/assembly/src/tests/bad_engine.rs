@@ -1,4 +1,4 @@
-//! What the core does about an engine that breaks its contract.
+//! How the kernel contains an engine that breaks its contract.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::testing::{Bench, code};
 
-/// Writes a row whatever it is asked for, and then fails where it is asked to write or to sweep.
+/// Writes a row on every request. Write requests and sweeps then fail.
 struct WritesAndFails;
 
 impl Engine for WritesAndFails {
@@ -50,7 +50,7 @@ impl Engine for WritesAndFails {
 }
 
 #[test]
-fn what_was_written_before_an_error_is_not_committed() {
+fn writes_before_an_error_are_not_committed() {
     let bench = Bench::new();
     let core = bench.core_with(Arc::new(WritesAndFails));
     let session = bench.open_session();
@@ -64,13 +64,13 @@ fn what_was_written_before_an_error_is_not_committed() {
 }
 
 #[test]
-fn a_read_that_writes_is_a_fault() {
+fn a_read_that_writes_is_an_internal_error() {
     let bench = Bench::new();
     let core = bench.core_with(Arc::new(WritesAndFails));
     let request = bench.request(Operation::Read, "secret/data/half", b"");
     let error = finish(core.handle(&request)).unwrap_err();
     assert_eq!(error.code, ErrorCode::Internal);
-    assert_eq!(error.internal, None, "the detail went to the log and nowhere else");
+    assert_eq!(error.internal, None, "the detail is only logged");
     assert_eq!(
         code(bench.call(Operation::List, "secret/metadata", &json!({}))),
         ErrorCode::NotFound
@@ -78,7 +78,7 @@ fn a_read_that_writes_is_a_fault() {
 }
 
 #[test]
-fn a_mount_whose_upkeep_fails_holds_up_no_other() {
+fn a_failing_sweep_does_not_block_other_mounts() {
     let bench = Bench::new();
     bench.write("sys/namespaces/a", &json!({})).unwrap();
     for namespace in ["", "a/"] {
@@ -89,7 +89,8 @@ fn a_mount_whose_upkeep_fails_holds_up_no_other() {
     }
     let core = bench.core_with(Arc::new(WritesAndFails));
     assert_eq!(code(finish(core.maintain())), ErrorCode::InvalidRequest);
-    // Its upgrade has nothing to move; one that is not over refuses every request.
+    // Both upgrades are complete: a mount that is still upgrading would refuse the read. This
+    // engine's upgrade migrates no data.
     for path in ["z/data/name", "a/z/data/name"] {
         assert_eq!(code(bench.read(path)), ErrorCode::NotFound, "{path}");
     }

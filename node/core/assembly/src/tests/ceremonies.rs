@@ -1,3 +1,5 @@
+//! Key ceremonies: root token generation, rekeying and data key rotation.
+
 use std::sync::atomic::Ordering;
 
 use base64::Engine;
@@ -49,7 +51,7 @@ fn decode(encoded: &str, pad: &str) -> String {
 }
 
 #[test]
-fn holders_of_shares_make_a_root_token() {
+fn a_threshold_of_shares_generates_a_root_token() {
     let bench = Bench::new();
     let idle = bench.read(ATTEMPT).unwrap();
     assert_eq!(
@@ -64,7 +66,7 @@ fn holders_of_shares_make_a_root_token() {
     let pad = started["otp"].as_str().unwrap();
     assert!(pad.len() == 28 && pad.bytes().all(|byte| byte.is_ascii_alphanumeric()), "{pad}");
     assert_eq!((&started["nonce"], &started["started"]), (&json!(NONCE), &json!(true)));
-    assert_eq!(bench.read(ATTEMPT).unwrap()["otp"], "", "only whoever began it has it");
+    assert_eq!(bench.read(ATTEMPT).unwrap()["otp"], "", "only the initiator gets the pad");
     assert_eq!(bench.give(1).unwrap()["progress"], 1);
     bench.give(2).unwrap();
     let done = bench.give(3).unwrap();
@@ -80,7 +82,7 @@ fn holders_of_shares_make_a_root_token() {
 }
 
 #[test]
-fn a_pad_of_the_callers_own_is_not_repeated_and_has_the_length_of_a_token() {
+fn a_supplied_pad_must_have_token_length_and_is_not_echoed() {
     let bench = Bench::new();
     for bad in [json!({"otp": "short"}), json!({"pgp_key": "abc"}), json!({"otp": 7})] {
         assert_eq!(code(bench.write(ATTEMPT, &bad)), ErrorCode::InvalidRequest);
@@ -96,7 +98,7 @@ fn a_pad_of_the_callers_own_is_not_repeated_and_has_the_length_of_a_token() {
 }
 
 #[test]
-fn a_token_that_could_not_be_stored_leaves_the_attempt_standing() {
+fn the_attempt_survives_a_failure_to_store_the_token() {
     let bench = Bench::new();
     bench.write(ATTEMPT, &json!({})).unwrap();
     bench.give(1).unwrap();
@@ -111,10 +113,9 @@ fn a_token_that_could_not_be_stored_leaves_the_attempt_standing() {
     assert_eq!(bench.give(3).unwrap()["complete"], true);
 }
 
-/// CVE-2025-4656, CVE-2025-52894: nobody without a token cancels a rekey, and nobody without the
-/// nonce.
+/// CVE-2025-4656 and CVE-2025-52894.
 #[test]
-fn row_045_cancelling_asks_for_a_token_and_the_nonce() {
+fn cancelling_a_rekey_requires_a_token_and_the_nonce() {
     let bench = Bench::new();
     for path in ["sys/rekey/init", ATTEMPT] {
         bench.write(path, &json!({"secret_shares": 3, "secret_threshold": 2})).unwrap();
@@ -138,7 +139,7 @@ fn row_045_cancelling_asks_for_a_token_and_the_nonce() {
 }
 
 #[test]
-fn a_token_alone_cancels_where_clients_send_no_nonce() {
+fn routes_whose_clients_send_no_nonce_are_cancelled_with_a_token() {
     let bench = Bench::new();
     for path in [ATTEMPT, "sys/rotate/root/init"] {
         bench.write(path, &json!({"secret_shares": 3, "secret_threshold": 2})).unwrap();
@@ -147,15 +148,16 @@ fn a_token_alone_cancels_where_clients_send_no_nonce() {
     }
 }
 
-/// CVE-2026-5807: nobody without a token occupies the one attempt there is, or learns its nonce.
+/// CVE-2026-5807: an unauthenticated caller can neither occupy the only attempt nor learn its
+/// nonce.
 #[test]
-fn row_046_beginning_asks_for_a_token() {
+fn starting_a_ceremony_requires_a_token() {
     let bench = Bench::new();
     for path in [ATTEMPT, "sys/rekey/init", "sys/rekey-recovery-key/init"] {
         let denied = bench.anybody(Operation::Write, path, &json!({}));
         assert_eq!(code(denied), ErrorCode::PermissionDenied);
         let bad = bench.ask(Some("hvs.wrong"), Operation::Read, path, &json!({}));
-        assert_eq!(code(bad), ErrorCode::PermissionDenied, "a token that is sent must be good");
+        assert_eq!(code(bad), ErrorCode::PermissionDenied, "a token that is sent must be valid");
     }
     bench.write(ATTEMPT, &json!({})).unwrap();
     bench.give(1).unwrap();
@@ -164,7 +166,7 @@ fn row_046_beginning_asks_for_a_token() {
         (&seen["nonce"], &seen["started"], &seen["progress"]),
         (&json!(""), &json!(true), &json!(1))
     );
-    // An attacker's guesses cost the attacker, and the ceremony goes on.
+    // Wrong guesses are rate limited, and do not disturb the ceremony.
     let guess = json!({"key": hex::encode([9; 33]), "nonce": "guess"});
     let guess = || code(bench.anybody(Operation::Write, "sys/generate-root/update", &guess));
     let guesses: Vec<_> = (0..100).map(|_| guess()).collect();
@@ -175,7 +177,7 @@ fn row_046_beginning_asks_for_a_token() {
 }
 
 #[test]
-fn an_open_cluster_asks_for_no_token_and_bounds_the_rate() {
+fn open_ceremonies_need_no_token_and_are_rate_limited() {
     let bench = Bench::new();
     bench.open();
     let started = bench.anybody(
@@ -190,14 +192,14 @@ fn an_open_cluster_asks_for_no_token_and_bounds_the_rate() {
     );
     bench.anybody(Operation::Delete, "sys/rekey/init", &json!({})).unwrap();
     let bad = bench.ask(Some("hvs.wrong"), Operation::Read, "sys/rekey/init", &json!({}));
-    assert_eq!(bad.unwrap()["started"], false, "as Vault does, no token is looked at");
+    assert_eq!(bad.unwrap()["started"], false, "the token is ignored, as in Vault");
     let cancel = || bench.anybody(Operation::Delete, ATTEMPT, &json!({}));
     let refused = (0..100).filter(|_| cancel().is_err()).count();
     assert_eq!(refused, 100 - 58);
 }
 
 #[test]
-fn new_shares_are_handed_out_once() {
+fn a_rekey_returns_the_new_shares_once() {
     let bench = Bench::new();
     let path = "sys/rekey/init";
     let idle = json!({
@@ -228,7 +230,7 @@ fn new_shares_are_handed_out_once() {
 }
 
 #[test]
-fn new_shares_come_back_before_they_take_force() {
+fn new_shares_can_require_verification() {
     let bench = Bench::new();
     let none = bench.read("sys/rekey/verify");
     assert_eq!(code(none), ErrorCode::InvalidRequest);
@@ -286,7 +288,7 @@ fn every_step_runs_on_the_leader() {
 }
 
 #[test]
-fn the_data_key_is_rotated_by_hand() {
+fn the_data_key_is_rotated_on_request() {
     let bench = Bench::new();
     let before = bench.read("sys/key-status").unwrap();
     assert_eq!(before["term"], 1);

@@ -1,4 +1,4 @@
-//! What the core promises to an engine that is a route table.
+//! The kernel's guarantees to an engine that is built from a route table.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::testing::{Bench, code};
 
 thread_local! {
-    /// What the engine did outside its rows. A test and its core share one thread.
+    /// The engine's effects outside storage. A test and its core share one thread.
     static CALLS: RefCell<Vec<String>> = RefCell::default();
     static IS_DOWN: Cell<bool> = Cell::default();
 }

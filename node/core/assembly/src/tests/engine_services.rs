@@ -1,4 +1,5 @@
-//! The core's side of issued credentials, login details, templates and workload identity.
+//! The kernel's services to engines: issued credentials, login details, templates and workload
+//! identity.
 
 use std::cell::RefCell;
 use std::sync::Arc;

@@ -1,3 +1,5 @@
+//! Path help and the OpenAPI document.
+
 use std::collections::BTreeSet;
 
 use std::path::Path;
@@ -24,11 +26,11 @@ fn ask(
     let mut request = bench.request(Operation::Read, path, b"");
     request.query.insert(name.into(), value.into());
     request.token = token.map(|text| Token::new(text.to_owned()));
-    let data = bench.send(&request)?.data.expect("there is help");
+    let data = bench.send(&request)?.data.expect("help has data");
     Ok(serde_json::from_slice(&data).unwrap())
 }
 
-/// A token that may read one secret of `secret/` and knows nothing else.
+/// Creates a token that may only read `secret/data/mine`.
 fn reader(bench: &Bench) -> String {
     let rule = "path \"secret/data/mine\" { capabilities = [\"read\"] }";
     bench.write("sys/policies/acl/reader", &json!({"policy": rule})).unwrap();
@@ -40,7 +42,7 @@ fn reader(bench: &Bench) -> String {
 }
 
 #[test]
-fn paths_and_mounts_say_what_they_are_for() {
+fn help_describes_paths_and_mounts() {
     let bench = Bench::new();
     let root = Some(bench.root_token.as_str());
     let text = |path: &str| {
@@ -56,20 +58,20 @@ fn paths_and_mounts_say_what_they_are_for() {
     assert!(text("secret").contains("secret/metadata/*path"));
     assert!(text("sys").contains("sys/mounts"));
     assert!(text("sys/unseal").contains("key (string)"));
-    // The more special of two routes, which is the one that serves the path.
+    // Of two matching routes, only the more specific one is described.
     assert!(!text("sys/mounts/secret/tune").contains("Enables"));
     assert_eq!(code(help(&bench, "nowhere/at/all", root)), ErrorCode::NotFound);
 }
 
 #[test]
-fn help_needs_a_token_that_lives_and_tells_nobody_of_hidden_mounts() {
+fn help_requires_a_valid_token_and_does_not_reveal_hidden_mounts() {
     let bench = Bench::new();
     let hidden = json!({"type": "kv"});
     bench.write("sys/mounts/hidden", &hidden).unwrap();
     let token = reader(&bench);
     let told = |path: &str| help(&bench, path, Some(&token));
     assert!(told("secret/data/mine").is_ok() && told("sys/mounts").is_ok());
-    // The same words as for what is not there.
+    // A hidden mount and a missing one give the same error.
     let refused = told("hidden/app").unwrap_err();
     let nowhere = told("nowhere/app").unwrap_err();
     assert_eq!(refused.code, nowhere.code);
@@ -79,7 +81,7 @@ fn help_needs_a_token_that_lives_and_tells_nobody_of_hidden_mounts() {
 }
 
 #[test]
-fn the_document_has_the_core_and_the_mounts_that_the_caller_may_see() {
+fn openapi_has_the_system_routes_and_the_mounts_visible_to_the_caller() {
     let bench = Bench::new();
     bench.write("sys/mounts/hidden", &json!({"type": "kv"})).unwrap();
     let shown = json!({"type": "kv", "config": {"listing_visibility": "unauth"}});
@@ -99,7 +101,7 @@ fn the_document_has_the_core_and_the_mounts_that_the_caller_may_see() {
 }
 
 #[test]
-fn the_document_marks_what_clients_must_know() {
+fn openapi_has_vault_extensions_and_tags() {
     let bench = Bench::new();
     let paths = bench.read(OPENAPI).unwrap()["paths"].clone();
     let marked = |path: &str, mark: &str| paths[path][format!("x-vault-{mark}")] == true;
@@ -139,12 +141,12 @@ fn mounts_of_one_type_share_generic_paths() {
     assert!(paths["/secret/data/{path}"].is_null());
 }
 
-/// What is told of the core's own routes is what their handlers read: a value that no type reads is
-/// refused in every field that is told of, and passed over in any other.
+/// Handlers parse exactly the documented fields: a value that no type accepts is refused in a
+/// documented field, and ignored in any other.
 #[test]
-fn the_routes_tell_of_the_fields_that_are_read() {
+fn system_routes_document_the_fields_that_they_parse() {
     let bench = Bench::new();
-    // One that may be revoked on the way.
+    // The requests below may revoke this token.
     let token = reader(&bench);
     let shown = bench.write("auth/token/lookup", &json!({"token": token})).unwrap();
     let valid = json!({"token": token, "accessor": shown["accessor"], "path": "x"});
@@ -187,15 +189,15 @@ fn the_routes_tell_of_the_fields_that_are_read() {
     assert_eq!(differ, [""; 0]);
 }
 
-/// Fields without words, and words without a field.
+/// Reports fields without a description, and descriptions without a field.
 fn faults(path: &str, bodies: &[BodyFields]) -> Vec<String> {
     let faults = bodies.iter().flat_map(BodyFields::faults);
-    faults.map(|name| format!("{path} {name}: no words, or no field")).collect()
+    faults.map(|name| format!("{path} {name}: no description, or no field")).collect()
 }
 
-/// A type that parses bodies and that no route tells of would go unseen.
+/// The test above would miss a request type that no route declares.
 #[test]
-fn every_type_that_parses_a_body_is_told_of() {
+fn every_request_type_is_declared_by_a_route() {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut files = vec![
         source.join("api/sys/src"),
@@ -222,7 +224,7 @@ fn every_type_that_parses_a_body_is_told_of() {
         told.extend(text.split("BodyFields::of::<").skip(1).map(named));
     }
     assert!(types.len() > 20, "{types:?}");
-    // A part of what mounts are tuned with.
+    // This type is nested in the body of a tune request.
     types.remove("api/sys/src/mounts/tune.rs LockoutBody");
     assert_eq!(types.difference(&told).collect::<Vec<_>>(), [""; 0]);
 }

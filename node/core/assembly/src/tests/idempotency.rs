@@ -1,3 +1,5 @@
+//! Exactly-once requests: numbered requests in a session, and `Idempotency-Key`.
+
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -15,10 +17,9 @@ fn cas(cas: u64, value: u64) -> serde_json::Value {
     json!({"data": {"value": value}, "options": {"cas": cas}})
 }
 
-/// The heart of exactly-once increments: the first run took effect, nobody heard of it, and on the
-/// second run the check-and-set no longer holds.
+/// The first run commits but its response is lost. A second run would fail the check-and-set.
 #[test]
-fn a_write_sent_again_gets_its_first_answer() {
+fn a_retried_write_gets_its_first_response() {
     let bench = Bench::new();
     let session = bench.open_session();
     let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
@@ -33,7 +34,7 @@ fn a_write_sent_again_gets_its_first_answer() {
 }
 
 #[test]
-fn a_write_that_never_arrived_runs_when_sent_again() {
+fn a_write_that_never_committed_runs_when_retried() {
     let bench = Bench::new();
     let session = bench.open_session();
     let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
@@ -44,7 +45,7 @@ fn a_write_that_never_arrived_runs_when_sent_again() {
 }
 
 #[test]
-fn a_refusal_stays_the_answer_too() {
+fn a_refusal_is_replayed() {
     let bench = Bench::new();
     let session = bench.open_session();
     let request = bench.tagged(Operation::Write, "secret/data/app", &cas(1, 1), &session, 1);
@@ -57,7 +58,7 @@ fn a_refusal_stays_the_answer_too() {
 }
 
 #[test]
-fn a_fault_is_not_remembered() {
+fn a_transient_failure_is_not_stored() {
     let bench = Bench::new();
     let session = bench.open_session();
     let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
@@ -67,7 +68,7 @@ fn a_fault_is_not_remembered() {
 }
 
 #[test]
-fn an_id_stands_for_one_request() {
+fn a_request_number_cannot_be_reused_for_another_request() {
     let bench = Bench::new();
     let session = bench.open_session();
     let send = |path: &str, body: &serde_json::Value, sequence| {
@@ -82,7 +83,7 @@ fn an_id_stands_for_one_request() {
 }
 
 #[test]
-fn a_deletion_of_nothing_is_remembered() {
+fn a_delete_that_changed_nothing_is_not_run_again() {
     let bench = Bench::new();
     let session = bench.open_session();
     let delete = bench.tagged(Operation::Delete, "secret/data/app", &json!({}), &session, 1);
@@ -93,7 +94,7 @@ fn a_deletion_of_nothing_is_remembered() {
 }
 
 #[test]
-fn a_session_is_worth_nothing_without_its_token_or_after_its_end() {
+fn a_session_must_be_open_and_used_with_its_token() {
     let bench = Bench::new();
     let session = bench.open_session();
     let never = bytes::Bytes::from_static(&[9; 16]);
@@ -114,7 +115,7 @@ fn a_session_is_worth_nothing_without_its_token_or_after_its_end() {
 }
 
 #[test]
-fn sessions_are_counted_by_token() {
+fn sessions_are_limited_per_token() {
     let bench = Bench::new();
     let open = |_| bench.write("sys/sessions/open", &json!({})).err();
     let limit = usize::from(SESSION_SHARES) * SESSIONS_MAX;
@@ -123,12 +124,12 @@ fn sessions_are_counted_by_token() {
     assert_eq!(full.data.as_deref(), Some(&br#"{"session_limit":true}"#[..]));
     assert!(
         bench.ledger.session_count() > SESSIONS_MAX,
-        "the limit of one owner is not the token's"
+        "a token's sessions are spread over several owners"
     );
 }
 
 #[test]
-fn sessions_live_as_long_as_they_may() {
+fn session_ttls_and_ids_are_validated() {
     let bench = Bench::new();
     let opened = bench.write("sys/sessions/open", &json!({"ttl_ms": "60000"})).unwrap();
     assert_eq!(opened["ttl_ms"], 60_000);
@@ -143,7 +144,7 @@ fn sessions_live_as_long_as_they_may() {
 }
 
 #[test]
-fn numbers_go_upwards() {
+fn a_request_number_below_the_low_water_mark_is_refused() {
     let bench = Bench::new();
     let session = bench.open_session();
     let mut request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
@@ -153,7 +154,7 @@ fn numbers_go_upwards() {
 }
 
 #[test]
-fn reads_need_no_id() {
+fn reads_ignore_request_numbers() {
     let bench = Bench::new();
     bench.write("secret/data/app", &cas(0, 1)).unwrap();
     let never = bytes::Bytes::from_static(&[9; 16]);
@@ -179,7 +180,7 @@ fn current_version(bench: &Bench) -> Value {
 }
 
 #[test]
-fn a_request_with_a_key_runs_once_on_whatever_node() {
+fn a_keyed_request_runs_once_across_nodes() {
     let bench = Bench::new();
     let request = put(&bench, &json!({"data": {"value": 1}}), "k-1");
     let first = bench.send(&request).unwrap();
@@ -192,7 +193,7 @@ fn a_request_with_a_key_runs_once_on_whatever_node() {
 }
 
 #[test]
-fn who_may_only_create_is_told_its_first_answer_and_changes_nothing() {
+fn a_create_only_caller_gets_its_first_response_and_cannot_update() {
     let bench = Bench::new();
     let allow = |capability: &str| {
         let policy = format!("path \"secret/data/app\" {{ capabilities = [\"{capability}\"] }}");
@@ -209,12 +210,12 @@ fn who_may_only_create_is_told_its_first_answer_and_changes_nothing() {
     assert_eq!(send("k-1").unwrap().data, first.data);
     assert_eq!(code(send("k-2")), ErrorCode::PermissionDenied);
     assert_eq!(current_version(&bench), 1);
-    assert_eq!(send("k-1").unwrap().data, first.data, "the refusal has cost no use");
+    assert_eq!(send("k-1").unwrap().data, first.data, "the denial consumed no use");
     allow("read");
-    assert_eq!(code(send("k-1")), ErrorCode::PermissionDenied, "a replay passes policy again");
+    assert_eq!(code(send("k-1")), ErrorCode::PermissionDenied, "a replay is authorized again");
 }
 
-/// Loses the answer to the `nth` commit from now.
+/// Loses the reply to the `nth` commit from now.
 fn lose_answer(bench: &Bench, nth: i32) {
     let ledger = bench.ledger.clone();
     let mut before = nth;
@@ -223,13 +224,13 @@ fn lose_answer(bench: &Bench, nth: i32) {
         ledger.faults.lock().unwrap().lose_reply = before == 0;
     };
     count();
-    // It runs inside of each commit and so decides about the next one.
+    // The hook runs during each commit, so it sets the fault for the next one.
     *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(count));
 }
 
-/// The first entry opens the key, the second one is the request.
+/// The first log entry registers the key, and the second runs the request.
 #[test]
-fn whichever_answer_is_lost_a_request_with_a_key_runs_once() {
+fn a_keyed_request_runs_once_whichever_reply_is_lost() {
     for (nth, told) in [(1, ErrorCode::Unavailable), (2, ErrorCode::OutcomeUnknown)] {
         let bench = Bench::new();
         let request = put(&bench, &cas(0, 1), "k");
@@ -244,7 +245,7 @@ fn whichever_answer_is_lost_a_request_with_a_key_runs_once() {
 }
 
 #[test]
-fn a_key_stands_for_one_request() {
+fn a_key_cannot_be_reused_for_another_request() {
     let bench = Bench::new();
     let body = json!({"data": {"value": 1}});
     bench.send(&put(&bench, &body, "k")).unwrap();
@@ -264,7 +265,7 @@ fn a_key_stands_for_one_request() {
 }
 
 #[test]
-fn a_key_tells_nothing_to_another_token() {
+fn keys_are_scoped_to_their_token() {
     let bench = Bench::new();
     let create = keyed(&bench, Operation::Write, "auth/token/create", &json!({}), "k");
     let auth = bench.send(&create).unwrap().auth.unwrap();
@@ -272,9 +273,9 @@ fn a_key_tells_nothing_to_another_token() {
     let auth: Value = serde_json::from_slice(&auth).unwrap();
     let text = auth["client_token"].as_str().unwrap();
     let disk = bench.ledger.all_bytes();
-    assert!(!disk.windows(text.len()).any(|part| part == text.as_bytes()), "it is kept sealed");
+    assert!(!disk.windows(text.len()).any(|part| part == text.as_bytes()), "it is encrypted");
 
-    // Neither the answer nor that there was one: not even another body is a conflict.
+    // Another token learns neither the response nor that the key was used.
     for body in [json!({}), json!({"policies": ["default"]})] {
         let theirs = keyed(&bench, Operation::Write, "auth/token/create", &body, "k");
         let theirs = Request { token: Some(Token::new(text.to_owned())), ..theirs };
@@ -283,13 +284,17 @@ fn a_key_tells_nothing_to_another_token() {
                 serde_json::from_slice(&bench.send(&theirs).unwrap().auth.unwrap()).unwrap();
             assert_ne!(made["client_token"], text);
         } else {
-            assert_eq!(code(bench.send(&theirs)), ErrorCode::Conflict, "now it is theirs as well");
+            assert_eq!(
+                code(bench.send(&theirs)),
+                ErrorCode::Conflict,
+                "this token has used the key"
+            );
         }
     }
 }
 
 #[test]
-fn a_refusal_of_a_request_with_a_key_stays_and_a_fault_does_not() {
+fn a_keyed_request_replays_a_refusal_but_not_a_transient_failure() {
     let bench = Bench::new();
     let request = put(&bench, &cas(1, 1), "k");
     bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::Unavailable);
@@ -301,7 +306,7 @@ fn a_refusal_of_a_request_with_a_key_stays_and_a_fault_does_not() {
 }
 
 #[test]
-fn a_key_lives_two_minutes_after_it_was_sent_last() {
+fn a_key_expires_two_minutes_after_its_last_use() {
     let bench = Bench::new();
     let request = put(&bench, &json!({"data": {"value": 1}}), "k");
     for _ in 0..3 {
@@ -314,12 +319,12 @@ fn a_key_lives_two_minutes_after_it_was_sent_last() {
     assert_eq!(current_version(&bench), 2);
     bench.ledger.now_ms.fetch_add(121_000, Ordering::Relaxed);
     bench.write("secret/data/app", &json!({"data": {}})).unwrap();
-    assert_eq!(bench.ledger.session_count(), 0, "nothing is left of it");
+    assert_eq!(bench.ledger.session_count(), 0, "the key is deleted");
 }
 
-/// What a caller may make the cluster keep is bounded, and no caller can take it from another.
+/// One token that reaches its limit does not affect another.
 #[test]
-fn keys_of_a_token_are_bounded() {
+fn keys_are_limited_per_token() {
     let bench = Bench::new();
     let send = |number: usize| {
         bench.send(&put(&bench, &json!({"data": {"value": number}}), &format!("k-{number}")))
@@ -329,10 +334,10 @@ fn keys_of_a_token_are_bounded() {
     assert!(full.message.contains("nothing was executed"), "{}", full.message);
     let kept = bench.ledger.session_count();
     assert!(kept <= 32 * SESSIONS_MAX, "{kept}");
-    assert_eq!(current_version(&bench), kept, "one for each key that was taken");
+    assert_eq!(current_version(&bench), kept, "one version for each accepted key");
 
     bench.send(&put(&bench, &json!({"data": {"value": 0}}), "k-0")).unwrap();
-    assert_eq!(current_version(&bench), kept, "none is forgotten early");
+    assert_eq!(current_version(&bench), kept, "no key is evicted early");
     bench.open_session();
     let other: Value = serde_json::from_slice(
         &bench
@@ -349,7 +354,7 @@ fn keys_of_a_token_are_bounded() {
 }
 
 #[test]
-fn keys_that_nothing_would_keep_are_refused_and_reads_have_none() {
+fn unsupported_routes_refuse_keys_and_reads_ignore_them() {
     let bench = Bench::new();
     let acts = keyed(&bench, Operation::Write, "sys/step-down", &json!({}), "k");
     let refusal = bench.send(&acts).unwrap_err();
@@ -364,11 +369,11 @@ fn keys_that_nothing_would_keep_are_refused_and_reads_have_none() {
     bench.send(&keyed(&bench, Operation::Read, "secret/data/app", &json!({}), "k")).unwrap();
     let asks = json!({"paths": ["secret/data/app"]});
     bench.send(&keyed(&bench, Operation::Write, "sys/capabilities-self", &asks, "k")).unwrap();
-    assert_eq!(bench.ledger.session_count(), 0, "none of them made the cluster keep anything");
+    assert_eq!(bench.ledger.session_count(), 0, "no key was stored");
 }
 
 #[test]
-fn a_key_is_a_short_visible_text() {
+fn a_key_is_1_to_255_visible_ascii_characters() {
     let longest = "k".repeat(255);
     for text in ["k", "\"8e03978e-40d5-43e8-bc93-6894a57f9324\"", &longest] {
         assert_eq!(IdempotencyKey::new(text).unwrap().as_str(), text);
@@ -381,9 +386,9 @@ fn a_key_is_a_short_visible_text() {
     }
 }
 
-/// Else anybody could fill the state: every text would be an owner of keys.
+/// Otherwise an unauthenticated caller could fill the state, because any string could own keys.
 #[test]
-fn a_token_that_nobody_checks_has_no_keys() {
+fn a_route_that_does_not_check_the_token_refuses_keys() {
     let bench = Bench::new();
     let before = bench.ledger.revision();
     for token in [None, Some(Token::new("made-up".into()))] {
@@ -395,7 +400,7 @@ fn a_token_that_nobody_checks_has_no_keys() {
 }
 
 #[test]
-fn a_session_costs_no_use() {
+fn opening_and_closing_a_session_consumes_no_token_use() {
     let bench = Bench::new();
     let once = json!({"policies": ["default"], "num_uses": 1});
     let token = tokens::text(&bench.make(&bench.root(), &once));

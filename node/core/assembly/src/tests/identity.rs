@@ -1,5 +1,4 @@
-//! Identity through the whole pipeline: one core with KV, another on the same log with an auth method
-//! that lets everybody in and says of them what the body says.
+//! Entities, groups and aliases, tested through a whole core.
 
 mod access;
 mod api;

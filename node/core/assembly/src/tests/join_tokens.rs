@@ -1,3 +1,5 @@
+//! Single-use tokens with which nodes join the cluster.
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +20,7 @@ fn create(bench: &Bench, body: &Value) -> (Value, Value) {
 }
 
 #[test]
-fn a_join_token_says_where_to_go_and_what_to_prove() {
+fn a_join_token_contains_the_addresses_and_a_secret() {
     let bench = Bench::new();
     let (answer, token) = create(&bench, &json!({"ttl": "1m"}));
     assert_eq!((&answer["ttl"], &answer["ttl_ms"]), (&json!(60), &json!(60_000)));
@@ -30,7 +32,7 @@ fn a_join_token_says_where_to_go_and_what_to_prove() {
 }
 
 #[test]
-fn a_join_token_lives_ten_minutes_at_most() {
+fn a_join_token_ttl_is_at_most_ten_minutes() {
     let bench = Bench::new();
     for body in [json!({}), json!({"ttl": 0}), json!({"ttl_ms": 0})] {
         assert_eq!(create(&bench, &body).0["ttl"], 600);
@@ -53,7 +55,7 @@ fn a_join_token_is_used_once() {
 }
 
 #[test]
-fn of_two_that_race_for_a_join_token_one_wins() {
+fn one_of_two_concurrent_uses_of_a_join_token_succeeds() {
     let bench = Bench::new();
     let token = finish(bench.core.create_join_token(Duration::from_secs(60))).unwrap();
     let core = Arc::clone(&bench.core);
@@ -66,7 +68,7 @@ fn of_two_that_race_for_a_join_token_one_wins() {
 }
 
 #[test]
-fn a_join_token_ends_by_the_leaders_time() {
+fn a_join_token_expires_by_cluster_time() {
     let bench = Bench::new();
     let token = finish(bench.core.create_join_token(Duration::from_secs(60))).unwrap();
     bench.ledger.now_ms.fetch_add(59_999, Ordering::Relaxed);
@@ -76,9 +78,9 @@ fn a_join_token_ends_by_the_leaders_time() {
     assert_eq!(code(finish(bench.core.consume_join_token(&token.id))), ErrorCode::PermissionDenied);
 }
 
-/// A backup may hold a token that was used after it was made.
+/// The token may have been used after the backup was taken.
 #[test]
-fn a_join_token_does_not_outlive_a_restore() {
+fn a_restore_invalidates_join_tokens() {
     let bench = Bench::new();
     let token = finish(bench.core.create_join_token(Duration::from_secs(60))).unwrap();
     bench.ledger.restore();
@@ -98,7 +100,7 @@ fn unknown_ids_are_refused() {
 }
 
 #[test]
-fn the_cluster_keeps_secrets_of_its_own() {
+fn cluster_secrets_are_stored_and_replaced() {
     let bench = Bench::new();
     assert_eq!(bench.core.cluster_secret("ca").unwrap().unwrap().as_slice(), b"ca key");
     assert!(bench.core.cluster_secret("other").unwrap().is_none());

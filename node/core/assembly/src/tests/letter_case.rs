@@ -74,7 +74,7 @@ fn names_are_stored_in_lower_case() {
 }
 
 #[test]
-fn rules_hold_in_every_spelling_of_rule_and_request() {
+fn rules_apply_whatever_the_case_of_the_name_in_rule_and_request() {
     let bench = bench();
     bench.write(&role("shop"), &json!({})).unwrap();
     let all = ("*", "read");
@@ -123,7 +123,7 @@ fn stored_roles_with_capitals_keep_working() {
 }
 
 #[test]
-fn quotas_count_a_role_in_every_spelling() {
+fn quotas_count_a_role_in_any_case() {
     let bench = bench();
     for name in ["shop", "other"] {
         bench.write(&role(name), &json!({"role_id": name})).unwrap();

@@ -1,4 +1,4 @@
-//! The work and completeness of long lists.
+//! The cost and completeness of paginated lists.
 
 use conclave_kernel::Operation;
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! Failed logins through the whole pipeline, with a method whose secret is its name's length.
+//! User lockout after failed logins.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use crate::core::Core;
 use crate::testing::{Bench, code};
 
-/// Knows `bob` and `anna`, whose password is `right`.
+/// An auth method with the users `bob` and `anna`, whose password is `right`.
 #[derive(Default)]
 struct Door {
     hashes: AtomicU64,
@@ -141,9 +141,9 @@ impl House {
     }
 }
 
-/// THREATS row 18: one user has one count, in whatever spelling and at whatever node.
+/// CVE-2025-6004.
 #[test]
-fn row_018_spellings_and_nodes_share_one_count() {
+fn name_variants_and_nodes_share_one_failure_counter() {
     let mut house = House::new();
     for (at, name) in ["bob", "BOB", " bob", "bob ", "Bob"].iter().enumerate() {
         house.fail(name);
@@ -155,15 +155,15 @@ fn row_018_spellings_and_nodes_share_one_count() {
     for name in ["bob", "BOB"] {
         assert_eq!(code(house.log_in(name, "right")), ErrorCode::InvalidRequest, "{name}");
     }
-    assert!(house.log_in("anna", "right").unwrap(), "nobody else is locked out");
+    assert!(house.log_in("anna", "right").unwrap(), "other users are not locked out");
     house.pass_minutes(15);
     assert!(house.log_in("bob", "right").unwrap());
 }
 
-/// THREATS rows 20 and 21: whether anybody has the name changes no answer and no entry, and nor does
-/// the right password once the name is locked out. Every try does the work of a whole login.
+/// CVE-2025-6010 and CVE-2020-35177. Errors, log entries and password hashing are the same for an
+/// unknown user, and for a locked user with the right or a wrong password.
 #[test]
-fn row_020_a_lock_tells_nothing() {
+fn a_lockout_reveals_neither_the_user_nor_the_password() {
     let house = House::new();
     let mut seen = Vec::new();
     for (name, last) in [("bob", "right"), ("bob", "wrong"), ("nobody", "right")] {
@@ -186,12 +186,12 @@ fn row_020_a_lock_tells_nothing() {
         seen.push(tries);
     }
     assert!(seen.iter().all(|tries| *tries == seen[0]));
-    assert_eq!(seen[0].last().unwrap().2, 5, "an entry for each failure that counts, and no more");
+    assert_eq!(seen[0].last().unwrap().2, 5, "only counted failures write a log entry");
 }
 
-/// THREATS row 31: no token is made that nobody is told of.
+/// CVE-2026-46405.
 #[test]
-fn row_031_a_failed_login_leaves_no_token() {
+fn a_failed_login_stores_no_token() {
     let house = House::new();
     let accessors = || house.call(Operation::List, "auth/token/accessors", &json!({})).unwrap();
     let before = accessors();
@@ -204,7 +204,7 @@ fn row_031_a_failed_login_leaves_no_token() {
 }
 
 #[test]
-fn a_login_forgets_failures_and_malformed_ones_do_not_count() {
+fn a_login_resets_the_counter_and_malformed_requests_do_not_count() {
     let house = House::new();
     for _ in 0..3 {
         (0..4).for_each(|_| house.fail("bob"));
@@ -221,9 +221,9 @@ fn a_login_forgets_failures_and_malformed_ones_do_not_count() {
     assert!(house.log_in("bob", "right").unwrap(), "old failures do not add up");
 }
 
-/// Programs send the token that they have with every request.
+/// Clients send their current token with every request, including logins.
 #[test]
-fn a_failure_counts_once_also_where_it_brings_a_token_to_a_leader() {
+fn a_failed_login_with_a_token_counts_once_on_the_leader() {
     let house = House::new();
     house.bench.ledger.leads.store(true, Ordering::Relaxed);
     for _ in 0..4 {
@@ -231,11 +231,11 @@ fn a_failure_counts_once_also_where_it_brings_a_token_to_a_leader() {
         assert_eq!(code(refused), ErrorCode::InvalidRequest);
     }
     assert_eq!(house.door.hashes.load(Ordering::Relaxed), 4);
-    assert!(house.log_in("bob", "right").unwrap(), "the fifth would lock it out");
+    assert!(house.log_in("bob", "right").unwrap(), "a fifth failure would lock bob out");
 }
 
 #[test]
-fn operators_see_whom_and_let_them_in() {
+fn locked_users_are_listed_and_unlocked() {
     let house = House::new();
     assert_eq!(house.locked(), json!({"by_namespace": [], "total": 0}));
     (0..5).for_each(|_| house.fail("BOB"));
@@ -258,14 +258,18 @@ fn operators_see_whom_and_let_them_in() {
         house.write(&format!("sys/locked-users/{accessor}/unlock/{name}"), &json!({}))
     };
     assert_eq!(code(unlock("auth_none_1", "bob")), ErrorCode::InvalidRequest);
-    assert_eq!(unlock(&accessor, "stranger").unwrap(), Value::Null, "as of one who is locked out");
+    assert_eq!(
+        unlock(&accessor, "stranger").unwrap(),
+        Value::Null,
+        "the same as for a locked user"
+    );
     assert_eq!(unlock(&accessor, "Bob").unwrap(), Value::Null);
     assert_eq!(house.locked()["total"], 1);
     assert!(house.log_in("bob", "right").unwrap());
 }
 
 #[test]
-fn who_is_locked_out_of_a_namespace_is_listed_there_and_above() {
+fn locked_users_are_listed_in_their_namespace_and_its_ancestors() {
     let house = House::new();
     let id = house.write("sys/namespaces/t", &json!({})).unwrap()["id"].clone();
     house.write("t/sys/auth/door", &json!({"type": "door"})).unwrap();
@@ -279,7 +283,7 @@ fn who_is_locked_out_of_a_namespace_is_listed_there_and_above() {
     (0..5).for_each(|_| house.fail("bob"));
     assert_eq!(house.locked()["total"], 2);
     let below = house.call(Operation::Read, "t/sys/locked-users", &json!({})).unwrap();
-    assert_eq!(below, locked, "nobody of above is listed below");
+    assert_eq!(below, locked, "the parent's users are not listed");
     let accessor = locked["by_namespace"][0]["mount_accessors"][0]["mount_accessor"].as_str();
     let unlock = format!("sys/locked-users/{}/unlock/eve", accessor.unwrap());
     assert_eq!(code(house.write(&unlock, &json!({}))), ErrorCode::InvalidRequest);
@@ -288,7 +292,7 @@ fn who_is_locked_out_of_a_namespace_is_listed_there_and_above() {
 }
 
 #[test]
-fn who_is_locked_out_is_not_listed_above_past_a_deny() {
+fn locked_users_of_a_denied_namespace_are_not_listed() {
     let house = House::new();
     let write_policy = |name: &str, text: &str| {
         house.write(&format!("sys/policies/acl/{name}"), &json!({"policy": text})).unwrap();
@@ -311,7 +315,7 @@ fn who_is_locked_out_is_not_listed_above_past_a_deny() {
 }
 
 #[test]
-fn who_is_locked_out_of_a_locked_namespace_is_not_listed_above() {
+fn locked_users_of_a_locked_namespace_are_not_listed() {
     let house = House::new();
     house.lock_out_in_new(&["t", "t/u", "v"]);
     house.write("sys/namespaces/api-lock/lock/t", &json!({})).unwrap();
@@ -323,7 +327,7 @@ fn who_is_locked_out_of_a_locked_namespace_is_not_listed_above() {
 }
 
 #[test]
-fn a_mount_is_tuned() {
+fn lockout_is_tuned_per_mount() {
     let house = House::new();
     let tune = |config: Value| {
         house.write("sys/auth/door/tune", &json!({ "user_lockout_config": config }))
@@ -343,7 +347,7 @@ fn a_mount_is_tuned() {
     assert!(house.log_in("bob", "right").unwrap());
     (0..2).for_each(|_| house.fail("bob"));
     tune(json!({"lockout_disable": true})).unwrap();
-    assert!(house.log_in("bob", "right").unwrap(), "at once");
+    assert!(house.log_in("bob", "right").unwrap(), "the lockout ends immediately");
     (0..9).for_each(|_| house.fail("bob"));
     assert!(house.log_in("bob", "right").unwrap());
     assert_eq!(house.locked()["total"], 0);
@@ -355,7 +359,6 @@ fn a_mount_is_tuned() {
     assert_eq!(code(kv), ErrorCode::InvalidRequest);
 }
 
-/// Of guesses that race, none is granted that the count had locked out before.
 #[test]
 fn a_login_that_races_with_the_last_failure_is_refused() {
     let house = House::new();
@@ -377,9 +380,9 @@ fn a_login_that_races_with_the_last_failure_is_refused() {
     assert_eq!(code(house.log_in("bob", "right")), ErrorCode::InvalidRequest);
 }
 
-/// A quota about a name counts logins as that name, before anybody looks at the password.
+/// The quota is checked before the password.
 #[test]
-fn a_quota_is_about_one_name() {
+fn a_rate_quota_can_apply_to_one_login_name() {
     let house = House::new();
     let quota = json!({"rate": 1, "interval": "1m", "path": "auth/door", "role": "bob"});
     house.write("sys/quotas/rate-limit/q", &quota).unwrap();

@@ -1,3 +1,5 @@
+//! Enabling, tuning, moving and disabling mounts.
+
 use std::sync::Arc;
 
 use conclave_kernel::testing::finish;
@@ -8,7 +10,7 @@ use serde_json::json;
 use crate::testing::{Bench, code};
 
 #[test]
-fn mounts_come_move_and_go() {
+fn a_mount_is_enabled_moved_and_disabled() {
     let bench = Bench::new();
     bench.write("sys/mounts/team/kv", &json!({"type": "kv", "options": {"version": "2"}})).unwrap();
     bench.write("team/kv/data/a", &json!({"data": {"x": 1}})).unwrap();
@@ -18,12 +20,12 @@ fn mounts_come_move_and_go() {
     assert_eq!(code(bench.read("team/kv/data/a")), ErrorCode::NotFound);
     bench.call(Operation::Delete, "sys/mounts/moved", &json!({})).unwrap();
     assert_eq!(code(bench.read("moved/data/a")), ErrorCode::NotFound);
-    // What is mounted there next finds nothing of what was.
+    // A new mount at the same path is empty.
     bench.write("sys/mounts/moved", &json!({"type": "kv-v2"})).unwrap();
     assert_eq!(code(bench.read("moved/data/a")), ErrorCode::NotFound);
 }
 
-/// Clients send the version as a number as well as a text.
+/// Clients send the version as a number or as a string.
 #[test]
 fn options_may_be_numbers() {
     let bench = Bench::new();
@@ -36,9 +38,9 @@ fn options_may_be_numbers() {
     assert_eq!(code(bench.write("sys/mounts/three", &wrong)), ErrorCode::InvalidRequest);
 }
 
-/// What Vault's Go client sends of every setting that its caller left out, and what it means.
+/// Vault's Go client sends an empty string for each TTL that its caller left unset.
 #[test]
-fn an_empty_lifetime_is_none_and_system_is_the_default() {
+fn an_empty_ttl_is_ignored_and_system_selects_the_default() {
     let bench = Bench::new();
     let config = json!({
         "options": null, "default_lease_ttl": "", "max_lease_ttl": "", "force_no_cache": false,
@@ -52,7 +54,7 @@ fn an_empty_lifetime_is_none_and_system_is_the_default() {
     };
     let system = tune("");
     assert_eq!(tune("5m"), json!(300));
-    assert_eq!(tune(""), json!(300), "it stays as it is");
+    assert_eq!(tune(""), json!(300), "it is unchanged");
     assert_eq!(tune("system"), system);
     for wrong in [json!("soon"), json!(-1), json!(true), json!([])] {
         let outcome = bench.write("sys/mounts/kv/tune", &json!({"default_lease_ttl": wrong}));
@@ -62,7 +64,7 @@ fn an_empty_lifetime_is_none_and_system_is_the_default() {
 
 /// Templates send every field, and tools compare what they read with what they sent.
 #[test]
-fn an_empty_setting_is_none_and_a_type_reads_back_as_it_was_sent() {
+fn an_empty_setting_is_unset_and_a_type_reads_back_as_it_was_sent() {
     let bench = Bench::new();
     let body = json!({"type": "generic", "config": {"token_type": ""}, "options": {"version": ""}});
     bench.write("sys/mounts/old", &body).unwrap();
@@ -77,9 +79,9 @@ fn an_empty_setting_is_none_and_a_type_reads_back_as_it_was_sent() {
     assert_eq!(tuned(json!({"a": "", "version": ""})), json!({"version": "2"}));
 }
 
-/// All mounts share a row: one with a megabyte of description left no room for another.
+/// All mounts are stored in one row, so a huge description would leave no room for another mount.
 #[test]
-fn no_text_of_a_mount_is_without_a_bound() {
+fn the_strings_of_a_mount_are_bounded() {
     let bench = Bench::new();
     let settings = |bytes: usize| {
         let text = "x".repeat(bytes);
@@ -94,7 +96,7 @@ fn no_text_of_a_mount_is_without_a_bound() {
     };
     for (field, value) in settings(2049) {
         let tuning = json!({ field: value });
-        // A field is read in one of the two places.
+        // Enabling reads some fields from the top level, and the others from `config`.
         let new = json!({"type": "kv", "config": tuning, field: value});
         for (path, body) in [("secret/tune", &tuning), ("new", &new)] {
             let refused = bench.write(&format!("sys/mounts/{path}"), body).unwrap_err();
@@ -127,7 +129,7 @@ fn a_disabled_mount_leaves_no_row_behind() {
 }
 
 #[test]
-fn a_mount_cannot_stand_in_another_or_in_the_core() {
+fn a_mount_cannot_overlap_another_or_a_system_path() {
     let bench = Bench::new();
     let enable = |path: &str| bench.write(&format!("sys/mounts/{path}"), &json!({"type": "kv"}));
     for path in ["secret", "secret/a", "sys", "sys/x", "cubbyhole", "identity/x", "auth"] {
@@ -155,7 +157,7 @@ fn settings_are_tuned_and_read_back() {
 }
 
 #[test]
-fn a_setting_that_changes_nothing_says_so() {
+fn a_setting_without_effect_produces_a_warning() {
     let bench = Bench::new();
     let config = json!({"passthrough_request_headers": ["A"], "allowed_response_headers": []});
     let enable = json!({"type": "kv", "config": config});
@@ -167,9 +169,9 @@ fn a_setting_that_changes_nothing_says_so() {
     }
 }
 
-/// What `kv enable-versioning` asks for.
+/// The request that `kv enable-versioning` sends.
 #[test]
-fn a_kv_mount_with_secrets_begins_to_keep_versions() {
+fn a_kv_mount_with_secrets_is_upgraded_to_version_2() {
     let bench = Bench::new();
     let keep_versions = json!({"options": {"version": "2"}});
     bench.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
@@ -198,7 +200,7 @@ fn a_kv_mount_with_secrets_begins_to_keep_versions() {
 }
 
 #[test]
-fn the_longest_secret_gets_its_version_beside_a_long_table_of_mounts() {
+fn the_largest_secret_is_upgraded_despite_a_large_mount_table() {
     let bench = Bench::new();
     let mount = json!({"type": "kv", "description": "d".repeat(2_000)});
     for number in 0..150 {
@@ -212,7 +214,7 @@ fn the_longest_secret_gets_its_version_beside_a_long_table_of_mounts() {
 }
 
 #[test]
-fn every_token_has_a_cubbyhole_of_its_own() {
+fn the_cubbyhole_is_always_mounted() {
     let bench = Bench::new();
     bench.write("cubbyhole/a", &json!({"x": 1})).unwrap();
     assert_eq!(bench.read("cubbyhole/a").unwrap(), json!({"x": 1}));
@@ -221,7 +223,7 @@ fn every_token_has_a_cubbyhole_of_its_own() {
 }
 
 #[test]
-fn policies_are_kept_as_they_were_written() {
+fn policies_are_stored_verbatim() {
     let bench = Bench::new();
     let rules = "# mine\npath \"secret/*\" { capabilities = [\"read\"] }\n";
     bench.write("sys/policies/acl/Mine", &json!({"policy": rules})).unwrap();
@@ -247,7 +249,7 @@ fn policies_are_kept_as_they_were_written() {
 }
 
 #[test]
-fn a_type_means_what_it_says_and_there_is_one_cubbyhole() {
+fn kv_v2_overrides_the_version_option_and_cubbyhole_cannot_be_mounted() {
     let bench = Bench::new();
     bench.write("sys/mounts/two", &json!({"type": "kv-v2", "options": {"version": "1"}})).unwrap();
     assert_eq!(bench.read("sys/mounts/two").unwrap()["options"]["version"], "2");
@@ -257,7 +259,7 @@ fn a_type_means_what_it_says_and_there_is_one_cubbyhole() {
 }
 
 #[test]
-fn a_move_across_namespaces_is_refused_as_that() {
+fn a_move_across_namespaces_is_refused() {
     let bench = Bench::new();
     bench.write("sys/namespaces/n", &json!({})).unwrap();
     bench.write("n/sys/mounts/kv", &json!({"type": "kv"})).unwrap();
@@ -273,7 +275,7 @@ fn a_move_across_namespaces_is_refused_as_that() {
 }
 
 #[test]
-fn no_mount_gets_a_path_at_which_it_cannot_be_managed() {
+fn a_mount_path_must_be_short_enough_to_be_managed() {
     let bench = Bench::new();
     let deep = |segments: usize| vec!["a"; segments].join("/");
     let move_to = |to: &str| bench.write("sys/remount", &json!({"from": "secret", "to": to}));

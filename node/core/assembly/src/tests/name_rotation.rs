@@ -1,4 +1,4 @@
-//! Another secret for the names of a mount, a namespace or everything, under a cluster in use.
+//! Path-key rotation for a mount, a namespace or the cluster, while requests are served.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use crate::testing::{Bench, code};
 
 #[test]
-fn names_move_while_everything_goes_on() {
+fn data_stays_available_during_a_rotation() {
     let bench = Bench::new();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     bench.write("team/sys/mounts/kv", &json!({"type": "kv"})).unwrap();
@@ -37,7 +37,7 @@ fn names_move_while_everything_goes_on() {
     };
     everything_is_there();
     bench.write("secret/data/many/150", &json!({"data": {"n": 150}})).unwrap();
-    // Each round is another leader's.
+    // Each round runs on a new leader.
     for _ in 0..4 {
         finish(bench.rival().maintain()).unwrap();
         everything_is_there();
@@ -70,7 +70,7 @@ fn four_mounts() -> Bench {
     bench
 }
 
-/// Nothing stays but the ledger and the seal key.
+/// Restarts the node from only the ledger and the seal key.
 fn crash(bench: &mut Bench) {
     let record = seal_record(&*bench.ledger.view()).unwrap().unwrap();
     let key = SealKey::new(SecretKey::fill_with(|key| *key = [7; 32]));
@@ -85,9 +85,9 @@ fn goes_on(bench: &Bench) -> bool {
 }
 
 #[test]
-fn a_turn_moves_all_rows_of_its_scope_and_no_other() {
+fn a_rotation_re_encrypts_exactly_the_rows_in_its_scope() {
     let mut bench = four_mounts();
-    // With how many ids the places of a scope's rows begin.
+    // `ids` is the number of leading key segments that identify the scope.
     for (body, scope, ids) in [
         (json!({"mount": "team/kv/"}), "mount", 2),
         (json!({"mount": "kv"}), "mount", 2),
@@ -119,10 +119,10 @@ fn a_turn_moves_all_rows_of_its_scope_and_no_other() {
 }
 
 #[test]
-fn a_crash_after_each_entry_of_a_mounts_turn_loses_nothing() {
+fn a_crash_after_each_log_entry_of_a_rotation_loses_nothing() {
     let mut bench = four_mounts();
     let at = |name: usize| format!("team/kv/many/{name}");
-    // So large that few fill an entry.
+    // A few of these values fill a log entry.
     let large = json!({"n": "n".repeat(32 << 10)});
     let mut model: BTreeMap<_, _> = (0..30).map(|name| (name, large.clone())).collect();
     for (name, value) in &model {
@@ -144,18 +144,18 @@ fn a_crash_after_each_entry_of_a_mounts_turn_loses_nothing() {
         assert_eq!(listed["keys"], json!(names));
         assert!(model.iter().all(|(name, value)| bench.read(&at(*name)).unwrap() == *value));
         if !goes_on(&bench) {
-            assert!(entries > 5, "beginning, end, and several that move rows: {entries}");
+            assert!(entries > 5, "expected a start, an end and several batches: {entries}");
             return;
         }
-        // The leader gets one entry through, and never hears of it.
+        // The leader commits one entry, and its reply is lost.
         bench.ledger.faults.lock().unwrap().lose_reply = true;
         finish(name_rotation::step(bench.core.kernel())).unwrap_err();
     }
-    panic!("the turn does not end");
+    panic!("the rotation does not finish");
 }
 
 #[test]
-fn a_mount_that_goes_amid_its_turn_leaves_no_row() {
+fn a_mount_deleted_during_its_rotation_leaves_no_row() {
     for gone in ["team/below/sys/mounts/kv", "team/sys/namespaces/below"] {
         let bench = four_mounts();
         let before = bench.ledger.named_rows();
@@ -175,7 +175,7 @@ fn a_mount_that_goes_amid_its_turn_leaves_no_row() {
 }
 
 #[test]
-fn what_names_nothing_begins_nothing() {
+fn an_invalid_scope_starts_no_rotation() {
     let bench = four_mounts();
     let mounts =
         ["", "none", "team", "kv/kept", "cubbyhole", "sys"].map(|path| json!({"mount": path}));

@@ -1,4 +1,4 @@
-//! Tenants of one cluster: what each has to itself, and who reaches whom.
+//! Namespaces: their isolation, their life cycle, and access from a parent.
 
 mod from_above;
 mod many;
@@ -21,7 +21,7 @@ use crate::testing::{Bench, code};
 const EVERYTHING: &str =
     r#"path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }"#;
 
-/// Somebody who asks in a namespace.
+/// A caller that sends its requests to one namespace.
 struct Tenant<'a> {
     bench: &'a Bench,
     namespace: &'a str,
@@ -56,7 +56,7 @@ impl<'a> Tenant<'a> {
         Ok(serde_json::from_slice(&answer.data.unwrap()).unwrap())
     }
 
-    /// A token of this namespace with these policies, and its accessor.
+    /// Creates an orphan token in this namespace. Returns the token and its accessor.
     fn make_token(&self, policies: &[&str]) -> (String, String) {
         let body = json!({ "policies": policies, "no_parent": true });
         let made = self.send(Operation::Write, "auth/token/create", &body).unwrap();
@@ -102,7 +102,7 @@ fn each_tenant_has_its_own_mounts_and_secrets() {
 }
 
 #[test]
-fn a_token_counts_in_its_namespace_and_below_and_nowhere_else() {
+fn a_token_is_valid_only_in_its_namespace_and_its_descendants() {
     let bench = two_tenants();
     let a = Tenant::root(&bench, "a");
     a.write("sys/namespaces/below", &json!({})).unwrap();
@@ -113,7 +113,7 @@ fn a_token_counts_in_its_namespace_and_below_and_nowhere_else() {
     a.with("a", &token).write("below/kv/y", &json!({"deep": 1})).unwrap();
     assert_eq!(a.with("a/below", &token).read("kv/y").unwrap()["deep"], 1);
     let own = a.with("a/below", &token).read("auth/token/lookup-self").unwrap();
-    assert_eq!(own["namespace_path"], "a/", "where clients go on");
+    assert_eq!(own["namespace_path"], "a/", "the token's own namespace");
     assert_eq!(bench.read("auth/token/lookup-self").unwrap()["namespace_path"], Value::Null);
     for elsewhere in ["", "b"] {
         assert_eq!(code(a.with(elsewhere, &token).read("sys/mounts")), ErrorCode::PermissionDenied);
@@ -168,14 +168,15 @@ fn a_policy_stored_by_the_first_release_does_not_widen_until_it_is_rewritten() {
         assert_eq!(code(team.with(namespace, &token).read(path)), ErrorCode::PermissionDenied);
     }
     bench.write("sys/policies/acl/p", &rules).unwrap();
-    assert_eq!(team.with("", &token).read("team/kv/x").unwrap()["a"], 1, "its author knows now");
+    assert_eq!(team.with("", &token).read("team/kv/x").unwrap()["a"], 1, "it was rewritten");
     assert_eq!(team.with("team", &token).read("kv/x").unwrap()["a"], 1);
     let write = team.with("team", &token).write("kv/x", &json!({"a": 2}));
     assert_eq!(code(write), ErrorCode::PermissionDenied);
 }
 
+/// Old policies grant nothing in newer namespaces (CVE-2020-10661), but still restrict.
 #[test]
-fn row_007_what_a_policy_keeps_back_holds_in_namespaces_made_later() {
+fn restrictions_of_an_old_policy_apply_in_namespaces_created_later() {
     let bench = Bench::new();
     let write = |name: &str, path: &str, capability: &str| {
         let policy = format!("path {path:?} {{ capabilities = [{capability:?}] }}");
@@ -195,7 +196,7 @@ fn row_007_what_a_policy_keeps_back_holds_in_namespaces_made_later() {
 }
 
 #[test]
-fn a_namespace_further_below_is_managed_by_who_may_do_so_in_its_parent() {
+fn managing_a_nested_namespace_requires_the_right_in_its_parent() {
     let bench = Bench::new();
     bench.write("sys/namespaces/a", &json!({})).unwrap();
     let root = Tenant::root(&bench, "");
@@ -210,9 +211,9 @@ fn a_namespace_further_below_is_managed_by_who_may_do_so_in_its_parent() {
     }
 }
 
-/// Its `default` is another than the caller's.
+/// The child namespace has its own `default` policy, which the caller does not hold.
 #[test]
-fn row_107_a_token_for_a_namespace_below_takes_sudo() {
+fn creating_a_token_in_a_child_namespace_requires_sudo() {
     let bench = Bench::new();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     let root = Tenant::root(&bench, "");
@@ -230,9 +231,9 @@ fn row_107_a_token_for_a_namespace_below_takes_sudo() {
     }
 }
 
-/// THREATS rows 36 and 41: a handle is worth nothing beside the namespace that it is of.
+/// CVE-2026-40264 and CVE-2026-14886.
 #[test]
-fn row_036_accessors_and_ids_of_another_namespace_do_nothing() {
+fn accessors_and_ids_of_another_namespace_have_no_effect() {
     let bench = two_tenants();
     let (a, b) = (Tenant::root(&bench, "a"), Tenant::root(&bench, "b"));
     let (token, accessor) = b.make_token(&["all"]);
@@ -241,7 +242,7 @@ fn row_036_accessors_and_ids_of_another_namespace_do_nothing() {
         assert_eq!(code(asked), ErrorCode::InvalidRequest, "{path}");
     }
     a.write("auth/token/revoke", &json!({"token": token})).unwrap();
-    assert!(b.with("b", &token).read("kv/x").is_ok(), "it lives");
+    assert!(b.with("b", &token).read("kv/x").is_ok(), "the token is still valid");
     let entity = b.write("identity/entity", &json!({"name": "anna"})).unwrap();
     let id = entity["id"].as_str().unwrap();
     assert_eq!(code(a.read(&format!("identity/entity/id/{id}"))), ErrorCode::NotFound);
@@ -250,9 +251,9 @@ fn row_036_accessors_and_ids_of_another_namespace_do_nothing() {
     assert_eq!(b.read(&format!("identity/entity/id/{id}")).unwrap()["name"], "anna");
 }
 
-/// THREATS row 40: no policy's name leads into another namespace, whoever writes it down.
+/// CVE-2026-105820.
 #[test]
-fn row_040_a_policys_name_leads_nowhere_else() {
+fn a_policy_name_cannot_traverse_to_another_namespace() {
     let bench = two_tenants();
     let a = Tenant::root(&bench, "a");
     for name in ["../admin", "b/../all", "..%2fall", "/all", "b//all", "."] {
@@ -269,9 +270,9 @@ fn row_040_a_policys_name_leads_nowhere_else() {
     }
 }
 
-/// THREATS row 42.
+/// CVE-2026-115366.
 #[test]
-fn row_042_what_is_the_clusters_is_refused_to_tenants() {
+fn cluster_wide_routes_are_refused_in_child_namespaces() {
     let bench = two_tenants();
     let (token, _) = Tenant::root(&bench, "a").make_token(&["root"]);
     let root_of_a = Tenant { bench: &bench, namespace: "a", token };
@@ -293,9 +294,9 @@ fn row_042_what_is_the_clusters_is_refused_to_tenants() {
     assert!(bench.node.asked.lock().unwrap().is_empty());
 }
 
-/// THREATS row 43: of two policies with one name, each rules in its own namespace.
+/// CVE-2023-3775.
 #[test]
-fn row_043_a_policy_decides_in_its_own_namespace_alone() {
+fn policies_of_the_same_name_apply_only_in_their_own_namespaces() {
     let bench = two_tenants();
     let (a, b) = (Tenant::root(&bench, "a"), Tenant::root(&bench, "b"));
     let (of_a, of_b) = (a.make_token(&["p"]).0, b.make_token(&["p"]).0);
@@ -312,7 +313,7 @@ fn row_043_a_policy_decides_in_its_own_namespace_alone() {
     assert!(!allowed(&a, &of_a) && allowed(&b, &of_b));
 }
 
-/// A policy about paths of a tenant, or about what those of its neighbour are called from above.
+/// A policy on a tenant's own paths, or on paths with the prefix of its sibling `b`.
 fn any_policy() -> impl Strategy<Value = Value> {
     let path = r"(b/|\+/)?(\*|kv/\*|kv/x|kv/y|\+/x|sys/\*)";
     let rights = subsequence(vec!["create", "read", "update", "list", "sudo", "deny"], 1..4);
@@ -321,7 +322,7 @@ fn any_policy() -> impl Strategy<Value = Value> {
     vec(rule, 1..4).prop_map(|rules| json!({"policy": rules.concat()}))
 }
 
-/// What becomes of a token's requests in `b`; none of them changes what becomes of another.
+/// The errors of a token's requests in `b`. No request affects the outcome of another.
 fn decisions_in_b(bench: &Bench, token: &str) -> [Option<ErrorCode>; 6] {
     let caller = Tenant { bench, namespace: "b", token: token.to_owned() };
     [
@@ -338,9 +339,9 @@ fn decisions_in_b(bench: &Bench, token: &str) -> [Option<ErrorCode>; 6] {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// THREATS row 43, for tokens of both whose policies have the same names; `q` is none of `b`.
+    /// CVE-2023-3775. Both tokens have the policies `p` and `q`, and `b` never defines `q`.
     #[test]
-    fn row_043_no_policy_changes_a_decision_beside_its_namespace(
+    fn no_policy_changes_a_decision_in_a_sibling_namespace(
         own in any_policy(),
         changes in vec(("p|q|default", any_policy()), 1..5),
     ) {
@@ -351,7 +352,7 @@ proptest! {
         let before = decisions_in_b(&bench, &of_b);
         for (name, policy) in changes {
             a.write(&format!("sys/policies/acl/{name}"), &policy).unwrap();
-            // Allowed or not, the node has compiled the policies of `a` then.
+            // Makes the node compile the policies of `a`.
             let _ = a.with("a", &of_a).read("kv/x");
             prop_assert_eq!(decisions_in_b(&bench, &of_b), before);
             prop_assert_eq!(decisions_in_b(&bench, &of_a), [Some(ErrorCode::PermissionDenied); 6]);
@@ -361,9 +362,9 @@ proptest! {
     }
 }
 
-/// A verifier that trusts the cluster tells by it whose people a token is about.
+/// A verifier that trusts the whole cluster needs the claim to distinguish tenants.
 #[test]
-fn identities_and_their_tokens_name_the_namespace_that_they_are_of() {
+fn identities_and_identity_tokens_include_their_namespace() {
     let bench = two_tenants();
     let id = bench.read("sys/namespaces/a").unwrap()["id"].clone();
     let a = Tenant::root(&bench, "a");
@@ -389,7 +390,7 @@ fn identities_and_their_tokens_name_the_namespace_that_they_are_of() {
 }
 
 #[test]
-fn callers_are_told_of_the_namespaces_that_they_may_ask_in() {
+fn the_ui_lists_the_namespaces_that_the_caller_can_access() {
     let bench = two_tenants();
     let rules = json!({"policy": r#"path "a/kv/*" { capabilities = ["read"] }"#});
     bench.write_old_policy("", "p", rules["policy"].as_str().unwrap());
@@ -404,9 +405,9 @@ fn callers_are_told_of_the_namespaces_that_they_may_ask_in() {
     assert_eq!(serde_json::from_slice::<Value>(&told).unwrap(), json!({"keys": []}));
 }
 
-/// THREATS row 44: whichever write fails, nothing is there, and the next try makes it whole.
+/// CVE-2023-3774.
 #[test]
-fn row_044_no_failing_entry_leaves_half_a_namespace_or_mount() {
+fn a_failed_commit_leaves_no_partial_namespace_or_mount() {
     let bench = two_tenants();
     let seal = json!({"seal": r#"seal "shamir" { shares = 3 threshold = 2 }"#});
     let kv = json!({"type": "kv"});
@@ -432,7 +433,7 @@ fn row_044_no_failing_entry_leaves_half_a_namespace_or_mount() {
         bench.write(path, body).unwrap();
         bench.read(path).unwrap();
         let entries = bench.ledger.commits.load(Ordering::Relaxed) - commits;
-        assert_eq!(entries, 1, "{path}: there is no other write that could fail");
+        assert_eq!(entries, 1, "{path} is created by one log entry");
     }
     bench.ledger.faults.lock().unwrap().lose_reply = true;
     assert_eq!(code(bench.write("sys/namespaces/e", &json!({}))), ErrorCode::OutcomeUnknown);
@@ -442,7 +443,7 @@ fn row_044_no_failing_entry_leaves_half_a_namespace_or_mount() {
 }
 
 #[test]
-fn a_locked_namespace_answers_nothing_until_it_is_unlocked() {
+fn a_locked_namespace_refuses_requests_until_it_is_unlocked() {
     let bench = two_tenants();
     let a = Tenant::root(&bench, "a");
     let (token, _) = a.make_token(&["all"]);
@@ -459,9 +460,9 @@ fn a_locked_namespace_answers_nothing_until_it_is_unlocked() {
     assert!(tenant.read("kv/x").is_ok());
 }
 
-/// THREATS row 38: whoever leads goes on with it, and nothing stays.
+/// CVE-2026-42186.
 #[test]
-fn row_038_a_deleted_namespace_leaves_nothing() {
+fn a_deleted_namespace_leaves_no_rows() {
     let bench = two_tenants();
     let a = Tenant::root(&bench, "a");
     let (token, _) = a.make_token(&["all"]);
@@ -472,21 +473,21 @@ fn row_038_a_deleted_namespace_leaves_nothing() {
     let id = hex::decode(id).unwrap();
     assert!(bench.ledger.count_below(&id) > 600);
     bench.call(Operation::Delete, "sys/namespaces/a", &Value::Null).unwrap();
-    assert_eq!(code(a.read("kv/x")), ErrorCode::NotFound, "at once");
+    assert_eq!(code(a.read("kv/x")), ErrorCode::NotFound, "immediately");
     assert_eq!(code(a.with("a", &token).read("kv/x")), ErrorCode::PermissionDenied);
-    // Each round is another leader's.
+    // Each round runs on a new leader.
     for _ in 0..8 {
         finish(bench.rival().maintain()).unwrap();
     }
     assert_eq!(bench.ledger.count_below(&id), 0);
     assert_eq!(Tenant::root(&bench, "b").read("kv/x").unwrap()["of"], "b");
     bench.write("sys/namespaces/a", &json!({})).unwrap();
-    assert!(a.read("sys/mounts").unwrap().get("kv/").is_none(), "another one of the same name");
+    assert!(a.read("sys/mounts").unwrap().get("kv/").is_none(), "the new namespace is empty");
     assert_eq!(code(a.with("a", &token).read("sys/mounts")), ErrorCode::PermissionDenied);
 }
 
 #[test]
-fn names_are_free_once_and_those_above_come_first() {
+fn a_namespace_needs_an_unused_name_and_an_existing_parent() {
     let bench = two_tenants();
     for (path, part) in [
         ("sys/namespaces/secret", "already in use"),
@@ -507,7 +508,7 @@ fn names_are_free_once_and_those_above_come_first() {
 }
 
 #[test]
-fn a_deny_in_capitals_holds_in_a_namespace_below() {
+fn a_deny_rule_with_capitals_applies_in_a_child_namespace() {
     let bench = Bench::new();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     Tenant::root(&bench, "team")
@@ -529,7 +530,7 @@ fn a_deny_in_capitals_holds_in_a_namespace_below() {
 }
 
 #[test]
-fn a_token_is_renewed_by_the_terms_of_its_own_namespace() {
+fn a_token_is_renewed_with_the_limits_of_its_own_namespace() {
     let bench = Bench::new();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     bench.write("sys/auth/token/tune", &json!({"max_lease_ttl": "1h"})).unwrap();

@@ -1,4 +1,4 @@
-//! Tokens and logins from the outside, through the pipeline.
+//! Identity tokens and the OIDC provider, tested through a whole core.
 
 use std::sync::atomic::Ordering;
 
@@ -20,7 +20,7 @@ struct Caller {
 }
 
 impl Bench {
-    /// An entity with a token that may do everything.
+    /// Creates an entity, and a token for it that may read and update everything.
     fn caller(&self, name: &str) -> Caller {
         let entity = json!({"name": name, "metadata": {"team": "blue"}});
         let made = self.write("identity/entity", &entity).unwrap();
@@ -56,7 +56,7 @@ impl Bench {
         self.send(&request)
     }
 
-    /// What anybody can read.
+    /// Reads a path without a token.
     fn public(&self, path: &str) -> Value {
         data(self.ask_as(None, Operation::Read, path, &json!({})).unwrap())
     }
@@ -78,7 +78,8 @@ impl Bench {
         data(made)["token"].as_str().unwrap().to_owned()
     }
 
-    /// What another node does as the leader, whose clock has just begun.
+    /// Runs maintenance on a new node, which checks the keys at once because it has no schedule
+    /// yet.
     fn upkeep(&self) {
         finish(self.rival().maintain()).unwrap();
     }
@@ -92,7 +93,7 @@ fn data(response: Response) -> Value {
     serde_json::from_slice(&response.data.unwrap()).unwrap()
 }
 
-/// The claims of a token that a published key of this name signed.
+/// Verifies a token with the published key pairs of `key`, and returns its claims.
 fn claims(bench: &Bench, key: &str, token: &str) -> Value {
     let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
 
@@ -115,7 +116,7 @@ fn with_role(algorithm: &str) -> Bench {
 }
 
 #[test]
-fn a_token_says_who_holds_it() {
+fn an_identity_token_has_the_claims_of_its_entity() {
     for algorithm in ["RS256", "ES512", "EdDSA"] {
         let bench = with_role(algorithm);
         let caller = bench.caller("anna");
@@ -141,7 +142,7 @@ fn a_token_says_who_holds_it() {
 }
 
 #[test]
-fn who_is_nobody_gets_no_token_and_a_disabled_entity_has_none() {
+fn identity_tokens_require_an_enabled_entity() {
     let bench = with_role("ES256");
     assert_eq!(code_of(bench.read("identity/oidc/token/r")), ErrorCode::InvalidRequest);
     let caller = bench.caller("anna");
@@ -154,7 +155,7 @@ fn who_is_nobody_gets_no_token_and_a_disabled_entity_has_none() {
 }
 
 #[test]
-fn a_key_signs_only_for_those_that_it_allows() {
+fn a_key_signs_only_for_its_allowed_clients() {
     let bench = with_role("ES256");
     let caller = bench.caller("anna");
     bench.write("identity/oidc/key/k", &json!({"allowed_client_ids": ["other"]})).unwrap();
@@ -163,9 +164,9 @@ fn a_key_signs_only_for_those_that_it_allows() {
     assert_eq!(code_of(refused), ErrorCode::InvalidRequest);
 }
 
-/// The pair that signs next is published before, and the one that has signed until its tokens ended.
+/// The next key pair is published in advance. The previous one stays until its tokens expire.
 #[test]
-fn the_leader_rotates_keys_and_their_tokens_live_on() {
+fn the_leader_rotates_keys_and_their_tokens_stay_valid() {
     let bench = with_role("ES256");
     let caller = bench.caller("anna");
     let set = "identity/oidc/.well-known/keys";
@@ -183,7 +184,7 @@ fn the_leader_rotates_keys_and_their_tokens_live_on() {
     for token in [&first, &second] {
         assert_eq!(bench.is_active(token), Value::Null);
     }
-    // The longest token of the first pair ends two hours after the rotation.
+    // The last token of the first pair expires two hours after the rotation.
     bench.later(7199);
     assert_eq!(bench.key_ids(set).len(), 3);
     bench.later(1);
@@ -191,7 +192,7 @@ fn the_leader_rotates_keys_and_their_tokens_live_on() {
 }
 
 #[test]
-fn a_rotation_without_verification_ends_what_was_signed() {
+fn a_rotation_with_a_zero_verification_ttl_invalidates_tokens() {
     let bench = with_role("ES256");
     let caller = bench.caller("anna");
     let token = bench.identity_token(&caller);
@@ -201,7 +202,7 @@ fn a_rotation_without_verification_ends_what_was_signed() {
 }
 
 #[test]
-fn a_shorter_verification_is_for_later_tokens_alone() {
+fn a_shorter_verification_ttl_applies_only_to_later_tokens() {
     let bench = with_role("ES256");
     let caller = bench.caller("anna");
     let token = bench.identity_token(&caller);
@@ -212,9 +213,8 @@ fn a_shorter_verification_is_for_later_tokens_alone() {
     assert_eq!(bench.is_active(&token), Value::Null);
 }
 
-/// No private half stays behind the pair's turn to sign, or the key.
 #[test]
-fn private_halves_go_with_their_turn() {
+fn private_keys_are_deleted_on_rotation_and_with_their_key() {
     let bench = with_role("ES256");
     let count = || {
         let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
@@ -234,9 +234,9 @@ fn private_halves_go_with_their_turn() {
     assert_eq!(count(), 0);
 }
 
-/// It takes up to a second to make one.
+/// Generating a key pair takes up to a second.
 #[test]
-fn pairs_outlast_a_lost_race() {
+fn generated_key_pairs_are_reused_after_a_conflict() {
     let (bench, path) = (Bench::new(), "identity/oidc/key/k");
     let rival = bench.rival();
     let mut other = Some(bench.request(Operation::Write, path, br#"{"algorithm": "EdDSA"}"#));
@@ -247,11 +247,11 @@ fn pairs_outlast_a_lost_race() {
     }));
     bench.write(path, &json!({"algorithm": "ES256"})).unwrap();
     assert_eq!(bench.read(path).unwrap()["algorithm"], "ES256");
-    assert_eq!(bench.workers.0.load(Ordering::Relaxed), 4, "two for each of them");
+    assert_eq!(bench.workers.0.load(Ordering::Relaxed), 4, "two pairs for each request");
 }
 
 #[test]
-fn limits_of_keys_hold_for_those_who_use_them() {
+fn invalid_key_role_and_issuer_settings_are_refused() {
     let bench = with_role("ES256");
     for (path, body) in [
         ("key/k", json!({"verification_ttl": "1h"})),
@@ -293,7 +293,7 @@ fn settings_are_read_as_they_were_written() {
     assert_eq!(discovery["jwks_uri"], "https://id.example/v1/identity/oidc/.well-known/keys");
 }
 
-/// An application that was registered with the provider `p`.
+/// An OIDC client of the provider `p`.
 struct Application {
     client_id: String,
     secret: Value,
@@ -350,7 +350,7 @@ const TOKEN: &str = "identity/oidc/provider/p/token";
 fn redeem(bench: &Bench, exchange: &Value) -> Result<Value, String> {
     let answer = bench.ask_as(None, Operation::Write, TOKEN, exchange);
     answer.map(data).map_err(|error| {
-        let body: Value = serde_json::from_slice(&error.data.expect("in OAuth's words")).unwrap();
+        let body: Value = serde_json::from_slice(&error.data.expect("an OAuth error")).unwrap();
         body["error"].as_str().unwrap().to_owned()
     })
 }
@@ -371,7 +371,7 @@ fn a_scope_that_would_render_megabytes_is_refused() {
 }
 
 #[test]
-fn somebody_logs_in_to_an_application() {
+fn a_user_logs_in_with_the_authorization_code_flow() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
     let code = app.code(&bench, &caller);
@@ -389,8 +389,8 @@ fn somebody_logs_in_to_an_application() {
         assert_eq!(about, json!({"sub": caller.entity_id, "team": "blue"}));
     }
     assert_eq!(bench.key_ids("identity/oidc/provider/p/.well-known/keys").len(), 2);
-    assert!(bench.key_ids("identity/oidc/.well-known/keys").is_empty(), "it signs for no role");
-    // It opens nothing else, and no other token opens this.
+    assert!(bench.key_ids("identity/oidc/.well-known/keys").is_empty(), "no role uses the key");
+    // The access token is valid only at this provider's userinfo, which accepts no other token.
     let own = "auth/token/lookup-self";
     let refused = bench.ask_as(Some(access), Operation::Read, own, &json!({}));
     assert_eq!(code_of(refused), ErrorCode::PermissionDenied);
@@ -407,17 +407,16 @@ fn somebody_logs_in_to_an_application() {
     assert_eq!(code_of(over), ErrorCode::PermissionDenied);
 }
 
-/// THREATS row 84: nothing that was given once is good twice, whichever node is asked, and whoever
-/// presents a code wrongly has spent it.
+/// This holds across nodes. A failed exchange by the client also spends the code.
 #[test]
-fn row_084_a_code_is_good_once() {
+fn an_authorization_code_is_valid_once() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
     let code = app.code(&bench, &caller);
     redeem(&bench, &app.exchange(&code)).unwrap();
     assert_eq!(redeem(&bench, &app.exchange(&code)), Err("invalid_grant".into()));
 
-    // Another node redeems it between this one's look and its commit.
+    // Another node redeems the code between this node's check and its commit.
     let (code, rival) = (app.code(&bench, &caller), bench.rival());
     let mut request =
         bench.request(Operation::Write, TOKEN, app.exchange(&code).to_string().as_bytes());
@@ -444,15 +443,14 @@ fn row_084_a_code_is_good_once() {
     bench.later(300);
     assert_eq!(redeem(&bench, &app.exchange(&code)), Err("invalid_grant".into()));
 
-    // A restore may have forgotten that it was redeemed.
+    // A restore may have lost the record that the code was redeemed.
     let code = app.code(&bench, &caller);
     bench.ledger.restore();
     assert_eq!(redeem(&bench, &app.exchange(&code)), Err("invalid_grant".into()));
 }
 
-/// What was redeemed is remembered no longer than it could be presented.
 #[test]
-fn spent_codes_are_forgotten_when_they_are_over() {
+fn spent_codes_are_swept_when_they_expire() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
     let rows = || {
@@ -469,7 +467,7 @@ fn spent_codes_are_forgotten_when_they_are_over() {
 }
 
 #[test]
-fn applications_prove_who_they_are() {
+fn the_token_endpoint_authenticates_the_client() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
     let code = app.code(&bench, &caller);
@@ -484,7 +482,7 @@ fn applications_prove_who_they_are() {
         exchange[field] = wrong;
         assert_eq!(redeem(&bench, &exchange), Err(error.into()), "{field}");
     }
-    // Nobody who is not the client can spend its code.
+    // Those failures did not spend the code.
     redeem(&bench, &app.exchange(&code)).unwrap();
 }
 
@@ -505,7 +503,7 @@ fn a_public_client_needs_its_verifier() {
 }
 
 #[test]
-fn who_may_not_log_in_gets_no_code() {
+fn an_invalid_or_unassigned_authorization_request_gets_no_code() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
     let refuse = |field: &str, value: Value| {
@@ -542,7 +540,7 @@ fn who_may_not_log_in_gets_no_code() {
 }
 
 #[test]
-fn what_is_in_use_stays() {
+fn objects_in_use_cannot_be_deleted() {
     let bench = Bench::new();
     Application::new(&bench, "confidential");
     bench.write("identity/oidc/assignment/few", &json!({})).unwrap();
@@ -562,7 +560,7 @@ fn what_is_in_use_stays() {
 }
 
 #[test]
-fn a_verifier_that_is_null_is_none() {
+fn a_null_verifier_counts_as_absent() {
     let bench = Bench::new();
     let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
     let mut asked = app.question();

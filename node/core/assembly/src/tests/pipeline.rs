@@ -1,3 +1,5 @@
+//! The request pipeline: validation, read barriers, conflicts and storage failures.
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -22,7 +24,7 @@ fn value(value: u64) -> serde_json::Value {
 }
 
 #[test]
-fn a_secret_goes_in_and_comes_out() {
+fn a_secret_is_written_read_and_listed() {
     let bench = Bench::new();
     let request =
         bench.request(Operation::Write, "secret/data/app", value(1).to_string().as_bytes());
@@ -36,7 +38,7 @@ fn a_secret_goes_in_and_comes_out() {
 }
 
 #[test]
-fn every_bad_token_is_told_the_same() {
+fn every_invalid_token_gets_the_same_error() {
     let bench = Bench::new();
     let almost = bench.root_token[..bench.root_token.len() - 1].to_owned();
     let texts = ["", "hvs.x", almost.as_str(), &"x".repeat(100_000), "hvs.\0"];
@@ -56,7 +58,7 @@ fn every_bad_token_is_told_the_same() {
 }
 
 #[test]
-fn tokens_are_uniform_and_of_the_known_form() {
+fn tokens_are_uniformly_random_and_in_vault_format() {
     let bench = Bench::new();
     let mut counts = std::collections::BTreeMap::new();
     for _ in 0..1000 {
@@ -70,9 +72,8 @@ fn tokens_are_uniform_and_of_the_known_form() {
     assert!(counts.values().all(|count| (f64::from(*count) - mean).abs() < mean / 3.0));
 }
 
-/// THREATS row 67 and the canary of issue 4: neither token nor accessor, name or value in clear.
 #[test]
-fn row_067_nothing_readable_is_stored() {
+fn tokens_paths_and_values_are_never_stored_in_plaintext() {
     let bench = Bench::new();
     let canary = "canary5d41402abc4b2a76";
     let session = bench.open_session();
@@ -82,12 +83,12 @@ fn row_067_nothing_readable_is_stored() {
     let stored = bench.ledger.all_bytes();
     for clear in [canary, &bench.root_token, &bench.root_token[4..], "secret/", "root", "ca key"] {
         let found = stored.windows(clear.len()).any(|window| window == clear.as_bytes());
-        assert!(!found, "{clear} is stored in clear");
+        assert!(!found, "{clear} is stored in plaintext");
     }
 }
 
 #[test]
-fn unknown_paths_and_operations_are_told_apart() {
+fn unknown_paths_and_unsupported_operations_have_different_errors() {
     let bench = Bench::new();
     let error = bench.read("nowhere/x").unwrap_err();
     assert_eq!(error.code, ErrorCode::NotFound);
@@ -102,7 +103,7 @@ fn unknown_paths_and_operations_are_told_apart() {
 }
 
 #[test]
-fn a_field_that_nothing_reads_is_named() {
+fn unrecognized_fields_produce_a_warning() {
     let bench = Bench::new();
     let warnings = |path: &str, body: &serde_json::Value| {
         let request = bench.request(Operation::Write, path, body.to_string().as_bytes());
@@ -110,15 +111,15 @@ fn a_field_that_nothing_reads_is_named() {
     };
     let said = "Endpoint ignored these unrecognized parameters: [a b]";
     assert_eq!(warnings("secret/config", &json!({"a": 1, "b": 2, "max_versions": 3})), [said]);
-    // Clients repeat what stands in the path; a secret has any fields.
+    // Empty values and repeated path parameters are not reported. A secret can have any field.
     let repeated = json!({"description": "d", "path": "secret", "x": false, "y": null, "z": ""});
     assert_eq!(warnings("sys/mounts/secret/tune", &repeated), [""; 0]);
     assert_eq!(warnings("cubbyhole/x", &json!({"a": 1})), [""; 0]);
 }
 
-/// Most policies say nothing about parameters, and then nobody reads them.
+/// The pipeline parses parameters only for a caller whose policies have rules on them.
 #[test]
-fn who_has_a_rule_about_parameters_is_judged_by_them() {
+fn parameter_rules_are_enforced() {
     let bench = Bench::new();
     let rules = "path \"secret/data/*\" {\n  capabilities = [\"create\"]\n}\n\
                  path \"secret/data/strict\" {\n  capabilities = [\"create\"]\n  \
@@ -141,7 +142,7 @@ fn who_has_a_rule_about_parameters_is_judged_by_them() {
 }
 
 #[test]
-fn other_namespaces_are_not_found() {
+fn an_unknown_namespace_is_not_found() {
     let bench = Bench::new();
     let mut request = bench.request(Operation::Read, "secret/data/app", b"");
     request.namespace = "team/".into();
@@ -150,13 +151,13 @@ fn other_namespaces_are_not_found() {
     for root in ["", "/", "root", "root/"] {
         request.namespace = root.into();
         let answer = bench.send(&request).unwrap();
-        assert!(!format!("{answer:?}").contains("value"), "an answer's data is not for the log");
+        assert!(!format!("{answer:?}").contains("value"), "`Debug` must omit the data");
     }
 }
 
-/// THREATS row 1: whatever the spelling, the neighbour's secret stays.
+/// CVE-2026-3605.
 #[test]
-fn row_001_no_spelling_reaches_another_name() {
+fn non_canonical_paths_cannot_reach_another_secret() {
     let bench = Bench::new();
     bench.write("secret/data/b", &value(1)).unwrap();
     for path in [
@@ -174,9 +175,9 @@ fn row_001_no_spelling_reaches_another_name() {
     assert_eq!(bench.read("secret/metadata/b").unwrap()["current_version"], 1);
 }
 
-/// THREATS row 54: over-long names and values are refused before anything is proposed.
+/// CVE-2021-45042.
 #[test]
-fn row_054_what_is_too_large_is_not_proposed() {
+fn oversized_paths_and_values_are_not_proposed() {
     let bench = Bench::new();
     let before = bench.ledger.revision();
     let answer = bench.write(&format!("secret/data/{}", "k".repeat(64 << 10)), &value(1));
@@ -190,9 +191,9 @@ fn row_054_what_is_too_large_is_not_proposed() {
     assert_eq!(bench.ledger.revision(), before);
 }
 
-/// The same where the request carries an id: nothing of it is remembered, so the id is still free.
+/// The refusal is not stored, so the request number can be used again.
 #[test]
-fn row_054_what_is_too_large_is_not_proposed_with_an_id_either() {
+fn oversized_values_in_a_session_are_not_proposed() {
     let bench = Bench::new();
     let session = bench.open_session();
     let (before, commits) = (bench.ledger.revision(), bench.ledger.commits.load(Ordering::Relaxed));
@@ -210,7 +211,7 @@ fn row_054_what_is_too_large_is_not_proposed_with_an_id_either() {
 }
 
 #[test]
-fn the_longest_value_comes_back_and_one_byte_more_is_refused() {
+fn the_largest_value_is_stored_and_one_byte_more_is_refused() {
     let bench = Bench::new();
     let data = |bytes: usize| json!({"value": "x".repeat(bytes)});
     bench.write("secret/data/app", &json!({"data": data(1 << 20)})).unwrap();
@@ -223,7 +224,7 @@ fn the_longest_value_comes_back_and_one_byte_more_is_refused() {
 }
 
 #[test]
-fn only_what_reads_the_same_everywhere_may_be_read_elsewhere() {
+fn only_node_independent_reads_can_be_forwarded() {
     let bench = Bench::new();
     let anywhere =
         |operation, path| bench.core.reads_anywhere(&bench.request(operation, path, b"{}"));
@@ -244,7 +245,7 @@ fn only_what_reads_the_same_everywhere_may_be_read_elsewhere() {
 }
 
 #[test]
-fn a_write_without_an_entry_is_answered_behind_a_read_barrier() {
+fn a_write_without_a_log_entry_takes_a_read_barrier() {
     let bench = Bench::new();
     bench.write("secret/data/app", &value(1)).unwrap();
     let commits = bench.ledger.commits.load(Ordering::Relaxed);
@@ -273,7 +274,7 @@ fn one_read_barrier_serves_a_request_at_every_level() {
     assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
 }
 
-/// A node that leads, as far as it knows.
+/// A bench whose node believes that it is the leader.
 fn leader() -> Bench {
     let bench = Bench::new();
     bench.write("secret/data/app", &value(1)).unwrap();
@@ -296,7 +297,7 @@ fn a_leaders_write_takes_no_barrier_and_its_refusal_takes_one() {
 }
 
 #[test]
-fn a_leader_that_was_deposed_writes_nothing_for_a_token_revoked_meanwhile() {
+fn a_deposed_leader_cannot_write_with_a_revoked_token() {
     let bench = leader();
     let created = bench.send(&bench.request(Operation::Write, "auth/token/create", b"{}"));
     let auth: serde_json::Value = serde_json::from_slice(&created.unwrap().auth.unwrap()).unwrap();
@@ -314,7 +315,7 @@ fn a_leader_that_was_deposed_writes_nothing_for_a_token_revoked_meanwhile() {
 }
 
 #[test]
-fn what_an_old_view_refuses_is_decided_again() {
+fn a_refusal_from_a_stale_view_is_evaluated_again() {
     let bench = leader();
     let body = value(2).to_string();
     let elsewhere = bench.request(Operation::Write, "secret/data/app", body.as_bytes());
@@ -336,14 +337,14 @@ fn race(bench: &Bench, path: &'static str, mut times: usize) {
 }
 
 #[test]
-fn a_lost_race_is_run_again_on_what_the_winner_left() {
+fn a_write_is_rerun_on_the_new_state_after_a_conflict() {
     let bench = Bench::new();
     race(&bench, "secret/data/app", 3);
     assert_eq!(bench.write("secret/data/app", &value(1)).unwrap()["version"], 4);
 }
 
 #[test]
-fn a_race_with_another_name_is_no_race() {
+fn writes_to_different_secrets_do_not_conflict() {
     let bench = Bench::new();
     bench.write("secret/data/app", &value(1)).unwrap();
     race(&bench, "secret/data/other", 1);
@@ -353,7 +354,7 @@ fn a_race_with_another_name_is_no_race() {
 }
 
 #[test]
-fn writes_to_one_path_wait_for_their_turn() {
+fn writes_to_one_path_wait_for_its_lock() {
     let bench = Bench::new();
     let request =
         bench.request(Operation::Write, "secret/data/app", value(1).to_string().as_bytes());
@@ -372,7 +373,7 @@ fn writes_to_one_path_wait_for_their_turn() {
 }
 
 #[test]
-fn check_and_set_loses_to_a_rival_only_by_its_version() {
+fn a_conflicting_check_and_set_fails_with_a_version_mismatch() {
     let bench = Bench::new();
     race(&bench, "secret/data/app", 1);
     let body = json!({"data": {}, "options": {"cas": 0}});
@@ -380,7 +381,7 @@ fn check_and_set_loses_to_a_rival_only_by_its_version() {
 }
 
 #[test]
-fn after_eight_lost_races_the_node_is_busy() {
+fn eight_conflicts_in_a_row_return_busy() {
     let bench = Bench::new();
     race(&bench, "secret/data/app", usize::MAX);
     assert_eq!(code(bench.write("secret/data/app", &value(1))), ErrorCode::Busy);
@@ -390,7 +391,7 @@ fn after_eight_lost_races_the_node_is_busy() {
 }
 
 #[test]
-fn a_token_that_goes_meanwhile_does_not_win() {
+fn a_token_deleted_before_the_commit_cannot_write() {
     let bench = Bench::new();
     let barrier = bench.barrier.clone();
     let text = bench.root_token.clone();
@@ -398,14 +399,14 @@ fn a_token_that_goes_meanwhile_does_not_win() {
         let hash = barrier.keyed_hash(conclave_barrier::HashPurpose::Token, text.as_bytes());
         let mut tx = barrier.transaction(barrier.ledger().view());
         tx.delete(&rows::token(&hash)).unwrap();
-        // The deletion's own commit must not call this again: the hook is taken while it runs.
+        // This commit does not recurse: the ledger removes the hook while it runs.
         finish(tx.commit(None)).unwrap();
     }));
     assert_eq!(code(bench.write("secret/data/app", &value(1))), ErrorCode::PermissionDenied);
 }
 
 #[test]
-fn failures_below_become_answers() {
+fn ledger_errors_map_to_error_codes() {
     let bench = Bench::new();
     let cases = [
         (LedgerError::NotLeader, ErrorCode::NoLeader),
@@ -428,7 +429,7 @@ fn failures_below_become_answers() {
 }
 
 #[test]
-fn running_out_of_time_says_whether_anything_may_have_happened() {
+fn a_timeout_reports_whether_the_request_may_have_taken_effect() {
     let bench = Bench::new();
     bench.world.out_of_time.store(true, Ordering::Relaxed);
     bench.ledger.faults.lock().unwrap().hang_barrier = true;
@@ -480,20 +481,20 @@ fn a_follower_routes_by_the_table_of_its_view() {
 }
 
 #[test]
-fn a_cluster_is_initialised_once() {
+fn a_cluster_is_initialized_once() {
     let Bench { ports, .. } = Bench::new();
     let ledger = Arc::new(MemoryLedger::new());
     let [first, late] = [(); 2].map(|()| new_barrier(&ledger, &ports));
     finish(Core::initialise(first, &ports, Vec::new())).map(drop).unwrap();
-    assert_eq!(ledger.revision(), 1, "a cluster begins with one entry");
+    assert_eq!(ledger.revision(), 1, "initialization is one log entry");
     let late = finish(Core::initialise(late, &ports, Vec::new()));
     assert_eq!(code(late), ErrorCode::InvalidRequest);
-    assert_eq!(ledger.revision(), 2, "the late one was refused by the ledger");
+    assert_eq!(ledger.revision(), 2, "the ledger refused the second entry");
 }
 
-/// THREATS rows 55 and 71 at the core's own doors.
+/// CVE-2025-4166.
 #[test]
-fn row_055_wrong_types_are_refused_without_an_echo() {
+fn wrong_types_are_refused_without_echoing_the_value() {
     let bench = Bench::new();
     let canary = "canary-5d41402abc4b2a76";
     let fields = [
@@ -536,7 +537,7 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
     #[test]
-    fn no_request_is_a_fault_of_ours(
+    fn no_request_causes_an_internal_error(
         path in "(secret|sys|x)?/?(data|metadata|mounts|config|sessions)?/?[a./%]{0,8}",
         body: Vec<u8>,
         number in 1_u32..=5,
@@ -559,7 +560,7 @@ proptest! {
 }
 
 #[test]
-fn a_path_that_was_made_for_kv_2_is_served_by_nothing_else() {
+fn a_request_for_kv_2_is_refused_by_other_mounts() {
     let bench = Bench::new();
     bench.write("sys/mounts/old", &json!({"type": "kv"})).unwrap();
     let send = |operation, mount: &str| {

@@ -1,3 +1,5 @@
+//! Enforcement of rate limit quotas.
+
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::json;
@@ -5,7 +7,7 @@ use serde_json::json;
 use crate::testing::{Bench, code};
 
 #[test]
-fn quotas_are_read_once_for_each_change() {
+fn changes_to_quotas_and_mounts_take_effect_immediately() {
     let bench = Bench::new();
     let client = Some("10.0.0.1".parse().unwrap());
     let ask = |path: &str| bench.core.within_quota(path, client, &|| None, &|| true);
@@ -17,7 +19,7 @@ fn quotas_are_read_once_for_each_change() {
     assert!(!refused.allowed && !refused.shown);
     assert_eq!(refused.retry_after_s, 60);
     assert_eq!(ask("sys/mounts"), None);
-    // Another write changes nothing about it.
+    // An unrelated write does not reset the counter.
     bench.write("secret/data/x", &serde_json::json!({"data": {}})).unwrap();
     assert!(!ask("secret/data/a").unwrap().allowed);
     bench
@@ -27,7 +29,7 @@ fn quotas_are_read_once_for_each_change() {
         )
         .unwrap();
     assert!(ask("secret/data/a").unwrap().shown);
-    // It follows its mount.
+    // The quota moves with its mount.
     bench.write("sys/remount", &serde_json::json!({"from": "secret", "to": "moved"})).unwrap();
     assert_eq!(bench.read("sys/quotas/rate-limit/q").unwrap()["path"], "moved/");
     assert!(ask("moved/data/a").is_some() && ask("secret/data/a").is_none());
@@ -36,7 +38,7 @@ fn quotas_are_read_once_for_each_change() {
 }
 
 #[test]
-fn an_identity_is_counted_wherever_it_asks_from() {
+fn an_entity_is_counted_across_addresses_and_tokens() {
     let bench = Bench::new();
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
     let rules = json!({"policy": r#"path "secret/*" { capabilities = ["read"] }"#});
@@ -64,16 +66,16 @@ fn an_identity_is_counted_wherever_it_asks_from() {
     let anna = token_of("anna");
     assert!(ask(&anna, "10.0.0.1"));
     assert!(!ask(&anna, "10.0.0.2"));
-    assert!(!ask(&token_of("anna"), "10.0.0.3"), "by another token");
+    assert!(!ask(&token_of("anna"), "10.0.0.3"), "with another token");
     assert!(ask(&token_of("bob"), "10.0.0.1"));
-    // Nobody holds the root token, nor one that is none: the address counts.
+    // The root token and invalid tokens have no entity, so their address is counted.
     assert!(ask(&bench.root_token, "10.0.0.1"));
     assert!(!ask(&bench.root_token, "10.0.0.1") && !ask("hvs.guess", "10.0.0.1"));
     assert!(ask("hvs.guess", "10.0.0.2") && !ask("hvs.other", "10.0.0.2"));
 }
 
 #[test]
-fn a_block_outlasts_changes_of_other_quotas() {
+fn a_block_survives_changes_to_other_quotas() {
     let bench = Bench::new();
     let ask = || bench.core.within_quota("secret/a", None, &|| None, &|| true).unwrap().allowed;
     let own = |rate: u64| json!({"path": "secret/", "rate": rate, "block_interval": "1h"});
@@ -82,11 +84,11 @@ fn a_block_outlasts_changes_of_other_quotas() {
     bench.write("sys/quotas/rate-limit/a", &json!({"path": "sys/", "rate": 9})).unwrap();
     assert!(!ask());
     bench.write("sys/quotas/rate-limit/q", &own(2)).unwrap();
-    assert!(ask(), "its own change begins anew");
+    assert!(ask(), "changing the quota itself resets it");
 }
 
 #[test]
-fn an_exempt_path_is_counted_where_the_door_says_so() {
+fn an_exempt_path_is_counted_unless_the_gateway_agrees() {
     let bench = Bench::new();
     bench.write("sys/quotas/rate-limit/q", &json!({"rate": 1})).unwrap();
     let path = "sys/generate-root/update";
@@ -95,7 +97,7 @@ fn an_exempt_path_is_counted_where_the_door_says_so() {
 }
 
 #[test]
-fn quotas_end_with_their_namespace() {
+fn quotas_are_deleted_with_their_namespace() {
     for sealed in [false, true] {
         let bench = Bench::new();
         let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
@@ -119,7 +121,7 @@ fn quotas_end_with_their_namespace() {
 }
 
 #[test]
-fn a_watch_meets_the_quota_of_the_namespace_in_its_prefix() {
+fn a_watch_is_charged_to_the_quota_of_the_namespace_in_its_prefix() {
     let bench = Bench::new();
     for path in ["sys/namespaces/team", "team/sys/namespaces/app", "sys/namespaces/other"] {
         bench.write(path, &json!({})).unwrap();

@@ -1,9 +1,11 @@
+//! Invariants of the table of system routes.
+
 use conclave_kernel::system_route::{self, Effect, ROOT_ONLY_PREFIXES, SystemRoute};
 use conclave_mount::{Access, RouteTable};
 
 use crate::testing::Bench;
 
-/// One pattern and operation is one route: the second of two would never be reached.
+/// A second route with the same pattern and operation would be unreachable.
 #[test]
 fn every_route_is_found_by_its_own_pattern() {
     let routes = Vec::from_iter(all());
@@ -19,9 +21,9 @@ fn every_route_is_found_by_its_own_pattern() {
     }
 }
 
-/// THREATS row 42: whatever is not of rows is the cluster's.
+/// CVE-2026-115366.
 #[test]
-fn row_042_no_tenant_reaches_what_acts_on_nodes() {
+fn routes_that_act_on_nodes_are_limited_to_the_root_namespace() {
     let leases = |route: &SystemRoute| {
         ["revoke-", "leases/retry", "leases/force"].iter().any(|word| route.pattern.contains(word))
     };
@@ -35,16 +37,16 @@ fn row_042_no_tenant_reaches_what_acts_on_nodes() {
     }
 }
 
-/// Whatever is added here, a token of one use can do without end.
+/// A single-use token can call these routes any number of times.
 #[test]
-fn sessions_alone_are_free() {
+fn only_session_routes_consume_no_token_use() {
     let free = all().filter(|route| route.is_uncounted).map(|route| route.pattern);
     assert_eq!(free.collect::<Vec<_>>(), ["sys/sessions/open", "sys/sessions/close"]);
 }
 
-/// Sealing acts on the node that was asked; it must never be handed to the leader.
+/// For example, `sys/seal` must seal the node that received it, and not the leader.
 #[test]
-fn what_acts_on_one_node_stays_there() {
+fn node_local_routes_are_not_forwarded() {
     let here: Vec<_> = all()
         .filter(|route| matches!(route.effect, Effect::NodeAction | Effect::NodeRead))
         .inspect(|route| assert_eq!(route.access(), Access::Read))

@@ -1,4 +1,4 @@
-//! Rules of policies where a request is more than its path: lists, copies, questions about other paths.
+//! Policy rules that depend on more than the request's path: lists, parameters, copies and moves.
 
 use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::{Value, json};
@@ -11,7 +11,7 @@ fn token_with(bench: &Bench, policy: &str) -> String {
     text(&bench.make(&bench.root(), &json!({"policies": ["own"]})))
 }
 
-/// The data, and whether more is said to follow.
+/// Returns the data of a list, and whether more pages follow.
 fn list(
     bench: &Bench,
     token: &str,
@@ -26,7 +26,7 @@ fn list(
 }
 
 #[test]
-fn pages_tell_nothing_of_the_names_that_a_filter_hides() {
+fn pagination_does_not_reveal_filtered_names() {
     let bench = Bench::new();
     for name in ["a", "b", "open-1", "open-1-", "open-2", "z"] {
         bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
@@ -48,7 +48,7 @@ fn pages_tell_nothing_of_the_names_that_a_filter_hides() {
 }
 
 #[test]
-fn row_004_the_limit_holds_for_the_cores_own_lists() {
+fn the_pagination_limit_applies_to_system_lists() {
     let bench = Bench::new();
     let token = token_with(
         &bench,
@@ -63,7 +63,7 @@ fn row_004_the_limit_holds_for_the_cores_own_lists() {
 }
 
 #[test]
-fn without_a_policys_limit_zero_and_less_ask_for_all() {
+fn zero_or_negative_limits_list_everything_without_a_pagination_limit() {
     let bench = Bench::new();
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
     let limited = |limit| list(&bench, &bench.root(), "secret/metadata", &[("limit", limit)]);
@@ -74,7 +74,7 @@ fn without_a_policys_limit_zero_and_less_ask_for_all() {
 }
 
 #[test]
-fn row_105_a_copy_goes_round_no_rule_about_parameters() {
+fn a_copy_cannot_bypass_parameter_rules() {
     let bench = Bench::new();
     for name in ["free", "newest-only"] {
         bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
@@ -100,7 +100,7 @@ fn row_105_a_copy_goes_round_no_rule_about_parameters() {
 }
 
 #[test]
-fn row_105_the_parameters_that_are_judged_are_those_that_are_used() {
+fn policies_check_the_parameters_that_the_handler_uses() {
     let bench = Bench::new();
     for value in [1, 2] {
         bench.write("secret/data/a", &json!({"data": {"value": value}})).unwrap();
@@ -130,7 +130,7 @@ fn row_105_the_parameters_that_are_judged_are_those_that_are_used() {
 }
 
 #[test]
-fn who_may_list_everywhere_is_shown_directories_and_what_it_may_read() {
+fn a_filtered_list_shows_listable_folders_and_readable_secrets() {
     let bench = Bench::new();
     for name in ["below/a", "hidden", "open"] {
         bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
@@ -148,7 +148,7 @@ fn who_may_list_everywhere_is_shown_directories_and_what_it_may_read() {
 }
 
 #[test]
-fn capabilities_are_those_of_the_path_that_a_request_would_have() {
+fn capabilities_are_computed_for_the_canonical_path() {
     let bench = Bench::new();
     let token = token_with(
         &bench,
@@ -159,8 +159,9 @@ fn capabilities_are_those_of_the_path_that_a_request_would_have() {
     assert_eq!(bench.write("sys/capabilities", &asked).unwrap()["capabilities"], json!(["deny"]));
 }
 
+/// CVE-2026-89322.
 #[test]
-fn row_002_no_spelling_of_a_group_goes_past_a_deny() {
+fn no_variant_of_a_group_name_bypasses_a_deny() {
     let bench = Bench::new();
     bench.write("identity/group", &json!({"name": "Admins"})).unwrap();
     let token = token_with(
@@ -175,7 +176,7 @@ fn row_002_no_spelling_of_a_group_goes_past_a_deny() {
 }
 
 #[test]
-fn row_105_no_second_name_of_a_field_goes_round_a_rule() {
+fn no_alternative_field_name_bypasses_a_parameter_rule() {
     let bench = Bench::new();
     let rules = json!({"rules": r#"path "*" { capabilities = ["read"] }"#});
     assert_eq!(code(bench.write("sys/policies/acl/all", &rules)), ErrorCode::InvalidRequest);
@@ -186,7 +187,7 @@ fn row_105_no_second_name_of_a_field_goes_round_a_rule() {
 }
 
 #[test]
-fn who_may_only_update_makes_nothing_of_openid_connect() {
+fn update_without_create_cannot_create_oidc_objects() {
     let bench = Bench::new();
     let token = token_with(&bench, r#"path "identity/oidc/*" { capabilities = ["update"] }"#);
     let write = |path: &str| bench.as_token(&token, Operation::Write, path, &json!({}));
@@ -198,7 +199,7 @@ fn who_may_only_update_makes_nothing_of_openid_connect() {
 }
 
 #[test]
-fn policies_are_explained_as_a_token_would_hold_them() {
+fn explain_normalizes_policy_names_as_a_token_does() {
     let bench = Bench::new();
     token_with(&bench, r#"path "secret/*" { capabilities = ["read"] }"#);
     for policies in [json!(["OWN"]), json!(["default", "root"])] {
@@ -208,7 +209,7 @@ fn policies_are_explained_as_a_token_would_hold_them() {
 }
 
 #[test]
-fn a_filter_judges_a_name_as_a_request_for_it_is_judged() {
+fn a_list_filter_normalizes_names_as_a_request_does() {
     let bench = Bench::new();
     for name in ["Anna", "Boss", "Carl"] {
         bench.write("identity/entity", &json!({"name": name})).unwrap();
@@ -229,9 +230,10 @@ fn a_filter_judges_a_name_as_a_request_for_it_is_judged() {
     assert_eq!((&page.0["keys"], page.1), (&json!(["Anna"]), true));
 }
 
-/// Else the place where it stops could be searched for, and would spell a hidden name.
+/// Otherwise a caller could search for the cursor at which the error stops, and learn a hidden
+/// name.
 #[test]
-fn a_list_that_is_too_long_to_filter_is_so_behind_every_name() {
+fn a_list_too_long_to_filter_fails_at_every_cursor() {
     let bench = Bench::new();
     for number in 0..=1000 {
         bench.write(&format!("secret/data/{number}"), &json!({"data": {}})).unwrap();
@@ -250,7 +252,7 @@ fn a_list_that_is_too_long_to_filter_is_so_behind_every_name() {
 }
 
 #[test]
-fn a_policys_limit_above_the_handlers_bound_gives_a_page_of_that_bound() {
+fn the_handlers_page_size_caps_a_larger_pagination_limit() {
     let bench = Bench::new();
     for number in 0..=1000 {
         bench.write(&format!("secret/data/{number}"), &json!({"data": {}})).unwrap();
@@ -285,7 +287,7 @@ fn detailed_metadata_leaves_out_what_is_denied_at_metadata() {
 }
 
 #[test]
-fn row_105_no_spelling_of_a_mount_gets_a_move_past_denied_parameters() {
+fn no_variant_of_a_mount_path_bypasses_denied_parameters() {
     let bench = Bench::new();
     for path in ["prod", "dev"] {
         bench.write(&format!("sys/mounts/{path}"), &json!({"type": "kv"})).unwrap();
@@ -313,7 +315,7 @@ fn row_105_no_spelling_of_a_mount_gets_a_move_past_denied_parameters() {
 }
 
 #[test]
-fn a_recursive_move_is_judged_for_each_name_by_where_it_takes_that() {
+fn a_recursive_move_checks_the_destination_of_each_secret() {
     let bench = Bench::new();
     bench.write("secret/data/app/db", &json!({"data": {}})).unwrap();
     let policy = r#"

@@ -1,3 +1,5 @@
+//! The handlers of `sys/`, tested through a whole core.
+
 mod cors;
 mod ha_status;
 mod password_policies;
@@ -18,7 +20,7 @@ use super::tokens;
 use crate::testing::{Bench, code};
 
 #[test]
-fn operators_reach_the_node() {
+fn operator_actions_reach_the_node() {
     let bench = Bench::new();
     bench.write("sys/seal", &json!({})).unwrap();
     bench.write("sys/step-down", &json!({})).unwrap();
@@ -33,9 +35,10 @@ fn operators_reach_the_node() {
     assert_eq!(*bench.node.asked.lock().unwrap(), expected);
 }
 
-/// An effect that is no entry cannot be remembered with one, so it would happen as often as it is sent.
+/// A request ID is stored in the request's log entry. These actions have none, so a retry would
+/// repeat them.
 #[test]
-fn effects_outside_refuse_request_ids() {
+fn node_actions_refuse_request_ids() {
     let bench = Bench::new();
     let session = bench.open_session();
     let before = bench.ledger.revision();
@@ -48,7 +51,7 @@ fn effects_outside_refuse_request_ids() {
 }
 
 #[test]
-fn members_are_shown_as_clients_expect_them() {
+fn the_raft_configuration_has_vault_format() {
     let bench = Bench::new();
     let configuration = bench.read("sys/storage/raft/configuration").unwrap();
     assert_eq!(configuration["config"]["index"], 9);
@@ -65,8 +68,8 @@ fn members_are_shown_as_clients_expect_them() {
     assert_eq!(configuration["config"]["servers"][0], expected);
 }
 
-/// The bytes of a backup never go through a request, so one that was only admitted must not look as
-/// if it had been served.
+/// The node streams backups outside the pipeline. `handle` must refuse them, or it would report a
+/// success without a transfer.
 #[test]
 fn a_backup_is_admitted_not_served() {
     let bench = Bench::new();
@@ -96,12 +99,12 @@ fn a_backup_is_admitted_not_served() {
 }
 
 #[test]
-fn metrics_are_one_text() {
+fn metrics_are_returned_as_one_string() {
     assert_eq!(Bench::new().read("sys/metrics").unwrap(), "raft_term 1\n");
 }
 
 #[test]
-fn clients_find_out_which_kv_a_path_has() {
+fn the_preflight_check_returns_the_kv_version() {
     let bench = Bench::new();
     for path in ["secret", "secret/app", "secret/data/app"] {
         let mount = bench.read(&format!("sys/internal/ui/mounts/{path}")).unwrap();
@@ -123,9 +126,9 @@ fn clients_find_out_which_kv_a_path_has() {
     }
 }
 
-/// What a login page asks before anybody has a token.
+/// A login page sends this request without a token.
 #[test]
-fn mounts_are_told_by_what_the_caller_may_see_and_no_policy_has_to_allow_that() {
+fn visible_mounts_are_listed_without_a_policy_for_the_route() {
     let bench = Bench::new();
     let ask = |path: &str, token: Option<Token>| {
         let mut request = bench.request(Operation::Read, path, b"");
@@ -154,7 +157,7 @@ fn mounts_are_told_by_what_the_caller_may_see_and_no_policy_has_to_allow_that() 
 }
 
 #[test]
-fn mounts_are_shown() {
+fn mounts_are_listed_and_read() {
     let bench = Bench::new();
     let all = bench.read("sys/mounts").unwrap();
     assert_eq!(all["secret/"]["type"], "kv");
@@ -172,7 +175,7 @@ impl Bench {
         self.call(Operation::List, path, &json!({}))
     }
 
-    /// A token with one rule more than `default`.
+    /// Creates a token with `default` and one more rule.
     fn with_rule(&self, path: &str, capabilities: &str) -> Token {
         let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
         self.write("sys/policies/acl/one-rule", &json!({"policy": policy})).unwrap();
@@ -186,9 +189,8 @@ impl Bench {
 
 const READ_X: &str = "path \"secret/data/x\" { capabilities = [\"read\"] }";
 
-/// Whoever may not ask why is told no more than that.
 #[test]
-fn a_refusal_says_why_to_callers_who_may_ask_that() {
+fn a_denial_has_a_reason_only_for_callers_who_may_use_explain() {
     let bench = Bench::new();
     let refusal = |may: &str| {
         let mut request = bench.request(Operation::Read, "secret/data/x", b"");
@@ -226,9 +228,9 @@ fn a_policy_may_have_a_name_with_slashes() {
     assert_eq!(code(bench.write(&deep, &json!({"policy": READ_X}))), ErrorCode::InvalidRequest);
 }
 
-/// THREATS row 13: what no policy can be called gets into no token.
+/// CVE-2025-5999.
 #[test]
-fn row_013_a_token_names_no_policy_that_cannot_be() {
+fn a_token_cannot_have_an_invalid_policy_name() {
     let bench = Bench::new();
     for name in ["a//b", "/", "../x", "a\u{200b}b", "root\0", &"x".repeat(4000)] {
         let created = bench.write("auth/token/create", &json!({"policies": [name]}));
@@ -238,7 +240,7 @@ fn row_013_a_token_names_no_policy_that_cannot_be() {
 }
 
 #[test]
-fn a_patch_changes_what_it_names_of_a_policy_that_is_there() {
+fn a_patch_changes_only_the_given_fields_of_an_existing_policy() {
     let bench = Bench::new();
     let path = "sys/policies/acl/p";
     let patch = |body| bench.call(Operation::Patch, path, &body);
@@ -252,18 +254,18 @@ fn a_patch_changes_what_it_names_of_a_policy_that_is_there() {
     patch(json!({"policy": other})).unwrap();
     let shown = bench.read(path).unwrap();
     assert_eq!(shown["policy"], other);
-    assert!(shown["expiration"].is_string(), "it still ends");
+    assert!(shown["expiration"].is_string(), "the expiration is kept");
     patch(json!({"expiration": null})).unwrap();
-    assert!(bench.read(path).unwrap()["expiration"].is_null(), "null takes away");
+    assert!(bench.read(path).unwrap()["expiration"].is_null(), "null clears the field");
     patch(json!({"expiration": null, "ttl": "1h"})).unwrap();
     assert!(bench.read(path).unwrap()["expiration"].is_string());
     bench.write(path, &json!({"policy": READ_X})).unwrap();
-    assert!(bench.read(path).unwrap()["expiration"].is_null(), "a write is whole");
+    assert!(bench.read(path).unwrap()["expiration"].is_null(), "a write replaces all fields");
     assert_eq!(code(patch(json!({"policy": "path {"}))), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn a_policy_ends_when_it_was_told_to() {
+fn a_policy_expires_after_its_ttl() {
     let bench = Bench::new();
     bench.write("secret/data/x", &json!({"data": {"a": 1}})).unwrap();
     bench.write("sys/policies/acl/p", &json!({"policy": READ_X, "ttl": "10s"})).unwrap();
@@ -286,7 +288,7 @@ fn a_policy_ends_when_it_was_told_to() {
 }
 
 #[test]
-fn a_policy_is_written_only_where_it_is_still_the_one_that_was_seen() {
+fn policy_writes_support_check_and_set() {
     let bench = Bench::new();
     let write = |mut body: serde_json::Value| {
         body["policy"] = json!(READ_X);
@@ -316,9 +318,8 @@ fn every_policy_is_listed_with_its_text() {
     assert_eq!(all["key_info"]["root"]["policy"], "");
 }
 
-/// The same attempt under either name.
 #[test]
-fn key_ceremonies_have_second_names() {
+fn alternative_ceremony_paths_share_one_attempt() {
     let bench = Bench::new();
     bench.write("sys/generate-root-token/attempt", &json!({})).unwrap();
     let nonce = |path: &str| bench.read(path).unwrap()["nonce"].as_str().unwrap().to_owned();
@@ -338,7 +339,7 @@ fn key_ceremonies_have_second_names() {
 }
 
 #[test]
-fn what_asks_for_sudo_is_refused_without_it() {
+fn sudo_routes_are_refused_without_sudo() {
     let bench = Bench::new();
     for (path, operation) in [
         ("sys/config/cors", Operation::Read),
@@ -363,7 +364,7 @@ fn what_asks_for_sudo_is_refused_without_it() {
 }
 
 #[test]
-fn what_asks_for_a_token_is_refused_without_one() {
+fn authenticated_routes_are_refused_without_a_token() {
     let bench = Bench::new();
     for (path, operation) in [
         ("auth/token/tidy", Operation::Write),
@@ -386,7 +387,7 @@ fn what_asks_for_a_token_is_refused_without_one() {
 }
 
 #[test]
-fn a_use_is_taken_off_before_anything_is_done_that_is_no_row() {
+fn a_token_use_is_committed_before_a_node_action() {
     let bench = Bench::new();
     let once = |operation, path| {
         let token = tokens::text(&bench.make(&bench.root(), &json!({"num_uses": 1})));

@@ -1,4 +1,4 @@
-//! What ended tokens leave is swept, and nothing else is.
+//! `auth/token/tidy` deletes the rows of expired and revoked tokens, and nothing else.
 
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation};
@@ -10,11 +10,11 @@ use crate::testing::{Bench, code};
 
 const TIDY: &str = "auth/token/tidy";
 
-/// More steps than any pass of these tests has.
+/// More rounds than any sweep in these tests needs.
 const STEPS_MAX: usize = 40;
 
 impl Bench {
-    /// Asks for a pass and lets this core do it.
+    /// Requests a sweep and runs it on `core`.
     fn tidy_on(&self, core: &Core) {
         self.write(TIDY, &json!({})).unwrap();
         self.work_on(core);
@@ -36,7 +36,7 @@ impl Bench {
 }
 
 #[test]
-fn ended_tokens_leave_no_row_behind() {
+fn expired_and_revoked_tokens_leave_no_row_behind() {
     let bench = Bench::new();
     let before = bench.ledger.row_count();
     let top = text(&bench.make(&bench.root(), &json!({"policies": ["root"], "ttl": "1h"})));
@@ -48,7 +48,7 @@ fn ended_tokens_leave_no_row_behind() {
             bench.keep(&child, "a/b");
         }
     }
-    // The row of this one goes with the revocation; what it kept does not.
+    // Revocation deletes this token's row, but leaves its cubbyhole to the sweep.
     let gone = text(&bench.make(&bench.root(), &json!({"policies": ["default"]})));
     bench.keep(&gone, "c");
     bench.write("auth/token/revoke", &json!({"token": gone})).unwrap();
@@ -59,7 +59,7 @@ fn ended_tokens_leave_no_row_behind() {
 }
 
 #[test]
-fn tokens_that_live_and_what_they_keep_stay() {
+fn valid_tokens_and_their_cubbyholes_are_kept() {
     let bench = Bench::new();
     let mut chain = vec![text(&bench.make(&bench.root(), &json!({"policies": ["root"]})))];
     for _ in 0..5 {
@@ -78,7 +78,7 @@ fn tokens_that_live_and_what_they_keep_stay() {
 }
 
 #[test]
-fn a_large_cubbyhole_goes_in_pieces() {
+fn a_large_cubbyhole_is_deleted_in_batches() {
     let bench = Bench::new();
     let before = bench.ledger.row_count();
     let token = text(&bench.make(&bench.root(), &json!({"policies": ["default"], "ttl": "10s"})));
@@ -89,7 +89,7 @@ fn a_large_cubbyhole_goes_in_pieces() {
 }
 
 #[test]
-fn children_of_one_revoked_alone_outlive_its_row() {
+fn children_survive_the_sweep_after_revoke_orphan() {
     let bench = Bench::new();
     let before = bench.ledger.row_count();
     let top = text(&bench.make(&bench.root(), &json!({"policies": ["root"], "ttl": "1h"})));
@@ -99,11 +99,11 @@ fn children_of_one_revoked_alone_outlive_its_row() {
     let batch = text(&bench.make(&top, &batch));
     assert!(bench.lives(&batch));
     bench.write("auth/token/revoke-orphan", &json!({"token": top})).unwrap();
-    assert!(!bench.lives(&batch), "nobody can write into it that it is an orphan");
-    // Two tokens, with their accessors, and the row that was left.
+    assert!(!bench.lives(&batch), "a batch token cannot become an orphan");
+    // Two tokens, their accessors, and the revoked parent's row.
     assert_eq!(bench.ledger.row_count(), before + 5);
     bench.tidy_on(&bench.core);
-    assert_eq!(bench.ledger.row_count(), before + 5, "its children may not all have been met");
+    assert_eq!(bench.ledger.row_count(), before + 5, "the sweep may have missed a child");
     bench.tidy_on(&bench.core);
     assert_eq!(bench.ledger.row_count(), before + 4);
     assert!(bench.lives(&child) && bench.lives(&grandchild) && !bench.lives(&top));
@@ -113,9 +113,9 @@ fn children_of_one_revoked_alone_outlive_its_row() {
     assert!(!bench.lives(&grandchild));
 }
 
-/// What was asked for stands in a row, so that the next leader begins it again.
+/// The request is stored, so the next leader restarts the sweep.
 #[test]
-fn the_next_leader_goes_on() {
+fn the_next_leader_finishes_the_sweep() {
     let bench = Bench::new();
     let before = bench.ledger.row_count();
     for _ in 0..300 {
@@ -124,16 +124,16 @@ fn the_next_leader_goes_on() {
     bench.pass(10);
     bench.write(TIDY, &json!({})).unwrap();
     finish(bench.core.maintain()).unwrap();
-    assert!(bench.ledger.row_count() > before, "one step is not all");
+    assert!(bench.ledger.row_count() > before, "one round is not enough");
     bench.work_on(&bench.rival());
     assert_eq!(bench.ledger.row_count(), before);
-    // The first comes back and finds nothing of its own to spoil.
+    // The old leader returns, and its stale progress does no harm.
     bench.work_on(&bench.core);
     assert_eq!(bench.ledger.row_count(), before);
 }
 
 #[test]
-fn without_being_asked_nothing_happens_before_its_time() {
+fn no_sweep_runs_before_it_is_requested_or_due() {
     let bench = Bench::new();
     bench.make(&bench.root(), &json!({"policies": ["default"], "ttl": "10s"}));
     bench.pass(10);
@@ -143,7 +143,7 @@ fn without_being_asked_nothing_happens_before_its_time() {
 }
 
 #[test]
-fn who_may_not_tidy_is_refused_and_who_may_is_told_that_it_goes_on() {
+fn tidy_requires_permission_and_runs_in_the_background() {
     let bench = Bench::new();
     let few = text(&bench.make(&bench.root(), &json!({"policies": ["default"]})));
     let refused = bench.as_token(&few, Operation::Write, TIDY, &json!({}));
@@ -153,9 +153,8 @@ fn who_may_not_tidy_is_refused_and_who_may_is_told_that_it_goes_on() {
     assert!(answer.warnings[0].starts_with("Tidy operation successfully started."));
 }
 
-/// Whoever chooses the text of one that ended makes another token.
 #[test]
-fn a_token_made_again_has_nothing_of_the_one_before() {
+fn a_token_with_a_reused_id_inherits_nothing() {
     let bench = Bench::new();
     let body = json!({"id": "chosen", "policies": ["root"]});
     bench.write("auth/token/create", &body).unwrap();
@@ -168,7 +167,7 @@ fn a_token_made_again_has_nothing_of_the_one_before() {
     bench.pass(1);
     bench.write("auth/token/create", &body).unwrap();
     assert!(bench.lives("chosen"));
-    assert!(!bench.lives(&child) && !bench.lives(&batch), "they hung on another");
+    assert!(!bench.lives(&child) && !bench.lives(&batch), "their parent was the old token");
     let kept = bench.as_token("chosen", Operation::Read, "cubbyhole/a", &json!({}));
     assert_eq!(code(kept), ErrorCode::NotFound);
     assert!(bench.lives(&text(&bench.make("chosen", &json!({"policies": ["root"]})))));

@@ -1,3 +1,5 @@
+//! Creating, renewing, looking up and revoking tokens, and token roles.
+
 use std::sync::atomic::Ordering;
 
 use conclave_barrier::ledger::LedgerError;
@@ -44,7 +46,7 @@ impl Bench {
         self.ledger.now_ms.fetch_add(seconds * 1000, Ordering::Relaxed);
     }
 
-    /// The hashes of a token and of so many that it makes below it, each the parent of four.
+    /// Creates `count` descendants of `top`, four per parent. Returns the hashes of the whole tree.
     fn grow(&self, top: &str, count: usize) -> Vec<[u8; 32]> {
         let hash = |text: &str| tokens::hash(&self.barrier, text).unwrap();
         let mut tree = vec![hash(top)];
@@ -80,7 +82,7 @@ pub(super) fn text(auth: &Value) -> String {
 }
 
 #[test]
-fn a_child_has_what_it_was_given_and_no_more() {
+fn a_child_has_only_the_policies_that_it_was_given() {
     let bench = Bench::new();
     bench
         .write(
@@ -96,18 +98,17 @@ fn a_child_has_what_it_was_given_and_no_more() {
     let read = |path| bench.as_token(&child, Operation::Read, path, &json!({}));
     assert!(read("secret/data/a").is_ok());
     assert_eq!(code(read("secret/data/b")), ErrorCode::PermissionDenied);
-    assert_eq!(code(read("nowhere/x")), ErrorCode::PermissionDenied, "it may not know");
+    assert_eq!(code(read("nowhere/x")), ErrorCode::PermissionDenied, "mounts stay hidden");
     let write = |body| bench.as_token(&child, Operation::Write, "secret/data/a", &body);
     assert_eq!(code(write(json!({"data": {}}))), ErrorCode::PermissionDenied);
-    // It may make none, having no rule for that.
+    // No rule allows it to create tokens.
     let more = bench.as_token(&child, Operation::Write, "auth/token/create", &json!({}));
     assert_eq!(code(more), ErrorCode::PermissionDenied);
 }
 
-/// What a node has kept of a token ends with the first row that it hangs on, whoever ended that, and
-/// with the first of them whose time is over.
+/// This holds whichever node revokes the token or ancestor, and also when an ancestor expires.
 #[test]
-fn a_token_that_was_just_used_ends_at_once() {
+fn a_cached_token_is_invalid_as_soon_as_it_or_an_ancestor_is_revoked() {
     let bench = Bench::new();
     let rival = bench.rival();
     for ended in 0..4 {
@@ -132,7 +133,7 @@ fn a_token_that_was_just_used_ends_at_once() {
 }
 
 #[test]
-fn a_revoked_tree_is_gone_at_once() {
+fn revoking_a_token_revokes_its_descendants_immediately() {
     let bench = Bench::new();
     let top = text(&bench.make(&bench.root(), &json!({"policies": ["root"], "ttl": "1h"})));
     let mut chain = vec![top.clone()];
@@ -147,14 +148,13 @@ fn a_revoked_tree_is_gone_at_once() {
     assert!(chain.iter().all(|token| bench.lives(token)));
     let before = bench.ledger.revision();
     bench.write("auth/token/revoke", &json!({"token": top})).unwrap();
-    assert_eq!(bench.ledger.revision(), before + 1, "one entry, whatever hangs on it");
+    assert_eq!(bench.ledger.revision(), before + 1, "one log entry for the whole tree");
     assert!(chain.iter().all(|token| !bench.lives(token)));
     assert!(bench.lives(&orphan));
 }
 
-/// However many there are: one entry ends all of them, and where it does not come to be they all live.
 #[test]
-fn ten_thousand_tokens_are_revoked_as_one() {
+fn ten_thousand_tokens_are_revoked_atomically() {
     let bench = Bench::new();
     let top = text(&bench.make(&bench.root(), &json!({"policies": ["root"], "ttl": "1h"})));
     let tree = bench.grow(&top, 10_000);
@@ -169,7 +169,7 @@ fn ten_thousand_tokens_are_revoked_as_one() {
 }
 
 #[test]
-fn revoking_alone_leaves_the_children() {
+fn revoke_orphan_keeps_the_children() {
     let bench = Bench::new();
     let top = text(&bench.make(&bench.root(), &json!({"policies": ["root"], "ttl": "1h"})));
     let child = text(&bench.make(&top, &json!({"ttl": "1h"})));
@@ -178,7 +178,7 @@ fn revoking_alone_leaves_the_children() {
 }
 
 #[test]
-fn time_ends_tokens_and_renewal_prolongs_them() {
+fn tokens_expire_unless_they_are_renewed() {
     let bench = Bench::new();
     let short = text(&bench.make(&bench.root(), &json!({"ttl": "10s", "policies": ["default"]})));
     bench.pass(8);
@@ -188,7 +188,7 @@ fn time_ends_tokens_and_renewal_prolongs_them() {
     assert_eq!(auth(Ok(renewed))["lease_duration"], 20);
     bench.pass(19);
     let again = auth(bench.write_raw("auth/token/renew", &json!({"token": short})));
-    assert_eq!(again["lease_duration"], 20, "as long as the last time");
+    assert_eq!(again["lease_duration"], 20, "the last increment is reused");
     bench.pass(19);
     assert!(bench.lives(&short));
     bench.pass(1);
@@ -201,11 +201,11 @@ fn time_ends_tokens_and_renewal_prolongs_them() {
     let auth: Value = serde_json::from_slice(&renewed.auth.unwrap()).unwrap();
     assert_eq!(auth["lease_duration"], 6);
     bench.pass(6);
-    assert!(!bench.lives(&capped), "the explicit end stands");
+    assert!(!bench.lives(&capped), "the explicit max TTL applies");
 }
 
 #[test]
-fn what_has_no_end_or_is_not_there_is_not_renewed() {
+fn non_expiring_and_unknown_tokens_cannot_be_renewed() {
     let bench = Bench::new();
     let endless = bench.write_raw("auth/token/renew-self", &json!({})).unwrap_err();
     assert_eq!(endless.message, "lease is not renewable");
@@ -214,7 +214,7 @@ fn what_has_no_end_or_is_not_there_is_not_renewed() {
 }
 
 #[test]
-fn a_lookup_that_names_no_token_is_of_the_callers() {
+fn a_lookup_without_a_token_field_returns_the_callers_token() {
     let bench = Bench::new();
     assert_eq!(bench.write("auth/token/lookup", &json!({})).unwrap()["id"], bench.root());
     let empty = bench.write("auth/token/lookup", &json!({"token": ""}));
@@ -223,7 +223,7 @@ fn a_lookup_that_names_no_token_is_of_the_callers() {
     assert_eq!(code(null), ErrorCode::InvalidRequest);
 }
 
-/// Policies judge the body then, so the query could name what they forbid.
+/// Policies check only the body of such a request, so the query could bypass them.
 #[test]
 fn a_lookup_with_a_body_takes_no_token_from_the_query() {
     let bench = Bench::new();
@@ -234,7 +234,7 @@ fn a_lookup_with_a_body_takes_no_token_from_the_query() {
 }
 
 #[test]
-fn an_empty_field_does_not_hide_its_older_name() {
+fn an_empty_field_does_not_hide_its_legacy_alias() {
     let bench = Bench::new();
     let made = bench.make(&bench.root(), &json!({"ttl": "", "lease": "1m"}));
     assert_eq!(made["lease_duration"], 60);
@@ -243,7 +243,7 @@ fn an_empty_field_does_not_hide_its_older_name() {
 }
 
 #[test]
-fn a_role_of_batch_tokens_is_one_that_can_make_them() {
+fn a_batch_role_refuses_settings_that_batch_tokens_lack() {
     let bench = Bench::new();
     let role = |field: &str| {
         bench.write("auth/token/roles/batch", &json!({"token_type": "batch", field: 60}))
@@ -259,13 +259,13 @@ fn a_role_of_batch_tokens_is_one_that_can_make_them() {
 }
 
 #[test]
-fn who_asks_for_a_batch_token_names_no_explicit_max_ttl() {
+fn a_batch_token_cannot_request_an_explicit_max_ttl() {
     let asked = json!({"type": "batch", "policies": ["default"], "explicit_max_ttl": "1m"});
     assert_eq!(code(Bench::new().write("auth/token/create", &asked)), ErrorCode::InvalidRequest);
 }
 
 #[test]
-fn a_token_without_an_end_says_that_it_cannot_be_renewed() {
+fn a_non_expiring_token_is_shown_as_not_renewable() {
     let bench = Bench::new();
     let token = text(&bench.make(&bench.root(), &json!({"policies": ["root"]})));
     let told = bench.write("auth/token/lookup", &json!({"token": token})).unwrap();
@@ -274,31 +274,31 @@ fn a_token_without_an_end_says_that_it_cannot_be_renewed() {
 }
 
 #[test]
-fn a_token_of_three_uses_has_three() {
+fn a_token_with_three_uses_serves_three_requests() {
     let bench = Bench::new();
     let few = text(&bench.make(&bench.root(), &json!({"num_uses": 3, "policies": ["default"]})));
     assert!(bench.lives(&few));
-    // What a handler refuses costs a use as well; what policies refuse does not.
+    // A handler's error consumes a use too, unlike a policy denial.
     let missing = bench.as_token(&few, Operation::Read, "cubbyhole/nothing", &json!({}));
     assert_eq!(code(missing), ErrorCode::NotFound);
     assert!(bench.lives(&few));
     assert!(!bench.lives(&few));
 }
 
-/// A backup may hold a token with uses that were taken after it was made.
+/// The token may have been used after the backup was taken.
 #[test]
-fn a_token_with_a_count_of_uses_does_not_outlive_a_restore() {
+fn a_restore_invalidates_tokens_with_a_use_limit() {
     let bench = Bench::new();
     let make = |body: Value| text(&bench.make(&bench.root(), &body));
     let once = make(json!({"num_uses": 1}));
     let plain = make(json!({}));
     bench.ledger.restore();
     assert!(!bench.lives(&once) && bench.lives(&plain));
-    assert!(bench.lives(&make(json!({"num_uses": 1}))), "the new epoch counts anew");
+    assert!(bench.lives(&make(json!({"num_uses": 1}))), "new tokens are valid");
 }
 
 #[test]
-fn a_lookup_tells_of_the_token_that_is_named_as_it_is_now() {
+fn a_lookup_shows_the_current_state_of_the_named_token() {
     let bench = Bench::new();
     let parent = text(&bench.make(&bench.root(), &json!({})));
     let child = text(&bench.make(&parent, &json!({"num_uses": 2, "meta": ["a=b"]})));
@@ -317,7 +317,7 @@ fn a_lookup_tells_of_the_token_that_is_named_as_it_is_now() {
 }
 
 #[test]
-fn what_needs_sudo_is_refused_without_it() {
+fn privileged_token_options_require_sudo() {
     let bench = Bench::new();
     let rules = "path \"auth/token/create\" { capabilities = [\"update\"] }";
     bench.write("sys/policies/acl/maker", &json!({"policy": rules})).unwrap();
@@ -339,7 +339,7 @@ fn what_needs_sudo_is_refused_without_it() {
     assert_eq!(code(orphan), ErrorCode::PermissionDenied, "it has no rule for that path");
 }
 
-/// One that may do everything below `auth/token/` that needs no `sudo`.
+/// Creates a token through `path` that may read and update `auth/token/*`, without `sudo`.
 fn maker(bench: &Bench, path: &str, mut body: Value) -> String {
     let rules = "path \"auth/token/*\" { capabilities = [\"read\", \"update\"] }";
     bench.write("sys/policies/acl/maker", &json!({"policy": rules})).unwrap();
@@ -352,7 +352,7 @@ fn auth(answer: Result<Response, Error>) -> Value {
 }
 
 #[test]
-fn who_may_write_to_create_orphan_needs_no_sudo() {
+fn create_orphan_needs_no_sudo() {
     let bench = Bench::new();
     let maker = maker(&bench, "auth/token/create", json!({}));
     for body in [json!({}), json!({"no_parent": true})] {
@@ -362,7 +362,7 @@ fn who_may_write_to_create_orphan_needs_no_sudo() {
 }
 
 #[test]
-fn a_role_gives_no_orphan_and_no_period_that_it_does_not_name() {
+fn a_role_gives_no_orphan_and_no_period_unless_configured() {
     let bench = Bench::new();
     let maker = maker(&bench, "auth/token/create", json!({}));
     bench.write("auth/token/roles/ci", &json!({})).unwrap();
@@ -372,7 +372,7 @@ fn a_role_gives_no_orphan_and_no_period_that_it_does_not_name() {
 }
 
 #[test]
-fn default_comes_from_a_parent_that_has_it_or_from_a_role() {
+fn the_default_policy_comes_from_the_parent_or_from_a_role() {
     let bench = Bench::new();
     let with = maker(&bench, "auth/token/create", json!({}));
     let without = maker(&bench, "auth/token/create", json!({"no_default_policy": true}));
@@ -397,14 +397,14 @@ fn default_comes_from_a_parent_that_has_it_or_from_a_role() {
 }
 
 #[test]
-fn a_role_without_networks_shows_none() {
+fn a_role_without_bound_cidrs_omits_the_field() {
     let bench = Bench::new();
     bench.write("auth/token/roles/r", &json!({"token_bound_cidrs": []})).unwrap();
     assert_eq!(bench.read("auth/token/roles/r").unwrap().get("token_bound_cidrs"), None);
 }
 
 #[test]
-fn networks_hold_for_children_and_narrow_with_the_role() {
+fn bound_cidrs_apply_to_children_and_narrow_with_the_role() {
     let bench = Bench::new();
     let bind = |cidrs| bench.write("auth/token/roles/r", &json!({"token_bound_cidrs": cidrs}));
     bind("10.0.0.0/8").unwrap();
@@ -421,11 +421,11 @@ fn networks_hold_for_children_and_narrow_with_the_role() {
     assert!(make(&bound, [10, 1, 0, 1]).is_ok());
     assert_eq!(code(make(&bound, [10, 2, 0, 1])), ErrorCode::PermissionDenied);
     bind("0.0.0.0/0").unwrap();
-    assert_eq!(code(make(&bound, [192, 0, 2, 1])), ErrorCode::PermissionDenied, "none widens");
+    assert_eq!(code(make(&bound, [192, 0, 2, 1])), ErrorCode::PermissionDenied, "never widened");
 }
 
 #[test]
-fn a_renewal_gives_what_the_role_gives_now() {
+fn a_renewal_uses_the_current_role() {
     let bench = Bench::new();
     let role = |body| bench.write("auth/token/roles/r", &body).unwrap();
     role(json!({"token_period": "700h"}));
@@ -435,7 +435,7 @@ fn a_renewal_gives_what_the_role_gives_now() {
     assert_eq!(auth(renew())["lease_duration"], 3600);
     bench.pass(100);
     role(json!({"token_explicit_max_ttl": "1m"}));
-    assert_eq!(code(renew()), ErrorCode::InvalidRequest, "it is older than that");
+    assert_eq!(code(renew()), ErrorCode::InvalidRequest, "the token is past the max TTL");
     role(json!({"token_explicit_max_ttl": "3m"}));
     assert_eq!(auth(renew())["lease_duration"], 80);
     role(json!({"token_no_default_policy": true}));
@@ -476,7 +476,7 @@ fn a_new_role_needs_create() {
 }
 
 #[test]
-fn the_mount_of_tokens_is_tuned_as_any_other() {
+fn the_token_mount_is_tuned_like_any_other() {
     let bench = Bench::new();
     let tuning = json!({"default_lease_ttl": "1h", "max_lease_ttl": "8760h"});
     bench.write("sys/auth/token/tune", &tuning).unwrap();
@@ -485,7 +485,7 @@ fn the_mount_of_tokens_is_tuned_as_any_other() {
     let life = |body| bench.make(&bench.root(), &body)["lease_duration"].clone();
     assert_eq!(life(json!({"policies": "a"})), 3600);
     assert_eq!(life(json!({"policies": "a", "ttl": "9000h"})), 8760 * 3600);
-    assert_eq!(life(json!({})), 0, "root lives for ever");
+    assert_eq!(life(json!({})), 0, "a root token does not expire");
     let token = maker(&bench, "auth/token/create", json!({}));
     bench.write("sys/mounts/auth/token/tune", &json!({"max_lease_ttl": "2h"})).unwrap();
     let renewed = bench.write_raw("auth/token/renew", &json!({"token": token, "increment": "9h"}));
@@ -495,7 +495,7 @@ fn the_mount_of_tokens_is_tuned_as_any_other() {
 }
 
 #[test]
-fn a_token_whose_parent_has_ended_is_explained_as_none() {
+fn explain_refuses_a_token_whose_parent_is_revoked() {
     let bench = Bench::new();
     let parent = maker(&bench, "auth/token/create", json!({}));
     let asked = json!({"token": text(&bench.make(&parent, &json!({}))), "path": "auth/token/x"});
@@ -505,7 +505,7 @@ fn a_token_whose_parent_has_ended_is_explained_as_none() {
 }
 
 #[test]
-fn wrapping_is_explained() {
+fn explain_considers_the_wrapping_ttl() {
     let bench = Bench::new();
     let rules = "path \"a\" {\n capabilities = [\"read\"]\n min_wrapping_ttl = \"1m\"\n}";
     bench.write("sys/policies/acl/wraps", &json!({"policy": rules})).unwrap();
@@ -516,7 +516,7 @@ fn wrapping_is_explained() {
 }
 
 #[test]
-fn accessors_name_tokens_and_open_nothing() {
+fn an_accessor_identifies_a_token_but_does_not_authenticate() {
     let bench = Bench::new();
     let made = bench.make(&bench.root(), &json!({"policies": ["default"], "ttl": "1h"}));
     let accessor = made["accessor"].as_str().unwrap();
@@ -533,9 +533,9 @@ fn accessors_name_tokens_and_open_nothing() {
     assert_eq!(again.unwrap().warnings, ["No token found with this accessor"]);
 }
 
-/// It stands in no row, and has rights all the same.
+/// A batch token is not stored.
 #[test]
-fn what_a_batch_token_may_do_is_told() {
+fn capabilities_of_a_batch_token_are_returned() {
     let bench = Bench::new();
     let rules = json!({"policy": "path \"secret/*\" { capabilities = [\"read\"] }"});
     bench.write("sys/policies/acl/reader", &rules).unwrap();
@@ -545,10 +545,9 @@ fn what_a_batch_token_may_do_is_told() {
     assert_eq!(told["secret/a"], json!(["read"]));
 }
 
-/// A policy that changes between the check and the commit decides: the request loses its race and
-/// is judged anew.
+/// The change causes a conflict, and the request is authorized again.
 #[test]
-fn a_right_taken_away_meanwhile_does_not_write() {
+fn a_policy_change_before_the_commit_denies_the_write() {
     let bench = Bench::new();
     let rules = "path \"secret/*\" { capabilities = [\"create\", \"update\"] }";
     bench.write("sys/policies/acl/writer", &json!({"policy": rules})).unwrap();
@@ -570,7 +569,7 @@ fn a_right_taken_away_meanwhile_does_not_write() {
 }
 
 #[test]
-fn roles_say_what_their_tokens_are_like() {
+fn a_role_determines_the_settings_of_its_tokens() {
     let bench = Bench::new();
     let role =
         json!({"allowed_policies": "a,b", "orphan": true, "token_period": "1h", "renewable": true});
@@ -586,7 +585,7 @@ fn roles_say_what_their_tokens_are_like() {
     );
     let read = bench.read("auth/token/roles/ci").unwrap();
     bench.write("auth/token/roles/ci", &read).unwrap();
-    assert_eq!(bench.read("auth/token/roles/ci").unwrap(), read, "it is written as it is read");
+    assert_eq!(bench.read("auth/token/roles/ci").unwrap(), read, "the role round-trips");
     let listed = bench.call(Operation::List, "auth/token/roles", &json!({})).unwrap();
     assert_eq!(listed, json!({"keys": ["ci"]}));
 }

@@ -1,4 +1,4 @@
-//! What the core does for userpass: a password is hashed for 100 ms, and much may change meanwhile.
+//! Userpass in a whole core. Hashing a password takes 100 ms, during which the user can change.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ const ANNA: &str = "auth/userpass/users/anna";
 const SECRET: &str = "$2a$04$a0DqbFLfZFPxWUvya0Dqb.KF8TnYhFuH5CF7JWURIM1lohfYPER/2";
 const OTHER: &str = "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW";
 
-/// A cluster that knows `anna`, whose password is `secret`.
+/// A bench with the user `anna`, whose password is `secret`.
 struct People {
     bench: Bench,
     core: Arc<Core>,
@@ -63,7 +63,7 @@ impl People {
         }));
     }
 
-    /// As many races as a request may lose.
+    /// Causes as many conflicts as a request can survive.
     fn race_often(&self) {
         let changes = (1..ATTEMPTS_MAX).map(|hours| json!({"token_ttl": format!("{hours}h")}));
         self.race(&changes.collect::<Vec<_>>());
@@ -75,16 +75,16 @@ impl People {
 }
 
 #[test]
-fn a_login_that_loses_races_checks_the_password_once() {
+fn a_login_that_is_rerun_checks_the_password_once() {
     let people = People::new();
     people.race_often();
     let auth = people.log_in().unwrap();
-    assert_eq!(auth["lease_duration"], (ATTEMPTS_MAX - 1) * 3600, "all else is decided anew");
+    assert_eq!(auth["lease_duration"], (ATTEMPTS_MAX - 1) * 3600, "the user is read again");
     assert_eq!(people.hashes(), 1);
 }
 
 #[test]
-fn a_password_that_changes_during_a_login_is_checked_anew() {
+fn a_password_that_changes_during_a_login_is_checked_again() {
     let people = People::new();
     people.race(&[json!({"password_hash": OTHER})]);
     assert_eq!(code(people.log_in()), ErrorCode::InvalidRequest);
@@ -109,7 +109,7 @@ fn an_explicit_max_ttl_bounds_the_batch_token_of_a_login() {
 }
 
 #[test]
-fn the_lifetimes_of_the_mount_hold_for_logins() {
+fn the_ttls_of_the_mount_apply_to_logins() {
     let people = People::new();
     let tuning = json!({"default_lease_ttl": "1h", "max_lease_ttl": "2h"});
     people.write("sys/auth/userpass/tune", &tuning).unwrap();
@@ -119,7 +119,7 @@ fn the_lifetimes_of_the_mount_hold_for_logins() {
 }
 
 #[test]
-fn no_token_is_renewed_that_its_user_would_not_get_now() {
+fn a_renewal_fails_if_the_user_lost_a_policy_or_was_deleted() {
     let people = People::new();
     people.write(ANNA, &json!({"token_policies": "admin", "token_period": "2h"})).unwrap();
     let auth = people.log_in().unwrap();
@@ -134,7 +134,7 @@ fn no_token_is_renewed_that_its_user_would_not_get_now() {
 }
 
 #[test]
-fn a_renewal_gives_what_a_login_would_give_now() {
+fn a_renewal_uses_the_current_ttl_of_the_user() {
     let people = People::new();
     people.write(ANNA, &json!({"token_ttl": "2h"})).unwrap();
     let auth = people.log_in().unwrap();
@@ -147,7 +147,7 @@ fn a_renewal_gives_what_a_login_would_give_now() {
 }
 
 #[test]
-fn narrower_networks_of_a_user_hold_for_tokens_that_are_out() {
+fn narrower_bound_cidrs_apply_to_existing_tokens() {
     let people = People::new();
     let auth = people.log_in().unwrap();
     let used = || people.call_as(auth["client_token"].as_str(), "cubbyhole/a", &json!({"a": 1}));
@@ -158,7 +158,7 @@ fn narrower_networks_of_a_user_hold_for_tokens_that_are_out() {
 
 /// `sys/auth` needs `sudo`, and `sys/mounts` does not.
 #[test]
-fn no_auth_method_comes_or_goes_by_the_paths_of_secrets_engines() {
+fn sys_mounts_cannot_enable_or_disable_an_auth_method() {
     let people = People::new();
     let enabled = people.write("sys/mounts/auth/more", &json!({"type": "userpass"}));
     assert_eq!(code(enabled), ErrorCode::InvalidRequest);
@@ -168,7 +168,7 @@ fn no_auth_method_comes_or_goes_by_the_paths_of_secrets_engines() {
 }
 
 #[test]
-fn a_quota_counts_every_spelling_of_its_path() {
+fn a_quota_counts_every_variant_of_its_path() {
     let people = People::new();
     for (path, spellings) in [
         ("auth/userpass/login/Anna", ["auth/userpass/login/anna", "auth/userpass/login/ANNA"]),

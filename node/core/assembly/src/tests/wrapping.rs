@@ -1,3 +1,5 @@
+//! Response wrapping.
+
 use conclave_kernel::request::{Wrap, WrapFormat};
 use conclave_kernel::testing::finish;
 use conclave_kernel::tokens::{self, NewToken, SECOND_USE};
@@ -21,7 +23,7 @@ impl Bench {
         request
     }
 
-    /// The `wrap_info` of a read whose answer is wrapped.
+    /// Reads `path` with response wrapping, and returns the `wrap_info`.
     fn wrap_read(&self, path: &str) -> Value {
         info(&self.send(&self.wrapped(Operation::Read, path, &Value::Null, 60)).unwrap())
     }
@@ -38,7 +40,7 @@ impl Bench {
     }
 }
 
-/// What opens the answer; the answer itself is not in there.
+/// The `wrap_info` of a response, which must not contain the wrapped data.
 fn info(answer: &Response) -> Value {
     assert!(answer.data.is_none() && answer.auth.is_none());
     serde_json::from_slice(answer.wrap_info.as_ref().expect("it is wrapped")).unwrap()
@@ -52,15 +54,15 @@ fn data(answer: &Response) -> Value {
     serde_json::from_slice(answer.data.as_ref().unwrap()).unwrap()
 }
 
-/// A refusal in the words that clients know, and whether an alarm went with it to the logs.
+/// Checks for the error that Vault clients expect for an invalid wrapping token.
 fn refused(answer: Result<Response, Error>) {
     let error = answer.unwrap_err();
     assert_eq!((error.code, error.message.as_str()), (ErrorCode::InvalidRequest, NOT_VALID));
-    assert_eq!(error.alarm, None, "that is no caller's business");
+    assert_eq!(error.alarm, None, "the caller must not see the alarm");
 }
 
 #[test]
-fn a_wrapped_answer_is_told_once() {
+fn a_wrapped_response_is_unwrapped_once() {
     let bench = Bench::with_secret();
     let info = bench.wrap_read("secret/data/app");
     assert!(token(&info).starts_with("hvs."), "{info}");
@@ -80,14 +82,14 @@ fn a_wrapped_answer_is_told_once() {
     refused(bench.send(&again));
 }
 
-/// Whoever has the token needs no other; old clients read it out of the cubbyhole.
+/// No other token is needed. Old clients read `cubbyhole/response` instead.
 #[test]
-fn a_wrapping_token_opens_its_own_answer() {
+fn a_wrapping_token_unwraps_its_own_response() {
     let bench = Bench::with_secret();
     let unwrap =
         |token: &str| bench.as_token(token, Operation::Write, "sys/wrapping/unwrap", &json!({}));
     let info = bench.wrap_read("secret/data/app");
-    // What it cannot do costs it nothing.
+    // A denied request does not consume the token.
     let other = bench.as_token(token(&info), Operation::Read, "secret/data/app", &json!({}));
     assert_eq!(code(other), ErrorCode::PermissionDenied);
     let both = json!({"token": token(&info)});
@@ -114,7 +116,7 @@ fn a_wrapping_token_opens_its_own_answer() {
 }
 
 #[test]
-fn a_wrapped_token_can_be_revoked_unseen() {
+fn a_wrapped_token_can_be_revoked_before_it_is_unwrapped() {
     let bench = Bench::new();
     let wrapped = bench.wrapped(Operation::Write, "auth/token/create", &json!({"ttl": "1h"}), 60);
     let info = info(&bench.send(&wrapped).unwrap());
@@ -127,7 +129,7 @@ fn a_wrapped_token_can_be_revoked_unseen() {
 }
 
 #[test]
-fn what_says_nothing_is_not_wrapped_and_a_refusal_is_told() {
+fn empty_responses_and_errors_are_not_wrapped() {
     let bench = Bench::with_secret();
     let answer = bench.send(&bench.wrapped(Operation::Delete, "secret/data/app", &json!({}), 60));
     assert!(answer.unwrap().is_empty());
@@ -145,9 +147,8 @@ fn what_says_nothing_is_not_wrapped_and_a_refusal_is_told() {
     assert_eq!(plain.message, "endpoint requires response wrapping to be used");
 }
 
-/// THREATS row 112: forged, wrapped anew, and looked up after its use.
 #[test]
-fn row_112_only_what_was_wrapped_opens_and_only_once() {
+fn forged_rewrapped_and_expired_wrapping_tokens_are_refused() {
     let bench = Bench::with_secret();
     let forged = json!({"policies": ["response-wrapping"], "num_uses": 1});
     assert_eq!(code(bench.write("auth/token/create", &forged)), ErrorCode::InvalidRequest);
@@ -176,7 +177,7 @@ fn row_112_only_what_was_wrapped_opens_and_only_once() {
     let third = info(&rewrap(&second, Some(30)).unwrap());
     assert_eq!(third["ttl"], 30);
     let fourth = info(&rewrap(&third, Some(600)).unwrap());
-    assert_eq!(fourth["ttl"], 30, "no longer than it was wrapped for");
+    assert_eq!(fourth["ttl"], 30, "a rewrap cannot extend the TTL");
     let told = bench.unwrap(token(&fourth)).unwrap();
     assert_eq!(told.data.as_deref(), Some(&br#"{"a":1.5}"#[..]));
 
@@ -185,9 +186,8 @@ fn row_112_only_what_was_wrapped_opens_and_only_once() {
     refused(bench.unwrap(token(&info)));
 }
 
-/// THREATS row 112: a policy's bounds hold wherever an answer is wrapped.
 #[test]
-fn row_112_a_policy_bounds_every_wrapping() {
+fn wrapping_ttl_limits_of_a_policy_apply_on_every_route() {
     let bench = Bench::with_secret();
     let rule = |path: &str| {
         format!(
@@ -224,7 +224,7 @@ fn row_112_a_policy_bounds_every_wrapping() {
         }
         assert!(ask(operation, path, 60).unwrap().wrap_info.is_some(), "{path}");
     }
-    // What is wrapped anew for less than it may be.
+    // A rewrap keeps the shorter TTL, which is below the policy's minimum.
     let short = bench.wrapped(Operation::Read, "secret/data/app", &json!({}), 10);
     let short = info(&bench.send(&short).unwrap());
     let body = json!({"token": token(&short)});
@@ -234,9 +234,8 @@ fn row_112_a_policy_bounds_every_wrapping() {
     assert!(bench.unwrap(token(&short)).is_ok(), "it is still wrapped");
 }
 
-/// THREATS row 87: of all who come at once, at whatever node, one is told.
 #[test]
-fn row_087_of_many_at_once_one_is_told() {
+fn one_of_many_concurrent_unwraps_on_three_nodes_succeeds() {
     let bench = Bench::with_secret();
     let cores = [bench.core.clone(), bench.rival(), bench.rival()];
     let info = bench.wrap_read("secret/data/app");
@@ -247,9 +246,9 @@ fn row_087_of_many_at_once_one_is_told() {
     answers.into_iter().filter(Result::is_err).for_each(refused);
 }
 
-/// What was used before a backup was restored, or after it was made, is not used again.
+/// They may have been used after the backup was taken.
 #[test]
-fn a_restore_ends_what_can_be_used_a_number_of_times() {
+fn a_restore_invalidates_wrapping_and_limited_use_tokens() {
     let bench = Bench::with_secret();
     let info = bench.wrap_read("secret/data/app");
     let root = bench.root();
@@ -261,9 +260,9 @@ fn a_restore_ends_what_can_be_used_a_number_of_times() {
     refused(bench.unwrap(token(&info)));
 }
 
-/// A mark stays as long as somebody may come with the token, and the sweep takes it then.
+/// The record is kept until then to detect a second use.
 #[test]
-fn a_mark_is_swept_once_the_tokens_time_is_over() {
+fn a_used_wrapping_token_is_swept_when_it_expires() {
     let bench = Bench::with_secret();
     let info = bench.wrap_read("secret/data/app");
     bench.unwrap(token(&info)).unwrap();
@@ -285,7 +284,7 @@ fn a_mark_is_swept_once_the_tokens_time_is_over() {
 }
 
 #[test]
-fn a_jwt_says_where_to_open_it_and_is_opened_like_any() {
+fn a_jwt_wrapping_token_has_the_address_and_unwraps_once() {
     let bench = Bench::with_secret();
     bench.world.wall_behind_ms.store(3_600_000, std::sync::atomic::Ordering::Relaxed);
     let mut request = bench.wrapped(Operation::Read, "secret/data/app", &json!({}), 60);
@@ -306,20 +305,20 @@ fn a_jwt_says_where_to_open_it_and_is_opened_like_any() {
     refused(bench.unwrap(token(&told)));
     refused(bench.unwrap(claims["jti"].as_str().unwrap()));
 
-    // Nobody gets a signature under what he has sent.
+    // Data from the caller is never wrapped in a signed token.
     request = bench.wrapped(Operation::Write, "sys/wrapping/wrap", &json!({"a": 1}), 60);
     request.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Jwt });
     assert!(token(&info(&bench.send(&request).unwrap())).starts_with("hvs."));
 }
 
-/// The alarm's word stands in logs and metrics that others have rules for.
+/// Operators' alert rules match this name in logs and metrics.
 #[test]
 fn the_alarm_keeps_its_name() {
     assert_eq!(SECOND_USE, "wrapping_token_used_twice");
 }
 
 #[test]
-fn who_has_no_token_and_gets_none_has_nothing_kept() {
+fn an_unauthenticated_caller_cannot_store_a_wrapped_response() {
     let bench = Bench::new();
     let mut request = bench.wrapped(Operation::Read, "sys/internal/ui/mounts", &Value::Null, 60);
     let wrapping = token(&info(&bench.send(&request).unwrap())).to_owned();
@@ -339,10 +338,10 @@ fn a_wrapping_token_does_not_rewrap_itself() {
     bench.unwrap(token(&info)).unwrap();
 }
 
-/// As in OpenBao. Who may open an answer may keep it as long as they like, but it no longer passes for what the
-/// first path gave: a lookup shows that somebody was in between.
+/// As in OpenBao, a caller may wrap an unwrapped response for any TTL. A lookup then shows another
+/// creation path, which reveals the interception.
 #[test]
-fn an_unwrap_that_is_wrapped_does_not_pass_for_the_first_answer() {
+fn a_wrapped_unwrap_has_its_own_creation_path() {
     let bench = Bench::with_secret();
     let first = bench.wrap_read("secret/data/app");
     let (path, body) = ("sys/wrapping/unwrap", json!({"token": token(&first)}));
@@ -353,7 +352,7 @@ fn an_unwrap_that_is_wrapped_does_not_pass_for_the_first_answer() {
 }
 
 #[test]
-fn a_session_whose_answer_is_wrapped_costs_a_use() {
+fn opening_a_session_with_wrapping_consumes_a_token_use() {
     let bench = Bench::new();
     let once = text(&bench.make(&bench.root(), &json!({"policies": ["default"], "num_uses": 1})));
     let mut open = bench.wrapped(Operation::Write, "sys/sessions/open", &json!({}), 60);
@@ -362,9 +361,10 @@ fn a_session_whose_answer_is_wrapped_costs_a_use() {
     assert_eq!(code(bench.send(&open)), ErrorCode::PermissionDenied);
 }
 
-/// Its policy lets it open none. One that is made by hand, with `default`, shows that this is not all.
+/// Its policy forbids sessions. A token that is built with `default` shows that opening one would
+/// also consume its use.
 #[test]
-fn a_wrapping_token_has_no_session_for_free() {
+fn a_wrapping_token_cannot_open_a_session_without_consuming_its_use() {
     let bench = Bench::with_secret();
     let open =
         |token: &str| bench.as_token(token, Operation::Write, "sys/sessions/open", &json!({}));

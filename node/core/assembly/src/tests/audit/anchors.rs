@@ -1,16 +1,16 @@
-//! The heads of chains that the cluster keeps.
+//! Anchors: the heads of audit hash chains, committed to the cluster.
 
 use conclave_audit::verify;
 
 use super::*;
 
-/// Says what the cluster committed of a node's devices.
+/// The committed anchors of each log.
 fn anchors(node: &Node, bench: &Bench) -> Vec<Value> {
     let read = node.read(bench, "sys/audit-anchors").unwrap();
     read["anchors"].as_array().unwrap().clone()
 }
 
-/// Commits where the node's devices are, once they are on its disk.
+/// Waits for the node's devices to sync, then commits their heads.
 fn anchor(node: &Node) {
     node.world.sleep(std::time::Duration::from_secs(1));
     let heads = node.core.audit_heads();
@@ -24,7 +24,7 @@ fn verified(text: &str, anchors: &[Value]) -> Option<FaultKind> {
 }
 
 #[test]
-fn anchors_tell_a_log_that_was_cut_replaced_or_rolled_back() {
+fn anchors_detect_a_truncated_replaced_or_rolled_back_log() {
     let (bench, node) = node();
     for _ in 0..3 {
         node.read(&bench, "secret/config").unwrap();
@@ -33,7 +33,7 @@ fn anchors_tell_a_log_that_was_cut_replaced_or_rolled_back() {
     anchor(&node);
     let revision = bench.ledger.revision();
     anchor(&node);
-    assert_eq!(bench.ledger.revision(), revision, "what did not change is not committed again");
+    assert_eq!(bench.ledger.revision(), revision, "an unchanged head is not committed again");
     node.read(&bench, "secret/config").unwrap();
     anchor(&node);
 
@@ -44,10 +44,10 @@ fn anchors_tell_a_log_that_was_cut_replaced_or_rolled_back() {
     assert_eq!(heads.len(), 2);
     let text = node.places.sink("file/").text();
     assert_eq!(verified(&text, heads), None);
-    // Cut at its end, or an older copy put back.
+    // A truncated log, or an older copy.
     assert_eq!(verified(&before, heads), Some(FaultKind::Missing { from: 8, to: 9 }));
     assert_eq!(verified("", heads), Some(FaultKind::Missing { from: 1, to: 9 }));
-    // Written anew, with a chain that is whole by itself.
+    // A rewritten log whose own chain is valid.
     let (other_bench, other) = super::node();
     for _ in 0..6 {
         other.read(&other_bench, "sys/mounts").unwrap();
@@ -57,10 +57,10 @@ fn anchors_tell_a_log_that_was_cut_replaced_or_rolled_back() {
     assert_eq!(verified(&forged, heads), Some(FaultKind::Rewritten { seq: 7 }));
 }
 
-/// A node that starts over an older copy of its log goes on after its anchor, so that the gap shows,
-/// and its leader takes no head that is behind.
+/// A node that restarts with an older copy of its log continues after the anchor, so that the gap
+/// is visible. The leader refuses a head that is behind the anchor.
 #[test]
-fn a_log_that_was_rolled_back_goes_on_after_its_anchor() {
+fn a_rolled_back_log_continues_after_its_anchor() {
     let (bench, node) = node();
     node.read(&bench, "secret/config").unwrap();
     let old = node.core.audit_heads();
@@ -77,7 +77,7 @@ fn a_log_that_was_rolled_back_goes_on_after_its_anchor() {
     assert_eq!(first["seq"], 6, "a marker, two requests with two records each, then this one");
     let [log] = &anchors(&again, &bench)[..] else { panic!("one log has anchors") };
     let heads = log["anchors"].as_array().unwrap();
-    assert_eq!(verified(&records, heads), None, "what is there follows the anchor");
+    assert_eq!(verified(&records, heads), None, "the new records follow the anchor");
     let other = Node::with(&bench, &[("other/", None)]);
     other.read(&bench, "secret/config").unwrap();
     let records = other.places.sink("other/").text();

@@ -1,4 +1,4 @@
-//! Who asked for what, where no permit says so, and which node logs it.
+//! How audit records identify the caller, and which node writes them.
 
 use std::sync::atomic::Ordering;
 
@@ -9,7 +9,7 @@ use super::{node, weak_token, with_token};
 use crate::testing::code;
 
 #[test]
-fn an_open_route_that_answers_by_the_token_names_its_caller() {
+fn a_public_route_that_uses_the_token_logs_its_caller() {
     let (bench, node) = node();
     let (token, mut seen) = (weak_token(&bench), 0);
     for path in ["sys/internal/ui/mounts", "sys/internal/ui/mounts/secret/a"] {
@@ -18,13 +18,13 @@ fn an_open_route_that_answers_by_the_token_names_its_caller() {
         assert_eq!(records.len(), 2);
         for record in records {
             assert_eq!(record["auth"]["display_name"], "token-anna", "{path}");
-            assert!(record["auth"]["policy_results"].is_null(), "no policy had to allow it");
+            assert!(record["auth"]["policy_results"].is_null(), "no policy was evaluated");
         }
     }
 }
 
 #[test]
-fn a_denied_write_is_logged_as_what_it_would_have_been() {
+fn a_denied_write_is_logged_as_a_create_or_an_update() {
     let (bench, node) = node();
     let (token, mut seen) = (weak_token(&bench), 0);
     bench.write("secret/data/old", &json!({"data": {}})).unwrap();
@@ -40,7 +40,7 @@ fn a_denied_write_is_logged_as_what_it_would_have_been() {
 }
 
 #[test]
-fn a_read_that_costs_a_use_is_logged_by_the_leader_alone() {
+fn a_read_that_consumes_a_token_use_is_logged_only_by_the_leader() {
     let (bench, node) = node();
     let made = node.write(&bench, "auth/token/create", &json!({"num_uses": 1})).unwrap();
     let token = made["client_token"].as_str().unwrap();
@@ -50,14 +50,14 @@ fn a_read_that_costs_a_use_is_logged_by_the_leader_alone() {
     assert_eq!(code(node.send(&read)), ErrorCode::NoLeader);
     assert!(node.fresh(&mut seen).is_empty());
     node.read(&bench, "secret/config").unwrap();
-    assert_eq!(node.fresh(&mut seen).len(), 2, "other reads are the follower's");
+    assert_eq!(node.fresh(&mut seen).len(), 2, "the follower logs other reads");
     bench.ledger.follows.store(false, Ordering::Relaxed);
     node.send(&read).unwrap();
     assert_eq!(node.fresh(&mut seen).len(), 2);
 }
 
 #[test]
-fn the_policies_of_a_caller_are_its_tokens_and_its_entitys() {
+fn logged_policies_include_those_of_the_entity() {
     let (bench, node) = node();
     bench.write("auth/token/roles/r", &json!({"allowed_entity_aliases": ["anna"]})).unwrap();
     let body = json!({"entity_alias": "anna", "policies": ["own"]});
@@ -75,7 +75,7 @@ fn the_policies_of_a_caller_are_its_tokens_and_its_entitys() {
 }
 
 #[test]
-fn refusals_of_a_rate_quota_are_audited_on_request_and_up_to_a_bound() {
+fn rate_limit_rejections_are_logged_if_enabled_and_up_to_a_bound() {
     let (bench, node) = node();
     let quota = json!({"rate": 1, "interval": "1h", "path": "secret/"});
     bench.write("sys/quotas/rate-limit/slow", &quota).unwrap();

@@ -1,9 +1,9 @@
-//! Devices and headers, as the API sets them.
+//! Configuration of audit devices and audited headers through the API.
 
 use super::*;
 
 #[test]
-fn devices_enabled_by_api_log_on_every_node_from_the_next_request_on() {
+fn a_device_enabled_by_api_logs_the_next_request_on_every_node() {
     let bench = Bench::new();
     let (leader, follower) = (Node::with(&bench, &[]), Node::with(&bench, &[]));
     follower.read(&bench, "secret/config").unwrap();
@@ -22,15 +22,15 @@ fn devices_enabled_by_api_log_on_every_node_from_the_next_request_on() {
 
     leader.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null).unwrap();
     follower.read(&bench, "secret/config").unwrap();
-    assert!(follower.places.sinks.lock().unwrap().is_empty(), "the device has ended");
+    assert!(follower.places.sinks.lock().unwrap().is_empty(), "the device is closed");
     assert_eq!(leader.read(&bench, "sys/audit").unwrap(), json!({}));
     let none = leader.call(&bench, Operation::Delete, "sys/audit/none", &Value::Null);
-    assert_eq!(none.unwrap(), Value::Null, "no error where there is none");
+    assert_eq!(none.unwrap(), Value::Null, "disabling an unknown device succeeds");
 }
 
-/// All devices share a row, which every node reads.
+/// All devices are stored in one row, which every node reads.
 #[test]
-fn no_text_of_a_device_is_without_a_bound() {
+fn the_description_and_options_of_a_device_are_bounded() {
     let bench = Bench::new();
     let node = Node::with(&bench, &[]);
     let settings = |bytes: usize| {
@@ -50,9 +50,8 @@ fn no_text_of_a_device_is_without_a_bound() {
     }
 }
 
-/// A value that somebody holds can be found in every node's log, and a token that was handed out.
 #[test]
-fn audit_hash_says_what_values_look_like_in_the_log() {
+fn audit_hash_matches_the_logged_hash_on_every_node() {
     let bench = Bench::new();
     let (leader, follower) = (Node::with(&bench, &[]), Node::with(&bench, &[]));
     let device = json!({"type": "file"});
@@ -79,11 +78,11 @@ fn audit_hash_says_what_values_look_like_in_the_log() {
 
     leader.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null).unwrap();
     leader.write(&bench, "sys/audit/file", &device).unwrap();
-    assert_ne!(hash_of(&leader, &json!(bench.root_token)), root, "another salt");
+    assert_ne!(hash_of(&leader, &json!(bench.root_token)), root, "the salt is new");
 }
 
 #[test]
-fn filters_choose_the_device_and_what_none_wants_is_served() {
+fn filters_select_devices_and_an_unmatched_request_is_served() {
     let bench = Bench::new();
     let devices = [("kv/", Some("mount_type == kv")), ("sys/", Some("mount_type == system"))];
     let node = Node::with(&bench, &devices);
@@ -98,7 +97,7 @@ fn filters_choose_the_device_and_what_none_wants_is_served() {
 }
 
 #[test]
-fn a_device_of_the_configuration_is_no_apis_to_change() {
+fn the_api_cannot_change_a_device_from_the_configuration_file() {
     let (bench, node) = node();
     let enable = node.write(&bench, "sys/audit/file", &json!({"type": "file"}));
     assert_eq!(code(enable), ErrorCode::InvalidRequest);
@@ -110,7 +109,7 @@ fn a_device_of_the_configuration_is_no_apis_to_change() {
 }
 
 #[test]
-fn headers_are_named_one_by_one() {
+fn audited_headers_are_added_and_removed_individually() {
     let (bench, node) = node();
     let at = |name: &str| ["sys/config/auditing/request-headers", name].concat();
     assert_eq!(node.read(&bench, &at("")).unwrap(), json!({"headers": {}}));
@@ -131,7 +130,7 @@ fn headers_are_named_one_by_one() {
 }
 
 #[test]
-fn headers_are_logged_as_their_rules_say_and_a_forwarded_request_says_whence() {
+fn configured_headers_and_the_forwarding_node_are_logged() {
     let (bench, node) = node();
     let at = |name: &str| ["sys/config/auditing/request-headers/", name].concat();
     node.write(&bench, &at("x-team"), &json!({})).unwrap();

@@ -1,4 +1,4 @@
-//! THREATS §0.1: the policy key, the storage key and the audit key of a request are one value.
+//! Policy, storage and audit see the same path.
 
 use proptest::prelude::*;
 
@@ -7,9 +7,10 @@ use super::*;
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
-    /// Of many spellings each is refused, or is what the log names, what a deny stops, and a secret of its own.
+    /// A name is either refused, or it is a distinct secret that the log and deny rules identify by
+    /// exactly that name.
     #[test]
-    fn what_is_logged_is_what_is_decided_and_stored(
+    fn the_logged_path_is_the_authorized_and_stored_path(
         names in prop::collection::btree_set(spelling(), 1..32),
     ) {
         let (bench, node) = node();
@@ -17,7 +18,7 @@ proptest! {
         for name in names {
             let path = format!("secret/data/{name}");
             match node.write(&bench, &path, &json!({"data": {"name": name}})) {
-                Ok(written) => prop_assert_eq!(&written["version"], 1, "{} is another's", name),
+                Ok(written) => prop_assert_eq!(&written["version"], 1, "{} collides", name),
                 Err(refused) => {
                     prop_assert_eq!(refused.code, ErrorCode::InvalidRequest, "{}", name);
                     continue;
@@ -44,7 +45,7 @@ proptest! {
     }
 }
 
-/// Of few pieces, so that spellings meet which some decoder would take for the same.
+/// Names made of few pieces, so that a case often has two that a decoder could confuse.
 fn spelling() -> impl Strategy<Value = String> {
     const PIECES: &[&str] = &[
         "a", "A", "%61", "%", "/", "%2f", ".", "..", " ", "\\", "\0", "é", "e\u{301}", "\u{200b}",

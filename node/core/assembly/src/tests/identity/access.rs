@@ -1,4 +1,4 @@
-//! What identity gives and takes, and when.
+//! The rights that identities grant, and when changes to them take effect.
 
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, login, rows};
@@ -9,7 +9,7 @@ use super::{Town, entity, token};
 use crate::testing::code;
 
 #[test]
-fn a_first_login_makes_an_entity_and_the_next_finds_it() {
+fn the_first_login_creates_an_entity_and_later_logins_reuse_it() {
     let town = Town::new();
     let first = town.log_in("anna", &json!({"metadata": {"team": "blue"}}));
     let again = town.log_in("Anna", &json!({"metadata": {"team": "blue"}}));
@@ -25,10 +25,9 @@ fn a_first_login_makes_an_entity_and_the_next_finds_it() {
     assert_eq!(own["entity_id"], first["entity_id"]);
 }
 
-/// Of its own rows a login that finds everything as it was writes none, and no other request sees
-/// its rights decided anew.
+/// A write would invalidate the cached policies of other requests.
 #[test]
-fn a_login_that_changes_nothing_writes_nothing() {
+fn an_unchanged_login_writes_no_identity_rows() {
     let town = Town::new();
     let alias = town.make(
         "identity/group-alias",
@@ -53,10 +52,10 @@ fn a_login_that_changes_nothing_writes_nothing() {
     assert!(!log_in(&Login { metadata: [].into(), ..login }).is_empty());
 }
 
-/// What a method tells at a login changes the rights of the name's other tokens where a policy asks for it,
-/// and is nobody's concern where none does.
+/// New metadata applies to the alias's existing tokens. It invalidates the ACL cache only if a
+/// policy template uses it.
 #[test]
-fn what_a_method_tells_counts_at_once() {
+fn login_metadata_takes_effect_immediately() {
     let town = Town::new();
     for path in ["blue/x", "red/x"] {
         town.write(&format!("secret/data/{path}"), &json!({"data": {}})).unwrap();
@@ -84,7 +83,7 @@ fn what_a_method_tells_counts_at_once() {
 }
 
 #[test]
-fn policies_of_entities_and_groups_count_at_once() {
+fn entity_and_group_policies_take_effect_immediately() {
     let town = Town::new();
     for name in ["own", "direct", "outer"] {
         town.policy(name, name);
@@ -112,7 +111,7 @@ fn policies_of_entities_and_groups_count_at_once() {
 }
 
 #[test]
-fn tokens_of_who_is_disabled_or_gone_are_refused() {
+fn tokens_of_a_disabled_or_deleted_entity_are_refused() {
     let town = Town::new();
     let policy = town.policy("reader", "x");
     let auth = town.log_in("anna", &json!({"policies": [policy]}));
@@ -126,11 +125,11 @@ fn tokens_of_who_is_disabled_or_gone_are_refused() {
     assert!(town.reads(&auth, "x"));
     town.delete(&path);
     assert!(!town.reads(&auth, "x"));
-    assert_ne!(entity(&town.log_in("anna", &json!({}))), entity(&auth), "somebody new");
+    assert_ne!(entity(&town.log_in("anna", &json!({}))), entity(&auth), "a new entity");
 }
 
 #[test]
-fn logins_say_who_is_in_an_external_group() {
+fn logins_set_the_members_of_external_groups() {
     let town = Town::new();
     let policy = town.policy("reader", "x");
     let group = json!({"name": "ops", "type": "external", "policies": [policy]});
@@ -139,14 +138,14 @@ fn logins_say_who_is_in_an_external_group() {
     let alias_id = town.make("identity/group-alias", &alias("admins"));
     let auth = town.log_in("anna", &json!({"groups": ["admins", "others"]}));
     assert!(town.reads(&auth, "x"));
-    // Another mount knows nothing of this one's groups.
+    // A group alias applies only to its own mount.
     let other = town.log_in_at("side", "anna", &json!({"groups": ["admins"]})).unwrap();
     assert!(!town.reads(&other, "x"));
     let later = town.log_in("anna", &json!({"groups": ["others"]}));
     assert!(!town.reads(&later, "x") && !town.reads(&auth, "x"));
     town.log_in("anna", &json!({"groups": ["admins"]}));
     assert!(town.reads(&auth, "x"));
-    // Whoever was an admin is not yet a guest.
+    // Renaming the alias removes the group's members.
     town.write(&format!("identity/group-alias/id/{alias_id}"), &alias("guests")).unwrap();
     assert!(!town.reads(&auth, "x"));
     assert_eq!(town.read(&format!("identity/group/id/{group}"))["member_entity_ids"], json!(null));
@@ -157,7 +156,7 @@ fn logins_say_who_is_in_an_external_group() {
 }
 
 #[test]
-fn children_keep_the_entity_and_orphans_have_none() {
+fn child_tokens_keep_the_entity_and_orphans_have_none() {
     let town = Town::new();
     town.rules("maker", "path \"auth/token/*\" { capabilities = [\"update\", \"sudo\"] }");
     let auth = town.log_in("anna", &json!({"policies": ["maker"]}));
@@ -170,7 +169,7 @@ fn children_keep_the_entity_and_orphans_have_none() {
 }
 
 #[test]
-fn a_role_lets_tokens_stand_for_aliases() {
+fn a_token_role_can_allow_entity_aliases() {
     let town = Town::new();
     town.write("auth/token/roles/ci", &json!({"allowed_entity_aliases": ["Build-*"]})).unwrap();
     let make = |alias: &str| {
@@ -190,9 +189,8 @@ fn a_role_lets_tokens_stand_for_aliases() {
     super::refused(town.write("auth/token/create", &json!({"entity_alias": "build-1"})));
 }
 
-/// Nobody can log in by an alias of a method that is gone; neither does it give anything for ever.
 #[test]
-fn what_a_disabled_method_said_is_swept() {
+fn aliases_of_a_disabled_auth_method_are_swept() {
     let town = Town::new();
     let policy = town.policy("reader", "x");
     let group = json!({"name": "ops", "type": "external", "policies": [policy]});
@@ -211,13 +209,12 @@ fn what_a_disabled_method_said_is_swept() {
     assert!(town.list("identity/group-alias/id").is_empty());
     let known = town.read(&format!("identity/entity/id/{}", entity(&auth)));
     assert_eq!(known["aliases"], json!([]));
-    assert_eq!(town.list("identity/entity-alias/id").len(), 1, "the other method's stays");
+    assert_eq!(town.list("identity/entity-alias/id").len(), 1, "the other method's alias is kept");
     assert_eq!(entity(&town.log_in_at("side", "anna", &json!({})).unwrap()), entity(&other));
 }
 
-/// A list of members out of force is swept, and nothing else with it.
 #[test]
-fn what_a_deleted_group_leaves_is_swept() {
+fn only_the_memberships_of_a_deleted_group_are_swept() {
     let town = Town::new();
     let ids: Vec<String> = (0..300)
         .map(|at| town.make("identity/entity", &json!({"name": format!("e{at}")})))
@@ -231,14 +228,14 @@ fn what_a_deleted_group_leaves_is_swept() {
     for _ in 0..4 {
         finish(town.bench.core.maintain()).unwrap();
     }
-    assert_eq!(before - rows(), 301, "a row for each member, and the note");
+    assert_eq!(before - rows(), 301, "one row per member, and the sweep marker");
     let known = town.read(&format!("identity/group/id/{stays}"));
     assert_eq!(known["member_entity_ids"].as_array().unwrap().len(), 300);
     let one = town.read(&format!("identity/entity/id/{}", ids[0]));
     assert_eq!(one["group_ids"], json!([stays]));
 }
 
-/// A few of these fill an entry.
+/// A few of these entities fill a log entry.
 #[test]
 fn aliases_of_large_entities_are_swept_too() {
     let town = Town::new();
@@ -255,7 +252,7 @@ fn aliases_of_large_entities_are_swept_too() {
 }
 
 #[test]
-fn a_merge_gives_nothing_back_to_who_is_disabled() {
+fn a_merge_cannot_enable_a_disabled_entity() {
     let town = Town::new();
     let (one, two) = (town.log_in("anna", &json!({})), town.log_in_at("side", "ann", &json!({})));
     let (stays, goes) = (entity(&one), entity(&two.unwrap()));

@@ -1,4 +1,4 @@
-//! The answers that clients compare.
+//! The responses of the identity endpoints, which Vault clients compare.
 
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
@@ -7,7 +7,7 @@ use super::{Town, entity, refused};
 use crate::testing::code;
 
 #[test]
-fn an_entity_is_made_changed_found_and_deleted() {
+fn an_entity_is_created_updated_looked_up_and_deleted() {
     let town = Town::new();
     let body = json!({"name": "Bob-Smith", "policies": "b,A", "metadata": ["team=QA", "x=1=2"]});
     let made = town.write("identity/entity", &body).unwrap();
@@ -20,7 +20,7 @@ fn an_entity_is_made_changed_found_and_deleted() {
     for by in [json!({"id": id}), json!({"name": "BOB-SMITH"})] {
         assert_eq!(town.write("identity/lookup/entity", &by).unwrap(), shown);
     }
-    // A change is answered without a body, and one that changes nothing writes nothing.
+    // An update returns no body. One that changes nothing writes nothing.
     assert_eq!(town.write("identity/entity", &json!({"name": "bob-smith"})).unwrap(), json!(null));
     let before = town.bench.ledger.revision();
     assert_eq!(town.write("identity/entity", &json!({"name": "bob-smith"})).unwrap(), json!(null));
@@ -39,7 +39,7 @@ fn an_entity_is_made_changed_found_and_deleted() {
 }
 
 #[test]
-fn names_have_one_spelling() {
+fn names_must_be_canonical() {
     let town = Town::new();
     for name in [" a", "a ", "a\tb", "a\u{200b}", "a/../b", "..", &"x".repeat(513)] {
         for path in ["identity/entity", "identity/group"] {
@@ -56,7 +56,7 @@ fn names_have_one_spelling() {
 }
 
 #[test]
-fn an_alias_finds_its_entity_until_it_moves() {
+fn an_alias_resolves_to_its_current_entity() {
     let town = Town::new();
     let (one, two) =
         (town.make("identity/entity", &json!({})), town.make("identity/entity", &json!({})));
@@ -67,7 +67,7 @@ fn an_alias_finds_its_entity_until_it_moves() {
     let id = made["id"].as_str().unwrap();
     assert_eq!(made, json!({"id": id, "canonical_id": one}));
     assert_eq!(entity(&town.log_in("anna", &json!({}))), one);
-    assert_eq!(town.write("identity/entity-alias", &body).unwrap(), json!(null), "nothing new");
+    assert_eq!(town.write("identity/entity-alias", &body).unwrap(), json!(null), "it is unchanged");
     let path = format!("identity/entity-alias/id/{id}");
     assert_eq!(town.read(&path)["custom_metadata"], json!({"desk": "7"}));
     town.write(&path, &json!({"canonical_id": two})).unwrap();
@@ -87,7 +87,7 @@ fn an_alias_finds_its_entity_until_it_moves() {
 }
 
 #[test]
-fn groups_know_their_members() {
+fn group_members_are_stored_and_validated() {
     let town = Town::new();
     let entity = town.make("identity/entity", &json!({}));
     let inner = town.make("identity/group", &json!({"name": "inner"}));
@@ -99,7 +99,7 @@ fn groups_know_their_members() {
     assert_eq!(shown["member_group_ids"], json!([inner]));
     assert_eq!((&shown["alias"], &shown["type"]), (&json!({}), &json!("internal")));
     assert_eq!(town.read("identity/group/name/inner")["parent_group_ids"], json!([outer]));
-    // Clients send null for what they leave as it is.
+    // Clients send null for fields that they leave unchanged.
     let kept = json!({"name": "outer", "member_entity_ids": null, "member_group_ids": null});
     assert_eq!(town.write("identity/group", &kept).unwrap(), json!(null));
     assert_eq!(town.read("identity/group/name/outer")["member_entity_ids"], json!([entity]));
@@ -119,7 +119,7 @@ fn groups_know_their_members() {
 }
 
 #[test]
-fn merged_entities_are_one() {
+fn a_merge_combines_aliases_groups_and_tokens() {
     let town = Town::new();
     let policy = town.policy("reader", "x");
     let (one, two) = (town.log_in("anna", &json!({})), town.log_in_at("side", "ann", &json!({})));
@@ -136,7 +136,7 @@ fn merged_entities_are_one() {
     assert_eq!(shown["merged_entity_ids"], json!([entity(&two)]));
     assert_eq!(shown["aliases"].as_array().unwrap().len(), 2);
     refused(town.write("identity/entity/merge", &body));
-    // Of two aliases on a mount one has to go.
+    // The caller must choose between two aliases on the same mount.
     let third = town.log_in("annette", &json!({}));
     let body = json!({"from_entity_ids": [entity(&third)], "to_entity_id": entity(&one)});
     refused(town.write("identity/entity/merge", &body));
@@ -152,7 +152,7 @@ fn merged_entities_are_one() {
 }
 
 #[test]
-fn an_alias_that_goes_in_a_merge_takes_its_groups_along() {
+fn an_alias_dropped_by_a_merge_loses_its_external_groups() {
     let town = Town::new();
     let accessor = town.accessor("gate");
     town.make("identity/group-alias", &json!({"name": "ops", "mount_accessor": accessor}));
@@ -170,7 +170,7 @@ fn an_alias_that_goes_in_a_merge_takes_its_groups_along() {
 }
 
 #[test]
-fn lists_come_in_pages_with_a_word_about_each() {
+fn lists_are_paginated_and_have_key_info() {
     let town = Town::new();
     let alias = town.log_in("anna", &json!({}));
     for name in ["b", "a", "c"] {
@@ -187,7 +187,7 @@ fn lists_come_in_pages_with_a_word_about_each() {
 }
 
 #[test]
-fn row_105_an_id_in_the_body_leads_to_nothing_that_the_path_does_not_name() {
+fn an_id_in_the_body_cannot_override_the_name_in_the_path() {
     let town = Town::new();
     for kind in ["entity", "group"] {
         let made = town.write(&format!("identity/{kind}"), &json!({"name": "admins"})).unwrap();
@@ -198,7 +198,7 @@ fn row_105_an_id_in_the_body_leads_to_nothing_that_the_path_does_not_name() {
 }
 
 #[test]
-fn a_write_by_name_leaves_the_name_as_it_was_given() {
+fn a_write_by_name_preserves_the_case_of_the_name() {
     let town = Town::new();
     for kind in ["entity", "group"] {
         town.write(&format!("identity/{kind}"), &json!({"name": "Ext"})).unwrap();

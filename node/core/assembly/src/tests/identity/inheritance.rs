@@ -19,7 +19,7 @@ pub(super) const APPROVAL: &str = r#"control_group = { factor "leads" { identity
 group_names = ["leads"]
 approvals = 1 } } }"#;
 
-/// The policies `wide` and `guard`, and the secrets that they concern.
+/// Creates the policies `wide` and `guard`, and the secrets that they cover.
 fn town() -> Town {
     let town = Town::new();
     town.write("sys/namespaces/team", &json!({})).unwrap();
@@ -59,7 +59,7 @@ impl Town {
         self.bench.send(&request)
     }
 
-    /// The names of the secrets below `path` that a token gets from outside the office.
+    /// The secrets below `path` that a token can read from outside the office network.
     fn readable(&self, auth: &Value, path: &str) -> Vec<&'static str> {
         let gets =
             |name: &&str| match self.read_from("198.51.100.1", auth, &format!("{path}/{name}")) {
@@ -83,7 +83,7 @@ fn every_derived_token_keeps_the_conditions_and_approvals() {
     let wide = json!({"policies": "wide"});
     let child = town.derive(&user, "auth/token/create", &wide);
     let orphan = town.derive(&user, "auth/token/create-orphan", &wide);
-    // A role that lists policies, or sudo, entitles the caller to grant what it is denied itself.
+    // A role that lists policies, or sudo, lets the caller grant what its own policies deny.
     let (subset, entitled) = (&["open"][..], &["open", "denied"][..]);
     for (parent, path, body, expected) in [
         (&user, "auth/token/create", &wide, subset),

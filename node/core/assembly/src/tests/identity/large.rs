@@ -202,7 +202,7 @@ fn staging_waits_until_every_member_is_upgraded() {
 }
 
 #[test]
-fn only_groups_take_the_body_of_a_long_member_list() {
+fn only_group_routes_accept_a_large_body() {
     let town = Town::new();
     town.write("sys/namespaces/team", &json!({})).unwrap();
     let send = |path: &str, bytes: usize| {

@@ -12,7 +12,7 @@ const VARIANTS: [&str; 7] =
     ["karl ", " karl", "karl\t", "karl\n", "karl\u{a0}", "\u{3000}karl", "\u{212a}arl"];
 
 impl Town {
-    /// A login whose name is a claim, as for JWT, so it may be any text.
+    /// Logs in with the name as a claim, as JWT logins do, so that it can be any string.
     fn log_in_as(&self, name: &str) -> Result<Value, Error> {
         self.log_in_at("gate", "x", &json!({"name": name}))
     }
@@ -61,9 +61,9 @@ fn a_token_role_does_not_normalize_its_entity_alias() {
     VARIANTS.into_iter().map(create).for_each(refused);
 }
 
-/// Earlier versions stored the name as it was reported, under a trimmed and lower-cased key.
+/// Earlier versions stored the reported name under a trimmed and lower-cased key.
 #[test]
-fn stored_aliases_with_whitespace_or_signs_keep_their_entities() {
+fn stored_aliases_with_unusual_characters_keep_their_entities() {
     for stored in VARIANTS {
         let town = Town::new();
         let (accessor, id) = (town.accessor("gate"), entity(&town.log_in_as("karl").unwrap()));

@@ -1,4 +1,4 @@
-//! What ends the tokens that an auth method gave: its own end, and orders by path.
+//! Revocation of login tokens: by disabling their auth method, and by path prefix.
 
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Operation, Token};
@@ -12,14 +12,14 @@ use crate::tests::tokens::text;
 const ALL: &str = r#"path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }"#;
 
 impl Town {
-    /// With a policy that allows everything and mounts that lend.
+    /// A bench that issues leases and has the policy `all`.
     fn that_lends() -> Self {
         let town = Self::on(desk::with_rows());
         town.rules("all", ALL);
         town
     }
 
-    /// A token that may do everything.
+    /// Logs in, and returns a token that may do everything.
     fn enter(&self, mount: &str, name: &str) -> String {
         token(&self.log_in_at(mount, name, &json!({"policies": "all"})).unwrap())
     }
@@ -29,9 +29,9 @@ impl Town {
     }
 }
 
-/// Whatever it made and was lent goes along, in one entry.
+/// One log entry revokes the tokens, their children and their leases.
 #[test]
-fn a_disabled_method_takes_its_tokens_along() {
+fn disabling_an_auth_method_revokes_its_tokens() {
     let town = Town::that_lends();
     let bench = &town.bench;
     let (anna, other) = (town.enter("gate", "anna"), town.enter("side", "anna"));
@@ -55,10 +55,10 @@ fn a_disabled_method_takes_its_tokens_along() {
     bench.tend();
     let left = bench.call(Operation::List, "sys/leases/lookup/secret/keys/600", &Value::Null);
     let name = kept.rsplit_once('/').unwrap().1;
-    assert_eq!(left.unwrap(), json!({"keys": [name]}), "the engine has the others back");
+    assert_eq!(left.unwrap(), json!({"keys": [name]}), "the other leases are deleted");
 }
 
-/// Many tokens go in many small entries, and another leader goes on with them.
+/// The rows are deleted in many small log entries, and a new leader continues the sweep.
 #[test]
 fn tokens_of_a_disabled_method_leave_no_row_behind() {
     let rows_after = |logins: usize| {
@@ -79,7 +79,7 @@ fn tokens_of_a_disabled_method_leave_no_row_behind() {
 }
 
 #[test]
-fn tokens_are_revoked_by_where_they_were_made() {
+fn tokens_are_revoked_by_the_prefix_of_their_creation_path() {
     let town = Town::that_lends();
     let bench = &town.bench;
     let lives =
@@ -89,7 +89,7 @@ fn tokens_are_revoked_by_where_they_were_made() {
     town.revoke("auth/gate/login/anna");
     assert_eq!(lives(&[&anna, &bob, &other]), [false, true, true]);
 
-    // A method that moves takes them along, and the old path says nothing any more.
+    // After a remount, only the new path matches the tokens.
     town.write("sys/remount", &json!({"from": "auth/gate", "to": "auth/moved"})).unwrap();
     assert!(bench.lives(&bob));
     town.revoke("auth/gate/login/bob");
@@ -97,14 +97,14 @@ fn tokens_are_revoked_by_where_they_were_made() {
     town.revoke("auth/moved/login/bob");
     assert!(!bench.lives(&bob));
 
-    // Of a whole method they end in the entry that orders it; whoever logs in then is somebody new.
+    // Revoking a whole mount takes effect with its log entry, and spares later logins.
     let (anna, child) = (town.enter("moved", "anna"), bench.make(&other, &json!({"ttl": "1h"})));
     let body = json!({"sync": false});
     town.write("sys/leases/revoke-prefix/auth/moved", &body).unwrap();
     let again = town.enter("moved", "anna");
     assert_eq!(lives(&[&anna, &again, &other]), [false, true, true]);
 
-    // What tokens have made is known by that path; a root token is nobody's lease.
+    // Child tokens match `auth/token/create`. A root token is not a lease.
     bench.wait(1);
     town.revoke("auth/token/create");
     assert_eq!(lives(&[&text(&child), &again, &bench.root_token]), [false, true, true]);
@@ -113,7 +113,7 @@ fn tokens_are_revoked_by_where_they_were_made() {
 }
 
 #[test]
-fn the_whole_id_of_a_tokens_lease_is_a_prefix_of_that_one_alone() {
+fn the_lease_id_of_a_token_as_a_prefix_revokes_no_other_login() {
     for verb in ["revoke-prefix", "revoke-force"] {
         let town = Town::that_lends();
         let (bench, anna) = (&town.bench, town.enter("gate", "anna"));
@@ -128,9 +128,9 @@ fn the_whole_id_of_a_tokens_lease_is_a_prefix_of_that_one_alone() {
     }
 }
 
-/// Where users of other servers look for what a login gave.
+/// As in Vault.
 #[test]
-fn a_token_is_the_lease_that_its_login_gave() {
+fn a_login_token_is_listed_as_a_lease() {
     let town = Town::that_lends();
     let bench = &town.bench;
     let (anna, bob) = (town.enter("gate", "anna"), town.enter("gate", "bob"));
@@ -140,7 +140,7 @@ fn a_token_is_the_lease_that_its_login_gave() {
     assert_eq!(below("auth"), ["gate/", "token/"]);
     assert_eq!(below("auth/gate/login"), ["anna/", "bob/"]);
     let names = below("auth/gate/login/anna");
-    let [name] = names.as_slice() else { panic!("one login gave {names:?}") };
+    let [name] = names.as_slice() else { panic!("expected one lease: {names:?}") };
 
     let named = |path: &str| json!({"lease_id": format!("{path}/{name}")});
     let lease = named("auth/gate/login/anna");
@@ -153,7 +153,7 @@ fn a_token_is_the_lease_that_its_login_gave() {
     let elsewhere = named("auth/gate/login/bob");
     refused(town.write("sys/leases/lookup", &elsewhere));
     refused(town.write("sys/leases/revoke", &elsewhere));
-    assert!(bench.lives(&anna), "no lease is called so");
+    assert!(bench.lives(&anna), "no lease has that ID");
 
     town.write("sys/remount", &json!({"from": "auth/gate", "to": "auth/moved"})).unwrap();
     town.write("sys/leases/revoke", &named("auth/moved/login/anna")).unwrap();
@@ -161,9 +161,8 @@ fn a_token_is_the_lease_that_its_login_gave() {
     assert_eq!(below("auth"), ["moved/"]);
 }
 
-/// What was ordered is done by whoever leads next.
 #[test]
-fn an_order_by_path_outlives_its_leader() {
+fn the_next_leader_finishes_a_prefix_revocation() {
     let town = Town::that_lends();
     let tokens: Vec<_> = (0..200).map(|_| town.enter("gate", "anna")).collect();
     let bob = town.enter("gate", "bob");
@@ -177,7 +176,7 @@ fn an_order_by_path_outlives_its_leader() {
 }
 
 #[test]
-fn a_chain_of_tokens_has_an_end() {
+fn a_token_has_at_most_32_ancestors() {
     let bench = Bench::new();
     let make = |token: &str| {
         let body = json!({"policies": ["root"]});

@@ -1,15 +1,15 @@
-//! Rows of THREATS about identity.
+//! Regression tests for privilege escalations through identities.
 
 use serde_json::{Value, json};
 
 use super::{Town, entity, refused};
 
-/// Reads what a token's own metadata names, and nothing beside.
+/// A policy for the secrets below the entity's `scope` metadata.
 const SCOPED: &str =
     "path \"secret/data/{{identity.entity.metadata.scope}}/*\" { capabilities = [\"read\"] }";
 
 impl Town {
-    /// Anna's token, with this policy and metadata.
+    /// Logs in as `anna` with this policy, and sets her entity's metadata.
     fn anna(&self, rules: &str, metadata: &Value) -> Value {
         self.rules("templated", rules);
         let auth = self.log_in("anna", &json!({"policies": ["templated"]}));
@@ -19,9 +19,9 @@ impl Town {
     }
 }
 
-/// THREATS rows 8 and 9: a value fills one segment and never widens a rule.
+/// CVE-2026-5006 and CVE-2026-71543: a template value fills exactly one literal segment.
 #[test]
-fn row_008_and_009_metadata_widens_no_rule() {
+fn metadata_cannot_widen_a_templated_rule() {
     let town = Town::new();
     for path in ["edge/core/x", "edge/x", "other/x", "a/x"] {
         town.write(&format!("secret/data/{path}"), &json!({"data": {}})).unwrap();
@@ -38,9 +38,9 @@ fn row_008_and_009_metadata_widens_no_rule() {
     }
 }
 
-/// THREATS row 10: a deny that cannot be rendered denies everything.
+/// GHSA-hr5j-3j78-4vh2.
 #[test]
-fn row_010_a_deny_with_a_forbidden_value_is_not_dropped() {
+fn a_deny_rule_that_cannot_be_rendered_denies_everything() {
     let town = Town::new();
     town.write("secret/data/mine/x", &json!({"data": {}})).unwrap();
     town.write("secret/data/other/x", &json!({"data": {}})).unwrap();
@@ -52,9 +52,9 @@ fn row_010_a_deny_with_a_forbidden_value_is_not_dropped() {
     assert!(!town.reads(&auth, "mine/x") && !town.reads(&auth, "other/x"));
 }
 
-/// THREATS rows 11 and 16: each mount has its own alias, with its own metadata.
+/// CVE-2021-43998 and CVE-2022-40186: each mount has its own alias, with its own metadata.
 #[test]
-fn row_011_and_016_a_template_means_the_alias_of_one_mount() {
+fn a_template_uses_only_the_alias_of_the_named_mount() {
     let town = Town::new();
     let (gate, side) = (town.accessor("gate"), town.accessor("side"));
     for path in ["blue/x", "red/x"] {
@@ -70,7 +70,7 @@ fn row_011_and_016_a_template_means_the_alias_of_one_mount() {
     town.rules("by-side", &rule(&side));
     let claims = |team: &str| json!({"policies": ["by-gate"], "metadata": {"team": team}});
     let one = town.log_in("anna", &claims("blue"));
-    // The same name on another mount is somebody else.
+    // The same name on another mount is another entity.
     let other = town.log_in_at("side", "anna", &claims("red")).unwrap();
     assert_ne!(entity(&one), entity(&other));
     assert!(town.reads(&one, "blue/x") && !town.reads(&one, "red/x"));
@@ -83,9 +83,9 @@ fn row_011_and_016_a_template_means_the_alias_of_one_mount() {
     assert!(town.reads(&one, "blue/x") && !town.reads(&one, "red/x"));
 }
 
-/// THREATS rows 12, 13 and 14: in no spelling does an entity or group have the policy `root`.
+/// CVE-2024-9180, CVE-2025-5999 and CVE-2025-64761.
 #[test]
-fn row_012_013_and_014_nobody_has_root_by_identity() {
+fn no_variant_of_the_root_policy_can_be_given_to_an_entity_or_group() {
     let town = Town::new();
     let auth = town.log_in("anna", &json!({}));
     let (id, group) = (entity(&auth), town.make("identity/group", &json!({"name": "g"})));
@@ -119,7 +119,7 @@ fn row_012_013_and_014_nobody_has_root_by_identity() {
             refused(town.write(place, &json!({"policies": spelling})));
             refused(town.write(place, &json!({"policies": ["x", spelling.replace("x,", "")]})));
         }
-        // Another name that only looks like it is one that no policy has.
+        // A lookalike name may be accepted, but it names no policy.
         let _ = town.write(place, &json!({"policies": ["\u{ff52}oot"]}));
     }
     let again = town.log_in("anna", &json!({}));
@@ -127,9 +127,9 @@ fn row_012_013_and_014_nobody_has_root_by_identity() {
     assert!(!town.reads(&again, "x"));
 }
 
-/// THREATS row 15: no write of an alias makes one entity of two.
+/// CVE-2021-41802: writing an alias must not merge two entities.
 #[test]
-fn row_015_an_alias_moves_onto_nobody_who_has_one() {
+fn an_alias_cannot_move_to_an_entity_that_has_one_on_the_same_mount() {
     let town = Town::new();
     town.policy("secret", "x");
     let (anna, bob) = (town.log_in("anna", &json!({})), town.log_in("bob", &json!({})));
@@ -154,9 +154,9 @@ fn row_015_an_alias_moves_onto_nobody_who_has_one() {
     assert_eq!(entity(&town.log_in("anna", &json!({}))), entity(&anna));
 }
 
-/// THREATS row 17: whoever leaves a group has lost its rights with the answer, on every node.
+/// CVE-2020-10660.
 #[test]
-fn row_017_a_group_that_was_left_gives_nothing() {
+fn leaving_a_group_removes_its_policies_immediately_on_every_node() {
     let town = Town::new();
     let policy = town.policy("reader", "x");
     let auth = town.log_in("anna", &json!({}));

@@ -1,4 +1,4 @@
-//! Logins that need a code beside the first factor: `identity/mfa/…` and `sys/mfa/validate`.
+//! Login MFA (`identity/mfa/…` and `sys/mfa/validate`), tested through a whole core.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,12 +19,12 @@ use crate::testing::{Bench, code};
 
 const MINUTE_MS: u64 = 60_000;
 
-/// A town where a method `phone` makes codes, and `anna` has a key for it.
+/// A cluster with the TOTP method `phone`, for which `anna` has a key.
 struct Guarded {
     town: Town,
     method_id: String,
     anna: String,
-    /// As an app has read it from the barcode.
+    /// The `otpauth://` URL of her key.
     url: String,
 }
 
@@ -42,7 +42,7 @@ impl Guarded {
         Self { town, method_id, anna, url }
     }
 
-    /// The same where every login at `gate` needs a code.
+    /// Like [`Self::new`], but every login at `gate` requires a code.
     fn at_gate() -> Self {
         let guarded = Self::new();
         guarded.rule("all", &json!({"auth_method_accessors": guarded.town.accessor("gate")}));
@@ -55,7 +55,7 @@ impl Guarded {
         self.town.write(&format!("identity/mfa/login-enforcement/{name}"), &rule).unwrap();
     }
 
-    /// The code that her app shows so many steps from now.
+    /// The code that anna's authenticator shows `steps` periods from now.
     fn code(&self, steps: i64) -> String {
         let now_ms = self.town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
         code_at(&self.url, now_ms.saturating_add_signed(steps * 30_000))
@@ -68,13 +68,13 @@ impl Guarded {
         request
     }
 
-    /// Logs in as anna with a code in the header.
+    /// Logs in as anna with the code in the MFA header.
     fn at_once(&self, code: &str) -> Result<Value, Error> {
         let request = self.login("auth/gate/login/anna", &[&format!("phone:{code}")]);
         finish(self.town.gate.handle(&request)).map(auth)
     }
 
-    /// Logs in without a code: the id to go on with.
+    /// Starts a login without a code, and returns its MFA request ID.
     fn begin(&self, path: &str) -> Result<String, Error> {
         let auth = finish(self.town.gate.handle(&self.login(path, &[]))).map(auth)?;
         Ok(waiting(&auth))
@@ -107,7 +107,7 @@ fn auth(answer: Response) -> Value {
     serde_json::from_slice(&answer.auth.unwrap()).unwrap()
 }
 
-/// The id of a login that has no token, but waits.
+/// The MFA request ID of a pending login, which must not have a token.
 fn waiting(auth: &Value) -> String {
     assert_eq!((&auth["client_token"], &auth["accessor"]), (&json!(""), &json!("")));
     auth["mfa_requirement"]["mfa_request_id"].as_str().unwrap().to_owned()
@@ -120,7 +120,7 @@ fn refused<T>(answer: Result<T, Error>) -> String {
 }
 
 #[test]
-fn a_login_waits_for_its_code_and_then_has_its_token() {
+fn a_login_gets_its_token_after_its_code_is_validated() {
     let guarded = Guarded::at_gate();
     let (town, commits) = (&guarded.town, &guarded.town.bench.ledger.commits);
     let before = commits.load(std::sync::atomic::Ordering::Relaxed);
@@ -152,17 +152,17 @@ fn a_login_waits_for_its_code_and_then_has_its_token() {
     );
     assert_eq!(own["policies"], json!(["default"]));
 
-    // One login has one token, also with another code; and it does not wait for ever.
+    // An MFA request can be completed only once, and it expires.
     guarded.pass(30_000);
     assert_eq!(code(guarded.go_on(&town.gate, &id, &guarded.code(0))), ErrorCode::InvalidRequest);
     let late = guarded.begin(path).unwrap();
     guarded.pass(5 * MINUTE_MS);
     assert_eq!(code(guarded.go_on(&town.gate, &late, &guarded.code(0))), ErrorCode::InvalidRequest);
-    assert!(guarded.at_once(&guarded.code(0)).is_ok(), "one request is enough with the code");
+    assert!(guarded.at_once(&guarded.code(0)).is_ok(), "a single-phase login works");
 }
 
 #[test]
-fn every_rule_must_be_satisfied_and_one_method_of_each_will_do() {
+fn every_enforcement_must_be_satisfied_by_one_of_its_methods() {
     let guarded = Guarded::new();
     let town = &guarded.town;
     let other = json!({"issuer": "x", "digits": 8, "algorithm": "SHA256", "qr_size": 0});
@@ -173,7 +173,7 @@ fn every_rule_must_be_satisfied_and_one_method_of_each_will_do() {
     guarded.rule("phone", &json!({"identity_group_ids": [group]}));
     let either = json!({"auth_method_types": "door", "mfa_method_ids": [other, guarded.method_id]});
     let rule = "identity/mfa/login-enforcement/either";
-    assert_eq!(code(town.write(rule, &either)), ErrorCode::InvalidRequest, "no such type here");
+    assert_eq!(code(town.write(rule, &either)), ErrorCode::InvalidRequest, "unknown auth type");
     let either = json!({
         "auth_method_accessors": town.accessor("gate"), "mfa_method_ids": [other, guarded.method_id],
     });
@@ -188,19 +188,19 @@ fn every_rule_must_be_satisfied_and_one_method_of_each_will_do() {
     refused(send(json!({&other: [other_code]})));
     refused(send(json!({})));
     refused(send(json!({&other: [other_code], "phone": ["000000"]})));
-    // What was not enough was not used up.
+    // The failed attempts did not consume the valid code.
     assert!(send(json!({&other: other_code, "phone": format!("passcode={phone}")})).is_ok());
     guarded.pass(30_000);
-    assert!(send(json!({"phone": guarded.code(0)})).is_ok(), "one code for two rules");
+    assert!(send(json!({"phone": guarded.code(0)})).is_ok(), "one code satisfies both");
 
     town.bench.call(Operation::Delete, rule, &json!({})).unwrap();
     town.delete("identity/mfa/login-enforcement/phone");
     assert!(!token(&town.log_in("anna", &json!({}))).is_empty());
 }
 
-/// THREATS row 24: whoever's entity needs a code needs it in every spelling of the name.
+/// CVE-2025-6013.
 #[test]
-fn row_024_no_spelling_of_a_name_goes_without_the_code() {
+fn no_variant_of_a_name_bypasses_mfa() {
     let guarded = Guarded::new();
     guarded.rule("anna", &json!({"identity_entity_ids": [guarded.anna]}));
     let count = || guarded.town.list("identity/entity/id/").len();
@@ -212,8 +212,8 @@ fn row_024_no_spelling_of_a_name_goes_without_the_code() {
         }
     }
     assert_eq!(count(), before);
-    assert!(!token(&guarded.town.log_in("bob", &json!({}))).is_empty(), "he needs none");
-    // Whoever she becomes part of needs it from then on.
+    assert!(!token(&guarded.town.log_in("bob", &json!({}))).is_empty(), "bob needs no code");
+    // The requirement and the key pass to the entity that anna is merged into.
     let bob = entity(&guarded.town.log_in("bob", &json!({})));
     let merge = json!({"from_entity_ids": [guarded.anna], "to_entity_id": bob});
     let kept = json!({"conflicting_alias_ids_to_keep": alias_of(&guarded.town, &bob)});
@@ -222,11 +222,11 @@ fn row_024_no_spelling_of_a_name_goes_without_the_code() {
         merge.map(|(key, value)| (key.clone(), value.clone())).collect();
     guarded.town.write("identity/entity/merge", &Value::Object(merge)).unwrap();
     let id = guarded.begin("auth/gate/login/bob").unwrap();
-    assert!(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)).is_ok(), "her key is his");
+    assert!(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)).is_ok(), "bob has anna's key");
 }
 
 #[test]
-fn a_login_that_waits_gets_no_policy_that_its_user_has_lost_since() {
+fn a_pending_login_fails_if_its_user_has_lost_a_policy() {
     let bench = Bench::new();
     let userpass = Arc::new(Userpass::new(bench.workers.clone()));
     let Guarded { town, method_id, .. } = &Guarded::in_town(Town::on(bench.with_method(userpass)));
@@ -251,7 +251,7 @@ fn a_login_that_waits_gets_no_policy_that_its_user_has_lost_since() {
 }
 
 #[test]
-fn a_login_that_waits_gets_no_entity_that_has_lost_its_name_since() {
+fn a_pending_login_fails_if_its_entity_has_lost_the_alias() {
     let guarded = Guarded::at_gate();
     let id = guarded.begin("auth/gate/login/anna").unwrap();
     let alias = alias_of(&guarded.town, &guarded.anna);
@@ -267,9 +267,9 @@ fn alias_of(town: &Town, entity_id: &str) -> Value {
     town.read(&format!("identity/entity/id/{entity_id}"))["aliases"][0]["id"].clone()
 }
 
-/// THREATS row 25: a code that was used is used in every spelling.
+/// CVE-2025-6014.
 #[test]
-fn row_025_no_spelling_of_a_used_code_counts() {
+fn no_variant_of_a_used_code_is_accepted() {
     let guarded = Guarded::at_gate();
     let used = guarded.code(0);
     assert!(guarded.at_once(&used).is_ok());
@@ -286,21 +286,22 @@ fn row_025_no_spelling_of_a_used_code_counts() {
         let id = guarded.begin("auth/gate/login/anna").unwrap();
         refused(guarded.go_on(&guarded.town.gate, &id, &spelling));
         if at % 3 == 2 {
-            // So that it is the code that is refused, and not too many attempts.
+            // Resets the attempt counter, so that the limit is not what refuses the next variant.
             guarded.pass(30_000);
             assert!(guarded.at_once(&guarded.code(0)).is_ok());
         }
     }
-    // Nor does one that is older than the newest that was used.
+    // A code that is older than the last used one is refused too.
     guarded.pass(60_000);
     assert!(guarded.at_once(&guarded.code(1)).is_ok());
     refused(guarded.at_once(&guarded.code(0)));
 }
 
-/// THREATS row 26: one count of wrong codes, whatever the name's spelling, the mount and the node; it
-/// outlives every code; and no answer tells a used, a wrong and a right but late code apart.
+/// CVE-2025-6015 and CVE-2025-6016. All name variants, mounts and nodes share one failure counter,
+/// which outlives every code. A used code, a wrong code and a correct code after the limit get the
+/// same error.
 #[test]
-fn row_026_wrong_codes_share_one_count_that_outlives_the_codes() {
+fn wrong_codes_share_one_counter_that_outlives_the_codes() {
     let guarded = Guarded::new();
     let town = &guarded.town;
     guarded.rule("all", &json!({"identity_entity_ids": [guarded.anna]}));
@@ -321,23 +322,23 @@ fn row_026_wrong_codes_share_one_count_that_outlives_the_codes() {
     for (at, way) in ways.into_iter().enumerate() {
         let id = guarded.begin(&format!("auth/{way}")).unwrap();
         let tried = if at == 0 { used.as_str() } else { "000000" };
-        // Another node each time.
+        // Each attempt goes to another node.
         answers.push(refused(guarded.go_on(&town.bench.core_with(Arc::new(Gate)), &id, tried)));
     }
     guarded.pass(30_000);
     answers.push(refused(guarded.at_once(&guarded.code(0))));
     answers.dedup();
     assert_eq!(answers.len(), 1, "{answers:?}");
-    // The longest that any code may be taken is three periods of 5 minutes.
+    // A code is valid for at most three periods of five minutes.
     guarded.pass(15 * MINUTE_MS);
     refused(guarded.at_once(&guarded.code(0)));
     guarded.pass(5 * MINUTE_MS);
     assert!(guarded.at_once(&guarded.code(0)).is_ok());
 }
 
-/// THREATS row 27: a node that has just begun demands the code, and so does every other at once.
+/// CVE-2022-30689.
 #[test]
-fn row_027_every_node_demands_the_code_from_the_first_request_on() {
+fn running_and_new_nodes_enforce_mfa_immediately() {
     let guarded = Guarded::new();
     let other = guarded.town.bench.core_with(Arc::new(Gate));
     let log_in = |core: &Core| {
@@ -351,9 +352,8 @@ fn row_027_every_node_demands_the_code_from_the_first_request_on() {
     }
 }
 
-/// THREATS row 87: of all who send one code at once, at whatever node, one has a token.
 #[test]
-fn row_087_one_code_is_good_for_one_token() {
+fn concurrent_uses_of_one_code_on_three_nodes_issue_one_token() {
     let guarded = Guarded::at_gate();
     let cores: Vec<_> = (0..3).map(|_| guarded.town.bench.core_with(Arc::new(Gate))).collect();
     let code = guarded.code(0);
@@ -368,9 +368,9 @@ fn row_087_one_code_is_good_for_one_token() {
     assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 1);
 }
 
-/// The same of two nodes of which one does not see the other's entry before its own is applied.
+/// The other node commits after this one has checked the code.
 #[test]
-fn row_087_a_raced_code_yields_one_token() {
+fn two_nodes_that_race_for_a_code_issue_one_token() {
     let guarded = Guarded::at_gate();
     let rival = guarded.town.bench.core_with(Arc::new(Gate));
     let code = guarded.code(0);
@@ -383,9 +383,8 @@ fn row_087_a_raced_code_yields_one_token() {
     refused(guarded.at_once(&code));
 }
 
-/// Keys are shown once, go with their entity, and stand in clear nowhere.
 #[test]
-fn keys_are_shown_once_and_go_with_their_entity() {
+fn a_key_is_shown_once_stored_encrypted_and_deleted_with_its_entity() {
     let guarded = Guarded::at_gate();
     let town = &guarded.town;
     let body = json!({"method_id": guarded.method_id, "entity_id": guarded.anna});
@@ -411,9 +410,8 @@ fn keys_are_shown_once_and_go_with_their_entity() {
     assert!(!has_key());
 }
 
-/// Who has a token makes a key for itself; the next login needs it.
 #[test]
-fn whoever_is_logged_in_makes_a_key_of_its_own() {
+fn a_user_can_generate_their_own_key() {
     let guarded = Guarded::new();
     let town = &guarded.town;
     town.rules("own", "path \"identity/mfa/method/totp/generate\" { capabilities = [\"update\"] }");
@@ -430,11 +428,11 @@ fn whoever_is_logged_in_makes_a_key_of_its_own() {
     let now_ms = town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
     let shown = code_at(made["url"].as_str().unwrap(), now_ms);
     assert!(guarded.go_on(&town.gate, &id, &shown).is_ok());
-    assert_eq!(code(generate(&town.bench.root_token)), ErrorCode::InvalidRequest, "it is nobody");
+    assert_eq!(code(generate(&town.bench.root_token)), ErrorCode::InvalidRequest, "no entity");
 }
 
 #[test]
-fn methods_and_rules_are_shown_as_clients_know_them() {
+fn methods_and_enforcements_are_validated_and_read_in_vault_format() {
     let guarded = Guarded::at_gate();
     let town = &guarded.town;
     let path = format!("identity/mfa/method/totp/{}", guarded.method_id);
@@ -460,7 +458,7 @@ fn methods_and_rules_are_shown_as_clients_know_them() {
     ] {
         assert_eq!(code(town.write(&path, &bad)), ErrorCode::InvalidRequest, "{bad}");
     }
-    // A key goes on as its app was told.
+    // An existing key keeps the parameters that it was created with.
     town.write(&path, &json!({"digits": 8, "period": 60, "algorithm": "SHA512"})).unwrap();
     assert!(guarded.at_once(&guarded.code(0)).is_ok());
 
@@ -484,7 +482,7 @@ fn methods_and_rules_are_shown_as_clients_know_them() {
 }
 
 #[test]
-fn a_rule_holds_in_the_namespaces_below_its_own() {
+fn an_enforcement_applies_in_child_namespaces() {
     let guarded = Guarded::new();
     let town = &guarded.town;
     let send = |namespace: &str, mut request: Request| {
@@ -514,7 +512,7 @@ fn a_rule_holds_in_the_namespaces_below_its_own() {
     let phone = make_key(&guarded.method_id);
     assert_eq!(entity(&auth(go_on(json!({"phone": code_at(&phone, now_ms())})).unwrap())), bert);
 
-    // A tenant's rule of the same name adds to it, and its key takes none away.
+    // A child namespace's enforcement of the same name adds to its parent's.
     guarded.pass(30_000);
     let own =
         write("a/b", "identity/mfa/method/totp", json!({"method_name": "own", "issuer": "b"}));

@@ -1,4 +1,4 @@
-//! How many there may be, and for how long: no moment and no path around it.
+//! Limits on the lifetime and number of leases.
 
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation, Response};
@@ -12,9 +12,9 @@ fn renew(bench: &Bench, id: &str, increment: &str) -> Result<Response, Error> {
     bench.send(&bench.request(Operation::Write, "sys/leases/renew", body.as_bytes()))
 }
 
-/// A renewal in the last moments before the longest life made others live for ever.
+/// CVE-2021-32923: a renewal just before the max TTL made a lease permanent.
 #[test]
-fn row_029_a_late_renewal_adds_nothing_to_the_longest_life() {
+fn a_late_renewal_does_not_extend_the_max_ttl() {
     for before_ms in [1000, 999, 500, 5, 1] {
         let bench = desk::with_rows();
         let id = bench.borrow(&bench.root(), "secret/keys/10/10");
@@ -31,9 +31,9 @@ fn row_029_a_late_renewal_adds_nothing_to_the_longest_life() {
     }
 }
 
-/// Whichever entry fails, there is either a lease with what it stands for or neither.
+/// A lease and its secret are stored together or not at all.
 #[test]
-fn row_044_no_failing_entry_leaves_half_a_lease() {
+fn a_failed_commit_leaves_no_partial_lease() {
     use conclave_barrier::ledger::LedgerError;
     let bench = desk::with_rows();
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
@@ -45,7 +45,7 @@ fn row_044_no_failing_entry_leaves_half_a_lease() {
         assert_eq!(bench.ledger.row_count(), rows);
     }
     bench.send(&request).unwrap();
-    assert_eq!(bench.ledger.row_count(), rows + 4, "three of the lease and the engine's own");
+    assert_eq!(bench.ledger.row_count(), rows + 4, "three for the lease, one for the engine");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_quota_bounds_the_leases_below_its_path() {
     let refused = ask("secret/keys/60").unwrap_err();
     assert_eq!(refused.code, ErrorCode::Busy);
     assert!(refused.message.contains("lease count quota exceeded"), "{}", refused.message);
-    assert_eq!(code(ask("secret/keys/600")), ErrorCode::Busy, "there are three already");
+    assert_eq!(code(ask("secret/keys/600")), ErrorCode::Busy, "`all` counts the other three");
     assert_eq!(
         bench.read(&format!("{quota}/some")).unwrap(),
         json!({"counter": 3, "inheritable": false, "max_leases": 3, "name": "some",
@@ -73,7 +73,7 @@ fn a_quota_bounds_the_leases_below_its_path() {
     bench.tend_after(61);
     ask("secret/keys/600").unwrap();
 
-    // A mount takes its quotas along.
+    // Quotas move with their mount, and are deleted with it.
     bench.write("sys/remount", &json!({"from": "secret", "to": "moved"})).unwrap();
     assert_eq!(bench.read(&format!("{quota}/some")).unwrap()["path"], "moved/keys/60");
     bench.call(Operation::Delete, "sys/mounts/moved", &json!({})).unwrap();
@@ -93,7 +93,7 @@ fn a_quota_bounds_the_leases_below_its_path() {
 }
 
 #[test]
-fn a_quota_is_about_a_namespace_or_a_path_in_one() {
+fn a_quota_covers_a_namespace_or_a_path_in_it() {
     let bench = desk::with_rows();
     for namespace in ["team", "team/below"] {
         bench.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
@@ -111,15 +111,15 @@ fn a_quota_is_about_a_namespace_or_a_path_in_one() {
     assert_eq!(code(ask("team/kv/keys/60")), ErrorCode::Busy);
     ask("team/kv/fixed/60").unwrap();
     ask("team/below/kv/keys/60").unwrap();
-    assert_eq!(code(ask("team/below/kv/keys/60")), ErrorCode::Busy, "it is in the team's");
+    assert_eq!(code(ask("team/below/kv/keys/60")), ErrorCode::Busy, "it counts for the parent");
     ask("secret/keys/60").unwrap();
     let shown = bench.read(&format!("{quota}/team")).unwrap();
     assert_eq!((&shown["path"], &shown["counter"]), (&json!("team"), &json!(3)));
 }
 
-/// Of two that both saw room for one more, one gets it.
+/// Both requests see room for one more lease.
 #[test]
-fn a_quota_holds_when_many_ask_at_once() {
+fn a_quota_holds_under_concurrent_requests() {
     let bench = desk::with_rows();
     bench.write("sys/quotas/lease-count/all", &json!({"max_leases": 1})).unwrap();
     let rival = bench.core.clone();
@@ -133,7 +133,7 @@ fn a_quota_holds_when_many_ask_at_once() {
 }
 
 #[test]
-fn a_quota_says_that_it_counts_no_tokens() {
+fn a_quota_warns_that_it_does_not_count_tokens() {
     let bench = desk::with_rows();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     let set = |path: &str| {

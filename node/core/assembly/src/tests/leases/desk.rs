@@ -1,4 +1,4 @@
-//! A cluster that lends keys: as rows of its own, or to a door outside that can be broken.
+//! Benches whose engine issues leased keys, either in its own storage or in an external system.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,16 +13,15 @@ use serde_json::{Value, json};
 
 use crate::testing::Bench;
 
-/// What is outside.
+/// A fake external system that stores keys.
 #[derive(Default)]
 pub(super) struct Door {
-    /// That open it.
     pub(super) keys: Mutex<BTreeSet<String>>,
-    /// It takes no key and gives none back.
+    /// Creating and revoking keys fails.
     pub(super) broken: AtomicBool,
-    /// It takes the key, and nobody hears of it.
+    /// Creating a key takes effect, but never returns.
     pub(super) hangs: AtomicBool,
-    /// How often somebody wanted to take a key back.
+    /// The number of attempts to revoke a key.
     pub(super) returns: AtomicUsize,
 }
 
@@ -33,7 +32,7 @@ impl Door {
 
     fn check(&self) -> Result<(), EngineError> {
         match self.broken.load(Ordering::Relaxed) {
-            true => Err(EngineError::new(ErrorCode::Unavailable, "the door is broken")),
+            true => Err(EngineError::new(ErrorCode::Unavailable, "the external system is down")),
             false => Ok(()),
         }
     }
@@ -62,14 +61,14 @@ impl Outside for Door {
     }
 }
 
-/// A cluster whose mount `secret/` lends keys.
+/// A bench whose `secret/` mount issues keys that it stores itself.
 pub(crate) fn with_rows() -> Bench {
     let mut bench = Bench::new();
     bench.core = bench.core_with(Arc::new(Lender { kind: "kv", outside: None }));
     bench
 }
 
-/// The same whose keys are for a door outside.
+/// A bench whose `secret/` mount creates keys in an external system.
 pub(super) fn with_door() -> (Bench, Arc<Door>) {
     let (mut bench, door) = (Bench::new(), Arc::new(Door::default()));
     let lender = Lender { kind: "kv", outside: Some(door.clone()) };

@@ -286,7 +286,7 @@ fn delete_team(bench: &Bench) -> String {
 }
 
 #[test]
-fn the_parent_alone_sees_and_repairs_a_deleted_namespace() {
+fn only_the_parent_sees_and_repairs_a_deleted_namespace() {
     let bench = bench();
     let accessor = delete_team(&bench);
     let lease = &bench.failing("")[0];
@@ -316,7 +316,7 @@ fn a_stuck_namespace_blocks_no_other_and_can_be_forced() {
     bench.tend_after(700);
     bench.keep_house();
     assert_eq!(bench.ledger.count_below(&other.unwrap()), 0);
-    assert!(SERVERS.with_borrow(|servers| !servers.calls.contains(&"b".into())), "its jobs end");
+    assert!(SERVERS.with_borrow(|servers| !servers.calls.contains(&"b".into())), "no job runs");
 
     let (force, lease) = (format!("sys/leases/force/{accessor}"), bench.failing("").remove(0));
     assert_eq!(code(bench.write(&force, &json!({"leaseid": "x"}))), ErrorCode::InvalidRequest);
@@ -372,7 +372,7 @@ fn a_tenants_tidy_retries_only_its_own_leases() {
 }
 
 #[test]
-fn namespaces_take_turns_at_bulk_revocations() {
+fn bulk_revocations_are_scheduled_round_robin_by_namespace() {
     let bench = bench();
     for role in 0..30 {
         bench.issue_many(&format!("team/db/creds/{role}"), 1);
@@ -385,7 +385,7 @@ fn namespaces_take_turns_at_bulk_revocations() {
     assert_eq!((bench.failing("other/").len(), bench.failing("team/").len()), (1, 1));
 }
 
-/// The seconds at which the engine is called, if each call stops its leader.
+/// The seconds at which the engine is called, if each call crashes the leader.
 fn crash_times(bench: &mut Bench, seconds: u64) -> Vec<u64> {
     set_fault("a", Some(Fault::Hangs));
     let mut crashes = |_: &u64| {
@@ -400,7 +400,7 @@ fn crash_times(bench: &mut Bench, seconds: u64) -> Vec<u64> {
 }
 
 #[test]
-fn a_revocation_that_stops_its_leader_backs_off() {
+fn a_revocation_that_crashes_the_leader_backs_off() {
     let mut bench = bench();
     bench.issue_many("db/creds/a", 1);
     bench.wait(600_000);
@@ -411,7 +411,7 @@ fn a_revocation_that_stops_its_leader_backs_off() {
 }
 
 #[test]
-fn a_job_that_stops_its_leader_backs_off() {
+fn a_job_that_crashes_the_leader_backs_off() {
     let mut bench = bench();
     bench.write("db/rotation/a", &json!({})).unwrap();
     bench.wait(100_000);
@@ -433,7 +433,7 @@ fn a_job_shows_its_last_error_until_it_succeeds() {
     set_fault("a", Some(Fault::Down));
     bench.tend_after(2);
     bench.write("team/db/rotation/a", &json!({})).unwrap();
-    assert_eq!(error(), "connection refused", "scheduling it again is no success");
+    assert_eq!(error(), "connection refused", "rescheduling does not clear the error");
     set_fault("a", None);
     bench.tend_after(101);
     assert_eq!(error(), Value::Null);

@@ -1,5 +1,5 @@
-//! The five tests of hvac's `test_lease.py`, call by call, with an engine that lends in the place of
-//! `pki`. Where those are content with a success, these also look whether the lease has ended.
+//! The five tests of hvac's `test_lease.py`, call by call, with a test engine instead of `pki`.
+//! They also check that the lease is revoked, where hvac checks only for success.
 
 use conclave_kernel::{Error, ErrorCode, Operation};
 use serde_json::{Value, json};
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{LOOKUP, desk};
 use crate::testing::{Bench, code};
 
-/// As deep as `pki/issue/my-role`.
+/// Has as many segments as `pki/issue/my-role`.
 const ISSUE: &str = "secret/keys/600";
 
 #[test]
@@ -40,7 +40,7 @@ fn revoke_force() {
 }
 
 #[test]
-fn row_105_the_body_names_no_other_lease_than_the_path() {
+fn a_lease_id_in_the_body_cannot_override_the_one_in_the_path() {
     let (bench, _door) = desk::with_door();
     let id = bench.borrow(&bench.root(), ISSUE);
     let asked = bench.write("sys/leases/revoke/mine/x", &json!({"lease_id": id}));
@@ -48,7 +48,8 @@ fn row_105_the_body_names_no_other_lease_than_the_path() {
     ends_by(|id| (format!("sys/leases/revoke/{id}"), json!({"lease_id": id})));
 }
 
-/// Each of two leases goes by the request that names it, and the mount's list with the last.
+/// Checks that `request` revokes exactly the named one of two leases, and that the mount is no
+/// longer listed after both.
 fn ends_by(request: impl Fn(&str) -> (String, Value)) {
     let (bench, door) = desk::with_door();
     for (left, id) in [1, 0].map(|left| (left, bench.borrow(&bench.root(), ISSUE))) {

@@ -1,4 +1,4 @@
-//! What is lent comes back: by time, by order, with its token, with its mount, and from outside.
+//! Leases end by expiry, by revocation, and with their token or mount.
 
 mod bounds;
 pub(crate) mod desk;
@@ -17,7 +17,7 @@ use crate::testing::{Bench, code};
 
 const LOOKUP: &str = "sys/leases/lookup";
 
-/// The words that clients compare.
+/// The message of an `InvalidRequest` error. Vault clients compare it.
 fn refusal(answer: Result<Value, Error>) -> String {
     let error = answer.unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
@@ -25,7 +25,7 @@ fn refusal(answer: Result<Value, Error>) -> String {
 }
 
 #[test]
-fn a_lease_is_looked_up_listed_renewed_and_ends_by_itself() {
+fn a_lease_is_looked_up_listed_renewed_and_expires() {
     let bench = desk::with_rows();
     let before = bench.ledger.row_count();
     let answer = bench.send(&bench.request(Operation::Read, "secret/keys/60/100", b"")).unwrap();
@@ -53,22 +53,22 @@ fn a_lease_is_looked_up_listed_renewed_and_ends_by_itself() {
     let renewed = renew(json!({"lease_id": id, "increment": "20s"})).unwrap();
     assert_eq!((renewed.lease_id.as_str(), renewed.lease_duration_s), (id, 20));
     let renewed = renew(json!({"lease_id": id})).unwrap();
-    assert_eq!(renewed.lease_duration_s, 50, "no longer than it may live at all");
+    assert_eq!(renewed.lease_duration_s, 50, "capped by the max TTL");
     assert_eq!(renewed.warnings.len(), 1);
     bench.tend_after(49);
     assert!(bench.is_lent(id));
-    // Worth nothing from that moment on, also before anybody swept it.
+    // The lease is invalid from its expiry time, even before the leader revokes it.
     bench.wait(1000);
     assert_eq!(refusal(bench.write(LOOKUP, &json!({"lease_id": id}))), "invalid lease");
     assert_eq!(refusal(bench.write("sys/renew", &json!({"lease_id": id}))), "lease not found");
     bench.tend_after(1);
     assert_eq!(code(list(LOOKUP)), ErrorCode::NotFound);
-    // The root token is known as a holder from now on; nothing else stays.
+    // Only the row that marks the root token as a lease owner remains.
     assert_eq!(bench.ledger.row_count(), before + 1);
 }
 
 #[test]
-fn leases_are_revoked_by_id_in_every_spelling() {
+fn leases_are_revoked_by_id_on_current_and_legacy_paths() {
     let bench = desk::with_rows();
     let root = bench.root();
     let id = bench.borrow(&root, "secret/keys/60");
@@ -78,10 +78,10 @@ fn leases_are_revoked_by_id_in_every_spelling() {
     };
     assert!(
         revoke("sys/leases/revoke", json!({"lease_id": id, "sync": false})),
-        "behind the answer"
+        "it continues after the response"
     );
-    assert!(!bench.is_lent(&id), "but worth nothing from now on");
-    assert!(!revoke("sys/revoke", json!({"lease_id": id})), "it is gone, as was wanted");
+    assert!(!bench.is_lent(&id), "it is invalid immediately");
+    assert!(!revoke("sys/revoke", json!({"lease_id": id})), "revoking it again succeeds");
     for path in ["sys/leases/revoke", "sys/revoke"] {
         let id = bench.borrow(&root, "secret/keys/60");
         assert!(!revoke(&format!("{path}/{id}"), json!({})));
@@ -99,14 +99,14 @@ fn leases_are_revoked_by_id_in_every_spelling() {
 }
 
 #[test]
-fn all_below_a_path_end_and_no_others() {
+fn a_prefix_revocation_affects_only_the_leases_below_the_prefix() {
     let bench = desk::with_rows();
     let root = bench.root();
     let below: Vec<_> =
         (0..30).map(|n| bench.borrow(&root, &format!("secret/keys/60/{n}"))).collect();
     let beside = bench.borrow(&root, "secret/keys/600");
     bench.write("sys/leases/revoke-prefix/secret/keys/60", &json!({"sync": false})).unwrap();
-    // What is lent after the order stays.
+    // A lease that is issued after the request is not revoked.
     bench.wait(1);
     let later = bench.borrow(&root, "secret/keys/60/1");
     bench.tend();
@@ -121,15 +121,15 @@ fn all_below_a_path_end_and_no_others() {
     assert!(!bench.is_lent(&beside) && !bench.is_lent(&later));
 }
 
-/// THREATS row 28 and what stands around it: nothing outlives its token.
+/// The case of the batch token is CVE-2020-25816.
 #[test]
-fn row_028_leases_end_with_their_token_and_with_all_above_it() {
+fn leases_end_with_their_token_or_any_of_its_ancestors() {
     let bench = desk::with_rows();
     let root = bench.root();
     let make = |token: &str, body: &Value| text(&bench.make(token, body));
     let child = json!({"policies": ["root"]});
 
-    // A tree of three, and the end of its top.
+    // Revoking the top of a chain of three tokens.
     let top = make(&root, &child);
     let middle = make(&top, &child);
     let leaf = make(&middle, &child);
@@ -138,13 +138,13 @@ fn row_028_leases_end_with_their_token_and_with_all_above_it() {
         .map(|token| bench.borrow(token, "secret/keys/600"))
         .collect();
     bench.write("auth/token/revoke", &json!({"token": top})).unwrap();
-    assert!(ids[..4].iter().all(|id| !bench.is_lent(id)), "before anybody swept");
+    assert!(ids[..4].iter().all(|id| !bench.is_lent(id)), "before the leader revokes them");
     bench.tend();
     let left = bench.call(Operation::List, &format!("{LOOKUP}/secret/keys/600"), &Value::Null);
     let name = ids[4].rsplit_once('/').unwrap().1;
     assert_eq!(left.unwrap(), json!({"keys": [name]}));
 
-    // One that is revoked alone takes its own leases and none of its children's.
+    // `revoke-orphan` revokes the token's own leases, but not those of its children.
     let above = make(&root, &child);
     let below = make(&above, &child);
     let (own, kept) =
@@ -153,7 +153,7 @@ fn row_028_leases_end_with_their_token_and_with_all_above_it() {
     bench.tend();
     assert!(!bench.is_lent(&own) && bench.is_lent(&kept));
 
-    // The end of a token by time, which a renewal puts off.
+    // Expiry of the token, which a renewal postpones.
     let short = make(&root, &json!({"policies": ["root"], "ttl": "10s"}));
     let id = bench.borrow(&short, "secret/keys/600");
     bench.tend_after(9);
@@ -163,7 +163,7 @@ fn row_028_leases_end_with_their_token_and_with_all_above_it() {
     bench.tend_after(2);
     assert!(!bench.is_lent(&id));
 
-    // A renewal can also bring it nearer; nobody waits for the old end then.
+    // A renewal that shortens the token's TTL also shortens its leases.
     let long = make(&root, &json!({"policies": ["root"], "ttl": "1h"}));
     let id = bench.borrow(&long, "secret/keys/600");
     let shorter = json!({"increment": "5s"});
@@ -172,7 +172,7 @@ fn row_028_leases_end_with_their_token_and_with_all_above_it() {
     bench.tend_after(6);
     assert!(!bench.is_lent(&id) && bench.ledger.row_count() < rows);
 
-    // A batch token has no row that could end anything, so its leases have no more time than it has.
+    // A batch token is not stored, so its leases are capped at its TTL.
     let batch = json!({"policies": ["default", "lend"], "type": "batch", "ttl": "5s"});
     let lend = json!({"policy": "path \"secret/*\" { capabilities = [\"read\"] }"});
     bench.write("sys/policies/acl/lend", &lend).unwrap();
@@ -185,7 +185,7 @@ fn row_028_leases_end_with_their_token_and_with_all_above_it() {
 }
 
 #[test]
-fn a_revoked_holder_leaves_no_row_however_it_was_renewed() {
+fn a_revoked_lease_owner_leaves_no_row_however_it_was_renewed() {
     let bench = desk::with_rows();
     let rows = bench.ledger.row_count();
     for (increment, waited_s) in [("60s", 0), ("30s", 0), ("1h", 0), ("1h", 61)] {
@@ -200,9 +200,9 @@ fn a_revoked_holder_leaves_no_row_however_it_was_renewed() {
     }
 }
 
-/// A token's last use ends it, and with it what it would be given.
+/// The last use revokes the token, which would revoke the lease too.
 #[test]
-fn the_last_use_of_a_token_lends_nothing() {
+fn the_last_use_of_a_token_issues_no_lease() {
     let (bench, door) = desk::with_door();
     let once = text(&bench.make(&bench.root(), &json!({"policies": ["root"], "num_uses": 1})));
     let refused = bench.as_token(&once, Operation::Read, "secret/keys/600", &Value::Null);
@@ -211,10 +211,10 @@ fn the_last_use_of_a_token_lends_nothing() {
     assert_eq!(door.count(), 0);
 }
 
-/// What others forgot when a namespace went holds for a mount: whatever stands in the way, and whoever
-/// goes on with it, nothing outside is forgotten and nothing stays inside.
+/// Like CVE-2020-7220, for a mount: a revocation that fails is retried until the external keys are
+/// gone.
 #[test]
-fn row_038_a_mount_that_goes_or_moves_takes_back_first() {
+fn disabling_or_moving_a_mount_revokes_its_leases_despite_failures() {
     for moves in [false, true] {
         let (bench, door) = desk::with_door();
         let root = bench.root();
@@ -224,7 +224,7 @@ fn row_038_a_mount_that_goes_or_moves_takes_back_first() {
             bench.write("sys/remount", &json!({"from": "secret", "to": "moved"})).unwrap();
         } else {
             bench.call(Operation::Delete, "sys/mounts/secret", &json!({})).unwrap();
-            // Another one there has nothing to do with it.
+            // A new mount at the same path is not affected.
             bench.write("sys/mounts/secret", &json!({"type": "kv"})).unwrap();
             bench.borrow(&root, "secret/keys/600");
         }
@@ -233,7 +233,7 @@ fn row_038_a_mount_that_goes_or_moves_takes_back_first() {
         bench.tend();
         bench.keep_house();
         assert!(ids.iter().all(|id| !bench.is_lent(id)));
-        assert_eq!(door.count(), 20 + others, "what the engine needs for that is still there");
+        assert_eq!(door.count(), 20 + others, "no key can be revoked yet");
         break_door(false);
         bench.tend_after(120);
         bench.keep_house();
@@ -241,9 +241,9 @@ fn row_038_a_mount_that_goes_or_moves_takes_back_first() {
     }
 }
 
-/// More leases than an entry takes, due at once, and again after a long time in which nobody led.
+/// More leases expire at once than fit into one log entry, also after a long time without a leader.
 #[test]
-fn many_end_together() {
+fn many_leases_expire_together() {
     let bench: Bench = desk::with_rows();
     let root = bench.root();
     for seconds in [5, 70_000, 5] {
@@ -253,7 +253,7 @@ fn many_end_together() {
     }
     let rows = bench.ledger.row_count();
     bench.tend_after(6);
-    assert_eq!(bench.ledger.row_count(), rows - 120 * 4, "three of the lease and the engine's own");
+    assert_eq!(bench.ledger.row_count(), rows - 120 * 4, "three per lease, one for the engine");
     bench.tend_after(90_000);
     assert_eq!(bench.ledger.row_count(), rows - 180 * 4);
 }

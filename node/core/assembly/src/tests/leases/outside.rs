@@ -1,4 +1,5 @@
-//! What stands outside: no failure and no crash leaves a key that no lease will take back.
+//! Leases on external systems: no failure or crash leaves a key without a lease that will revoke
+//! it.
 
 use std::sync::atomic::Ordering;
 
@@ -17,7 +18,7 @@ fn ask(bench: &Bench) -> Result<String, Error> {
     bench.send(&request).map(|answer| answer.lease_id)
 }
 
-/// After the longest life of an intention nothing is left, outside or in the cluster.
+/// Checks that no key and no lease remains once the intent has expired.
 fn assert_clean(bench: &Bench, door: &Door) {
     bench.tend_after(60);
     assert_eq!(door.count(), 0);
@@ -28,7 +29,7 @@ fn assert_clean(bench: &Bench, door: &Door) {
 }
 
 #[test]
-fn a_key_is_there_as_long_as_its_lease() {
+fn an_external_key_exists_as_long_as_its_lease() {
     let (bench, door) = desk::with_door();
     let id = ask(&bench).unwrap();
     let shown = bench.write("sys/leases/lookup", &json!({"lease_id": id})).unwrap();
@@ -40,23 +41,23 @@ fn a_key_is_there_as_long_as_its_lease() {
 }
 
 #[test]
-fn what_fails_outside_is_told_and_leaves_nothing() {
+fn an_external_failure_is_reported_and_leaves_nothing() {
     let (bench, door) = desk::with_door();
     door.broken.store(true, Ordering::Relaxed);
     let refused = ask(&bench).unwrap_err();
     assert_eq!(
         (refused.code, refused.message.as_str()),
-        (ErrorCode::Unavailable, "the door is broken")
+        (ErrorCode::Unavailable, "the external system is down")
     );
     door.broken.store(false, Ordering::Relaxed);
     assert_clean(&bench, &door);
 }
 
-/// The leader stops between any two steps: before the intention, behind it, behind the effect, behind
-/// the second entry. Whoever leads next finds what there is.
+/// Issuing has three steps: a log entry with the intent, the external effect, and a second entry.
+/// The next leader cleans up after a crash at any point.
 #[test]
 fn a_crash_between_any_two_steps_leaves_nothing_behind() {
-    // The entry of the intention never comes, or nobody hears of it.
+    // The intent does not commit, or its reply is lost.
     for unheard in [false, true] {
         let (bench, door) = desk::with_door();
         let mut faults = bench.ledger.faults.lock().unwrap();
@@ -66,19 +67,19 @@ fn a_crash_between_any_two_steps_leaves_nothing_behind() {
         }
         drop(faults);
         ask(&bench).unwrap_err();
-        assert_eq!(door.count(), 0, "nothing is done that was not known to be intended");
+        assert_eq!(door.count(), 0, "the effect requires an acknowledged intent");
         assert_clean(&bench, &door);
     }
-    // The process ends while the effect is under way: it came, and nobody heard.
+    // The process crashes after the effect, before the external system responds.
     let (bench, door) = desk::with_door();
     door.hangs.store(true, Ordering::Relaxed);
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
     assert!(bench.core.handle(&request).now_or_never().is_none());
     assert_eq!(door.count(), 1);
     bench.tend();
-    assert_eq!(door.count(), 1, "it may still be under way");
+    assert_eq!(door.count(), 1, "the effect may still be running");
     assert_clean(&bench, &door);
-    // The effect came, and the second entry does not.
+    // The second entry does not commit, or its reply is lost.
     for unheard in [false, true] {
         let (bench, door) = desk::with_door();
         let ledger = bench.ledger.clone();
@@ -99,16 +100,15 @@ fn a_crash_between_any_two_steps_leaves_nothing_behind() {
     }
 }
 
-/// An intention that ended while its effect was on the way: the key came late, and goes.
 #[test]
-fn an_effect_that_comes_too_late_is_taken_back() {
+fn an_effect_that_completes_after_its_intent_expired_is_revoked() {
     let (bench, door) = desk::with_door();
     let rival = bench.core.clone();
     let ledger = bench.ledger.clone();
     let mut entries = 0;
     *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
         entries += 1;
-        // Before the second entry, another leader has ended the lease.
+        // Another leader expires the lease before the second entry commits.
         if entries == 2 {
             ledger.now_ms.fetch_add(60_000, Ordering::Relaxed);
             let before = ledger.before_commit.lock().unwrap().take();
@@ -145,14 +145,14 @@ fn a_failed_revocation_reports_whether_it_took_effect() {
 }
 
 #[test]
-fn what_cannot_be_taken_back_is_shown_and_tried_until_it_can() {
+fn a_failing_revocation_is_listed_and_retried_until_it_succeeds() {
     let (bench, door) = desk::with_door();
     let ids: Vec<_> = (0..3).map(|_| ask(&bench).unwrap()).collect();
     door.broken.store(true, Ordering::Relaxed);
     for body in [json!({"lease_id": ids[0]}), json!({"lease_id": ids[0], "sync": true})] {
         let refused = bench.write("sys/leases/revoke", &body).unwrap_err();
-        assert!(refused.message.contains("the door is broken"), "{}", refused.message);
-        assert!(!bench.is_lent(&ids[0]), "it has ended all the same");
+        assert!(refused.message.contains("the external system is down"), "{}", refused.message);
+        assert!(!bench.is_lent(&ids[0]), "the lease is invalid anyway");
     }
     for id in &ids[1..] {
         bench.write("sys/leases/revoke", &json!({"lease_id": id, "sync": false})).unwrap();
@@ -169,15 +169,15 @@ fn what_cannot_be_taken_back_is_shown_and_tried_until_it_can() {
     }
     assert_eq!(count(), 3);
     let tries = door.returns.load(Ordering::Relaxed);
-    assert!((3 * 6..3 * 14).contains(&tries), "{tries} tries: later and later, but on and on");
+    assert!((3 * 6..3 * 14).contains(&tries), "{tries} attempts with backoff");
     let mut request = bench.request(Operation::Read, "sys/leases", b"");
     request.query.insert("type".into(), "irrevocable".into());
     let shown: Value =
         serde_json::from_slice(&bench.send(&request).unwrap().data.unwrap()).unwrap();
-    assert_eq!(shown["leases"][0]["error"], "the door is broken");
+    assert_eq!(shown["leases"][0]["error"], "the external system is down");
     assert_eq!(shown["leases"].as_array().unwrap().len(), 3);
 
-    // Somebody mends the door, and does not want to wait.
+    // Once the system is repaired, a tidy retries without waiting for the backoff.
     door.broken.store(false, Ordering::Relaxed);
     bench.tend();
     assert_eq!(door.count(), 3);
@@ -189,7 +189,7 @@ fn what_cannot_be_taken_back_is_shown_and_tried_until_it_can() {
 }
 
 #[test]
-fn by_force_even_what_stays_outside_is_forgotten() {
+fn a_forced_revocation_forgets_a_lease_whose_key_remains() {
     let (bench, door) = desk::with_door();
     let id = ask(&bench).unwrap();
     door.broken.store(true, Ordering::Relaxed);
@@ -200,12 +200,12 @@ fn by_force_even_what_stays_outside_is_forgotten() {
     let rows = bench.ledger.row_count();
     below("sys/leases/revoke-force", json!({})).unwrap();
     assert_eq!(bench.ledger.row_count(), rows - 1);
-    assert_eq!(door.count(), 1, "the operator was told that this is theirs now");
+    assert_eq!(door.count(), 1, "the operator must remove the key");
 }
 
-/// A request that is sent again is answered as at first while that is true, and lends nothing anew.
+/// A retry gets the first response while the lease is valid.
 #[test]
-fn a_request_that_is_sent_again_lends_once() {
+fn a_retried_request_issues_one_lease() {
     let (bench, door) = desk::with_door();
     let session = bench.open_session();
     let request = || bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
@@ -216,7 +216,7 @@ fn a_request_that_is_sent_again_lends_once() {
     bench.write("sys/leases/revoke", &json!({"lease_id": first.lease_id})).unwrap();
     assert_eq!(code(bench.send(&request())), ErrorCode::Conflict);
 
-    // The first run stopped behind its intention.
+    // The first run stops after committing its intent.
     door.hangs.store(true, Ordering::Relaxed);
     let next = bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 2);
     assert!(bench.core.handle(&next).now_or_never().is_none());
@@ -229,7 +229,7 @@ fn a_request_that_is_sent_again_lends_once() {
 }
 
 #[test]
-fn a_wrapped_answer_is_told_again_only_while_its_lease_holds() {
+fn a_wrapped_response_is_replayed_only_while_its_lease_is_valid() {
     let (bench, _door) = desk::with_door();
     let session = bench.open_session();
     let mut request = bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
@@ -241,9 +241,9 @@ fn a_wrapped_answer_is_told_again_only_while_its_lease_holds() {
     assert_eq!(code(bench.send(&request)), ErrorCode::Conflict);
 }
 
-/// Its engine finds what it needs by names that nobody moves any more.
+/// The paths of a deleted namespace are not re-encrypted, and its engine still needs them.
 #[test]
-fn a_deleted_namespace_gives_back_what_it_owes_while_names_are_encrypted_anew() {
+fn path_key_rotation_waits_for_the_revocations_of_a_deleted_namespace() {
     let (bench, door) = desk::with_door();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     bench.write("team/sys/mounts/desk", &json!({"type": "kv"})).unwrap();

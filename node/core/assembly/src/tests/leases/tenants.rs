@@ -1,4 +1,4 @@
-//! What tenants are lent: nobody beside them reaches it, and it comes back when they go.
+//! Leases are isolated by namespace, and revoked when their namespace is deleted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::desk::{self, Door};
 use crate::testing::Bench;
 
-/// Namespaces `a` and `b`, each with a mount `secret/` that lends keys for the one door.
+/// Namespaces `a` and `b`, each with a `secret/` mount that uses the same external system.
 fn two_tenants() -> (Bench, Arc<Door>) {
     let (bench, door) = desk::with_door();
     for namespace in ["a", "b"] {
@@ -21,7 +21,7 @@ fn two_tenants() -> (Bench, Arc<Door>) {
 }
 
 impl Bench {
-    /// What the root token is answered in a namespace.
+    /// Sends a request with the root token in a namespace.
     fn ask_in(
         &self,
         namespace: &str,
@@ -45,9 +45,9 @@ impl Bench {
     }
 }
 
-/// Old and new paths alike, and with a root token.
+/// CVE-2026-45808 and CVE-2026-55774: on legacy and current paths, even with a root token.
 #[test]
-fn row_037_another_namespace_reaches_no_lease() {
+fn a_lease_cannot_be_reached_from_another_namespace() {
     let (bench, door) = two_tenants();
     let id = bench.borrow_in("b");
     let by_id = ["renew", "revoke"].into_iter().flat_map(|word| {
@@ -64,17 +64,17 @@ fn row_037_another_namespace_reaches_no_lease() {
         for path in &all {
             let body = json!({ "lease_id": id });
             let answer = bench.ask_in(elsewhere, Operation::Write, path, &body);
-            // What is not there needs no revocation, so that is no refusal.
+            // Revoking an unknown lease succeeds.
             assert_eq!(answer.is_ok(), path.contains("revoke"), "{path} in {elsewhere:?}");
             assert!(bench.is_lent_in("b", &id), "{path} in {elsewhere:?}");
         }
-        assert!(!bench.is_lent_in(elsewhere, &own), "these paths do end leases");
+        assert!(!bench.is_lent_in(elsewhere, &own), "the paths revoke local leases");
         assert_eq!(door.count(), 1);
     }
 }
 
 #[test]
-fn row_037_a_token_is_a_lease_of_its_own_namespace_alone() {
+fn a_token_is_a_lease_only_in_its_own_namespace() {
     let (bench, _) = two_tenants();
     let body = json!({"policies": ["default"], "ttl": "1h"});
     bench.ask_in("b", Operation::Write, "auth/token/create", &body).unwrap();
@@ -94,9 +94,9 @@ fn row_037_a_token_is_a_lease_of_its_own_namespace_alone() {
     }
 }
 
-/// Nothing outside is forgotten, whatever stands in the way and whoever goes on with it.
+/// CVE-2020-7220.
 #[test]
-fn row_038_a_namespace_that_goes_takes_back_first() {
+fn deleting_a_namespace_revokes_its_leases_before_its_data() {
     let (bench, door) = two_tenants();
     (0..20).for_each(|_| drop(bench.borrow_in("b")));
     let beside = bench.borrow_in("a");
@@ -107,7 +107,7 @@ fn row_038_a_namespace_that_goes_takes_back_first() {
     bench.tend();
     bench.keep_house();
     assert_eq!(door.count(), 21);
-    assert!(bench.ledger.count_below(&id) > 0, "what the engine needs for that is still there");
+    assert!(bench.ledger.count_below(&id) > 0, "the engine's data is kept for the retries");
     door.broken.store(false, Ordering::Relaxed);
     bench.tend_after(120);
     bench.keep_house();

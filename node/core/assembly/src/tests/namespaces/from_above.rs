@@ -1,4 +1,4 @@
-//! What is asked about a namespace from above is decided as it would be inside.
+//! A request about a descendant namespace is authorized as it would be inside that namespace.
 
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::{Value, json};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::{EVERYTHING, Tenant, two_tenants};
 use crate::testing::{Bench, code};
 
-/// As the first release stored it: it does not cover namespaces that are created later.
+/// Stores a policy in the first release's format, which does not cover namespaces created later.
 fn write_policy(bench: &Bench, name: &str, text: &str) {
     bench.write_old_policy("", name, text);
 }
@@ -17,14 +17,14 @@ fn make(bench: &Bench, paths: &[&str]) {
     }
 }
 
-/// Somebody of the root namespace with these policies.
+/// A caller from the root namespace with these policies.
 fn holder<'a>(bench: &'a Bench, policies: &[&str]) -> Tenant<'a> {
     let (token, _) = Tenant::root(bench, "").make_token(policies);
     Tenant { bench, namespace: "", token }
 }
 
 #[test]
-fn a_lock_holds_for_the_namespaces_in_it_and_can_be_ended() {
+fn a_lock_covers_descendants_until_it_is_released() {
     let bench = Bench::new();
     make(&bench, &["a", "a/b", "a/b/c"]);
     let post = |path: &str| bench.write(&format!("sys/namespaces/{path}"), &json!({}));
@@ -49,7 +49,7 @@ fn a_lock_holds_for_the_namespaces_in_it_and_can_be_ended() {
 }
 
 #[test]
-fn a_namespace_further_below_is_locked_by_who_may_do_so_in_its_parent() {
+fn locking_a_nested_namespace_requires_the_right_in_its_parent() {
     let bench = Bench::new();
     write_policy(&bench, "older", EVERYTHING);
     make(&bench, &["a", "a/b"]);
@@ -67,7 +67,7 @@ fn a_namespace_further_below_is_locked_by_who_may_do_so_in_its_parent() {
 }
 
 #[test]
-fn row_007_explanations_and_capabilities_agree_with_the_decision() {
+fn explanations_and_capabilities_agree_with_the_decision() {
     let bench = Bench::new();
     let rules = r#"path "team/*" { capabilities = ["read"] }"#;
     write_policy(&bench, "older", rules);
@@ -90,7 +90,7 @@ fn row_007_explanations_and_capabilities_agree_with_the_decision() {
 }
 
 #[test]
-fn what_is_below_a_locked_namespace_is_not_listed() {
+fn descendants_of_a_locked_namespace_are_not_listed() {
     let bench = Bench::new();
     make(&bench, &["a", "a/b", "a/b/c", "d", "d/e"]);
     let post = |path: &str| bench.write(&format!("sys/namespaces/api-lock/{path}"), &json!({}));
@@ -107,7 +107,7 @@ fn what_is_below_a_locked_namespace_is_not_listed() {
 }
 
 #[test]
-fn a_scan_leaves_out_the_namespaces_whose_own_place_is_denied() {
+fn a_scan_omits_namespaces_whose_own_path_is_denied() {
     let bench = Bench::new();
     let guard = r#"path "a/*" { capabilities = ["deny"] }
         path "d/e/sys/namespaces/f" { capabilities = ["deny"] }"#;
@@ -131,7 +131,7 @@ fn a_scan_leaves_out_the_namespaces_whose_own_place_is_denied() {
 }
 
 #[test]
-fn row_007_an_interface_is_told_of_no_namespace_that_is_newer_than_the_policy() {
+fn the_ui_lists_no_namespace_that_is_newer_than_the_policy() {
     let bench = Bench::new();
     write_policy(&bench, "first", EVERYTHING);
     make(&bench, &["b"]);
@@ -150,9 +150,9 @@ fn row_007_an_interface_is_told_of_no_namespace_that_is_newer_than_the_policy() 
     }
 }
 
-/// With `default` written too, no policy is older than `a` and `b`.
+/// `default` is rewritten too, so that no policy is older than `a` and `b`.
 #[test]
-fn an_interface_is_told_of_namespaces_in_which_every_policy_counts() {
+fn the_ui_lists_namespaces_that_are_older_than_every_policy() {
     let bench = Bench::new();
     make(&bench, &["a", "b"]);
     write_policy(&bench, "default", r#"path "sys/mounts" { capabilities = ["read"] }"#);
@@ -168,9 +168,9 @@ fn an_interface_is_told_of_namespaces_in_which_every_policy_counts() {
     );
 }
 
-/// Of a tenant's token, whose rules begin at its own namespace.
+/// The token belongs to `a`, so its rules are relative to that namespace.
 #[test]
-fn row_007_the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the_policy() {
+fn the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the_policy() {
     let bench = Bench::new();
     make(&bench, &["a"]);
     let a = Tenant::root(&bench, "a");
@@ -192,7 +192,7 @@ fn row_007_the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the
 }
 
 #[test]
-fn many_rules_of_many_ages_are_not_gone_through_for_an_interface() {
+fn the_ui_refuses_to_evaluate_many_rules_of_different_ages() {
     let bench = Bench::new();
     let names: Vec<_> = (0..9).map(|number| format!("n{number}")).collect();
     let names: Vec<_> = names.iter().map(String::as_str).collect();
@@ -242,9 +242,9 @@ fn the_mount_of_a_path_is_found_in_the_namespace_that_the_path_names() {
 }
 
 #[test]
-fn a_template_that_grows_beyond_any_path_in_lower_case_is_compiled_all_the_same() {
+fn a_template_that_exceeds_the_path_limit_in_lower_case_still_compiles() {
     let bench = two_tenants();
-    // Two bytes each, and three in lower case.
+    // Each `İ` has two bytes, and three in lower case.
     let path = format!("a/sys/policies/acl/{}{{{{identity.entity.id}}}}", "İ".repeat(1500));
     write_policy(&bench, "long", &format!("{EVERYTHING}\npath {path:?} {{ policy = \"deny\" }}"));
     assert_eq!(holder(&bench, &["long"]).read("a/kv/x").unwrap()["of"], "a");

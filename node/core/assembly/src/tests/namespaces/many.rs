@@ -30,7 +30,7 @@ fn creation_and_idle_work_stay_flat() {
     };
     create(&bench, 0..50);
     let few = (0..5).map(|_| idle_reads()).max().unwrap();
-    // More than the node caches keys for.
+    // More namespaces than the node's key cache holds.
     create(&bench, 50..600);
     for round in 0..45 {
         let many = idle_reads();

@@ -1,4 +1,4 @@
-//! Namespaces with a seal of their own, and their shares.
+//! Namespaces with their own Shamir seal.
 
 use conclave_barrier::ledger::LedgerError;
 use conclave_kernel::testing::finish;
@@ -9,7 +9,7 @@ use super::Tenant;
 use crate::testing::{Bench, code};
 
 #[test]
-fn a_sealed_namespace_opens_with_its_shares_alone() {
+fn a_sealed_namespace_is_unsealed_by_its_shares() {
     let bench = Bench::new();
     let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
     let made = bench.write("sys/namespaces/t", &json!({ "seal": seal })).unwrap();
@@ -30,7 +30,7 @@ fn a_sealed_namespace_opens_with_its_shares_alone() {
     assert_eq!(bench.read("sys/namespaces/t/seal-status").unwrap()["sealed"], true);
     let give = |share: &str| bench.write("sys/namespaces/t/unseal", &json!({ "key": share }));
     assert_eq!(give(&shares[0]).unwrap()["progress"], 1);
-    assert_eq!(give(&shares[0]).unwrap()["progress"], 1, "the same again is no other");
+    assert_eq!(give(&shares[0]).unwrap()["progress"], 1, "a repeated share does not count");
     assert_eq!(give(&shares[2]).unwrap()["sealed"], false);
     assert_eq!(tenant.read("kv/x").unwrap()["a"], 1);
     let without = bench.write("sys/namespaces/u", &json!({})).unwrap();
@@ -39,7 +39,7 @@ fn a_sealed_namespace_opens_with_its_shares_alone() {
 }
 
 #[test]
-fn new_shares_of_a_namespace_end_the_old_ones() {
+fn rekeying_a_namespace_invalidates_its_old_shares() {
     let bench = Bench::new();
     let seal = r#"seal "shamir" { shares = 3 threshold = 2 }"#;
     let made = bench.write("sys/namespaces/t", &json!({ "seal": seal })).unwrap();
@@ -62,7 +62,7 @@ fn new_shares_of_a_namespace_end_the_old_ones() {
     let new = texts(&give(&old[1]).unwrap()["keys"]);
     assert_eq!(new.len(), 1);
     assert_eq!(tenant.read("kv/x").unwrap()["a"], 1, "nothing else has changed");
-    assert_eq!(code(give(&new[0])), ErrorCode::InvalidRequest, "it is over");
+    assert_eq!(code(give(&new[0])), ErrorCode::InvalidRequest, "the rekey is complete");
 
     bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
     let unseal = |share: &str| bench.write("sys/namespaces/t/unseal", &json!({ "key": share }));
@@ -75,7 +75,7 @@ fn new_shares_of_a_namespace_end_the_old_ones() {
 }
 
 #[test]
-fn verified_shares_of_a_namespace_take_force_once_they_came_back() {
+fn new_shares_take_effect_only_after_verification() {
     for comes_back in [false, true] {
         let bench = Bench::new();
         let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
@@ -99,7 +99,7 @@ fn verified_shares_of_a_namespace_take_force_once_they_came_back() {
 }
 
 #[test]
-fn a_verification_outlasts_a_wrong_share_a_failed_entry_and_a_lost_answer() {
+fn a_verification_survives_a_wrong_share_a_failed_commit_and_a_lost_reply() {
     let bench = Bench::new();
     let post = |path: &str, body: Value| bench.write(&format!("sys/namespaces/t{path}"), &body);
     let seal = json!({"seal": r#"seal "shamir" { shares = 1 threshold = 1 }"#});
@@ -123,7 +123,7 @@ fn a_verification_outlasts_a_wrong_share_a_failed_entry_and_a_lost_answer() {
 }
 
 #[test]
-fn whose_shares_are_lost_can_still_be_deleted() {
+fn a_sealed_namespace_can_be_deleted_without_its_shares() {
     let bench = Bench::new();
     let seal = r#"seal "shamir" { shares = 1 threshold = 1 }"#;
     let made = bench.write("sys/namespaces/t", &json!({ "seal": seal })).unwrap();

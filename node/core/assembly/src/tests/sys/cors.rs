@@ -1,3 +1,5 @@
+//! The CORS configuration.
+
 use conclave_kernel::{ErrorCode, Operation};
 use conclave_sys_api::{ORIGINS_MAX, STANDARD_HEADERS};
 use serde_json::json;
@@ -20,7 +22,7 @@ fn rules_are_written_read_applied_and_removed() {
     assert_eq!(shown["enabled"], true);
     assert_eq!(shown["allowed_origins"], json!(["https://a", "https://b"]));
     let headers = shown["allowed_headers"].as_array().unwrap();
-    assert_eq!(headers.len(), STANDARD_HEADERS.len() + 1, "each once");
+    assert_eq!(headers.len(), STANDARD_HEADERS.len() + 1, "no duplicates");
     assert!(headers.contains(&json!("X-Own")) && headers.contains(&json!("X-Vault-Token")));
     let rules = bench.core.cors();
     assert!(rules.allows("https://a") && rules.allows("https://b"));
@@ -35,7 +37,7 @@ fn rules_are_written_read_applied_and_removed() {
 }
 
 #[test]
-fn all_origins_stand_alone_and_can_be_taken_back() {
+fn the_wildcard_origin_allows_all_until_cors_is_disabled() {
     let bench = Bench::new();
     bench.write(PATH, &json!({"allowed_origins": "*"})).unwrap();
     assert!(bench.core.cors().allows("https://anything.example"));
@@ -44,7 +46,7 @@ fn all_origins_stand_alone_and_can_be_taken_back() {
 }
 
 #[test]
-fn what_is_no_rule_is_refused() {
+fn invalid_rules_are_refused() {
     let bench = Bench::new();
     for (body, said) in [
         (json!({}), "at least one origin"),

@@ -1,9 +1,11 @@
+//! `sys/ha-status`.
+
 use serde_json::json;
 
 use crate::testing::Bench;
 
 #[test]
-fn members_are_shown_as_other_clients_know_them() {
+fn the_ha_status_has_vault_format() {
     let bench = Bench::new();
     let nodes = bench.read("sys/ha-status").unwrap();
     let expected = json!({

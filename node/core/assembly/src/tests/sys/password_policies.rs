@@ -1,3 +1,5 @@
+//! Password policies.
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_kernel::password_policy::TEXT_BYTES_MAX;

@@ -1,3 +1,5 @@
+//! `sys/pause` and `sys/resume`.
+
 use conclave_kernel::pause::Pause;
 use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, Token};
@@ -28,7 +30,7 @@ fn pausing_and_resuming_need_sudo() {
 }
 
 #[test]
-fn an_older_member_prevents_a_pause_but_not_its_end() {
+fn an_older_member_prevents_pausing_but_not_resuming() {
     let bench = Bench::new();
     bench.write("sys/pause", &json!({})).unwrap();
     *bench.node.feature_level.lock().unwrap() = Some(2);

@@ -1,13 +1,15 @@
+//! The plugin catalog.
+
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
 use crate::testing::{Bench, code};
 
 #[test]
-fn the_catalogue_has_what_can_be_mounted_and_takes_nothing() {
+fn the_catalog_lists_built_in_engines_and_is_read_only() {
     let bench = Bench::new();
     let all = bench.read("sys/plugins/catalog").unwrap();
-    assert_eq!(all["secret"], json!(["kv"]), "a cubbyhole is not for mounting");
+    assert_eq!(all["secret"], json!(["kv"]), "cubbyhole cannot be mounted");
     assert_eq!((&all["auth"], &all["database"]), (&json!([]), &json!([])));
     assert_eq!(all["detailed"][0]["name"], "kv");
     assert_eq!(all["detailed"][0]["builtin"], true);

@@ -1,3 +1,5 @@
+//! The configuration of quotas.
+
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
@@ -30,7 +32,7 @@ fn a_quota_is_written_read_listed_and_deleted() {
 }
 
 #[test]
-fn what_counts_nothing_or_cannot_be_counted_is_refused() {
+fn invalid_quotas_are_refused() {
     let bench = Bench::new();
     let bad = [
         json!({}),
@@ -73,7 +75,7 @@ fn what_counts_nothing_or_cannot_be_counted_is_refused() {
     assert_eq!(bench.read("sys/quotas/rate-limit/a").unwrap()["path"], "auth/token/");
 }
 
-/// As Terraform sends it.
+/// Terraform sends `inheritable` explicitly.
 #[test]
 fn a_quota_of_a_namespace_is_inheritable() {
     let bench = Bench::new();
@@ -92,7 +94,7 @@ fn a_quota_of_a_namespace_is_inheritable() {
 }
 
 #[test]
-fn the_configuration_keeps_what_is_not_named() {
+fn a_configuration_write_keeps_omitted_fields() {
     let bench = Bench::new();
     let config = bench.read("sys/quotas/config").unwrap();
     assert_eq!(config["rate_limit_exempt_paths"].as_array().unwrap().len(), 7);

@@ -1,3 +1,5 @@
+//! `sys/tools` and `sys/decode-token`.
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use conclave_kernel::{ErrorCode, Operation};
@@ -6,7 +8,7 @@ use serde_json::json;
 use crate::testing::{Bench, code};
 
 #[test]
-fn random_bytes_come_as_they_are_asked_for() {
+fn random_bytes_have_the_requested_length_and_format() {
     let bench = Bench::new();
     let random = |path: &str, body| {
         let answer = bench.write(&format!("sys/tools/random{path}"), &body).unwrap();
@@ -33,9 +35,9 @@ fn random_bytes_come_as_they_are_asked_for() {
     }
 }
 
-/// The digests of `hello vault` and of nothing, by other programs (FIPS 180-4, FIPS 202).
+/// The expected digests come from other implementations of FIPS 180-4 and FIPS 202.
 #[test]
-fn digests_are_those_of_the_standards() {
+fn digests_match_reference_values() {
     let bench = Bench::new();
     let sum = |path: &str, body| bench.write(&format!("sys/tools/hash{path}"), &body).unwrap();
     let hello = json!({"input": STANDARD.encode("hello vault")});
@@ -65,7 +67,7 @@ fn digests_are_those_of_the_standards() {
 }
 
 #[test]
-fn a_token_comes_out_of_its_pad_without_any_token_being_sent() {
+fn decoding_a_root_token_needs_no_token() {
     let bench = Bench::new();
     let decode = |body: serde_json::Value| {
         let bytes = body.to_string();

@@ -1,3 +1,5 @@
+//! The routes below `sys/internal`, which user interfaces and clients use.
+
 use conclave_kernel::{ErrorCode, Operation, Token};
 use conclave_sys_api::API_VERSION;
 use serde_json::json;
@@ -5,7 +7,7 @@ use serde_json::json;
 use crate::testing::{Bench, code};
 
 #[test]
-fn callers_see_what_their_policies_amount_to() {
+fn the_resultant_acl_shows_the_callers_rules() {
     let bench = Bench::new();
     let root = bench.read("sys/internal/ui/resultant-acl").unwrap();
     assert_eq!(root, json!({"root": true, "glob_paths": {}, "exact_paths": {}}));
@@ -28,7 +30,7 @@ fn callers_see_what_their_policies_amount_to() {
 }
 
 #[test]
-fn an_interface_finds_no_flags_without_a_token_and_the_version_with_one() {
+fn feature_flags_are_public_and_the_version_needs_a_token() {
     let bench = Bench::new();
     let mut flags = bench.request(Operation::Read, "sys/internal/ui/feature-flags", b"");
     flags.token = None;
@@ -41,7 +43,7 @@ fn an_interface_finds_no_flags_without_a_token_and_the_version_with_one() {
 }
 
 #[test]
-fn tokens_that_live_are_counted() {
+fn only_valid_tokens_are_counted() {
     let bench = Bench::new();
     let count = || {
         let counted = bench.read("sys/internal/counters/tokens").unwrap();

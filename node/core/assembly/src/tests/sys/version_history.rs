@@ -1,3 +1,5 @@
+//! `sys/version-history`.
+
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Operation, rows};
 use conclave_sys_api::VERSION;
@@ -6,11 +8,11 @@ use serde_json::json;
 use crate::testing::Bench;
 
 #[test]
-fn a_cluster_begins_with_the_version_that_makes_it() {
+fn a_new_cluster_records_its_version() {
     let bench = Bench::new();
     let settled = bench.ledger.revision();
     finish(bench.core.maintain()).unwrap();
-    assert_eq!(bench.ledger.revision(), settled, "it stands there already");
+    assert_eq!(bench.ledger.revision(), settled, "the version is already recorded");
     let history = bench.call(Operation::List, "sys/version-history", &json!({})).unwrap();
     assert_eq!(history["keys"], json!([VERSION]));
     let info = &history["key_info"][VERSION];
@@ -19,7 +21,7 @@ fn a_cluster_begins_with_the_version_that_makes_it() {
 }
 
 #[test]
-fn the_leader_notes_its_version_once_and_names_the_one_before() {
+fn the_leader_records_a_new_version_once() {
     let bench = Bench::new();
     let mut tx = bench.core.kernel().transaction();
     // Version 1.0.0, installed at 5 ms.

@@ -7,12 +7,13 @@ use zeroize::Zeroizing;
 use crate::ledger::LedgerView;
 use crate::{
     Barrier, BarrierError, EnvelopeError, EnvelopeId, NameScope, Names, Path, PathKeyRotation,
-    PeerCipher, RotationStart, Route, ScanCursor, Transaction,
+    PeerCipher, Route, ScanCursor, Transaction,
 };
 
-#[deprecated = "use `RotationStart`"]
+// A re-export, because variants cannot be imported through a type alias.
 #[doc(hidden)]
-pub type Beginning = RotationStart;
+pub use crate::RotationStart as Beginning;
+
 #[deprecated = "use `PeerCipher`"]
 #[doc(hidden)]
 pub type PeerSealer = PeerCipher;

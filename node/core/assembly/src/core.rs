@@ -229,7 +229,7 @@ impl Core {
         join_tokens::load_secret(self.kernel(), id).await
     }
 
-    /// Consumes a join token. Of concurrent calls, one succeeds and the others get `PermissionDenied`.
+    /// Consumes a join token. One of concurrent calls succeeds; the others get `PermissionDenied`.
     pub async fn consume_join_token(&self, id: &[u8]) -> Result<(), Error> {
         join_tokens::consume(self.kernel(), id).await
     }

@@ -39,7 +39,8 @@ pub use conclave_mount::{
 };
 pub use conclave_sys_api::{API_VERSION, AutopilotConfig, CorsRules};
 
-#[cfg(test)]
-mod testing;
+#[cfg(any(test, feature = "testing"))]
+#[allow(clippy::unwrap_used, clippy::new_without_default, reason = "test support")]
+pub mod testing;
 #[cfg(test)]
 mod tests;

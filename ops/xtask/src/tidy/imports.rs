@@ -5,7 +5,8 @@ use serde_json::Value;
 use super::{own_packages, text};
 
 /// Package → the packages of ours that it may depend on. `conclave-ports` is open to every node
-/// package, and `conclave-duration` to all. Development dependencies are not restricted.
+/// package, and `conclave-duration` to all. Development dependencies are not restricted, nor are
+/// the optional ones of a `testing` feature.
 const TABLE: &[(&str, &[&str])] = &[
     ("conclave-proto", &[]),
     ("conclave-ports", &[]),
@@ -155,7 +156,9 @@ pub(super) fn check(metadata: &Value, breaches: &mut Vec<String>) {
         for dependency in package["dependencies"].as_array().into_iter().flatten() {
             let target = text(dependency, "name");
             let Some(short) = target.strip_prefix("conclave-") else { continue };
-            let is_test = text(dependency, "kind") == "dev";
+            let feature = format!("dep:{target}");
+            let mut testing = package["features"]["testing"].as_array().into_iter().flatten();
+            let is_test = text(dependency, "kind") == "dev" || testing.any(|item| *item == feature);
             let is_open = short == "duration" || (in_node && short == "ports");
             if !is_test && !is_open && !allowed.contains(&short) {
                 breaches.push(format!("{name} may not import {target}"));

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use conclave_engines::{Cubbyhole, Kv};
 use conclave_kernel::Operation;
 use conclave_kernel::system_route::{self, SystemRoute};
 use conclave_mount::testing::Inline;
@@ -12,10 +13,10 @@ use conclave_mount::{Engine, MountOptions, Route, RouteTable};
 use super::routes;
 
 const INVENTORY: &str = include_str!("../api_inventory.txt");
-const NOT_THERE: &str = include_str!("../api_not_there.txt");
+const MISSING: &str = include_str!("../api_not_there.txt");
 
 /// The routes that the node serves outside the core, also while it is sealed.
-const OF_THE_NODE: [(&str, &str); 6] = [
+const NODE_ROUTES: [(&str, &str); 6] = [
     ("GH", "sys/health"),
     ("G", "sys/leader"),
     ("G", "sys/seal-status"),
@@ -37,9 +38,9 @@ fn entries(text: &'static str) -> BTreeMap<Entry, &'static str> {
         let (operations, rest) = line.split_once(' ').expect("operations and a pattern");
         let marked = operations.find([NO_TOKEN, SUDO]).unwrap_or(operations.len());
         let (operations, mark) = operations.split_at(marked);
-        let (pattern, said) = rest.split_once(": ").unwrap_or((rest, mark));
+        let (pattern, note) = rest.split_once(": ").unwrap_or((rest, mark));
         for operation in operations.chars() {
-            let before = entries.insert((operation, pattern), said);
+            let before = entries.insert((operation, pattern), note);
             assert_eq!(before, None, "{operation} {pattern} is listed twice");
         }
     }
@@ -75,9 +76,9 @@ fn engine_routes() -> BTreeMap<&'static str, &'static [Route]> {
         engine.routes(&MountOptions::from([("version".to_owned(), version.to_owned())]))
     };
     BTreeMap::from([
-        ("kv1", of(Arc::new(conclave_engines::Kv::new()), "1")),
-        ("kv2", of(Arc::new(conclave_engines::Kv::new()), "2")),
-        ("cubbyhole", of(Arc::new(conclave_engines::Cubbyhole::new()), "")),
+        ("kv1", of(Arc::new(Kv::new()), "1")),
+        ("kv2", of(Arc::new(Kv::new()), "2")),
+        ("cubbyhole", of(Arc::new(Cubbyhole::new()), "")),
         ("approle", of(Arc::new(conclave_auth::AppRole::new()), "")),
         ("userpass", of(Arc::new(conclave_auth::Userpass::new(Arc::new(Inline))), "")),
     ])
@@ -85,11 +86,11 @@ fn engine_routes() -> BTreeMap<&'static str, &'static [Route]> {
 
 /// The authorization mark of the route that serves an entry. `None` if no route does.
 fn mark_of((letter, pattern): Entry) -> Option<String> {
-    let mark = |anybody: bool, sudo: bool| {
-        let mark = if anybody { Some(NO_TOKEN) } else { sudo.then_some(SUDO) };
+    let mark = |is_public: bool, sudo: bool| {
+        let mark = if is_public { Some(NO_TOKEN) } else { sudo.then_some(SUDO) };
         Some(mark.map(String::from).unwrap_or_default())
     };
-    if OF_THE_NODE.iter().any(|(letters, path)| letters.contains(letter) && *path == pattern) {
+    if NODE_ROUTES.iter().any(|(letters, path)| letters.contains(letter) && *path == pattern) {
         return mark(true, false);
     }
     let operation = operation(letter)?;
@@ -111,12 +112,12 @@ fn mark_of((letter, pattern): Entry) -> Option<String> {
 
 #[test]
 fn exactly_the_missing_routes_are_listed_with_a_reason() {
-    let (inventory, not_there) = (entries(INVENTORY), entries(NOT_THERE));
+    let (inventory, missing) = (entries(INVENTORY), entries(MISSING));
     for entry in inventory.keys() {
-        let (served, listed) = (mark_of(*entry).is_some(), not_there.contains_key(entry));
+        let (served, listed) = (mark_of(*entry).is_some(), missing.contains_key(entry));
         assert_ne!(served, listed, "{entry:?}: served {served}, listed as missing {listed}");
     }
-    for (entry, reason) in &not_there {
+    for (entry, reason) in &missing {
         assert!(inventory.contains_key(entry), "{entry:?} is not in the inventory");
         assert!(reason.len() > 8, "{entry:?} has no reason");
     }

@@ -7,39 +7,43 @@ mod one_key;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use conclave_audit::testing::{Executor, MemorySink};
-use conclave_audit::{Device, DeviceOptions, Expectation, FaultKind, Filter, Head};
+use conclave_audit::{Device, DeviceOptions, Filter, Head};
 use conclave_barrier::ledger::LedgerError;
+use conclave_engines::{Cubbyhole, Kv};
 use conclave_kernel::audit_devices::{AuditPlaces, WantedDevice};
 use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::mounts::EngineRegistry;
 use conclave_kernel::request::{Idempotency, IdempotencyKey, Wrap, WrapFormat};
-use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Token, testing};
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation, Request, Response, Token};
+use conclave_mount::testing::Inline;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
-use crate::core::Core;
-use crate::testing::{Bench, code};
+use crate::Core;
+use crate::testing::{Bench, assert_invalid, code, parsed, parsed_or_null};
 
 /// The audit devices of one node. Each writes to an in-memory file.
-struct Places {
-    world: Arc<Executor>,
+struct MemoryDevices {
+    executor: Arc<Executor>,
     configured: Vec<WantedDevice>,
-    sinks: Mutex<BTreeMap<[u8; 16], Opened>>,
+    opened: Mutex<BTreeMap<[u8; 16], Opened>>,
 }
 
 type Opened = (MemorySink, Arc<Device>);
 
-impl Places {
+impl MemoryDevices {
     fn sink(&self, path: &str) -> MemorySink {
-        let sinks = self.sinks.lock().unwrap();
-        let found = sinks.values().find(|(_, device)| device.options().path == path);
+        let opened = self.opened.lock().unwrap();
+        let found = opened.values().find(|(_, device)| device.options().path == path);
         found.map(|(sink, _)| sink.clone()).expect("the device was opened")
     }
 }
 
-impl AuditPlaces for Places {
+impl AuditPlaces for MemoryDevices {
     fn node(&self) -> Option<&str> {
         Some("node-1")
     }
@@ -55,9 +59,9 @@ impl AuditPlaces for Places {
             let options = DeviceOptions { path, filter, ..DeviceOptions::default() };
             let sink = MemorySink::default();
             let own = Box::new(sink.clone());
-            (sink, Device::start_unopened(options, own, known, &self.world.ports()))
+            (sink, Device::start_unopened(options, own, known, &self.executor.ports()))
         };
-        self.sinks.lock().unwrap().entry(wanted.id).or_insert_with(begin).1.clone()
+        self.opened.lock().unwrap().entry(wanted.id).or_insert_with(begin).1.clone()
     }
 
     fn probe<'a>(
@@ -72,49 +76,45 @@ impl AuditPlaces for Places {
     }
 
     fn retain(&self, ids: &[[u8; 16]]) {
-        self.sinks.lock().unwrap().retain(|id, _| ids.contains(id));
+        self.opened.lock().unwrap().retain(|id, _| ids.contains(id));
     }
 }
 
 /// A node of the bench's cluster that has audit devices.
 struct Node {
     core: Core,
-    places: Arc<Places>,
-    world: Arc<Executor>,
+    devices: Arc<MemoryDevices>,
+    executor: Arc<Executor>,
 }
 
 impl Node {
     /// Starts a node whose configuration file declares these devices, each a path and a filter.
-    fn with(bench: &Bench, devices: &[(&str, Option<&str>)]) -> Self {
-        let world = Arc::new(Executor::default());
-        let configured = devices.iter().map(|(path, filter)| {
+    fn with(bench: &Bench, declared: &[(&str, Option<&str>)]) -> Self {
+        let executor = Arc::new(Executor::default());
+        let configured = declared.iter().map(|(path, filter)| {
             let filter = filter.map(|filter| ("filter".to_owned(), filter.to_owned()));
             wanted(path, filter.into_iter().collect())
         });
-        let places = Arc::new(Places {
-            world: world.clone(),
+        let devices = Arc::new(MemoryDevices {
+            executor: executor.clone(),
             configured: configured.collect(),
-            sinks: Mutex::default(),
+            opened: Mutex::default(),
         });
         let core = Core::open(CoreParts {
             barrier: bench.barrier.clone(),
-            engines: EngineRegistry::new(vec![
-                Arc::new(conclave_engines::Kv::new()),
-                Arc::new(conclave_engines::Cubbyhole::new()),
-            ]),
+            engines: EngineRegistry::new(vec![Arc::new(Kv::new()), Arc::new(Cubbyhole::new())]),
             operator: bench.node.clone(),
-            audit_places: places.clone(),
+            audit_places: devices.clone(),
             ports: bench.ports.clone(),
-            workers: Arc::new(conclave_mount::testing::Inline),
+            workers: Arc::new(Inline),
         });
         let core = core.unwrap_or_else(|error| panic!("{error}"));
-        Self { core, places, world }
+        Self { core, devices, executor }
     }
 
     fn send(&self, request: &Request) -> Result<Value, Error> {
-        let response = self.world.run(self.core.handle(request))?;
-        let part = response.data.or(response.auth);
-        Ok(part.map_or(Value::Null, |data| serde_json::from_slice(&data).unwrap()))
+        let response = self.executor.run(self.core.handle(request))?;
+        Ok(parsed_or_null(response.data.or(response.auth)))
     }
 
     fn call(
@@ -138,17 +138,17 @@ impl Node {
 
     /// The request and response records in a device's log.
     fn records(&self, path: &str) -> Vec<Value> {
-        let text = self.places.sink(path).text();
+        let text = self.devices.sink(path).text();
         let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         lines.filter(|line| line["type"] != "device").collect()
     }
 
     /// The records of `file/` after the first `seen`. Advances `seen`.
-    fn fresh(&self, seen: &mut usize) -> Vec<Value> {
+    fn new_records(&self, seen: &mut usize) -> Vec<Value> {
         let records = self.records("file/");
-        let fresh = records[*seen..].to_vec();
+        let new = records[*seen..].to_vec();
         *seen = records.len();
-        fresh
+        new
     }
 }
 
@@ -171,13 +171,9 @@ fn node() -> (Bench, Node) {
 
 /// Creates a token that may only read `secret/data/open`.
 fn weak_token(bench: &Bench) -> String {
-    let policy = json!({"policy": r#"path "secret/data/open" { capabilities = ["read"] }"#});
-    bench.write("sys/policies/acl/weak", &policy).unwrap();
+    bench.write_policy("weak", r#"path "secret/data/open" { capabilities = ["read"] }"#);
     let body = json!({"policies": ["weak"], "no_default_policy": true, "display_name": "anna"});
-    let request = bench.request(Operation::Write, "auth/token/create", body.to_string().as_bytes());
-    let auth = bench.send(&request).unwrap().auth.unwrap();
-    let auth: Value = serde_json::from_slice(&auth).unwrap();
-    auth["client_token"].as_str().unwrap().to_owned()
+    bench.create_token(&body)
 }
 
 fn with_token(bench: &Bench, token: &str, operation: Operation, path: &str) -> Request {
@@ -186,9 +182,8 @@ fn with_token(bench: &Bench, token: &str, operation: Operation, path: &str) -> R
 
 #[test]
 fn a_read_appends_both_records_together_and_a_write_separately() {
-    let bench = Bench::new();
-    let node = Node::with(&bench, &[("file/", None)]);
-    let appends = || node.places.sink("file/").change(|memory| memory.appends);
+    let (bench, node) = node();
+    let appends = || node.devices.sink("file/").change(|memory| memory.appends);
     node.write(&bench, "cubbyhole/a", &json!({"b": "c"})).unwrap();
     let before = appends();
     node.write(&bench, "cubbyhole/a", &json!({"b": "d"})).unwrap();
@@ -218,7 +213,7 @@ fn a_served_request_has_a_request_and_a_response_record() {
     }
     assert!(response["response"]["data"]["version"].as_str().unwrap().starts_with("hmac-sha256:"));
     node.read(&bench, "secret/data/app").unwrap();
-    let text = node.places.sink("file/").text();
+    let text = node.devices.sink("file/").text();
     assert!(!text.contains("canary-1") && !text.contains(&bench.root_token));
 }
 
@@ -227,7 +222,7 @@ fn a_served_request_has_a_request_and_a_response_record() {
 fn golden_line_of_a_request() {
     let (bench, node) = node();
     node.read(&bench, "secret/config").unwrap();
-    let text = node.places.sink("file/").text();
+    let text = node.devices.sink("file/").text();
     let line = text.lines().nth(1).unwrap();
     let mut masked = String::new();
     for (number, part) in line.split("hmac-sha256:").enumerate() {
@@ -260,7 +255,7 @@ fn a_denied_request_is_logged_with_its_caller_and_not_executed() {
     let records = node.records("file/");
     let granting = &records[2]["auth"]["policy_results"]["granting_policies"];
     assert_eq!(granting[0]["name"], "weak");
-    assert!(!node.places.sink("file/").text().contains("canary-1"));
+    assert!(!node.devices.sink("file/").text().contains("canary-1"));
 }
 
 #[test]
@@ -275,7 +270,7 @@ fn requests_with_a_missing_or_invalid_token_are_logged() {
     assert!(records.iter().all(|record| record["auth"].is_null() && !record["error"].is_null()));
     assert_eq!(records[0]["request"].get("client_token"), None);
     assert!(records[2]["request"]["client_token"].as_str().unwrap().starts_with("hmac-sha256:"));
-    assert!(!node.places.sink("file/").text().contains("canary"));
+    assert!(!node.devices.sink("file/").text().contains("canary"));
 }
 
 /// The response record of a failed request includes the error.
@@ -295,16 +290,20 @@ fn a_request_with_a_canonical_path_has_both_records_whatever_its_outcome() {
     requests.push(Request { namespace: "team/".into(), ..other });
     requests.push(bench.request(Operation::Write, "secret/data/a", &vec![b'x'; 2 << 20]));
     for request in requests {
-        let answer = node.send(&request);
+        let result = node.send(&request);
         let what = format!("{} {}", request.operation.name(), request.path);
-        let records = node.fresh(&mut seen);
+        let records = node.new_records(&mut seen);
         let kinds: Vec<_> = records.iter().map(|record| &record["type"]).collect();
         assert_eq!(kinds, ["request", "response"], "{what}");
-        assert_eq!(records[1]["error"].is_null(), answer.is_ok(), "{what}");
+        assert_eq!(records[1]["error"].is_null(), result.is_ok(), "{what}");
     }
     let unclean = bench.request(Operation::Read, "secret//data", b"");
-    assert_eq!(code(node.send(&unclean)), ErrorCode::InvalidRequest);
-    assert_eq!(node.fresh(&mut seen), Vec::<Value>::new(), "a non-canonical path is not logged");
+    assert_invalid(node.send(&unclean));
+    assert_eq!(
+        node.new_records(&mut seen),
+        Vec::<Value>::new(),
+        "a non-canonical path is not logged"
+    );
 }
 
 #[test]
@@ -321,7 +320,7 @@ fn without_a_quorum_the_refusal_is_logged() {
 fn nothing_is_executed_while_no_device_accepts_records() {
     let (bench, node) = node();
     node.read(&bench, "secret/config").unwrap();
-    let (sink, before) = (node.places.sink("file/"), bench.ledger.revision());
+    let (sink, before) = (node.devices.sink("file/"), bench.ledger.revision());
     sink.change(|memory| memory.space = 0);
     let body = json!({"data": {"a": "1"}});
     for _ in 0..3 {
@@ -333,7 +332,7 @@ fn nothing_is_executed_while_no_device_accepts_records() {
     assert_eq!(bench.ledger.revision(), before, "nothing was committed");
     assert!(node.core.audit_blocked_for().is_some());
     sink.change(|memory| memory.space = usize::MAX);
-    node.world.sleep(std::time::Duration::from_secs(2));
+    node.executor.sleep(Duration::from_secs(2));
     assert_eq!(node.core.audit_blocked_for(), None);
     assert_eq!(code(node.read(&bench, "secret/data/a")), ErrorCode::NotFound);
     node.write(&bench, "secret/data/a", &body).unwrap();
@@ -343,15 +342,15 @@ fn nothing_is_executed_while_no_device_accepts_records() {
 fn a_response_that_cannot_be_logged_is_withheld() {
     let (bench, node) = node();
     node.read(&bench, "secret/config").unwrap();
-    let sink = node.places.sink("file/");
+    let sink = node.devices.sink("file/");
     let full = sink.clone();
     let fill = move || full.change(|memory| memory.space = 0);
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(fill));
+    bench.before_commit(fill);
     let withheld = node.write(&bench, "secret/data/a", &json!({"data": {"a": "1"}})).unwrap_err();
     assert_eq!(withheld.code, ErrorCode::OutcomeUnknown);
-    *bench.ledger.before_commit.lock().unwrap() = None;
+    bench.clear_before_commit();
     sink.change(|memory| memory.space = usize::MAX);
-    node.world.sleep(std::time::Duration::from_secs(2));
+    node.executor.sleep(Duration::from_secs(2));
     node.read(&bench, "secret/data/a").unwrap();
 }
 
@@ -359,21 +358,21 @@ fn a_response_that_cannot_be_logged_is_withheld() {
 fn a_request_that_is_rerun_after_a_conflict_is_logged_once() {
     let (bench, node) = node();
     node.write(&bench, "secret/data/a", &json!({"data": {"a": "1"}})).unwrap();
-    let (rival, mut lost) = (bench.rival(), 0);
+    let (peer, mut lost) = (bench.peer(), 0);
     let mut put = bench.request(Operation::Write, "secret/data/a", b"{\"data\":{\"b\":\"2\"}}");
     put.id = "rival".into();
     let race = move || {
         if lost < 2 {
             lost += 1;
             // The hook is not called for the peer's own commit.
-            let _ = testing::finish(rival.handle(&put));
+            let _ = finish(peer.handle(&put));
         }
     };
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(race));
+    bench.before_commit(race);
     let mut seen = node.records("file/").len();
     node.write(&bench, "secret/data/a", &json!({"data": {"c": "3"}})).unwrap();
     let kinds: Vec<_> =
-        node.fresh(&mut seen).into_iter().map(|mut record| record["type"].take()).collect();
+        node.new_records(&mut seen).into_iter().map(|mut record| record["type"].take()).collect();
     assert_eq!(kinds, ["request", "response"]);
 }
 
@@ -388,24 +387,24 @@ fn a_streaming_route_is_logged_at_its_start_and_end() {
         let kinds = records.iter().map(|record| record["type"].as_str().unwrap().to_owned());
         kinds.collect::<Vec<_>>()
     };
-    for (whole, failed) in [(true, false), (false, true)] {
+    for (is_complete, failed) in [(true, false), (false, true)] {
         let before = node.records("file/").len();
-        let admitted = node.world.run(node.core.admit(&request));
+        let admitted = node.executor.run(node.core.admit(&request));
         let admitted = admitted.unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(kinds(&node.records("file/")[before..]), ["request"]);
-        let answer = match whole {
+        let response = match is_complete {
             true => Ok(Response::empty()),
             false => Err(Error::new(ErrorCode::Unavailable, "the stream was interrupted")),
         };
-        let told = node.world.run(admitted.conclude(&request, answer));
-        assert_eq!(told.is_err(), failed);
+        let concluded = node.executor.run(admitted.conclude(&request, response));
+        assert_eq!(concluded.is_err(), failed);
         let records = node.records("file/");
         assert_eq!(kinds(&records[before..]), ["request", "response"]);
         assert_eq!(!records[before + 1]["error"].is_null(), failed);
     }
     let before = node.records("file/").len();
     let anonymous = Request { token: None, ..request };
-    assert!(node.world.run(node.core.admit(&anonymous)).is_err());
+    assert!(node.executor.run(node.core.admit(&anonymous)).is_err());
     let records = node.records("file/");
     assert_eq!(kinds(&records[before..]), ["request", "response"]);
     assert!(!records[before + 1]["error"].is_null());
@@ -419,7 +418,7 @@ fn input_quoted_in_warnings_and_errors_is_hashed() {
     node.write(&bench, "sys/mounts/b", &json!({"type": "\"canary"})).unwrap_err();
     node.write(&bench, "sys/policies/acl/c", &json!({"policy": "canary = 1"})).unwrap_err();
     node.write(&bench, "sys/tools/hash", &json!({"input": "", "algorithm": "canary"})).unwrap_err();
-    let text = node.places.sink("file/").text();
+    let text = node.devices.sink("file/").text();
     assert!(!text.contains("canary"), "{text}");
     assert!(text.contains("unrecognized parameters: [hmac-sha256:"), "{text}");
 }
@@ -428,8 +427,7 @@ fn input_quoted_in_warnings_and_errors_is_hashed() {
 fn a_denied_overwrite_with_an_idempotency_key_is_logged_as_denied() {
     let (bench, node) = node();
     let token = weak_token(&bench);
-    let policy = json!({"policy": r#"path "secret/data/a" { capabilities = ["create"] }"#});
-    bench.write("sys/policies/acl/weak", &policy).unwrap();
+    bench.write_policy("weak", r#"path "secret/data/a" { capabilities = ["create"] }"#);
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
     let mut request = with_token(&bench, &token, Operation::Write, "secret/data/a");
     request.idempotency = Some(Idempotency::Keyed(IdempotencyKey::new("k").unwrap()));
@@ -442,9 +440,9 @@ fn a_denied_overwrite_with_an_idempotency_key_is_logged_as_denied() {
 #[test]
 fn tokens_and_accessors_are_never_logged_in_plaintext() {
     let (bench, node) = node();
-    let made = node.write(&bench, "auth/token/create", &json!({"ttl": "1h"})).unwrap();
+    let created = node.write(&bench, "auth/token/create", &json!({"ttl": "1h"})).unwrap();
     let (token, accessor) =
-        (made["client_token"].as_str().unwrap(), made["accessor"].as_str().unwrap());
+        (created["client_token"].as_str().unwrap(), created["accessor"].as_str().unwrap());
     let bodies = [
         ("auth/token/lookup", json!({"token": token})),
         ("auth/token/lookup-accessor", json!({"accessor": accessor})),
@@ -453,11 +451,11 @@ fn tokens_and_accessors_are_never_logged_in_plaintext() {
         ("auth/token/revoke-accessor", json!({"accessor": accessor})),
     ];
     for (path, body) in &bodies {
-        let answer = node.write(&bench, path, body);
-        assert!(answer.is_ok(), "{path}");
+        let result = node.write(&bench, path, body);
+        assert!(result.is_ok(), "{path}");
     }
     node.send(&with_token(&bench, token, Operation::Read, "auth/token/lookup-self")).unwrap_err();
-    let text = node.places.sink("file/").text();
+    let text = node.devices.sink("file/").text();
     assert_eq!(node.records("file/").len(), 2 * (bodies.len() + 2));
     assert!(!text.contains(token) && !text.contains(accessor) && !text.contains(&bench.root_token));
 }
@@ -479,7 +477,7 @@ fn malformed_values_are_never_logged_in_plaintext() {
             let _ = node.send(&bench.request(Operation::Write, path, body.as_bytes()));
         }
     }
-    let text = node.places.sink("file/").text();
+    let text = node.devices.sink("file/").text();
     assert!(node.records("file/").len() == 7 * 4 * 2 && !text.contains("canary-1"));
 }
 
@@ -488,12 +486,12 @@ fn a_second_use_of_a_wrapping_token_raises_an_alarm() {
     let (bench, node) = node();
     node.write(&bench, "secret/data/app", &json!({"data": {"x": "canary"}})).unwrap();
     let mut seen = 0;
-    node.fresh(&mut seen);
+    node.new_records(&mut seen);
     let mut read = bench.request(Operation::Read, "secret/data/app", b"");
     read.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Token });
-    let wrapped = node.world.run(node.core.handle(&read)).unwrap();
-    let info: Value = serde_json::from_slice(&wrapped.wrap_info.unwrap()).unwrap();
-    let records = node.fresh(&mut seen);
+    let wrapped = node.executor.run(node.core.handle(&read)).unwrap();
+    let info = parsed(wrapped.wrap_info);
+    let records = node.new_records(&mut seen);
     assert_eq!(records[0]["request"]["wrap_ttl"], 60);
     assert_eq!(records[1]["response"]["wrap_info"]["creation_path"], "secret/data/app");
     let hidden = &records[1]["response"]["wrap_info"]["token"];
@@ -501,9 +499,9 @@ fn a_second_use_of_a_wrapping_token_raises_an_alarm() {
 
     let body = json!({"token": info["token"]});
     for (attempt, alarm) in [(1, Value::Null), (2, json!("wrapping_token_used_twice"))] {
-        let answer = node.write(&bench, "sys/wrapping/unwrap", &body);
-        assert_eq!(answer.is_ok(), attempt == 1);
-        let records = node.fresh(&mut seen);
+        let result = node.write(&bench, "sys/wrapping/unwrap", &body);
+        assert_eq!(result.is_ok(), attempt == 1);
+        let records = node.new_records(&mut seen);
         assert_eq!(
             &records[0]["request"]["data"]["token"], hidden,
             "the hash identifies the token"
@@ -513,7 +511,7 @@ fn a_second_use_of_a_wrapping_token_raises_an_alarm() {
     let own =
         with_token(&bench, info["token"].as_str().unwrap(), Operation::Read, "cubbyhole/response");
     assert_eq!(code(node.send(&own)), ErrorCode::PermissionDenied);
-    assert_eq!(node.fresh(&mut seen)[0]["alarm"], "wrapping_token_used_twice");
-    let text = node.places.sink("file/").text();
+    assert_eq!(node.new_records(&mut seen)[0]["alarm"], "wrapping_token_used_twice");
+    let text = node.devices.sink("file/").text();
     assert!(!text.contains("canary") && !text.contains("hvs."), "{text}");
 }

@@ -12,7 +12,7 @@ use conclave_mount::{
 use futures::future::BoxFuture;
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 /// Writes a row on every request. Write requests and sweeps then fail.
 struct WritesAndFails;
@@ -55,10 +55,11 @@ fn writes_before_an_error_are_not_committed() {
     let core = bench.core_with(Arc::new(WritesAndFails));
     let session = bench.open_session();
     let plain = bench.request(Operation::Write, "secret/data/half", b"{}");
-    let tagged = bench.tagged(Operation::Write, "secret/data/half", &json!({}), &session, 1);
+    let tagged =
+        bench.session_request(Operation::Write, "secret/data/half", &json!({}), &session, 1);
     for request in [plain, tagged] {
-        assert_eq!(code(finish(core.handle(&request))), ErrorCode::InvalidRequest);
-        let names = bench.call(Operation::List, "secret/metadata", &json!({}));
+        assert_invalid(finish(core.handle(&request)));
+        let names = bench.list("secret/metadata");
         assert_eq!(code(names), ErrorCode::NotFound);
     }
 }
@@ -71,10 +72,7 @@ fn a_read_that_writes_is_an_internal_error() {
     let error = finish(core.handle(&request)).unwrap_err();
     assert_eq!(error.code, ErrorCode::Internal);
     assert_eq!(error.internal, None, "the detail is only logged");
-    assert_eq!(
-        code(bench.call(Operation::List, "secret/metadata", &json!({}))),
-        ErrorCode::NotFound
-    );
+    assert_eq!(code(bench.list("secret/metadata")), ErrorCode::NotFound);
 }
 
 #[test]
@@ -84,11 +82,11 @@ fn a_failing_sweep_does_not_block_other_mounts() {
     for namespace in ["", "a/"] {
         bench.write(&format!("{namespace}sys/mounts/z"), &json!({"type": "kv"})).unwrap();
         bench.write(&format!("{namespace}z/name"), &json!({"x": 1})).unwrap();
-        let keep_versions = json!({"options": {"version": "2"}});
-        bench.write(&format!("{namespace}sys/mounts/z/tune"), &keep_versions).unwrap();
+        let version_2 = json!({"options": {"version": "2"}});
+        bench.write(&format!("{namespace}sys/mounts/z/tune"), &version_2).unwrap();
     }
     let core = bench.core_with(Arc::new(WritesAndFails));
-    assert_eq!(code(finish(core.maintain())), ErrorCode::InvalidRequest);
+    assert_invalid(finish(core.maintain()));
     // Both upgrades are complete: a mount that is still upgrading would refuse the read. This
     // engine's upgrade migrates no data.
     for path in ["z/data/name", "a/z/data/name"] {
@@ -107,7 +105,7 @@ fn a_panic_fails_only_its_request() {
         Ok(())
     }
     let routes = [post("row", "Panics.", write), get("row", "Checks the row.", check)];
-    let bench = Bench::new().with_method(Arc::new(Router::secrets("faulty").serving(routes)));
+    let bench = Bench::new().with_engine(Arc::new(Router::secrets("faulty").serving(routes)));
     bench.write("sys/mounts/faulty", &json!({"type": "faulty"})).unwrap();
     // The second write needs the path's lock, which the first held.
     for _ in 0..2 {

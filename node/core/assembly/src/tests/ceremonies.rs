@@ -4,44 +4,40 @@ use std::sync::atomic::Ordering;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use conclave_kernel::testing::finish;
-use conclave_kernel::{Error, ErrorCode, Operation, Response, Token};
+use conclave_barrier::ledger::LedgerError;
+use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::Access;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, NONCE, code};
+use crate::testing::{Bench, NONCE, assert_invalid, code, parsed_or_null};
 
 const ATTEMPT: &str = "sys/generate-root/attempt";
 
-impl Bench {
-    /// As somebody with this token, or none.
-    fn ask(
-        &self,
-        token: Option<&str>,
-        operation: Operation,
-        path: &str,
-        body: &Value,
-    ) -> Result<Value, Error> {
-        let body = body.to_string();
-        let mut request = self.request(operation, path, body.as_bytes());
-        request.token = token.map(|token| Token::new(token.to_owned()));
-        request.client = Some([10, 0, 0, 1].into());
-        let answer: Response = finish(self.core.handle(&request))?;
-        Ok(answer.data.map_or(Value::Null, |data| serde_json::from_slice(&data).unwrap()))
-    }
+/// Sends a request from a fixed client address.
+fn call_as(
+    bench: &Bench,
+    token: Option<&str>,
+    operation: Operation,
+    path: &str,
+    body: &Value,
+) -> Result<Value, Error> {
+    let mut request = bench.request_as(token, operation, path, body);
+    request.client = Some([10, 0, 0, 1].into());
+    Ok(parsed_or_null(bench.send(&request)?.data))
+}
 
-    fn anybody(&self, operation: Operation, path: &str, body: &Value) -> Result<Value, Error> {
-        self.ask(None, operation, path, body)
-    }
+fn anonymous(
+    bench: &Bench,
+    operation: Operation,
+    path: &str,
+    body: &Value,
+) -> Result<Value, Error> {
+    call_as(bench, None, operation, path, body)
+}
 
-    fn give(&self, n: u8) -> Result<Value, Error> {
-        let body = json!({"key": hex::encode([n; 33]), "nonce": NONCE});
-        self.anybody(Operation::Write, "sys/generate-root/update", &body)
-    }
-
-    fn open(&self) {
-        self.node.open.store(true, Ordering::Relaxed);
-    }
+fn submit_share(bench: &Bench, number: u8) -> Result<Value, Error> {
+    let body = json!({"key": hex::encode([number; 33]), "nonce": NONCE});
+    anonymous(bench, Operation::Write, "sys/generate-root/update", &body)
 }
 
 fn decode(encoded: &str, pad: &str) -> String {
@@ -67,16 +63,16 @@ fn a_threshold_of_shares_generates_a_root_token() {
     assert!(pad.len() == 28 && pad.bytes().all(|byte| byte.is_ascii_alphanumeric()), "{pad}");
     assert_eq!((&started["nonce"], &started["started"]), (&json!(NONCE), &json!(true)));
     assert_eq!(bench.read(ATTEMPT).unwrap()["otp"], "", "only the initiator gets the pad");
-    assert_eq!(bench.give(1).unwrap()["progress"], 1);
-    bench.give(2).unwrap();
-    let done = bench.give(3).unwrap();
+    assert_eq!(submit_share(&bench, 1).unwrap()["progress"], 1);
+    submit_share(&bench, 2).unwrap();
+    let done = submit_share(&bench, 3).unwrap();
     assert_eq!(
         (&done["complete"], &done["encoded_token"]),
         (&json!(true), &done["encoded_root_token"])
     );
     let token = decode(done["encoded_token"].as_str().unwrap(), pad);
     assert!(token.starts_with("hvs.") && token.len() == 28);
-    let own = bench.ask(Some(&token), Operation::Read, "auth/token/lookup-self", &json!({}));
+    let own = call_as(&bench, Some(&token), Operation::Read, "auth/token/lookup-self", &json!({}));
     assert_eq!(own.unwrap()["policies"], json!(["root"]));
     assert_eq!(bench.read(ATTEMPT).unwrap()["started"], false);
 }
@@ -85,15 +81,15 @@ fn a_threshold_of_shares_generates_a_root_token() {
 fn a_supplied_pad_must_have_token_length_and_is_not_echoed() {
     let bench = Bench::new();
     for bad in [json!({"otp": "short"}), json!({"pgp_key": "abc"}), json!({"otp": 7})] {
-        assert_eq!(code(bench.write(ATTEMPT, &bad)), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write(ATTEMPT, &bad));
     }
     let pad = "abcdefghijklmnopqrstuvwxyz01";
     let started = bench.write(ATTEMPT, &json!({"otp": pad, "pgp_key": null})).unwrap();
     assert_eq!(started["otp"], "");
     for share in 1..3 {
-        bench.give(share).unwrap();
+        submit_share(&bench, share).unwrap();
     }
-    let done = bench.give(3).unwrap();
+    let done = submit_share(&bench, 3).unwrap();
     assert!(decode(done["encoded_root_token"].as_str().unwrap(), pad).starts_with("hvs."));
 }
 
@@ -101,16 +97,15 @@ fn a_supplied_pad_must_have_token_length_and_is_not_echoed() {
 fn the_attempt_survives_a_failure_to_store_the_token() {
     let bench = Bench::new();
     bench.write(ATTEMPT, &json!({})).unwrap();
-    bench.give(1).unwrap();
-    bench.give(2).unwrap();
-    bench.ledger.faults.lock().unwrap().commit =
-        Some(conclave_barrier::ledger::LedgerError::Unavailable);
-    assert_eq!(code(bench.give(3)), ErrorCode::Unavailable);
+    submit_share(&bench, 1).unwrap();
+    submit_share(&bench, 2).unwrap();
+    bench.fail_next_commit(LedgerError::Unavailable);
+    assert_eq!(code(submit_share(&bench, 3)), ErrorCode::Unavailable);
     assert_eq!(bench.read(ATTEMPT).unwrap()["started"], true);
     for share in 1..3 {
-        bench.give(share).unwrap();
+        submit_share(&bench, share).unwrap();
     }
-    assert_eq!(bench.give(3).unwrap()["complete"], true);
+    assert_eq!(submit_share(&bench, 3).unwrap()["complete"], true);
 }
 
 /// CVE-2025-4656 and CVE-2025-52894.
@@ -120,21 +115,18 @@ fn cancelling_a_rekey_requires_a_token_and_the_nonce() {
     for path in ["sys/rekey/init", ATTEMPT] {
         bench.write(path, &json!({"secret_shares": 3, "secret_threshold": 2})).unwrap();
         for body in [json!({}), json!({"nonce": NONCE})] {
-            let denied = bench.anybody(Operation::Delete, path, &body);
+            let denied = anonymous(&bench, Operation::Delete, path, &body);
             assert_eq!(code(denied), ErrorCode::PermissionDenied);
         }
         if path != ATTEMPT {
-            assert_eq!(
-                code(bench.call(Operation::Delete, path, &json!({}))),
-                ErrorCode::InvalidRequest
-            );
+            assert_invalid(bench.delete(path));
         }
         let own = bench.read(path).unwrap();
         assert_eq!((&own["started"], &own["nonce"]), (&json!(true), &json!(NONCE)));
         bench.call(Operation::Delete, path, &json!({"nonce": NONCE})).unwrap();
         assert_eq!(bench.read(path).unwrap()["started"], false);
     }
-    let restart = bench.anybody(Operation::Delete, "sys/rekey/verify", &json!({}));
+    let restart = anonymous(&bench, Operation::Delete, "sys/rekey/verify", &json!({}));
     assert_eq!(code(restart), ErrorCode::PermissionDenied);
 }
 
@@ -143,7 +135,7 @@ fn routes_whose_clients_send_no_nonce_are_cancelled_with_a_token() {
     let bench = Bench::new();
     for path in [ATTEMPT, "sys/rotate/root/init"] {
         bench.write(path, &json!({"secret_shares": 3, "secret_threshold": 2})).unwrap();
-        bench.call(Operation::Delete, path, &json!({})).unwrap();
+        bench.delete(path).unwrap();
         assert_eq!(bench.read(path).unwrap()["started"], false);
     }
 }
@@ -154,46 +146,47 @@ fn routes_whose_clients_send_no_nonce_are_cancelled_with_a_token() {
 fn starting_a_ceremony_requires_a_token() {
     let bench = Bench::new();
     for path in [ATTEMPT, "sys/rekey/init", "sys/rekey-recovery-key/init"] {
-        let denied = bench.anybody(Operation::Write, path, &json!({}));
+        let denied = anonymous(&bench, Operation::Write, path, &json!({}));
         assert_eq!(code(denied), ErrorCode::PermissionDenied);
-        let bad = bench.ask(Some("hvs.wrong"), Operation::Read, path, &json!({}));
+        let bad = call_as(&bench, Some("hvs.wrong"), Operation::Read, path, &json!({}));
         assert_eq!(code(bad), ErrorCode::PermissionDenied, "a token that is sent must be valid");
     }
     bench.write(ATTEMPT, &json!({})).unwrap();
-    bench.give(1).unwrap();
-    let seen = bench.anybody(Operation::Read, ATTEMPT, &json!({})).unwrap();
+    submit_share(&bench, 1).unwrap();
+    let seen = anonymous(&bench, Operation::Read, ATTEMPT, &json!({})).unwrap();
     assert_eq!(
         (&seen["nonce"], &seen["started"], &seen["progress"]),
         (&json!(""), &json!(true), &json!(1))
     );
     // Wrong guesses are rate limited, and do not disturb the ceremony.
     let guess = json!({"key": hex::encode([9; 33]), "nonce": "guess"});
-    let guess = || code(bench.anybody(Operation::Write, "sys/generate-root/update", &guess));
+    let guess = || code(anonymous(&bench, Operation::Write, "sys/generate-root/update", &guess));
     let guesses: Vec<_> = (0..100).map(|_| guess()).collect();
     assert_eq!(guesses.iter().filter(|code| **code == ErrorCode::InvalidRequest).count(), 60);
     assert_eq!(guesses[99], ErrorCode::Busy);
-    bench.give(2).unwrap();
-    assert_eq!(bench.give(3).unwrap()["complete"], true);
+    submit_share(&bench, 2).unwrap();
+    assert_eq!(submit_share(&bench, 3).unwrap()["complete"], true);
 }
 
 #[test]
 fn open_ceremonies_need_no_token_and_are_rate_limited() {
     let bench = Bench::new();
-    bench.open();
-    let started = bench.anybody(
+    bench.node.open.store(true, Ordering::Relaxed);
+    let started = anonymous(
+        &bench,
         Operation::Write,
         "sys/rekey/init",
         &json!({"secret_shares": "3", "secret_threshold": "2"}),
     );
     assert_eq!(started.unwrap()["nonce"], NONCE);
     assert_eq!(
-        bench.anybody(Operation::Read, "sys/rekey/init", &json!({})).unwrap()["nonce"],
+        anonymous(&bench, Operation::Read, "sys/rekey/init", &json!({})).unwrap()["nonce"],
         NONCE
     );
-    bench.anybody(Operation::Delete, "sys/rekey/init", &json!({})).unwrap();
-    let bad = bench.ask(Some("hvs.wrong"), Operation::Read, "sys/rekey/init", &json!({}));
+    anonymous(&bench, Operation::Delete, "sys/rekey/init", &json!({})).unwrap();
+    let bad = call_as(&bench, Some("hvs.wrong"), Operation::Read, "sys/rekey/init", &json!({}));
     assert_eq!(bad.unwrap()["started"], false, "the token is ignored, as in Vault");
-    let cancel = || bench.anybody(Operation::Delete, ATTEMPT, &json!({}));
+    let cancel = || anonymous(&bench, Operation::Delete, ATTEMPT, &json!({}));
     let refused = (0..100).filter(|_| cancel().is_err()).count();
     assert_eq!(refused, 100 - 58);
 }
@@ -210,7 +203,7 @@ fn a_rekey_returns_the_new_shares_once() {
     for bad in
         [json!({"pgp_keys": ["a"]}), json!({"secret_shares": 256}), json!({"secret_shares": []})]
     {
-        assert_eq!(code(bench.write(path, &bad)), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write(path, &bad));
     }
     let body = json!({"secret_shares": 2, "secret_threshold": 2, "require_verification": false, "pgp_keys": []});
     let started = bench.write(path, &body).unwrap();
@@ -218,14 +211,13 @@ fn a_rekey_returns_the_new_shares_once() {
         (&started["t"], &started["n"], &started["started"]),
         (&json!(2), &json!(2), &json!(true))
     );
-    let give = json!({"key": hex::encode([1; 33]), "nonce": NONCE});
-    let done = bench.anybody(Operation::Write, "sys/rekey/update", &give).unwrap();
+    let share = json!({"key": hex::encode([1; 33]), "nonce": NONCE});
+    let done = anonymous(&bench, Operation::Write, "sys/rekey/update", &share).unwrap();
     assert_eq!(done["keys"], json!(["ab".repeat(33), "cd".repeat(33)]));
     assert_eq!(done["keys_base64"].as_array().unwrap().len(), 2);
     assert_eq!((&done["complete"], &done["nonce"]), (&json!(true), &json!(NONCE)));
     for bad in [json!({"nonce": NONCE}), json!({"key": "x!", "nonce": NONCE})] {
-        let refused = bench.anybody(Operation::Write, "sys/rekey/update", &bad);
-        assert_eq!(code(refused), ErrorCode::InvalidRequest);
+        assert_invalid(anonymous(&bench, Operation::Write, "sys/rekey/update", &bad));
     }
 }
 
@@ -233,20 +225,20 @@ fn a_rekey_returns_the_new_shares_once() {
 fn new_shares_can_require_verification() {
     let bench = Bench::new();
     let none = bench.read("sys/rekey/verify");
-    assert_eq!(code(none), ErrorCode::InvalidRequest);
+    assert_invalid(none);
     let body = json!({"secret_shares": 2, "secret_threshold": 2, "require_verification": true});
     assert_eq!(bench.write("sys/rekey/init", &body).unwrap()["verification_required"], true);
-    let give = json!({"key": hex::encode([1; 33]), "nonce": NONCE});
-    let made = bench.anybody(Operation::Write, "sys/rekey/update", &give).unwrap();
+    let share = json!({"key": hex::encode([1; 33]), "nonce": NONCE});
+    let created = anonymous(&bench, Operation::Write, "sys/rekey/update", &share).unwrap();
     assert_eq!(
-        (&made["verification_required"], &made["verification_nonce"]),
+        (&created["verification_required"], &created["verification_nonce"]),
         (&json!(true), &json!("second"))
     );
-    let restarted = bench.call(Operation::Delete, "sys/rekey/verify", &json!({})).unwrap();
+    let restarted = bench.delete("sys/rekey/verify").unwrap();
     assert_eq!(restarted["nonce"], "third");
     let verify = |nonce: &str| {
         let body = json!({"key": hex::encode([1; 33]), "nonce": nonce});
-        bench.anybody(Operation::Write, "sys/rekey/verify", &body).unwrap()
+        anonymous(&bench, Operation::Write, "sys/rekey/verify", &body).unwrap()
     };
     assert_eq!(
         verify("second"),
@@ -264,7 +256,7 @@ fn there_is_no_backup_unless_a_rekey_requested_one() {
             (error.code, error.message.as_str()),
             (ErrorCode::InvalidRequest, "no backed-up keys found")
         );
-        bench.call(Operation::Delete, path, &json!({})).unwrap();
+        bench.delete(path).unwrap();
     }
 }
 
@@ -293,15 +285,15 @@ fn the_data_key_is_rotated_on_request() {
     let before = bench.read("sys/key-status").unwrap();
     assert_eq!(before["term"], 1);
     assert!(before["install_time"].as_str().unwrap().starts_with("2018-"), "{before}");
-    let sealed = before["encryptions"].as_u64().unwrap();
-    assert!(sealed > 0);
+    let encryptions = before["encryptions"].as_u64().unwrap();
+    assert!(encryptions > 0);
     bench.write("secret/data/a", &json!({"data": {"n": 1}})).unwrap();
-    assert!(bench.read("sys/key-status").unwrap()["encryptions"].as_u64().unwrap() > sealed);
+    assert!(bench.read("sys/key-status").unwrap()["encryptions"].as_u64().unwrap() > encryptions);
     bench.write("sys/rotate", &json!({})).unwrap();
     assert_eq!(bench.read("sys/key-status").unwrap()["term"], 2);
     assert_eq!(bench.read("secret/data/a").unwrap()["data"]["n"], 1);
     assert_eq!(
-        code(bench.anybody(Operation::Write, "sys/rotate", &json!({}))),
+        code(anonymous(&bench, Operation::Write, "sys/rotate", &json!({}))),
         ErrorCode::PermissionDenied
     );
 }
@@ -315,7 +307,7 @@ fn the_data_key_is_rotated_by_age() {
         json!({"enabled": true, "max_operations": 3_865_470_566_u64, "interval": 0})
     );
     for bad in [json!({"interval": "1h"}), json!({"max_operations": 5}), json!({"enabled": "no"})] {
-        assert_eq!(code(bench.write("sys/rotate/config", &bad)), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("sys/rotate/config", &bad));
     }
     bench
         .write("sys/rotate/config", &json!({"interval": "24h", "max_operations": 2_000_000}))
@@ -327,18 +319,18 @@ fn the_data_key_is_rotated_by_age() {
         json!({"enabled": true, "max_operations": 2_000_000, "interval": "24h0m0s"})
     );
     let term = || bench.read("sys/key-status").unwrap()["term"].as_u64().unwrap();
-    let pass = |hours: u64| {
-        bench.ledger.now_ms.fetch_add(hours * 3_600_000, Ordering::Relaxed);
+    let run_after_hours = |hours: u64| {
+        bench.advance_clock_ms(hours * 3_600_000);
         bench.write("secret/data/a", &json!({"data": {}})).unwrap();
-        finish(bench.core.maintain()).unwrap();
+        bench.maintain(1);
     };
-    pass(23);
+    run_after_hours(23);
     assert_eq!(term(), 1);
-    pass(2);
+    run_after_hours(2);
     assert_eq!(term(), 2);
-    pass(23);
+    run_after_hours(23);
     assert_eq!(term(), 2);
     bench.write("sys/rotate/config", &json!({"enabled": false})).unwrap();
-    pass(100);
+    run_after_hours(100);
     assert_eq!(term(), 2);
 }

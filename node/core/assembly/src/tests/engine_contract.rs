@@ -4,13 +4,14 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_kernel::{Error, ErrorCode, Operation, testing};
+use conclave_kernel::testing::finish;
+use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::{Context, Json, Router, get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 thread_local! {
     /// The engine's effects outside storage. A test and its core share one thread.
@@ -83,7 +84,7 @@ fn bench() -> Bench {
     ];
     let engine = Router::secrets("both").serving(routes).job("apply/:name", apply);
     let bench =
-        Bench::new().with_method(Arc::new(engine)).with_method(Arc::new(Router::auth("both")));
+        Bench::new().with_engine(Arc::new(engine)).with_engine(Arc::new(Router::auth("both")));
     bench.write("sys/mounts/e", &json!({"type": "both"})).unwrap();
     bench.write("sys/auth/e", &json!({"type": "both"})).unwrap();
     bench
@@ -109,13 +110,13 @@ fn a_read_only_post_runs_once_on_a_cached_key_and_may_still_write() {
 #[test]
 fn an_external_read_is_not_repeated_after_a_lost_race() {
     let bench = bench();
-    let (rival, spend) = (bench.core.clone(), bench.request(Operation::Write, "e/spend", b"{}"));
+    let (peer, spend) = (bench.core.clone(), bench.request(Operation::Write, "e/spend", b"{}"));
     let mut spend = Some(spend);
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    bench.before_commit(move || {
         if let Some(spend) = spend.take() {
-            assert_eq!(code(testing::finish(rival.handle(&spend))), ErrorCode::InvalidRequest);
+            assert_invalid(finish(peer.handle(&spend)));
         }
-    }));
+    });
     bench.write("e/key", &json!({"text": "mine"})).unwrap();
     assert_eq!(CALLS.take(), ["external read"]);
     assert_eq!(signed(&bench), "mine");
@@ -124,7 +125,7 @@ fn an_external_read_is_not_repeated_after_a_lost_race() {
 #[test]
 fn writes_can_be_committed_with_an_error() {
     let bench = bench();
-    assert_eq!(code(bench.write("e/spend", &json!({}))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("e/spend", &json!({})));
     assert_eq!(signed(&bench), "spent");
 }
 
@@ -132,7 +133,7 @@ fn writes_can_be_committed_with_an_error() {
 fn an_effect_runs_before_the_response_and_a_job_at_its_time() {
     let bench = bench();
     let (body, session) = (json!({"text": "new"}), bench.open_session());
-    let request = bench.tagged(Operation::Write, "e/rotate", &body, &session, 1);
+    let request = bench.session_request(Operation::Write, "e/rotate", &body, &session, 1);
     bench.send(&request).unwrap();
     assert_eq!(code(bench.send(&request)), ErrorCode::Conflict, "a retry is not executed");
     bench.tend_after(3599);
@@ -140,7 +141,7 @@ fn an_effect_runs_before_the_response_and_a_job_at_its_time() {
     bench.tend_after(2);
     assert_eq!(CALLS.take(), ["set new on db"]);
     assert_eq!(signed(&bench), "new");
-    bench.call(Operation::Delete, "sys/mounts/e", &Value::Null).unwrap();
+    bench.delete("sys/mounts/e").unwrap();
     CALLS.take();
     bench.tend_after(3601);
     assert_eq!(CALLS.take(), [""; 0], "a disabled mount's job is dropped");
@@ -160,10 +161,10 @@ fn a_failed_effect_is_retried() {
 #[test]
 fn the_next_leader_finishes_an_effect_whose_intent_was_committed() {
     let mut bench = bench();
-    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    bench.lose_next_reply();
     assert_eq!(code(bench.write("e/rotate", &json!({"text": "new"}))), ErrorCode::OutcomeUnknown);
     assert_eq!(CALLS.take(), [""; 0]);
-    bench.core = bench.rival();
+    bench.fail_over();
     bench.tend_after(21);
     assert_eq!(CALLS.take(), ["set new on db"]);
     assert_eq!(signed(&bench), "new");
@@ -172,7 +173,7 @@ fn the_next_leader_finishes_an_effect_whose_intent_was_committed() {
 #[test]
 fn statuses_and_openapi_follow_from_the_table() {
     let bench = bench();
-    let call = |path| code(bench.call(Operation::Delete, path, &Value::Null));
+    let call = |path| code(bench.delete(path));
     assert_eq!(call("e/key"), ErrorCode::UnsupportedOperation);
     assert_eq!(call("e/other"), ErrorCode::NotFound);
     let document = bench.read("sys/internal/specs/openapi").unwrap();

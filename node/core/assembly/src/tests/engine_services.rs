@@ -16,7 +16,7 @@ use conclave_mount::{
 };
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, client_token, code, parsed};
 
 thread_local! {
     static REVOKED: RefCell<Vec<Bytes>> = RefCell::default();
@@ -75,14 +75,10 @@ fn bench() -> Bench {
     let engine = Router::secrets("e").serving(routes).on_revoke(revoke).job("rotate", report);
     let routes = [post("login", "Log in.", login).public(), get("team", "Render.", team).head()];
     let method = Router::auth("e").serving(routes).on_renew_login(renew);
-    let bench = Bench::new().with_method(Arc::new(engine)).with_method(Arc::new(method));
+    let bench = Bench::new().with_engine(Arc::new(engine)).with_engine(Arc::new(method));
     bench.write("sys/mounts/e", &json!({"type": "e"})).unwrap();
     bench.write("sys/auth/e", &json!({"type": "e"})).unwrap();
     bench
-}
-
-fn parsed(json: Option<Bytes>) -> Value {
-    serde_json::from_slice(&json.unwrap()).unwrap()
 }
 
 #[test]
@@ -93,13 +89,14 @@ fn a_read_restarts_as_a_write_and_returns_the_reply_of_its_job() {
 #[test]
 fn an_action_supplies_the_data_and_updates_the_lease() {
     let bench = bench();
-    let request = bench.tagged(Operation::Write, "e/creds/a", &json!({}), &bench.open_session(), 1);
+    let request =
+        bench.session_request(Operation::Write, "e/creds/a", &json!({}), &bench.open_session(), 1);
     let response = bench.send(&request).unwrap();
     assert_eq!((parsed(response.data), response.lease_duration_s), (json!({"key": "k"}), 60));
     assert_eq!(code(bench.send(&request)), ErrorCode::Conflict, "a retry has no data");
     bench.tend_after(62);
     assert_eq!(REVOKED.take(), ["id"]);
-    assert_eq!(code(bench.write("e/creds/down", &json!({}))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("e/creds/down", &json!({})));
     bench.tend_after(1);
     assert_eq!(REVOKED.take()[0], "intent");
 }
@@ -118,13 +115,12 @@ fn issued_data_can_be_wrapped() {
 #[test]
 fn login_details_reach_templates_and_the_renewal_hook() {
     let bench = bench();
-    let policy = json!({"policy": r#"path "auth/e/team" { capabilities = ["read"] }"#});
-    bench.write("sys/policy/p", &policy).unwrap();
+    bench.write_policy("p", r#"path "auth/e/team" { capabilities = ["read"] }"#);
     let auth =
         parsed(bench.send(&bench.request(Operation::Write, "auth/e/login", b"")).unwrap().auth);
     assert!(!auth.to_string().contains("blue"));
     let send = |operation, path, client: Client| {
-        let token = Some(Token::new(auth["client_token"].as_str().unwrap().into()));
+        let token = Some(Token::new(client_token(&auth)));
         let headers = client.add_to([].into());
         bench.send(&Request { token, headers, ..bench.request(operation, path, b"{}") })
     };

@@ -1,7 +1,6 @@
 //! Path help and the OpenAPI document.
 
 use std::collections::BTreeSet;
-
 use std::path::Path;
 
 use conclave_kernel::help::{NODE_ROUTES, fields};
@@ -10,35 +9,28 @@ use conclave_mount::testing::{names_the_field, sample_path};
 use conclave_mount::{BodyFields, Kind};
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, code, parsed};
 
 fn help(bench: &Bench, path: &str, token: Option<&str>) -> Result<Value, Error> {
-    ask(bench, path, "help", "1", token)
+    read_with(bench, path, "help", "1", token)
 }
 
-fn ask(
+fn read_with(
     bench: &Bench,
     path: &str,
     name: &str,
     value: &str,
     token: Option<&str>,
 ) -> Result<Value, Error> {
-    let mut request = bench.request(Operation::Read, path, b"");
-    request.query.insert(name.into(), value.into());
-    request.token = token.map(|text| Token::new(text.to_owned()));
-    let data = bench.send(&request)?.data.expect("help has data");
-    Ok(serde_json::from_slice(&data).unwrap())
+    let mut request = bench.query_request(Operation::Read, path, &[(name, value)]);
+    request.token = token.map(|token| Token::new(token.to_owned()));
+    Ok(parsed(bench.send(&request)?.data))
 }
 
 /// Creates a token that may only read `secret/data/mine`.
 fn reader(bench: &Bench) -> String {
-    let rule = "path \"secret/data/mine\" { capabilities = [\"read\"] }";
-    bench.write("sys/policies/acl/reader", &json!({"policy": rule})).unwrap();
-    let body = json!({"policies": ["reader"], "no_default_policy": true});
-    let body = body.to_string();
-    let made = bench.send(&bench.request(Operation::Write, "auth/token/create", body.as_bytes()));
-    let auth: Value = serde_json::from_slice(&made.unwrap().auth.unwrap()).unwrap();
-    auth["client_token"].as_str().unwrap().to_owned()
+    bench.write_policy("reader", r#"path "secret/data/mine" { capabilities = ["read"] }"#);
+    bench.create_token(&json!({"policies": ["reader"], "no_default_policy": true}))
 }
 
 #[test]
@@ -46,9 +38,9 @@ fn help_describes_paths_and_mounts() {
     let bench = Bench::new();
     let root = Some(bench.root_token.as_str());
     let text = |path: &str| {
-        let answer = help(&bench, path, root).unwrap();
-        assert!(answer["see_also"].is_null() && answer["openapi"]["paths"].is_object());
-        answer["help"].as_str().unwrap().to_owned()
+        let response = help(&bench, path, root).unwrap();
+        assert!(response["see_also"].is_null() && response["openapi"]["paths"].is_object());
+        response["help"].as_str().unwrap().to_owned()
     };
     let create = text("auth/token/create");
     assert!(create.contains("Create a child") && create.contains("Matching Route: auth/token/cr"));
@@ -69,11 +61,11 @@ fn help_requires_a_valid_token_and_does_not_reveal_hidden_mounts() {
     let hidden = json!({"type": "kv"});
     bench.write("sys/mounts/hidden", &hidden).unwrap();
     let token = reader(&bench);
-    let told = |path: &str| help(&bench, path, Some(&token));
-    assert!(told("secret/data/mine").is_ok() && told("sys/mounts").is_ok());
+    let help_for = |path: &str| help(&bench, path, Some(&token));
+    assert!(help_for("secret/data/mine").is_ok() && help_for("sys/mounts").is_ok());
     // A hidden mount and a missing one give the same error.
-    let refused = told("hidden/app").unwrap_err();
-    let nowhere = told("nowhere/app").unwrap_err();
+    let refused = help_for("hidden/app").unwrap_err();
+    let nowhere = help_for("nowhere/app").unwrap_err();
     assert_eq!(refused.code, nowhere.code);
     assert_eq!(refused.message.replace("hidden", "nowhere"), nowhere.message);
     assert_eq!(code(help(&bench, "sys/mounts", None)), ErrorCode::PermissionDenied);
@@ -87,7 +79,7 @@ fn openapi_has_the_system_routes_and_the_mounts_visible_to_the_caller() {
     let shown = json!({"type": "kv", "config": {"listing_visibility": "unauth"}});
     bench.write("sys/mounts/shown", &shown).unwrap();
     let token = reader(&bench);
-    let of = |token| ask(&bench, OPENAPI, "context", "x", token).unwrap()["paths"].clone();
+    let of = |token| read_with(&bench, OPENAPI, "context", "x", token).unwrap()["paths"].clone();
     let (all, some, none) =
         (of(Some(bench.root_token.as_str())), of(Some(token.as_str())), of(None));
     for paths in [&all, &some, &none] {
@@ -124,10 +116,10 @@ fn mounts_of_one_type_share_generic_paths() {
     bench.write("sys/mounts/other", &json!({"type": "kv-v2"})).unwrap();
     bench.write("sys/mounts/plain", &json!({"type": "kv"})).unwrap();
     let root = Some(bench.root_token.as_str());
-    let made = ask(&bench, OPENAPI, "generic_mount_paths", "true", root).unwrap();
+    let created = read_with(&bench, OPENAPI, "generic_mount_paths", "true", root).unwrap();
     let by_body = bench.write(OPENAPI, &json!({"generic_mount_paths": true})).unwrap();
-    assert_eq!(made, by_body);
-    let paths = &made["paths"];
+    assert_eq!(created, by_body);
+    let paths = &created["paths"];
     let metadata = &paths["/{kv_v2_mount_path}/metadata/{path}"];
     let names = |of: &Value| {
         let names = of["parameters"].as_array().unwrap().iter();
@@ -153,7 +145,7 @@ fn system_routes_document_the_fields_that_they_parse() {
     let mut differ = Vec::new();
     bench.write("auth/token/roles/x", &json!({})).unwrap();
     bench.write("sys/mounts/x", &json!({"type": "kv"})).unwrap();
-    for route in &bench.core.kernel().routes {
+    for route in &bench.kernel().routes {
         let (operation, path) = (route.operations[0], sample_path(route.pattern));
         differ.extend(faults(&path, route.bodies));
         let fields = fields(route.bodies);
@@ -204,7 +196,7 @@ fn every_request_type_is_declared_by_a_route() {
         source.join("api/token/src"),
         source.join("kernel/src/help/mod.rs"),
     ];
-    let (mut types, mut told) = (BTreeSet::new(), BTreeSet::new());
+    let (mut types, mut declared) = (BTreeSet::new(), BTreeSet::new());
     while let Some(path) = files.pop() {
         if path.is_dir() {
             let entries = std::fs::read_dir(&path).unwrap();
@@ -221,12 +213,12 @@ fn every_request_type_is_declared_by_a_route() {
         types.extend(
             derived.filter_map(|rest| rest.split_once("struct ")).map(|(_, rest)| named(rest)),
         );
-        told.extend(text.split("BodyFields::of::<").skip(1).map(named));
+        declared.extend(text.split("BodyFields::of::<").skip(1).map(named));
     }
     assert!(types.len() > 20, "{types:?}");
     // This type is nested in the body of a tune request.
     types.remove("api/sys/src/mounts/tune.rs LockoutBody");
-    assert_eq!(types.difference(&told).collect::<Vec<_>>(), [""; 0]);
+    assert_eq!(types.difference(&declared).collect::<Vec<_>>(), [""; 0]);
 }
 
 const OPENAPI: &str = "sys/internal/specs/openapi";

@@ -1,6 +1,5 @@
 //! Exactly-once requests: numbered requests in a session, and `Idempotency-Key`.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_barrier::ledger::LedgerError;
@@ -10,10 +9,9 @@ use conclave_kernel::testing::{SESSIONS_MAX, finish};
 use conclave_kernel::{ErrorCode, Operation, Request, Token};
 use serde_json::{Value, json};
 
-use super::tokens;
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code, parsed};
 
-fn cas(cas: u64, value: u64) -> serde_json::Value {
+fn cas(cas: u64, value: u64) -> Value {
     json!({"data": {"value": value}, "options": {"cas": cas}})
 }
 
@@ -22,47 +20,51 @@ fn cas(cas: u64, value: u64) -> serde_json::Value {
 fn a_retried_write_gets_its_first_response() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
-    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    let request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
+    bench.lose_next_reply();
     assert_eq!(code(bench.send(&request)), ErrorCode::OutcomeUnknown);
     let revision = bench.ledger.revision();
     let replayed = bench.send(&request).unwrap();
     assert_eq!(replayed.revision, revision);
-    let data: serde_json::Value = serde_json::from_slice(&replayed.data.unwrap()).unwrap();
+    let data = parsed(replayed.data);
     assert_eq!(data["version"], 1);
-    assert_eq!(bench.read("secret/metadata/app").unwrap()["current_version"], 1);
+    assert_eq!(current_version(&bench), 1);
 }
 
 #[test]
 fn a_write_that_never_committed_runs_when_retried() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
-    bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::OutcomeUnknown);
+    let request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
+    bench.fail_next_commit(LedgerError::OutcomeUnknown);
     assert_eq!(code(bench.send(&request)), ErrorCode::OutcomeUnknown);
     assert!(bench.send(&request).unwrap().data.is_some());
-    assert_eq!(bench.read("secret/metadata/app").unwrap()["current_version"], 1);
+    assert_eq!(current_version(&bench), 1);
 }
 
 #[test]
 fn a_refusal_is_replayed() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let request = bench.tagged(Operation::Write, "secret/data/app", &cas(1, 1), &session, 1);
+    let request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(1, 1), &session, 1);
     let first = bench.send(&request).unwrap_err();
     assert_eq!(first.code, ErrorCode::CasMismatch);
     bench.write("secret/data/app", &cas(0, 1)).unwrap();
     let second = bench.send(&request).unwrap_err();
     assert_eq!((second.code, second.message), (first.code, first.message));
-    assert_eq!(bench.read("secret/metadata/app").unwrap()["current_version"], 1);
+    assert_eq!(current_version(&bench), 1);
 }
 
 #[test]
 fn a_transient_failure_is_not_stored() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
-    bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::Unavailable);
+    let request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
+    bench.fail_next_commit(LedgerError::Unavailable);
     assert_eq!(code(bench.send(&request)), ErrorCode::Unavailable);
     bench.send(&request).unwrap();
 }
@@ -71,14 +73,15 @@ fn a_transient_failure_is_not_stored() {
 fn a_request_number_cannot_be_reused_for_another_request() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let send = |path: &str, body: &serde_json::Value, sequence| {
-        bench.send(&bench.tagged(Operation::Write, path, body, &session, sequence))
+    let send = |path: &str, body: &Value, sequence| {
+        bench.send(&bench.session_request(Operation::Write, path, body, &session, sequence))
     };
     send("secret/data/app", &cas(0, 1), 1).unwrap();
     assert_eq!(code(send("secret/data/app", &cas(0, 2), 1)), ErrorCode::Conflict);
     assert_eq!(code(send("secret/data/other", &cas(0, 1), 1)), ErrorCode::Conflict);
     send("secret/data/app", &cas(1, 2), 2).unwrap();
-    let delete = bench.tagged(Operation::Delete, "secret/data/app", &cas(0, 1), &session, 1);
+    let delete =
+        bench.session_request(Operation::Delete, "secret/data/app", &cas(0, 1), &session, 1);
     assert_eq!(code(bench.send(&delete)), ErrorCode::Conflict);
 }
 
@@ -86,7 +89,8 @@ fn a_request_number_cannot_be_reused_for_another_request() {
 fn a_delete_that_changed_nothing_is_not_run_again() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let delete = bench.tagged(Operation::Delete, "secret/data/app", &json!({}), &session, 1);
+    let delete =
+        bench.session_request(Operation::Delete, "secret/data/app", &json!({}), &session, 1);
     bench.send(&delete).unwrap();
     bench.write("secret/data/app", &cas(0, 1)).unwrap();
     bench.send(&delete).unwrap();
@@ -98,19 +102,21 @@ fn a_session_must_be_open_and_used_with_its_token() {
     let bench = Bench::new();
     let session = bench.open_session();
     let never = bytes::Bytes::from_static(&[9; 16]);
-    let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &never, 1);
+    let request = bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &never, 1);
     let error = bench.send(&request).unwrap_err();
     assert_eq!(error.code, ErrorCode::SessionUnknown);
     assert!(error.message.contains("open a new session"));
     assert_eq!(code(bench.read("secret/data/app")), ErrorCode::NotFound);
 
-    let mut request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
+    let mut request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
     request.token = Some(Token::new("hvs.another".into()));
     assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
 
     bench.write("sys/sessions/close", &json!({"session": hex::encode(&session)})).unwrap();
     assert_eq!(bench.ledger.session_count(), 0);
-    let request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
+    let request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
     assert_eq!(code(bench.send(&request)), ErrorCode::SessionUnknown);
 }
 
@@ -134,12 +140,10 @@ fn session_ttls_and_ids_are_validated() {
     let opened = bench.write("sys/sessions/open", &json!({"ttl_ms": "60000"})).unwrap();
     assert_eq!(opened["ttl_ms"], 60_000);
     for ttl_ms in [1, 999, 3_600_001] {
-        let answer = bench.write("sys/sessions/open", &json!({"ttl_ms": ttl_ms}));
-        assert_eq!(code(answer), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("sys/sessions/open", &json!({"ttl_ms": ttl_ms})));
     }
     for session in ["", "zz", "00"] {
-        let answer = bench.write("sys/sessions/close", &json!({"session": session}));
-        assert_eq!(code(answer), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("sys/sessions/close", &json!({"session": session})));
     }
 }
 
@@ -147,10 +151,11 @@ fn session_ttls_and_ids_are_validated() {
 fn a_request_number_below_the_low_water_mark_is_refused() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let mut request = bench.tagged(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
+    let mut request =
+        bench.session_request(Operation::Write, "secret/data/app", &cas(0, 1), &session, 1);
     let Some(Idempotency::Numbered(number)) = &mut request.idempotency else { unreachable!() };
     number.low_water = 2;
-    assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
+    assert_invalid(bench.send(&request));
 }
 
 #[test]
@@ -158,7 +163,7 @@ fn reads_ignore_request_numbers() {
     let bench = Bench::new();
     bench.write("secret/data/app", &cas(0, 1)).unwrap();
     let never = bytes::Bytes::from_static(&[9; 16]);
-    let request = bench.tagged(Operation::Read, "secret/data/app", &json!({}), &never, 1);
+    let request = bench.session_request(Operation::Read, "secret/data/app", &json!({}), &never, 1);
     bench.send(&request).unwrap();
 }
 
@@ -167,8 +172,7 @@ fn key(text: &str) -> Option<Idempotency> {
 }
 
 fn keyed(bench: &Bench, operation: Operation, path: &str, body: &Value, text: &str) -> Request {
-    let request = bench.request(operation, path, body.to_string().as_bytes());
-    Request { idempotency: key(text), ..request }
+    Request { idempotency: key(text), ..bench.json_request(operation, path, body) }
 }
 
 fn put(bench: &Bench, body: &Value, text: &str) -> Request {
@@ -184,7 +188,7 @@ fn a_keyed_request_runs_once_across_nodes() {
     let bench = Bench::new();
     let request = put(&bench, &json!({"data": {"value": 1}}), "k-1");
     let first = bench.send(&request).unwrap();
-    for again in [bench.send(&request).unwrap(), finish(bench.rival().handle(&request)).unwrap()] {
+    for again in [bench.send(&request).unwrap(), finish(bench.peer().handle(&request)).unwrap()] {
         assert_eq!((again.revision, &again.data), (first.revision, &first.data));
     }
     assert_eq!(current_version(&bench), 1);
@@ -197,11 +201,10 @@ fn a_create_only_caller_gets_its_first_response_and_cannot_update() {
     let bench = Bench::new();
     let allow = |capability: &str| {
         let policy = format!("path \"secret/data/app\" {{ capabilities = [\"{capability}\"] }}");
-        bench.write("sys/policies/acl/once", &json!({"policy": policy})).unwrap();
+        bench.write_policy("once", &policy);
     };
     allow("create");
-    let token =
-        tokens::text(&bench.make(&bench.root(), &json!({"policies": ["once"], "num_uses": 2})));
+    let token = bench.create_token(&json!({"policies": ["once"], "num_uses": 2}));
     let send = |key| {
         let token = Some(Token::new(token.clone()));
         bench.send(&Request { token, ..put(&bench, &json!({"data": {"value": 1}}), key) })
@@ -216,7 +219,7 @@ fn a_create_only_caller_gets_its_first_response_and_cannot_update() {
 }
 
 /// Loses the reply to the `nth` commit from now.
-fn lose_answer(bench: &Bench, nth: i32) {
+fn lose_reply(bench: &Bench, nth: i32) {
     let ledger = bench.ledger.clone();
     let mut before = nth;
     let mut count = move || {
@@ -225,19 +228,19 @@ fn lose_answer(bench: &Bench, nth: i32) {
     };
     count();
     // The hook runs during each commit, so it sets the fault for the next one.
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(count));
+    bench.before_commit(count);
 }
 
 /// The first log entry registers the key, and the second runs the request.
 #[test]
 fn a_keyed_request_runs_once_whichever_reply_is_lost() {
-    for (nth, told) in [(1, ErrorCode::Unavailable), (2, ErrorCode::OutcomeUnknown)] {
+    for (nth, expected) in [(1, ErrorCode::Unavailable), (2, ErrorCode::OutcomeUnknown)] {
         let bench = Bench::new();
         let request = put(&bench, &cas(0, 1), "k");
-        lose_answer(&bench, nth);
-        assert_eq!(code(bench.send(&request)), told, "{nth}");
-        let data = bench.send(&request).unwrap().data.unwrap();
-        assert_eq!(serde_json::from_slice::<Value>(&data).unwrap()["version"], 1);
+        lose_reply(&bench, nth);
+        assert_eq!(code(bench.send(&request)), expected, "{nth}");
+        let data = parsed(bench.send(&request).unwrap().data);
+        assert_eq!(data["version"], 1);
         assert_eq!(current_version(&bench), 1);
         bench.send(&request).unwrap();
         assert_eq!(current_version(&bench), 1);
@@ -280,9 +283,8 @@ fn keys_are_scoped_to_their_token() {
         let theirs = keyed(&bench, Operation::Write, "auth/token/create", &body, "k");
         let theirs = Request { token: Some(Token::new(text.to_owned())), ..theirs };
         if body == json!({}) {
-            let made: Value =
-                serde_json::from_slice(&bench.send(&theirs).unwrap().auth.unwrap()).unwrap();
-            assert_ne!(made["client_token"], text);
+            let created = parsed(bench.send(&theirs).unwrap().auth);
+            assert_ne!(created["client_token"], text);
         } else {
             assert_eq!(
                 code(bench.send(&theirs)),
@@ -297,7 +299,7 @@ fn keys_are_scoped_to_their_token() {
 fn a_keyed_request_replays_a_refusal_but_not_a_transient_failure() {
     let bench = Bench::new();
     let request = put(&bench, &cas(1, 1), "k");
-    bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::Unavailable);
+    bench.fail_next_commit(LedgerError::Unavailable);
     assert_eq!(code(bench.send(&request)), ErrorCode::Unavailable);
     assert_eq!(code(bench.send(&request)), ErrorCode::CasMismatch);
     bench.write("secret/data/app", &cas(0, 1)).unwrap();
@@ -311,13 +313,13 @@ fn a_key_expires_two_minutes_after_its_last_use() {
     let request = put(&bench, &json!({"data": {"value": 1}}), "k");
     for _ in 0..3 {
         bench.send(&request).unwrap();
-        bench.ledger.now_ms.fetch_add(119_000, Ordering::Relaxed);
+        bench.advance_clock_ms(119_000);
     }
     assert_eq!(current_version(&bench), 1);
-    bench.ledger.now_ms.fetch_add(2_000, Ordering::Relaxed);
+    bench.advance_clock_ms(2_000);
     bench.send(&request).unwrap();
     assert_eq!(current_version(&bench), 2);
-    bench.ledger.now_ms.fetch_add(121_000, Ordering::Relaxed);
+    bench.advance_clock_ms(121_000);
     bench.write("secret/data/app", &json!({"data": {}})).unwrap();
     assert_eq!(bench.ledger.session_count(), 0, "the key is deleted");
 }
@@ -339,15 +341,7 @@ fn keys_are_limited_per_token() {
     bench.send(&put(&bench, &json!({"data": {"value": 0}}), "k-0")).unwrap();
     assert_eq!(current_version(&bench), kept, "no key is evicted early");
     bench.open_session();
-    let other: Value = serde_json::from_slice(
-        &bench
-            .send(&bench.request(Operation::Write, "auth/token/create", b"{}"))
-            .unwrap()
-            .auth
-            .unwrap(),
-    )
-    .unwrap();
-    let token = Some(Token::new(other["client_token"].as_str().unwrap().to_owned()));
+    let token = Some(Token::new(bench.create_token(&json!({}))));
     let theirs = put(&bench, &json!({"data": {"value": 0}}), "k-0");
     bench.send(&Request { token, ..theirs }).unwrap();
     assert_eq!(current_version(&bench), kept + 1);
@@ -356,19 +350,19 @@ fn keys_are_limited_per_token() {
 #[test]
 fn unsupported_routes_refuse_keys_and_reads_ignore_them() {
     let bench = Bench::new();
-    let acts = keyed(&bench, Operation::Write, "sys/step-down", &json!({}), "k");
-    let refusal = bench.send(&acts).unwrap_err();
+    let step_down = keyed(&bench, Operation::Write, "sys/step-down", &json!({}), "k");
+    let refusal = bench.send(&step_down).unwrap_err();
     assert_eq!(refusal.code, ErrorCode::InvalidRequest);
     assert!(refusal.message.contains("does not support Idempotency-Key"), "{}", refusal.message);
 
     let stranger = Some(Token::new("hvs.nobody".to_owned()));
     let request = put(&bench, &json!({"data": {}}), "k");
-    let answer = bench.send(&Request { token: stranger, ..request });
-    assert_eq!(code(answer), ErrorCode::PermissionDenied);
+    let result = bench.send(&Request { token: stranger, ..request });
+    assert_eq!(code(result), ErrorCode::PermissionDenied);
     bench.write("secret/data/app", &json!({"data": {}})).unwrap();
     bench.send(&keyed(&bench, Operation::Read, "secret/data/app", &json!({}), "k")).unwrap();
-    let asks = json!({"paths": ["secret/data/app"]});
-    bench.send(&keyed(&bench, Operation::Write, "sys/capabilities-self", &asks, "k")).unwrap();
+    let body = json!({"paths": ["secret/data/app"]});
+    bench.send(&keyed(&bench, Operation::Write, "sys/capabilities-self", &body, "k")).unwrap();
     assert_eq!(bench.ledger.session_count(), 0, "no key was stored");
 }
 
@@ -403,10 +397,10 @@ fn a_route_that_does_not_check_the_token_refuses_keys() {
 fn opening_and_closing_a_session_consumes_no_token_use() {
     let bench = Bench::new();
     let once = json!({"policies": ["default"], "num_uses": 1});
-    let token = tokens::text(&bench.make(&bench.root(), &once));
-    let write = |path: &str, body: &Value| bench.as_token(&token, Operation::Write, path, body);
+    let token = bench.create_token(&once);
+    let write = |path: &str, body: &Value| bench.post_as(&token, path, body);
     let opened = write("sys/sessions/open", &json!({})).unwrap();
-    let opened: Value = serde_json::from_slice(&opened.data.unwrap()).unwrap();
+    let opened = parsed(opened.data);
     write("sys/sessions/close", &json!({"session": opened["session"]})).unwrap();
     write("cubbyhole/a", &json!({"n": 1})).unwrap();
     assert_eq!(code(write("sys/sessions/open", &json!({}))), ErrorCode::PermissionDenied);

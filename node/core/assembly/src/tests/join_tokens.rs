@@ -1,7 +1,6 @@
 //! Single-use tokens with which nodes join the cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use base64::Engine;
@@ -10,20 +9,20 @@ use conclave_kernel::ErrorCode;
 use conclave_kernel::testing::finish;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 fn create(bench: &Bench, body: &Value) -> (Value, Value) {
-    let answer = bench.write("sys/storage/raft/join-token", body).unwrap();
-    let text = URL_SAFE_NO_PAD.decode(answer["token"].as_str().unwrap()).unwrap();
+    let response = bench.write("sys/storage/raft/join-token", body).unwrap();
+    let text = URL_SAFE_NO_PAD.decode(response["token"].as_str().unwrap()).unwrap();
     let token = serde_json::from_slice(&text).unwrap();
-    (answer, token)
+    (response, token)
 }
 
 #[test]
 fn a_join_token_contains_the_addresses_and_a_secret() {
     let bench = Bench::new();
-    let (answer, token) = create(&bench, &json!({"ttl": "1m"}));
-    assert_eq!((&answer["ttl"], &answer["ttl_ms"]), (&json!(60), &json!(60_000)));
+    let (response, token) = create(&bench, &json!({"ttl": "1m"}));
+    assert_eq!((&response["ttl"], &response["ttl_ms"]), (&json!(60), &json!(60_000)));
     assert_eq!(token["v"], 1);
     assert_eq!(token["addrs"], json!(["127.0.0.1:8201", "127.0.0.2:8201"]));
     let id = hex::decode(token["id"].as_str().unwrap()).unwrap();
@@ -39,8 +38,7 @@ fn a_join_token_ttl_is_at_most_ten_minutes() {
     }
     for body in [json!({"ttl": "11m"}), json!({"ttl_ms": u64::MAX}), json!({"ttl": 1, "ttl_ms": 1})]
     {
-        let answer = bench.write("sys/storage/raft/join-token", &body);
-        assert_eq!(code(answer), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("sys/storage/raft/join-token", &body));
     }
 }
 
@@ -60,9 +58,9 @@ fn one_of_two_concurrent_uses_of_a_join_token_succeeds() {
     let token = finish(bench.core.create_join_token(Duration::from_secs(60))).unwrap();
     let core = Arc::clone(&bench.core);
     let id = token.id;
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    bench.before_commit(move || {
         let _ = finish(core.consume_join_token(&id));
-    }));
+    });
     let loser = finish(bench.core.consume_join_token(&token.id));
     assert_eq!(code(loser), ErrorCode::PermissionDenied);
 }
@@ -71,9 +69,9 @@ fn one_of_two_concurrent_uses_of_a_join_token_succeeds() {
 fn a_join_token_expires_by_cluster_time() {
     let bench = Bench::new();
     let token = finish(bench.core.create_join_token(Duration::from_secs(60))).unwrap();
-    bench.ledger.now_ms.fetch_add(59_999, Ordering::Relaxed);
+    bench.advance_clock_ms(59_999);
     finish(bench.core.join_token_secret(&token.id)).unwrap();
-    bench.ledger.now_ms.fetch_add(1, Ordering::Relaxed);
+    bench.advance_clock_ms(1);
     assert_eq!(code(finish(bench.core.join_token_secret(&token.id))), ErrorCode::PermissionDenied);
     assert_eq!(code(finish(bench.core.consume_join_token(&token.id))), ErrorCode::PermissionDenied);
 }
@@ -94,8 +92,8 @@ fn a_restore_invalidates_join_tokens() {
 fn unknown_ids_are_refused() {
     let bench = Bench::new();
     for id in [&b""[..], b"x", &[0; 16], &[0; 100_000]] {
-        let answer = finish(bench.core.join_token_secret(id));
-        assert_eq!(code(answer), ErrorCode::PermissionDenied);
+        let result = finish(bench.core.join_token_secret(id));
+        assert_eq!(code(result), ErrorCode::PermissionDenied);
     }
 }
 

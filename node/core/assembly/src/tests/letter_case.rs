@@ -10,13 +10,12 @@ use conclave_kernel::{ErrorCode, Operation, request};
 use conclave_mount::{Engine, Request};
 use serde_json::{Value, json};
 
-use super::tokens::text;
 use crate::testing::{Bench, code};
 
 fn bench() -> Bench {
-    let bench = Bench::new().with_method(Arc::new(AppRole::new()));
+    let bench = Bench::new().with_engine(Arc::new(AppRole::new()));
     let userpass = Arc::new(Userpass::new(bench.workers.clone()));
-    let bench = bench.with_method(userpass);
+    let bench = bench.with_engine(userpass);
     for kind in ["approle", "userpass"] {
         bench.write(&format!("sys/auth/{kind}"), &json!({"type": kind})).unwrap();
     }
@@ -39,7 +38,7 @@ fn write_old_role(bench: &Bench, name: &str, role_id: &str) {
         ..request::without_body(Operation::Write, &format!("role/{name}"))
     };
     let write = update(&bench.barrier, |tx, _| {
-        let mount = bench.core.kernel().mounts.at(tx)?.get("auth/approle/").unwrap().clone();
+        let mount = bench.kernel().mounts.at(tx)?.get("auth/approle/").unwrap().clone();
         finish(AppRole::new().handle(&request, &mut MountStorage::new(tx, &mount)))
     });
     finish(write).unwrap();
@@ -51,11 +50,11 @@ fn may_read(bench: &Bench, rules: &[(&str, &str)], name: &str) -> bool {
         format!("path \"auth/{path}\" {{ capabilities = [{capability:?}] }}\n")
     };
     let policy: String = rules.iter().map(rule).collect();
-    bench.write("sys/policies/acl/p", &json!({"policy": policy})).unwrap();
-    let made = bench.make(&bench.root(), &json!({"policies": ["p"]}));
-    let allowed = bench.as_token(&text(&made), Operation::Read, &role(name), &json!({})).is_ok();
-    let asked = json!({"token": text(&made), "path": role(name)});
-    let capabilities = bench.write("sys/capabilities", &asked).unwrap();
+    bench.write_policy("p", &policy);
+    let token = bench.create_token(&json!({"policies": ["p"]}));
+    let allowed = bench.get_as(&token, &role(name)).is_ok();
+    let body = json!({"token": token, "path": role(name)});
+    let capabilities = bench.write("sys/capabilities", &body).unwrap();
     assert_eq!(capabilities["capabilities"] == json!(["read"]), allowed, "{rules:?} {name}");
     allowed
 }
@@ -65,11 +64,11 @@ fn names_are_stored_in_lower_case() {
     let bench = bench();
     bench.write(&role("Shop"), &json!({"role_id": "id"})).unwrap();
     assert_eq!(role_id(&bench, "SHOP").unwrap(), "id");
-    bench.call(Operation::Delete, &role("shop"), &json!({})).unwrap();
+    bench.delete(&role("shop")).unwrap();
     assert_eq!(role_id(&bench, "Shop"), None);
 
     bench.write("auth/userpass/users/Ada.Byron", &json!({"password": "x"})).unwrap();
-    let users = bench.call(Operation::List, "auth/userpass/users", &json!({})).unwrap();
+    let users = bench.list("auth/userpass/users").unwrap();
     assert_eq!(users["keys"], json!(["ada.byron"]));
 }
 
@@ -102,7 +101,7 @@ fn stored_roles_with_capitals_keep_working() {
         assert_eq!(ids, ["1", "2", "3", "4"]);
     };
     exact_names_work();
-    finish(bench.core.maintain()).unwrap();
+    bench.maintain(1);
     exact_names_work();
     assert_eq!(role_id(&bench, "billing").unwrap(), "1");
     let issued = bench.write(&format!("{}/secret-id", role("Shop")), &json!({})).unwrap();
@@ -116,9 +115,9 @@ fn stored_roles_with_capitals_keep_working() {
     assert!(!may_read(&bench, &denied, "billing"));
 
     for name in ["Shop", "Shop", "BILLING"] {
-        bench.call(Operation::Delete, &role(name), &json!({})).unwrap();
+        bench.delete(&role(name)).unwrap();
     }
-    let left = bench.call(Operation::List, "auth/approle/role", &json!({})).unwrap();
+    let left = bench.list("auth/approle/role").unwrap();
     assert_eq!(left["keys"], json!(["SHOP", "shop"]));
 }
 

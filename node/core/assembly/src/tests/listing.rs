@@ -1,15 +1,16 @@
 //! The cost and completeness of paginated lists.
 
 use conclave_kernel::Operation;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::testing::Bench;
+use crate::testing::{Bench, parsed};
 
 fn page(bench: &Bench, path: &str, after: &str, limit: usize) -> (Vec<String>, bool) {
-    let mut request = bench.request(Operation::List, path, b"");
-    request.query = [("after".into(), after.into()), ("limit".into(), limit.to_string())].into();
+    let limit = limit.to_string();
+    let query = [("after", after), ("limit", limit.as_str())];
+    let request = bench.query_request(Operation::List, path, &query);
     let response = bench.send(&request).unwrap();
-    let mut data: Value = serde_json::from_slice(&response.data.unwrap()).unwrap();
+    let mut data = parsed(response.data);
     (serde_json::from_value(data["keys"].take()).unwrap(), !response.warnings.is_empty())
 }
 
@@ -18,7 +19,7 @@ fn pages_of_a_large_folder_do_not_read_it_again() {
     let bench = Bench::new();
     bench.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
     // As many bytes as 70,000 short names.
-    let names: Vec<_> = (0..4800).map(|at| format!("{at:04}{}", "n".repeat(950))).collect();
+    let names: Vec<_> = (0..4800).map(|index| format!("{index:04}{}", "n".repeat(950))).collect();
     for batch in names.chunks(100) {
         let write = |name| json!({"op": "write", "path": format!("kv/{name}"), "data": {"a": 1}});
         let operations: Vec<_> = batch.iter().map(write).collect();

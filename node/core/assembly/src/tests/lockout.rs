@@ -3,26 +3,26 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use conclave_kernel::settings::UserLockout;
 use conclave_kernel::testing::finish;
-use conclave_kernel::{Error, ErrorCode, Operation, Settings, Token};
+use conclave_kernel::{Error, ErrorCode, Operation, Settings};
 use conclave_mount::{
     Class, Engine, EngineError, Login, MountOptions, Request, Response, Route, Storage,
 };
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 
-use crate::core::Core;
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code, parsed};
 
 /// An auth method with the users `bob` and `anna`, whose password is `right`.
 #[derive(Default)]
-struct Door {
+struct PasswordAuth {
     hashes: AtomicU64,
 }
 
-impl Door {
+impl PasswordAuth {
     fn log_in(&self, request: &Request) -> Result<Response, EngineError> {
         self.hashes.fetch_add(1, Ordering::Relaxed);
         let name = request.path.strip_prefix("login/").unwrap_or_default().to_lowercase();
@@ -38,9 +38,9 @@ impl Door {
     }
 }
 
-impl Engine for Door {
+impl Engine for PasswordAuth {
     fn kind(&self) -> &'static str {
-        "door"
+        "password"
     }
 
     fn class(&self) -> Class {
@@ -66,123 +66,85 @@ impl Engine for Door {
     }
 }
 
-struct House {
-    bench: Bench,
-    door: Arc<Door>,
-    core: Arc<Core>,
+fn bench() -> Bench {
+    bench_with(Arc::default())
 }
 
-impl House {
-    fn new() -> Self {
-        let bench = Bench::new();
-        let door = Arc::new(Door::default());
-        let core = bench.core_with(door.clone());
-        let house = Self { bench, door, core };
-        house.write("sys/auth/door", &json!({"type": "door"})).unwrap();
-        house
-    }
+fn bench_with(method: Arc<PasswordAuth>) -> Bench {
+    let bench = Bench::new().with_engine(method);
+    bench.write("sys/auth/password", &json!({"type": "password"})).unwrap();
+    bench
+}
 
-    /// The cluster after this node has died: another core on the same log.
-    fn fail_over(&mut self) {
-        self.core = self.bench.core_with(self.door.clone());
-    }
+/// Whether the login yields a token.
+fn log_in(bench: &Bench, name: &str, password: &str) -> Result<bool, Error> {
+    let (path, body) = (format!("auth/password/login/{name}"), json!({ "password": password }));
+    Ok(bench.send(&bench.request_as(None, Operation::Write, &path, &body))?.auth.is_some())
+}
 
-    fn call(&self, operation: Operation, path: &str, body: &Value) -> Result<Value, Error> {
-        let request = self.bench.request(operation, path, body.to_string().as_bytes());
-        let answer = finish(self.core.handle(&request))?;
-        Ok(answer.data.map_or(Value::Null, |data| serde_json::from_slice(&data).unwrap()))
-    }
+fn fail_login(bench: &Bench, name: &str) {
+    let error = log_in(bench, name, "wrong").unwrap_err();
+    assert_eq!(
+        (error.code, error.message.as_str()),
+        (ErrorCode::InvalidRequest, "invalid username or password")
+    );
+    assert!(error.data.is_none() && error.internal.is_none());
+}
 
-    fn write(&self, path: &str, body: &Value) -> Result<Value, Error> {
-        self.call(Operation::Write, path, body)
-    }
-
-    /// Whether the login yields a token.
-    fn log_in(&self, name: &str, password: &str) -> Result<bool, Error> {
-        let body = json!({ "password": password }).to_string();
-        let path = format!("auth/door/login/{name}");
-        let mut request = self.bench.request(Operation::Write, &path, body.as_bytes());
-        request.token = None;
-        Ok(finish(self.core.handle(&request))?.auth.is_some())
-    }
-
-    fn fail(&self, name: &str) {
-        let error = self.log_in(name, "wrong").unwrap_err();
-        assert_eq!(
-            (error.code, error.message.as_str()),
-            (ErrorCode::InvalidRequest, "invalid username or password")
-        );
-        assert!(error.data.is_none() && error.internal.is_none());
-    }
-
-    /// Makes these namespaces, each with somebody who is locked out.
-    fn lock_out_in_new(&self, namespaces: &[&str]) {
-        for namespace in namespaces {
-            self.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
-            self.write(&format!("{namespace}/sys/auth/door"), &json!({"type": "door"})).unwrap();
-            let login = format!("{namespace}/auth/door/login/eve");
-            for _ in 0..5 {
-                let _ = self.write(&login, &json!({"password": "wrong"}));
-            }
+/// Creates these namespaces, each with one locked user.
+fn lock_out_in_new(bench: &Bench, namespaces: &[&str]) {
+    for namespace in namespaces {
+        bench.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
+        let mount = format!("{namespace}/sys/auth/password");
+        bench.write(&mount, &json!({"type": "password"})).unwrap();
+        let login = format!("{namespace}/auth/password/login/eve");
+        for _ in 0..5 {
+            let _ = bench.write(&login, &json!({"password": "wrong"}));
         }
     }
+}
 
-    fn accessor(&self) -> String {
-        let mounts = self.call(Operation::Read, "sys/auth", &json!({})).unwrap();
-        mounts["door/"]["accessor"].as_str().unwrap().to_owned()
-    }
-
-    fn locked(&self) -> Value {
-        self.call(Operation::Read, "sys/locked-users", &json!({})).unwrap()
-    }
-
-    fn pass_minutes(&self, minutes: u64) {
-        self.bench.ledger.now_ms.fetch_add(minutes * 60_000, Ordering::Relaxed);
-    }
+fn locked_users(bench: &Bench) -> Value {
+    bench.read("sys/locked-users").unwrap()
 }
 
 /// CVE-2025-6004.
 #[test]
 fn name_variants_and_nodes_share_one_failure_counter() {
-    let mut house = House::new();
-    for (at, name) in ["bob", "BOB", " bob", "bob ", "Bob"].iter().enumerate() {
-        house.fail(name);
-        if at == 2 {
-            house.fail_over();
+    let mut bench = bench();
+    for (index, name) in ["bob", "BOB", " bob", "bob ", "Bob"].iter().enumerate() {
+        fail_login(&bench, name);
+        if index == 2 {
+            bench.fail_over();
         }
     }
-    house.fail_over();
+    bench.fail_over();
     for name in ["bob", "BOB"] {
-        assert_eq!(code(house.log_in(name, "right")), ErrorCode::InvalidRequest, "{name}");
+        assert_eq!(code(log_in(&bench, name, "right")), ErrorCode::InvalidRequest, "{name}");
     }
-    assert!(house.log_in("anna", "right").unwrap(), "other users are not locked out");
-    house.pass_minutes(15);
-    assert!(house.log_in("bob", "right").unwrap());
+    assert!(log_in(&bench, "anna", "right").unwrap(), "other users are not locked out");
+    bench.advance_clock_s(15 * 60);
+    assert!(log_in(&bench, "bob", "right").unwrap());
 }
 
 /// CVE-2025-6010 and CVE-2020-35177. Errors, log entries and password hashing are the same for an
 /// unknown user, and for a locked user with the right or a wrong password.
 #[test]
 fn a_lockout_reveals_neither_the_user_nor_the_password() {
-    let house = House::new();
+    let method = Arc::new(PasswordAuth::default());
+    let bench = bench_with(method.clone());
     let mut seen = Vec::new();
     for (name, last) in [("bob", "right"), ("bob", "wrong"), ("nobody", "right")] {
-        house.pass_minutes(30);
-        let (entries, hashes) = (
-            house.bench.ledger.commits.load(Ordering::Relaxed),
-            house.door.hashes.load(Ordering::Relaxed),
-        );
+        bench.advance_clock_s(30 * 60);
+        let (entries, hashes) = (bench.commits(), method.hashes.load(Ordering::Relaxed));
         let tries: Vec<_> = (0..8)
-            .map(|at| {
-                let error = house.log_in(name, if at < 5 { "wrong" } else { last }).unwrap_err();
-                (
-                    error.code,
-                    error.message,
-                    house.bench.ledger.commits.load(Ordering::Relaxed) - entries,
-                )
+            .map(|index| {
+                let error =
+                    log_in(&bench, name, if index < 5 { "wrong" } else { last }).unwrap_err();
+                (error.code, error.message, bench.commits() - entries)
             })
             .collect();
-        assert_eq!(house.door.hashes.load(Ordering::Relaxed) - hashes, 8);
+        assert_eq!(method.hashes.load(Ordering::Relaxed) - hashes, 8);
         seen.push(tries);
     }
     assert!(seen.iter().all(|tries| *tries == seen[0]));
@@ -192,58 +154,58 @@ fn a_lockout_reveals_neither_the_user_nor_the_password() {
 /// CVE-2026-46405.
 #[test]
 fn a_failed_login_stores_no_token() {
-    let house = House::new();
-    let accessors = || house.call(Operation::List, "auth/token/accessors", &json!({})).unwrap();
+    let bench = bench();
+    let accessors = || bench.list("auth/token/accessors").unwrap();
     let before = accessors();
-    for at in 0..40 {
-        house.fail(&format!("user{}", at % 3));
-        let _ = house.log_in("bob", "wrong");
+    for index in 0..40 {
+        fail_login(&bench, &format!("user{}", index % 3));
+        let _ = log_in(&bench, "bob", "wrong");
     }
-    assert!(house.log_in("bob", "right").is_err());
+    assert!(log_in(&bench, "bob", "right").is_err());
     assert_eq!(accessors(), before);
 }
 
 #[test]
 fn a_login_resets_the_counter_and_malformed_requests_do_not_count() {
-    let house = House::new();
+    let bench = bench();
     for _ in 0..3 {
-        (0..4).for_each(|_| house.fail("bob"));
-        assert!(house.log_in("bob", "right").unwrap());
+        (0..4).for_each(|_| fail_login(&bench, "bob"));
+        assert!(log_in(&bench, "bob", "right").unwrap());
     }
     for _ in 0..10 {
-        let malformed = house.write("auth/door/login/bob", &json!({}));
-        assert_eq!(code(malformed), ErrorCode::InvalidRequest);
+        let malformed = bench.write("auth/password/login/bob", &json!({}));
+        assert_invalid(malformed);
     }
-    assert!(house.log_in("bob", "right").unwrap());
-    (0..4).for_each(|_| house.fail("bob"));
-    house.pass_minutes(16);
-    (0..4).for_each(|_| house.fail("bob"));
-    assert!(house.log_in("bob", "right").unwrap(), "old failures do not add up");
+    assert!(log_in(&bench, "bob", "right").unwrap());
+    (0..4).for_each(|_| fail_login(&bench, "bob"));
+    bench.advance_clock_s(16 * 60);
+    (0..4).for_each(|_| fail_login(&bench, "bob"));
+    assert!(log_in(&bench, "bob", "right").unwrap(), "old failures do not add up");
 }
 
 /// Clients send their current token with every request, including logins.
 #[test]
 fn a_failed_login_with_a_token_counts_once_on_the_leader() {
-    let house = House::new();
-    house.bench.ledger.leads.store(true, Ordering::Relaxed);
+    let method = Arc::new(PasswordAuth::default());
+    let bench = bench_with(method.clone());
+    bench.ledger.leads.store(true, Ordering::Relaxed);
     for _ in 0..4 {
-        let refused = house.write("auth/door/login/bob", &json!({"password": "wrong"}));
-        assert_eq!(code(refused), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("auth/password/login/bob", &json!({"password": "wrong"})));
     }
-    assert_eq!(house.door.hashes.load(Ordering::Relaxed), 4);
-    assert!(house.log_in("bob", "right").unwrap(), "a fifth failure would lock bob out");
+    assert_eq!(method.hashes.load(Ordering::Relaxed), 4);
+    assert!(log_in(&bench, "bob", "right").unwrap(), "a fifth failure would lock bob out");
 }
 
 #[test]
 fn locked_users_are_listed_and_unlocked() {
-    let house = House::new();
-    assert_eq!(house.locked(), json!({"by_namespace": [], "total": 0}));
-    (0..5).for_each(|_| house.fail("BOB"));
-    (0..5).for_each(|_| house.fail("nobody"));
-    house.fail("anna");
-    let accessor = house.accessor();
+    let bench = bench();
+    assert_eq!(locked_users(&bench), json!({"by_namespace": [], "total": 0}));
+    (0..5).for_each(|_| fail_login(&bench, "BOB"));
+    (0..5).for_each(|_| fail_login(&bench, "nobody"));
+    fail_login(&bench, "anna");
+    let accessor = bench.auth_accessor("password");
     assert_eq!(
-        house.locked(),
+        locked_users(&bench),
         json!({
             "by_namespace": [{
                 "namespace_id": "root", "namespace_path": "", "counts": 2,
@@ -255,60 +217,54 @@ fn locked_users_are_listed_and_unlocked() {
         })
     );
     let unlock = |accessor: &str, name: &str| {
-        house.write(&format!("sys/locked-users/{accessor}/unlock/{name}"), &json!({}))
+        bench.write(&format!("sys/locked-users/{accessor}/unlock/{name}"), &json!({}))
     };
-    assert_eq!(code(unlock("auth_none_1", "bob")), ErrorCode::InvalidRequest);
+    assert_invalid(unlock("auth_none_1", "bob"));
     assert_eq!(
         unlock(&accessor, "stranger").unwrap(),
         Value::Null,
         "the same as for a locked user"
     );
     assert_eq!(unlock(&accessor, "Bob").unwrap(), Value::Null);
-    assert_eq!(house.locked()["total"], 1);
-    assert!(house.log_in("bob", "right").unwrap());
+    assert_eq!(locked_users(&bench)["total"], 1);
+    assert!(log_in(&bench, "bob", "right").unwrap());
 }
 
 #[test]
 fn locked_users_are_listed_in_their_namespace_and_its_ancestors() {
-    let house = House::new();
-    let id = house.write("sys/namespaces/t", &json!({})).unwrap()["id"].clone();
-    house.write("t/sys/auth/door", &json!({"type": "door"})).unwrap();
+    let bench = bench();
+    let id = bench.write("sys/namespaces/t", &json!({})).unwrap()["id"].clone();
+    bench.write("t/sys/auth/password", &json!({"type": "password"})).unwrap();
     for _ in 0..5 {
-        let _ = house.write("t/auth/door/login/eve", &json!({"password": "wrong"}));
+        let _ = bench.write("t/auth/password/login/eve", &json!({"password": "wrong"}));
     }
-    let locked = house.call(Operation::Read, "t/sys/locked-users", &json!({})).unwrap();
+    let locked = bench.read("t/sys/locked-users").unwrap();
     let namespace = &locked["by_namespace"][0];
     assert_eq!((&namespace["namespace_id"], &namespace["namespace_path"]), (&id, &json!("t/")));
-    assert_eq!(house.locked(), locked);
-    (0..5).for_each(|_| house.fail("bob"));
-    assert_eq!(house.locked()["total"], 2);
-    let below = house.call(Operation::Read, "t/sys/locked-users", &json!({})).unwrap();
+    assert_eq!(locked_users(&bench), locked);
+    (0..5).for_each(|_| fail_login(&bench, "bob"));
+    assert_eq!(locked_users(&bench)["total"], 2);
+    let below = bench.read("t/sys/locked-users").unwrap();
     assert_eq!(below, locked, "the parent's users are not listed");
     let accessor = locked["by_namespace"][0]["mount_accessors"][0]["mount_accessor"].as_str();
     let unlock = format!("sys/locked-users/{}/unlock/eve", accessor.unwrap());
-    assert_eq!(code(house.write(&unlock, &json!({}))), ErrorCode::InvalidRequest);
-    house.write(&format!("t/{unlock}"), &json!({})).unwrap();
-    assert_eq!(house.locked()["total"], 1);
+    assert_invalid(bench.write(&unlock, &json!({})));
+    bench.write(&format!("t/{unlock}"), &json!({})).unwrap();
+    assert_eq!(locked_users(&bench)["total"], 1);
 }
 
 #[test]
 fn locked_users_of_a_denied_namespace_are_not_listed() {
-    let house = House::new();
-    let write_policy = |name: &str, text: &str| {
-        house.write(&format!("sys/policies/acl/{name}"), &json!({"policy": text})).unwrap();
-    };
+    let bench = bench();
     let guard = r#"path "t/*" { capabilities = ["deny"] }
         path "v/w/sys/locked-users" { capabilities = ["deny"] }"#;
-    write_policy("guard", guard);
-    house.lock_out_in_new(&["t", "t/u", "v", "v/w"]);
-    write_policy("all", r#"path "*" { capabilities = ["read"] }"#);
-    house.write("auth/token/create", &json!({"policies": ["all", "guard"], "id": "mine"})).unwrap();
-    assert_eq!(house.locked()["total"], 4);
+    bench.write_policy("guard", guard);
+    lock_out_in_new(&bench, &["t", "t/u", "v", "v/w"]);
+    bench.write_policy("all", r#"path "*" { capabilities = ["read"] }"#);
+    bench.write("auth/token/create", &json!({"policies": ["all", "guard"], "id": "mine"})).unwrap();
+    assert_eq!(locked_users(&bench)["total"], 4);
     for path in ["sys/locked-users", "v/sys/locked-users"] {
-        let mut request = house.bench.request(Operation::Read, path, b"");
-        request.token = Some(Token::new("mine".into()));
-        let data = finish(house.core.handle(&request)).unwrap().data.unwrap();
-        let locked: Value = serde_json::from_slice(&data).unwrap();
+        let locked = parsed(bench.get_as("mine", path).unwrap().data);
         assert_eq!(locked["total"], 1, "{path}");
         assert_eq!(locked["by_namespace"][0]["namespace_path"], "v/", "{path}");
     }
@@ -316,108 +272,101 @@ fn locked_users_of_a_denied_namespace_are_not_listed() {
 
 #[test]
 fn locked_users_of_a_locked_namespace_are_not_listed() {
-    let house = House::new();
-    house.lock_out_in_new(&["t", "t/u", "v"]);
-    house.write("sys/namespaces/api-lock/lock/t", &json!({})).unwrap();
-    let locked = house.locked();
+    let bench = bench();
+    lock_out_in_new(&bench, &["t", "t/u", "v"]);
+    bench.write("sys/namespaces/api-lock/lock/t", &json!({})).unwrap();
+    let locked = locked_users(&bench);
     assert_eq!(locked["total"], 1);
     assert_eq!(locked["by_namespace"][0]["namespace_path"], "v/");
-    house.write("sys/namespaces/api-lock/unlock/t", &json!({})).unwrap();
-    assert_eq!(house.locked()["total"], 3);
+    bench.write("sys/namespaces/api-lock/unlock/t", &json!({})).unwrap();
+    assert_eq!(locked_users(&bench)["total"], 3);
 }
 
 #[test]
 fn lockout_is_tuned_per_mount() {
-    let house = House::new();
+    let bench = bench();
     let tune = |config: Value| {
-        house.write("sys/auth/door/tune", &json!({ "user_lockout_config": config }))
+        bench.write("sys/auth/password/tune", &json!({ "user_lockout_config": config }))
     };
     tune(json!({"lockout_threshold": "2", "lockout_duration": "1m"})).unwrap();
-    let read = house.call(Operation::Read, "sys/auth/door/tune", &json!({})).unwrap();
+    let read = bench.read("sys/auth/password/tune").unwrap();
     assert_eq!(
         (&read["user_lockout_threshold"], &read["user_lockout_duration"]),
         (&json!(2), &json!(60))
     );
     assert_eq!(read["user_lockout_counter_reset_duration"], 900);
-    let shown = house.call(Operation::Read, "sys/auth", &json!({})).unwrap();
-    assert_eq!(shown["door/"]["config"]["user_lockout_config"]["user_lockout_threshold"], 2);
-    (0..2).for_each(|_| house.fail("bob"));
-    assert!(house.log_in("bob", "right").is_err());
-    house.pass_minutes(1);
-    assert!(house.log_in("bob", "right").unwrap());
-    (0..2).for_each(|_| house.fail("bob"));
+    let shown = bench.read("sys/auth").unwrap();
+    assert_eq!(shown["password/"]["config"]["user_lockout_config"]["user_lockout_threshold"], 2);
+    (0..2).for_each(|_| fail_login(&bench, "bob"));
+    assert!(log_in(&bench, "bob", "right").is_err());
+    bench.advance_clock_s(60);
+    assert!(log_in(&bench, "bob", "right").unwrap());
+    (0..2).for_each(|_| fail_login(&bench, "bob"));
     tune(json!({"lockout_disable": true})).unwrap();
-    assert!(house.log_in("bob", "right").unwrap(), "the lockout ends immediately");
-    (0..9).for_each(|_| house.fail("bob"));
-    assert!(house.log_in("bob", "right").unwrap());
-    assert_eq!(house.locked()["total"], 0);
+    assert!(log_in(&bench, "bob", "right").unwrap(), "the lockout ends immediately");
+    (0..9).for_each(|_| fail_login(&bench, "bob"));
+    assert!(log_in(&bench, "bob", "right").unwrap());
+    assert_eq!(locked_users(&bench)["total"], 0);
     for bad in [json!({"lockout_threshold": 10_001}), json!({"lockout_duration": "31d"}), json!([])]
     {
-        assert_eq!(code(tune(bad)), ErrorCode::InvalidRequest);
+        assert_invalid(tune(bad));
     }
-    let kv = house.bench.write("sys/mounts/secret/tune", &json!({"user_lockout_config": {}}));
-    assert_eq!(code(kv), ErrorCode::InvalidRequest);
+    let kv = bench.write("sys/mounts/secret/tune", &json!({"user_lockout_config": {}}));
+    assert_invalid(kv);
 }
 
 #[test]
 fn a_login_that_races_with_the_last_failure_is_refused() {
-    let house = House::new();
-    (0..4).for_each(|_| house.fail("bob"));
-    let rival = House {
-        core: house.bench.core_with(house.door.clone()),
-        bench: Bench::new(),
-        door: house.door.clone(),
-    };
-    let body = json!({"password": "wrong"}).to_string();
-    let mut wrong = house.bench.request(Operation::Write, "auth/door/login/BOB", body.as_bytes());
-    wrong.token = None;
-    let mut once = Some(wrong);
-    *house.bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    let bench = bench();
+    (0..4).for_each(|_| fail_login(&bench, "bob"));
+    let (peer, body) = (bench.peer(), json!({"password": "wrong"}));
+    let mut once = Some(bench.request_as(None, Operation::Write, "auth/password/login/BOB", &body));
+    bench.before_commit(move || {
         if let Some(wrong) = once.take() {
-            assert!(finish(rival.core.handle(&wrong)).is_err());
+            assert!(finish(peer.handle(&wrong)).is_err());
         }
-    }));
-    assert_eq!(code(house.log_in("bob", "right")), ErrorCode::InvalidRequest);
+    });
+    assert_invalid(log_in(&bench, "bob", "right"));
 }
 
 /// The quota is checked before the password.
 #[test]
 fn a_rate_quota_can_apply_to_one_login_name() {
-    let house = House::new();
-    let quota = json!({"rate": 1, "interval": "1m", "path": "auth/door", "role": "bob"});
-    house.write("sys/quotas/rate-limit/q", &quota).unwrap();
+    let bench = bench();
+    let quota = json!({"rate": 1, "interval": "1m", "path": "auth/password", "role": "bob"});
+    bench.write("sys/quotas/rate-limit/q", &quota).unwrap();
     let client = Some("10.0.0.1".parse().unwrap());
-    let ask = |path: &str| {
-        house.core.within_quota(path, client, &|| None, &|| true).map(|standing| standing.allowed)
+    let charge = |path: &str| {
+        bench.core.within_quota(path, client, &|| None, &|| true).map(|status| status.allowed)
     };
-    assert_eq!(ask("auth/door/login/bob"), Some(true));
-    assert_eq!(ask("auth/door/login/BOB"), Some(false));
-    assert_eq!(ask("auth/door/login/anna"), None);
+    assert_eq!(charge("auth/password/login/bob"), Some(true));
+    assert_eq!(charge("auth/password/login/BOB"), Some(false));
+    assert_eq!(charge("auth/password/login/anna"), None);
 }
 
 #[test]
 fn the_configuration_sets_the_threshold_and_a_mount_overrides_it() {
-    let mut house = House::new();
-    let configure = |house: &mut House, all, door| {
-        let user_lockout = [("all".to_owned(), all), ("door".to_owned(), door)].into();
-        house.bench.settings = Settings { user_lockout, ..Settings::default() };
-        house.fail_over();
+    let mut bench = bench();
+    let configure = |bench: &mut Bench, all, password| {
+        let user_lockout = [("all".to_owned(), all), ("password".to_owned(), password)].into();
+        bench.settings = Settings { user_lockout, ..Settings::default() };
+        bench.fail_over();
     };
-    let one_minute = Some(std::time::Duration::from_secs(60));
+    let one_minute = Some(Duration::from_secs(60));
     let all = UserLockout { threshold: Some(9), duration: one_minute, ..UserLockout::default() };
-    configure(&mut house, all, UserLockout { threshold: Some(1), ..UserLockout::default() });
-    house.fail("bob");
-    assert!(house.log_in("bob", "right").is_err());
-    assert_eq!(house.locked()["total"], 1);
-    house.pass_minutes(1);
-    assert!(house.log_in("bob", "right").unwrap());
+    configure(&mut bench, all, UserLockout { threshold: Some(1), ..UserLockout::default() });
+    fail_login(&bench, "bob");
+    assert!(log_in(&bench, "bob", "right").is_err());
+    assert_eq!(locked_users(&bench)["total"], 1);
+    bench.advance_clock_s(60);
+    assert!(log_in(&bench, "bob", "right").unwrap());
 
     let disabled = UserLockout { threshold: Some(1), disabled: Some(true), ..all };
-    configure(&mut house, disabled, UserLockout::default());
-    house.fail("bob");
-    assert!(house.log_in("bob", "right").unwrap());
+    configure(&mut bench, disabled, UserLockout::default());
+    fail_login(&bench, "bob");
+    assert!(log_in(&bench, "bob", "right").unwrap());
     let tuning = json!({"user_lockout_config": {"lockout_disable": false}});
-    house.write("sys/auth/door/tune", &tuning).unwrap();
-    house.fail("bob");
-    assert!(house.log_in("bob", "right").is_err());
+    bench.write("sys/auth/password/tune", &tuning).unwrap();
+    fail_login(&bench, "bob");
+    assert!(log_in(&bench, "bob", "right").is_err());
 }

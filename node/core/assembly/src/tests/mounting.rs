@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use conclave_kernel::ErrorCode;
 use conclave_kernel::testing::finish;
-use conclave_kernel::{ErrorCode, Operation};
 use conclave_mount::Router;
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 #[test]
 fn a_mount_is_enabled_moved_and_disabled() {
@@ -18,7 +18,7 @@ fn a_mount_is_enabled_moved_and_disabled() {
     bench.write("sys/remount", &json!({"from": "team/kv", "to": "moved"})).unwrap();
     assert_eq!(bench.read("moved/data/a").unwrap()["data"], json!({"x": 1}));
     assert_eq!(code(bench.read("team/kv/data/a")), ErrorCode::NotFound);
-    bench.call(Operation::Delete, "sys/mounts/moved", &json!({})).unwrap();
+    bench.delete("sys/mounts/moved").unwrap();
     assert_eq!(code(bench.read("moved/data/a")), ErrorCode::NotFound);
     // A new mount at the same path is empty.
     bench.write("sys/mounts/moved", &json!({"type": "kv-v2"})).unwrap();
@@ -35,7 +35,7 @@ fn options_may_be_numbers() {
     }
     assert_eq!(bench.read("sys/mounts").unwrap()["one/"]["options"]["version"], "1");
     let wrong = json!({"type": "kv", "options": {"version": [1]}});
-    assert_eq!(code(bench.write("sys/mounts/three", &wrong)), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("sys/mounts/three", &wrong));
 }
 
 /// Vault's Go client sends an empty string for each TTL that its caller left unset.
@@ -58,7 +58,7 @@ fn an_empty_ttl_is_ignored_and_system_selects_the_default() {
     assert_eq!(tune("system"), system);
     for wrong in [json!("soon"), json!(-1), json!(true), json!([])] {
         let outcome = bench.write("sys/mounts/kv/tune", &json!({"default_lease_ttl": wrong}));
-        assert_eq!(code(outcome), ErrorCode::InvalidRequest);
+        assert_invalid(outcome);
     }
 }
 
@@ -101,8 +101,11 @@ fn the_strings_of_a_mount_are_bounded() {
         for (path, body) in [("secret/tune", &tuning), ("new", &new)] {
             let refused = bench.write(&format!("sys/mounts/{path}"), body).unwrap_err();
             assert_eq!(refused.code, ErrorCode::InvalidRequest);
-            let said = refused.message;
-            assert!(said.contains(&format!("'{field}'")) && said.contains("2048"), "{said}");
+            let message = refused.message;
+            assert!(
+                message.contains(&format!("'{field}'")) && message.contains("2048"),
+                "{message}"
+            );
         }
     }
     for (field, value) in settings(2000) {
@@ -118,13 +121,11 @@ fn a_disabled_mount_leaves_no_row_behind() {
     for number in 0..300 {
         bench.write(&format!("kv/a{}/b{number}", number % 7), &json!({"x": 1})).unwrap();
     }
-    bench.call(Operation::Delete, "sys/mounts/kv", &json!({})).unwrap();
-    for _ in 0..3 {
-        finish(bench.core.maintain()).unwrap();
-    }
+    bench.delete("sys/mounts/kv").unwrap();
+    bench.maintain(3);
     assert_eq!(bench.ledger.row_count(), before);
     let settled = bench.ledger.revision();
-    finish(bench.core.maintain()).unwrap();
+    bench.maintain(1);
     assert_eq!(bench.ledger.revision(), settled, "nothing is left to do");
 }
 
@@ -139,7 +140,7 @@ fn a_mount_cannot_overlap_another_or_a_system_path() {
     assert_eq!(code(enable("a")), ErrorCode::InvalidRequest, "it would hide what is below");
     let unknown = bench.write("sys/mounts/x", &json!({"type": "nothing"}));
     assert!(unknown.unwrap_err().message.contains("plugin not found in the catalog"));
-    assert_eq!(code(bench.write("sys/mounts/x", &json!({}))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("sys/mounts/x", &json!({})));
 }
 
 #[test]
@@ -151,9 +152,9 @@ fn settings_are_tuned_and_read_back() {
     assert_eq!((&read["default_lease_ttl"], &read["max_lease_ttl"]), (&json!(3600), &json!(7200)));
     assert_eq!(read["description"], "ours");
     let above = bench.write("sys/mounts/secret/tune", &json!({"default_lease_ttl": "3h"}));
-    assert_eq!(code(above), ErrorCode::InvalidRequest);
+    assert_invalid(above);
     let other = bench.write("sys/mounts/secret/tune", &json!({"options": {"version": "1"}}));
-    assert_eq!(code(other), ErrorCode::InvalidRequest);
+    assert_invalid(other);
 }
 
 #[test]
@@ -162,10 +163,9 @@ fn a_setting_without_effect_produces_a_warning() {
     let config = json!({"passthrough_request_headers": ["A"], "allowed_response_headers": []});
     let enable = json!({"type": "kv", "config": config});
     for (path, body) in [("sys/mounts/kv", &enable), ("sys/mounts/kv/tune", &config)] {
-        let body = body.to_string();
-        let answer = bench.send(&bench.request(Operation::Write, path, body.as_bytes())).unwrap();
-        assert_eq!(answer.warnings.len(), 1, "{path}");
-        assert!(answer.warnings[0].starts_with("\"passthrough_request_headers\" is stored"));
+        let response = bench.post(path, body).unwrap();
+        assert_eq!(response.warnings.len(), 1, "{path}");
+        assert!(response.warnings[0].starts_with("\"passthrough_request_headers\" is stored"));
     }
 }
 
@@ -173,16 +173,16 @@ fn a_setting_without_effect_produces_a_warning() {
 #[test]
 fn a_kv_mount_with_secrets_is_upgraded_to_version_2() {
     let bench = Bench::new();
-    let keep_versions = json!({"options": {"version": "2"}});
+    let version_2 = json!({"options": {"version": "2"}});
     bench.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
     for number in 0..300 {
         bench.write(&format!("kv/a{}/b{number}", number % 7), &json!({"n": number})).unwrap();
     }
-    bench.write("sys/mounts/kv/tune", &keep_versions).unwrap();
+    bench.write("sys/mounts/kv/tune", &version_2).unwrap();
     let waits = bench.read("kv/data/a3/b10").unwrap_err();
     assert_eq!(waits.code, ErrorCode::InvalidRequest);
     assert!(waits.message.starts_with("Upgrading from non-versioned to versioned data"));
-    let next_leader = bench.rival();
+    let next_leader = bench.peer();
     for _ in 0..2 {
         finish(next_leader.maintain()).unwrap();
     }
@@ -195,7 +195,7 @@ fn a_kv_mount_with_secrets_is_upgraded_to_version_2() {
     assert_eq!(bench.ledger.revision(), settled, "nothing is left to do");
 
     bench.write("sys/mounts/empty", &json!({"type": "kv"})).unwrap();
-    bench.write("sys/mounts/empty/tune", &keep_versions).unwrap();
+    bench.write("sys/mounts/empty/tune", &version_2).unwrap();
     bench.write("empty/data/a", &json!({"data": {"x": 1}})).unwrap();
 }
 
@@ -209,7 +209,7 @@ fn the_largest_secret_is_upgraded_despite_a_large_mount_table() {
     let secret = json!({"v": "x".repeat((1 << 20) - 16)});
     bench.write("kv0/z", &secret).unwrap();
     bench.write("sys/mounts/kv0/tune", &json!({"options": {"version": "2"}})).unwrap();
-    finish(bench.core.maintain()).unwrap();
+    bench.maintain(1);
     assert!(bench.read("kv0/data/z").unwrap()["data"] == secret);
 }
 
@@ -218,7 +218,7 @@ fn the_cubbyhole_is_always_mounted() {
     let bench = Bench::new();
     bench.write("cubbyhole/a", &json!({"x": 1})).unwrap();
     assert_eq!(bench.read("cubbyhole/a").unwrap(), json!({"x": 1}));
-    let keys = bench.call(Operation::List, "cubbyhole", &json!({})).unwrap();
+    let keys = bench.list("cubbyhole").unwrap();
     assert_eq!(keys, json!({"keys": ["a"]}));
 }
 
@@ -229,19 +229,16 @@ fn policies_are_stored_verbatim() {
     bench.write("sys/policies/acl/Mine", &json!({"policy": rules})).unwrap();
     assert_eq!(bench.read("sys/policies/acl/mine").unwrap()["policy"], rules);
     assert_eq!(bench.read("sys/policy/mine").unwrap()["rules"], rules);
-    let names = bench.call(Operation::List, "sys/policies/acl", &json!({})).unwrap();
+    let names = bench.list("sys/policies/acl").unwrap();
     assert_eq!(names, json!({"keys": ["default", "mine", "root"]}));
     let bad = bench.write(
         "sys/policies/acl/bad",
         &json!({"policy": "path \"x\" { capabilities = [\"fly\"] }"}),
     );
-    assert_eq!(code(bad), ErrorCode::InvalidRequest);
+    assert_invalid(bad);
     for name in ["root", "default"] {
         let path = format!("sys/policies/acl/{name}");
-        assert_eq!(
-            code(bench.call(Operation::Delete, &path, &json!({}))),
-            ErrorCode::InvalidRequest
-        );
+        assert_invalid(bench.delete(&path));
     }
     let capabilities =
         bench.write("sys/capabilities-self", &json!({"paths": ["secret/x"]})).unwrap();
@@ -254,7 +251,7 @@ fn kv_v2_overrides_the_version_option_and_cubbyhole_cannot_be_mounted() {
     bench.write("sys/mounts/two", &json!({"type": "kv-v2", "options": {"version": "1"}})).unwrap();
     assert_eq!(bench.read("sys/mounts/two").unwrap()["options"]["version"], "2");
     let second = bench.write("sys/mounts/more", &json!({"type": "cubbyhole"}));
-    assert_eq!(code(second), ErrorCode::InvalidRequest);
+    assert_invalid(second);
     assert_eq!(bench.read("sys/internal/ui/mounts/auth/token/x").unwrap()["path"], "token/");
 }
 
@@ -279,29 +276,29 @@ fn a_mount_path_must_be_short_enough_to_be_managed() {
     let bench = Bench::new();
     let deep = |segments: usize| vec!["a"; segments].join("/");
     let move_to = |to: &str| bench.write("sys/remount", &json!({"from": "secret", "to": to}));
-    assert_eq!(code(move_to(&deep(63))), ErrorCode::InvalidRequest);
-    assert_eq!(code(move_to(&vec!["x".repeat(817); 5].join("/"))), ErrorCode::InvalidRequest);
+    assert_invalid(move_to(&deep(63)));
+    assert_invalid(move_to(&vec!["x".repeat(817); 5].join("/")));
     let enabled = bench.write(&format!("sys/mounts/{}", deep(62)), &json!({"type": "kv"}));
-    assert_eq!(code(enabled), ErrorCode::InvalidRequest);
+    assert_invalid(enabled);
     move_to(&deep(60)).unwrap();
     bench.read(&format!("sys/mounts/{}/tune", deep(60))).unwrap();
-    bench.call(Operation::Delete, &format!("sys/mounts/{}", deep(60)), &json!({})).unwrap();
+    bench.delete(&format!("sys/mounts/{}", deep(60))).unwrap();
 }
 
 #[test]
 fn a_type_that_an_older_member_lacks_cannot_be_mounted() {
     let bench = Bench::new()
-        .with_method(Arc::new(Router::secrets("new").since_level(2)))
-        .with_method(Arc::new(Router::auth("new").since_level(2)));
+        .with_engine(Arc::new(Router::secrets("new").since_level(2)))
+        .with_engine(Arc::new(Router::auth("new").since_level(2)));
     let paths = ["sys/mounts/new", "sys/auth/new"];
-    *bench.node.feature_level.lock().unwrap() = Some(1);
+    bench.set_feature_level(1);
     bench.write("sys/mounts/old", &json!({"type": "kv"})).unwrap();
     for path in paths {
         let error = bench.write(path, &json!({"type": "new"})).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidRequest);
         assert!(error.message.contains("until every member is upgraded"), "{error}");
     }
-    *bench.node.feature_level.lock().unwrap() = Some(2);
+    bench.set_feature_level(2);
     for path in paths {
         bench.write(path, &json!({"type": "new"})).unwrap();
     }

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use conclave_barrier::ledger::Ledger as _;
 use conclave_barrier::{Barrier, SealKey, seal_record, unwrap_root_key};
+use conclave_kernel::ErrorCode;
 use conclave_kernel::testing::finish;
-use conclave_kernel::{ErrorCode, Operation};
 use conclave_memory::SecretKey;
 use conclave_sys_api::name_rotation;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 #[test]
 fn data_stays_available_during_a_rotation() {
@@ -25,21 +25,21 @@ fn data_stays_available_during_a_rotation() {
         bench.write(&format!("team/kv/{number}"), &json!({"n": number})).unwrap();
     }
     bench.write("sys/rotate/names", &json!({})).unwrap();
-    assert_eq!(code(bench.write("sys/rotate/names", &json!({}))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("sys/rotate/names", &json!({})));
     let everything_is_there = || {
         for number in [0, 150, 299] {
             let secret = bench.read(&format!("secret/data/many/{number}")).unwrap();
             assert_eq!(secret["data"]["n"], number);
             assert_eq!(bench.read(&format!("team/kv/{number}")).unwrap()["n"], number);
         }
-        let listed = bench.call(Operation::List, "secret/metadata/many", &json!(null)).unwrap();
+        let listed = bench.list("secret/metadata/many").unwrap();
         assert_eq!(listed["keys"].as_array().unwrap().len(), 300);
     };
     everything_is_there();
     bench.write("secret/data/many/150", &json!({"data": {"n": 150}})).unwrap();
     // Each round runs on a new leader.
     for _ in 0..4 {
-        finish(bench.rival().maintain()).unwrap();
+        finish(bench.peer().maintain()).unwrap();
         everything_is_there();
     }
     assert_eq!(
@@ -47,8 +47,8 @@ fn data_stays_available_during_a_rotation() {
         true,
         "the old secret is kept"
     );
-    bench.wait(700_000);
-    finish(bench.rival().maintain()).unwrap();
+    bench.wait_ms(700_000);
+    finish(bench.peer().maintain()).unwrap();
     assert_eq!(bench.read("sys/rotate/names").unwrap()["in_progress"], false);
     everything_is_there();
     assert_eq!(bench.ledger.name_key_ids(), [2].into());
@@ -77,10 +77,10 @@ fn crash(bench: &mut Bench) {
     let root_key = unwrap_root_key(&record, 0, &key).unwrap();
     let barrier = Barrier::open(bench.ledger.clone(), bench.ports.clone(), root_key);
     bench.barrier = Arc::new(barrier.unwrap());
-    bench.core = bench.rival();
+    bench.fail_over();
 }
 
-fn goes_on(bench: &Bench) -> bool {
+fn in_progress(bench: &Bench) -> bool {
     bench.read(PATH).unwrap()["in_progress"] == true
 }
 
@@ -101,10 +101,10 @@ fn a_rotation_re_encrypts_exactly_the_rows_in_its_scope() {
         let (inside, _) = before.iter().max_by_key(|(_, revision)| **revision).unwrap();
         bench.write(PATH, &body).unwrap();
         assert_eq!(bench.read(PATH).unwrap()["scope"], scope);
-        bench.wait(700_000);
-        finish(name_rotation::step(bench.core.kernel())).unwrap();
+        bench.wait_ms(700_000);
+        finish(name_rotation::step(bench.kernel())).unwrap();
         crash(&mut bench);
-        assert!(!goes_on(&bench), "{body}");
+        assert!(!in_progress(&bench), "{body}");
         let after = bench.ledger.named_rows();
         assert_eq!(after.len(), before.len(), "{body}");
         for (key, revision) in &before {
@@ -121,35 +121,35 @@ fn a_rotation_re_encrypts_exactly_the_rows_in_its_scope() {
 #[test]
 fn a_crash_after_each_log_entry_of_a_rotation_loses_nothing() {
     let mut bench = four_mounts();
-    let at = |name: usize| format!("team/kv/many/{name}");
+    let path_of = |name: usize| format!("team/kv/many/{name}");
     // A few of these values fill a log entry.
     let large = json!({"n": "n".repeat(32 << 10)});
     let mut model: BTreeMap<_, _> = (0..30).map(|name| (name, large.clone())).collect();
     for (name, value) in &model {
-        bench.write(&at(*name), value).unwrap();
+        bench.write(&path_of(*name), value).unwrap();
     }
-    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    bench.lose_next_reply();
     bench.write(PATH, &json!({"mount": "team/kv"})).unwrap_err();
-    bench.wait(700_000);
+    bench.wait_ms(700_000);
     for entries in 1..15 {
         crash(&mut bench);
         for name in [entries, entries + 100] {
             model.insert(name, json!({"n": entries}));
-            bench.write(&at(name), &model[&name]).unwrap();
+            bench.write(&path_of(name), &model[&name]).unwrap();
         }
         model.remove(&(30 - entries));
-        bench.call(Operation::Delete, &at(30 - entries), &Value::Null).unwrap();
-        let listed = bench.call(Operation::List, "team/kv/many", &Value::Null).unwrap();
+        bench.delete(&path_of(30 - entries)).unwrap();
+        let listed = bench.list("team/kv/many").unwrap();
         let names: BTreeSet<_> = model.keys().map(usize::to_string).collect();
         assert_eq!(listed["keys"], json!(names));
-        assert!(model.iter().all(|(name, value)| bench.read(&at(*name)).unwrap() == *value));
-        if !goes_on(&bench) {
+        assert!(model.iter().all(|(name, value)| bench.read(&path_of(*name)).unwrap() == *value));
+        if !in_progress(&bench) {
             assert!(entries > 5, "expected a start, an end and several batches: {entries}");
             return;
         }
         // The leader commits one entry, and its reply is lost.
-        bench.ledger.faults.lock().unwrap().lose_reply = true;
-        finish(name_rotation::step(bench.core.kernel())).unwrap_err();
+        bench.lose_next_reply();
+        finish(name_rotation::step(bench.kernel())).unwrap_err();
     }
     panic!("the rotation does not finish");
 }
@@ -162,13 +162,13 @@ fn a_mount_deleted_during_its_rotation_leaves_no_row() {
         let (kept, _) = before.iter().max_by_key(|(_, revision)| **revision).unwrap();
         bench.write(PATH, &json!({"mount": "team/below/kv"})).unwrap();
         bench.write("team/below/kv/new", &json!({"n": 1})).unwrap();
-        bench.call(Operation::Delete, gone, &Value::Null).unwrap();
-        bench.wait(700_000);
+        bench.delete(gone).unwrap();
+        bench.wait_ms(700_000);
         for _ in 0..3 {
             finish(bench.core.tend_leases()).unwrap();
-            finish(bench.core.maintain()).unwrap();
+            bench.maintain(1);
         }
-        assert!(!goes_on(&bench), "{gone}");
+        assert!(!in_progress(&bench), "{gone}");
         let after = bench.ledger.named_rows();
         assert!(after.keys().all(|key| key.segments[1] != kept.segments[1]), "{gone}");
     }
@@ -184,5 +184,5 @@ fn an_invalid_scope_starts_no_rotation() {
     for body in mounts.iter().chain(&namespaces).chain(&others) {
         assert_eq!(code(bench.write(PATH, body)), ErrorCode::InvalidRequest, "{body}");
     }
-    assert!(!goes_on(&bench));
+    assert!(!in_progress(&bench));
 }

@@ -4,8 +4,6 @@ mod from_above;
 mod many;
 mod seals;
 
-use std::sync::atomic::Ordering;
-
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_barrier::ledger::LedgerError;
@@ -16,7 +14,7 @@ use proptest::prelude::{ProptestConfig, Strategy, prop_assert_eq, proptest};
 use proptest::sample::subsequence;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code, parsed, parsed_or_null};
 
 const EVERYTHING: &str =
     r#"path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }"#;
@@ -47,20 +45,18 @@ impl<'a> Tenant<'a> {
     }
 
     fn write(&self, path: &str, body: &Value) -> Result<Value, Error> {
-        let answer = self.send(Operation::Write, path, body)?;
-        Ok(answer.data.map_or(Value::Null, |data| serde_json::from_slice(&data).unwrap()))
+        Ok(parsed_or_null(self.send(Operation::Write, path, body)?.data))
     }
 
     fn read(&self, path: &str) -> Result<Value, Error> {
-        let answer = self.send(Operation::Read, path, &Value::Null)?;
-        Ok(serde_json::from_slice(&answer.data.unwrap()).unwrap())
+        Ok(parsed(self.send(Operation::Read, path, &Value::Null)?.data))
     }
 
     /// Creates an orphan token in this namespace. Returns the token and its accessor.
     fn make_token(&self, policies: &[&str]) -> (String, String) {
         let body = json!({ "policies": policies, "no_parent": true });
-        let made = self.send(Operation::Write, "auth/token/create", &body).unwrap();
-        let auth: Value = serde_json::from_slice(&made.auth.unwrap()).unwrap();
+        let created = self.send(Operation::Write, "auth/token/create", &body).unwrap();
+        let auth = parsed(created.auth);
         let text = |field: &str| auth[field].as_str().unwrap().to_owned();
         (text("client_token"), text("accessor"))
     }
@@ -96,8 +92,8 @@ fn each_tenant_has_its_own_mounts_and_secrets() {
     }
     assert_eq!(code(bench.read("kv/x")), ErrorCode::NotFound);
     assert_eq!(code(Tenant::root(&bench, "c").read("kv/x")), ErrorCode::NotFound);
-    assert_eq!(code(Tenant::root(&bench, "a/..").read("kv/x")), ErrorCode::InvalidRequest);
-    let listed = bench.call(Operation::List, "sys/namespaces", &Value::Null).unwrap();
+    assert_invalid(Tenant::root(&bench, "a/..").read("kv/x"));
+    let listed = bench.list("sys/namespaces").unwrap();
     assert_eq!(listed["keys"], json!(["a/", "b/"]));
 }
 
@@ -125,7 +121,7 @@ fn a_token_is_valid_only_in_its_namespace_and_its_descendants() {
 #[test]
 fn a_policy_covers_namespaces_created_later() {
     let bench = Bench::new();
-    bench.write("sys/policies/acl/all", &json!({"policy": EVERYTHING})).unwrap();
+    bench.write_policy("all", EVERYTHING);
     let root = Tenant::root(&bench, "");
     let admin = root.with("", &root.make_token(&["all"]).0);
     admin.write("sys/namespaces/team", &json!({})).unwrap();
@@ -137,7 +133,7 @@ fn a_policy_covers_namespaces_created_later() {
 fn a_token_manages_itself_from_a_child_namespace() {
     let bench = two_tenants();
     let deny = r#"path "b/auth/token/*" { capabilities = ["deny"] }"#;
-    bench.write("sys/policies/acl/not-in-b", &json!({"policy": deny})).unwrap();
+    bench.write_policy("not-in-b", deny);
     let root = Tenant::root(&bench, "");
     let (token, accessor) = root.make_token(&["default", "not-in-b"]);
     let (in_a, in_b) = (root.with("a", &token), root.with("b", &token));
@@ -205,7 +201,7 @@ fn managing_a_nested_namespace_requires_the_right_in_its_parent() {
             "path \"sys/namespaces/*\" {{ capabilities = [\"update\"] }}\n\
              path \"a/*\" {{ capabilities = [{in_parent:?}] }}"
         );
-        bench.write("sys/policies/acl/p", &json!({"policy": policy})).unwrap();
+        bench.write_policy("p", &policy);
         let (token, _) = root.make_token(&["p"]);
         assert_eq!(root.with("", &token).write("sys/namespaces/a/b", &json!({})).is_ok(), is_made);
     }
@@ -219,7 +215,7 @@ fn creating_a_token_in_a_child_namespace_requires_sudo() {
     let root = Tenant::root(&bench, "");
     for (capabilities, is_made) in [(json!(["update"]), false), (json!(["update", "sudo"]), true)] {
         let policy = format!("path \"team/auth/token/*\" {{ capabilities = {capabilities} }}");
-        bench.write("sys/policies/acl/p", &json!({"policy": policy})).unwrap();
+        bench.write_policy("p", &policy);
         let (token, _) = root.make_token(&["p"]);
         for path in ["auth/token/create", "auth/token/create-orphan"] {
             assert_eq!(
@@ -238,8 +234,8 @@ fn accessors_and_ids_of_another_namespace_have_no_effect() {
     let (a, b) = (Tenant::root(&bench, "a"), Tenant::root(&bench, "b"));
     let (token, accessor) = b.make_token(&["all"]);
     for path in ["lookup-accessor", "renew-accessor", "revoke-accessor"] {
-        let asked = a.write(&format!("auth/token/{path}"), &json!({"accessor": accessor}));
-        assert_eq!(code(asked), ErrorCode::InvalidRequest, "{path}");
+        let result = a.write(&format!("auth/token/{path}"), &json!({"accessor": accessor}));
+        assert_eq!(code(result), ErrorCode::InvalidRequest, "{path}");
     }
     a.write("auth/token/revoke", &json!({"token": token})).unwrap();
     assert!(b.with("b", &token).read("kv/x").is_ok(), "the token is still valid");
@@ -291,7 +287,7 @@ fn cluster_wide_routes_are_refused_in_child_namespaces() {
             ErrorCode::PermissionDenied
         );
     }
-    assert!(bench.node.asked.lock().unwrap().is_empty());
+    assert!(bench.node.actions.lock().unwrap().is_empty());
 }
 
 /// CVE-2023-3775.
@@ -370,8 +366,8 @@ fn identities_and_identity_tokens_include_their_namespace() {
     let a = Tenant::root(&bench, "a");
     a.write("auth/token/roles/ci", &json!({"allowed_entity_aliases": ["anna"]})).unwrap();
     let body = json!({"entity_alias": "anna", "policies": ["all"]});
-    let made = a.send(Operation::Write, "auth/token/create/ci", &body).unwrap();
-    let auth: Value = serde_json::from_slice(&made.auth.unwrap()).unwrap();
+    let created = a.send(Operation::Write, "auth/token/create/ci", &body).unwrap();
+    let auth = parsed(created.auth);
     let entity_id = auth["entity_id"].as_str().unwrap();
     let entity = a.read(&format!("identity/entity/id/{entity_id}")).unwrap();
     assert_eq!((&entity["namespace_id"], &entity["aliases"][0]["namespace_id"]), (&id, &id));
@@ -383,8 +379,8 @@ fn identities_and_identity_tokens_include_their_namespace() {
     a.write("identity/oidc/key/k", &key).unwrap();
     a.write("identity/oidc/role/r", &json!({"key": "k"})).unwrap();
     let anna = a.with("a", auth["client_token"].as_str().unwrap());
-    let told = anna.read("identity/oidc/token/r").unwrap();
-    let claims = told["token"].as_str().unwrap().split('.').nth(1).unwrap();
+    let response = anna.read("identity/oidc/token/r").unwrap();
+    let claims = response["token"].as_str().unwrap().split('.').nth(1).unwrap();
     let claims: Value = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(claims).unwrap()).unwrap();
     assert_eq!(claims["namespace"], id);
 }
@@ -401,8 +397,8 @@ fn the_ui_lists_the_namespaces_that_the_caller_can_access() {
     assert_eq!(root.with("", &token).read(path).unwrap()["keys"], json!(["a/"]));
     let mut request = root.request(Operation::Read, path, &Value::Null);
     request.token = None;
-    let told = bench.send(&request).unwrap().data.unwrap();
-    assert_eq!(serde_json::from_slice::<Value>(&told).unwrap(), json!({"keys": []}));
+    let response = parsed(bench.send(&request).unwrap().data);
+    assert_eq!(response, json!({"keys": []}));
 }
 
 /// CVE-2023-3774.
@@ -419,23 +415,23 @@ fn a_failed_commit_leaves_no_partial_namespace_or_mount() {
         ("a/sys/mounts/more", &kv),
     ] {
         let rows = bench.ledger.row_count();
-        for (fault, told) in [
+        for (fault, expected) in [
             (LedgerError::NotLeader, ErrorCode::NoLeader),
             (LedgerError::Unavailable, ErrorCode::Unavailable),
             (LedgerError::DiskFull, ErrorCode::DiskFull),
         ] {
-            bench.ledger.faults.lock().unwrap().commit = Some(fault);
-            assert_eq!(code(bench.write(path, body)), told, "{path}");
+            bench.fail_next_commit(fault);
+            assert_eq!(code(bench.write(path, body)), expected, "{path}");
             assert_eq!(bench.ledger.row_count(), rows, "{path}");
             assert!(bench.read(path).is_err(), "{path}");
         }
-        let commits = bench.ledger.commits.load(Ordering::Relaxed);
+        let commits = bench.commits();
         bench.write(path, body).unwrap();
         bench.read(path).unwrap();
-        let entries = bench.ledger.commits.load(Ordering::Relaxed) - commits;
+        let entries = bench.commits() - commits;
         assert_eq!(entries, 1, "{path} is created by one log entry");
     }
-    bench.ledger.faults.lock().unwrap().lose_reply = true;
+    bench.lose_next_reply();
     assert_eq!(code(bench.write("sys/namespaces/e", &json!({}))), ErrorCode::OutcomeUnknown);
     for namespace in ["c", "d", "a/below", "e"] {
         Tenant::root(&bench, namespace).write("sys/mounts/kv", &kv).unwrap();
@@ -455,7 +451,7 @@ fn a_locked_namespace_refuses_requests_until_it_is_unlocked() {
     assert!(Tenant::root(&bench, "b").read("kv/x").is_ok());
     let unlock =
         |key: &str| tenant.write("sys/namespaces/api-lock/unlock", &json!({ "unlock_key": key }));
-    assert_eq!(code(unlock("wrong")), ErrorCode::InvalidRequest);
+    assert_invalid(unlock("wrong"));
     unlock(locked["unlock_key"].as_str().unwrap()).unwrap();
     assert!(tenant.read("kv/x").is_ok());
 }
@@ -472,12 +468,12 @@ fn a_deleted_namespace_leaves_no_rows() {
     let id = bench.read("sys/namespaces/a").unwrap()["id"].as_str().unwrap().to_owned();
     let id = hex::decode(id).unwrap();
     assert!(bench.ledger.count_below(&id) > 600);
-    bench.call(Operation::Delete, "sys/namespaces/a", &Value::Null).unwrap();
+    bench.delete("sys/namespaces/a").unwrap();
     assert_eq!(code(a.read("kv/x")), ErrorCode::NotFound, "immediately");
     assert_eq!(code(a.with("a", &token).read("kv/x")), ErrorCode::PermissionDenied);
     // Each round runs on a new leader.
     for _ in 0..8 {
-        finish(bench.rival().maintain()).unwrap();
+        finish(bench.peer().maintain()).unwrap();
     }
     assert_eq!(bench.ledger.count_below(&id), 0);
     assert_eq!(Tenant::root(&bench, "b").read("kv/x").unwrap()["of"], "b");
@@ -503,7 +499,7 @@ fn a_namespace_needs_an_unused_name_and_an_existing_parent() {
     bench.write("sys/namespaces/a/b", &json!({"custom_metadata": {"k": "v"}})).unwrap();
     let shown = Tenant::root(&bench, "a").read("sys/namespaces/b").unwrap();
     assert_eq!((&shown["path"], &shown["custom_metadata"]["k"]), (&json!("a/b/"), &json!("v")));
-    let taken = bench.call(Operation::Delete, "sys/namespaces/a", &Value::Null).unwrap_err();
+    let taken = bench.delete("sys/namespaces/a").unwrap_err();
     assert!(taken.message.contains("a/b/"), "{}", taken.message);
 }
 
@@ -521,7 +517,7 @@ fn a_deny_rule_with_capitals_applies_in_a_child_namespace() {
     ] {
         let rules = format!("{EVERYTHING}\npath \"{denied}\" {{ capabilities = [\"deny\"] }}")
             .replacen('*', "+/*", 1);
-        bench.write("sys/policies/acl/above", &json!({"policy": rules})).unwrap();
+        bench.write_policy("above", &rules);
         let (token, _) = Tenant::root(&bench, "").make_token(&["above"]);
         let read =
             Tenant { bench: &bench, namespace: "team", token }.read("sys/policies/acl/Admin");
@@ -541,6 +537,6 @@ fn a_token_is_renewed_with_the_limits_of_its_own_namespace() {
     let below = Tenant { bench: &bench, namespace: "team", token };
     let renewed =
         below.send(Operation::Write, "auth/token/renew-self", &json!({"increment": "9h"}));
-    let auth: Value = serde_json::from_slice(&renewed.unwrap().auth.unwrap()).unwrap();
+    let auth = parsed(renewed.unwrap().auth);
     assert_eq!(auth["lease_duration"], 3600);
 }

@@ -10,7 +10,7 @@ use conclave_kernel::{Error, ErrorCode, Operation, Response, Token, errors, rows
 use conclave_oidc::testing;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code as code_of};
+use crate::testing::{Bench, assert_invalid, code as code_of, parsed};
 
 const ISSUER: &str = "https://127.0.0.1:8200/v1/identity/oidc";
 
@@ -19,86 +19,78 @@ struct Caller {
     token: String,
 }
 
-impl Bench {
-    /// Creates an entity, and a token for it that may read and update everything.
-    fn caller(&self, name: &str) -> Caller {
-        let entity = json!({"name": name, "metadata": {"team": "blue"}});
-        let made = self.write("identity/entity", &entity).unwrap();
-        let entity_id = made["id"].as_str().unwrap().to_owned();
-        let rules = json!({"policy": "path \"*\" { capabilities = [\"read\", \"update\"] }"});
-        self.write("sys/policies/acl/any", &rules).unwrap();
-        let made = finish(update(&self.barrier, |tx, now_ms| {
-            let new = NewToken {
-                policies: vec!["any".into()],
-                path: "auth/test/login".into(),
-                entity_id: entity_id.clone(),
-                ..NewToken::default()
-            };
-            tokens::create(&self.barrier, &self.ports, tx, new, now_ms)
-        }));
-        Caller { entity_id, token: made.unwrap().text.to_string() }
-    }
+/// Creates an entity, and a token for it that may read and update everything.
+fn new_caller(bench: &Bench, name: &str) -> Caller {
+    let entity = json!({"name": name, "metadata": {"team": "blue"}});
+    let created = bench.write("identity/entity", &entity).unwrap();
+    let entity_id = created["id"].as_str().unwrap().to_owned();
+    bench.write_policy("any", "path \"*\" { capabilities = [\"read\", \"update\"] }");
+    let created = finish(update(&bench.barrier, |tx, now_ms| {
+        let new = NewToken {
+            policies: vec!["any".into()],
+            path: "auth/test/login".into(),
+            entity_id: entity_id.clone(),
+            ..NewToken::default()
+        };
+        tokens::create(&bench.barrier, &bench.ports, tx, new, now_ms)
+    }));
+    Caller { entity_id, token: created.unwrap().text.to_string() }
+}
 
-    fn ask_as(
-        &self,
-        token: Option<&str>,
-        operation: Operation,
-        path: &str,
-        fields: &Value,
-    ) -> Result<Response, Error> {
-        let reads = operation == Operation::Read;
-        let body = if reads { String::new() } else { fields.to_string() };
-        let mut request = self.request(operation, path, body.as_bytes());
-        request.token = token.map(|token| Token::new(token.to_owned()));
-        for (name, value) in fields.as_object().filter(|_| reads).into_iter().flatten() {
-            request.query.insert(name.clone(), value.as_str().unwrap().to_owned());
-        }
-        self.send(&request)
+fn send_fields(
+    bench: &Bench,
+    token: Option<&str>,
+    operation: Operation,
+    path: &str,
+    fields: &Value,
+) -> Result<Response, Error> {
+    let reads = operation == Operation::Read;
+    let body = if reads { String::new() } else { fields.to_string() };
+    let mut request = bench.request(operation, path, body.as_bytes());
+    request.token = token.map(|token| Token::new(token.to_owned()));
+    for (name, value) in fields.as_object().filter(|_| reads).into_iter().flatten() {
+        request.query.insert(name.clone(), value.as_str().unwrap().to_owned());
     }
+    bench.send(&request)
+}
 
-    /// Reads a path without a token.
-    fn public(&self, path: &str) -> Value {
-        data(self.ask_as(None, Operation::Read, path, &json!({})).unwrap())
-    }
+/// Reads a path without a token.
+fn read_public(bench: &Bench, path: &str) -> Value {
+    data(send_fields(bench, None, Operation::Read, path, &json!({})).unwrap())
+}
 
-    fn key_ids(&self, path: &str) -> Vec<String> {
-        let set = self.public(path);
-        let keys = set["keys"].as_array().unwrap().iter();
-        keys.map(|key| key["kid"].as_str().unwrap().to_owned()).collect()
-    }
+fn key_ids(bench: &Bench, path: &str) -> Vec<String> {
+    let set = read_public(bench, path);
+    let keys = set["keys"].as_array().unwrap().iter();
+    keys.map(|key| key["kid"].as_str().unwrap().to_owned()).collect()
+}
 
-    fn is_active(&self, token: &str) -> Value {
-        let told = self.write("identity/oidc/introspect", &json!({"token": token})).unwrap();
-        if told["active"] == true { Value::Null } else { told["error"].clone() }
-    }
+fn introspection_error(bench: &Bench, token: &str) -> Value {
+    let response = bench.write("identity/oidc/introspect", &json!({"token": token})).unwrap();
+    if response["active"] == true { Value::Null } else { response["error"].clone() }
+}
 
-    fn identity_token(&self, caller: &Caller) -> String {
-        let path = "identity/oidc/token/r";
-        let made = self.ask_as(Some(&caller.token), Operation::Read, path, &json!({})).unwrap();
-        data(made)["token"].as_str().unwrap().to_owned()
-    }
+fn identity_token(bench: &Bench, caller: &Caller) -> String {
+    let path = "identity/oidc/token/r";
+    let created =
+        send_fields(bench, Some(&caller.token), Operation::Read, path, &json!({})).unwrap();
+    data(created)["token"].as_str().unwrap().to_owned()
+}
 
-    /// Runs maintenance on a new node, which checks the keys at once because it has no schedule
-    /// yet.
-    fn upkeep(&self) {
-        finish(self.rival().maintain()).unwrap();
-    }
-
-    fn later(&self, seconds: u64) {
-        self.ledger.now_ms.fetch_add(seconds * 1000, Ordering::Relaxed);
-    }
+/// Runs maintenance on a new node, which checks the keys at once because it has no schedule
+/// yet.
+fn maintain_on_new_node(bench: &Bench) {
+    finish(bench.peer().maintain()).unwrap();
 }
 
 fn data(response: Response) -> Value {
-    serde_json::from_slice(&response.data.unwrap()).unwrap()
+    parsed(response.data)
 }
 
 /// Verifies a token with the published key pairs of `key`, and returns its claims.
 fn claims(bench: &Bench, key: &str, token: &str) -> Value {
-    let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
-
-    let now_ms = bench.ledger.now_ms.load(Ordering::Relaxed);
-    Value::Object(testing::verify(&mut tx, key, token, now_ms).expect("a published key signed it"))
+    let claims = testing::verify(&mut bench.transaction(), key, token, bench.now_ms());
+    Value::Object(claims.expect("a published key signed it"))
 }
 
 /// A bench with a role `r` on a key `k` that rotates each hour.
@@ -119,105 +111,107 @@ fn with_role(algorithm: &str) -> Bench {
 fn an_identity_token_has_the_claims_of_its_entity() {
     for algorithm in ["RS256", "ES512", "EdDSA"] {
         let bench = with_role(algorithm);
-        let caller = bench.caller("anna");
-        let token = bench.identity_token(&caller);
-        let told = claims(&bench, "k", &token);
-        let now_s = told["iat"].as_u64().unwrap();
+        let caller = new_caller(&bench, "anna");
+        let token = identity_token(&bench, &caller);
+        let issued = claims(&bench, "k", &token);
+        let now_s = issued["iat"].as_u64().unwrap();
         let expected = json!({
             "iss": ISSUER, "namespace": "root", "sub": caller.entity_id, "aud": "app",
             "iat": now_s, "exp": now_s + 7200, "team": "blue",
         });
-        assert_eq!(told, expected);
-        assert_eq!(bench.is_active(&token), Value::Null);
+        assert_eq!(issued, expected);
+        assert_eq!(introspection_error(&bench, &token), Value::Null);
         let for_other = json!({"token": token, "client_id": "other"});
         assert_eq!(bench.write("identity/oidc/introspect", &for_other).unwrap()["active"], false);
         let (rest, _) = token.rsplit_once('.').unwrap();
         assert_eq!(
-            bench.is_active(&format!("{rest}.AAAA")),
+            introspection_error(&bench, &format!("{rest}.AAAA")),
             "unable to validate the token signature"
         );
-        bench.later(7200 + 61);
-        assert_eq!(bench.is_active(&token), "error validating claims: token is expired");
+        bench.advance_clock_s(7200 + 61);
+        assert_eq!(
+            introspection_error(&bench, &token),
+            "error validating claims: token is expired"
+        );
     }
 }
 
 #[test]
 fn identity_tokens_require_an_enabled_entity() {
     let bench = with_role("ES256");
-    assert_eq!(code_of(bench.read("identity/oidc/token/r")), ErrorCode::InvalidRequest);
-    let caller = bench.caller("anna");
-    let token = bench.identity_token(&caller);
+    assert_invalid(bench.read("identity/oidc/token/r"));
+    let caller = new_caller(&bench, "anna");
+    let token = identity_token(&bench, &caller);
     let entity = format!("identity/entity/id/{}", caller.entity_id);
     bench.write(&entity, &json!({"disabled": true})).unwrap();
-    assert_eq!(bench.is_active(&token), "entity is disabled");
-    bench.call(Operation::Delete, &entity, &json!({})).unwrap();
-    assert_eq!(bench.is_active(&token), "entity was not found");
+    assert_eq!(introspection_error(&bench, &token), "entity is disabled");
+    bench.delete(&entity).unwrap();
+    assert_eq!(introspection_error(&bench, &token), "entity was not found");
 }
 
 #[test]
 fn a_key_signs_only_for_its_allowed_clients() {
     let bench = with_role("ES256");
-    let caller = bench.caller("anna");
+    let caller = new_caller(&bench, "anna");
     bench.write("identity/oidc/key/k", &json!({"allowed_client_ids": ["other"]})).unwrap();
     let path = "identity/oidc/token/r";
-    let refused = bench.ask_as(Some(&caller.token), Operation::Read, path, &json!({}));
-    assert_eq!(code_of(refused), ErrorCode::InvalidRequest);
+    assert_invalid(send_fields(&bench, Some(&caller.token), Operation::Read, path, &json!({})));
 }
 
 /// The next key pair is published in advance. The previous one stays until its tokens expire.
 #[test]
 fn the_leader_rotates_keys_and_their_tokens_stay_valid() {
     let bench = with_role("ES256");
-    let caller = bench.caller("anna");
+    let caller = new_caller(&bench, "anna");
     let set = "identity/oidc/.well-known/keys";
-    let first = bench.identity_token(&caller);
-    let before = bench.key_ids(set);
+    let first = identity_token(&bench, &caller);
+    let before = key_ids(&bench, set);
     assert_eq!(before.len(), 2);
-    bench.later(3599);
-    bench.upkeep();
-    assert_eq!(bench.key_ids(set), before);
-    bench.later(1);
-    bench.upkeep();
-    let after = bench.key_ids(set);
+    bench.advance_clock_s(3599);
+    maintain_on_new_node(&bench);
+    assert_eq!(key_ids(&bench, set), before);
+    bench.advance_clock_s(1);
+    maintain_on_new_node(&bench);
+    let after = key_ids(&bench, set);
     assert_eq!((after.len(), &after[0], &after[2]), (3, &before[1], &before[0]));
-    let second = bench.identity_token(&caller);
+    let second = identity_token(&bench, &caller);
     for token in [&first, &second] {
-        assert_eq!(bench.is_active(token), Value::Null);
+        assert_eq!(introspection_error(&bench, token), Value::Null);
     }
     // The last token of the first pair expires two hours after the rotation.
-    bench.later(7199);
-    assert_eq!(bench.key_ids(set).len(), 3);
-    bench.later(1);
-    assert_eq!(bench.key_ids(set).len(), 2);
+    bench.advance_clock_s(7199);
+    assert_eq!(key_ids(&bench, set).len(), 3);
+    bench.advance_clock_s(1);
+    assert_eq!(key_ids(&bench, set).len(), 2);
 }
 
 #[test]
 fn a_rotation_with_a_zero_verification_ttl_invalidates_tokens() {
     let bench = with_role("ES256");
-    let caller = bench.caller("anna");
-    let token = bench.identity_token(&caller);
+    let caller = new_caller(&bench, "anna");
+    let token = identity_token(&bench, &caller);
     bench.write("identity/oidc/key/k/rotate", &json!({"verification_ttl": 0})).unwrap();
-    assert_eq!(bench.is_active(&token), "unable to validate the token signature");
-    assert_eq!(bench.is_active(&bench.identity_token(&caller)), Value::Null);
+    assert_eq!(introspection_error(&bench, &token), "unable to validate the token signature");
+    assert_eq!(introspection_error(&bench, &identity_token(&bench, &caller)), Value::Null);
 }
 
 #[test]
 fn a_shorter_verification_ttl_applies_only_to_later_tokens() {
     let bench = with_role("ES256");
-    let caller = bench.caller("anna");
-    let token = bench.identity_token(&caller);
+    let caller = new_caller(&bench, "anna");
+    let token = identity_token(&bench, &caller);
     bench.write("identity/oidc/role/r", &json!({"ttl": 60})).unwrap();
     bench.write("identity/oidc/key/k", &json!({"verification_ttl": 60})).unwrap();
     bench.write("identity/oidc/key/k/rotate", &json!({})).unwrap();
-    bench.later(7199);
-    assert_eq!(bench.is_active(&token), Value::Null);
+    bench.advance_clock_s(7199);
+    assert_eq!(introspection_error(&bench, &token), Value::Null);
 }
 
 #[test]
 fn private_keys_are_deleted_on_rotation_and_with_their_key() {
     let bench = with_role("ES256");
     let count = || {
-        let mut tx = bench.barrier.transaction(bench.barrier.ledger().view());
+        let mut tx = bench.transaction();
         tx.list(&rows::oidc(&["private-keys"]), None, 99).unwrap().names.len()
     };
     assert_eq!(count(), 2);
@@ -226,11 +220,10 @@ fn private_keys_are_deleted_on_rotation_and_with_their_key() {
     }
     bench.write("identity/oidc/key/k", &json!({"algorithm": "EdDSA"})).unwrap();
     assert_eq!(count(), 2);
-    let delete = |path| bench.call(Operation::Delete, path, &json!({}));
-    let refused = delete("identity/oidc/key/k").unwrap_err();
+    let refused = bench.delete("identity/oidc/key/k").unwrap_err();
     assert!(refused.message.ends_with("referenced by these roles: r"), "{refused}");
-    delete("identity/oidc/role/r").unwrap();
-    delete("identity/oidc/key/k").unwrap();
+    bench.delete("identity/oidc/role/r").unwrap();
+    bench.delete("identity/oidc/key/k").unwrap();
     assert_eq!(count(), 0);
 }
 
@@ -238,13 +231,7 @@ fn private_keys_are_deleted_on_rotation_and_with_their_key() {
 #[test]
 fn generated_key_pairs_are_reused_after_a_conflict() {
     let (bench, path) = (Bench::new(), "identity/oidc/key/k");
-    let rival = bench.rival();
-    let mut other = Some(bench.request(Operation::Write, path, br#"{"algorithm": "EdDSA"}"#));
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
-        if let Some(other) = other.take() {
-            finish(rival.handle(&other)).unwrap();
-        }
-    }));
+    bench.race(vec![bench.json_request(Operation::Write, path, &json!({"algorithm": "EdDSA"}))]);
     bench.write(path, &json!({"algorithm": "ES256"})).unwrap();
     assert_eq!(bench.read(path).unwrap()["algorithm"], "ES256");
     assert_eq!(bench.workers.0.load(Ordering::Relaxed), 4, "two pairs for each request");
@@ -268,8 +255,8 @@ fn invalid_key_role_and_issuer_settings_are_refused() {
         let refused = bench.write(&format!("identity/oidc/{path}"), &body);
         assert_eq!(code_of(refused), ErrorCode::InvalidRequest, "{path} {body}");
     }
-    let delete = bench.call(Operation::Delete, "identity/oidc/key/default", &json!({}));
-    assert_eq!(code_of(delete), ErrorCode::InvalidRequest);
+    let delete = bench.delete("identity/oidc/key/default");
+    assert_invalid(delete);
 }
 
 #[test]
@@ -280,7 +267,7 @@ fn settings_are_read_as_they_were_written() {
         "verification_ttl": 7200,
     });
     assert_eq!(bench.read("identity/oidc/key/k").unwrap(), key);
-    let listed = bench.call(Operation::List, "identity/oidc/key", &json!({})).unwrap();
+    let listed = bench.list("identity/oidc/key").unwrap();
     assert_eq!(listed, json!({"keys": ["default", "k"]}));
     let role = bench.read("identity/oidc/role/r").unwrap();
     assert_eq!((&role["client_id"], &role["ttl"]), (&json!("app"), &json!(7200)));
@@ -289,7 +276,7 @@ fn settings_are_read_as_they_were_written() {
         bench.read("identity/oidc/config").unwrap(),
         json!({"issuer": "https://id.example"})
     );
-    let discovery = bench.public("identity/oidc/.well-known/openid-configuration");
+    let discovery = read_public(&bench, "identity/oidc/.well-known/openid-configuration");
     assert_eq!(discovery["jwks_uri"], "https://id.example/v1/identity/oidc/.well-known/keys");
 }
 
@@ -319,7 +306,7 @@ impl Application {
         Self { client_id, secret: client["client_secret"].clone() }
     }
 
-    fn question(&self) -> Value {
+    fn authorize_params(&self) -> Value {
         json!({
             "client_id": self.client_id, "redirect_uri": CALLBACK, "response_type": "code",
             "scope": "openid team other", "state": "s-1", "nonce": "n-1",
@@ -330,11 +317,12 @@ impl Application {
 
     fn code(&self, bench: &Bench, caller: &Caller) -> String {
         let path = "identity/oidc/provider/p/authorize";
-        let asked = self.question();
-        let answer = bench.ask_as(Some(&caller.token), Operation::Read, path, &asked).unwrap();
-        let answer = data(answer);
-        assert_eq!(answer["state"], "s-1");
-        answer["code"].as_str().unwrap().to_owned()
+        let params = self.authorize_params();
+        let response =
+            send_fields(bench, Some(&caller.token), Operation::Read, path, &params).unwrap();
+        let response = data(response);
+        assert_eq!(response["state"], "s-1");
+        response["code"].as_str().unwrap().to_owned()
     }
 
     fn exchange(&self, code: &str) -> Value {
@@ -348,8 +336,8 @@ impl Application {
 const TOKEN: &str = "identity/oidc/provider/p/token";
 
 fn redeem(bench: &Bench, exchange: &Value) -> Result<Value, String> {
-    let answer = bench.ask_as(None, Operation::Write, TOKEN, exchange);
-    answer.map(data).map_err(|error| {
+    let result = send_fields(bench, None, Operation::Write, TOKEN, exchange);
+    result.map(data).map_err(|error| {
         let body: Value = serde_json::from_slice(&error.data.expect("an OAuth error")).unwrap();
         body["error"].as_str().unwrap().to_owned()
     })
@@ -358,14 +346,14 @@ fn redeem(bench: &Bench, exchange: &Value) -> Result<Value, String> {
 #[test]
 fn a_scope_that_would_render_megabytes_is_refused() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let metadata = Value::from_iter((0..30).map(|key| (key.to_string(), "a".repeat(500))));
     bench.write("identity/entity/name/anna", &json!({"metadata": metadata})).unwrap();
     let claims = vec!["{{identity.entity.metadata}}"; 2200].join(",");
     let scope = json!({"template": format!(r#"{{"all": [{claims}]}}"#)});
     bench.write("identity/oidc/scope/team", &scope).unwrap();
     let exchange = app.exchange(&app.code(&bench, &caller));
-    let error = bench.ask_as(None, Operation::Write, TOKEN, &exchange).unwrap_err();
+    let error = send_fields(&bench, None, Operation::Write, TOKEN, &exchange).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
     assert!(error.message.contains("insert more than 524288 bytes"), "{error}");
 }
@@ -373,37 +361,38 @@ fn a_scope_that_would_render_megabytes_is_refused() {
 #[test]
 fn a_user_logs_in_with_the_authorization_code_flow() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let code = app.code(&bench, &caller);
     let tokens = redeem(&bench, &app.exchange(&code)).unwrap();
     assert_eq!((&tokens["token_type"], &tokens["expires_in"]), (&json!("Bearer"), &json!(86400)));
-    let told = claims(&bench, "k", tokens["id_token"].as_str().unwrap());
-    assert_eq!(told["iss"], format!("{ISSUER}/provider/p"));
-    assert_eq!((&told["sub"], &told["aud"]), (&json!(caller.entity_id), &json!(app.client_id)));
-    assert_eq!((&told["nonce"], &told["team"]), (&json!("n-1"), &json!("blue")));
-    assert_eq!(told["c_hash"].as_str().unwrap().len(), 22);
+    let issued = claims(&bench, "k", tokens["id_token"].as_str().unwrap());
+    assert_eq!(issued["iss"], format!("{ISSUER}/provider/p"));
+    assert_eq!((&issued["sub"], &issued["aud"]), (&json!(caller.entity_id), &json!(app.client_id)));
+    assert_eq!((&issued["nonce"], &issued["team"]), (&json!("n-1"), &json!("blue")));
+    assert_eq!(issued["c_hash"].as_str().unwrap().len(), 22);
     let access = tokens["access_token"].as_str().unwrap();
     let userinfo = "identity/oidc/provider/p/userinfo";
     for operation in [Operation::Read, Operation::Write] {
-        let about = data(bench.ask_as(Some(access), operation, userinfo, &json!({})).unwrap());
+        let about =
+            data(send_fields(&bench, Some(access), operation, userinfo, &json!({})).unwrap());
         assert_eq!(about, json!({"sub": caller.entity_id, "team": "blue"}));
     }
-    assert_eq!(bench.key_ids("identity/oidc/provider/p/.well-known/keys").len(), 2);
-    assert!(bench.key_ids("identity/oidc/.well-known/keys").is_empty(), "no role uses the key");
+    assert_eq!(key_ids(&bench, "identity/oidc/provider/p/.well-known/keys").len(), 2);
+    assert!(key_ids(&bench, "identity/oidc/.well-known/keys").is_empty(), "no role uses the key");
     // The access token is valid only at this provider's userinfo, which accepts no other token.
     let own = "auth/token/lookup-self";
-    let refused = bench.ask_as(Some(access), Operation::Read, own, &json!({}));
+    let refused = send_fields(&bench, Some(access), Operation::Read, own, &json!({}));
     assert_eq!(code_of(refused), ErrorCode::PermissionDenied);
     let elsewhere = "identity/oidc/provider/default/userinfo";
     for (token, path) in
         [(Some(bench.root_token.as_str()), userinfo), (Some(access), elsewhere), (None, userinfo)]
     {
-        let refused = bench.ask_as(token, Operation::Read, path, &json!({})).unwrap_err();
-        let said = String::from_utf8(refused.data.unwrap().to_vec()).unwrap();
-        assert!(said.contains("\"invalid_token\""), "{said}");
+        let refused = send_fields(&bench, token, Operation::Read, path, &json!({})).unwrap_err();
+        let message = String::from_utf8(refused.data.unwrap().to_vec()).unwrap();
+        assert!(message.contains("\"invalid_token\""), "{message}");
     }
-    bench.later(86400);
-    let over = bench.ask_as(Some(access), Operation::Read, userinfo, &json!({}));
+    bench.advance_clock_s(86400);
+    let over = send_fields(&bench, Some(access), Operation::Read, userinfo, &json!({}));
     assert_eq!(code_of(over), ErrorCode::PermissionDenied);
 }
 
@@ -411,21 +400,15 @@ fn a_user_logs_in_with_the_authorization_code_flow() {
 #[test]
 fn an_authorization_code_is_valid_once() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let code = app.code(&bench, &caller);
     redeem(&bench, &app.exchange(&code)).unwrap();
     assert_eq!(redeem(&bench, &app.exchange(&code)), Err("invalid_grant".into()));
 
     // Another node redeems the code between this node's check and its commit.
-    let (code, rival) = (app.code(&bench, &caller), bench.rival());
-    let mut request =
-        bench.request(Operation::Write, TOKEN, app.exchange(&code).to_string().as_bytes());
-    request.token = None;
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
-        finish(rival.handle(&request)).unwrap();
-    }));
+    let code = app.code(&bench, &caller);
+    bench.race(vec![bench.request_as(None, Operation::Write, TOKEN, &app.exchange(&code))]);
     assert_eq!(redeem(&bench, &app.exchange(&code)), Err("invalid_grant".into()));
-    *bench.ledger.before_commit.lock().unwrap() = None;
 
     for (field, wrong) in [
         ("code_verifier", json!("x".repeat(43))),
@@ -440,7 +423,7 @@ fn an_authorization_code_is_valid_once() {
     }
 
     let code = app.code(&bench, &caller);
-    bench.later(300);
+    bench.advance_clock_s(300);
     assert_eq!(redeem(&bench, &app.exchange(&code)), Err("invalid_grant".into()));
 
     // A restore may have lost the record that the code was redeemed.
@@ -452,24 +435,24 @@ fn an_authorization_code_is_valid_once() {
 #[test]
 fn spent_codes_are_swept_when_they_expire() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let rows = || {
-        let tx = bench.barrier.transaction(bench.barrier.ledger().view());
+        let tx = bench.transaction();
         tx.survey(&rows::spent_codes(), 9).unwrap().names.len()
     };
     redeem(&bench, &app.exchange(&app.code(&bench, &caller))).unwrap();
-    bench.upkeep();
+    maintain_on_new_node(&bench);
     assert_eq!(rows(), 1);
-    bench.later(300);
+    bench.advance_clock_s(300);
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
-    bench.upkeep();
+    maintain_on_new_node(&bench);
     assert_eq!(rows(), 0);
 }
 
 #[test]
 fn the_token_endpoint_authenticates_the_client() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let code = app.code(&bench, &caller);
     for (field, wrong, error) in [
         ("client_secret", json!(""), "invalid_client"),
@@ -489,12 +472,13 @@ fn the_token_endpoint_authenticates_the_client() {
 #[test]
 fn a_public_client_needs_its_verifier() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "public"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "public"), new_caller(&bench, "anna"));
     assert_eq!(app.secret, Value::Null);
     let path = "identity/oidc/provider/p/authorize";
-    let mut asked = app.question();
-    asked["code_challenge"] = "".into();
-    let refused = bench.ask_as(Some(&caller.token), Operation::Write, path, &asked).unwrap_err();
+    let mut params = app.authorize_params();
+    params["code_challenge"] = "".into();
+    let refused =
+        send_fields(&bench, Some(&caller.token), Operation::Write, path, &params).unwrap_err();
     assert_eq!(refused.message, "PKCE is required for public clients");
     let code = app.code(&bench, &caller);
     let mut exchange = app.exchange(&code);
@@ -505,14 +489,13 @@ fn a_public_client_needs_its_verifier() {
 #[test]
 fn an_invalid_or_unassigned_authorization_request_gets_no_code() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let refuse = |field: &str, value: Value| {
-        let mut asked = app.question();
-        asked[field] = value;
+        let mut params = app.authorize_params();
+        params[field] = value;
         let path = "identity/oidc/provider/p/authorize";
-        let refused = bench.ask_as(Some(&caller.token), Operation::Write, path, &asked);
-        let body = refused.unwrap_err().data.unwrap();
-        let body: Value = serde_json::from_slice(&body).unwrap();
+        let refused = send_fields(&bench, Some(&caller.token), Operation::Write, path, &params);
+        let body = parsed(refused.unwrap_err().data);
         body["error"].as_str().unwrap().to_owned()
     };
     for (field, value, error) in [
@@ -528,7 +511,7 @@ fn an_invalid_or_unassigned_authorization_request_gets_no_code() {
     ] {
         assert_eq!(refuse(field, value), error, "{field}");
     }
-    bench.later(10);
+    bench.advance_clock_s(10);
     assert_eq!(refuse("max_age", json!("5")), "max_age_violation");
     let few = json!({"entity_ids": "somebody"});
     bench.write("identity/oidc/assignment/few", &few).unwrap();
@@ -549,12 +532,12 @@ fn objects_in_use_cannot_be_deleted() {
         ["scope/team", "key/k", "assignment/few", "assignment/allow_all", "provider/default"]
     {
         let path = format!("identity/oidc/{path}");
-        let refused = bench.call(Operation::Delete, &path, &json!({}));
+        let refused = bench.delete(&path);
         assert_eq!(code_of(refused), ErrorCode::InvalidRequest, "{path}");
     }
     for path in ["provider/p", "client/app", "scope/team", "key/k", "assignment/few"] {
         let path = format!("identity/oidc/{path}");
-        bench.call(Operation::Delete, &path, &json!({})).unwrap();
+        bench.delete(&path).unwrap();
         assert_eq!(code_of(bench.read(&path)), ErrorCode::NotFound, "{path}");
     }
 }
@@ -562,11 +545,12 @@ fn objects_in_use_cannot_be_deleted() {
 #[test]
 fn a_null_verifier_counts_as_absent() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
-    let mut asked = app.question();
-    asked.as_object_mut().unwrap().retain(|name, _| !name.starts_with("code_challenge"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
+    let mut params = app.authorize_params();
+    params.as_object_mut().unwrap().retain(|name, _| !name.starts_with("code_challenge"));
     let path = "identity/oidc/provider/p/authorize";
-    let given = data(bench.ask_as(Some(&caller.token), Operation::Read, path, &asked).unwrap());
+    let given =
+        data(send_fields(&bench, Some(&caller.token), Operation::Read, path, &params).unwrap());
     let mut exchange = app.exchange(given["code"].as_str().unwrap());
     exchange["code_verifier"] = Value::Null;
     redeem(&bench, &exchange).unwrap();
@@ -575,7 +559,7 @@ fn a_null_verifier_counts_as_absent() {
 #[test]
 fn a_client_of_another_namespace_cannot_spend_a_code() {
     let bench = Bench::new();
-    let (app, caller) = (Application::new(&bench, "confidential"), bench.caller("anna"));
+    let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     let all = json!({"allowed_client_ids": "*"});
     let key = json!({"algorithm": "ES256", "allowed_client_ids": "*"});
@@ -587,7 +571,7 @@ fn a_client_of_another_namespace_cannot_spend_a_code() {
     let stranger = Application { client_id, secret: client["client_secret"].clone() };
     let code = app.code(&bench, &caller);
     let path = format!("team/{TOKEN}");
-    let refused = bench.ask_as(None, Operation::Write, &path, &stranger.exchange(&code));
+    let refused = send_fields(&bench, None, Operation::Write, &path, &stranger.exchange(&code));
     assert_eq!(refused.unwrap_err().message, "authorization grant is invalid or expired");
     redeem(&bench, &app.exchange(&code)).unwrap();
 }
@@ -595,18 +579,18 @@ fn a_client_of_another_namespace_cannot_spend_a_code() {
 #[test]
 fn tokens_carry_wall_time_when_the_cluster_time_is_ahead() {
     let bench = with_role("ES256");
-    let caller = bench.caller("anna");
+    let caller = new_caller(&bench, "anna");
     let lookup = || {
         let path = "auth/token/lookup-self";
-        data(bench.ask_as(Some(&caller.token), Operation::Read, path, &json!({})).unwrap())
+        data(send_fields(&bench, Some(&caller.token), Operation::Read, path, &json!({})).unwrap())
     };
     let before = lookup();
     bench.world.wall_behind_ms.store(3 * 3_600_000, Ordering::Relaxed);
-    let wall_s = bench.core.kernel().wall_ms() / 1000;
-    let token = bench.identity_token(&caller);
+    let wall_s = bench.kernel().wall_ms() / 1000;
+    let token = identity_token(&bench, &caller);
     let issued = claims(&bench, "k", &token);
     assert_eq!([&issued["iat"], &issued["exp"]], [wall_s, wall_s + 7200]);
-    assert_eq!(bench.is_active(&token), Value::Null);
+    assert_eq!(introspection_error(&bench, &token), Value::Null);
     let after = lookup();
     assert_eq!((&after["creation_time"], &after["ttl"]), (&json!(wall_s), &before["ttl"]));
 }
@@ -618,7 +602,11 @@ fn the_default_issuer_is_stored_once() {
     let issuers = || {
         ["", "/provider/default"].map(|below| {
             let path = format!("identity/oidc{below}/.well-known/openid-configuration");
-            bench.public(&path)["issuer"].as_str().unwrap().trim_end_matches(below).to_owned()
+            read_public(&bench, &path)["issuer"]
+                .as_str()
+                .unwrap()
+                .trim_end_matches(below)
+                .to_owned()
         })
     };
     move_to("https://second");
@@ -628,7 +616,7 @@ fn the_default_issuer_is_stored_once() {
     let row = rows::oidc(&["config"]);
     let forget = update(&bench.barrier, |tx, _| tx.delete(&row).map_err(errors::from_barrier));
     finish(forget).unwrap();
-    bench.upkeep();
+    maintain_on_new_node(&bench);
     move_to("https://third");
     assert_eq!(issuers(), ["https://second/v1/identity/oidc"; 2]);
 

@@ -11,29 +11,27 @@ use conclave_kernel::{ErrorCode, Operation, Token, ids, rows};
 use conclave_mount::Access;
 use futures::FutureExt;
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::core::Core;
-use crate::testing::{Bench, code};
+use crate::Core;
+use crate::testing::{Bench, assert_invalid, code};
 
 const ALL: [Operation; 5] =
     [Operation::Read, Operation::Write, Operation::List, Operation::Delete, Operation::Patch];
 
-fn value(value: u64) -> serde_json::Value {
+fn value(value: u64) -> Value {
     json!({"data": {"value": value}})
 }
 
 #[test]
 fn a_secret_is_written_read_and_listed() {
     let bench = Bench::new();
-    let request =
-        bench.request(Operation::Write, "secret/data/app", value(1).to_string().as_bytes());
-    let written = bench.send(&request).unwrap();
+    let written = bench.post("secret/data/app", &value(1)).unwrap();
     assert_eq!(written.revision, bench.ledger.revision());
-    let read = bench.send(&bench.request(Operation::Read, "secret/data/app", b"")).unwrap();
+    let read = bench.get("secret/data/app").unwrap();
     assert_eq!(read.revision, written.revision);
     assert_eq!(bench.read("secret/data/app").unwrap()["data"], json!({"value": 1}));
-    let keys = bench.call(Operation::List, "secret/metadata", &json!({})).unwrap();
+    let keys = bench.list("secret/metadata").unwrap();
     assert_eq!(keys, json!({"keys": ["app"]}));
 }
 
@@ -79,7 +77,7 @@ fn tokens_paths_and_values_are_never_stored_in_plaintext() {
     let session = bench.open_session();
     let body = json!({"data": {canary: canary}});
     let path = format!("secret/data/{canary}/{canary}");
-    bench.send(&bench.tagged(Operation::Write, &path, &body, &session, 1)).unwrap();
+    bench.send(&bench.session_request(Operation::Write, &path, &body, &session, 1)).unwrap();
     let stored = bench.ledger.all_bytes();
     for clear in [canary, &bench.root_token, &bench.root_token[4..], "secret/", "root", "ca key"] {
         let found = stored.windows(clear.len()).any(|window| window == clear.as_bytes());
@@ -96,21 +94,18 @@ fn unknown_paths_and_unsupported_operations_have_different_errors() {
     assert_eq!(code(bench.read("secret")), ErrorCode::NotFound);
     assert_eq!(code(bench.read("sys/nothing")), ErrorCode::NotFound);
     assert!(bench.read("secret/app").unwrap_err().message.contains("'data/'"));
-    let answer = bench.call(Operation::Patch, "secret/config", &json!({}));
-    assert_eq!(code(answer), ErrorCode::UnsupportedOperation);
-    let answer = bench.call(Operation::Delete, "sys/seal", &json!({}));
-    assert_eq!(code(answer), ErrorCode::UnsupportedOperation);
+    let result = bench.call(Operation::Patch, "secret/config", &json!({}));
+    assert_eq!(code(result), ErrorCode::UnsupportedOperation);
+    let result = bench.delete("sys/seal");
+    assert_eq!(code(result), ErrorCode::UnsupportedOperation);
 }
 
 #[test]
 fn unrecognized_fields_produce_a_warning() {
     let bench = Bench::new();
-    let warnings = |path: &str, body: &serde_json::Value| {
-        let request = bench.request(Operation::Write, path, body.to_string().as_bytes());
-        bench.send(&request).unwrap().warnings
-    };
-    let said = "Endpoint ignored these unrecognized parameters: [a b]";
-    assert_eq!(warnings("secret/config", &json!({"a": 1, "b": 2, "max_versions": 3})), [said]);
+    let warnings = |path: &str, body: &Value| bench.post(path, body).unwrap().warnings;
+    let message = "Endpoint ignored these unrecognized parameters: [a b]";
+    assert_eq!(warnings("secret/config", &json!({"a": 1, "b": 2, "max_versions": 3})), [message]);
     // Empty values and repeated path parameters are not reported. A secret can have any field.
     let repeated = json!({"description": "d", "path": "secret", "x": false, "y": null, "z": ""});
     assert_eq!(warnings("sys/mounts/secret/tune", &repeated), [""; 0]);
@@ -124,15 +119,10 @@ fn parameter_rules_are_enforced() {
     let rules = "path \"secret/data/*\" {\n  capabilities = [\"create\"]\n}\n\
                  path \"secret/data/strict\" {\n  capabilities = [\"create\"]\n  \
                  denied_parameters = { \"options\" = [] }\n}";
-    bench.write("sys/policies/acl/writer", &json!({ "policy": rules })).unwrap();
-    let body = json!({"policies": ["writer"]}).to_string();
-    let made = bench.request(Operation::Write, "auth/token/create", body.as_bytes());
-    let auth = bench.send(&made).unwrap().auth.unwrap();
-    let auth: serde_json::Value = serde_json::from_slice(&auth).unwrap();
-    let write = |path: &str, body: serde_json::Value| {
-        let mut request = bench.request(Operation::Write, path, body.to_string().as_bytes());
-        request.token = Some(Token::new(auth["client_token"].as_str().unwrap().to_owned()));
-        bench.send(&request).map(drop).map_err(|error| error.code)
+    bench.write_policy("writer", rules);
+    let token = bench.create_token(&json!({"policies": ["writer"]}));
+    let write = |path: &str, body: Value| {
+        bench.post_as(&token, path, &body).map(drop).map_err(|error| error.code)
     };
     let with_options = json!({"data": {}, "options": {"cas": 0}});
     let denied = Err(ErrorCode::PermissionDenied);
@@ -150,8 +140,8 @@ fn an_unknown_namespace_is_not_found() {
     bench.write("secret/data/app", &value(1)).unwrap();
     for root in ["", "/", "root", "root/"] {
         request.namespace = root.into();
-        let answer = bench.send(&request).unwrap();
-        assert!(!format!("{answer:?}").contains("value"), "`Debug` must omit the data");
+        let response = bench.send(&request).unwrap();
+        assert!(!format!("{response:?}").contains("value"), "`Debug` must omit the data");
     }
 }
 
@@ -169,8 +159,8 @@ fn non_canonical_paths_cannot_reach_another_secret() {
         "secret/./metadata/b",
         "/secret/metadata/b",
     ] {
-        let answer = bench.call(Operation::Delete, path, &json!({}));
-        assert_eq!(code(answer), ErrorCode::InvalidRequest, "{path}");
+        let result = bench.delete(path);
+        assert_eq!(code(result), ErrorCode::InvalidRequest, "{path}");
     }
     assert_eq!(bench.read("secret/metadata/b").unwrap()["current_version"], 1);
 }
@@ -180,10 +170,10 @@ fn non_canonical_paths_cannot_reach_another_secret() {
 fn oversized_paths_and_values_are_not_proposed() {
     let bench = Bench::new();
     let before = bench.ledger.revision();
-    let answer = bench.write(&format!("secret/data/{}", "k".repeat(64 << 10)), &value(1));
-    assert_eq!(code(answer), ErrorCode::InvalidRequest);
+    let result = bench.write(&format!("secret/data/{}", "k".repeat(64 << 10)), &value(1));
+    assert_invalid(result);
     let deep = format!("secret/data/{}", vec!["k"; 10_000].join("/"));
-    assert_eq!(code(bench.write(&deep, &value(1))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write(&deep, &value(1)));
     let large = json!({"data": {"value": "x".repeat((1 << 20) + 1)}});
     assert_eq!(code(bench.write("secret/data/app", &large)), ErrorCode::TooLarge);
     let larger = json!({"data": {"value": "x".repeat(2 << 20)}});
@@ -196,17 +186,17 @@ fn oversized_paths_and_values_are_not_proposed() {
 fn oversized_values_in_a_session_are_not_proposed() {
     let bench = Bench::new();
     let session = bench.open_session();
-    let (before, commits) = (bench.ledger.revision(), bench.ledger.commits.load(Ordering::Relaxed));
+    let (before, commits) = (bench.ledger.revision(), bench.commits());
     for bytes in [(1 << 20) + 1, 2 << 20] {
         let large = json!({"data": {"value": "x".repeat(bytes)}});
-        let large = bench.tagged(Operation::Write, "secret/data/app", &large, &session, 1);
+        let large = bench.session_request(Operation::Write, "secret/data/app", &large, &session, 1);
         for _ in 0..2 {
             assert_eq!(code(bench.send(&large)), ErrorCode::TooLarge);
         }
     }
     assert_eq!(bench.ledger.revision(), before);
-    assert_eq!(bench.ledger.commits.load(Ordering::Relaxed), commits);
-    let small = bench.tagged(Operation::Write, "secret/data/app", &value(1), &session, 1);
+    assert_eq!(bench.commits(), commits);
+    let small = bench.session_request(Operation::Write, "secret/data/app", &value(1), &session, 1);
     assert!(bench.send(&small).unwrap().revision > before);
 }
 
@@ -248,13 +238,13 @@ fn only_node_independent_reads_can_be_forwarded() {
 fn a_write_without_a_log_entry_takes_a_read_barrier() {
     let bench = Bench::new();
     bench.write("secret/data/app", &value(1)).unwrap();
-    let commits = bench.ledger.commits.load(Ordering::Relaxed);
-    let barriers = bench.ledger.barriers.load(Ordering::Relaxed);
+    let commits = bench.commits();
+    let barriers = bench.read_barriers();
     let body = json!({"data": {}, "options": {"cas": 7}});
     assert_eq!(code(bench.write("secret/data/app", &body)), ErrorCode::CasMismatch);
-    bench.call(Operation::Delete, "secret/data/none", &json!({})).unwrap();
-    assert_eq!(bench.ledger.commits.load(Ordering::Relaxed), commits);
-    assert_eq!(bench.ledger.barriers.load(Ordering::Relaxed), barriers + 2);
+    bench.delete("secret/data/none").unwrap();
+    assert_eq!(bench.commits(), commits);
+    assert_eq!(bench.read_barriers(), barriers + 2);
 }
 
 #[test]
@@ -263,15 +253,15 @@ fn one_read_barrier_serves_a_request_at_every_level() {
     bench.write("secret/data/app", &value(1)).unwrap();
     let revision = bench.ledger.revision();
     for level in [ReadLevel::Linearizable, ReadLevel::Stale, ReadLevel::AtRevision(revision)] {
-        let before = bench.ledger.barriers.load(Ordering::Relaxed);
+        let before = bench.read_barriers();
         let mut request = bench.request(Operation::Read, "secret/data/app", b"");
         request.read_level = level;
         assert_eq!(bench.send(&request).unwrap().revision, revision);
-        assert_eq!(bench.ledger.barriers.load(Ordering::Relaxed), before + 1);
+        assert_eq!(bench.read_barriers(), before + 1);
     }
     let mut request = bench.request(Operation::Read, "secret/data/app", b"");
     request.read_level = ReadLevel::AtRevision(revision + 1);
-    assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
+    assert_invalid(bench.send(&request));
 }
 
 /// A bench whose node believes that it is the leader.
@@ -285,31 +275,27 @@ fn leader() -> Bench {
 #[test]
 fn a_leaders_write_takes_no_barrier_and_its_refusal_takes_one() {
     let bench = leader();
-    let before = bench.ledger.barriers.load(Ordering::Relaxed);
+    let before = bench.read_barriers();
     bench.write("secret/data/app", &value(2)).unwrap();
-    bench.call(Operation::Delete, "secret/data/app", &json!({})).unwrap();
-    assert_eq!(bench.ledger.barriers.load(Ordering::Relaxed), before);
+    bench.delete("secret/data/app").unwrap();
+    assert_eq!(bench.read_barriers(), before);
     let body = json!({"data": {}, "options": {"cas": 7}});
     assert_eq!(code(bench.write("secret/data/app", &body)), ErrorCode::CasMismatch);
-    bench.call(Operation::Delete, "secret/data/none", &json!({})).unwrap();
+    bench.delete("secret/data/none").unwrap();
     bench.read("secret/data/none").unwrap_err();
-    assert_eq!(bench.ledger.barriers.load(Ordering::Relaxed), before + 3);
+    assert_eq!(bench.read_barriers(), before + 3);
 }
 
 #[test]
 fn a_deposed_leader_cannot_write_with_a_revoked_token() {
     let bench = leader();
-    let created = bench.send(&bench.request(Operation::Write, "auth/token/create", b"{}"));
-    let auth: serde_json::Value = serde_json::from_slice(&created.unwrap().auth.unwrap()).unwrap();
-    let token = Token::new(auth["client_token"].as_str().unwrap().to_owned());
-    let revoke = json!({"token": token.expose()}).to_string();
-    let revoke = bench.request(Operation::Write, "auth/token/revoke", revoke.as_bytes());
-    bench.ledger.unseen(|| finish(bench.rival().handle(&revoke)).unwrap());
+    let token = bench.create_token(&json!({}));
+    let revoke =
+        bench.json_request(Operation::Write, "auth/token/revoke", &json!({"token": token}));
+    bench.ledger.unseen(|| finish(bench.peer().handle(&revoke)).unwrap());
     let rows = bench.ledger.row_count();
-    let body = value(2).to_string();
-    let mut request = bench.request(Operation::Write, "secret/data/app", body.as_bytes());
-    request.token = Some(token);
-    assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
+    let written = bench.post_as(&token, "secret/data/app", &value(2));
+    assert_eq!(code(written), ErrorCode::PermissionDenied);
     assert_eq!(bench.ledger.row_count(), rows);
     assert_eq!(bench.read("secret/data/app").unwrap()["metadata"]["version"], 1);
 }
@@ -317,23 +303,22 @@ fn a_deposed_leader_cannot_write_with_a_revoked_token() {
 #[test]
 fn a_refusal_from_a_stale_view_is_evaluated_again() {
     let bench = leader();
-    let body = value(2).to_string();
-    let elsewhere = bench.request(Operation::Write, "secret/data/app", body.as_bytes());
-    bench.ledger.unseen(|| finish(bench.rival().handle(&elsewhere)).unwrap());
+    let elsewhere = bench.json_request(Operation::Write, "secret/data/app", &value(2));
+    bench.ledger.unseen(|| finish(bench.peer().handle(&elsewhere)).unwrap());
     let body = json!({"data": {}, "options": {"cas": 2}});
     assert_eq!(bench.write("secret/data/app", &body).unwrap()["version"], 3);
 }
 
 /// Makes another node write to `path` just before each of the next `times` commits.
 fn race(bench: &Bench, path: &'static str, mut times: usize) {
-    let core = bench.rival();
-    let request = bench.request(Operation::Write, path, value(99).to_string().as_bytes());
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    let core = bench.peer();
+    let request = bench.json_request(Operation::Write, path, &value(99));
+    bench.before_commit(move || {
         if let Some(left) = times.checked_sub(1) {
             times = left;
             finish(core.handle(&request)).unwrap();
         }
-    }));
+    });
 }
 
 #[test]
@@ -348,16 +333,15 @@ fn writes_to_different_secrets_do_not_conflict() {
     let bench = Bench::new();
     bench.write("secret/data/app", &value(1)).unwrap();
     race(&bench, "secret/data/other", 1);
-    let commits = bench.ledger.commits.load(Ordering::Relaxed);
+    let commits = bench.commits();
     bench.write("secret/data/app", &value(2)).unwrap();
-    assert_eq!(bench.ledger.commits.load(Ordering::Relaxed), commits + 2);
+    assert_eq!(bench.commits(), commits + 2);
 }
 
 #[test]
 fn writes_to_one_path_wait_for_its_lock() {
     let bench = Bench::new();
-    let request =
-        bench.request(Operation::Write, "secret/data/app", value(1).to_string().as_bytes());
+    let request = bench.json_request(Operation::Write, "secret/data/app", &value(1));
     bench.ledger.faults.lock().unwrap().hang_commit = true;
     let mut first = Box::pin(bench.core.handle(&request));
     assert!(first.as_mut().now_or_never().is_none());
@@ -385,7 +369,7 @@ fn eight_conflicts_in_a_row_return_busy() {
     let bench = Bench::new();
     race(&bench, "secret/data/app", usize::MAX);
     assert_eq!(code(bench.write("secret/data/app", &value(1))), ErrorCode::Busy);
-    *bench.ledger.before_commit.lock().unwrap() = None;
+    bench.clear_before_commit();
     let written = bench.write("secret/data/app", &value(1)).unwrap();
     assert_eq!(written["version"], ATTEMPTS_MAX as u64 + 1);
 }
@@ -395,13 +379,13 @@ fn a_token_deleted_before_the_commit_cannot_write() {
     let bench = Bench::new();
     let barrier = bench.barrier.clone();
     let text = bench.root_token.clone();
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    bench.before_commit(move || {
         let hash = barrier.keyed_hash(conclave_barrier::HashPurpose::Token, text.as_bytes());
         let mut tx = barrier.transaction(barrier.ledger().view());
         tx.delete(&rows::token(&hash)).unwrap();
         // This commit does not recurse: the ledger removes the hook while it runs.
         finish(tx.commit(None)).unwrap();
-    }));
+    });
     assert_eq!(code(bench.write("secret/data/app", &value(1))), ErrorCode::PermissionDenied);
 }
 
@@ -419,7 +403,7 @@ fn ledger_errors_map_to_error_codes() {
         (LedgerError::Damaged("chunk 7".into()), ErrorCode::Internal),
     ];
     for (fault, expected) in cases {
-        bench.ledger.faults.lock().unwrap().commit = Some(fault.clone());
+        bench.fail_next_commit(fault.clone());
         let error = bench.write("secret/data/app", &value(1)).unwrap_err();
         assert_eq!(error.code, expected);
         assert!(!error.message.contains("chunk 7"));
@@ -472,12 +456,12 @@ fn metrics_labels_carry_no_names() {
 #[test]
 fn a_follower_routes_by_the_table_of_its_view() {
     let bench = Bench::new();
-    let rival = bench.rival();
+    let peer = bench.peer();
     let kv = bench.request(Operation::Delete, "sys/mounts/secret", b"");
-    finish(rival.handle(&kv)).unwrap();
-    let stale = bench.core.kernel().mounts.current();
+    finish(peer.handle(&kv)).unwrap();
+    let stale = bench.kernel().mounts.current();
     assert_eq!(code(bench.read("secret/metadata/app")), ErrorCode::NotFound);
-    assert!(!Arc::ptr_eq(&stale, &bench.core.kernel().mounts.current()));
+    assert!(!Arc::ptr_eq(&stale, &bench.kernel().mounts.current()));
 }
 
 #[test]
@@ -488,7 +472,7 @@ fn a_cluster_is_initialized_once() {
     finish(Core::initialise(first, &ports, Vec::new())).map(drop).unwrap();
     assert_eq!(ledger.revision(), 1, "initialization is one log entry");
     let late = finish(Core::initialise(late, &ports, Vec::new()));
-    assert_eq!(code(late), ErrorCode::InvalidRequest);
+    assert_invalid(late);
     assert_eq!(ledger.revision(), 2, "the ledger refused the second entry");
 }
 
@@ -526,8 +510,8 @@ fn wrong_types_are_refused_without_echoing_the_value() {
             canary.to_owned(),
         ];
         for body in bodies.chain(raw) {
-            let answer = bench.send(&bench.request(Operation::Write, path, body.as_bytes()));
-            let Err(error) = answer else { continue };
+            let result = bench.send(&bench.request(Operation::Write, path, body.as_bytes()));
+            let Err(error) = result else { continue };
             assert_eq!(error.code, ErrorCode::InvalidRequest, "{path} {body}");
             assert!(!format!("{error:?}").contains("canary"), "{path} {body}: {error:?}");
         }
@@ -544,8 +528,8 @@ proptest! {
     ) {
         let bench = Bench::new();
         let operation = Operation::from_wire(number).unwrap();
-        let answer = bench.send(&bench.request(operation, &path, &body));
-        prop_assert!(answer.err().is_none_or(|error| error.code != ErrorCode::Internal));
+        let result = bench.send(&bench.request(operation, &path, &body));
+        prop_assert!(result.err().is_none_or(|error| error.code != ErrorCode::Internal));
     }
 
     #[test]

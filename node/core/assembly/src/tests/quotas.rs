@@ -4,58 +4,49 @@ use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, client_token, code, parsed};
 
 #[test]
 fn changes_to_quotas_and_mounts_take_effect_immediately() {
     let bench = Bench::new();
     let client = Some("10.0.0.1".parse().unwrap());
-    let ask = |path: &str| bench.core.within_quota(path, client, &|| None, &|| true);
-    assert_eq!(ask("secret/data/a"), None);
-    let body = serde_json::json!({"path": "secret/", "rate": 1, "interval": "1m"});
+    let charge = |path: &str| bench.core.within_quota(path, client, &|| None, &|| true);
+    assert_eq!(charge("secret/data/a"), None);
+    let body = json!({"path": "secret/", "rate": 1, "interval": "1m"});
     bench.write("sys/quotas/rate-limit/q", &body).unwrap();
-    assert!(ask("secret/data/a").unwrap().allowed);
-    let refused = ask("secret/data/b").unwrap();
+    assert!(charge("secret/data/a").unwrap().allowed);
+    let refused = charge("secret/data/b").unwrap();
     assert!(!refused.allowed && !refused.shown);
     assert_eq!(refused.retry_after_s, 60);
-    assert_eq!(ask("sys/mounts"), None);
+    assert_eq!(charge("sys/mounts"), None);
     // An unrelated write does not reset the counter.
-    bench.write("secret/data/x", &serde_json::json!({"data": {}})).unwrap();
-    assert!(!ask("secret/data/a").unwrap().allowed);
-    bench
-        .write(
-            "sys/quotas/config",
-            &serde_json::json!({"enable_rate_limit_response_headers": true}),
-        )
-        .unwrap();
-    assert!(ask("secret/data/a").unwrap().shown);
+    bench.write("secret/data/x", &json!({"data": {}})).unwrap();
+    assert!(!charge("secret/data/a").unwrap().allowed);
+    bench.write("sys/quotas/config", &json!({"enable_rate_limit_response_headers": true})).unwrap();
+    assert!(charge("secret/data/a").unwrap().shown);
     // The quota moves with its mount.
-    bench.write("sys/remount", &serde_json::json!({"from": "secret", "to": "moved"})).unwrap();
+    bench.write("sys/remount", &json!({"from": "secret", "to": "moved"})).unwrap();
     assert_eq!(bench.read("sys/quotas/rate-limit/q").unwrap()["path"], "moved/");
-    assert!(ask("moved/data/a").is_some() && ask("secret/data/a").is_none());
-    bench.call(Operation::Delete, "sys/mounts/moved", &serde_json::json!({})).unwrap();
-    assert_eq!(ask("moved/data/a"), None);
+    assert!(charge("moved/data/a").is_some() && charge("secret/data/a").is_none());
+    bench.delete("sys/mounts/moved").unwrap();
+    assert_eq!(charge("moved/data/a"), None);
 }
 
 #[test]
 fn an_entity_is_counted_across_addresses_and_tokens() {
     let bench = Bench::new();
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
-    let rules = json!({"policy": r#"path "secret/*" { capabilities = ["read"] }"#});
-    bench.write("sys/policies/acl/reader", &rules).unwrap();
+    bench.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
     bench.write("auth/token/roles/r", &json!({"allowed_entity_aliases": "*"})).unwrap();
     let quota = json!({
         "path": "secret/", "rate": 1, "interval": "1m", "group_by": "entity_then_ip",
     });
     bench.write("sys/quotas/rate-limit/q", &quota).unwrap();
     let token_of = |name: &str| {
-        let body = json!({"entity_alias": name, "policies": ["reader"]}).to_string();
-        let made = bench.request(Operation::Write, "auth/token/create/r", body.as_bytes());
-        let auth = bench.send(&made).unwrap().auth.unwrap();
-        let auth: serde_json::Value = serde_json::from_slice(&auth).unwrap();
-        auth["client_token"].as_str().unwrap().to_owned()
+        let body = json!({"entity_alias": name, "policies": ["reader"]});
+        client_token(&parsed(bench.post("auth/token/create/r", &body).unwrap().auth))
     };
-    let ask = |token: &str, address: &str| {
+    let charge = |token: &str, address: &str| {
         let token = || Some(Token::new(token.to_owned()));
         bench
             .core
@@ -64,27 +55,27 @@ fn an_entity_is_counted_across_addresses_and_tokens() {
             .allowed
     };
     let anna = token_of("anna");
-    assert!(ask(&anna, "10.0.0.1"));
-    assert!(!ask(&anna, "10.0.0.2"));
-    assert!(!ask(&token_of("anna"), "10.0.0.3"), "with another token");
-    assert!(ask(&token_of("bob"), "10.0.0.1"));
+    assert!(charge(&anna, "10.0.0.1"));
+    assert!(!charge(&anna, "10.0.0.2"));
+    assert!(!charge(&token_of("anna"), "10.0.0.3"), "with another token");
+    assert!(charge(&token_of("bob"), "10.0.0.1"));
     // The root token and invalid tokens have no entity, so their address is counted.
-    assert!(ask(&bench.root_token, "10.0.0.1"));
-    assert!(!ask(&bench.root_token, "10.0.0.1") && !ask("hvs.guess", "10.0.0.1"));
-    assert!(ask("hvs.guess", "10.0.0.2") && !ask("hvs.other", "10.0.0.2"));
+    assert!(charge(&bench.root_token, "10.0.0.1"));
+    assert!(!charge(&bench.root_token, "10.0.0.1") && !charge("hvs.guess", "10.0.0.1"));
+    assert!(charge("hvs.guess", "10.0.0.2") && !charge("hvs.other", "10.0.0.2"));
 }
 
 #[test]
 fn a_block_survives_changes_to_other_quotas() {
     let bench = Bench::new();
-    let ask = || bench.core.within_quota("secret/a", None, &|| None, &|| true).unwrap().allowed;
+    let charge = || bench.core.within_quota("secret/a", None, &|| None, &|| true).unwrap().allowed;
     let own = |rate: u64| json!({"path": "secret/", "rate": rate, "block_interval": "1h"});
     bench.write("sys/quotas/rate-limit/q", &own(1)).unwrap();
-    assert!(ask() && !ask());
+    assert!(charge() && !charge());
     bench.write("sys/quotas/rate-limit/a", &json!({"path": "sys/", "rate": 9})).unwrap();
-    assert!(!ask());
+    assert!(!charge());
     bench.write("sys/quotas/rate-limit/q", &own(2)).unwrap();
-    assert!(ask(), "changing the quota itself resets it");
+    assert!(charge(), "changing the quota itself resets it");
 }
 
 #[test]
@@ -92,8 +83,8 @@ fn an_exempt_path_is_counted_unless_the_gateway_agrees() {
     let bench = Bench::new();
     bench.write("sys/quotas/rate-limit/q", &json!({"rate": 1})).unwrap();
     let path = "sys/generate-root/update";
-    let ask = |exempt: bool| bench.core.within_quota(path, None, &|| None, &|| exempt);
-    assert!(ask(true).is_none() && ask(false).is_some());
+    let charge = |exempt: bool| bench.core.within_quota(path, None, &|| None, &|| exempt);
+    assert!(charge(true).is_none() && charge(false).is_some());
 }
 
 #[test]
@@ -112,9 +103,9 @@ fn quotas_are_deleted_with_their_namespace() {
             bench.write("sys/namespaces/t/seal", &json!({})).unwrap();
         }
         let path = if sealed { "sys/namespaces/t/delete-sealed" } else { "sys/namespaces/t" };
-        bench.call(Operation::Delete, path, &json!({})).unwrap();
+        bench.delete(path).unwrap();
         for kind in kinds {
-            let left = bench.call(Operation::List, kind, &json!({})).unwrap();
+            let left = bench.list(kind).unwrap();
             assert_eq!(left, json!({"keys": ["t2"]}), "{kind}");
         }
     }

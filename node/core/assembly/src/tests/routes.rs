@@ -25,12 +25,12 @@ fn every_route_is_found_by_its_own_pattern() {
 #[test]
 fn routes_that_act_on_nodes_are_limited_to_the_root_namespace() {
     let leases = |route: &SystemRoute| {
-        ["revoke-", "leases/retry", "leases/force"].iter().any(|word| route.pattern.contains(word))
+        ["revoke-", "leases/retry", "leases/force"].iter().any(|verb| route.pattern.contains(verb))
     };
     for route in all().filter(|route| !leases(route)) {
-        let of_rows = !route.acts_outside() && !route.is_for_this_node();
-        let of_events = route.pattern.starts_with("sys/events/");
-        assert!(of_rows || of_events || route.is_root_only(), "{}", route.pattern);
+        let is_storage_only = !route.acts_outside() && !route.is_for_this_node();
+        let is_watch = route.pattern.starts_with("sys/events/");
+        assert!(is_storage_only || is_watch || route.is_root_only(), "{}", route.pattern);
     }
     for prefix in ROOT_ONLY_PREFIXES {
         assert!(all().any(|route| route.pattern.starts_with(prefix)), "{prefix}");
@@ -58,5 +58,5 @@ fn node_local_routes_are_not_forwarded() {
 }
 
 pub(super) fn all() -> impl Iterator<Item = SystemRoute> {
-    Bench::new().core.kernel().routes.clone().into_iter()
+    Bench::new().kernel().routes.clone().into_iter()
 }

@@ -3,12 +3,11 @@
 use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::{Value, json};
 
-use super::tokens::text;
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code, parsed};
 
 fn token_with(bench: &Bench, policy: &str) -> String {
-    bench.write("sys/policies/acl/own", &json!({"policy": policy})).unwrap();
-    text(&bench.make(&bench.root(), &json!({"policies": ["own"]})))
+    bench.write_policy("own", policy);
+    bench.create_token(&json!({"policies": ["own"]}))
 }
 
 /// Returns the data of a list, and whether more pages follow.
@@ -18,11 +17,10 @@ fn list(
     path: &str,
     query: &[(&str, &str)],
 ) -> Result<(Value, bool), ErrorCode> {
-    let mut request = bench.request(Operation::List, path, b"");
+    let mut request = bench.query_request(Operation::List, path, query);
     request.token = Some(Token::new(token.to_owned()));
-    request.query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-    let answer = bench.send(&request).map_err(|error| error.code)?;
-    Ok((serde_json::from_slice(&answer.data.unwrap()).unwrap(), !answer.warnings.is_empty()))
+    let response = bench.send(&request).map_err(|error| error.code)?;
+    Ok((parsed(response.data), !response.warnings.is_empty()))
 }
 
 #[test]
@@ -66,7 +64,7 @@ fn the_pagination_limit_applies_to_system_lists() {
 fn zero_or_negative_limits_list_everything_without_a_pagination_limit() {
     let bench = Bench::new();
     bench.write("secret/data/a", &json!({"data": {}})).unwrap();
-    let limited = |limit| list(&bench, &bench.root(), "secret/metadata", &[("limit", limit)]);
+    let limited = |limit| list(&bench, &bench.root_token, "secret/metadata", &[("limit", limit)]);
     for limit in ["0", "-1", "max"] {
         assert_eq!(limited(limit), Ok((json!({"keys": ["a"]}), false)), "{limit}");
     }
@@ -92,7 +90,7 @@ fn a_copy_cannot_bypass_parameter_rules() {
            }"#,
     );
     let copy = |from: &str, to: &str| {
-        bench.as_token(&token, Operation::Write, &format!("secret/copy/{from}"), &json!({"to": to}))
+        bench.post_as(&token, &format!("secret/copy/{from}"), &json!({"to": to}))
     };
     assert_eq!(code(copy("newest-only", "mine")), ErrorCode::PermissionDenied);
     assert_eq!(code(copy("free", "plain")), ErrorCode::PermissionDenied);
@@ -155,8 +153,8 @@ fn capabilities_are_computed_for_the_canonical_path() {
         r#"path "sys/policies/acl/*" { capabilities = ["read"] }
            path "sys/policies/acl/admin" { capabilities = ["deny"] }"#,
     );
-    let asked = json!({"token": token, "paths": ["sys/policies/acl/ADMIN"]});
-    assert_eq!(bench.write("sys/capabilities", &asked).unwrap()["capabilities"], json!(["deny"]));
+    let body = json!({"token": token, "paths": ["sys/policies/acl/ADMIN"]});
+    assert_eq!(bench.write("sys/capabilities", &body).unwrap()["capabilities"], json!(["deny"]));
 }
 
 /// CVE-2026-89322.
@@ -171,7 +169,7 @@ fn no_variant_of_a_group_name_bypasses_a_deny() {
     );
     for name in ["Admins", "admins ", "\u{a0}admins"] {
         let path = format!("identity/group/name/{name}");
-        assert!(bench.as_token(&token, Operation::Delete, &path, &json!({})).is_err(), "{name:?}");
+        assert!(bench.send_as(&token, Operation::Delete, &path, &json!({})).is_err(), "{name:?}");
     }
 }
 
@@ -179,7 +177,7 @@ fn no_variant_of_a_group_name_bypasses_a_deny() {
 fn no_alternative_field_name_bypasses_a_parameter_rule() {
     let bench = Bench::new();
     let rules = json!({"rules": r#"path "*" { capabilities = ["read"] }"#});
-    assert_eq!(code(bench.write("sys/policies/acl/all", &rules)), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("sys/policies/acl/all", &rules));
     let config = json!({"options": {"version": "2"}, "description": "mine"});
     bench.write("sys/mounts/plain", &json!({"type": "kv", "config": config})).unwrap();
     let tuned = bench.read("sys/mounts/plain/tune").unwrap();
@@ -190,7 +188,7 @@ fn no_alternative_field_name_bypasses_a_parameter_rule() {
 fn update_without_create_cannot_create_oidc_objects() {
     let bench = Bench::new();
     let token = token_with(&bench, r#"path "identity/oidc/*" { capabilities = ["update"] }"#);
-    let write = |path: &str| bench.as_token(&token, Operation::Write, path, &json!({}));
+    let write = |path: &str| bench.post_as(&token, path, &json!({}));
     for kind in ["key", "role", "client", "scope", "provider", "assignment"] {
         assert_eq!(code(write(&format!("identity/oidc/{kind}/new"))), ErrorCode::PermissionDenied);
     }
@@ -203,8 +201,8 @@ fn explain_normalizes_policy_names_as_a_token_does() {
     let bench = Bench::new();
     token_with(&bench, r#"path "secret/*" { capabilities = ["read"] }"#);
     for policies in [json!(["OWN"]), json!(["default", "root"])] {
-        let asked = json!({"policies": policies, "path": "secret/data/a"});
-        assert_eq!(bench.write("sys/policies/explain", &asked).unwrap()["allowed"], true);
+        let body = json!({"policies": policies, "path": "secret/data/a"});
+        assert_eq!(bench.write("sys/policies/explain", &body).unwrap()["allowed"], true);
     }
 }
 
@@ -226,7 +224,7 @@ fn a_list_filter_normalizes_names_as_a_request_does() {
     let (shown, _) = list(&bench, &token, "identity/entity/name", &[]).unwrap();
     assert_eq!(shown["keys"], json!(["Anna", "Carl"]));
     assert_eq!(shown["key_info"].as_object().unwrap().len(), 2);
-    let page = list(&bench, &bench.root(), "identity/entity/name", &[("limit", "1")]).unwrap();
+    let page = list(&bench, &bench.root_token, "identity/entity/name", &[("limit", "1")]).unwrap();
     assert_eq!((&page.0["keys"], page.1), (&json!(["Anna"]), true));
 }
 
@@ -277,8 +275,8 @@ fn detailed_metadata_leaves_out_what_is_denied_at_metadata() {
         path "secret/metadata/hidden/*" { capabilities = ["deny"] }"#;
     let token = token_with(&bench, policy);
     for operation in [Operation::List, Operation::Scan] {
-        let answer = bench.as_token(&token, operation, "secret/detailed-metadata/", &json!({}));
-        let data: Value = serde_json::from_slice(&answer.unwrap().data.unwrap()).unwrap();
+        let result = bench.send_as(&token, operation, "secret/detailed-metadata/", &json!({}));
+        let data = parsed(result.unwrap().data);
         assert_eq!(data["keys"], json!(["open"]));
         assert_eq!(data["key_info"].as_object().unwrap().keys().collect::<Vec<_>>(), ["open"]);
     }
@@ -300,10 +298,8 @@ fn no_variant_of_a_mount_path_bypasses_denied_parameters() {
            }"#,
     );
     let refusal = |from: &str, to: &str| {
-        let body = json!({"from": from, "to": to}).to_string();
-        let mut request = bench.request(Operation::Write, "sys/remount", body.as_bytes());
-        request.token = Some(Token::new(token.clone()));
-        bench.send(&request).err().map(|error| error.code)
+        let body = json!({"from": from, "to": to});
+        bench.post_as(&token, "sys/remount", &body).err().map(|error| error.code)
     };
     for (from, to) in [("prod", "x"), ("prod/", "x"), ("dev", "live"), ("dev", "live/")] {
         assert_eq!(refusal(from, to), Some(ErrorCode::PermissionDenied), "{from} {to}");
@@ -331,7 +327,7 @@ fn a_recursive_move_checks_the_destination_of_each_secret() {
     let token = token_with(&bench, policy);
     let refusal = |from: &str, to: &str| {
         let (path, body) = (format!("secret/move/{from}"), json!({"to": to, "recursive": true}));
-        bench.as_token(&token, Operation::Write, &path, &body).err().map(|error| error.code)
+        bench.post_as(&token, &path, &body).err().map(|error| error.code)
     };
     assert_eq!(refusal("app", "public"), Some(ErrorCode::PermissionDenied));
     assert_eq!(refusal("app", "archive"), None);

@@ -10,14 +10,15 @@ mod tools;
 mod user_interface;
 mod version_history;
 
+use std::sync::atomic::Ordering;
+
 use conclave_barrier::ledger::LedgerError;
 use conclave_kernel::testing::finish;
-use conclave_kernel::{Error, ErrorCode, Operation, Request, Token};
+use conclave_kernel::{ErrorCode, Operation, Request, Token};
 use conclave_mount::format_time;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::tokens;
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code, parsed};
 
 #[test]
 fn operator_actions_reach_the_node() {
@@ -28,11 +29,10 @@ fn operator_actions_reach_the_node() {
     bench.write("sys/storage/raft/promote", &json!({"server_id": "3"})).unwrap();
     bench.write("sys/storage/raft/demote", &json!({"server_id": "node-3"})).unwrap();
     for route in ["remove-peer", "promote", "demote"] {
-        let answer = bench.write(&format!("sys/storage/raft/{route}"), &json!({}));
-        assert_eq!(code(answer), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write(&format!("sys/storage/raft/{route}"), &json!({})));
     }
     let expected = ["seal", "step-down", "remove node-2", "promote 3", "demote node-3"];
-    assert_eq!(*bench.node.asked.lock().unwrap(), expected);
+    assert_eq!(*bench.node.actions.lock().unwrap(), expected);
 }
 
 /// A request ID is stored in the request's log entry. These actions have none, so a retry would
@@ -43,7 +43,7 @@ fn node_actions_refuse_request_ids() {
     let session = bench.open_session();
     let before = bench.ledger.revision();
     for path in ["sys/seal", "sys/step-down", "sys/rotate"] {
-        let request = bench.tagged(Operation::Write, path, &json!({}), &session, 1);
+        let request = bench.session_request(Operation::Write, path, &json!({}), &session, 1);
         let data = bench.send(&request).unwrap_err().data.unwrap();
         assert_eq!(&data[..], br#"{"request_id_kept":false}"#, "{path}");
     }
@@ -130,29 +130,25 @@ fn the_preflight_check_returns_the_kv_version() {
 #[test]
 fn visible_mounts_are_listed_without_a_policy_for_the_route() {
     let bench = Bench::new();
-    let ask = |path: &str, token: Option<Token>| {
+    let read = |path: &str, token: Option<Token>| {
         let mut request = bench.request(Operation::Read, path, b"");
         request.token = token;
-        let data = bench.send(&request)?.data.unwrap();
-        Ok::<serde_json::Value, Error>(serde_json::from_slice(&data).unwrap())
+        bench.send(&request).map(|response| parsed(response.data))
     };
     let all = "sys/internal/ui/mounts";
-    assert_eq!(ask(all, None).unwrap(), json!({"auth": {}, "secret": {}}));
+    assert_eq!(read(all, None).unwrap(), json!({"auth": {}, "secret": {}}));
     bench.write("sys/mounts/open", &json!({"type": "kv", "description": "hello"})).unwrap();
     bench.write("sys/mounts/open/tune", &json!({"listing_visibility": "unauth"})).unwrap();
     let open = json!({"open/": {"description": "hello", "options": null, "type": "kv"}});
-    assert_eq!(ask(all, None).unwrap(), json!({"auth": {}, "secret": open}));
-    assert_eq!(code(ask("sys/internal/ui/mounts/open", None)), ErrorCode::PermissionDenied);
-    assert_eq!(code(ask(all, Some(Token::new("hvs.no".into())))), ErrorCode::PermissionDenied);
+    assert_eq!(read(all, None).unwrap(), json!({"auth": {}, "secret": open}));
+    assert_eq!(code(read("sys/internal/ui/mounts/open", None)), ErrorCode::PermissionDenied);
+    assert_eq!(code(read(all, Some(Token::new("hvs.no".into())))), ErrorCode::PermissionDenied);
 
-    let rules = json!({"policy": "path \"secret/data/x\" { capabilities = [\"read\"] }"});
-    bench.write("sys/policies/acl/p", &rules).unwrap();
-    let body = json!({"policies": ["p"], "no_default_policy": true}).to_string();
-    let made = bench.send(&bench.request(Operation::Write, "auth/token/create", body.as_bytes()));
-    let auth: serde_json::Value = serde_json::from_slice(&made.unwrap().auth.unwrap()).unwrap();
-    let token = || Some(Token::new(auth["client_token"].as_str().unwrap().into()));
-    assert_eq!(ask("sys/internal/ui/mounts/secret/x", token()).unwrap()["path"], "secret/");
-    let seen = ask(all, token()).unwrap()["secret"].clone();
+    bench.write_policy("p", r#"path "secret/data/x" { capabilities = ["read"] }"#);
+    let reader = bench.create_token(&json!({"policies": ["p"], "no_default_policy": true}));
+    let token = || Some(Token::new(reader.clone()));
+    assert_eq!(read("sys/internal/ui/mounts/secret/x", token()).unwrap()["path"], "secret/");
+    let seen = read(all, token()).unwrap()["secret"].clone();
     assert_eq!(seen.as_object().unwrap().keys().collect::<Vec<_>>(), ["open/", "secret/"]);
 }
 
@@ -167,24 +163,14 @@ fn mounts_are_listed_and_read() {
         effective["config"][ttl] = json!(768 * 3600);
     }
     assert_eq!(bench.read("sys/internal/ui/mounts").unwrap()["secret"]["secret/"], effective);
-    assert_eq!(code(bench.read("sys/mounts/other")), ErrorCode::InvalidRequest);
+    assert_invalid(bench.read("sys/mounts/other"));
 }
 
-impl Bench {
-    fn list(&self, path: &str) -> Result<serde_json::Value, Error> {
-        self.call(Operation::List, path, &json!({}))
-    }
-
-    /// Creates a token with `default` and one more rule.
-    fn with_rule(&self, path: &str, capabilities: &str) -> Token {
-        let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
-        self.write("sys/policies/acl/one-rule", &json!({"policy": policy})).unwrap();
-        let body = json!({"policies": ["one-rule"]}).to_string();
-        let made = self.request(Operation::Write, "auth/token/create", body.as_bytes());
-        let auth = self.send(&made).unwrap().auth.unwrap();
-        let auth: serde_json::Value = serde_json::from_slice(&auth).unwrap();
-        Token::new(auth["client_token"].as_str().unwrap().to_owned())
-    }
+/// Creates a token with `default` and one more rule.
+fn token_with_rule(bench: &Bench, path: &str, capabilities: &str) -> Token {
+    let policy = format!("path \"{path}\" {{ capabilities = [{capabilities}] }}");
+    bench.write_policy("one-rule", &policy);
+    Token::new(bench.create_token(&json!({"policies": ["one-rule"]})))
 }
 
 const READ_X: &str = "path \"secret/data/x\" { capabilities = [\"read\"] }";
@@ -194,7 +180,7 @@ fn a_denial_has_a_reason_only_for_callers_who_may_use_explain() {
     let bench = Bench::new();
     let refusal = |may: &str| {
         let mut request = bench.request(Operation::Read, "secret/data/x", b"");
-        request.token = Some(bench.with_rule(may, "\"update\""));
+        request.token = Some(token_with_rule(&bench, may, "\"update\""));
         bench.send(&request).unwrap_err()
     };
     for (may, message) in [
@@ -221,11 +207,11 @@ fn a_policy_may_have_a_name_with_slashes() {
     let mut request = bench.request(Operation::Read, "secret/data/x", b"");
     request.token = Some(Token::new("mine".into()));
     assert!(bench.send(&request).is_ok());
-    bench.call(Operation::Delete, "sys/policies/acl/team/reader", &json!({})).unwrap();
+    bench.delete("sys/policies/acl/team/reader").unwrap();
     assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
     assert!(bench.read("sys/policies/acl/team").is_ok(), "the others stay");
     let deep = format!("sys/policies/acl/{}", vec!["a"; 17].join("/"));
-    assert_eq!(code(bench.write(&deep, &json!({"policy": READ_X}))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write(&deep, &json!({"policy": READ_X})));
 }
 
 /// CVE-2025-5999.
@@ -261,7 +247,7 @@ fn a_patch_changes_only_the_given_fields_of_an_existing_policy() {
     assert!(bench.read(path).unwrap()["expiration"].is_string());
     bench.write(path, &json!({"policy": READ_X})).unwrap();
     assert!(bench.read(path).unwrap()["expiration"].is_null(), "a write replaces all fields");
-    assert_eq!(code(patch(json!({"policy": "path {"}))), ErrorCode::InvalidRequest);
+    assert_invalid(patch(json!({"policy": "path {"})));
 }
 
 #[test]
@@ -273,9 +259,9 @@ fn a_policy_expires_after_its_ttl() {
     let mut request = bench.request(Operation::Read, "secret/data/x", b"");
     request.token = Some(Token::new("mine".into()));
     assert!(bench.send(&request).is_ok());
-    bench.ledger.now_ms.fetch_add(10_000, std::sync::atomic::Ordering::Relaxed);
+    bench.advance_clock_ms(10_000);
     assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
-    let read = bench.send(&bench.request(Operation::Read, "sys/policies/acl/p", b""));
+    let read = bench.get("sys/policies/acl/p");
     assert_eq!(code(read), ErrorCode::NotFound);
     for body in [
         json!({"policy": READ_X, "expiration": "2018-01-01T00:00:00Z"}),
@@ -283,14 +269,14 @@ fn a_policy_expires_after_its_ttl() {
         json!({"policy": READ_X, "ttl": 0}),
         json!({"policy": READ_X, "ttl": 5, "expiration": "2040-01-01T00:00:00Z"}),
     ] {
-        assert_eq!(code(bench.write("sys/policies/acl/p", &body)), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("sys/policies/acl/p", &body));
     }
 }
 
 #[test]
 fn policy_writes_support_check_and_set() {
     let bench = Bench::new();
-    let write = |mut body: serde_json::Value| {
+    let write = |mut body: Value| {
         body["policy"] = json!(READ_X);
         bench.write("sys/policies/acl/p", &body)
     };
@@ -304,7 +290,7 @@ fn policy_writes_support_check_and_set() {
     assert_eq!(error.message, "check-and-set parameter did not match the current version");
     write(json!({"cas": "1"})).unwrap();
     write(json!({})).unwrap();
-    assert_eq!(code(write(json!({"cas": "x"}))), ErrorCode::InvalidRequest);
+    assert_invalid(write(json!({"cas": "x"})));
 }
 
 #[test]
@@ -334,8 +320,7 @@ fn alternative_ceremony_paths_share_one_attempt() {
     assert_eq!(bench.read("sys/rekey/init").unwrap()["n"], 5);
     let refused = bench.write("sys/rotate/recovery/init", &plan).unwrap_err();
     assert!(refused.message.contains("no recovery shares"), "the other set of shares");
-    let request = bench.request(Operation::Read, "sys/rotate/root/backup", b"");
-    assert_eq!(code(bench.send(&request)), ErrorCode::InvalidRequest);
+    assert_invalid(bench.get("sys/rotate/root/backup"));
 }
 
 #[test]
@@ -356,7 +341,7 @@ fn sudo_routes_are_refused_without_sudo() {
     ] {
         let mut request = bench.request(operation, path, b"");
         let all = r#""create", "read", "update", "delete", "list""#;
-        request.token = Some(bench.with_rule(&format!("{path}*"), all));
+        request.token = Some(token_with_rule(&bench, &format!("{path}*"), all));
         assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied, "{path}");
         request.token = None;
         assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied, "{path}");
@@ -390,7 +375,7 @@ fn authenticated_routes_are_refused_without_a_token() {
 fn a_token_use_is_committed_before_a_node_action() {
     let bench = Bench::new();
     let once = |operation, path| {
-        let token = tokens::text(&bench.make(&bench.root(), &json!({"num_uses": 1})));
+        let token = bench.create_token(&json!({"num_uses": 1}));
         Request { token: Some(Token::new(token)), ..bench.request(operation, path, b"") }
     };
     let backup = once(Operation::Read, "sys/storage/raft/snapshot");
@@ -401,9 +386,9 @@ fn a_token_use_is_committed_before_a_node_action() {
         [("sys/seal", ErrorCode::InvalidRequest), ("sys/step-down", ErrorCode::NoLeader)]
     {
         let request = once(Operation::Write, path);
-        let done = || bench.node.asked.lock().unwrap().len();
+        let done = || bench.node.actions.lock().unwrap().len();
         let before = done();
-        bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::NotLeader);
+        bench.fail_next_commit(LedgerError::NotLeader);
         assert_eq!((code(bench.send(&request)), done()), (at_follower, before), "{path}");
         bench.send(&request).unwrap();
         assert_eq!((code(bench.send(&request)), done()), (ErrorCode::PermissionDenied, before + 1));
@@ -413,7 +398,7 @@ fn a_token_use_is_committed_before_a_node_action() {
 #[test]
 fn a_node_that_has_served_nothing_knows_which_headers_are_audited() {
     let bench = Bench::new();
-    let follower = bench.rival();
+    let follower = bench.peer();
     assert!(follower.audited_headers().is_empty());
     bench.write("sys/config/auditing/request-headers/x-team", &json!({})).unwrap();
     assert_eq!(follower.audited_headers(), ["x-team"]);
@@ -422,12 +407,12 @@ fn a_node_that_has_served_nothing_knows_which_headers_are_audited() {
 #[test]
 fn a_policy_expires_at_the_wall_time_that_was_sent() {
     let bench = Bench::new();
-    bench.world.wall_behind_ms.store(3_600_000, std::sync::atomic::Ordering::Relaxed);
-    let expiration = format_time(bench.core.kernel().wall_ms() + 60_000);
+    bench.world.wall_behind_ms.store(3_600_000, Ordering::Relaxed);
+    let expiration = format_time(bench.kernel().wall_ms() + 60_000);
     let policy = "path \"a\" { capabilities = [\"read\"] }";
     let path = "sys/policies/acl/brief";
     bench.write(path, &json!({"policy": policy, "expiration": expiration})).unwrap();
     assert_eq!(bench.read(path).unwrap()["expiration"], expiration);
-    bench.wait(60_000);
+    bench.wait_ms(60_000);
     assert_eq!(code(bench.read(path)), ErrorCode::NotFound);
 }

@@ -1,8 +1,13 @@
 //! Anchors: the heads of audit hash chains, committed to the cluster.
 
-use conclave_audit::verify;
+use std::time::Duration;
 
-use super::*;
+use conclave_audit::{Expectation, FaultKind, verify};
+use conclave_kernel::ErrorCode;
+use serde_json::{Value, json};
+
+use super::{Node, node};
+use crate::testing::Bench;
 
 /// The committed anchors of each log.
 fn anchors(node: &Node, bench: &Bench) -> Vec<Value> {
@@ -12,9 +17,9 @@ fn anchors(node: &Node, bench: &Bench) -> Vec<Value> {
 
 /// Waits for the node's devices to sync, then commits their heads.
 fn anchor(node: &Node) {
-    node.world.sleep(std::time::Duration::from_secs(1));
+    node.executor.sleep(Duration::from_secs(1));
     let heads = node.core.audit_heads();
-    node.world.run(node.core.anchor_audit("node-1", &heads)).unwrap();
+    node.executor.run(node.core.anchor_audit("node-1", &heads)).unwrap();
 }
 
 fn verified(text: &str, anchors: &[Value]) -> Option<FaultKind> {
@@ -29,7 +34,7 @@ fn anchors_detect_a_truncated_replaced_or_rolled_back_log() {
     for _ in 0..3 {
         node.read(&bench, "secret/config").unwrap();
     }
-    let before = node.places.sink("file/").text();
+    let before = node.devices.sink("file/").text();
     anchor(&node);
     let revision = bench.ledger.revision();
     anchor(&node);
@@ -42,7 +47,7 @@ fn anchors_detect_a_truncated_replaced_or_rolled_back_log() {
     assert!(log["time"].as_str().unwrap().starts_with("2018-03-22T"));
     let heads = log["anchors"].as_array().unwrap();
     assert_eq!(heads.len(), 2);
-    let text = node.places.sink("file/").text();
+    let text = node.devices.sink("file/").text();
     assert_eq!(verified(&text, heads), None);
     // A truncated log, or an older copy.
     assert_eq!(verified(&before, heads), Some(FaultKind::Missing { from: 8, to: 9 }));
@@ -52,7 +57,7 @@ fn anchors_detect_a_truncated_replaced_or_rolled_back_log() {
     for _ in 0..6 {
         other.read(&other_bench, "sys/mounts").unwrap();
     }
-    let forged = other.places.sink("file/").text();
+    let forged = other.devices.sink("file/").text();
     assert_eq!(verified(&forged, &[]), None);
     assert_eq!(verified(&forged, heads), Some(FaultKind::Rewritten { seq: 7 }));
 }
@@ -67,12 +72,12 @@ fn a_rolled_back_log_continues_after_its_anchor() {
     node.read(&bench, "secret/config").unwrap();
     anchor(&node);
     if !old.is_empty() {
-        let refused = node.world.run(node.core.anchor_audit("node-1", &old)).unwrap_err();
+        let refused = node.executor.run(node.core.anchor_audit("node-1", &old)).unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidRequest);
     }
     let again = Node::with(&bench, &[("file/", None)]);
     again.read(&bench, "secret/config").unwrap();
-    let records = again.places.sink("file/").text();
+    let records = again.devices.sink("file/").text();
     let first: Value = serde_json::from_str(records.lines().next().unwrap()).unwrap();
     assert_eq!(first["seq"], 6, "a marker, two requests with two records each, then this one");
     let [log] = &anchors(&again, &bench)[..] else { panic!("one log has anchors") };
@@ -80,7 +85,7 @@ fn a_rolled_back_log_continues_after_its_anchor() {
     assert_eq!(verified(&records, heads), None, "the new records follow the anchor");
     let other = Node::with(&bench, &[("other/", None)]);
     other.read(&bench, "secret/config").unwrap();
-    let records = other.places.sink("other/").text();
+    let records = other.devices.sink("other/").text();
     let first: Value = serde_json::from_str(records.lines().next().unwrap()).unwrap();
     assert_eq!(first["seq"], 1, "another device has another chain");
 }

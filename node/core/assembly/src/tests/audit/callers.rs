@@ -14,7 +14,7 @@ fn a_public_route_that_uses_the_token_logs_its_caller() {
     let (token, mut seen) = (weak_token(&bench), 0);
     for path in ["sys/internal/ui/mounts", "sys/internal/ui/mounts/secret/a"] {
         node.send(&with_token(&bench, &token, Operation::Read, path)).unwrap();
-        let records = node.fresh(&mut seen);
+        let records = node.new_records(&mut seen);
         assert_eq!(records.len(), 2);
         for record in records {
             assert_eq!(record["auth"]["display_name"], "token-anna", "{path}");
@@ -31,7 +31,7 @@ fn a_denied_write_is_logged_as_a_create_or_an_update() {
     for (path, operation) in [("secret/data/new", "create"), ("secret/data/old", "update")] {
         let write = with_token(&bench, &token, Operation::Write, path);
         assert_eq!(code(node.send(&write)), ErrorCode::PermissionDenied);
-        let records = node.fresh(&mut seen);
+        let records = node.new_records(&mut seen);
         assert_eq!(records.len(), 2);
         for record in records {
             assert_eq!(record["request"]["operation"], operation);
@@ -42,18 +42,18 @@ fn a_denied_write_is_logged_as_a_create_or_an_update() {
 #[test]
 fn a_read_that_consumes_a_token_use_is_logged_only_by_the_leader() {
     let (bench, node) = node();
-    let made = node.write(&bench, "auth/token/create", &json!({"num_uses": 1})).unwrap();
-    let token = made["client_token"].as_str().unwrap();
+    let created = node.write(&bench, "auth/token/create", &json!({"num_uses": 1})).unwrap();
+    let token = created["client_token"].as_str().unwrap();
     let read = with_token(&bench, token, Operation::Read, "secret/config");
     let mut seen = node.records("file/").len();
     bench.ledger.follows.store(true, Ordering::Relaxed);
     assert_eq!(code(node.send(&read)), ErrorCode::NoLeader);
-    assert!(node.fresh(&mut seen).is_empty());
+    assert!(node.new_records(&mut seen).is_empty());
     node.read(&bench, "secret/config").unwrap();
-    assert_eq!(node.fresh(&mut seen).len(), 2, "the follower logs other reads");
+    assert_eq!(node.new_records(&mut seen).len(), 2, "the follower logs other reads");
     bench.ledger.follows.store(false, Ordering::Relaxed);
     node.send(&read).unwrap();
-    assert_eq!(node.fresh(&mut seen).len(), 2);
+    assert_eq!(node.new_records(&mut seen).len(), 2);
 }
 
 #[test]
@@ -61,12 +61,13 @@ fn logged_policies_include_those_of_the_entity() {
     let (bench, node) = node();
     bench.write("auth/token/roles/r", &json!({"allowed_entity_aliases": ["anna"]})).unwrap();
     let body = json!({"entity_alias": "anna", "policies": ["own"]});
-    let made = node.write(&bench, "auth/token/create/r", &body).unwrap();
-    let entity = format!("identity/entity/id/{}", made["entity_id"].as_str().unwrap());
+    let created = node.write(&bench, "auth/token/create/r", &body).unwrap();
+    let entity = format!("identity/entity/id/{}", created["entity_id"].as_str().unwrap());
     bench.write(&entity, &json!({"policies": ["admin"]})).unwrap();
-    let (token, mut seen) = (made["client_token"].as_str().unwrap(), node.records("file/").len());
+    let (token, mut seen) =
+        (created["client_token"].as_str().unwrap(), node.records("file/").len());
     node.send(&with_token(&bench, token, Operation::Read, "auth/token/lookup-self")).unwrap();
-    let records = node.fresh(&mut seen);
+    let records = node.new_records(&mut seen);
     assert_eq!(records.len(), 2);
     for record in records {
         assert_eq!(record["auth"]["policies"], json!(["admin", "default", "own"]));

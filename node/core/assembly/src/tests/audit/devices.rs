@@ -1,6 +1,10 @@
 //! Configuration of audit devices and audited headers through the API.
 
-use super::*;
+use conclave_kernel::{ErrorCode, Operation};
+use serde_json::{Value, json};
+
+use super::{Node, node};
+use crate::testing::{Bench, assert_invalid, code};
 
 #[test]
 fn a_device_enabled_by_api_logs_the_next_request_on_every_node() {
@@ -18,11 +22,11 @@ fn a_device_enabled_by_api_logs_the_next_request_on_every_node() {
     let again = leader.write(&bench, "sys/audit/file", &device).unwrap_err();
     assert!(again.message.contains("path already in use"));
     let pipe = leader.write(&bench, "sys/audit/pipe", &json!({"type": "pipe"}));
-    assert_eq!(code(pipe), ErrorCode::InvalidRequest);
+    assert_invalid(pipe);
 
     leader.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null).unwrap();
     follower.read(&bench, "secret/config").unwrap();
-    assert!(follower.places.sinks.lock().unwrap().is_empty(), "the device is closed");
+    assert!(follower.devices.opened.lock().unwrap().is_empty(), "the device is closed");
     assert_eq!(leader.read(&bench, "sys/audit").unwrap(), json!({}));
     let none = leader.call(&bench, Operation::Delete, "sys/audit/none", &Value::Null);
     assert_eq!(none.unwrap(), Value::Null, "disabling an unknown device succeeds");
@@ -41,8 +45,8 @@ fn the_description_and_options_of_a_device_are_bounded() {
         let device = json!({"type": "file", field: value});
         let refused = node.write(&bench, "sys/audit/file", &device).unwrap_err();
         assert_eq!(refused.code, ErrorCode::InvalidRequest);
-        let said = refused.message;
-        assert!(said.contains(&format!("'{field}'")) && said.contains("8192"), "{said}");
+        let message = refused.message;
+        assert!(message.contains(&format!("'{field}'")) && message.contains("8192"), "{message}");
     }
     for (field, value) in settings(8191) {
         let device = json!({"type": "file", field: value});
@@ -56,25 +60,22 @@ fn audit_hash_matches_the_logged_hash_on_every_node() {
     let (leader, follower) = (Node::with(&bench, &[]), Node::with(&bench, &[]));
     let device = json!({"type": "file"});
     leader.write(&bench, "sys/audit/file", &device).unwrap();
-    let made = leader.write(&bench, "auth/token/create", &json!({})).unwrap();
+    let created = leader.write(&bench, "auth/token/create", &json!({})).unwrap();
     let hash_of = |node: &Node, input: &Value| {
         let hash = node.write(&bench, "sys/audit-hash/file", &json!({"input": input})).unwrap();
         hash["hash"].clone()
     };
     let response = &leader.records("file/")[1];
     for field in ["client_token", "accessor"] {
-        let hash = hash_of(&follower, &made[field]);
+        let hash = hash_of(&follower, &created[field]);
         assert_eq!(response["response"]["auth"][field], hash);
-        assert_eq!(hash_of(&leader, &made[field]), hash);
+        assert_eq!(hash_of(&leader, &created[field]), hash);
     }
     let root = hash_of(&leader, &json!(bench.root_token));
     assert_eq!(response["auth"]["client_token"], root);
     let unknown = leader.write(&bench, "sys/audit-hash/none", &json!({"input": "a"}));
-    assert_eq!(code(unknown), ErrorCode::InvalidRequest);
-    assert_eq!(
-        code(leader.write(&bench, "sys/audit-hash/file", &json!({}))),
-        ErrorCode::InvalidRequest
-    );
+    assert_invalid(unknown);
+    assert_invalid(leader.write(&bench, "sys/audit-hash/file", &json!({})));
 
     leader.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null).unwrap();
     leader.write(&bench, "sys/audit/file", &device).unwrap();
@@ -91,7 +92,7 @@ fn filters_select_devices_and_an_unmatched_request_is_served() {
     node.write(&bench, "auth/token/lookup-self", &json!({})).unwrap();
     assert_eq!(node.records("kv/").len(), 2);
     assert_eq!(node.records("sys/").len(), 2);
-    node.places.sink("kv/").change(|memory| memory.space = 0);
+    node.devices.sink("kv/").change(|memory| memory.space = 0);
     assert_eq!(code(node.read(&bench, "secret/config")), ErrorCode::Unavailable);
     node.read(&bench, "sys/mounts").unwrap();
 }
@@ -100,9 +101,9 @@ fn filters_select_devices_and_an_unmatched_request_is_served() {
 fn the_api_cannot_change_a_device_from_the_configuration_file() {
     let (bench, node) = node();
     let enable = node.write(&bench, "sys/audit/file", &json!({"type": "file"}));
-    assert_eq!(code(enable), ErrorCode::InvalidRequest);
+    assert_invalid(enable);
     let disable = node.call(&bench, Operation::Delete, "sys/audit/file", &Value::Null);
-    assert_eq!(code(disable), ErrorCode::InvalidRequest);
+    assert_invalid(disable);
     let listed = node.read(&bench, "sys/audit").unwrap();
     assert_eq!(listed["file/"]["local"], true);
     node.write(&bench, "sys/audit-hash/file", &json!({"input": "a"})).unwrap();
@@ -111,18 +112,18 @@ fn the_api_cannot_change_a_device_from_the_configuration_file() {
 #[test]
 fn audited_headers_are_added_and_removed_individually() {
     let (bench, node) = node();
-    let at = |name: &str| ["sys/config/auditing/request-headers", name].concat();
-    assert_eq!(node.read(&bench, &at("")).unwrap(), json!({"headers": {}}));
-    node.write(&bench, &at("/X-Team"), &json!({"hmac": "true"})).unwrap();
-    node.write(&bench, &at("/x-build"), &json!({})).unwrap();
-    assert_eq!(node.read(&bench, &at("/x-TEAM")).unwrap(), json!({"x-TEAM": {"hmac": true}}));
+    let path_of = |name: &str| ["sys/config/auditing/request-headers", name].concat();
+    assert_eq!(node.read(&bench, &path_of("")).unwrap(), json!({"headers": {}}));
+    node.write(&bench, &path_of("/X-Team"), &json!({"hmac": "true"})).unwrap();
+    node.write(&bench, &path_of("/x-build"), &json!({})).unwrap();
+    assert_eq!(node.read(&bench, &path_of("/x-TEAM")).unwrap(), json!({"x-TEAM": {"hmac": true}}));
     let all = json!({"headers": {"x-team": {"hmac": true}, "x-build": {"hmac": false}}});
-    assert_eq!(node.read(&bench, &at("")).unwrap(), all);
-    node.call(&bench, Operation::Delete, &at("/x-team"), &Value::Null).unwrap();
-    assert_eq!(code(node.read(&bench, &at("/x-team"))), ErrorCode::InvalidRequest);
+    assert_eq!(node.read(&bench, &path_of("")).unwrap(), all);
+    node.call(&bench, Operation::Delete, &path_of("/x-team"), &Value::Null).unwrap();
+    assert_invalid(node.read(&bench, &path_of("/x-team")));
     for name in ["/X-Vault-Token", "/authorization", "/a b"] {
         assert_eq!(
-            code(node.write(&bench, &at(name), &json!({}))),
+            code(node.write(&bench, &path_of(name), &json!({}))),
             ErrorCode::InvalidRequest,
             "{name}"
         );
@@ -132,9 +133,9 @@ fn audited_headers_are_added_and_removed_individually() {
 #[test]
 fn configured_headers_and_the_forwarding_node_are_logged() {
     let (bench, node) = node();
-    let at = |name: &str| ["sys/config/auditing/request-headers/", name].concat();
-    node.write(&bench, &at("x-team"), &json!({})).unwrap();
-    node.write(&bench, &at("x-secret"), &json!({"hmac": true})).unwrap();
+    let path_of = |name: &str| ["sys/config/auditing/request-headers/", name].concat();
+    node.write(&bench, &path_of("x-team"), &json!({})).unwrap();
+    node.write(&bench, &path_of("x-secret"), &json!({"hmac": true})).unwrap();
     node.read(&bench, "secret/config").unwrap();
     assert_eq!(node.core.audited_headers(), ["x-secret", "x-team"]);
     let mut request = bench.request(Operation::Read, "secret/config", b"");
@@ -150,5 +151,5 @@ fn configured_headers_and_the_forwarding_node_are_logged() {
         assert_eq!(headers["x-other"], Value::Null);
         assert_eq!(record["forwarded_from"], "node-2");
     }
-    assert!(!node.places.sink("file/").text().contains("canary-1"));
+    assert!(!node.devices.sink("file/").text().contains("canary-1"));
 }

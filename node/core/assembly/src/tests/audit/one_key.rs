@@ -1,8 +1,11 @@
 //! Policy, storage and audit see the same path.
 
+use conclave_kernel::{ErrorCode, Operation, Request, Token};
 use proptest::prelude::*;
+use serde_json::{Value, json};
 
-use super::*;
+use super::{node, weak_token};
+use crate::testing::Bench;
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
@@ -11,10 +14,10 @@ proptest! {
     /// exactly that name.
     #[test]
     fn the_logged_path_is_the_authorized_and_stored_path(
-        names in prop::collection::btree_set(spelling(), 1..32),
+        names in prop::collection::btree_set(confusable_name(), 1..32),
     ) {
         let (bench, node) = node();
-        let mut taken = Vec::new();
+        let mut accepted = Vec::new();
         for name in names {
             let path = format!("secret/data/{name}");
             match node.write(&bench, &path, &json!({"data": {"name": name}})) {
@@ -26,27 +29,27 @@ proptest! {
             }
             let logged = node.records("file/").pop().unwrap();
             prop_assert_eq!(&logged["request"]["path"], &path);
-            taken.push(name);
+            accepted.push(name);
         }
-        let Some(denied) = taken.first() else { return Ok(()) };
+        let Some(denied) = accepted.first() else { return Ok(()) };
         let stored = node.call(&bench, Operation::Scan, "secret/metadata", &Value::Null).unwrap();
         let mut stored: Vec<String> = serde_json::from_value(stored["keys"].clone()).unwrap();
         stored.sort();
-        prop_assert_eq!(&stored, &taken);
+        prop_assert_eq!(&stored, &accepted);
 
         let token = reader_of_all_but(&bench, denied);
-        for name in &taken {
+        for name in &accepted {
             let request = bench.request(Operation::Read, &format!("secret/data/{name}"), b"");
             let read = node.send(&Request { token: Some(Token::new(token.clone())), ..request });
             let read = read.map(|secret| secret["data"]["name"].clone()).map_err(|error| error.code);
-            let due = if name == denied { Err(ErrorCode::PermissionDenied) } else { Ok(json!(name)) };
-            prop_assert_eq!(read, due);
+            let expected = if name == denied { Err(ErrorCode::PermissionDenied) } else { Ok(json!(name)) };
+            prop_assert_eq!(read, expected);
         }
     }
 }
 
 /// Names made of few pieces, so that a case often has two that a decoder could confuse.
-fn spelling() -> impl Strategy<Value = String> {
+fn confusable_name() -> impl Strategy<Value = String> {
     const PIECES: &[&str] = &[
         "a", "A", "%61", "%", "/", "%2f", ".", "..", " ", "\\", "\0", "é", "e\u{301}", "\u{200b}",
     ];
@@ -60,6 +63,6 @@ fn reader_of_all_but(bench: &Bench, name: &str) -> String {
         "secret/data/*": {"capabilities": ["read"]},
         format!("secret/data/{name}"): {"capabilities": ["deny"]},
     }});
-    bench.write("sys/policies/acl/weak", &json!({"policy": rules.to_string()})).unwrap();
+    bench.write_policy("weak", &rules.to_string());
     token
 }

@@ -10,204 +10,213 @@ use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, ErrorCode, Operation};
 use serde_json::{Value, json};
 
-use super::{Town, entity, refused};
-use crate::testing::code;
+use crate::testing::{Bench, LoginBench, assert_invalid, code, entity_id, parsed};
 
 const GROUP: &str = "identity/group/name/staff";
 const ENTRY_BYTES_MAX: usize = (1 << 20) + (256 << 10);
 
-impl Town {
-    /// Stores entities named `user-00000` and so on, and returns their IDs in that order.
-    fn seed(&self, count: usize) -> Vec<String> {
-        let ids: Vec<_> = (0..count).map(|_| make_id(&self.bench.ports)).collect();
-        let numbered: Vec<_> = ids.iter().enumerate().collect();
-        for batch in numbered.chunks(2000) {
-            let write = update(&self.bench.barrier, |tx, _| {
-                batch.iter().try_for_each(|&(number, id)| {
-                    let (id, name) = (id.clone(), format!("user-{number:05}"));
-                    ENTITIES.add(tx, &EntityRecord { id, name, ..EntityRecord::default() })
-                })
-            });
-            finish(write).unwrap();
-        }
-        self.bench.ledger.take_entry_bytes();
-        ids
+/// Stores entities named `user-00000` and so on, and returns their IDs in that order.
+fn seed(bench: &Bench, count: usize) -> Vec<String> {
+    let ids: Vec<_> = (0..count).map(|_| make_id(&bench.ports)).collect();
+    let numbered: Vec<_> = ids.iter().enumerate().collect();
+    for batch in numbered.chunks(2000) {
+        let write = update(&bench.barrier, |tx, _| {
+            batch.iter().try_for_each(|&(number, id)| {
+                let (id, name) = (id.clone(), format!("user-{number:05}"));
+                ENTITIES.add(tx, &EntityRecord { id, name, ..EntityRecord::default() })
+            })
+        });
+        finish(write).unwrap();
     }
+    bench.ledger.take_entry_bytes();
+    ids
+}
 
-    fn set_members(&self, ids: &[String]) -> Result<Value, Error> {
-        self.write(GROUP, &json!({ "member_entity_ids": ids }))
-    }
+fn set_members(bench: &Bench, ids: &[String]) -> Result<Value, Error> {
+    bench.write(GROUP, &json!({ "member_entity_ids": ids }))
+}
 
-    #[track_caller]
-    fn assert_members(&self, ids: &[String]) {
-        let members = self.read(GROUP)["member_entity_ids"].take();
-        assert!(members == json!(ids.iter().collect::<BTreeSet<_>>()), "other members");
-    }
+#[track_caller]
+fn assert_members(bench: &Bench, ids: &[String]) {
+    let members = bench.read(GROUP).unwrap()["member_entity_ids"].take();
+    assert!(members == json!(ids.iter().collect::<BTreeSet<_>>()), "other members");
+}
 
-    /// The number of log entries since the last call. Each must fit.
-    fn entries(&self) -> usize {
-        let entries = self.bench.ledger.take_entry_bytes();
-        assert!(entries.iter().all(|bytes| *bytes < ENTRY_BYTES_MAX), "{entries:?}");
-        entries.len()
-    }
+/// The number of log entries since the last call. Each must fit.
+fn count_entries(bench: &Bench) -> usize {
+    let entries = bench.ledger.take_entry_bytes();
+    assert!(entries.iter().all(|bytes| *bytes < ENTRY_BYTES_MAX), "{entries:?}");
+    entries.len()
+}
 
-    /// Runs maintenance until it deletes nothing more, and returns the number of rows.
-    fn swept(&self) -> usize {
-        loop {
-            let rows = self.bench.ledger.row_count();
-            finish(self.bench.core.maintain()).unwrap();
-            if self.bench.ledger.row_count() == rows {
-                return rows;
-            }
+/// Runs maintenance until it deletes nothing more, and returns the number of rows.
+fn rows_after_sweep(bench: &Bench) -> usize {
+    loop {
+        let rows = bench.ledger.row_count();
+        bench.maintain(1);
+        if bench.ledger.row_count() == rows {
+            return rows;
         }
     }
+}
 
-    /// Sends a request through another node just before the third commit from now.
-    fn meanwhile(&self, operation: Operation, path: &str, body: &Value) {
-        let request = self.bench.request(operation, path, body.to_string().as_bytes());
-        let (rival, mut commits) = (self.bench.rival(), 0);
-        *self.bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
-            commits += 1;
-            if commits == 3 {
-                finish(rival.handle(&request)).unwrap();
-            }
-        }));
-    }
+/// Sends a request through another node just before the third commit from now.
+fn race_third_commit(bench: &Bench, operation: Operation, path: &str, body: &Value) {
+    let request = bench.json_request(operation, path, body);
+    let (peer, mut commits) = (bench.peer(), 0);
+    bench.before_commit(move || {
+        commits += 1;
+        if commits == 3 {
+            finish(peer.handle(&request)).unwrap();
+        }
+    });
+}
 
-    fn page(&self, path: &str, query: &[(&str, &str)]) -> (Vec<String>, bool) {
-        let mut request = self.bench.request(Operation::List, path, b"");
-        request.query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
-        let response = self.bench.send(&request).unwrap();
-        let mut data: Value = serde_json::from_slice(&response.data.unwrap()).unwrap();
-        let keys: Vec<String> = serde_json::from_value(data["keys"].take()).unwrap();
-        assert_eq!(data["key_info"].as_object().unwrap().len(), keys.len());
-        (keys, !response.warnings.is_empty())
-    }
+fn list_page(bench: &Bench, path: &str, query: &[(&str, &str)]) -> (Vec<String>, bool) {
+    let response = bench.send(&bench.query_request(Operation::List, path, query)).unwrap();
+    let mut data = parsed(response.data);
+    let keys: Vec<String> = serde_json::from_value(data["keys"].take()).unwrap();
+    assert_eq!(data["key_info"].as_object().unwrap().len(), keys.len());
+    (keys, !response.warnings.is_empty())
 }
 
 #[test]
 fn a_large_group_is_created_updated_merged_and_deleted() {
-    let town = Town::new();
-    let policy = town.policy("reader", "x");
-    let (anna, bob) = (town.log_in("anna", &json!({})), town.log_in("bob", &json!({})));
-    let mut ids = town.seed(7000);
-    ids[0] = entity(&anna);
-    let created = town.make(GROUP, &json!({"member_entity_ids": ids, "policies": [policy]}));
-    assert!(town.entries() < 50);
-    assert_eq!(town.read(GROUP)["id"], created);
-    town.assert_members(&ids);
-    assert!(town.reads(&anna, "x") && !town.reads(&bob, "x"));
+    let bench = LoginBench::new();
+    let policy = bench.reader_policy("reader", "x");
+    let (anna, bob) = (bench.log_in("anna", &json!({})), bench.log_in("bob", &json!({})));
+    let mut ids = seed(&bench, 7000);
+    ids[0] = entity_id(&anna);
+    let created = bench.create(GROUP, &json!({"member_entity_ids": ids, "policies": [policy]}));
+    assert!(count_entries(&bench) < 50);
+    assert_eq!(bench.read(GROUP).unwrap()["id"], created);
+    assert_members(&bench, &ids);
+    assert!(bench.can_read(&anna, "x") && !bench.can_read(&bob, "x"));
 
-    town.bench.ledger.take_reads();
-    town.log_in("anna", &json!({}));
-    assert!(town.bench.ledger.take_reads() < 100, "a login reads no member list");
+    bench.ledger.take_reads();
+    bench.log_in("anna", &json!({}));
+    assert!(bench.ledger.take_reads() < 100, "a login reads no member list");
 
-    town.entries();
-    ids[0] = entity(&bob);
-    town.set_members(&ids).unwrap();
-    assert_eq!(town.entries(), 1, "a small change is made in place");
-    assert!(!town.reads(&anna, "x") && town.reads(&bob, "x"));
+    count_entries(&bench);
+    ids[0] = entity_id(&bob);
+    set_members(&bench, &ids).unwrap();
+    assert_eq!(count_entries(&bench), 1, "a small change is made in place");
+    assert!(!bench.can_read(&anna, "x") && bench.can_read(&bob, "x"));
 
-    let merge = json!({"from_entity_ids": [entity(&bob)], "to_entity_id": ids[1]});
-    town.write("identity/entity/merge", &merge).unwrap();
-    town.assert_members(&ids[1..]);
-    assert!(town.reads(&bob, "x"));
-    town.delete(GROUP);
-    assert_eq!(town.entries(), 2);
-    assert!(!town.reads(&bob, "x"));
+    let merge = json!({"from_entity_ids": [entity_id(&bob)], "to_entity_id": ids[1]});
+    bench.write("identity/entity/merge", &merge).unwrap();
+    assert_members(&bench, &ids[1..]);
+    assert!(bench.can_read(&bob, "x"));
+    bench.delete(GROUP).unwrap();
+    assert_eq!(count_entries(&bench), 2);
+    assert!(!bench.can_read(&bob, "x"));
 }
 
 #[test]
 fn a_replaced_roster_keeps_subgroups_and_leaves_no_rows() {
-    let town = Town::new();
-    let (policy, anna) = (town.policy("reader", "x"), town.log_in("anna", &json!({})));
-    let inner = town.make("identity/group", &json!({"member_entity_ids": [entity(&anna)]}));
-    let ids = town.seed(1500);
-    let rows = town.swept();
-    town.make(GROUP, &json!({"member_group_ids": [inner], "policies": [policy]}));
-    town.set_members(&ids[..1000]).unwrap();
-    assert!(town.entries() < 5, "1,000 changes fit into one entry");
-    town.set_members(&ids[900..]).unwrap();
-    town.swept();
-    town.assert_members(&ids[900..]);
-    assert!(town.reads(&anna, "x"));
-    let groups = |id: &str| town.read(&format!("identity/entity/id/{id}"))["group_ids"].take();
+    let bench = LoginBench::new();
+    let (policy, anna) = (bench.reader_policy("reader", "x"), bench.log_in("anna", &json!({})));
+    let inner = bench.create("identity/group", &json!({"member_entity_ids": [entity_id(&anna)]}));
+    let ids = seed(&bench, 1500);
+    let rows = rows_after_sweep(&bench);
+    bench.create(GROUP, &json!({"member_group_ids": [inner], "policies": [policy]}));
+    set_members(&bench, &ids[..1000]).unwrap();
+    assert!(count_entries(&bench) < 5, "1,000 changes fit into one entry");
+    set_members(&bench, &ids[900..]).unwrap();
+    rows_after_sweep(&bench);
+    assert_members(&bench, &ids[900..]);
+    assert!(bench.can_read(&anna, "x"));
+    let groups =
+        |id: &str| bench.read(&format!("identity/entity/id/{id}")).unwrap()["group_ids"].take();
     assert_eq!(groups(&ids[0]), json!([]));
-    assert_eq!(groups(&ids[900]), json!([town.read(GROUP)["id"]]));
-    town.delete(GROUP);
-    assert_eq!(town.swept(), rows);
+    assert_eq!(groups(&ids[900]), json!([bench.read(GROUP).unwrap()["id"]]));
+    bench.delete(GROUP).unwrap();
+    assert_eq!(rows_after_sweep(&bench), rows);
 }
 
 #[test]
 fn a_large_change_that_fails_grants_nothing_and_is_swept() {
-    let town = Town::new();
-    let mut ids = town.seed(1200);
-    town.set_members(&ids[..1]).unwrap();
-    let (group, rows) = (town.read(GROUP), town.swept());
-    let (ledger, mut commits) = (town.bench.ledger.clone(), 0);
-    *town.bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    let bench = LoginBench::new();
+    let mut ids = seed(&bench, 1200);
+    set_members(&bench, &ids[..1]).unwrap();
+    let (group, rows) = (bench.read(GROUP).unwrap(), rows_after_sweep(&bench));
+    let (ledger, mut commits) = (bench.ledger.clone(), 0);
+    bench.before_commit(move || {
         commits += 1;
         ledger.faults.lock().unwrap().commit = (commits == 4).then_some(LedgerError::NotLeader);
-    }));
-    assert!(town.set_members(&ids[1..]).is_err());
-    *town.bench.ledger.before_commit.lock().unwrap() = None;
-    assert!(town.swept() > rows, "the request might still be running");
-    assert_eq!(town.read(GROUP), group);
+    });
+    assert!(set_members(&bench, &ids[1..]).is_err());
+    bench.clear_before_commit();
+    assert!(rows_after_sweep(&bench) > rows, "the request might still be running");
+    assert_eq!(bench.read(GROUP).unwrap(), group);
     let first_staged = ids[1..].iter().min().unwrap();
-    assert_eq!(town.read(&format!("identity/entity/id/{first_staged}"))["group_ids"], json!([]));
-    town.bench.wait(91_000);
-    assert_eq!(town.swept(), rows);
+    assert_eq!(
+        bench.read(&format!("identity/entity/id/{first_staged}")).unwrap()["group_ids"],
+        json!([])
+    );
+    bench.wait_ms(91_000);
+    assert_eq!(rows_after_sweep(&bench), rows);
 
-    town.entries();
+    count_entries(&bench);
     ids.push("ffffffff-ffff-ffff-ffff-ffffffffffff".into());
-    refused(town.set_members(&ids));
+    assert_invalid(set_members(&bench, &ids));
     let itself = json!({"member_entity_ids": ids[..1200], "member_group_ids": [group["id"]]});
-    refused(town.write(GROUP, &itself));
-    assert_eq!(town.entries(), 0, "invalid members are refused before anything is staged");
+    assert_invalid(bench.write(GROUP, &itself));
+    assert_eq!(count_entries(&bench), 0, "invalid members are refused before anything is staged");
 }
 
 #[test]
 fn changes_during_staging_take_effect_before_the_large_one() {
-    let town = Town::new();
-    let ids = town.seed(1200);
-    let inner = town.make("identity/group", &json!({}));
-    town.set_members(&ids[..1]).unwrap();
-    town.meanwhile(Operation::Write, GROUP, &json!({"member_group_ids": [inner], "policies": "p"}));
-    town.set_members(&ids).unwrap();
-    town.assert_members(&ids);
-    let group = town.read(GROUP);
+    let bench = LoginBench::new();
+    let ids = seed(&bench, 1200);
+    let inner = bench.create("identity/group", &json!({}));
+    set_members(&bench, &ids[..1]).unwrap();
+    race_third_commit(
+        &bench,
+        Operation::Write,
+        GROUP,
+        &json!({"member_group_ids": [inner], "policies": "p"}),
+    );
+    set_members(&bench, &ids).unwrap();
+    assert_members(&bench, &ids);
+    let group = bench.read(GROUP).unwrap();
     assert_eq!([&group["member_group_ids"], &group["policies"]], [&json!([inner]), &json!(["p"])]);
 
-    town.meanwhile(Operation::Delete, GROUP, &json!({}));
-    let recreated = town.set_members(&ids[1100..]).unwrap();
+    race_third_commit(&bench, Operation::Delete, GROUP, &json!({}));
+    let recreated = set_members(&bench, &ids[1100..]).unwrap();
     assert_ne!(recreated["id"], group["id"]);
-    town.swept();
-    town.assert_members(&ids[1100..]);
+    rows_after_sweep(&bench);
+    assert_members(&bench, &ids[1100..]);
 
     let staged = ids[..1100].iter().min().unwrap();
-    town.meanwhile(Operation::Delete, &format!("identity/entity/id/{staged}"), &json!({}));
-    refused(town.set_members(&ids));
-    town.assert_members(&ids[1100..]);
+    race_third_commit(
+        &bench,
+        Operation::Delete,
+        &format!("identity/entity/id/{staged}"),
+        &json!({}),
+    );
+    assert_invalid(set_members(&bench, &ids));
+    assert_members(&bench, &ids[1100..]);
 }
 
 #[test]
 fn staging_waits_until_every_member_is_upgraded() {
-    let town = Town::new();
-    *town.bench.node.feature_level.lock().unwrap() = Some(2);
-    let ids = town.seed(1001);
-    assert!(town.set_members(&ids).unwrap_err().message.contains("upgraded"));
-    town.set_members(&ids[..1000]).unwrap();
-    town.set_members(&ids).unwrap();
-    town.assert_members(&ids);
+    let bench = LoginBench::new();
+    bench.set_feature_level(2);
+    let ids = seed(&bench, 1001);
+    assert!(set_members(&bench, &ids).unwrap_err().message.contains("upgraded"));
+    set_members(&bench, &ids[..1000]).unwrap();
+    set_members(&bench, &ids).unwrap();
+    assert_members(&bench, &ids);
 }
 
 #[test]
 fn only_group_routes_accept_a_large_body() {
-    let town = Town::new();
-    town.write("sys/namespaces/team", &json!({})).unwrap();
+    let bench = LoginBench::new();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
     let send = |path: &str, bytes: usize| {
         let body = format!("{{\"data\":{{}}{}}}", " ".repeat(bytes));
-        town.bench.send(&town.bench.request(Operation::Write, path, body.as_bytes()))
+        bench.send(&bench.request(Operation::Write, path, body.as_bytes()))
     };
     for path in ["identity/group", "team/identity/group/name/staff"] {
         send(path, 4_000_000).unwrap();
@@ -220,17 +229,18 @@ fn only_group_routes_accept_a_large_body() {
 
 #[test]
 fn over_20_000_entities_are_listed_with_and_without_a_limit() {
-    let town = Town::new();
-    let mut ids = town.seed(20_001);
+    let bench = LoginBench::new();
+    let mut ids = seed(&bench, 20_001);
     ids.sort();
-    let (names, has_more) = town.page("identity/entity/name", &[]);
-    assert!(!has_more && names.into_iter().eq((0..20_001).map(|at| format!("user-{at:05}"))));
-    let page = town.page("identity/entity/name", &[("after", "user-19997"), ("limit", "2")]);
+    let (names, has_more) = list_page(&bench, "identity/entity/name", &[]);
+    assert!(!has_more && names.into_iter().eq((0..20_001).map(|index| format!("user-{index:05}"))));
+    let page =
+        list_page(&bench, "identity/entity/name", &[("after", "user-19997"), ("limit", "2")]);
     assert_eq!(page, (vec!["user-19998".into(), "user-19999".into()], true));
 
-    assert!(town.page("identity/entity/id", &[]) == (ids.clone(), false));
-    town.bench.ledger.take_reads();
-    let page = town.page("identity/entity/id", &[("after", &ids[19_998]), ("limit", "2")]);
+    assert!(list_page(&bench, "identity/entity/id", &[]) == (ids.clone(), false));
+    bench.ledger.take_reads();
+    let page = list_page(&bench, "identity/entity/id", &[("after", &ids[19_998]), ("limit", "2")]);
     assert_eq!(page, (ids[19_999..].to_vec(), false));
-    assert!(town.bench.ledger.take_reads() < 20);
+    assert!(bench.ledger.take_reads() < 20);
 }

@@ -4,22 +4,20 @@ use conclave_kernel::request::{Idempotency, IdempotencyKey};
 use conclave_kernel::{Error, ErrorCode, Operation, Response, Token};
 use serde_json::{Value, json};
 
-use super::inheritance::APPROVAL;
-use super::{Town, token};
-use crate::testing::code;
+use crate::testing::{CONTROL_GROUP, LoginBench, assert_invalid, client_token, code};
 
 /// A user whose policy the test changes.
 struct User {
-    town: Town,
+    bench: LoginBench,
     auth: Value,
 }
 
 impl User {
     fn new() -> Self {
-        let town = Town::new();
-        town.write("secret/data/a", &json!({"data": {"password": "p"}})).unwrap();
-        let auth = town.log_in("u", &json!({"policies": "p"}));
-        Self { town, auth }
+        let bench = LoginBench::new();
+        bench.write("secret/data/a", &json!({"data": {"password": "p"}})).unwrap();
+        let auth = bench.log_in("u", &json!({"policies": "p"}));
+        Self { bench, auth }
     }
 
     /// Each rule is a path, its capabilities and its other keys.
@@ -27,15 +25,14 @@ impl User {
         let rule = |(path, capabilities, rest): &(&str, &[&str], &str)| {
             format!("path {path:?} {{ capabilities = {capabilities:?}\n{rest} }}\n")
         };
-        self.town.rules("p", &rules.iter().map(rule).collect::<Vec<_>>().concat());
+        self.bench.write_policy("p", &rules.iter().map(rule).collect::<Vec<_>>().concat());
     }
 
     fn post(&self, path: &str, body: &Value) -> Result<Response, Error> {
-        let bench = &self.town.bench;
-        let mut request = bench.request(Operation::Write, path, body.to_string().as_bytes());
-        request.token = Some(Token::new(token(&self.auth)));
+        let mut request = self.bench.json_request(Operation::Write, path, body);
+        request.token = Some(Token::new(client_token(&self.auth)));
         request.idempotency = Some(Idempotency::Keyed(IdempotencyKey::new("key").unwrap()));
-        bench.send(&request)
+        self.bench.send(&request)
     }
 }
 
@@ -54,7 +51,7 @@ fn every_operation_of_a_replayed_transaction_is_authorized() {
         };
         grant(&["read"], "");
         let first = user.post("sys/txn", &body).unwrap().data.unwrap();
-        for (read, rest) in [(["list"], ""), (["deny"], ""), (["read"], APPROVAL)] {
+        for (read, rest) in [(["list"], ""), (["deny"], ""), (["read"], CONTROL_GROUP)] {
             grant(&read, rest);
             assert_eq!(code(user.post("sys/txn", &body)), ErrorCode::PermissionDenied, "{read:?}");
         }
@@ -68,11 +65,11 @@ fn a_replay_does_not_bypass_a_new_approval() {
     let (user, body) = (User::new(), json!({"data": {}}));
     user.grant(&[("secret/data/a", &["update"], "")]);
     user.post("secret/data/a", &body).unwrap();
-    user.grant(&[("secret/data/a", &["update"], APPROVAL)]);
+    user.grant(&[("secret/data/a", &["update"], CONTROL_GROUP)]);
     assert_eq!(code(user.post("secret/data/a", &body)), ErrorCode::PermissionDenied);
 
     let user = User::new();
-    user.grant(&[("secret/data/a", &["update"], APPROVAL)]);
+    user.grant(&[("secret/data/a", &["update"], CONTROL_GROUP)]);
     let held = user.post("secret/data/a", &body).unwrap().wrap_info.unwrap();
     assert_eq!(user.post("secret/data/a", &body).unwrap().wrap_info.unwrap(), held);
 }
@@ -84,7 +81,7 @@ fn a_replay_repeats_the_checks_of_its_handler() {
     let first = user.post("auth/token/create", &body).unwrap().auth.unwrap();
     assert_eq!(user.post("auth/token/create", &body).unwrap().auth.unwrap(), first);
     user.grant(&[("auth/token/create", &["update"], "")]);
-    assert_eq!(code(user.post("auth/token/create", &body)), ErrorCode::InvalidRequest);
+    assert_invalid(user.post("auth/token/create", &body));
 
     let (user, body) = (User::new(), json!({"to": "b"}));
     let all = ("secret/*", &["create", "read", "update", "delete"][..], "");

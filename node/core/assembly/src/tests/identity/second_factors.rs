@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,139 +14,127 @@ use conclave_otp::{Algorithm, Totp, decode_key};
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use super::{Gate, Town, entity, token};
-use crate::core::Core;
-use crate::testing::{Bench, code};
+use crate::Core;
+use crate::testing::{
+    Bench, LoginBench, assert_invalid, client_token, code, entity_id, parsed, parsed_or_null,
+};
 
 const MINUTE_MS: u64 = 60_000;
 
 /// A cluster with the TOTP method `phone`, for which `anna` has a key.
-struct Guarded {
-    town: Town,
+struct Mfa {
+    bench: LoginBench,
     method_id: String,
     anna: String,
     /// The `otpauth://` URL of her key.
     url: String,
 }
 
-impl Guarded {
+impl Mfa {
     fn new() -> Self {
-        Self::in_town(Town::new())
+        Self::on(LoginBench::new())
     }
 
-    fn in_town(town: Town) -> Self {
-        let anna = entity(&town.log_in("anna", &json!({})));
+    fn on(bench: LoginBench) -> Self {
+        let anna = entity_id(&bench.log_in("anna", &json!({})));
         let method = json!({"method_name": "phone", "issuer": "Conclave & Co"});
-        let method = town.write("identity/mfa/method/totp", &method).unwrap();
+        let method = bench.write("identity/mfa/method/totp", &method).unwrap();
         let method_id = method["method_id"].as_str().unwrap().to_owned();
-        let url = make_key(&town, &method_id, &anna);
-        Self { town, method_id, anna, url }
+        let url = generate_key(&bench, &method_id, &anna);
+        Self { bench, method_id, anna, url }
     }
 
     /// Like [`Self::new`], but every login at `gate` requires a code.
     fn at_gate() -> Self {
-        let guarded = Self::new();
-        guarded.rule("all", &json!({"auth_method_accessors": guarded.town.accessor("gate")}));
-        guarded
+        let mfa = Self::new();
+        mfa.enforce("all", &json!({"auth_method_accessors": mfa.bench.auth_accessor("gate")}));
+        mfa
     }
 
-    fn rule(&self, name: &str, whom: &Value) {
-        let mut rule = whom.clone();
+    fn enforce(&self, name: &str, targets: &Value) {
+        let mut rule = targets.clone();
         rule["mfa_method_ids"] = json!([self.method_id]);
-        self.town.write(&format!("identity/mfa/login-enforcement/{name}"), &rule).unwrap();
+        self.bench.write(&format!("identity/mfa/login-enforcement/{name}"), &rule).unwrap();
     }
 
     /// The code that anna's authenticator shows `steps` periods from now.
     fn code(&self, steps: i64) -> String {
-        let now_ms = self.town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
+        let now_ms = self.bench.now_ms();
         code_at(&self.url, now_ms.saturating_add_signed(steps * 30_000))
     }
 
     fn login(&self, path: &str, codes: &[&str]) -> Request {
-        let mut request = self.town.bench.request(Operation::Write, path, b"{}");
+        let mut request = self.bench.request(Operation::Write, path, b"{}");
         request.token = None;
         request.codes = PassCodes::new(codes.iter().copied()).unwrap();
         request
     }
 
     /// Logs in as anna with the code in the MFA header.
-    fn at_once(&self, code: &str) -> Result<Value, Error> {
+    fn log_in_with_code(&self, code: &str) -> Result<Value, Error> {
         let request = self.login("auth/gate/login/anna", &[&format!("phone:{code}")]);
-        finish(self.town.gate.handle(&request)).map(auth)
+        finish(self.bench.login_node.handle(&request)).map(auth)
     }
 
     /// Starts a login without a code, and returns its MFA request ID.
     fn begin(&self, path: &str) -> Result<String, Error> {
-        let auth = finish(self.town.gate.handle(&self.login(path, &[]))).map(auth)?;
-        Ok(waiting(&auth))
+        let auth = finish(self.bench.login_node.handle(&self.login(path, &[]))).map(auth)?;
+        Ok(mfa_request_id(&auth))
     }
 
     fn validation(&self, id: &str, codes: &Value) -> Request {
-        let body = json!({"mfa_request_id": id, "mfa_payload": codes}).to_string();
-        let mut request =
-            self.town.bench.request(Operation::Write, "sys/mfa/validate", body.as_bytes());
-        request.token = None;
-        request
+        let body = json!({"mfa_request_id": id, "mfa_payload": codes});
+        self.bench.request_as(None, Operation::Write, "sys/mfa/validate", &body)
     }
 
-    fn go_on(&self, core: &Core, id: &str, code: &str) -> Result<Value, Error> {
+    fn validate(&self, core: &Core, id: &str, code: &str) -> Result<Value, Error> {
         finish(core.handle(&self.validation(id, &json!({&self.method_id: [code]})))).map(auth)
     }
-
-    fn pass(&self, ms: u64) {
-        self.town.bench.wait(ms);
-    }
 }
 
-fn make_key(town: &Town, method_id: &str, entity_id: &str) -> String {
+fn generate_key(bench: &Bench, method_id: &str, entity_id: &str) -> String {
     let body = json!({"method_id": method_id, "entity_id": entity_id});
-    let made = town.write("identity/mfa/method/totp/admin-generate", &body).unwrap();
-    made["url"].as_str().unwrap().to_owned()
+    let created = bench.write("identity/mfa/method/totp/admin-generate", &body).unwrap();
+    created["url"].as_str().unwrap().to_owned()
 }
 
-fn auth(answer: Response) -> Value {
-    serde_json::from_slice(&answer.auth.unwrap()).unwrap()
+fn auth(response: Response) -> Value {
+    parsed(response.auth)
 }
 
 /// The MFA request ID of a pending login, which must not have a token.
-fn waiting(auth: &Value) -> String {
+fn mfa_request_id(auth: &Value) -> String {
     assert_eq!((&auth["client_token"], &auth["accessor"]), (&json!(""), &json!("")));
     auth["mfa_requirement"]["mfa_request_id"].as_str().unwrap().to_owned()
 }
 
-fn refused<T>(answer: Result<T, Error>) -> String {
-    let Err(error) = answer else { panic!("this code must be refused") };
+fn denied<T>(result: Result<T, Error>) -> String {
+    let Err(error) = result else { panic!("this code must be refused") };
     assert_eq!(error.code, ErrorCode::PermissionDenied);
     error.message
 }
 
 #[test]
 fn a_login_gets_its_token_after_its_code_is_validated() {
-    let guarded = Guarded::at_gate();
-    let (town, commits) = (&guarded.town, &guarded.town.bench.ledger.commits);
-    let before = commits.load(std::sync::atomic::Ordering::Relaxed);
+    let mfa = Mfa::at_gate();
+    let bench = &mfa.bench;
+    let before = bench.commits();
     let path = "auth/gate/login/anna";
-    let answer = finish(town.gate.handle(&guarded.login(path, &[]))).unwrap();
-    assert_eq!(commits.load(std::sync::atomic::Ordering::Relaxed), before, "nothing is written");
-    assert_eq!(answer.warnings.len(), 1);
-    let asked = auth(answer);
+    let response = finish(bench.login_node.handle(&mfa.login(path, &[]))).unwrap();
+    assert_eq!(bench.commits(), before, "nothing is written");
+    assert_eq!(response.warnings.len(), 1);
+    let pending = auth(response);
     let method =
-        json!({"type": "totp", "id": guarded.method_id, "uses_passcode": true, "name": "phone"});
-    assert_eq!(asked["mfa_requirement"]["mfa_constraints"], json!({"all": {"any": [method]}}));
+        json!({"type": "totp", "id": mfa.method_id, "uses_passcode": true, "name": "phone"});
+    assert_eq!(pending["mfa_requirement"]["mfa_constraints"], json!({"all": {"any": [method]}}));
 
-    let id = waiting(&asked);
-    let granted = guarded.go_on(&town.bench.rival(), &id, &guarded.code(0)).unwrap();
+    let id = mfa_request_id(&pending);
+    let granted = mfa.validate(&bench.peer(), &id, &mfa.code(0)).unwrap();
     assert_eq!(
-        (entity(&granted), &granted["mfa_requirement"]),
-        (guarded.anna.clone(), &Value::Null)
+        (entity_id(&granted), &granted["mfa_requirement"]),
+        (mfa.anna.clone(), &Value::Null)
     );
-    let own = town.bench.as_token(
-        &token(&granted),
-        Operation::Read,
-        "auth/token/lookup-self",
-        &json!({}),
-    );
-    let own: Value = serde_json::from_slice(&own.unwrap().data.unwrap()).unwrap();
+    let own = bench.lookup_self(&client_token(&granted)).unwrap();
     assert_eq!(
         (&own["display_name"], &own["path"]),
         (&json!("gate"), &json!("auth/gate/login/anna"))
@@ -153,127 +142,123 @@ fn a_login_gets_its_token_after_its_code_is_validated() {
     assert_eq!(own["policies"], json!(["default"]));
 
     // An MFA request can be completed only once, and it expires.
-    guarded.pass(30_000);
-    assert_eq!(code(guarded.go_on(&town.gate, &id, &guarded.code(0))), ErrorCode::InvalidRequest);
-    let late = guarded.begin(path).unwrap();
-    guarded.pass(5 * MINUTE_MS);
-    assert_eq!(code(guarded.go_on(&town.gate, &late, &guarded.code(0))), ErrorCode::InvalidRequest);
-    assert!(guarded.at_once(&guarded.code(0)).is_ok(), "a single-phase login works");
+    mfa.bench.wait_ms(30_000);
+    assert_invalid(mfa.validate(&bench.login_node, &id, &mfa.code(0)));
+    let late = mfa.begin(path).unwrap();
+    mfa.bench.wait_ms(5 * MINUTE_MS);
+    assert_invalid(mfa.validate(&bench.login_node, &late, &mfa.code(0)));
+    assert!(mfa.log_in_with_code(&mfa.code(0)).is_ok(), "a single-phase login works");
 }
 
 #[test]
 fn every_enforcement_must_be_satisfied_by_one_of_its_methods() {
-    let guarded = Guarded::new();
-    let town = &guarded.town;
+    let mfa = Mfa::new();
+    let bench = &mfa.bench;
     let other = json!({"issuer": "x", "digits": 8, "algorithm": "SHA256", "qr_size": 0});
-    let other = town.write("identity/mfa/method/totp", &other).unwrap();
+    let other = bench.write("identity/mfa/method/totp", &other).unwrap();
     let other = other["method_id"].as_str().unwrap().to_owned();
-    let url = make_key(town, &other, &guarded.anna);
-    let group = town.make("identity/group", &json!({"member_entity_ids": [guarded.anna]}));
-    guarded.rule("phone", &json!({"identity_group_ids": [group]}));
-    let either = json!({"auth_method_types": "door", "mfa_method_ids": [other, guarded.method_id]});
+    let url = generate_key(bench, &other, &mfa.anna);
+    let group = bench.create("identity/group", &json!({"member_entity_ids": [mfa.anna]}));
+    mfa.enforce("phone", &json!({"identity_group_ids": [group]}));
+    let either = json!({"auth_method_types": "unknown", "mfa_method_ids": [other, mfa.method_id]});
     let rule = "identity/mfa/login-enforcement/either";
-    assert_eq!(code(town.write(rule, &either)), ErrorCode::InvalidRequest, "unknown auth type");
+    assert_eq!(code(bench.write(rule, &either)), ErrorCode::InvalidRequest, "unknown auth type");
     let either = json!({
-        "auth_method_accessors": town.accessor("gate"), "mfa_method_ids": [other, guarded.method_id],
+        "auth_method_accessors": bench.auth_accessor("gate"), "mfa_method_ids": [other, mfa.method_id],
     });
-    town.write(rule, &either).unwrap();
+    bench.write(rule, &either).unwrap();
 
-    let now_ms = town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
-    let (phone, other_code) = (guarded.code(0), code_at(&url, now_ms));
+    let now_ms = bench.now_ms();
+    let (phone, other_code) = (mfa.code(0), code_at(&url, now_ms));
     let send = |codes: Value| {
-        let id = guarded.begin("auth/gate/login/anna").unwrap();
-        finish(town.gate.handle(&guarded.validation(&id, &codes))).map(auth)
+        let id = mfa.begin("auth/gate/login/anna").unwrap();
+        finish(bench.login_node.handle(&mfa.validation(&id, &codes))).map(auth)
     };
-    refused(send(json!({&other: [other_code]})));
-    refused(send(json!({})));
-    refused(send(json!({&other: [other_code], "phone": ["000000"]})));
+    denied(send(json!({&other: [other_code]})));
+    denied(send(json!({})));
+    denied(send(json!({&other: [other_code], "phone": ["000000"]})));
     // The failed attempts did not consume the valid code.
     assert!(send(json!({&other: other_code, "phone": format!("passcode={phone}")})).is_ok());
-    guarded.pass(30_000);
-    assert!(send(json!({"phone": guarded.code(0)})).is_ok(), "one code satisfies both");
+    mfa.bench.wait_ms(30_000);
+    assert!(send(json!({"phone": mfa.code(0)})).is_ok(), "one code satisfies both");
 
-    town.bench.call(Operation::Delete, rule, &json!({})).unwrap();
-    town.delete("identity/mfa/login-enforcement/phone");
-    assert!(!token(&town.log_in("anna", &json!({}))).is_empty());
+    bench.delete(rule).unwrap();
+    bench.delete("identity/mfa/login-enforcement/phone").unwrap();
+    assert!(!client_token(&bench.log_in("anna", &json!({}))).is_empty());
 }
 
 /// CVE-2025-6013.
 #[test]
 fn no_variant_of_a_name_bypasses_mfa() {
-    let guarded = Guarded::new();
-    guarded.rule("anna", &json!({"identity_entity_ids": [guarded.anna]}));
-    let count = || guarded.town.list("identity/entity/id/").len();
+    let mfa = Mfa::new();
+    mfa.enforce("anna", &json!({"identity_entity_ids": [mfa.anna]}));
+    let count = || mfa.bench.keys("identity/entity/id/").len();
     let before = count();
     for name in ["anna", "ANNA", "Anna", "anna ", " anna", "anna\u{a0}", "anna/"] {
-        match guarded.begin(&format!("auth/gate/login/{name}")) {
+        match mfa.begin(&format!("auth/gate/login/{name}")) {
             Ok(id) => assert!(!id.is_empty(), "{name:?}"),
             Err(error) => assert_eq!(error.code, ErrorCode::InvalidRequest, "{name:?}"),
         }
     }
     assert_eq!(count(), before);
-    assert!(!token(&guarded.town.log_in("bob", &json!({}))).is_empty(), "bob needs no code");
+    assert!(!client_token(&mfa.bench.log_in("bob", &json!({}))).is_empty(), "bob needs no code");
     // The requirement and the key pass to the entity that anna is merged into.
-    let bob = entity(&guarded.town.log_in("bob", &json!({})));
-    let merge = json!({"from_entity_ids": [guarded.anna], "to_entity_id": bob});
-    let kept = json!({"conflicting_alias_ids_to_keep": alias_of(&guarded.town, &bob)});
-    let merge = merge.as_object().unwrap().iter().chain(kept.as_object().unwrap());
-    let merge: serde_json::Map<_, _> =
-        merge.map(|(key, value)| (key.clone(), value.clone())).collect();
-    guarded.town.write("identity/entity/merge", &Value::Object(merge)).unwrap();
-    let id = guarded.begin("auth/gate/login/bob").unwrap();
-    assert!(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)).is_ok(), "bob has anna's key");
+    let bob = entity_id(&mfa.bench.log_in("bob", &json!({})));
+    let merge = json!({
+        "from_entity_ids": [mfa.anna], "to_entity_id": bob,
+        "conflicting_alias_ids_to_keep": alias_of(&mfa.bench, &bob),
+    });
+    mfa.bench.write("identity/entity/merge", &merge).unwrap();
+    let id = mfa.begin("auth/gate/login/bob").unwrap();
+    assert!(mfa.validate(&mfa.bench.login_node, &id, &mfa.code(0)).is_ok(), "bob has anna's key");
 }
 
 #[test]
 fn a_pending_login_fails_if_its_user_has_lost_a_policy() {
     let bench = Bench::new();
     let userpass = Arc::new(Userpass::new(bench.workers.clone()));
-    let Guarded { town, method_id, .. } = &Guarded::in_town(Town::on(bench.with_method(userpass)));
-    let (core, user) = (&town.bench.core, "auth/userpass/users/bob");
-    town.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();
-    town.write(user, &json!({"password": "p", "policies": "admin"})).unwrap();
-    let log_in = || {
-        let login = br#"{"password": "p"}"#;
-        let login = town.bench.request(Operation::Write, "auth/userpass/login/bob", login);
-        auth(finish(core.handle(&login)).unwrap())
-    };
-    let url = make_key(town, method_id, &entity(&log_in()));
+    let mfa = Mfa::on(LoginBench::on(bench.with_engine(userpass)));
+    let (Mfa { bench, method_id, .. }, user) = (&mfa, "auth/userpass/users/bob");
+    bench.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();
+    bench.write(user, &json!({"password": "p", "policies": "admin"})).unwrap();
+    let log_in = || auth(bench.post("auth/userpass/login/bob", &json!({"password": "p"})).unwrap());
+    let url = generate_key(bench, method_id, &entity_id(&log_in()));
     let rule = json!({"auth_method_types": "userpass", "mfa_method_ids": [method_id]});
-    town.write("identity/mfa/login-enforcement/all", &rule).unwrap();
-    let code = code_at(&url, town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed));
-    let body = json!({"mfa_request_id": waiting(&log_in()), "mfa_payload": {method_id: [code]}});
+    bench.write("identity/mfa/login-enforcement/all", &rule).unwrap();
+    let code = code_at(&url, bench.now_ms());
+    let body =
+        json!({"mfa_request_id": mfa_request_id(&log_in()), "mfa_payload": {method_id: [code]}});
 
-    town.write(user, &json!({"policies": "reader"})).unwrap();
-    refused(town.write("sys/mfa/validate", &body));
-    town.write(user, &json!({"policies": "admin"})).unwrap();
-    town.write("sys/mfa/validate", &body).unwrap();
+    bench.write(user, &json!({"policies": "reader"})).unwrap();
+    denied(bench.write("sys/mfa/validate", &body));
+    bench.write(user, &json!({"policies": "admin"})).unwrap();
+    bench.write("sys/mfa/validate", &body).unwrap();
 }
 
 #[test]
 fn a_pending_login_fails_if_its_entity_has_lost_the_alias() {
-    let guarded = Guarded::at_gate();
-    let id = guarded.begin("auth/gate/login/anna").unwrap();
-    let alias = alias_of(&guarded.town, &guarded.anna);
-    guarded.town.delete(&format!("identity/entity-alias/id/{}", alias.as_str().unwrap()));
-    refused(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)));
-    let accessor = guarded.town.accessor("gate");
-    let other = json!({"name": "bob", "mount_accessor": accessor, "canonical_id": guarded.anna});
-    guarded.town.make("identity/entity-alias", &other);
-    refused(guarded.go_on(&guarded.town.gate, &id, &guarded.code(0)));
+    let mfa = Mfa::at_gate();
+    let id = mfa.begin("auth/gate/login/anna").unwrap();
+    let alias = alias_of(&mfa.bench, &mfa.anna);
+    mfa.bench.delete(&format!("identity/entity-alias/id/{}", alias.as_str().unwrap())).unwrap();
+    denied(mfa.validate(&mfa.bench.login_node, &id, &mfa.code(0)));
+    let accessor = mfa.bench.auth_accessor("gate");
+    let other = json!({"name": "bob", "mount_accessor": accessor, "canonical_id": mfa.anna});
+    mfa.bench.create("identity/entity-alias", &other);
+    denied(mfa.validate(&mfa.bench.login_node, &id, &mfa.code(0)));
 }
 
-fn alias_of(town: &Town, entity_id: &str) -> Value {
-    town.read(&format!("identity/entity/id/{entity_id}"))["aliases"][0]["id"].clone()
+fn alias_of(bench: &Bench, entity_id: &str) -> Value {
+    bench.read(&format!("identity/entity/id/{entity_id}")).unwrap()["aliases"][0]["id"].clone()
 }
 
 /// CVE-2025-6014.
 #[test]
 fn no_variant_of_a_used_code_is_accepted() {
-    let guarded = Guarded::at_gate();
-    let used = guarded.code(0);
-    assert!(guarded.at_once(&used).is_ok());
-    let spellings = [
+    let mfa = Mfa::at_gate();
+    let used = mfa.code(0);
+    assert!(mfa.log_in_with_code(&used).is_ok());
+    let variants = [
         used.clone(),
         format!(" {used}"),
         format!("{used} "),
@@ -282,19 +267,19 @@ fn no_variant_of_a_used_code_is_accepted() {
         format!("passcode={used}"),
         format!("passcode= {used}"),
     ];
-    for (at, spelling) in spellings.into_iter().enumerate() {
-        let id = guarded.begin("auth/gate/login/anna").unwrap();
-        refused(guarded.go_on(&guarded.town.gate, &id, &spelling));
-        if at % 3 == 2 {
+    for (index, variant) in variants.into_iter().enumerate() {
+        let id = mfa.begin("auth/gate/login/anna").unwrap();
+        denied(mfa.validate(&mfa.bench.login_node, &id, &variant));
+        if index % 3 == 2 {
             // Resets the attempt counter, so that the limit is not what refuses the next variant.
-            guarded.pass(30_000);
-            assert!(guarded.at_once(&guarded.code(0)).is_ok());
+            mfa.bench.wait_ms(30_000);
+            assert!(mfa.log_in_with_code(&mfa.code(0)).is_ok());
         }
     }
     // A code that is older than the last used one is refused too.
-    guarded.pass(60_000);
-    assert!(guarded.at_once(&guarded.code(1)).is_ok());
-    refused(guarded.at_once(&guarded.code(0)));
+    mfa.bench.wait_ms(60_000);
+    assert!(mfa.log_in_with_code(&mfa.code(1)).is_ok());
+    denied(mfa.log_in_with_code(&mfa.code(0)));
 }
 
 /// CVE-2025-6015 and CVE-2025-6016. All name variants, mounts and nodes share one failure counter,
@@ -302,149 +287,148 @@ fn no_variant_of_a_used_code_is_accepted() {
 /// same error.
 #[test]
 fn wrong_codes_share_one_counter_that_outlives_the_codes() {
-    let guarded = Guarded::new();
-    let town = &guarded.town;
-    guarded.rule("all", &json!({"identity_entity_ids": [guarded.anna]}));
+    let mfa = Mfa::new();
+    let bench = &mfa.bench;
+    mfa.enforce("all", &json!({"identity_entity_ids": [mfa.anna]}));
     let alias = json!({
-        "name": "anna2", "canonical_id": guarded.anna, "mount_accessor": town.accessor("side"),
+        "name": "anna2", "canonical_id": mfa.anna, "mount_accessor": bench.auth_accessor("side"),
     });
-    town.write("identity/entity-alias", &alias).unwrap();
-    let used = guarded.code(0);
-    assert!(guarded.at_once(&used).is_ok());
-    let ways = [
+    bench.write("identity/entity-alias", &alias).unwrap();
+    let used = mfa.code(0);
+    assert!(mfa.log_in_with_code(&used).is_ok());
+    let logins = [
         "gate/login/anna",
         "gate/login/ANNA",
         "side/login/anna2",
         "side/login/Anna2",
         "gate/login/anna",
     ];
-    let mut answers = Vec::new();
-    for (at, way) in ways.into_iter().enumerate() {
-        let id = guarded.begin(&format!("auth/{way}")).unwrap();
-        let tried = if at == 0 { used.as_str() } else { "000000" };
+    let mut errors = Vec::new();
+    for (index, login) in logins.into_iter().enumerate() {
+        let id = mfa.begin(&format!("auth/{login}")).unwrap();
+        let tried = if index == 0 { used.as_str() } else { "000000" };
         // Each attempt goes to another node.
-        answers.push(refused(guarded.go_on(&town.bench.core_with(Arc::new(Gate)), &id, tried)));
+        errors.push(denied(mfa.validate(&bench.peer(), &id, tried)));
     }
-    guarded.pass(30_000);
-    answers.push(refused(guarded.at_once(&guarded.code(0))));
-    answers.dedup();
-    assert_eq!(answers.len(), 1, "{answers:?}");
+    mfa.bench.wait_ms(30_000);
+    errors.push(denied(mfa.log_in_with_code(&mfa.code(0))));
+    errors.dedup();
+    assert_eq!(errors.len(), 1, "{errors:?}");
     // A code is valid for at most three periods of five minutes.
-    guarded.pass(15 * MINUTE_MS);
-    refused(guarded.at_once(&guarded.code(0)));
-    guarded.pass(5 * MINUTE_MS);
-    assert!(guarded.at_once(&guarded.code(0)).is_ok());
+    mfa.bench.wait_ms(15 * MINUTE_MS);
+    denied(mfa.log_in_with_code(&mfa.code(0)));
+    mfa.bench.wait_ms(5 * MINUTE_MS);
+    assert!(mfa.log_in_with_code(&mfa.code(0)).is_ok());
 }
 
 /// CVE-2022-30689.
 #[test]
 fn running_and_new_nodes_enforce_mfa_immediately() {
-    let guarded = Guarded::new();
-    let other = guarded.town.bench.core_with(Arc::new(Gate));
-    let log_in = |core: &Core| {
-        auth(finish(core.handle(&guarded.login("auth/gate/login/anna", &[]))).unwrap())
-    };
-    assert!(!token(&log_in(&other)).is_empty());
-    guarded.rule("all", &json!({"auth_method_accessors": guarded.town.accessor("gate")}));
-    let begun = guarded.town.bench.core_with(Arc::new(Gate));
-    for core in [&other, &begun, &guarded.town.gate] {
-        waiting(&log_in(core));
+    let mfa = Mfa::new();
+    let other = mfa.bench.peer();
+    let log_in =
+        |core: &Core| auth(finish(core.handle(&mfa.login("auth/gate/login/anna", &[]))).unwrap());
+    assert!(!client_token(&log_in(&other)).is_empty());
+    mfa.enforce("all", &json!({"auth_method_accessors": mfa.bench.auth_accessor("gate")}));
+    let new_node = mfa.bench.peer();
+    for core in [&other, &new_node, &mfa.bench.login_node] {
+        mfa_request_id(&log_in(core));
     }
 }
 
 #[test]
 fn concurrent_uses_of_one_code_on_three_nodes_issue_one_token() {
-    let guarded = Guarded::at_gate();
-    let cores: Vec<_> = (0..3).map(|_| guarded.town.bench.core_with(Arc::new(Gate))).collect();
-    let code = guarded.code(0);
+    let mfa = Mfa::at_gate();
+    let cores: Vec<_> = (0..3).map(|_| mfa.bench.peer()).collect();
+    let code = mfa.code(0);
     let header = format!("phone:{code}");
-    let ids: Vec<_> = (0..32).map(|_| guarded.begin("auth/gate/login/anna").unwrap()).collect();
-    let logins = ids.iter().map(|_| guarded.login("auth/gate/login/anna", &[&header]));
-    let payload = json!({&guarded.method_id: [code]});
-    let validations = ids.iter().map(|id| guarded.validation(id, &payload));
+    let ids: Vec<_> = (0..32).map(|_| mfa.begin("auth/gate/login/anna").unwrap()).collect();
+    let logins = ids.iter().map(|_| mfa.login("auth/gate/login/anna", &[&header]));
+    let payload = json!({&mfa.method_id: [code]});
+    let validations = ids.iter().map(|id| mfa.validation(id, &payload));
     let requests: Vec<_> = logins.chain(validations).collect();
-    let tries = requests.iter().enumerate().map(|(at, request)| cores[at % 3].handle(request));
-    let answers = finish(join_all(tries));
-    assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 1);
+    let tries =
+        requests.iter().enumerate().map(|(index, request)| cores[index % 3].handle(request));
+    let results = finish(join_all(tries));
+    assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 1);
 }
 
 /// The other node commits after this one has checked the code.
 #[test]
 fn two_nodes_that_race_for_a_code_issue_one_token() {
-    let guarded = Guarded::at_gate();
-    let rival = guarded.town.bench.core_with(Arc::new(Gate));
-    let code = guarded.code(0);
-    let mut first = Some(guarded.login("auth/gate/login/anna", &[&format!("phone:{code}")]));
-    *guarded.town.bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    let mfa = Mfa::at_gate();
+    let peer = mfa.bench.peer();
+    let code = mfa.code(0);
+    let mut first = Some(mfa.login("auth/gate/login/anna", &[&format!("phone:{code}")]));
+    mfa.bench.before_commit(move || {
         if let Some(first) = first.take() {
-            assert!(!token(&auth(finish(rival.handle(&first)).unwrap())).is_empty());
+            assert!(!client_token(&auth(finish(peer.handle(&first)).unwrap())).is_empty());
         }
-    }));
-    refused(guarded.at_once(&code));
+    });
+    denied(mfa.log_in_with_code(&code));
 }
 
 #[test]
 fn a_key_is_shown_once_stored_encrypted_and_deleted_with_its_entity() {
-    let guarded = Guarded::at_gate();
-    let town = &guarded.town;
-    let body = json!({"method_id": guarded.method_id, "entity_id": guarded.anna});
-    let again = town.write("identity/mfa/method/totp/admin-generate", &body).unwrap();
+    let mfa = Mfa::at_gate();
+    let bench = &mfa.bench;
+    let body = json!({"method_id": mfa.method_id, "entity_id": mfa.anna});
+    let again = bench.write("identity/mfa/method/totp/admin-generate", &body).unwrap();
     assert_eq!(again, Value::Null);
-    let secret = guarded.url.rsplit('=').next().unwrap();
-    let disk = town.bench.ledger.all_bytes();
+    let secret = mfa.url.rsplit('=').next().unwrap();
+    let disk = bench.ledger.all_bytes();
     assert!(!disk.windows(secret.len()).any(|window| window == secret.as_bytes()));
-    assert!(guarded.url.starts_with("otpauth://totp/Conclave%20%26%20Co:"), "{}", guarded.url);
+    assert!(mfa.url.starts_with("otpauth://totp/Conclave%20%26%20Co:"), "{}", mfa.url);
 
-    town.write("identity/mfa/method/totp/admin-destroy", &body).unwrap();
-    refused(guarded.at_once(&guarded.code(0)));
-    let made = town.write("identity/mfa/method/totp/admin-generate", &body).unwrap();
-    let barcode = STANDARD.decode(made["barcode"].as_str().unwrap()).unwrap();
+    bench.write("identity/mfa/method/totp/admin-destroy", &body).unwrap();
+    denied(mfa.log_in_with_code(&mfa.code(0)));
+    let created = bench.write("identity/mfa/method/totp/admin-generate", &body).unwrap();
+    let barcode = STANDARD.decode(created["barcode"].as_str().unwrap()).unwrap();
     assert!(barcode.starts_with(b"\x89PNG"));
-    let has_key = || {
-        let barrier = &town.bench.barrier;
-        let mut tx = barrier.transaction(barrier.ledger().view());
-        tx.get(&rows::identity(&["mfa-keys", &guarded.anna])).unwrap().is_some()
-    };
+    let row = rows::identity(&["mfa-keys", &mfa.anna]);
+    let has_key = || bench.transaction().get(&row).unwrap().is_some();
     assert!(has_key());
-    town.delete(&format!("identity/entity/id/{}", guarded.anna));
+    bench.delete(&format!("identity/entity/id/{}", mfa.anna)).unwrap();
     assert!(!has_key());
 }
 
 #[test]
 fn a_user_can_generate_their_own_key() {
-    let guarded = Guarded::new();
-    let town = &guarded.town;
-    town.rules("own", "path \"identity/mfa/method/totp/generate\" { capabilities = [\"update\"] }");
-    let bob = town.log_in("bob", &json!({"policies": "own"}));
+    let mfa = Mfa::new();
+    let bench = &mfa.bench;
+    bench.write_policy(
+        "own",
+        "path \"identity/mfa/method/totp/generate\" { capabilities = [\"update\"] }",
+    );
+    let bob = bench.log_in("bob", &json!({"policies": "own"}));
     let generate = |token: &str| {
-        let body = json!({"method_id": guarded.method_id});
+        let body = json!({"method_id": mfa.method_id});
         let path = "identity/mfa/method/totp/generate";
-        town.bench.as_token(token, Operation::Write, path, &body)
+        bench.post_as(token, path, &body)
     };
-    let made: Value =
-        serde_json::from_slice(&generate(&token(&bob)).unwrap().data.unwrap()).unwrap();
-    guarded.rule("bob", &json!({"identity_entity_ids": [entity(&bob)]}));
-    let id = guarded.begin("auth/gate/login/bob").unwrap();
-    let now_ms = town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
-    let shown = code_at(made["url"].as_str().unwrap(), now_ms);
-    assert!(guarded.go_on(&town.gate, &id, &shown).is_ok());
-    assert_eq!(code(generate(&town.bench.root_token)), ErrorCode::InvalidRequest, "no entity");
+    let created = parsed(generate(&client_token(&bob)).unwrap().data);
+    mfa.enforce("bob", &json!({"identity_entity_ids": [entity_id(&bob)]}));
+    let id = mfa.begin("auth/gate/login/bob").unwrap();
+    let now_ms = bench.now_ms();
+    let shown = code_at(created["url"].as_str().unwrap(), now_ms);
+    assert!(mfa.validate(&bench.login_node, &id, &shown).is_ok());
+    assert_eq!(code(generate(&bench.root_token)), ErrorCode::InvalidRequest, "no entity");
 }
 
 #[test]
 fn methods_and_enforcements_are_validated_and_read_in_vault_format() {
-    let guarded = Guarded::at_gate();
-    let town = &guarded.town;
-    let path = format!("identity/mfa/method/totp/{}", guarded.method_id);
+    let mfa = Mfa::at_gate();
+    let bench = &mfa.bench;
+    let path = format!("identity/mfa/method/totp/{}", mfa.method_id);
     let shown = json!({
-        "algorithm": "SHA1", "digits": 6, "id": guarded.method_id, "issuer": "Conclave & Co",
+        "algorithm": "SHA1", "digits": 6, "id": mfa.method_id, "issuer": "Conclave & Co",
         "key_size": 20, "max_validation_attempts": 5, "name": "phone", "namespace_id": "root",
         "namespace_path": "", "period": 30, "qr_size": 200, "skew": 1, "type": "totp",
     });
-    assert_eq!(town.read(&path), shown);
-    assert_eq!(town.read(&format!("identity/mfa/method/{}", guarded.method_id)), shown);
+    assert_eq!(bench.read(&path).unwrap(), shown);
+    assert_eq!(bench.read(&format!("identity/mfa/method/{}", mfa.method_id)).unwrap(), shown);
     for list in ["identity/mfa/method/", "identity/mfa/method/totp/"] {
-        assert_eq!(town.list(list), std::slice::from_ref(&guarded.method_id));
+        assert_eq!(bench.keys(list), std::slice::from_ref(&mfa.method_id));
     }
     for bad in [
         json!({"issuer": ""}),
@@ -456,87 +440,89 @@ fn methods_and_enforcements_are_validated_and_read_in_vault_format() {
         json!({"max_validation_attempts": 0}),
         json!({"method_name": "a:b"}),
     ] {
-        assert_eq!(code(town.write(&path, &bad)), ErrorCode::InvalidRequest, "{bad}");
+        assert_eq!(code(bench.write(&path, &bad)), ErrorCode::InvalidRequest, "{bad}");
     }
     // An existing key keeps the parameters that it was created with.
-    town.write(&path, &json!({"digits": 8, "period": 60, "algorithm": "SHA512"})).unwrap();
-    assert!(guarded.at_once(&guarded.code(0)).is_ok());
+    bench.write(&path, &json!({"digits": 8, "period": 60, "algorithm": "SHA512"})).unwrap();
+    assert!(mfa.log_in_with_code(&mfa.code(0)).is_ok());
 
-    let rule = town.read("identity/mfa/login-enforcement/all");
-    assert_eq!(rule["auth_method_accessors"], json!([town.accessor("gate")]));
+    let rule = bench.read("identity/mfa/login-enforcement/all").unwrap();
+    assert_eq!(rule["auth_method_accessors"], json!([bench.auth_accessor("gate")]));
     assert_eq!((&rule["name"], &rule["identity_group_ids"]), (&json!("all"), &json!([])));
-    assert_eq!(town.list("identity/mfa/login-enforcement/"), ["all"]);
-    let in_use = town.bench.call(Operation::Delete, &path, &json!({}));
-    assert_eq!(code(in_use), ErrorCode::InvalidRequest);
+    assert_eq!(bench.keys("identity/mfa/login-enforcement/"), ["all"]);
+    let in_use = bench.delete(&path);
+    assert_invalid(in_use);
     for bad in [
         json!({}),
-        json!({"mfa_method_ids": [guarded.method_id]}),
-        json!({"mfa_method_ids": ["x"], "auth_method_accessors": town.accessor("gate")}),
-        json!({"mfa_method_ids": [guarded.method_id], "auth_method_accessors": "auth_gate_0"}),
-        json!({"mfa_method_ids": [guarded.method_id], "identity_entity_ids": "x"}),
-        json!({"mfa_method_ids": [guarded.method_id], "identity_group_ids": "x"}),
+        json!({"mfa_method_ids": [mfa.method_id]}),
+        json!({"mfa_method_ids": ["x"], "auth_method_accessors": bench.auth_accessor("gate")}),
+        json!({"mfa_method_ids": [mfa.method_id], "auth_method_accessors": "auth_gate_0"}),
+        json!({"mfa_method_ids": [mfa.method_id], "identity_entity_ids": "x"}),
+        json!({"mfa_method_ids": [mfa.method_id], "identity_group_ids": "x"}),
     ] {
-        let refused = town.write("identity/mfa/login-enforcement/new", &bad);
+        let refused = bench.write("identity/mfa/login-enforcement/new", &bad);
         assert_eq!(code(refused), ErrorCode::InvalidRequest, "{bad}");
     }
 }
 
 #[test]
 fn an_enforcement_applies_in_child_namespaces() {
-    let guarded = Guarded::new();
-    let town = &guarded.town;
+    let mfa = Mfa::new();
+    let bench = &mfa.bench;
     let send = |namespace: &str, mut request: Request| {
         request.namespace = namespace.to_owned();
-        finish(town.gate.handle(&request))
+        finish(bench.login_node.handle(&request))
     };
     let write = |namespace: &str, path: &str, body: Value| {
-        let request = town.bench.request(Operation::Write, path, body.to_string().as_bytes());
-        let data = send(namespace, request).unwrap().data;
-        data.map_or(Value::Null, |data| serde_json::from_slice(&data).unwrap())
+        let request = bench.json_request(Operation::Write, path, &body);
+        parsed_or_null(send(namespace, request).unwrap().data)
     };
     write("", "sys/namespaces/a", json!({}));
     write("a", "sys/namespaces/b", json!({}));
     write("a/b", "sys/auth/gate", json!({"type": "gate"}));
-    let log_in = || auth(send("a/b", guarded.login("auth/gate/login/bert", &[])).unwrap());
-    let bert = entity(&log_in());
-    guarded.rule("all", &json!({"auth_method_types": "gate"}));
-    let go_on = |codes: Value| send("a/b", guarded.validation(&waiting(&log_in()), &codes));
-    refused(go_on(json!({"phone": guarded.code(0)})));
+    let log_in = || auth(send("a/b", mfa.login("auth/gate/login/bert", &[])).unwrap());
+    let bert = entity_id(&log_in());
+    mfa.enforce("all", &json!({"auth_method_types": "gate"}));
+    let validate = |codes: Value| send("a/b", mfa.validation(&mfa_request_id(&log_in()), &codes));
+    denied(validate(json!({"phone": mfa.code(0)})));
 
-    let make_key = |method_id: &str| {
+    let generate_key = |method_id: &str| {
         let body = json!({"method_id": method_id, "entity_id": bert});
-        let made = write("a/b", "identity/mfa/method/totp/admin-generate", body);
-        made["url"].as_str().unwrap().to_owned()
+        let created = write("a/b", "identity/mfa/method/totp/admin-generate", body);
+        created["url"].as_str().unwrap().to_owned()
     };
-    let now_ms = || town.bench.ledger.now_ms.load(std::sync::atomic::Ordering::Relaxed);
-    let phone = make_key(&guarded.method_id);
-    assert_eq!(entity(&auth(go_on(json!({"phone": code_at(&phone, now_ms())})).unwrap())), bert);
+    let now_ms = || bench.now_ms();
+    let phone = generate_key(&mfa.method_id);
+    assert_eq!(
+        entity_id(&auth(validate(json!({"phone": code_at(&phone, now_ms())})).unwrap())),
+        bert
+    );
 
     // A child namespace's enforcement of the same name adds to its parent's.
-    guarded.pass(30_000);
+    mfa.bench.wait_ms(30_000);
     let own =
         write("a/b", "identity/mfa/method/totp", json!({"method_name": "own", "issuer": "b"}));
     let rule = json!({"mfa_method_ids": [own["method_id"]], "auth_method_types": "gate"});
     write("a/b", "identity/mfa/login-enforcement/all", rule);
-    let own = code_at(&make_key(own["method_id"].as_str().unwrap()), now_ms());
+    let own = code_at(&generate_key(own["method_id"].as_str().unwrap()), now_ms());
     assert_eq!(log_in()["mfa_requirement"]["mfa_constraints"].as_object().unwrap().len(), 2);
-    refused(go_on(json!({"own": own})));
-    go_on(json!({"own": own, "phone": code_at(&phone, now_ms())})).unwrap();
+    denied(validate(json!({"own": own})));
+    validate(json!({"own": own, "phone": code_at(&phone, now_ms())})).unwrap();
 }
 
 #[test]
 fn codes_follow_the_wall_clock_after_it_is_corrected() {
-    let guarded = Guarded::at_gate();
-    let used_ahead = guarded.code(0);
-    guarded.at_once(&used_ahead).unwrap();
-    let wall_behind_ms = &guarded.town.bench.world.wall_behind_ms;
-    wall_behind_ms.store(60 * MINUTE_MS, std::sync::atomic::Ordering::Relaxed);
-    let current = guarded.code(-120);
-    guarded.at_once(&current).unwrap();
-    assert_eq!(code(guarded.at_once(&current)), ErrorCode::PermissionDenied);
-    guarded.pass(60 * MINUTE_MS);
-    assert_eq!(code(guarded.at_once(&used_ahead)), ErrorCode::PermissionDenied);
-    guarded.at_once(&guarded.code(-119)).unwrap();
+    let mfa = Mfa::at_gate();
+    let used_ahead = mfa.code(0);
+    mfa.log_in_with_code(&used_ahead).unwrap();
+    let wall_behind_ms = &mfa.bench.world.wall_behind_ms;
+    wall_behind_ms.store(60 * MINUTE_MS, Ordering::Relaxed);
+    let current = mfa.code(-120);
+    mfa.log_in_with_code(&current).unwrap();
+    assert_eq!(code(mfa.log_in_with_code(&current)), ErrorCode::PermissionDenied);
+    mfa.bench.wait_ms(60 * MINUTE_MS);
+    assert_eq!(code(mfa.log_in_with_code(&used_ahead)), ErrorCode::PermissionDenied);
+    mfa.log_in_with_code(&mfa.code(-119)).unwrap();
 }
 
 /// The code that an authenticator app shows for this URL.

@@ -1,32 +1,32 @@
 //! Limits on the lifetime and number of leases.
 
+use conclave_barrier::ledger::LedgerError;
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation, Response};
 use serde_json::{Value, json};
 
-use super::desk;
-use crate::testing::{Bench, code};
+use super::desk::lease_bench;
+use crate::testing::{Bench, assert_invalid, code};
 
 fn renew(bench: &Bench, id: &str, increment: &str) -> Result<Response, Error> {
-    let body = json!({"lease_id": id, "increment": increment}).to_string();
-    bench.send(&bench.request(Operation::Write, "sys/leases/renew", body.as_bytes()))
+    bench.post("sys/leases/renew", &json!({"lease_id": id, "increment": increment}))
 }
 
 /// CVE-2021-32923: a renewal just before the max TTL made a lease permanent.
 #[test]
 fn a_late_renewal_does_not_extend_the_max_ttl() {
     for before_ms in [1000, 999, 500, 5, 1] {
-        let bench = desk::with_rows();
-        let id = bench.borrow(&bench.root(), "secret/keys/10/10");
-        bench.wait(10_000 - before_ms);
+        let bench = lease_bench();
+        let id = bench.issue_lease("secret/keys/10/10");
+        bench.wait_ms(10_000 - before_ms);
         let renewed = renew(&bench, &id, "1h").unwrap();
         assert!(renewed.lease_duration_s * 1000 <= before_ms);
-        assert!(bench.is_lent(&id));
-        bench.wait(before_ms);
-        assert!(!bench.is_lent(&id), "{before_ms} ms");
-        assert_eq!(code(renew(&bench, &id, "1h")), ErrorCode::InvalidRequest);
+        assert!(bench.has_lease(&id));
+        bench.wait_ms(before_ms);
+        assert!(!bench.has_lease(&id), "{before_ms} ms");
+        assert_invalid(renew(&bench, &id, "1h"));
         bench.tend_after(1);
-        let left = bench.call(Operation::List, "sys/leases/lookup", &Value::Null);
+        let left = bench.list("sys/leases/lookup");
         assert_eq!(code(left), ErrorCode::NotFound);
     }
 }
@@ -34,13 +34,12 @@ fn a_late_renewal_does_not_extend_the_max_ttl() {
 /// A lease and its secret are stored together or not at all.
 #[test]
 fn a_failed_commit_leaves_no_partial_lease() {
-    use conclave_barrier::ledger::LedgerError;
-    let bench = desk::with_rows();
+    let bench = lease_bench();
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
     bench.send(&request).unwrap();
     let rows = bench.ledger.row_count();
     for fault in [LedgerError::NotLeader, LedgerError::Unavailable, LedgerError::DiskFull] {
-        bench.ledger.faults.lock().unwrap().commit = Some(fault);
+        bench.fail_next_commit(fault);
         bench.send(&request).unwrap_err();
         assert_eq!(bench.ledger.row_count(), rows);
     }
@@ -50,36 +49,35 @@ fn a_failed_commit_leaves_no_partial_lease() {
 
 #[test]
 fn a_quota_bounds_the_leases_below_its_path() {
-    let bench = desk::with_rows();
+    let bench = lease_bench();
     let quota = "sys/quotas/lease-count";
     let set = |name: &str, body: Value| bench.write(&format!("{quota}/{name}"), &body);
-    let ask = |path: &str| bench.send(&bench.request(Operation::Read, path, b""));
     set("all", json!({"max_leases": 2})).unwrap();
     set("some", json!({"max_leases": "3", "path": "secret/keys/60"})).unwrap();
     for _ in 0..3 {
-        ask("secret/keys/60").unwrap();
+        bench.get("secret/keys/60").unwrap();
     }
-    let refused = ask("secret/keys/60").unwrap_err();
+    let refused = bench.get("secret/keys/60").unwrap_err();
     assert_eq!(refused.code, ErrorCode::Busy);
     assert!(refused.message.contains("lease count quota exceeded"), "{}", refused.message);
-    assert_eq!(code(ask("secret/keys/600")), ErrorCode::Busy, "`all` counts the other three");
+    assert_eq!(code(bench.get("secret/keys/600")), ErrorCode::Busy, "`all` counts the other three");
     assert_eq!(
         bench.read(&format!("{quota}/some")).unwrap(),
         json!({"counter": 3, "inheritable": false, "max_leases": 3, "name": "some",
                "path": "secret/keys/60", "role": "", "type": "lease-count"})
     );
-    let names = bench.call(Operation::List, quota, &Value::Null).unwrap();
+    let names = bench.list(quota).unwrap();
     assert_eq!(names, json!({"keys": ["all", "some"]}));
     bench.tend_after(61);
-    ask("secret/keys/600").unwrap();
+    bench.get("secret/keys/600").unwrap();
 
     // Quotas move with their mount, and are deleted with it.
     bench.write("sys/remount", &json!({"from": "secret", "to": "moved"})).unwrap();
     assert_eq!(bench.read(&format!("{quota}/some")).unwrap()["path"], "moved/keys/60");
-    bench.call(Operation::Delete, "sys/mounts/moved", &json!({})).unwrap();
-    assert_eq!(code(ask(&format!("{quota}/some"))), ErrorCode::NotFound);
-    bench.call(Operation::Delete, &format!("{quota}/all"), &json!({})).unwrap();
-    assert_eq!(code(bench.call(Operation::List, quota, &Value::Null)), ErrorCode::NotFound);
+    bench.delete("sys/mounts/moved").unwrap();
+    assert_eq!(code(bench.get(&format!("{quota}/some"))), ErrorCode::NotFound);
+    bench.delete(&format!("{quota}/all")).unwrap();
+    assert_eq!(code(bench.list(quota)), ErrorCode::NotFound);
     for body in [
         json!({}),
         json!({"max_leases": 0}),
@@ -94,7 +92,7 @@ fn a_quota_bounds_the_leases_below_its_path() {
 
 #[test]
 fn a_quota_covers_a_namespace_or_a_path_in_it() {
-    let bench = desk::with_rows();
+    let bench = lease_bench();
     for namespace in ["team", "team/below"] {
         bench.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
         bench.write(&format!("{namespace}/sys/mounts/kv"), &json!({"type": "kv"})).unwrap();
@@ -103,16 +101,19 @@ fn a_quota_covers_a_namespace_or_a_path_in_it() {
     let set = |name: &str, path: &str, max: u64| {
         bench.write(&format!("{quota}/{name}"), &json!({"max_leases": max, "path": path}))
     };
-    let ask = |path: &str| bench.send(&bench.request(Operation::Read, path, b""));
     set("team", "team/", 3).unwrap();
     set("keys", "team/kv/keys", 1).unwrap();
-    assert_eq!(code(set("bad", "team/nowhere", 1)), ErrorCode::InvalidRequest);
-    ask("team/kv/keys/60").unwrap();
-    assert_eq!(code(ask("team/kv/keys/60")), ErrorCode::Busy);
-    ask("team/kv/fixed/60").unwrap();
-    ask("team/below/kv/keys/60").unwrap();
-    assert_eq!(code(ask("team/below/kv/keys/60")), ErrorCode::Busy, "it counts for the parent");
-    ask("secret/keys/60").unwrap();
+    assert_invalid(set("bad", "team/nowhere", 1));
+    bench.get("team/kv/keys/60").unwrap();
+    assert_eq!(code(bench.get("team/kv/keys/60")), ErrorCode::Busy);
+    bench.get("team/kv/fixed/60").unwrap();
+    bench.get("team/below/kv/keys/60").unwrap();
+    assert_eq!(
+        code(bench.get("team/below/kv/keys/60")),
+        ErrorCode::Busy,
+        "it counts for the parent"
+    );
+    bench.get("secret/keys/60").unwrap();
     let shown = bench.read(&format!("{quota}/team")).unwrap();
     assert_eq!((&shown["path"], &shown["counter"]), (&json!("team"), &json!(3)));
 }
@@ -120,25 +121,23 @@ fn a_quota_covers_a_namespace_or_a_path_in_it() {
 /// Both requests see room for one more lease.
 #[test]
 fn a_quota_holds_under_concurrent_requests() {
-    let bench = desk::with_rows();
+    let bench = lease_bench();
     bench.write("sys/quotas/lease-count/all", &json!({"max_leases": 1})).unwrap();
-    let rival = bench.core.clone();
+    let peer = bench.core.clone();
     let theirs = bench.request(Operation::Read, "secret/keys/60", b"");
-    *bench.ledger.before_commit.lock().unwrap() =
-        Some(Box::new(move || drop(finish(rival.handle(&theirs)))));
-    let refused = bench.send(&bench.request(Operation::Read, "secret/keys/600", b""));
-    *bench.ledger.before_commit.lock().unwrap() = None;
+    bench.before_commit(move || drop(finish(peer.handle(&theirs))));
+    let refused = bench.get("secret/keys/600");
+    bench.clear_before_commit();
     assert_eq!(code(refused), ErrorCode::Busy);
     assert_eq!(bench.read("sys/quotas/lease-count/all").unwrap()["counter"], 1);
 }
 
 #[test]
 fn a_quota_warns_that_it_does_not_count_tokens() {
-    let bench = desk::with_rows();
+    let bench = lease_bench();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     let set = |path: &str| {
-        let body = json!({"max_leases": 1, "path": path}).to_string();
-        bench.send(&bench.request(Operation::Write, "sys/quotas/lease-count/q", body.as_bytes()))
+        bench.post("sys/quotas/lease-count/q", &json!({"max_leases": 1, "path": path}))
     };
     for path in ["auth/token", "auth/token/create", "team/auth/token/"] {
         assert!(set(path).unwrap_err().message.contains("do not count tokens"), "{path}");

@@ -13,7 +13,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, parsed};
 
 /// The external servers. A test and its core share one thread.
 #[derive(Default)]
@@ -130,65 +130,57 @@ fn bench() -> Bench {
         .on_revoke(revoke)
         .with_credential(describe)
         .repairable(&["config/:name"]);
-    let bench = Bench::new().with_method(Arc::new(engine));
+    let bench = Bench::new().with_engine(Arc::new(engine));
     for namespace in ["team", "other"] {
         bench.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();
     }
     for namespace in ["", "team/", "other/"] {
         bench.write(&format!("{namespace}sys/mounts/db"), &json!({"type": "db"})).unwrap();
         for name in ["a", "b"] {
-            bench.set_password(&format!("{namespace}db/config/{name}"), "right").unwrap();
+            set_password(&bench, &format!("{namespace}db/config/{name}"), "right").unwrap();
         }
     }
     bench
 }
 
-impl Bench {
-    fn set_password(&self, path: &str, password: &str) -> Result<Value, Error> {
-        self.write(path, &json!({ "password": password }))
-    }
+fn set_password(bench: &Bench, path: &str, password: &str) -> Result<Value, Error> {
+    bench.write(path, &json!({ "password": password }))
+}
 
-    fn issue_many(&self, path: &str, count: usize) {
-        (0..count).for_each(|_| drop(self.read(path).unwrap()));
-    }
+fn issue_many(bench: &Bench, path: &str, count: usize) {
+    (0..count).for_each(|_| drop(bench.read(path).unwrap()));
+}
 
-    fn query(&self, path: &str, query: &[(&str, &str)]) -> Value {
-        let mut request = self.request(Operation::Read, path, b"");
-        request.query.extend(query.iter().map(|&(name, value)| (name.into(), value.into())));
-        serde_json::from_slice(&self.send(&request).unwrap().data.unwrap()).unwrap()
-    }
+fn read_with(bench: &Bench, path: &str, query: &[(&str, &str)]) -> Value {
+    parsed(bench.send(&bench.query_request(Operation::Read, path, query)).unwrap().data)
+}
 
-    fn failing(&self, namespace: &str) -> Vec<Value> {
-        let listing = self.read(&format!("{namespace}sys/leases/failing")).unwrap();
-        listing["leases"].as_array().unwrap().clone()
-    }
+fn failing_leases(bench: &Bench, namespace: &str) -> Vec<Value> {
+    let listing = bench.read(&format!("{namespace}sys/leases/failing")).unwrap();
+    listing["leases"].as_array().unwrap().clone()
+}
 
-    fn failing_accessor(&self) -> String {
-        self.failing("")[0]["mount_accessor"].as_str().unwrap().to_owned()
-    }
+fn failing_accessor(bench: &Bench) -> String {
+    failing_leases(bench, "")[0]["mount_accessor"].as_str().unwrap().to_owned()
+}
 
-    fn remove(&self, path: &str) -> Result<Value, Error> {
-        self.call(Operation::Delete, path, &Value::Null)
-    }
-
-    fn set_pause(&self, pause: Pause) {
-        let ledger = self.barrier.ledger();
-        finish(pause.store(ledger.as_ref(), ledger.view().as_ref())).unwrap();
-    }
+fn set_pause(bench: &Bench, pause: Pause) {
+    let ledger = bench.barrier.ledger();
+    finish(pause.store(ledger.as_ref(), ledger.view().as_ref())).unwrap();
 }
 
 #[test]
 fn every_failing_lease_stays_listed_and_counted_by_the_next_leader() {
     let mut bench = bench();
-    bench.issue_many("db/creds/a", 100);
+    issue_many(&bench, "db/creds/a", 100);
     set_fault("a", Some(Fault::Down));
     bench.tend_after(601);
     assert_eq!(take_calls(), 100);
     (0..300).for_each(|_| bench.tend_after(1));
     assert!((32..=32 * 10).contains(&take_calls()), "the connection backs off");
-    bench.core = bench.rival();
+    bench.fail_over();
 
-    let failing = bench.failing("");
+    let failing = failing_leases(&bench, "");
     let names = failing.iter().map(|lease| format!("a/{}", lease["credential"].as_str().unwrap()));
     assert_eq!(
         names.collect::<BTreeSet<_>>(),
@@ -197,17 +189,18 @@ fn every_failing_lease_stays_listed_and_counted_by_the_next_leader() {
     for lease in &failing {
         assert_eq!((&lease["error"], &lease["age"]), (&json!("connection refused"), &json!(301)));
     }
-    assert_eq!(bench.query("sys/leases/count", &[])["lease_count"], 100);
-    assert_eq!(bench.query("sys/leases", &[("type", "irrevocable")])["lease_count"], 100);
-    let listed = bench.call(Operation::List, "sys/leases/lookup/db/creds/a", &Value::Null).unwrap();
+    assert_eq!(read_with(&bench, "sys/leases/count", &[])["lease_count"], 100);
+    assert_eq!(read_with(&bench, "sys/leases", &[("type", "irrevocable")])["lease_count"], 100);
+    let listed = bench.list("sys/leases/lookup/db/creds/a").unwrap();
     assert_eq!(listed["keys"].as_array().unwrap().len(), 100);
-    let first = bench.query("sys/leases/failing", &[("limit", "70")]);
-    let rest = bench.query("sys/leases/failing", &[("after", first["next"].as_str().unwrap())]);
+    let first = read_with(&bench, "sys/leases/failing", &[("limit", "70")]);
+    let rest =
+        read_with(&bench, "sys/leases/failing", &[("after", first["next"].as_str().unwrap())]);
     assert_eq!(rest["leases"].as_array().unwrap()[..], failing[70..]);
 
     set_fault("a", None);
     bench.tend_after(60);
-    assert_eq!((users(), bench.failing("").len()), (0, 0));
+    assert_eq!((users(), failing_leases(&bench, "").len()), (0, 0));
 }
 
 #[test]
@@ -215,58 +208,55 @@ fn a_failing_connection_delays_no_other_of_its_mount() {
     for fault in [Fault::Down, Fault::Panics] {
         let bench = bench();
         SERVERS.take();
-        bench.issue_many("db/creds/a", 40);
+        issue_many(&bench, "db/creds/a", 40);
         set_fault("a", Some(fault));
         (0..10).for_each(|_| bench.tend_after(70));
-        bench.issue_many("db/creds/b", 20);
+        issue_many(&bench, "db/creds/b", 20);
         bench.write("sys/leases/revoke-prefix/db/creds/b", &json!({"sync": false})).unwrap();
         bench.tend();
-        assert_eq!((users(), bench.failing("").len()), (40, 40));
+        assert_eq!((users(), failing_leases(&bench, "").len()), (40, 40));
     }
 }
 
 #[test]
 fn a_connection_cannot_be_deleted_before_its_leases_are_revoked() {
     let bench = bench();
-    bench.issue_many("team/db/creds/a", 2);
-    let refusal = bench.remove("team/db/config/a").unwrap_err();
+    issue_many(&bench, "team/db/creds/a", 2);
+    let refusal = bench.delete("team/db/config/a").unwrap_err();
     assert!(refusal.message.contains("revoke -sync -prefix db/creds/a"), "{refusal}");
-    bench.remove("team/db/config/b").unwrap();
-    bench.remove("other/db/config/a").unwrap();
+    bench.delete("team/db/config/b").unwrap();
+    bench.delete("other/db/config/a").unwrap();
     set_fault("a", Some(Fault::Down));
     bench.tend_after(601);
-    let refusal = bench.remove("team/db/config/a").unwrap_err();
+    let refusal = bench.delete("team/db/config/a").unwrap_err();
     assert!(refusal.message.contains("pending revocations (2)"), "{refusal}");
     set_fault("a", None);
     bench.tend_after(60);
-    bench.remove("team/db/config/a").unwrap();
+    bench.delete("team/db/config/a").unwrap();
     assert_eq!(users(), 0);
 }
 
 #[test]
 fn a_disabled_mount_can_be_repaired_and_retried() {
     let bench = bench();
-    bench.issue_many("db/creds/a", 3);
-    bench.set_password("db/config/a", "wrong").unwrap();
+    issue_many(&bench, "db/creds/a", 3);
+    set_password(&bench, "db/config/a", "wrong").unwrap();
     bench.tend_after(601);
-    let accessor = bench.failing_accessor();
+    let accessor = failing_accessor(&bench);
     let repair =
-        |path: &str| bench.set_password(&format!("sys/leases/repair/{accessor}/{path}"), "right");
+        |path: &str| set_password(&bench, &format!("sys/leases/repair/{accessor}/{path}"), "right");
     assert!(repair("config/a").unwrap_err().message.contains("use its own path, db/config/a"));
-    bench.remove("sys/mounts/db").unwrap();
-    bench.keep_house();
-    assert_eq!(bench.failing("")[0]["mount_disabled"], true);
+    bench.delete("sys/mounts/db").unwrap();
+    bench.maintain(5);
+    assert_eq!(failing_leases(&bench, "")[0]["mount_disabled"], true);
 
     let retry = |body| bench.write(&format!("sys/leases/retry/{accessor}"), &body).unwrap();
     assert_eq!(retry(json!({})), json!({"revoked": 0, "remaining": 3, "error": "wrong password"}));
-    assert_eq!(code(repair("rotation/a")), ErrorCode::InvalidRequest);
-    assert_eq!(
-        code(bench.read(&format!("sys/leases/repair/{accessor}/creds/a"))),
-        ErrorCode::InvalidRequest
-    );
+    assert_invalid(repair("rotation/a"));
+    assert_invalid(bench.read(&format!("sys/leases/repair/{accessor}/creds/a")));
     repair("config/a").unwrap();
     assert_eq!(retry(json!({"connection": "b"}))["revoked"], 0);
-    let id = &bench.failing("")[0]["lease_id"];
+    let id = &failing_leases(&bench, "")[0]["lease_id"];
     bench.write("sys/leases/revoke", &json!({ "lease_id": id })).unwrap();
     assert_eq!(
         retry(json!({"connection": "a"})),
@@ -277,32 +267,35 @@ fn a_disabled_mount_can_be_repaired_and_retried() {
 
 /// Deletes `team/` while three of its leases cannot be revoked.
 fn delete_team(bench: &Bench) -> String {
-    bench.issue_many("team/db/creds/a", 3);
-    bench.set_password("team/db/config/a", "wrong").unwrap();
-    bench.remove("sys/namespaces/team").unwrap();
+    issue_many(bench, "team/db/creds/a", 3);
+    set_password(bench, "team/db/config/a", "wrong").unwrap();
+    bench.delete("sys/namespaces/team").unwrap();
     bench.tend();
-    bench.keep_house();
-    bench.failing_accessor()
+    bench.maintain(5);
+    failing_accessor(bench)
 }
 
 #[test]
 fn only_the_parent_sees_and_repairs_a_deleted_namespace() {
     let bench = bench();
     let accessor = delete_team(&bench);
-    let lease = &bench.failing("")[0];
+    let lease = &failing_leases(&bench, "")[0];
     assert_eq!((&lease["namespace"], &lease["namespace_deleted"]), (&json!("team/"), &json!(true)));
     bench.write("sys/namespaces/team", &json!({})).unwrap();
     for namespace in ["other/", "team/"] {
         let path = format!("{namespace}sys/leases/failing");
-        assert_eq!(bench.query(&path, &[("include_child_namespaces", "true")])["lease_count"], 0);
+        assert_eq!(
+            read_with(&bench, &path, &[("include_child_namespaces", "true")])["lease_count"],
+            0
+        );
         for action in ["retry/ID", "force/ID", "repair/ID/config/a"] {
             let path = format!("{namespace}sys/leases/{}", action.replace("ID", &accessor));
             assert!(bench.write(&path, &json!({})).unwrap_err().message.contains("no mount"));
         }
     }
-    bench.set_password(&format!("sys/leases/repair/{accessor}/config/a"), "right").unwrap();
+    set_password(&bench, &format!("sys/leases/repair/{accessor}/config/a"), "right").unwrap();
     bench.tend_after(60);
-    assert_eq!((users(), bench.failing("").len()), (0, 0));
+    assert_eq!((users(), failing_leases(&bench, "").len()), (0, 0));
 }
 
 #[test]
@@ -311,47 +304,44 @@ fn a_stuck_namespace_blocks_no_other_and_can_be_forced() {
     bench.write("team/db/rotation/b", &json!({})).unwrap();
     let accessor = delete_team(&bench);
     let other = hex::decode(bench.read("sys/namespaces/other").unwrap()["id"].as_str().unwrap());
-    bench.remove("sys/namespaces/other").unwrap();
+    bench.delete("sys/namespaces/other").unwrap();
     bench.write("sys/rotate/names", &json!({})).unwrap();
     bench.tend_after(700);
-    bench.keep_house();
+    bench.maintain(5);
     assert_eq!(bench.ledger.count_below(&other.unwrap()), 0);
     assert!(SERVERS.with_borrow(|servers| !servers.calls.contains(&"b".into())), "no job runs");
 
-    let (force, lease) = (format!("sys/leases/force/{accessor}"), bench.failing("").remove(0));
-    assert_eq!(code(bench.write(&force, &json!({"leaseid": "x"}))), ErrorCode::InvalidRequest);
+    let (force, lease) =
+        (format!("sys/leases/force/{accessor}"), failing_leases(&bench, "").remove(0));
+    assert_invalid(bench.write(&force, &json!({"leaseid": "x"})));
     let forced = bench.write(&force, &json!({"lease_id": lease["lease_id"]})).unwrap();
     assert_eq!(forced, json!({"lease_count": 1, "leases": [lease]}));
     bench.write("sys/leases/revoke-force/team/db", &json!({})).unwrap();
-    bench.keep_house();
-    assert_eq!((users(), bench.failing("").len()), (3, 0));
+    bench.maintain(5);
+    assert_eq!((users(), failing_leases(&bench, "").len()), (3, 0));
     assert_eq!(bench.read("sys/rotate/names").unwrap()["in_progress"], false);
 }
 
 #[test]
 fn child_namespaces_are_included_on_request_where_the_caller_may_read() {
-    let bench = bench();
+    let mut bench = bench();
     set_fault("a", Some(Fault::Down));
-    bench.issue_many("team/db/creds/a", 2);
-    bench.issue_many("other/db/creds/a", 1);
+    issue_many(&bench, "team/db/creds/a", 2);
+    issue_many(&bench, "other/db/creds/a", 1);
     bench.tend_after(601);
-    bench.issue_many("team/db/creds/b", 4);
+    issue_many(&bench, "team/db/creds/b", 4);
     let children = [("include_child_namespaces", "true")];
     for (path, all) in [("sys/leases/failing", 3), ("sys/leases/count", 7)] {
-        assert_eq!(bench.query(path, &[])["lease_count"], 0);
-        assert_eq!(bench.query(path, &children)["lease_count"], all);
+        assert_eq!(read_with(&bench, path, &[])["lease_count"], 0);
+        assert_eq!(read_with(&bench, path, &children)["lease_count"], all);
     }
-    assert_eq!(bench.failing("team/").len(), 2);
+    assert_eq!(failing_leases(&bench, "team/").len(), 2);
 
     let policy = r#"path "sys/leases/failing" { capabilities = ["read", "sudo"] }
                     path "other/sys/leases/failing" { capabilities = ["read"] }"#;
-    bench.write("sys/policies/acl/watch", &json!({ "policy": policy })).unwrap();
-    let create =
-        bench.request(Operation::Write, "auth/token/create", br#"{"policies": ["watch"]}"#);
-    let auth: Value = serde_json::from_slice(&bench.send(&create).unwrap().auth.unwrap()).unwrap();
-    let mut bench = bench;
-    bench.root_token = auth["client_token"].as_str().unwrap().into();
-    let listing = bench.query("sys/leases/failing", &children);
+    bench.write_policy("watch", policy);
+    bench.root_token = bench.create_token(&json!({"policies": ["watch"]}));
+    let listing = read_with(&bench, "sys/leases/failing", &children);
     assert_eq!(
         (&listing["lease_count"], &listing["leases"][0]["namespace"]),
         (&json!(1), &json!("other/"))
@@ -362,8 +352,8 @@ fn child_namespaces_are_included_on_request_where_the_caller_may_read() {
 fn a_tenants_tidy_retries_only_its_own_leases() {
     let bench = bench();
     set_fault("a", Some(Fault::Down));
-    bench.issue_many("team/db/creds/a", 2);
-    bench.issue_many("other/db/creds/a", 3);
+    issue_many(&bench, "team/db/creds/a", 2);
+    issue_many(&bench, "other/db/creds/a", 3);
     bench.tend_after(601);
     take_calls();
     bench.write("team/sys/leases/tidy", &json!({})).unwrap();
@@ -375,14 +365,17 @@ fn a_tenants_tidy_retries_only_its_own_leases() {
 fn bulk_revocations_are_scheduled_round_robin_by_namespace() {
     let bench = bench();
     for role in 0..30 {
-        bench.issue_many(&format!("team/db/creds/{role}"), 1);
+        issue_many(&bench, &format!("team/db/creds/{role}"), 1);
         let path = format!("team/sys/leases/revoke-prefix/db/creds/{role}");
         bench.write(&path, &json!({"sync": false})).unwrap();
     }
-    bench.issue_many("other/db/creds/a", 1);
+    issue_many(&bench, "other/db/creds/a", 1);
     bench.write("other/sys/leases/revoke-prefix/db", &json!({"sync": false})).unwrap();
     (0..2).for_each(|_| assert!(finish(bench.core.tend_leases()).unwrap()));
-    assert_eq!((bench.failing("other/").len(), bench.failing("team/").len()), (1, 1));
+    assert_eq!(
+        (failing_leases(&bench, "other/").len(), failing_leases(&bench, "team/").len()),
+        (1, 1)
+    );
 }
 
 /// The seconds at which the engine is called, if each call crashes the leader.
@@ -392,7 +385,7 @@ fn crash_times(bench: &mut Bench, seconds: u64) -> Vec<u64> {
         bench.tend_after(1);
         let has_crashed = take_calls() > 0;
         if has_crashed {
-            bench.core = bench.rival();
+            bench.fail_over();
         }
         has_crashed
     };
@@ -402,10 +395,10 @@ fn crash_times(bench: &mut Bench, seconds: u64) -> Vec<u64> {
 #[test]
 fn a_revocation_that_crashes_the_leader_backs_off() {
     let mut bench = bench();
-    bench.issue_many("db/creds/a", 1);
-    bench.wait(600_000);
+    issue_many(&bench, "db/creds/a", 1);
+    bench.wait_ms(600_000);
     assert_eq!(crash_times(&mut bench, 300), [1, 3, 11, 43, 171]);
-    let lease = &bench.failing("")[0];
+    let lease = &failing_leases(&bench, "")[0];
     assert_eq!(lease["attempts"], 5);
     assert!(lease["error"].as_str().unwrap().contains("interrupted"));
 }
@@ -414,7 +407,7 @@ fn a_revocation_that_crashes_the_leader_backs_off() {
 fn a_job_that_crashes_the_leader_backs_off() {
     let mut bench = bench();
     bench.write("db/rotation/a", &json!({})).unwrap();
-    bench.wait(100_000);
+    bench.wait_ms(100_000);
     let times = crash_times(&mut bench, 400);
     let gaps = Vec::from_iter(times.windows(2).map(|pair| (pair[1] - pair[0]) / 10));
     assert_eq!(gaps, [2, 4, 8, 16]);
@@ -442,16 +435,17 @@ fn a_job_shows_its_last_error_until_it_succeeds() {
 #[test]
 fn a_pause_holds_revocations_and_jobs_without_failing_them() {
     let bench = bench();
-    bench.issue_many("db/creds/a", 3);
+    issue_many(&bench, "db/creds/a", 3);
     bench.write("db/rotation/a", &json!({})).unwrap();
-    bench.set_pause(Pause::default().paused(1));
+    set_pause(&bench, Pause::default().paused(1));
     bench.tend_after(601);
     let revision = bench.ledger.revision();
     bench.tend_after(3600);
     assert_eq!((take_calls(), bench.ledger.revision()), (0, revision));
-    let attempts = Vec::from_iter(bench.failing("").iter().map(|lease| lease["attempts"].clone()));
+    let attempts =
+        Vec::from_iter(failing_leases(&bench, "").iter().map(|lease| lease["attempts"].clone()));
     assert_eq!(attempts, [0, 0, 0]);
-    bench.set_pause(Pause::default());
+    set_pause(&bench, Pause::default());
     bench.tend();
     assert_eq!((take_calls(), users()), (4, 0));
     assert_eq!(bench.read("db/rotation/a").unwrap()["failure"], Value::Null);
@@ -460,14 +454,14 @@ fn a_pause_holds_revocations_and_jobs_without_failing_them() {
 #[test]
 fn a_restored_copy_revokes_none_of_the_originals_leases() {
     let bench = bench();
-    bench.issue_many("db/creds/a", 2);
-    bench.set_pause(Pause::default().copied(u64::MAX, 1));
+    issue_many(&bench, "db/creds/a", 2);
+    set_pause(&bench, Pause::default().copied(u64::MAX, 1));
     let refusal = bench.write("sys/leases/revoke-prefix/db", &json!({})).unwrap_err();
     assert!(refusal.message.contains("operator resume"), "{refusal}");
     let retried =
-        bench.write(&format!("sys/leases/retry/{}", bench.failing_accessor()), &json!({}));
+        bench.write(&format!("sys/leases/retry/{}", failing_accessor(&bench)), &json!({}));
     assert_eq!(retried.unwrap()["remaining"], 2);
     bench.write("sys/leases/revoke-force/db", &json!({})).unwrap();
     bench.tend_after(60);
-    assert_eq!((take_calls(), users(), bench.failing("").len()), (0, 2, 0));
+    assert_eq!((take_calls(), users(), failing_leases(&bench, "").len()), (0, 2, 0));
 }

@@ -10,47 +10,43 @@ use conclave_kernel::{Error, ErrorCode, Operation};
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-use super::desk::{self, Door};
-use crate::testing::{Bench, code};
+use super::desk::{ExternalSystem, external_bench};
+use crate::testing::{Bench, code, parsed};
 
-fn ask(bench: &Bench) -> Result<String, Error> {
-    let request = bench.request(Operation::Read, "secret/keys/600", b"");
-    bench.send(&request).map(|answer| answer.lease_id)
+fn issue(bench: &Bench) -> Result<String, Error> {
+    bench.get("secret/keys/600").map(|response| response.lease_id)
 }
 
 /// Checks that no key and no lease remains once the intent has expired.
-fn assert_clean(bench: &Bench, door: &Door) {
+fn assert_clean(bench: &Bench, external: &ExternalSystem) {
     bench.tend_after(60);
-    assert_eq!(door.count(), 0);
-    assert_eq!(
-        code(bench.call(Operation::List, "sys/leases/lookup", &Value::Null)),
-        ErrorCode::NotFound
-    );
+    assert_eq!(external.count(), 0);
+    assert_eq!(code(bench.list("sys/leases/lookup")), ErrorCode::NotFound);
 }
 
 #[test]
 fn an_external_key_exists_as_long_as_its_lease() {
-    let (bench, door) = desk::with_door();
-    let id = ask(&bench).unwrap();
+    let (bench, external) = external_bench();
+    let id = issue(&bench).unwrap();
     let shown = bench.write("sys/leases/lookup", &json!({"lease_id": id})).unwrap();
-    assert_eq!((door.count(), &shown["ttl"]), (1, &json!(600)));
+    assert_eq!((external.count(), &shown["ttl"]), (1, &json!(600)));
     bench.tend_after(599);
-    assert_eq!(door.count(), 1);
+    assert_eq!(external.count(), 1);
     bench.tend_after(2);
-    assert_eq!(door.count(), 0);
+    assert_eq!(external.count(), 0);
 }
 
 #[test]
 fn an_external_failure_is_reported_and_leaves_nothing() {
-    let (bench, door) = desk::with_door();
-    door.broken.store(true, Ordering::Relaxed);
-    let refused = ask(&bench).unwrap_err();
+    let (bench, external) = external_bench();
+    external.is_down.store(true, Ordering::Relaxed);
+    let refused = issue(&bench).unwrap_err();
     assert_eq!(
         (refused.code, refused.message.as_str()),
         (ErrorCode::Unavailable, "the external system is down")
     );
-    door.broken.store(false, Ordering::Relaxed);
-    assert_clean(&bench, &door);
+    external.is_down.store(false, Ordering::Relaxed);
+    assert_clean(&bench, &external);
 }
 
 /// Issuing has three steps: a log entry with the intent, the external effect, and a second entry.
@@ -58,181 +54,178 @@ fn an_external_failure_is_reported_and_leaves_nothing() {
 #[test]
 fn a_crash_between_any_two_steps_leaves_nothing_behind() {
     // The intent does not commit, or its reply is lost.
-    for unheard in [false, true] {
-        let (bench, door) = desk::with_door();
+    for loses_reply in [false, true] {
+        let (bench, external) = external_bench();
         let mut faults = bench.ledger.faults.lock().unwrap();
-        match unheard {
+        match loses_reply {
             true => faults.lose_reply = true,
             false => faults.commit = Some(LedgerError::NotLeader),
         }
         drop(faults);
-        ask(&bench).unwrap_err();
-        assert_eq!(door.count(), 0, "the effect requires an acknowledged intent");
-        assert_clean(&bench, &door);
+        issue(&bench).unwrap_err();
+        assert_eq!(external.count(), 0, "the effect requires an acknowledged intent");
+        assert_clean(&bench, &external);
     }
     // The process crashes after the effect, before the external system responds.
-    let (bench, door) = desk::with_door();
-    door.hangs.store(true, Ordering::Relaxed);
+    let (bench, external) = external_bench();
+    external.hangs.store(true, Ordering::Relaxed);
     let request = bench.request(Operation::Read, "secret/keys/600", b"");
     assert!(bench.core.handle(&request).now_or_never().is_none());
-    assert_eq!(door.count(), 1);
+    assert_eq!(external.count(), 1);
     bench.tend();
-    assert_eq!(door.count(), 1, "the effect may still be running");
-    assert_clean(&bench, &door);
+    assert_eq!(external.count(), 1, "the effect may still be running");
+    assert_clean(&bench, &external);
     // The second entry does not commit, or its reply is lost.
-    for unheard in [false, true] {
-        let (bench, door) = desk::with_door();
+    for loses_reply in [false, true] {
+        let (bench, external) = external_bench();
         let ledger = bench.ledger.clone();
         let mut entries = 0;
-        *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+        bench.before_commit(move || {
             entries += 1;
             if entries == 1 {
                 let mut faults = ledger.faults.lock().unwrap();
-                match unheard {
+                match loses_reply {
                     true => faults.lose_reply = true,
                     false => faults.commit = Some(LedgerError::Unavailable),
                 }
             }
-        }));
-        ask(&bench).unwrap_err();
-        *bench.ledger.before_commit.lock().unwrap() = None;
-        assert_clean(&bench, &door);
+        });
+        issue(&bench).unwrap_err();
+        bench.clear_before_commit();
+        assert_clean(&bench, &external);
     }
 }
 
 #[test]
 fn an_effect_that_completes_after_its_intent_expired_is_revoked() {
-    let (bench, door) = desk::with_door();
-    let rival = bench.core.clone();
+    let (bench, external) = external_bench();
+    let peer = bench.core.clone();
     let ledger = bench.ledger.clone();
     let mut entries = 0;
-    *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+    bench.before_commit(move || {
         entries += 1;
         // Another leader expires the lease before the second entry commits.
         if entries == 2 {
             ledger.now_ms.fetch_add(60_000, Ordering::Relaxed);
             let before = ledger.before_commit.lock().unwrap().take();
-            finish(rival.tend_leases()).unwrap();
+            finish(peer.tend_leases()).unwrap();
             drop(before);
         }
-    }));
-    let refused = ask(&bench).unwrap_err();
+    });
+    let refused = issue(&bench).unwrap_err();
     assert_eq!(refused.code, ErrorCode::Unavailable, "{}", refused.message);
-    *bench.ledger.before_commit.lock().unwrap() = None;
-    assert_clean(&bench, &door);
+    bench.clear_before_commit();
+    assert_clean(&bench, &external);
 }
 
 #[test]
 fn a_failed_revocation_reports_whether_it_took_effect() {
-    use conclave_barrier::ledger::LedgerError;
     for path in ["sys/leases/revoke", "sys/leases/revoke-prefix/secret"] {
-        let (bench, _door) = desk::with_door();
-        let id = ask(&bench).unwrap();
+        let (bench, _external) = external_bench();
+        let id = issue(&bench).unwrap();
         let revoke = || bench.write(path, &json!({"lease_id": id, "sync": true})).unwrap_err();
 
-        bench.ledger.faults.lock().unwrap().commit = Some(LedgerError::DiskFull);
+        bench.fail_next_commit(LedgerError::DiskFull);
         let refused = revoke();
         assert_eq!(refused.code, ErrorCode::DiskFull);
-        assert!(bench.is_lent(&id) && !refused.message.contains("ended"), "{}", refused.message);
+        assert!(bench.has_lease(&id) && !refused.message.contains("ended"), "{}", refused.message);
 
         // The first entry commits, and the next one fails.
         let ledger = bench.ledger.clone();
-        *bench.ledger.before_commit.lock().unwrap() = Some(Box::new(move || {
+        bench.before_commit(move || {
             ledger.faults.lock().unwrap().commit = Some(LedgerError::NotLeader);
-        }));
+        });
         assert_eq!(revoke().code, ErrorCode::OutcomeUnknown, "{path}");
     }
 }
 
 #[test]
 fn a_failing_revocation_is_listed_and_retried_until_it_succeeds() {
-    let (bench, door) = desk::with_door();
-    let ids: Vec<_> = (0..3).map(|_| ask(&bench).unwrap()).collect();
-    door.broken.store(true, Ordering::Relaxed);
+    let (bench, external) = external_bench();
+    let ids: Vec<_> = (0..3).map(|_| issue(&bench).unwrap()).collect();
+    external.is_down.store(true, Ordering::Relaxed);
     for body in [json!({"lease_id": ids[0]}), json!({"lease_id": ids[0], "sync": true})] {
         let refused = bench.write("sys/leases/revoke", &body).unwrap_err();
         assert!(refused.message.contains("the external system is down"), "{}", refused.message);
-        assert!(!bench.is_lent(&ids[0]), "the lease is invalid anyway");
+        assert!(!bench.has_lease(&ids[0]), "the lease is invalid anyway");
     }
     for id in &ids[1..] {
         bench.write("sys/leases/revoke", &json!({"lease_id": id, "sync": false})).unwrap();
     }
-    let count = || {
-        let mut request = bench.request(Operation::Read, "sys/leases/count", b"");
-        request.query.insert("type".into(), "irrevocable".into());
-        let data = bench.send(&request).unwrap().data.unwrap();
-        serde_json::from_slice::<Value>(&data).unwrap()["lease_count"].clone()
+    let irrevocable = |path: &str| {
+        let request = bench.query_request(Operation::Read, path, &[("type", "irrevocable")]);
+        parsed(bench.send(&request).unwrap().data)
     };
+    let count = || irrevocable("sys/leases/count")["lease_count"].clone();
     assert_eq!(count(), 0);
     for _ in 0..12 {
         bench.tend_after(70);
     }
     assert_eq!(count(), 3);
-    let tries = door.returns.load(Ordering::Relaxed);
+    let tries = external.revocations.load(Ordering::Relaxed);
     assert!((3 * 6..3 * 14).contains(&tries), "{tries} attempts with backoff");
-    let mut request = bench.request(Operation::Read, "sys/leases", b"");
-    request.query.insert("type".into(), "irrevocable".into());
-    let shown: Value =
-        serde_json::from_slice(&bench.send(&request).unwrap().data.unwrap()).unwrap();
+    let shown = irrevocable("sys/leases");
     assert_eq!(shown["leases"][0]["error"], "the external system is down");
     assert_eq!(shown["leases"].as_array().unwrap().len(), 3);
 
     // Once the system is repaired, a tidy retries without waiting for the backoff.
-    door.broken.store(false, Ordering::Relaxed);
+    external.is_down.store(false, Ordering::Relaxed);
     bench.tend();
-    assert_eq!(door.count(), 3);
+    assert_eq!(external.count(), 3);
     assert!(
         bench.send(&bench.request(Operation::Write, "sys/leases/tidy", b"{}")).unwrap().goes_on
     );
     bench.tend();
-    assert_eq!((door.count(), count()), (0, json!(0)));
+    assert_eq!((external.count(), count()), (0, json!(0)));
 }
 
 #[test]
 fn a_forced_revocation_forgets_a_lease_whose_key_remains() {
-    let (bench, door) = desk::with_door();
-    let id = ask(&bench).unwrap();
-    door.broken.store(true, Ordering::Relaxed);
+    let (bench, external) = external_bench();
+    let id = issue(&bench).unwrap();
+    external.is_down.store(true, Ordering::Relaxed);
     let below = |path: &str, body: Value| bench.write(&format!("{path}/secret/keys"), &body);
     let refused = below("sys/leases/revoke-prefix", json!({})).unwrap_err();
     assert_eq!(refused.code, ErrorCode::Internal);
-    assert!(!bench.is_lent(&id));
+    assert!(!bench.has_lease(&id));
     let rows = bench.ledger.row_count();
     below("sys/leases/revoke-force", json!({})).unwrap();
     assert_eq!(bench.ledger.row_count(), rows - 1);
-    assert_eq!(door.count(), 1, "the operator must remove the key");
+    assert_eq!(external.count(), 1, "the operator must remove the key");
 }
 
 /// A retry gets the first response while the lease is valid.
 #[test]
 fn a_retried_request_issues_one_lease() {
-    let (bench, door) = desk::with_door();
+    let (bench, external) = external_bench();
     let session = bench.open_session();
-    let request = || bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
+    let request =
+        || bench.session_request(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
     let first = bench.send(&request()).unwrap();
     let again = bench.send(&request()).unwrap();
     assert_eq!((&first.lease_id, &first.data), (&again.lease_id, &again.data));
-    assert_eq!(door.count(), 1);
+    assert_eq!(external.count(), 1);
     bench.write("sys/leases/revoke", &json!({"lease_id": first.lease_id})).unwrap();
     assert_eq!(code(bench.send(&request())), ErrorCode::Conflict);
 
     // The first run stops after committing its intent.
-    door.hangs.store(true, Ordering::Relaxed);
-    let next = bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 2);
+    external.hangs.store(true, Ordering::Relaxed);
+    let next = bench.session_request(Operation::Read, "secret/keys/600", &Value::Null, &session, 2);
     assert!(bench.core.handle(&next).now_or_never().is_none());
     assert_eq!(code(bench.send(&next)), ErrorCode::Busy);
-    bench.wait(60_000);
+    bench.wait_ms(60_000);
     assert_eq!(code(bench.send(&next)), ErrorCode::Busy);
     bench.tend();
     assert_eq!(code(bench.send(&next)), ErrorCode::Conflict);
-    assert_eq!(door.count(), 0);
+    assert_eq!(external.count(), 0);
 }
 
 #[test]
 fn a_wrapped_response_is_replayed_only_while_its_lease_is_valid() {
-    let (bench, _door) = desk::with_door();
+    let (bench, _external) = external_bench();
     let session = bench.open_session();
-    let mut request = bench.tagged(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
+    let mut request =
+        bench.session_request(Operation::Read, "secret/keys/600", &Value::Null, &session, 1);
     request.wrap = Some(Wrap { ttl_ms: 60_000, format: WrapFormat::Token });
     let (first, again) = (bench.send(&request).unwrap(), bench.send(&request).unwrap());
     assert!(first.wrap_info.is_some() && first.wrap_info == again.wrap_info);
@@ -244,19 +237,19 @@ fn a_wrapped_response_is_replayed_only_while_its_lease_is_valid() {
 /// The paths of a deleted namespace are not re-encrypted, and its engine still needs them.
 #[test]
 fn path_key_rotation_waits_for_the_revocations_of_a_deleted_namespace() {
-    let (bench, door) = desk::with_door();
+    let (bench, external) = external_bench();
     bench.write("sys/namespaces/team", &json!({})).unwrap();
-    bench.write("team/sys/mounts/desk", &json!({"type": "kv"})).unwrap();
-    bench.send(&bench.request(Operation::Read, "team/desk/keys/600", b"")).unwrap();
-    door.broken.store(true, Ordering::Relaxed);
-    bench.call(Operation::Delete, "sys/namespaces/team", &Value::Null).unwrap();
+    bench.write("team/sys/mounts/kv", &json!({"type": "kv"})).unwrap();
+    bench.get("team/kv/keys/600").unwrap();
+    external.is_down.store(true, Ordering::Relaxed);
+    bench.delete("sys/namespaces/team").unwrap();
     bench.write("sys/rotate/names", &json!({})).unwrap();
-    let goes_on = || bench.read("sys/rotate/names").unwrap()["in_progress"] == true;
+    let in_progress = || bench.read("sys/rotate/names").unwrap()["in_progress"] == true;
     bench.tend_after(700);
-    bench.keep_house();
-    assert!(door.count() == 1 && goes_on());
-    door.broken.store(false, Ordering::Relaxed);
+    bench.maintain(5);
+    assert!(external.count() == 1 && in_progress());
+    external.is_down.store(false, Ordering::Relaxed);
     bench.tend_after(3600);
-    bench.keep_house();
-    assert!(door.count() == 0 && !goes_on());
+    bench.maintain(5);
+    assert!(external.count() == 0 && !in_progress());
 }

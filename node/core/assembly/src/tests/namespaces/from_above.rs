@@ -4,21 +4,21 @@ use conclave_kernel::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::{EVERYTHING, Tenant, two_tenants};
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, code, parsed};
 
 /// Stores a policy in the first release's format, which does not cover namespaces created later.
 fn write_policy(bench: &Bench, name: &str, text: &str) {
     bench.write_old_policy("", name, text);
 }
 
-fn make(bench: &Bench, paths: &[&str]) {
+fn create_namespaces(bench: &Bench, paths: &[&str]) {
     for path in paths {
         bench.write(&format!("sys/namespaces/{path}"), &json!({})).unwrap();
     }
 }
 
 /// A caller from the root namespace with these policies.
-fn holder<'a>(bench: &'a Bench, policies: &[&str]) -> Tenant<'a> {
+fn root_caller<'a>(bench: &'a Bench, policies: &[&str]) -> Tenant<'a> {
     let (token, _) = Tenant::root(bench, "").make_token(policies);
     Tenant { bench, namespace: "", token }
 }
@@ -26,7 +26,7 @@ fn holder<'a>(bench: &'a Bench, policies: &[&str]) -> Tenant<'a> {
 #[test]
 fn a_lock_covers_descendants_until_it_is_released() {
     let bench = Bench::new();
-    make(&bench, &["a", "a/b", "a/b/c"]);
+    create_namespaces(&bench, &["a", "a/b", "a/b/c"]);
     let post = |path: &str| bench.write(&format!("sys/namespaces/{path}"), &json!({}));
     post("api-lock/lock/a/b/c").unwrap();
     post("api-lock/lock/a").unwrap();
@@ -52,17 +52,17 @@ fn a_lock_covers_descendants_until_it_is_released() {
 fn locking_a_nested_namespace_requires_the_right_in_its_parent() {
     let bench = Bench::new();
     write_policy(&bench, "older", EVERYTHING);
-    make(&bench, &["a", "a/b"]);
+    create_namespaces(&bench, &["a", "a/b"]);
     write_policy(&bench, "all", EVERYTHING);
     write_policy(&bench, "guard", r#"path "a/*" { capabilities = ["deny"] }"#);
-    let refused = [holder(&bench, &["all", "guard"]), holder(&bench, &["older"])];
+    let refused = [root_caller(&bench, &["all", "guard"]), root_caller(&bench, &["older"])];
     let mut body = json!({});
     for verb in ["lock", "unlock"] {
         let path = format!("sys/namespaces/api-lock/{verb}/a/b");
         for caller in &refused {
             assert_eq!(code(caller.write(&path, &body)), ErrorCode::PermissionDenied, "{verb}");
         }
-        body = holder(&bench, &["all"]).write(&path, &body).unwrap();
+        body = root_caller(&bench, &["all"]).write(&path, &body).unwrap();
     }
 }
 
@@ -71,20 +71,20 @@ fn explanations_and_capabilities_agree_with_the_decision() {
     let bench = Bench::new();
     let rules = r#"path "team/*" { capabilities = ["read"] }"#;
     write_policy(&bench, "older", rules);
-    make(&bench, &["team"]);
+    create_namespaces(&bench, &["team"]);
     write_policy(&bench, "newer", rules);
     let path = "team/sys/mounts";
     for (policy, is_allowed, capability) in [("older", false, "deny"), ("newer", true, "read")] {
-        let caller = holder(&bench, &[policy]);
+        let caller = root_caller(&bench, &[policy]);
         assert_eq!(caller.read(path).is_ok(), is_allowed, "{policy}");
         let of_token = json!({"token": caller.token, "path": path});
         for body in [&of_token, &json!({"policies": [policy], "path": path})] {
-            let told = bench.write("sys/policies/explain", body).unwrap();
-            assert_eq!((&told["allowed"], &told["path"]), (&json!(is_allowed), &json!(path)));
+            let data = bench.write("sys/policies/explain", body).unwrap();
+            assert_eq!((&data["allowed"], &data["path"]), (&json!(is_allowed), &json!(path)));
         }
         let own = caller.write("sys/capabilities-self", &json!({"path": path}));
-        for told in [own, bench.write("sys/capabilities", &of_token)] {
-            assert_eq!(told.unwrap()[path], json!([capability]), "{policy}");
+        for result in [own, bench.write("sys/capabilities", &of_token)] {
+            assert_eq!(result.unwrap()[path], json!([capability]), "{policy}");
         }
     }
 }
@@ -92,7 +92,7 @@ fn explanations_and_capabilities_agree_with_the_decision() {
 #[test]
 fn descendants_of_a_locked_namespace_are_not_listed() {
     let bench = Bench::new();
-    make(&bench, &["a", "a/b", "a/b/c", "d", "d/e"]);
+    create_namespaces(&bench, &["a", "a/b", "a/b/c", "d", "d/e"]);
     let post = |path: &str| bench.write(&format!("sys/namespaces/api-lock/{path}"), &json!({}));
     let listed = || {
         let scanned = bench.call(Operation::Scan, "sys/namespaces", &Value::Null).unwrap();
@@ -112,15 +112,15 @@ fn a_scan_omits_namespaces_whose_own_path_is_denied() {
     let guard = r#"path "a/*" { capabilities = ["deny"] }
         path "d/e/sys/namespaces/f" { capabilities = ["deny"] }"#;
     write_policy(&bench, "guard", guard);
-    make(&bench, &["a", "a/b", "a/b/c", "d", "d/e", "d/e/f"]);
+    create_namespaces(&bench, &["a", "a/b", "a/b/c", "d", "d/e", "d/e/f"]);
     write_policy(&bench, "all", r#"path "*" { capabilities = ["read", "list", "scan"] }"#);
     let scan = |caller: &Tenant<'_>| -> Value {
-        let answer = caller.send(Operation::Scan, "sys/namespaces", &Value::Null).unwrap();
-        serde_json::from_slice(&answer.data.unwrap()).unwrap()
+        let response = caller.send(Operation::Scan, "sys/namespaces", &Value::Null).unwrap();
+        parsed(response.data)
     };
-    let all = scan(&holder(&bench, &["all"]));
+    let all = scan(&root_caller(&bench, &["all"]));
     assert_eq!(all["keys"], json!(["a/", "a/b/", "a/b/c/", "d/", "d/e/", "d/e/f/"]));
-    let caller = holder(&bench, &["all", "guard"]);
+    let caller = root_caller(&bench, &["all", "guard"]);
     let scanned = scan(&caller);
     assert_eq!(scanned["keys"], json!(["a/", "d/", "d/e/"]));
     for path in ["a", "a/b", "a/b/c", "d", "d/e", "d/e/f"] {
@@ -134,16 +134,16 @@ fn a_scan_omits_namespaces_whose_own_path_is_denied() {
 fn the_ui_lists_no_namespace_that_is_newer_than_the_policy() {
     let bench = Bench::new();
     write_policy(&bench, "first", EVERYTHING);
-    make(&bench, &["b"]);
+    create_namespaces(&bench, &["b"]);
     write_policy(&bench, "second", EVERYTHING);
-    make(&bench, &["a", "b/c", "b/d"]);
+    create_namespaces(&bench, &["a", "b/c", "b/d"]);
     write_policy(&bench, "third", r#"path "b/c/sys/mounts" { capabilities = ["read"] }"#);
-    let told = |caller: &Tenant<'_>| caller.read("sys/internal/ui/namespaces").unwrap();
-    assert_eq!(told(&holder(&bench, &["first"]))["keys"], json!([]));
-    assert_eq!(told(&holder(&bench, &["second"]))["keys"], json!(["b/"]));
-    let caller = holder(&bench, &["first", "second", "third"]);
-    assert_eq!(told(&caller)["keys"], json!(["b/", "b/c/"]));
-    assert_eq!(told(&caller.with("b", &caller.token))["keys"], json!(["c/"]));
+    let list = |caller: &Tenant<'_>| caller.read("sys/internal/ui/namespaces").unwrap();
+    assert_eq!(list(&root_caller(&bench, &["first"]))["keys"], json!([]));
+    assert_eq!(list(&root_caller(&bench, &["second"]))["keys"], json!(["b/"]));
+    let caller = root_caller(&bench, &["first", "second", "third"]);
+    assert_eq!(list(&caller)["keys"], json!(["b/", "b/c/"]));
+    assert_eq!(list(&caller.with("b", &caller.token))["keys"], json!(["c/"]));
     for (namespace, is_allowed) in [("a", false), ("b", true), ("b/c", true), ("b/d", false)] {
         let read = caller.read(&format!("{namespace}/sys/mounts"));
         assert_eq!(read.is_ok(), is_allowed, "{namespace}");
@@ -154,14 +154,14 @@ fn the_ui_lists_no_namespace_that_is_newer_than_the_policy() {
 #[test]
 fn the_ui_lists_namespaces_that_are_older_than_every_policy() {
     let bench = Bench::new();
-    make(&bench, &["a", "b"]);
+    create_namespaces(&bench, &["a", "b"]);
     write_policy(&bench, "default", r#"path "sys/mounts" { capabilities = ["read"] }"#);
     let rules = r#"path "a/*" { capabilities = ["read"] }
         path "c/*" { capabilities = ["read"] }"#;
     write_policy(&bench, "some", rules);
-    make(&bench, &["c"]);
-    let told = holder(&bench, &["some"]).read("sys/internal/ui/namespaces").unwrap();
-    assert_eq!(told["keys"], json!(["a/"]));
+    create_namespaces(&bench, &["c"]);
+    let response = root_caller(&bench, &["some"]).read("sys/internal/ui/namespaces").unwrap();
+    assert_eq!(response["keys"], json!(["a/"]));
     assert_eq!(
         bench.read("sys/internal/ui/namespaces").unwrap()["keys"],
         json!(["a/", "b/", "c/"])
@@ -172,7 +172,7 @@ fn the_ui_lists_namespaces_that_are_older_than_every_policy() {
 #[test]
 fn the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the_policy() {
     let bench = Bench::new();
-    make(&bench, &["a"]);
+    create_namespaces(&bench, &["a"]);
     let a = Tenant::root(&bench, "a");
     let write = |name: &str, paths: &[&str], capability: &str| {
         let rule = |path: &&str| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
@@ -180,14 +180,14 @@ fn the_resultant_acl_has_no_rights_in_a_namespace_that_is_newer_than_the_policy(
         bench.write_old_policy("a/", name, &policy);
     };
     write("older", &["kv/*", "team/*", "team/kv/*"], "update");
-    make(&bench, &["a/team"]);
+    create_namespaces(&bench, &["a/team"]);
     write("newer", &["team/kv/*"], "read");
     let (token, _) = a.make_token(&["older", "newer"]);
-    let told = a.with("a", &token).read("sys/internal/ui/resultant-acl").unwrap();
+    let response = a.with("a", &token).read("sys/internal/ui/resultant-acl").unwrap();
     for (path, capability) in [("kv/", "update"), ("team/", "deny"), ("team/kv/", "read")] {
-        assert_eq!(told["glob_paths"][path]["capabilities"], json!([capability]), "{path}");
+        assert_eq!(response["glob_paths"][path]["capabilities"], json!([capability]), "{path}");
     }
-    let own = &told["exact_paths"]["auth/token/renew-self"];
+    let own = &response["exact_paths"]["auth/token/renew-self"];
     assert_eq!(own["capabilities"], json!(["update"]), "`default` is older than its namespace");
 }
 
@@ -199,11 +199,11 @@ fn the_ui_refuses_to_evaluate_many_rules_of_different_ages() {
     for name in &names {
         let rule = |number| format!("path \"{name}/{number}\" {{ capabilities = [\"read\"] }}\n");
         write_policy(&bench, name, &(0..1_000).map(rule).collect::<String>());
-        make(&bench, &[name]);
+        create_namespaces(&bench, &[name]);
     }
-    let told = |names| holder(&bench, names).read("sys/internal/ui/namespaces");
-    assert_eq!(told(&names[..3]).unwrap()["keys"], json!([]));
-    let refused = told(&names).unwrap_err();
+    let list = |names| root_caller(&bench, names).read("sys/internal/ui/namespaces");
+    assert_eq!(list(&names[..3]).unwrap()["keys"], json!([]));
+    let refused = list(&names).unwrap_err();
     assert_eq!(refused.code, ErrorCode::TooLarge);
     assert!(refused.message.contains("too many rules"), "{}", refused.message);
 }
@@ -211,22 +211,23 @@ fn the_ui_refuses_to_evaluate_many_rules_of_different_ages() {
 #[test]
 fn the_mount_of_a_path_is_found_in_the_namespace_that_the_path_names() {
     let bench = two_tenants();
-    let ask = |caller: &Tenant<'_>, path| caller.read(&format!("sys/internal/ui/mounts/{path}"));
+    let mount_of =
+        |caller: &Tenant<'_>, path| caller.read(&format!("sys/internal/ui/mounts/{path}"));
     let (root, in_a) = (Tenant::root(&bench, ""), Tenant::root(&bench, "a"));
     let of_a = root.with("", &in_a.make_token(&["all"]).0);
     write_policy(&bench, "reader", r#"path "a/kv/x" { capabilities = ["read"] }"#);
-    let reader = holder(&bench, &["reader"]);
+    let reader = root_caller(&bench, &["reader"]);
     for caller in [&root, &of_a, &reader] {
-        let told = ask(caller, "a/kv/x").unwrap();
-        assert_eq!((&told["path"], &told["type"]), (&json!("a/kv/"), &json!("kv")));
+        let response = mount_of(caller, "a/kv/x").unwrap();
+        assert_eq!((&response["path"], &response["type"]), (&json!("a/kv/"), &json!("kv")));
     }
-    assert_eq!(ask(&root, "a/auth/token/x").unwrap()["path"], "a/auth/token/");
-    assert_eq!(ask(&in_a, "kv/x").unwrap()["path"], "kv/");
+    assert_eq!(mount_of(&root, "a/auth/token/x").unwrap()["path"], "a/auth/token/");
+    assert_eq!(mount_of(&in_a, "kv/x").unwrap()["path"], "kv/");
 
     write_policy(&bench, "older", EVERYTHING);
-    make(&bench, &["c"]);
+    create_namespaces(&bench, &["c"]);
     Tenant::root(&bench, "c").write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
-    let older = holder(&bench, &["older"]);
+    let older = root_caller(&bench, &["older"]);
     for (caller, path) in [
         (&root, "a"),
         (&root, "a/secret/x"),
@@ -235,10 +236,10 @@ fn the_mount_of_a_path_is_found_in_the_namespace_that_the_path_names() {
         (&reader, "b/kv/x"),
         (&older, "c/kv/x"),
     ] {
-        assert_eq!(code(ask(caller, path)), ErrorCode::PermissionDenied, "{path}");
+        assert_eq!(code(mount_of(caller, path)), ErrorCode::PermissionDenied, "{path}");
     }
     bench.write("sys/namespaces/api-lock/lock/a", &json!({})).unwrap();
-    assert_eq!(code(ask(&root, "a/kv/x")), ErrorCode::Sealed);
+    assert_eq!(code(mount_of(&root, "a/kv/x")), ErrorCode::Sealed);
 }
 
 #[test]
@@ -247,5 +248,5 @@ fn a_template_that_exceeds_the_path_limit_in_lower_case_still_compiles() {
     // Each `İ` has two bytes, and three in lower case.
     let path = format!("a/sys/policies/acl/{}{{{{identity.entity.id}}}}", "İ".repeat(1500));
     write_policy(&bench, "long", &format!("{EVERYTHING}\npath {path:?} {{ policy = \"deny\" }}"));
-    assert_eq!(holder(&bench, &["long"]).read("a/kv/x").unwrap()["of"], "a");
+    assert_eq!(root_caller(&bench, &["long"]).read("a/kv/x").unwrap()["of"], "a");
 }

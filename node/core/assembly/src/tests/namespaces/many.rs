@@ -5,8 +5,8 @@ use conclave_kernel::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
 use super::Tenant;
-use crate::core::Core;
-use crate::testing::{Bench, code};
+use crate::Core;
+use crate::testing::{Bench, code, parsed};
 
 fn create(bench: &Bench, numbers: std::ops::Range<usize>) {
     for number in numbers {
@@ -16,7 +16,7 @@ fn create(bench: &Bench, numbers: std::ops::Range<usize>) {
 
 fn scan(bench: &Bench, node: &Core) -> Value {
     let response = finish(node.handle(&bench.request(Operation::Scan, "sys/namespaces", b"")));
-    serde_json::from_slice(&response.unwrap().data.unwrap()).unwrap()
+    parsed(response.unwrap().data)
 }
 
 #[test]
@@ -25,7 +25,7 @@ fn creation_and_idle_work_stay_flat() {
     let idle_reads = || {
         bench.ledger.take_reads();
         bench.core.forget_sealed_namespaces().unwrap();
-        finish(bench.core.maintain()).unwrap();
+        bench.maintain(1);
         bench.ledger.take_reads()
     };
     create(&bench, 0..50);
@@ -46,19 +46,19 @@ fn creation_and_idle_work_stay_flat() {
 #[test]
 fn the_table_is_split_once_every_member_is_upgraded() {
     let bench = Bench::new();
-    *bench.node.feature_level.lock().unwrap() = Some(2);
+    bench.set_feature_level(2);
     create(&bench, 0..1);
     let rows = bench.ledger.row_count();
     create(&bench, 1..20);
     assert_eq!(bench.ledger.row_count() - rows, 19 * 2, "a secret and a mount table each");
     Tenant::root(&bench, "team-3").write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
-    let (other_node, rows) = (bench.rival(), bench.ledger.row_count());
+    let (other_node, rows) = (bench.peer(), bench.ledger.row_count());
     let before = scan(&bench, &other_node);
 
-    *bench.node.feature_level.lock().unwrap() = Some(3);
+    bench.set_feature_level(3);
     create(&bench, 20..21);
     assert!(bench.ledger.row_count() > rows + 10);
-    for node in [&bench.core, &other_node, &bench.rival()] {
+    for node in [&bench.core, &other_node, &bench.peer()] {
         let mut after = scan(&bench, node);
         assert!(after["key_info"].as_object_mut().unwrap().remove("team-20/").is_some());
         assert_eq!(after["key_info"], before["key_info"]);
@@ -70,19 +70,19 @@ fn the_table_is_split_once_every_member_is_upgraded() {
 fn a_node_that_missed_changes_has_the_same_table_as_a_new_one() {
     let bench = Bench::new();
     create(&bench, 0..30);
-    let other_node = bench.rival();
+    let other_node = bench.peer();
     scan(&bench, &other_node);
     for number in 0..10 {
         let path = format!("sys/namespaces/team-{number}");
-        bench.call(Operation::Delete, &path, &json!({})).unwrap();
+        bench.delete(&path).unwrap();
         if number % 3 == 0 {
-            finish(bench.core.maintain()).unwrap();
+            bench.maintain(1);
         }
     }
     create(&bench, 5..10);
     bench.write("sys/namespaces/team-20", &json!({"custom_metadata": {"a": "b"}})).unwrap();
     bench.write("sys/namespaces/api-lock/lock/team-21", &json!({})).unwrap();
-    let expected = scan(&bench, &bench.rival());
+    let expected = scan(&bench, &bench.peer());
     assert_eq!(expected["keys"].as_array().unwrap().len(), 25);
     assert_eq!(scan(&bench, &other_node), expected);
     assert_eq!(scan(&bench, &bench.core), expected);
@@ -94,7 +94,7 @@ fn another_node_drops_the_names_of_a_namespace_below_a_sealed_one() {
     let seal = r#"seal "shamir" { shares = 1 threshold = 1 }"#;
     let created = bench.write("sys/namespaces/a", &json!({ "seal": seal })).unwrap();
     bench.write("sys/namespaces/a/b", &json!({})).unwrap();
-    let (tenant, other_node) = (Tenant::root(&bench, "a/b"), bench.rival());
+    let (tenant, other_node) = (Tenant::root(&bench, "a/b"), bench.peer());
     tenant.write("sys/mounts/kv", &json!({"type": "kv"})).unwrap();
     for number in 0..50 {
         tenant.write(&format!("kv/{number}"), &json!({"a": 1})).unwrap();

@@ -1,10 +1,10 @@
 //! The CORS configuration.
 
-use conclave_kernel::{ErrorCode, Operation};
+use conclave_kernel::ErrorCode;
 use conclave_sys_api::{ORIGINS_MAX, STANDARD_HEADERS};
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid};
 
 const PATH: &str = "sys/config/cors";
 
@@ -30,9 +30,9 @@ fn rules_are_written_read_applied_and_removed() {
         assert!(!rules.allows(other), "{other}");
     }
     assert_eq!(rules.allowed_headers().len(), headers.len());
-    assert!(bench.rival().cors().allows("https://a"), "every node has them");
-    bench.call(Operation::Delete, PATH, &json!({})).unwrap();
-    assert!(!bench.core.cors().are_enabled() && !bench.rival().cors().allows("https://a"));
+    assert!(bench.peer().cors().allows("https://a"), "every node has them");
+    bench.delete(PATH).unwrap();
+    assert!(!bench.core.cors().are_enabled() && !bench.peer().cors().allows("https://a"));
     assert_eq!(bench.read(PATH).unwrap(), json!({"enabled": false}));
 }
 
@@ -48,7 +48,7 @@ fn the_wildcard_origin_allows_all_until_cors_is_disabled() {
 #[test]
 fn invalid_rules_are_refused() {
     let bench = Bench::new();
-    for (body, said) in [
+    for (body, message) in [
         (json!({}), "at least one origin"),
         (json!({"allowed_origins": []}), "at least one origin"),
         (json!({"allowed_origins": ["*", "https://a"]}), "must be the only value"),
@@ -60,10 +60,10 @@ fn invalid_rules_are_refused() {
     ] {
         let error = bench.write(PATH, &body).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidRequest, "{body}");
-        assert!(error.message.contains(said), "{body}: {}", error.message);
+        assert!(error.message.contains(message), "{body}: {}", error.message);
     }
     let many: Vec<_> = (0..=ORIGINS_MAX).map(|n| format!("https://{n}")).collect();
-    let answer = bench.write(PATH, &json!({"allowed_origins": many}));
-    assert_eq!(code(answer), ErrorCode::InvalidRequest);
+    let result = bench.write(PATH, &json!({"allowed_origins": many}));
+    assert_invalid(result);
     assert!(!bench.core.cors().are_enabled());
 }

@@ -1,27 +1,24 @@
 //! `sys/pause` and `sys/resume`.
 
+use conclave_kernel::ErrorCode;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::testing::finish;
-use conclave_kernel::{ErrorCode, Operation, Token};
 use serde_json::json;
 
-use crate::testing::{Bench, code};
-use crate::tests::tokens::text;
+use crate::testing::{Bench, assert_invalid, code};
 
 fn state(bench: &Bench) -> Pause {
-    Pause::at(&bench.core.kernel().transaction()).unwrap()
+    Pause::at(&bench.transaction()).unwrap()
 }
 
 #[test]
 fn pausing_and_resuming_need_sudo() {
     let bench = Bench::new();
     let policy = r#"path "sys/*" { capabilities = ["update"] }"#;
-    bench.write("sys/policies/acl/no-sudo", &json!({"policy": policy})).unwrap();
-    let token = text(&bench.make(&bench.root(), &json!({"policies": ["no-sudo"]})));
+    bench.write_policy("no-sudo", policy);
+    let token = bench.create_token(&json!({"policies": ["no-sudo"]}));
     for (path, cause) in [("sys/pause", Some("operator")), ("sys/resume", None)] {
-        let mut request = bench.request(Operation::Write, path, b"");
-        request.token = Some(Token::new(token.clone()));
-        assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
+        assert_eq!(code(bench.post_as(&token, path, &json!({}))), ErrorCode::PermissionDenied);
         for _ in 0..2 {
             bench.write(path, &json!({})).unwrap();
             assert_eq!(state(&bench).cause(), cause);
@@ -33,9 +30,9 @@ fn pausing_and_resuming_need_sudo() {
 fn an_older_member_prevents_pausing_but_not_resuming() {
     let bench = Bench::new();
     bench.write("sys/pause", &json!({})).unwrap();
-    *bench.node.feature_level.lock().unwrap() = Some(2);
+    bench.set_feature_level(2);
     bench.write("sys/resume", &json!({})).unwrap();
-    assert_eq!(code(bench.write("sys/pause", &json!({}))), ErrorCode::InvalidRequest);
+    assert_invalid(bench.write("sys/pause", &json!({})));
     assert!(!state(&bench).is_paused());
 }
 

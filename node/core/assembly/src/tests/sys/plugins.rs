@@ -1,9 +1,9 @@
 //! The plugin catalog.
 
-use conclave_kernel::{ErrorCode, Operation};
+use conclave_kernel::ErrorCode;
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 #[test]
 fn the_catalog_lists_built_in_engines_and_is_read_only() {
@@ -13,17 +13,16 @@ fn the_catalog_lists_built_in_engines_and_is_read_only() {
     assert_eq!((&all["auth"], &all["database"]), (&json!([]), &json!([])));
     assert_eq!(all["detailed"][0]["name"], "kv");
     assert_eq!(all["detailed"][0]["builtin"], true);
-    let list = |path: &str| bench.call(Operation::List, path, &json!({}));
-    assert_eq!(list("sys/plugins/catalog/secret").unwrap()["keys"], json!(["kv"]));
-    assert_eq!(code(list("sys/plugins/catalog/other")), ErrorCode::InvalidRequest);
+    assert_eq!(bench.list("sys/plugins/catalog/secret").unwrap()["keys"], json!(["kv"]));
+    assert_invalid(bench.list("sys/plugins/catalog/other"));
     let kv = bench.read("sys/plugins/catalog/secret/kv").unwrap();
     assert_eq!((&kv["name"], &kv["builtin"]), (&json!("kv"), &json!(true)));
-    let read = bench.send(&bench.request(Operation::Read, "sys/plugins/catalog/auth/kv", b""));
+    let read = bench.get("sys/plugins/catalog/auth/kv");
     assert_eq!(code(read), ErrorCode::NotFound);
     let body = json!({"command": "program", "sha256": "00"});
     let error = bench.write("sys/plugins/catalog/secret/mine", &body).unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
     assert!(error.message.contains("external plugins are not supported"));
-    let gone = bench.call(Operation::Delete, "sys/plugins/catalog/secret/kv", &json!({}));
-    assert_eq!(code(gone), ErrorCode::InvalidRequest);
+    let gone = bench.delete("sys/plugins/catalog/secret/kv");
+    assert_invalid(gone);
 }

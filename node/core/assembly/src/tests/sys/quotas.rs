@@ -3,12 +3,12 @@
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 #[test]
 fn a_quota_is_written_read_listed_and_deleted() {
     let bench = Bench::new();
-    let list = || bench.call(Operation::List, "sys/quotas/rate-limit", &json!({}));
+    let list = || bench.list("sys/quotas/rate-limit");
     assert_eq!(code(list()), ErrorCode::NotFound);
     let body = json!({"rate": "2.5", "interval": "1m", "block_interval": 10, "path": "secret"});
     bench.write("sys/quotas/rate-limit/a", &body).unwrap();
@@ -22,9 +22,9 @@ fn a_quota_is_written_read_listed_and_deleted() {
     );
     assert_eq!(bench.read("sys/quotas/rate-limit/0").unwrap()["inheritable"], true);
     let twice = bench.write("sys/quotas/rate-limit/b", &json!({"rate": 1, "path": "secret/"}));
-    assert_eq!(code(twice), ErrorCode::InvalidRequest);
-    bench.call(Operation::Delete, "sys/quotas/rate-limit/a", &json!({})).unwrap();
-    bench.call(Operation::Delete, "sys/quotas/rate-limit/a", &json!({})).unwrap();
+    assert_invalid(twice);
+    bench.delete("sys/quotas/rate-limit/a").unwrap();
+    bench.delete("sys/quotas/rate-limit/a").unwrap();
     assert_eq!(
         code(bench.call(Operation::Read, "sys/quotas/rate-limit/a", &json!({}))),
         ErrorCode::NotFound
@@ -88,8 +88,8 @@ fn a_quota_of_a_namespace_is_inheritable() {
         };
         write("team/", true).unwrap();
         assert_eq!(bench.read(&quota).unwrap()[field], true);
-        assert_eq!(code(write("team", false)), ErrorCode::InvalidRequest);
-        assert_eq!(code(write("team/sys", true)), ErrorCode::InvalidRequest);
+        assert_invalid(write("team", false));
+        assert_invalid(write("team/sys", true));
     }
 }
 

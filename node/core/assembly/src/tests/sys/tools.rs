@@ -3,16 +3,16 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use conclave_kernel::{ErrorCode, Operation};
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, assert_invalid, code};
 
 #[test]
 fn random_bytes_have_the_requested_length_and_format() {
     let bench = Bench::new();
     let random = |path: &str, body| {
-        let answer = bench.write(&format!("sys/tools/random{path}"), &body).unwrap();
-        answer["random_bytes"].as_str().unwrap().to_owned()
+        let data = bench.write(&format!("sys/tools/random{path}"), &body).unwrap();
+        data["random_bytes"].as_str().unwrap().to_owned()
     };
     assert_eq!(STANDARD.decode(random("", json!({}))).unwrap().len(), 32);
     assert_eq!(hex::decode(random("", json!({"format": "hex", "bytes": "7"}))).unwrap().len(), 7);
@@ -30,8 +30,8 @@ fn random_bytes_have_the_requested_length_and_format() {
         ("", json!({"format": "binary"})),
         ("", json!({"bytes": 0})),
     ] {
-        let answer = bench.write(&format!("sys/tools/random{path}"), &body);
-        assert_eq!(code(answer), ErrorCode::InvalidRequest, "{path} {body}");
+        let result = bench.write(&format!("sys/tools/random{path}"), &body);
+        assert_eq!(code(result), ErrorCode::InvalidRequest, "{path} {body}");
     }
 }
 
@@ -62,22 +62,18 @@ fn digests_match_reference_values() {
         json!({"input": "", "algorithm": "md5"}),
         json!({"input": "", "format": "x"}),
     ] {
-        assert_eq!(code(bench.write("sys/tools/hash", &body)), ErrorCode::InvalidRequest);
+        assert_invalid(bench.write("sys/tools/hash", &body));
     }
 }
 
 #[test]
 fn decoding_a_root_token_needs_no_token() {
     let bench = Bench::new();
-    let decode = |body: serde_json::Value| {
-        let bytes = body.to_string();
-        let path = "sys/decode-token";
-        let mut request = bench.request(Operation::Write, path, bytes.as_bytes());
-        request.token = None;
-        bench.send(&request)
+    let decode = |body: Value| {
+        bench.send(&bench.request_as(None, Operation::Write, "sys/decode-token", &body))
     };
-    let answer = decode(json!({"encoded_token": "CRQQSg", "otp": "abcd"})).unwrap();
-    assert_eq!(answer.data.as_deref(), Some(&br#"{"token":"hvs."}"#[..]));
+    let response = decode(json!({"encoded_token": "CRQQSg", "otp": "abcd"})).unwrap();
+    assert_eq!(response.data.as_deref(), Some(&br#"{"token":"hvs."}"#[..]));
     for body in [
         json!({}),
         json!({"encoded_token": "CRQQSg", "otp": "abc"}),
@@ -85,6 +81,6 @@ fn decoding_a_root_token_needs_no_token() {
         json!({"encoded_token": "/////w", "otp": "abcd"}),
         json!({"encoded_token": "A".repeat(2000), "otp": "abcd"}),
     ] {
-        assert_eq!(code(decode(body)), ErrorCode::InvalidRequest);
+        assert_invalid(decode(body));
     }
 }

@@ -4,7 +4,7 @@ use conclave_kernel::{ErrorCode, Operation, Token};
 use conclave_sys_api::API_VERSION;
 use serde_json::json;
 
-use crate::testing::{Bench, code};
+use crate::testing::{Bench, code, parsed};
 
 #[test]
 fn the_resultant_acl_shows_the_callers_rules() {
@@ -14,13 +14,11 @@ fn the_resultant_acl_shows_the_callers_rules() {
     let rules = "path \"a/*\" { capabilities = [\"read\", \"list\"] }\n\
                      path \"a/b\" { capabilities = [\"deny\"] }\n\
                      path \"a/+/c\" { capabilities = [\"sudo\", \"read\"] }";
-    bench.write("sys/policies/acl/p", &json!({"policy": rules})).unwrap();
-    let body = json!({"policies": ["p"], "id": "mine"}).to_string();
-    bench.send(&bench.request(Operation::Write, "auth/token/create", body.as_bytes())).unwrap();
+    bench.write_policy("p", rules);
+    bench.create_token(&json!({"policies": ["p"], "id": "mine"}));
     let mut request = bench.request(Operation::Read, "sys/internal/ui/resultant-acl", b"");
     request.token = Some(Token::new("mine".into()));
-    let data = bench.send(&request).unwrap().data.unwrap();
-    let shown: serde_json::Value = serde_json::from_slice(&data).unwrap();
+    let shown = parsed(bench.send(&request).unwrap().data);
     assert_eq!(shown["root"], false);
     assert_eq!(shown["glob_paths"]["a/"]["capabilities"], json!(["list", "read"]));
     assert_eq!(shown["exact_paths"]["a/b"]["capabilities"], json!(["deny"]));
@@ -34,8 +32,8 @@ fn feature_flags_are_public_and_the_version_needs_a_token() {
     let bench = Bench::new();
     let mut flags = bench.request(Operation::Read, "sys/internal/ui/feature-flags", b"");
     flags.token = None;
-    let answer = bench.send(&flags).unwrap();
-    assert_eq!(answer.data.as_deref(), Some(&br#"{"feature_flags":[]}"#[..]));
+    let response = bench.send(&flags).unwrap();
+    assert_eq!(response.data.as_deref(), Some(&br#"{"feature_flags":[]}"#[..]));
     assert_eq!(bench.read("sys/internal/ui/version").unwrap()["version"], API_VERSION);
     let mut version = bench.request(Operation::Read, "sys/internal/ui/version", b"");
     version.token = None;
@@ -53,6 +51,6 @@ fn only_valid_tokens_are_counted() {
     bench.write("auth/token/create", &json!({"ttl": "10s"})).unwrap();
     bench.write("auth/token/create", &json!({})).unwrap();
     assert_eq!(count(), 3);
-    bench.ledger.now_ms.fetch_add(10_000, std::sync::atomic::Ordering::Relaxed);
+    bench.advance_clock_ms(10_000);
     assert_eq!(count(), 2);
 }

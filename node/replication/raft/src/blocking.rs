@@ -1,22 +1,22 @@
-//! Work that reads and writes many files.
+//! Runs blocking file I/O from async code.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use openraft::AsyncRuntime;
 
-/// Runs `work` where it may block: on a thread of the runtime's, or right here where the runtime
-/// has none (the simulated one answers `Unsupported`).
+/// Runs `work` on the runtime's blocking pool. The simulated runtime has no pool and returns
+/// `Unsupported`, so there `work` runs inline.
 pub(crate) async fn run<R, T>(work: impl FnOnce() -> T + Send + 'static) -> io::Result<T>
 where
     R: AsyncRuntime,
     T: Send + 'static,
 {
-    // The runtime drops what it refuses to run; the slot lets us have it back.
+    // The runtime drops a closure that it refuses to run. The shared slot keeps `work` available.
     let slot = Arc::new(Mutex::new(Some(work)));
-    let theirs = slot.clone();
-    let ran = R::spawn_blocking(move || take(&theirs).map(|work| work())).await;
-    match ran {
+    let shared = slot.clone();
+    let result = R::spawn_blocking(move || take(&shared).map(|work| work())).await;
+    match result {
         Ok(Some(value)) => Ok(value),
         Err(error) if error.kind() != io::ErrorKind::Unsupported => Err(error),
         Ok(None) | Err(_) => match take(&slot) {

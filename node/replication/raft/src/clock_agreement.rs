@@ -1,9 +1,11 @@
-//! Where the cluster's time comes from when nobody knows it.
+//! Establishes the cluster time on a leader that has received none since it started.
 //!
-//! A leader that heard no time since it started asks the voters. If one of them heard a time, the
-//! leader continues that. Otherwise the cluster starts as a whole, and only then wall clocks
-//! count: the median of a majority of voters whose clocks agree. Without such a majority there is
-//! no time, so nothing is stamped and nothing is decided by it, until somebody sets the clocks.
+//! The leader polls the voters. If any of them knows the cluster time, the leader continues from
+//! it. Otherwise the whole cluster has restarted, and the leader uses the median wall clock of a
+//! majority of voters whose clocks agree.
+//!
+//! Without such a majority there is no cluster time. Reads and writes then fail until an operator
+//! corrects the clocks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,36 +18,41 @@ use openraft::AsyncRuntime;
 use crate::Target;
 use crate::node::Node;
 
-/// Clocks agree where no two of them differ by more.
+/// A group of wall clocks agrees if no two of them differ by more than this.
 const CLOCK_SPREAD_MS_MAX: u64 = 5_000;
-/// Between two warnings that the clocks differ.
+/// The minimum interval between warnings about clocks that disagree.
 const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How long every voter is asked before wall clocks count, in election timeouts: one that is slow
-/// to answer may have heard a time.
-const PATIENCE_ELECTIONS: u32 = 2;
+/// Election timeouts to wait for all voters before falling back to wall clocks. A slow voter may be
+/// the only one that knows the cluster time.
+const WAIT_FOR_ALL_ELECTIONS: u32 = 2;
 
-/// Runs until the time is known, which it then stays, or until the node stops.
+/// Runs until the cluster time is known or the node stops. Once known, the time stays known.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
-    let patience = node.config.election_timeout_max * PATIENCE_ELECTIONS;
-    let (mut warned_at, mut asking_since) = (None, None);
+    let wait_for_all = node.config.election_timeout_max * WAIT_FOR_ALL_ELECTIONS;
+    let (mut warned_at, mut polling_since) = (None, None);
     while !node.flags.stopping() && node.time.now().is_none() {
         if node.is_leader() {
             let now = node.ports.clock.monotonic();
-            let patient = now < *asking_since.get_or_insert(now) + patience;
-            match settle(&node, patient).await {
-                Ok(cluster_ms) => node.time.hear(cluster_ms),
+            let wait_for_all_voters = now < *polling_since.get_or_insert(now) + wait_for_all;
+            match establish(&node, wait_for_all_voters).await {
+                Ok(cluster_ms) => node.time.observe(cluster_ms),
                 Err(NoTime::Waiting) => {}
-                Err(NoTime::Discord(discord)) => warn(&node, &discord, &mut warned_at),
+                Err(NoTime::Disagreement(disagreement)) => {
+                    warn(&node, &disagreement, &mut warned_at)
+                }
             }
         } else {
-            asking_since = None;
+            polling_since = None;
         }
         node.pause(node.config.heartbeat / 4).await;
     }
 }
 
-async fn settle<R: AsyncRuntime>(node: &Node<R>, patient: bool) -> Result<u64, NoTime> {
+async fn establish<R: AsyncRuntime>(
+    node: &Node<R>,
+    wait_for_all_voters: bool,
+) -> Result<u64, NoTime> {
     let voters = node.voters();
     let own = Reading {
         node_id: node.config.node_id,
@@ -54,22 +61,23 @@ async fn settle<R: AsyncRuntime>(node: &Node<R>, patient: bool) -> Result<u64, N
         at: node.ports.clock.monotonic(),
     };
     let peers = node.peers().into_iter().filter(|target| voters.contains(&target.node_id));
-    let answers = join_all(peers.map(|target| ask(node, target))).await.into_iter().flatten();
-    let mut readings: Vec<Reading> = answers.collect();
-    // A leader that was removed votes no more.
+    let responses =
+        join_all(peers.map(|target| read_clock(node, target))).await.into_iter().flatten();
+    let mut readings: Vec<Reading> = responses.collect();
+    // The leader's own clock counts only while it is still a voter.
     readings.extend(voters.contains(&own.node_id).then_some(own));
     let now = node.ports.clock.monotonic();
-    readings.iter_mut().for_each(|reading| reading.bring_to(now));
-    if patient && may_still_hear(&readings, voters.len()) {
+    readings.iter_mut().for_each(|reading| reading.advance_to(now));
+    if wait_for_all_voters && should_wait(&readings, voters.len()) {
         return Err(NoTime::Waiting);
     }
-    agree(&readings, voters.len() / 2 + 1).map_err(NoTime::Discord)
+    agree(&readings, voters.len() / 2 + 1).map_err(NoTime::Disagreement)
 }
 
-async fn ask<R: AsyncRuntime>(node: &Node<R>, target: Target) -> Option<Reading> {
+async fn read_clock<R: AsyncRuntime>(node: &Node<R>, target: Target) -> Option<Reading> {
     let request = v1::StatusRequest { from: node.config.node_id, ..Default::default() };
-    let answer = node.transport.status(&target, request);
-    match node.ports.within(node.config.heartbeat, answer).await {
+    let response = node.transport.status(&target, request);
+    match node.ports.within(node.config.heartbeat, response).await {
         Ok(Ok(status)) => Some(Reading {
             node_id: target.node_id,
             wall_ms: status.wall_ms,
@@ -80,35 +88,39 @@ async fn ask<R: AsyncRuntime>(node: &Node<R>, target: Target) -> Option<Reading>
     }
 }
 
-fn warn<R: AsyncRuntime>(node: &Node<R>, discord: &Discord, warned_at: &mut Option<Duration>) {
+fn warn<R: AsyncRuntime>(
+    node: &Node<R>,
+    disagreement: &Disagreement,
+    warned_at: &mut Option<Duration>,
+) {
     let now = node.ports.clock.monotonic();
     if warned_at.is_some_and(|at| now < at + WARN_INTERVAL) {
         return;
     }
     *warned_at = Some(now);
-    let clocks = discord.describe();
+    let clocks = disagreement.describe();
     tracing::warn!(
         clocks,
-        needed = discord.needed,
+        needed = disagreement.needed,
         "writes are blocked because no majority of voters has clocks that agree; synchronize the \
          clocks or start the missing nodes"
     );
 }
 
-/// What one voter says about time.
+/// One voter's wall clock and cluster time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Reading {
     node_id: u64,
     wall_ms: u64,
-    /// 0 where it heard none.
+    /// The voter's cluster time, or 0 if it knows none.
     cluster_ms: u64,
-    /// This node's monotonic clock when it was read.
+    /// The local monotonic time at which the reading was taken.
     at: Duration,
 }
 
 impl Reading {
-    /// The others' answers came while the slowest was awaited.
-    fn bring_to(&mut self, now: Duration) {
+    /// Advances the reading to `now`, so that readings that arrived at different times compare.
+    fn advance_to(&mut self, now: Duration) {
         let waited = now.saturating_sub(self.at).as_millis();
         let waited_ms = u64::try_from(waited).unwrap_or(u64::MAX);
         self.wall_ms = self.wall_ms.saturating_add(waited_ms);
@@ -119,24 +131,24 @@ impl Reading {
     }
 }
 
-/// Why there is no time.
+/// Why the cluster time could not be established.
 enum NoTime {
-    /// Some voter did not answer yet.
+    /// A voter that may know the cluster time has not responded yet.
     Waiting,
-    Discord(Discord),
+    Disagreement(Disagreement),
 }
 
-/// Clocks that do not agree, or too few of them.
+/// Too few voters have wall clocks that agree.
 #[derive(Debug, PartialEq, Eq)]
-struct Discord {
-    /// By node, of those that answered.
+struct Disagreement {
+    /// The node ID and wall clock, in milliseconds, of each voter that responded.
     clocks: Vec<(u64, u64)>,
-    /// So many have to agree.
+    /// The number of clocks that must agree.
     needed: usize,
 }
 
-impl Discord {
-    /// Each clock by its distance from the earliest, which is what has to be looked at.
+impl Disagreement {
+    /// Lists each clock with its offset from the earliest one, for the log.
     fn describe(&self) -> String {
         let earliest = self.clocks.iter().map(|(_, wall_ms)| *wall_ms).min().unwrap_or(0);
         let each = self.clocks.iter().map(|(node_id, wall_ms)| {
@@ -146,16 +158,17 @@ impl Discord {
     }
 }
 
-/// Whether some voter that did not answer yet may have heard a time, and nobody else has.
-fn may_still_hear(readings: &[Reading], voters: usize) -> bool {
+/// Whether no reading has a cluster time, but a voter that has not responded might.
+fn should_wait(readings: &[Reading], voters: usize) -> bool {
     readings.len() < voters && readings.iter().all(|reading| reading.cluster_ms == 0)
 }
 
-/// The time to begin with.
-fn agree(readings: &[Reading], quorum: usize) -> Result<u64, Discord> {
-    let heard = readings.iter().map(|reading| reading.cluster_ms).max().unwrap_or(0);
-    if heard > 0 {
-        return Ok(heard);
+/// Chooses the initial cluster time: the latest one that any voter knows, or else the median of the
+/// largest group of agreeing wall clocks, if that group is a quorum.
+fn agree(readings: &[Reading], quorum: usize) -> Result<u64, Disagreement> {
+    let known_ms = readings.iter().map(|reading| reading.cluster_ms).max().unwrap_or(0);
+    if known_ms > 0 {
+        return Ok(known_ms);
     }
     let mut clocks: Vec<(u64, u64)> =
         readings.iter().map(|reading| (reading.node_id, reading.wall_ms)).collect();
@@ -165,11 +178,11 @@ fn agree(readings: &[Reading], quorum: usize) -> Result<u64, Discord> {
         let group = &clocks[first..];
         &group[..group.partition_point(|(_, wall_ms)| *wall_ms <= latest_ms)]
     });
-    // Of equally large groups the earliest: time can be caught up with, not taken back.
+    // On a tie, choose the earliest group: the cluster time can jump forward later, but never back.
     let largest = agreeing.reduce(|best, next| if next.len() > best.len() { next } else { best });
     match largest {
         Some(group) if group.len() >= quorum => Ok(group[(group.len() - 1) / 2].1),
-        Some(_) | None => Err(Discord { clocks, needed: quorum }),
+        Some(_) | None => Err(Disagreement { clocks, needed: quorum }),
     }
 }
 

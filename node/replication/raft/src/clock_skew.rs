@@ -1,7 +1,8 @@
-//! Reports how far this node's wall clock is from the cluster time.
+//! Reports the skew between this node's wall clock and the cluster time.
 //!
-//! The cluster time never goes back and ignores clock adjustments, so that leases keep their lengths.
-//! After a cluster has started with wrong clocks, the two differ for good.
+//! The cluster time never decreases and ignores clock adjustments, so that leases keep their
+//! lengths. If a cluster starts with wrong clocks, the skew therefore persists after they are
+//! corrected.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use openraft::AsyncRuntime;
 use crate::node::Node;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// A larger skew is logged.
+/// A skew above this limit is logged as a warning.
 const SKEW_SECONDS_MAX: f64 = 5.0;
 const WARN_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Runs until the node stops.
+/// Updates the skew gauge every second until the node stops.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let mut warn_at = Duration::ZERO;
     while !node.flags.stopping() {

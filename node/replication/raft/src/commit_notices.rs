@@ -1,9 +1,9 @@
-//! When followers hear of a commit.
+//! Delays commit notices, so that the commit index travels with the next entries.
 //!
-//! openraft tells them at once: every batch takes a second message to each of them, and an answer, that
-//! carry nothing else. But a follower has to know no sooner than somebody reads there, and the next
-//! entries tell it as well. So a message that only tells of a commit waits until there are entries to go
-//! with, until a follower is to read, or for a moment.
+//! A commit notice is an append request without entries that only advances the commit index.
+//! openraft sends one to each follower after every batch, which doubles the number of messages. A
+//! follower needs the commit index only to serve a read, so a notice waits for the next entries, a
+//! follower's read or a short timeout.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,26 +17,26 @@ use futures::stream::{BoxStream, Fuse, unfold};
 
 use crate::progress::Progress;
 
-/// A leader that is busy has more entries long before.
-const HELD_MAX: Duration = Duration::from_millis(10);
+/// The longest delay of a commit notice. A busy leader has new entries much sooner.
+const DELAY_MAX: Duration = Duration::from_millis(10);
 
-/// What a leader told its peers.
+/// The indexes that this leader has announced to its followers.
 #[derive(Debug, Default)]
-pub(crate) struct Told {
-    /// The newest index that any of them was told to be committed.
+pub(crate) struct CommitNotices {
+    /// The highest commit index sent to any follower.
     pub(crate) committed: Progress,
-    /// The newest index that one of them is to read at. It waits until it has applied that.
-    pub(crate) read_at: Progress,
+    /// The highest read index given to any follower, which must apply it before it can read.
+    pub(crate) read_index: Progress,
 }
 
-/// The requests of one replication stream, less those that told of nothing but a commit and were
-/// overtaken.
-pub(crate) fn with_entries(
+/// Wraps a replication stream. Delays its commit notices, and drops those that a later request
+/// supersedes.
+pub(crate) fn delay_commit_notices(
     requests: BoxStream<'static, v1::AppendRequest>,
-    told: Arc<Told>,
+    commit_notices: Arc<CommitNotices>,
     clock: Arc<dyn Clock>,
 ) -> BoxStream<'static, v1::AppendRequest> {
-    let requests = Requests { input: requests.fuse(), committed: 0, told, clock };
+    let requests = DelayedRequests { input: requests.fuse(), committed: 0, commit_notices, clock };
     unfold(requests, |mut requests| async move {
         let request = requests.next().await?;
         Some((request, requests))
@@ -44,31 +44,32 @@ pub(crate) fn with_entries(
     .boxed()
 }
 
-struct Requests {
+struct DelayedRequests {
     input: Fuse<BoxStream<'static, v1::AppendRequest>>,
-    /// What this stream has told to be committed.
+    /// The commit index last sent on this stream.
     committed: u64,
-    told: Arc<Told>,
+    commit_notices: Arc<CommitNotices>,
     clock: Arc<dyn Clock>,
 }
 
-impl Requests {
+impl DelayedRequests {
     async fn next(&mut self) -> Option<v1::AppendRequest> {
         let mut request = self.input.next().await?;
-        // One that tells nothing new asks how far the peer is, and that is urgent.
+        // An empty request with an unchanged commit index probes the peer's log, and must not wait.
         if request.entries.is_empty() && committed(&request) > self.committed {
-            request = self.held(request).await;
+            request = self.delay(request).await;
         }
         self.committed = committed(&request);
         Some(request)
     }
 
-    /// What goes out in the end: each request says all that the one before did.
-    async fn held(&mut self, mut request: v1::AppendRequest) -> v1::AppendRequest {
-        let mut moment = self.clock.sleep(HELD_MAX);
+    /// Waits for entries, a follower's read or the timeout. Returns the latest request, which
+    /// supersedes the earlier ones.
+    async fn delay(&mut self, mut request: v1::AppendRequest) -> v1::AppendRequest {
+        let mut timeout = self.clock.sleep(DELAY_MAX);
         while request.entries.is_empty() {
-            let is_read = pin!(self.told.read_at.reached(self.committed + 1));
-            match select(self.input.next(), select(is_read, &mut moment)).await {
+            let read_pending = pin!(self.commit_notices.read_index.reached(self.committed + 1));
+            match select(self.input.next(), select(read_pending, &mut timeout)).await {
                 Either::Left((Some(next), _)) => request = next,
                 Either::Left((None, _)) | Either::Right(_) => break,
             }
@@ -86,53 +87,40 @@ mod tests {
     use conclave_proto::v1::{Entry, LogId};
     use futures::FutureExt;
     use futures::channel::mpsc::{UnboundedSender, unbounded};
-    use futures::future::BoxFuture;
 
     use super::*;
+    use crate::test_clocks::ManualClock;
 
-    /// Time stands still.
-    struct Still;
-
-    impl Clock for Still {
-        fn wall_ms(&self) -> u64 {
-            0
-        }
-
-        fn monotonic(&self) -> Duration {
-            Duration::ZERO
-        }
-
-        fn sleep(&self, _: Duration) -> BoxFuture<'static, ()> {
-            std::future::pending().boxed()
-        }
-    }
-
-    struct Line {
+    struct Fixture {
         sender: UnboundedSender<v1::AppendRequest>,
-        told: Arc<Told>,
+        commit_notices: Arc<CommitNotices>,
         requests: BoxStream<'static, v1::AppendRequest>,
     }
 
-    impl Line {
-        /// One on which an entry went out, and that all up to 5 is committed.
-        fn begun() -> Self {
+    impl Fixture {
+        /// A stream that has already sent one entry, with commit index 5.
+        fn new() -> Self {
             let (sender, receiver) = unbounded();
-            let told = Arc::new(Told::default());
-            let requests = with_entries(receiver.boxed(), told.clone(), Arc::new(Still));
-            let mut line = Self { sender, told, requests };
-            line.send(1, 5);
-            assert_eq!(line.received(), Some((1, 5)));
-            line
+            let commit_notices = Arc::new(CommitNotices::default());
+            let requests = delay_commit_notices(
+                receiver.boxed(),
+                commit_notices.clone(),
+                Arc::new(ManualClock::default()),
+            );
+            let mut stream = Self { sender, commit_notices, requests };
+            stream.send(1, 5);
+            assert_eq!(stream.received(), Some((1, 5)));
+            stream
         }
 
         fn send(&self, entries: usize, committed: u64) {
             let committed = Some(LogId { term: 1, leader_id: 0, index: committed });
             let entries = vec![Entry::default(); entries];
             let request = v1::AppendRequest { committed, entries, ..Default::default() };
-            self.sender.unbounded_send(request).expect("the line is open");
+            self.sender.unbounded_send(request).expect("the stream is open");
         }
 
-        /// Entries and commit of the next request, if it went out.
+        /// The entry count and commit index of the next request, or `None` if none is ready.
         fn received(&mut self) -> Option<(usize, u64)> {
             let request = self.requests.next().now_or_never()??;
             Some((request.entries.len(), committed(&request)))
@@ -140,38 +128,38 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_goes_with_the_next_entries() {
-        let mut line = Line::begun();
-        line.send(0, 6);
-        assert_eq!(line.received(), None);
-        line.send(0, 7);
-        assert_eq!(line.received(), None);
-        line.send(2, 7);
-        assert_eq!(line.received(), Some((2, 7)));
-        assert_eq!(line.received(), None);
+    fn a_commit_notice_is_merged_into_the_next_entries() {
+        let mut stream = Fixture::new();
+        stream.send(0, 6);
+        assert_eq!(stream.received(), None);
+        stream.send(0, 7);
+        assert_eq!(stream.received(), None);
+        stream.send(2, 7);
+        assert_eq!(stream.received(), Some((2, 7)));
+        assert_eq!(stream.received(), None);
     }
 
     #[test]
-    fn a_commit_goes_out_once_it_is_to_be_read() {
-        let mut line = Line::begun();
-        line.told.read_at.raise(5);
-        line.send(0, 6);
-        assert_eq!(line.received(), None);
-        line.told.read_at.raise(6);
-        assert_eq!(line.received(), Some((0, 6)));
-        line.told.read_at.raise(7);
-        line.send(0, 7);
-        assert_eq!(line.received(), Some((0, 7)), "it was asked for before");
+    fn a_follower_read_releases_the_commit_notice() {
+        let mut stream = Fixture::new();
+        stream.commit_notices.read_index.raise(5);
+        stream.send(0, 6);
+        assert_eq!(stream.received(), None);
+        stream.commit_notices.read_index.raise(6);
+        assert_eq!(stream.received(), Some((0, 6)));
+        stream.commit_notices.read_index.raise(7);
+        stream.send(0, 7);
+        assert_eq!(stream.received(), Some((0, 7)), "the read arrived before the commit");
     }
 
     #[test]
-    fn what_tells_no_commit_or_is_the_last_goes_out_at_once() {
-        let mut line = Line::begun();
-        line.send(0, 5);
-        assert_eq!(line.received(), Some((0, 5)));
-        line.send(0, 6);
-        line.sender.close_channel();
-        assert_eq!(line.received(), Some((0, 6)));
-        assert_eq!(line.received(), None);
+    fn probes_and_the_last_request_are_not_delayed() {
+        let mut stream = Fixture::new();
+        stream.send(0, 5);
+        assert_eq!(stream.received(), Some((0, 5)));
+        stream.send(0, 6);
+        stream.sender.close_channel();
+        assert_eq!(stream.received(), Some((0, 6)));
+        assert_eq!(stream.received(), None);
     }
 }

@@ -1,12 +1,12 @@
-//! The face of consensus: what everything above knows of Raft.
+//! The public interface of the crate: [`Consensus`] with its configuration, status and errors.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::Ports;
 use conclave_proto::v1;
+use conclave_store::high_water::HighWaterStore;
 use conclave_store::log::Log;
-use conclave_store::seen::SeenStore;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{Outcome, State};
 use futures::future::BoxFuture;
@@ -14,252 +14,259 @@ use futures::stream::BoxStream;
 
 use crate::{PeerError, PeerTransport};
 
-/// How a node takes part.
+/// A node's identity, timeouts and limits.
 #[derive(Debug, Clone)]
 pub struct RaftConfig {
-    /// This node's id: above 0, never reused.
+    /// This node's Raft ID. IDs are above 0 and never reused.
     pub node_id: u64,
-    /// Snapshots of another cluster are refused. Empty before the cluster has an id.
+    /// The cluster ID, used to reject other clusters' snapshots. Empty until the cluster has one.
     pub cluster_id: Vec<u8>,
-    /// The entry of the cluster's newest recovery when it let this node in, where there was one.
+    /// The log ID of the cluster's latest quorum recovery at the time this node joined, if any.
     pub recovery: Option<v1::LogId>,
-    /// A leader's sign of life, this often. One read round may take two of them.
+    /// The leader's heartbeat interval. A ReadIndex round may take two intervals.
     pub heartbeat: Duration,
-    /// A follower campaigns at the earliest after this long without a leader.
+    /// The minimum time without a leader before a follower starts an election.
     pub election_timeout_min: Duration,
-    /// … and at the latest after this long. Also the bound of a read barrier.
+    /// The maximum election timeout. Most other timeouts are multiples of it.
     pub election_timeout_max: Duration,
-    /// A read round waits this long at most for more reads to share it; zero: not at all.
+    /// How long a ReadIndex round may wait for more reads to batch. Zero disables the wait.
     pub read_linger: Duration,
-    /// Build a snapshot after this many entries since the last one.
+    /// The minimum number of entries between snapshots.
     pub snapshot_entries: u64,
-    /// Keep this many entries behind a snapshot for slow followers.
+    /// The number of entries to keep before a snapshot's last index, for slow followers.
     pub keep_entries: u64,
-    /// Commands that may wait to be proposed; more are refused as busy.
+    /// The maximum number of pending proposals. More fail with [`ProposeError::Busy`].
     pub waiting_commands_max: usize,
 }
 
-/// What a node is made of.
+/// The storage, network and environment that a node runs on.
 pub struct RaftParts {
-    /// The log. Its writer is driven by the owner, who also closes it after
-    /// [`Consensus::shutdown`].
+    /// The Raft log. The caller runs its writer, and closes it after [`Consensus::shutdown`].
     pub log: Log,
-    /// The state machine; may be empty or behind.
+    /// The state machine. It may be empty or behind the log.
     pub state: State,
-    /// Stored snapshots.
+    /// The snapshots on disk.
     pub snapshots: SnapshotStore,
-    /// What was seen of the peers.
-    pub seen: SeenStore,
-    /// Which start of this node this is.
+    /// The peers' high-water marks: the furthest durable progress observed for each peer.
+    pub seen: HighWaterStore,
+    /// The number of times that this node has started, including this start.
     pub boot_counter: u64,
-    /// The members that let this node in, where it joined.
+    /// The membership that this node received when it joined. Empty if it did not join.
     pub joined: v1::Membership,
-    /// The way to the peers.
+    /// The client for messages to peers.
     pub transport: Arc<dyn PeerTransport>,
-    /// Time, randomness, tasks.
+    /// The clock, random source and task spawner.
     pub ports: Ports,
 }
 
-/// Whether this node may serve as an ordinary leader, or only as caretaker.
+/// Whether a node can serve as a full leader. Only a `Ready` node has normal election priority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
-    /// It holds no key: it votes and replicates, and leads only where nobody else does.
+    /// The node has no keys. It votes and replicates, accepts no commands, and leads only if no
+    /// other node does.
     Sealed,
-    /// It holds the keys, and its disk is at the reserve: as `Sealed`, but commands that only
-    /// delete are taken.
+    /// The node is unsealed, but its free disk space is down to the reserve. It leads only if no
+    /// other node does, and then accepts only commands that free space.
     Full,
-    /// It can do all a leader does.
+    /// The node is unsealed and has disk space.
     Ready,
 }
 
 /// A command that was committed and applied.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Proposed {
-    /// The log index.
+    /// The log index of the command's entry.
     pub revision: u64,
-    /// What applying it did.
+    /// The state machine's result.
     pub outcome: Outcome,
 }
 
-/// Why a command has no outcome.
+/// Why a proposal failed. Except after `Unknown`, the command was not appended to the log.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ProposeError {
-    /// Nothing was appended: another node may be asked.
+    /// This node cannot accept commands. The command can be sent to another node.
     #[error("this node is not the leader; send the request to the leader")]
     NotLeader,
-    /// Nothing was appended: it may be asked again later.
+    /// The proposal queue is full. The command can be retried later.
     #[error("too many pending writes; try again")]
     Busy,
-    /// It may or may not take effect: only a request id makes another try safe.
+    /// The command may or may not commit. A retry is safe only if it has a request ID.
     #[error("the outcome is unknown, try again with the same request id")]
     Unknown,
-    /// Nothing was appended, and never will be.
+    /// The command exceeds a size limit. A retry cannot succeed.
     #[error("the command has {bytes} bytes, the limit is {bytes_max}")]
     TooLarge {
-        /// Of the command, or of its largest value.
+        /// The size of the command, or of its oversized value.
         bytes: usize,
         /// The limit that it exceeds.
         bytes_max: usize,
     },
-    /// Nothing was appended, and never will be: the command breaks the rule named.
+    /// The command failed validation, for the given reason. A retry cannot succeed.
     #[error("{0}")]
     Invalid(String),
-    /// Nothing was appended: this leader's disk is at its reserve, and no other node can lead.
+    /// The leader's disk is full, and no healthier node has taken over.
     #[error("the disk is full: free space on the voters")]
     Full,
-    /// Nothing was appended.
+    /// Raft has stopped on this node, for the given reason.
     #[error("raft has stopped: {0}")]
     Stopped(String),
 }
 
-/// Why there is no read point.
+/// Why a read barrier failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
-    /// No leader was found, or its quorum did not confirm in time, or this node lags behind.
+    /// In the time allowed, no leader confirmed a read index or this node did not apply it.
     #[error("timed out waiting for a quorum; try again")]
     Unavailable,
-    /// This node takes part no more.
+    /// Raft has stopped on this node, for the given reason.
     #[error("raft has stopped: {0}")]
     Stopped(String),
 }
 
-/// Why membership or leadership did not change.
+/// Why a membership change or leadership transfer failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MembershipError {
-    /// Another node decides.
+    /// Only the leader can perform the operation.
     #[error("this node is not the leader; send the request to the leader")]
     NotLeader,
-    /// It cannot be done, for the reason named.
+    /// The operation was rejected, for the given reason.
     #[error("{0}")]
     Refused(String),
-    /// It may or may not have taken effect.
+    /// The operation timed out or was interrupted. It may or may not have taken effect.
     #[error("timed out waiting for a quorum; check the member list and try again")]
     Unavailable,
 }
 
-/// A member to be.
+/// A request to add a member.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AddMember {
-    /// Its id, addresses and key.
+    /// The member's ID, addresses and key pin.
     pub member: v1::Member,
-    /// Becomes a voter once caught up.
+    /// Whether to promote the member to voter once it has caught up.
     pub voter: bool,
 }
 
-/// Makes the member of an id that was allocated for it.
+/// Builds a new member from the node ID that the leader allocated for it.
 pub type Newcomer<'a> = Box<dyn FnOnce(u64) -> Result<AddMember, MembershipError> + Send + 'a>;
 
 /// Decides whether the learner with this ID may become a voter. It must not block.
 pub type PromotionCheck = Box<dyn Fn(u64) -> bool + Send + Sync>;
 
-/// How this node sees itself and its cluster.
+/// A node's view of itself and its cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct RaftStatus {
-    /// This node.
+    /// This node's Raft ID.
     pub node_id: u64,
-    /// The newest term it has seen.
+    /// This node's current term.
     pub term: u64,
-    /// The leader it knows.
+    /// The current leader, if known.
     pub leader_id: Option<u64>,
-    /// Whether it leads, as caretaker or in full.
+    /// Whether this node is the leader, even if it is sealed or unfit.
     pub is_leader: bool,
-    /// Whether a quorum answered it lately, where it leads; whether it knows a leader, elsewhere.
+    /// On the leader, whether a quorum responded recently. On others, whether a leader is known.
     pub has_quorum: bool,
-    /// The last entry of its log.
+    /// The index of the last entry in the local log.
     pub last_log_index: u64,
-    /// The last entry it knows to be committed.
+    /// The highest index that this node knows to be committed.
     pub committed_index: u64,
-    /// The last entry it applied.
+    /// The index of the last applied entry.
     pub applied_index: u64,
-    /// Voters and learners, ascending by id.
+    /// The voters and learners, in ascending order of ID.
     pub members: Vec<MemberView>,
-    /// The entry that set this membership.
+    /// The index of the log entry that set this membership.
     pub membership_index: u64,
-    /// This node's state differs from its peers': it has stopped.
+    /// The node stopped because its state hash differs from the majority's.
     pub quarantined: bool,
-    /// The cluster goes on without this node, in this epoch or a later one: it has stopped.
+    /// The node stopped because it was removed, or the cluster was recovered without it.
     pub fenced: bool,
-    /// A peer saw more on its disk than is there: it has stopped.
+    /// The node stopped because its disk has lost data that a peer recorded for it.
     pub rolled_back: bool,
-    /// Its disk is at the reserve or too slow to lead.
+    /// The node's disk is full or too slow for a leader.
     pub unfit: bool,
-    /// The epoch of what it applied.
+    /// The epoch of the applied state. Each restore and quorum recovery starts a new epoch.
     pub epoch: u64,
-    /// The entry of the newest recovery that it knows of.
+    /// The log ID of the latest quorum recovery known to this node.
     pub recovery: Option<v1::LogId>,
-    /// Raft ended by itself (a storage error): the process must end.
+    /// The fatal error that stopped Raft, such as a storage failure. The process must exit.
     pub fatal: Option<String>,
 }
 
-/// A member as the membership has it.
+/// A cluster member and its role.
 #[derive(Debug, Clone, PartialEq)]
 pub struct MemberView {
-    /// Its id, addresses and key.
+    /// The member's ID, addresses and key pin.
     pub member: v1::Member,
-    /// A learner otherwise.
+    /// True for a voter, false for a learner.
     pub voter: bool,
 }
 
-/// One node's consensus, whatever runtime drives it. Also the receiving end of peer messages.
+/// A running Raft node, independent of its async runtime. The `on_*` methods handle peers' RPCs.
 pub trait Consensus: Send + Sync + 'static {
-    /// Makes this node the only voter of a new cluster, and waits until it leads.
+    /// Creates a new cluster with this node as its only voter, and waits until it is the leader.
     fn bootstrap(&self, member: v1::Member) -> BoxFuture<'_, Result<(), MembershipError>>;
 
-    /// Proposes a command, stamped with the cluster's time; answers once it is applied here.
-    /// Refused as `NotLeader` while this node is [`Readiness::Sealed`].
+    /// Stamps a command with the cluster time, proposes it and waits until this node has applied
+    /// it. Fails with `NotLeader` while this node is [`Readiness::Sealed`].
     fn propose(&self, command: v1::Command) -> BoxFuture<'_, Result<Proposed, ProposeError>>;
 
-    /// A linearizable read point that this node has applied. It waits two election timeouts for a quorum, then
-    /// one for its own applies, or six while it leads.
+    /// Obtains a read index from the leader and waits until this node has applied it. A read of the
+    /// local state is then linearizable.
+    ///
+    /// Waits up to two election timeouts for the index. It then waits one more to apply it, or six
+    /// on the leader.
     fn read_barrier(&self) -> BoxFuture<'_, Result<v1::ReadPoint, ReadError>>;
 
-    /// Completes once this node has applied the entry with this index.
+    /// Waits until this node has applied the entry at `index`.
     fn wait_applied(&self, index: u64) -> BoxFuture<'_, ()>;
 
-    /// A point to begin a write at, without asking anybody: this node leads as far as it knows, and
-    /// heard of a quorum a moment ago. Somebody else may lead nevertheless, so nothing that is read
-    /// here counts before an entry with its conditions is committed.
+    /// The applied index and cluster time at which to start a write, without a network round trip.
+    /// `None` unless this node is the leader and a quorum responded recently.
+    ///
+    /// Another leader may exist nevertheless. Data read at this point is valid only once an entry
+    /// with those reads as its conditions has committed.
     fn write_point(&self) -> Option<v1::ReadPoint>;
 
-    /// A look at the node, without waiting.
+    /// The node's current status. Does not block.
     fn status(&self) -> RaftStatus;
 
-    /// Whether this node leads: of `status`, what every write asks.
+    /// Whether this node is the leader. A cheap alternative to `status`, called for every write.
     fn leads(&self) -> bool {
         self.status().is_leader
     }
 
-    /// The id of the member whose key has this pin: of `status`, what every message of a peer asks.
+    /// The ID of the member whose TLS key has this pin. A cheap alternative to `status`, called for
+    /// every peer message.
     fn member_by_pin(&self, pin: &[u8]) -> Option<u64>;
 
-    /// Completes when `status` may have changed (leader, term, membership, readiness, fatal,
-    /// quarantine) since this call; at the latest after a second. To miss nothing, call it first
-    /// and `status` second, then wait.
+    /// Waits until `status` may have changed since this call, or for one second at most. Leader,
+    /// term, membership, readiness, fatal errors and quarantine count as changes.
+    ///
+    /// To miss no change, call this method, then read `status`, then await the future.
     fn changed(&self) -> BoxFuture<'_, ()>;
 
-    /// Adds a learner; a voter to be is promoted once it has caught up, in the background where
-    /// that takes long.
+    /// Adds a learner. If it is to be a voter, waits for it to catch up and be promoted. After a
+    /// timeout, the promotion continues in the background.
     fn add_member(&self, add: AddMember) -> BoxFuture<'_, Result<(), MembershipError>>;
 
-    /// Adds a learner under a new id and answers once that is committed, so that whoever leads next
-    /// knows it. One that is to vote is promoted in the background once it has caught up.
+    /// Adds a learner under a newly allocated ID. Returns once the change is committed, so every
+    /// future leader knows the member. Promotion to voter happens in the background.
     fn admit_member<'a>(
         &'a self,
         newcomer: Newcomer<'a>,
     ) -> BoxFuture<'a, Result<v1::Member, MembershipError>>;
 
-    /// Removes a voter or learner. A leader that is to remove itself hands over and answers
-    /// `NotLeader`: the next one is asked again.
+    /// Removes a voter or learner. A leader that is to remove itself transfers leadership and
+    /// returns `NotLeader`, so that the caller retries on the new leader.
     fn remove_member(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>>;
 
-    /// Makes a learner a voter, once it has caught up.
+    /// Promotes a learner to voter once it has caught up.
     fn promote_member(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>>;
 
     /// Adds a condition for promoting learners that have caught up. Only the first call counts.
     fn set_promotion_check(&self, _check: PromotionCheck) {}
 
-    /// Makes a voter a learner that stays one. A leader that is to demote itself hands over and
-    /// answers `NotLeader`.
+    /// Demotes a voter to a learner that is not promoted automatically. A leader that is to demote
+    /// itself transfers leadership and returns `NotLeader`.
     fn demote_member(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>>;
 
     /// Stores a member's addresses in the membership; does nothing if they are unchanged. Fails as
@@ -274,51 +281,52 @@ pub trait Consensus: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(refused)))
     }
 
-    /// Hands leadership to a live, caught-up, unsealed voter; waits until another leads.
+    /// Transfers leadership to a live, caught-up, unsealed voter, and waits for the new leader.
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<(), MembershipError>>;
 
-    /// Says whether this node is sealed. It starts as sealed.
+    /// Sets whether this node is sealed, out of disk space or ready. A node starts as sealed.
     fn set_readiness(&self, readiness: Readiness);
 
-    /// Stops intake and ends Raft; the log is drained by its owner afterwards.
+    /// Stops Raft and the background tasks. The caller must then drain and close the log.
     fn shutdown(&self) -> BoxFuture<'_, ()>;
 
-    /// Asks for a snapshot now; it is built in the background.
+    /// Starts building a snapshot in the background.
     fn trigger_snapshot(&self) -> BoxFuture<'_, ()>;
 
-    /// Entries and heartbeats of a leader, answered in order.
+    /// Handles a leader's stream of AppendEntries requests, and responds in order.
     fn on_append(
         &self,
         requests: BoxStream<'static, v1::AppendRequest>,
     ) -> BoxStream<'static, Result<v1::AppendReply, PeerError>>;
 
-    /// A candidate asks for a vote or a pre-vote.
+    /// Handles a candidate's vote or pre-vote request.
     fn on_vote(&self, request: v1::VoteRequest) -> BoxFuture<'_, Result<v1::VoteReply, PeerError>>;
 
-    /// A leader sends a snapshot.
+    /// Receives and installs a leader's snapshot.
     fn on_snapshot(
         &self,
         parts: BoxStream<'static, v1::SnapshotPart>,
     ) -> BoxFuture<'_, Result<v1::SnapshotReply, PeerError>>;
 
-    /// A leader hands over, to this node or another.
+    /// Handles a leader's notice that it transfers leadership, to this node or another.
     fn on_transfer(
         &self,
         request: v1::TransferRequest,
     ) -> BoxFuture<'_, Result<v1::TransferReply, PeerError>>;
 
-    /// A follower asks this node, as leader, for a read point.
+    /// Handles a ReadIndex request: from a follower that needs a read index, or from a leader that
+    /// is confirming its leadership.
     fn on_read_index(
         &self,
         request: v1::ReadIndexRequest,
     ) -> BoxFuture<'_, Result<v1::ReadIndexReply, PeerError>>;
 
-    /// A peer asks how this node is doing.
+    /// Returns this node's progress, clocks and state hash to a peer.
     fn on_status(
         &self,
         request: v1::StatusRequest,
     ) -> BoxFuture<'_, Result<v1::StatusReply, PeerError>>;
 }
 
-/// A handle to a node.
+/// A shared handle to a running Raft node.
 pub type Raft = Arc<dyn Consensus>;

@@ -1,9 +1,9 @@
-//! Is the disk fast enough to lead?
+//! Detects a disk that is too slow for a leader.
 //!
-//! A leader whose disk hangs or drags goes on leading: its heartbeats need no disk, and its
-//! followers' disks make the quorum. But all that waits for this one disk is late, and should a
-//! follower fail, everything is. So this task watches how long what was appended waits to be on
-//! disk. The node itself decides nothing here: see [`crate::election_priority`].
+//! A leader with a slow or hung disk stays in office: heartbeats need no disk, and the followers'
+//! disks form a quorum. But whatever needs the leader's disk is delayed, and if a follower fails,
+//! every write is. This task measures the log's sync latency and sets a flag, on which
+//! [`crate::election_priority`] acts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,15 +13,15 @@ use openraft::AsyncRuntime;
 use crate::RaftConfig;
 use crate::node::Node;
 
-/// Looks at the log for each heartbeat.
+/// How often the log's progress is sampled per heartbeat interval.
 const SAMPLES_PER_HEARTBEAT: u32 = 4;
-/// Slow syncs in a row after which a disk counts as slow; one may be an accident.
+/// Consecutive slow syncs after which a disk counts as slow. A single one may be an outlier.
 const SLOW_SYNCS: u32 = 3;
-/// A disk that was slow is trusted again after this many election timeouts without a slow sync.
-/// Long, so that two slow nodes do not hand leadership to and fro.
-const TRUST_ELECTIONS: u32 = 20;
+/// Election timeouts without a slow sync after which a disk counts as healthy again. The period is
+/// long so that leadership does not flap between two slow nodes.
+const RECOVERY_ELECTIONS: u32 = 20;
 
-/// Runs until the node stops.
+/// Samples the log writer and updates the slow-disk flag until the node stops.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let mut watch = DiskWatch::new(&node.config);
     while !node.flags.stopping() {
@@ -39,26 +39,26 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
             } else {
                 tracing::info!("disk latency has recovered; this node is eligible for leadership");
             }
-            node.note_fitness();
+            node.update_fitness();
         }
     }
 }
 
-/// Judges a disk by how long entries wait for it.
+/// Classifies a disk as slow or healthy by the latency of log syncs.
 #[derive(Debug)]
 pub(crate) struct DiskWatch {
-    /// A sync that takes longer is slow.
+    /// A sync that takes longer than this is slow.
     slow_above: Duration,
-    /// One that takes longer may never end.
+    /// A sync that is pending for longer than this is hung, and marks the disk slow at once.
     hung_above: Duration,
-    trust_after: Duration,
-    /// Samples further apart say that this task did not run, and nothing about the disk.
+    recover_after: Duration,
+    /// A longer gap between samples means that this task was suspended, so the measurement is void.
     gap_max: Duration,
     sampled_at: Option<Duration>,
-    /// An operation that is not on disk, and since when.
+    /// The number of the pending log operation being timed, and when timing began.
     waiting: Option<(u64, Duration)>,
-    slow_in_a_row: u32,
-    /// Since the last slow sync, where the disk counts as slow.
+    consecutive_slow: u32,
+    /// While the disk counts as slow, the time of its latest slow sync.
     slow_since: Option<Duration>,
 }
 
@@ -67,49 +67,50 @@ impl DiskWatch {
         Self {
             slow_above: config.heartbeat * 3 / 2,
             hung_above: config.election_timeout_max,
-            trust_after: config.election_timeout_max * TRUST_ELECTIONS,
+            recover_after: config.election_timeout_max * RECOVERY_ELECTIONS,
             gap_max: config.heartbeat,
             sampled_at: None,
             waiting: None,
-            slow_in_a_row: 0,
+            consecutive_slow: 0,
             slow_since: None,
         }
     }
 
-    /// Whether the disk is too slow, with what was asked of the log so far and what it answered.
-    pub(crate) fn sample(&mut self, now: Duration, asked: u64, answered: u64) -> bool {
-        let blind = self.sampled_at.is_some_and(|at| now.saturating_sub(at) > self.gap_max);
+    /// Takes a sample and returns whether the disk is slow. `submitted` and `completed` count the
+    /// log's operations since it was opened.
+    pub(crate) fn sample(&mut self, now: Duration, submitted: u64, completed: u64) -> bool {
+        let was_suspended = self.sampled_at.is_some_and(|at| now.saturating_sub(at) > self.gap_max);
         self.sampled_at = Some(now);
-        if blind {
+        if was_suspended {
             self.waiting = None;
         }
         if let Some((operation, since)) = self.waiting {
             let took = now.saturating_sub(since);
-            if answered >= operation {
-                self.settle(took, now);
+            if completed >= operation {
+                self.record_sync(took, now);
                 self.waiting = None;
             } else if took > self.hung_above {
-                self.slow_in_a_row = SLOW_SYNCS;
+                self.consecutive_slow = SLOW_SYNCS;
                 self.slow_since = Some(now);
             }
         }
-        if self.waiting.is_none() && asked > answered {
-            self.waiting = Some((asked, now));
+        if self.waiting.is_none() && submitted > completed {
+            self.waiting = Some((submitted, now));
         }
-        if self.slow_since.is_some_and(|since| now.saturating_sub(since) > self.trust_after) {
+        if self.slow_since.is_some_and(|since| now.saturating_sub(since) > self.recover_after) {
             self.slow_since = None;
         }
         self.slow_since.is_some()
     }
 
-    /// A sync has ended.
-    fn settle(&mut self, took: Duration, now: Duration) {
+    /// Records the latency of a completed sync.
+    fn record_sync(&mut self, took: Duration, now: Duration) {
         if took <= self.slow_above {
-            self.slow_in_a_row = 0;
+            self.consecutive_slow = 0;
             return;
         }
-        self.slow_in_a_row += 1;
-        if self.slow_in_a_row >= SLOW_SYNCS {
+        self.consecutive_slow += 1;
+        if self.consecutive_slow >= SLOW_SYNCS {
             self.slow_since = Some(now);
         }
     }
@@ -125,17 +126,17 @@ mod tests {
         DiskWatch {
             slow_above: STEP * 6,
             hung_above: STEP * 32,
-            trust_after: STEP * 640,
+            recover_after: STEP * 640,
             gap_max: STEP * 4,
             sampled_at: None,
             waiting: None,
-            slow_in_a_row: 0,
+            consecutive_slow: 0,
             slow_since: None,
         }
     }
 
-    /// Samples a disk whose syncs take `sync` steps, with an entry appended at each step; the
-    /// first step at which it counts as slow.
+    /// Simulates one append per step on a disk whose syncs take `sync` steps. Returns the first
+    /// step at which the disk counts as slow.
     fn first_slow(sync: u32, steps: u32) -> Option<u32> {
         let mut watch = watch();
         (0..steps).find(|step| {
@@ -151,13 +152,13 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_is_slow_again_and_again_is_found() {
+    fn repeated_slow_syncs_mark_the_disk_slow() {
         let step = first_slow(8, 10_000).expect("200 ms are slow");
         assert!((17..=64).contains(&step), "after {step} steps");
     }
 
     #[test]
-    fn one_slow_sync_is_an_accident() {
+    fn one_slow_sync_is_tolerated() {
         let mut watch = watch();
         assert!(!watch.sample(Duration::ZERO, 1, 0));
         for step in 1..30 {
@@ -167,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hung_sync_is_found_after_one_election_timeout_and_trusted_again_much_later() {
+    fn a_hung_sync_is_detected_after_one_election_timeout_and_recovery_is_delayed() {
         let mut watch = watch();
         let slow = (0..100).find(|step| watch.sample(STEP * *step, 1, 0));
         assert_eq!(slow, Some(33));
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_slept_says_nothing_about_its_disk() {
+    fn a_suspended_machine_does_not_count_as_a_slow_disk() {
         let mut watch = watch();
         assert!(!watch.sample(Duration::ZERO, 1, 0));
         assert!(!watch.sample(Duration::from_secs(3_600), 1, 0));

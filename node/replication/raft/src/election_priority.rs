@@ -1,12 +1,12 @@
-//! Nodes that had better not lead: they vote and replicate, but campaign only where nobody else
-//! leads. They are sealed, or their disk is full or too slow.
+//! Low election priority for unfit nodes: those that are sealed, or whose disk is full or slow.
 //!
-//! openraft campaigns for a fit node by itself. For any other its election timer is off, and this
-//! task decides: after three election timeouts without a leader it asks openraft for a pre-vote
-//! and, if it wins, leads as *caretaker*. A sealed caretaker commits, applies and answers
-//! ReadIndex, and takes no command; one whose disk is full takes those that free space. A
-//! caretaker hands over to the first voter it finds that leads better; so does a leader that
-//! becomes unfit.
+//! An unfit node votes and replicates, but leads only if no other node does. openraft's election
+//! timer is disabled on it. Instead, this task starts a pre-vote after three election timeouts
+//! without a leader.
+//!
+//! A sealed leader commits, applies and serves ReadIndex, but accepts no commands. A leader with a
+//! full disk accepts only commands that free space. An unfit leader transfers leadership as soon as
+//! it finds a fitter voter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,72 +15,74 @@ use openraft::AsyncRuntime;
 
 use crate::node::Node;
 
-/// Election timeouts without a leader before an unfit node campaigns.
-const PATIENCE_ELECTIONS: u32 = 3;
-/// Heartbeats between two looks for a fitter successor.
-const HAND_OVER_HEARTBEATS: u32 = 5;
+/// Election timeouts without a leader before an unfit node starts an election.
+const ELECTION_DELAY_ELECTIONS: u32 = 3;
+/// Heartbeat intervals between an unfit leader's attempts to transfer leadership.
+const TRANSFER_RETRY_HEARTBEATS: u32 = 5;
 
-/// Runs until the node stops.
+/// While this node is unfit, starts its elections and transfers its leadership away.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let clock = node.ports.clock.clone();
     let heartbeat = node.config.heartbeat;
-    let mut last_heard = clock.monotonic();
-    let mut campaign_at = last_heard + patience(&node);
-    let mut hand_over_at = Duration::ZERO;
+    let mut previous_contact = clock.monotonic();
+    let mut election_at = previous_contact + election_delay(&node);
+    let mut transfer_at = Duration::ZERO;
     while !node.flags.stopping() {
         node.pause(heartbeat).await;
         let now = clock.monotonic();
         if node.flags.fit() {
-            campaign_at = now + patience(&node);
+            election_at = now + election_delay(&node);
         } else if node.is_leader() {
-            campaign_at = now + patience(&node);
-            if now >= hand_over_at {
-                hand_over(&node).await;
-                hand_over_at = clock.monotonic() + heartbeat * HAND_OVER_HEARTBEATS;
+            election_at = now + election_delay(&node);
+            if now >= transfer_at {
+                transfer_leadership(&node).await;
+                transfer_at = clock.monotonic() + heartbeat * TRANSFER_RETRY_HEARTBEATS;
             }
         } else {
-            let heard = node.flags.heard();
-            if heard > last_heard {
-                last_heard = heard;
-                campaign_at = heard + patience(&node);
+            let last_contact = node.flags.last_contact();
+            if last_contact > previous_contact {
+                previous_contact = last_contact;
+                election_at = last_contact + election_delay(&node);
             }
-            if now >= campaign_at {
-                campaign(&node).await;
-                campaign_at = now + node.config.election_timeout_max + jitter(&node);
+            if now >= election_at {
+                start_election(&node).await;
+                election_at = now + node.config.election_timeout_max + jitter(&node);
             }
         }
     }
 }
 
-/// Tends the members while this node leads, until it stops. Apart from the rest: a change of
-/// members waits for a quorum, and a hand-over must not wait for that.
-pub(crate) async fn tend<R: AsyncRuntime>(node: Arc<Node<R>>) {
+/// Advances pending membership changes while this node is the leader.
+///
+/// This is a separate task because a change waits for a quorum, which must not delay a leadership
+/// transfer.
+pub(crate) async fn run_membership_changes<R: AsyncRuntime>(node: Arc<Node<R>>) {
     while !node.flags.stopping() {
         node.pause(node.config.heartbeat).await;
         if node.is_leader() {
-            node.tend_members().await;
+            node.advance_membership().await;
         }
     }
 }
 
-async fn campaign<R: AsyncRuntime>(node: &Node<R>) {
+async fn start_election<R: AsyncRuntime>(node: &Node<R>) {
     if !node.voters().contains(&node.config.node_id) {
         return;
     }
     tracing::info!("no leader; this sealed or degraded node starts an election");
-    // A Raft that has ended is noticed by the observer, not here.
+    // This fails only if Raft has stopped, which the observer task reports.
     drop(node.raft.trigger().elect(true).await);
 }
 
-async fn hand_over<R: AsyncRuntime>(node: &Node<R>) {
+async fn transfer_leadership<R: AsyncRuntime>(node: &Node<R>) {
     if let Err(error) = node.transfer_to_fitter().await {
         tracing::debug!(%error, "no healthier voter to transfer leadership to");
     }
 }
 
-/// Differs from campaign to campaign, so that two such nodes do not split the vote for ever.
-fn patience<R: AsyncRuntime>(node: &Node<R>) -> Duration {
-    node.config.election_timeout_max * PATIENCE_ELECTIONS + jitter(node)
+/// The time without a leader before the next election. Jitter prevents repeated split votes.
+fn election_delay<R: AsyncRuntime>(node: &Node<R>) -> Duration {
+    node.config.election_timeout_max * ELECTION_DELAY_ELECTIONS + jitter(node)
 }
 
 fn jitter<R: AsyncRuntime>(node: &Node<R>) -> Duration {

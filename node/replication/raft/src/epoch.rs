@@ -1,17 +1,20 @@
-//! Which epoch this node is in, and whom it hears after a recovery.
+//! Tracks the epoch, and rejects messages from the old cluster after a quorum recovery.
 //!
-//! A recovery makes one node the whole cluster. The others may go on as the old one and admit nodes
-//! that the survivor never heard of. The same authority signed those, so they look like members that
-//! it has yet to hear of; did it listen to one, it would follow the old cluster and drop what it
-//! acknowledged since. So whatever can depose a leader or change a log names the newest recovery that
-//! its sender knows of, and who names another one than this node would, or none, is heard only as a
-//! member.
+//! A quorum recovery (`conclaved recover`) turns one survivor into a new single-node cluster. The
+//! other nodes may keep running as the old cluster, and admit nodes that the survivor does not
+//! know. The same CA signs those nodes, so they look like valid new members. If the survivor
+//! followed one, it would lose the writes that it has acknowledged since the recovery.
 //!
-//! The number of an epoch would not do: a restore begins one, too. The old cluster may have restored a
-//! backup, and a node of this one may lag behind a restore.
+//! Every message that can depose a leader or change a log therefore carries the log ID of the
+//! latest recovery that its sender knows. If the receiver knows a recovery and the ID is different
+//! or missing, it accepts the message only from a current member.
 //!
-//! A node that joins is told of the recovery with its id. The old cluster may have admitted it, too, in an
-//! answer that was lost, and what it applied of that one's entries would stay in its state.
+//! The epoch number cannot serve as this ID, because a restore also starts an epoch. The old
+//! cluster may have restored a backup, and a node of the new cluster may lag behind a restore.
+//!
+//! A joining node receives the recovery's log ID with its node ID. The old cluster may have
+//! admitted it too, in a response that was lost, and any entries applied from there would stay in
+//! its state.
 
 use std::io;
 use std::sync::Arc;
@@ -32,37 +35,40 @@ use crate::convert::decode::Malformed;
 use crate::node::Node;
 use crate::raft_metrics::MetricsReceiver;
 
-/// Where this node stands among the cluster's epochs.
+/// This node's applied epoch and the latest quorum recovery that it knows.
 #[derive(Default)]
 pub(crate) struct Epoch {
     applied: AtomicU64,
-    /// The entry of the newest recovery, where there was one. Looked at for every message.
+    /// The log ID of the latest recovery, if any. It is read for every message.
     recovery: ArcSwapOption<LogId>,
 }
 
 impl Epoch {
-    /// A recovery in the log is in force before it is applied: its survivor must not follow the old
-    /// cluster until it leads again. So is the one that this node was `told` of when it joined.
-    pub(crate) fn at_start(told: Option<LogId>, state: &State, log: &Log) -> io::Result<Self> {
-        let mut recovery = newer(told, newest_recovery(state)?);
+    /// Finds the latest recovery in the state, the unapplied log and `at_join`, which this node
+    /// received when it joined.
+    ///
+    /// An unapplied recovery counts, because the survivor must not follow the old cluster while it
+    /// waits to be elected.
+    pub(crate) fn at_start(at_join: Option<LogId>, state: &State, log: &Log) -> io::Result<Self> {
+        let mut recovery = newer(at_join, newest_recovery(state)?);
         let from = state.applied_id().map_or(0, |id| id.index + 1);
-        log.for_each_from(from, |entry| recovery = newer(recovery, recovered(entry)))?;
-        let (_, applied) = state.moment();
+        log.for_each_from(from, |entry| recovery = newer(recovery, recovery_id(entry)))?;
+        let (_, applied) = state.time_and_epoch();
         Ok(Self { applied: applied.into(), recovery: ArcSwapOption::from_pointee(recovery) })
     }
 
-    /// The epoch of what was applied.
+    /// The epoch of the applied state.
     pub(crate) fn applied(&self) -> u64 {
         self.applied.load(Ordering::Acquire)
     }
 
-    /// The entry of the newest recovery, where there was one.
+    /// The log ID of the latest quorum recovery, if any.
     pub(crate) fn recovery(&self) -> Option<LogId> {
         self.recovery.load().as_deref().copied()
     }
 
-    /// Takes note of what was applied. A later recovery that this node knew of stays in force.
-    pub(crate) fn note_applied(&self, epoch: u64, state: &State) -> io::Result<()> {
+    /// Advances to a newly applied epoch. A later recovery that is already known stays in effect.
+    pub(crate) fn record_applied(&self, epoch: u64, state: &State) -> io::Result<()> {
         if epoch <= self.applied() {
             return Ok(());
         }
@@ -73,34 +79,34 @@ impl Epoch {
     }
 }
 
-/// A survivor may have less than what was recovered before it, but never an earlier term.
+/// The later of two recoveries. A later one can have a lower index, but never a lower term.
 fn newer(one: Option<LogId>, other: Option<LogId>) -> Option<LogId> {
     one.into_iter().chain(other).max_by_key(|id| (id.term, id.index))
 }
 
-/// Among the epochs that the state remembers.
+/// The latest recovery in the state machine's history of epochs.
 fn newest_recovery(state: &State) -> io::Result<Option<LogId>> {
     let epochs = state.epochs().map_err(io::Error::other)?;
     let newest = epochs.iter().rfind(|change| change.cause() == Cause::Recovered);
     Ok(newest.and_then(|change| change.log_id))
 }
 
-/// The entry's id, if a recovery wrote it.
-fn recovered(entry: Entry) -> Option<LogId> {
+/// The entry's log ID, if the entry records a quorum recovery.
+fn recovery_id(entry: Entry) -> Option<LogId> {
     let Some(Payload::Command(command)) = entry.payload else { return None };
     let Kind::Recovered(_) = Command::decode(command).ok()?.cluster?.kind? else { return None };
     entry.id
 }
 
-/// Judges senders.
-pub(crate) struct Gate<R: AsyncRuntime> {
+/// Rejects messages from nodes of the cluster that existed before the latest quorum recovery.
+pub(crate) struct RecoveryFilter<R: AsyncRuntime> {
     epoch: Arc<Epoch>,
     metrics: MetricsReceiver<R>,
 }
 
-/// Why a message is not heard.
+/// Why a peer's message was rejected.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
-pub(crate) enum Unheard {
+pub(crate) enum Rejection {
     #[error(transparent)]
     Malformed(#[from] Malformed),
     #[error(
@@ -110,22 +116,23 @@ pub(crate) enum Unheard {
     OldCluster,
 }
 
-impl<R: AsyncRuntime> Gate<R> {
+impl<R: AsyncRuntime> RecoveryFilter<R> {
     pub(crate) fn of(node: &Node<R>) -> Self {
         Self { epoch: node.epoch.clone(), metrics: node.metrics.clone() }
     }
 
-    /// Lets a message pass. Members are looked up only where the sender names another recovery.
-    pub(crate) fn check(&self, from: u64, recovery: Option<LogId>) -> Result<(), Unheard> {
+    /// Accepts a message if this node knows no recovery, the sender names the same one, or the
+    /// sender is a member.
+    pub(crate) fn check(&self, from: u64, recovery: Option<LogId>) -> Result<(), Rejection> {
         let own = self.epoch.recovery();
         if own.is_none() || own == recovery || self.is_member(from) {
             return Ok(());
         }
-        Err(Unheard::OldCluster)
+        Err(Rejection::OldCluster)
     }
 
-    /// By the newest membership in the log: right after a recovery the applied one is still that of the
-    /// old cluster.
+    /// Uses the latest membership in the log. Right after a recovery, the applied membership is
+    /// still the old cluster's.
     fn is_member(&self, node_id: u64) -> bool {
         let metrics = self.metrics.borrow_watched();
         metrics.membership_config.membership().get_node(&node_id).is_some()

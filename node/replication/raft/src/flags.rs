@@ -1,4 +1,4 @@
-//! The few facts about a node that its tasks share.
+//! Atomic status flags that a node's tasks share.
 
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
@@ -6,25 +6,25 @@ use std::time::Duration;
 use crate::Readiness;
 use crate::progress::Progress;
 
-/// Each is set in one place and read in many.
+/// A node's health and life cycle flags. Each has one writer and many readers.
 #[derive(Debug)]
 pub(crate) struct Flags {
-    /// By the owner: at every seal and unseal, and as the disk fills.
+    /// The [`Readiness`], which the server sets on seal, on unseal and when disk space changes.
     readiness: AtomicU8,
-    /// By the disk watch.
+    /// The disk watch has found the log's syncs too slow.
     slow_disk: AtomicBool,
-    /// By the exchange of states; never taken back.
+    /// The state hash differs from the majority's. Never cleared.
     quarantined: AtomicBool,
-    /// By the same; never taken back.
+    /// A peer reported that this node is no longer a member. Never cleared.
     fenced: AtomicBool,
-    /// As a peer told it; never taken back.
+    /// A peer recorded more progress than this node's disk holds. Never cleared.
     rolled_back: AtomicBool,
-    /// By the observer, where Raft's core ended without a word.
+    /// openraft's core task exited although no shutdown was requested.
     died: AtomicBool,
-    /// Raised by shutdown, quarantine and fencing.
+    /// Rises from 0 to 1 when the node stops: on shutdown, quarantine, fencing or rollback.
     stopped: Progress,
-    /// Monotonic milliseconds at which a leader or a candidate worth a vote was last heard.
-    heard_ms: AtomicU64,
+    /// The monotonic time, in milliseconds, of the last message from a leader or vote granted.
+    last_contact_ms: AtomicU64,
 }
 
 impl Flags {
@@ -37,9 +37,9 @@ impl Flags {
             fenced: AtomicBool::new(false),
             rolled_back: AtomicBool::new(false),
             stopped: Progress::default(),
-            heard_ms: AtomicU64::new(0),
+            last_contact_ms: AtomicU64::new(0),
         };
-        flags.hear(now);
+        flags.record_contact(now);
         flags
     }
 
@@ -64,17 +64,17 @@ impl Flags {
         self.readiness() == Readiness::Sealed
     }
 
-    /// Full, or too slow to lead.
+    /// Whether the disk is full or slow. A sealed node is not `unfit`, but is not `fit` either.
     pub(crate) fn unfit(&self) -> bool {
         self.slow_disk.load(Ordering::Acquire) || self.readiness() == Readiness::Full
     }
 
-    /// Whether it may lead as others do. Elsewhere it is a caretaker at most.
+    /// Whether this node has normal election priority: it is unsealed and its disk is healthy.
     pub(crate) fn fit(&self) -> bool {
         self.readiness() == Readiness::Ready && !self.slow_disk.load(Ordering::Acquire)
     }
 
-    /// True where that is news.
+    /// Sets the slow-disk flag, and returns whether it changed.
     pub(crate) fn set_slow_disk(&self, slow: bool) -> bool {
         self.slow_disk.swap(slow, Ordering::AcqRel) != slow
     }
@@ -119,18 +119,18 @@ impl Flags {
         self.stopped.raise(1);
     }
 
-    /// Completes once the node stops.
+    /// Waits until the node stops.
     pub(crate) async fn stopped(&self) {
         self.stopped.reached(1).await;
     }
 
-    pub(crate) fn heard(&self) -> Duration {
-        Duration::from_millis(self.heard_ms.load(Ordering::Acquire))
+    pub(crate) fn last_contact(&self) -> Duration {
+        Duration::from_millis(self.last_contact_ms.load(Ordering::Acquire))
     }
 
-    pub(crate) fn hear(&self, now: Duration) {
+    pub(crate) fn record_contact(&self, now: Duration) {
         let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        self.heard_ms.fetch_max(now_ms, Ordering::AcqRel);
+        self.last_contact_ms.fetch_max(now_ms, Ordering::AcqRel);
     }
 }
 

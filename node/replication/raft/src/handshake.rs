@@ -1,20 +1,29 @@
-//! Before a started node takes part: do its peers remember more of it than it has?
+//! The start-up handshake, which keeps a node with a rolled-back disk out of the cluster.
 //!
-//! A disk that was put back in time is whole and well, and knows nothing of what it lost: entries
-//! that it acknowledged, votes that it gave. Only its peers can tell. So a started node asks the
-//! members it knows what they saw of it, and takes part once a quorum of the voters, itself
-//! included, told it nothing that it lacks. Whatever was acknowledged, some peer of any quorum
-//! heard of it, at most a few seconds late.
+//! A disk restored from an older image is consistent, so the node cannot tell that it has lost
+//! votes and acknowledged entries. Its peers can. A starting node requests the high-water mark that
+//! each peer recorded for it. It participates only after a quorum of voters, itself included, has
+//! reported nothing that its disk lacks. Every quorum contains a peer that recorded any given
+//! acknowledgement, at most a few seconds late.
 //!
-//! **What is compared.** A peer remembers figures that never go back by themselves: the counter of
-//! starts, the highest term voted in, and the newest entry that was both on the node's disk and
-//! known to be committed. Only uncommitted entries are ever truncated, so an honest log still
-//! holds that entry, or begins behind it. What a starting node shows of its own is the end of its
-//! log: before a leader spoke nobody knows how much of that is committed.
+//! # What is compared
 //!
-//! **Who is asked.** The members of the newest membership in the log, committed or not, else of
-//! the state or the newest snapshot, else those that let the node in. It is the one that Raft will count votes by; and should its
-//! entry be truncated, the one before it differs by a single change, so that their quorums meet.
+//! A high-water mark has three values that never decrease on a sound disk:
+//!
+//! - the boot counter;
+//! - the highest term in which the node voted;
+//! - the latest entry that the node had synced and that was known to be committed.
+//!
+//! Raft truncates only uncommitted entries, so a sound log either holds that entry or has purged
+//! it. The starting node itself reports its last log entry, because it does not know the commit
+//! index until a leader contacts it.
+//!
+//! # Which peers are contacted
+//!
+//! The node uses the latest membership in its log, committed or not, because Raft will count votes
+//! by that one. If its entry is truncated later, the previous membership differs by one change, so
+//! their quorums intersect. Without one in the log, the node uses the membership of its state or
+//! latest snapshot, and finally the one that it received when it joined.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,9 +32,9 @@ use std::time::Duration;
 use conclave_ports::{Elapsed, Ports};
 use conclave_proto::v1;
 use conclave_proto::v1::entry::Payload;
-use conclave_store::identity::Out;
+use conclave_store::high_water::HighWaterStore;
+use conclave_store::identity::QuarantineReason;
 use conclave_store::log::Log;
-use conclave_store::seen::SeenStore;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::State;
 use futures::StreamExt;
@@ -33,29 +42,31 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::Semaphore;
 
 use crate::membership::was_removed;
-use crate::rollback::{OnDisk, rolled_back};
+use crate::rollback::{OnDisk, rollback_message};
 use crate::snapshot::served_parts;
 use crate::{PeerError, PeerTransport, RaftConfig, RaftParts, SnapshotParts, Target};
 
-/// Between two lines in the log that say for whom this node waits.
+/// The interval between warnings that the handshake is still waiting for a quorum.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
-/// Snapshots that are sent at the same time to nodes that fetch one.
+/// The maximum number of concurrent snapshot transfers to starting nodes.
 const SNAPSHOTS_SERVED_MAX: usize = 2;
 
-/// Why a node must not take part.
+/// The start-up handshake found that this node must not participate until an operator rejoins it.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{text}")]
-pub struct StaysOut {
-    /// For the durable mark.
-    pub why: Out,
-    /// For people: what happened, what to do.
+pub struct Quarantined {
+    /// The reason, which the caller must record on disk.
+    pub why: QuarantineReason,
+    /// A message for the operator, with the cause and the remedy.
     pub text: String,
 }
 
-/// Answers greetings, from what a node has on disk. Clones answer the same. It lives before, during
-/// and after consensus.
+/// Both sides of the start-up handshake, and the source of snapshots for starting peers.
+///
+/// It uses only the node's storage, so it works before Raft starts and after Raft stops. Clones
+/// share their state.
 #[derive(Clone)]
-pub struct Greeter {
+pub struct StartupHandshake {
     shared: Arc<Shared>,
 }
 
@@ -68,14 +79,14 @@ struct Shared {
     log: Log,
     state: State,
     snapshots: SnapshotStore,
-    seen: SeenStore,
+    seen: HighWaterStore,
     transport: Arc<dyn PeerTransport>,
     ports: Ports,
-    serving: Arc<Semaphore>,
+    transfers: Arc<Semaphore>,
 }
 
-impl Greeter {
-    /// For the node that these parts make.
+impl StartupHandshake {
+    /// Creates the handshake for the node with this configuration and storage.
     #[must_use]
     pub fn new(config: &RaftConfig, parts: &RaftParts) -> Self {
         let shared = Shared {
@@ -90,26 +101,28 @@ impl Greeter {
             seen: parts.seen.clone(),
             transport: parts.transport.clone(),
             ports: parts.ports.clone(),
-            serving: Arc::new(Semaphore::new(SNAPSHOTS_SERVED_MAX)),
+            transfers: Arc::new(Semaphore::new(SNAPSHOTS_SERVED_MAX)),
         };
         Self { shared: Arc::new(shared) }
     }
 
-    /// What this node remembers of the caller. The connection must prove that the caller is
-    /// `own.node_id`, be it a member or not.
+    /// Responds to a peer's handshake with its recorded high-water mark and whether it was removed.
+    ///
+    /// **The transport must have authenticated the peer as `request.own.node_id`.** The peer need
+    /// not be a member.
     #[must_use]
-    pub fn on_greet(&self, request: &v1::GreetRequest) -> v1::GreetReply {
+    pub fn respond(&self, request: &v1::GreetRequest) -> v1::GreetReply {
         let applied = self.shared.state.applied();
         let epoch = applied.epoch.max(1);
         let Some(own) = request.own.filter(|own| own.node_id > 0) else {
             return v1::GreetReply { seen: None, epoch, removed: false };
         };
-        let seen = self.shared.seen.of(own.node_id);
+        let seen = self.shared.seen.get(own.node_id);
         let members = applied.membership.and_then(|stored| stored.membership).unwrap_or_default();
         let is_member = members.members.iter().any(|member| member.node_id == own.node_id);
         if is_member {
-            // Its log may end in entries that were never committed: they are no promise.
-            self.shared.seen.saw(&v1::Seen { durable: None, ..own });
+            // The peer reports its last log entry, which may be uncommitted, so do not record it.
+            self.shared.seen.observe(&v1::Seen { durable: None, ..own });
         }
         let applied_index = applied.log_id.map(|id| id.index);
         let removed = !is_member
@@ -118,24 +131,25 @@ impl Greeter {
         v1::GreetReply { seen, epoch, removed }
     }
 
-    /// This node's newest snapshot, for a member whose own ones are damaged.
+    /// Streams this node's latest snapshot to a member whose own snapshots are corrupt.
     ///
     /// # Errors
-    /// [`PeerError::Refused`] where it has none that reaches what is asked for, which a snapshot
-    /// taken now may do; where the caller was removed before it was taken; or where too many are being
-    /// sent.
+    /// [`PeerError::Refused`] if too many transfers are running, the requester was removed before
+    /// the snapshot was built, or no snapshot includes the requested index. In the last case, see
+    /// [`Self::needs_new_snapshot`].
     pub fn on_fetch_snapshot(
         &self,
         request: &v1::FetchSnapshotRequest,
     ) -> Result<SnapshotParts, PeerError> {
         let node_id = self.shared.node_id;
         let refused = |reason: String| PeerError::Refused { node_id, reason };
-        let permit = self.shared.serving.clone().try_acquire_owned();
+        let permit = self.shared.transfers.clone().try_acquire_owned();
         let permit = permit
             .map_err(|_| refused("too many snapshot transfers are in progress".to_owned()))?;
         let newest = self.shared.snapshots.latest().map_err(|error| refused(error.to_string()))?;
         let reader = newest.ok_or_else(|| refused("it has no snapshot".to_owned()))?;
-        // The state, by which this node judges its callers, may be lost, or older than this.
+        // The transport authorized the peer against the state's membership, which may be lost or
+        // older than the snapshot's.
         if was_removed(reader.header().membership.as_ref(), request.from) {
             return Err(refused("the caller was removed and must rejoin".to_owned()));
         }
@@ -146,38 +160,42 @@ impl Greeter {
         Ok(served_parts(node_id, reader, self.shared.snapshots.clone(), permit))
     }
 
-    /// Whether this node has applied the entry that a member wants a snapshot to reach, and has
-    /// none that does: it is to build one, for on an idle cluster nothing else would.
+    /// Whether this node has applied the requested index but has no snapshot that includes it. The
+    /// caller should then trigger a snapshot, because an idle cluster would never build one.
     #[must_use]
-    pub fn owes_snapshot(&self, request: &v1::FetchSnapshotRequest) -> bool {
+    pub fn needs_new_snapshot(&self, request: &v1::FetchSnapshotRequest) -> bool {
         let newest = self.shared.snapshots.latest().ok().flatten();
         let stored = newest.and_then(|reader| reader.header().last_log_id);
         let reaches = |id: Option<v1::LogId>| id.is_some_and(|id| id.index >= request.reach_index);
         !reaches(stored) && reaches(self.shared.state.applied_id())
     }
 
-    /// Greets the members that this node knows, until a quorum of the voters, itself included where
-    /// it votes, has answered that it may take part. Who knows members and no voter, as one that was
-    /// let in a moment ago, waits for one answer; a single voter and a node that knows nobody for
-    /// none. May be dropped at any moment.
+    /// Contacts the known members until a quorum of voters, including this node if it is one, has
+    /// raised no objection. The future is safe to cancel.
+    ///
+    /// A newly admitted node, which knows members but no voters, needs one response. A sole voter
+    /// and a node without peers need none.
     ///
     /// # Errors
-    /// It must not: a peer saw more of it, or knows a later epoch without it.
-    pub async fn greet(&self) -> Result<(), StaysOut> {
+    /// A peer recorded more progress than this node's disk holds, or reports that it was removed.
+    pub async fn run(&self) -> Result<(), Quarantined> {
         let shared = &self.shared;
-        let known = shared.known();
-        let mut asked: FuturesUnordered<_> =
-            known.peers(shared.node_id).into_iter().map(|target| shared.ask(target)).collect();
-        let mut answered = BTreeSet::from([shared.node_id]);
+        let members = shared.stored_members();
+        let mut pending: FuturesUnordered<_> = members
+            .peers(shared.node_id)
+            .into_iter()
+            .map(|target| shared.exchange(target))
+            .collect();
+        let mut responded = BTreeSet::from([shared.node_id]);
         let mut report_at = shared.ports.clock.monotonic() + REPORT_INTERVAL;
-        while !asked.is_empty() {
-            let enough = known.is_quorum(&answered, shared.node_id);
-            // Those that are up answer at once: one of them may have seen what the others did not.
+        while !pending.is_empty() {
+            let enough = members.is_quorum(&responded, shared.node_id);
+            // After a quorum, wait briefly for other live peers, which may have recorded more.
             let wait = if enough { shared.heartbeat } else { REPORT_INTERVAL };
-            match shared.ports.within(wait, asked.next()).await {
+            match shared.ports.within(wait, pending.next()).await {
                 Ok(Some((node_id, reply))) => {
-                    shared.judge(node_id, &reply, known.has(shared.node_id))?;
-                    answered.insert(node_id);
+                    shared.check_reply(node_id, &reply, members.contains(shared.node_id))?;
+                    responded.insert(node_id);
                 }
                 Ok(None) => break,
                 Err(Elapsed) if enough => break,
@@ -186,44 +204,43 @@ impl Greeter {
             let now = shared.ports.clock.monotonic();
             if !enough && now >= report_at {
                 report_at = now + REPORT_INTERVAL;
-                known.report(&answered);
+                members.log_waiting(&responded);
             }
         }
         Ok(())
     }
-}
 
-impl Greeter {
-    /// The other members, as this node's own disk has them.
+    /// The other members, according to this node's disk.
     pub(crate) fn peers(&self) -> Vec<Target> {
-        self.shared.known().peers(self.shared.node_id)
+        self.shared.stored_members().peers(self.shared.node_id)
     }
 }
 
-/// Whether a node at this epoch and applied index knows all that the caller can have been told
-/// about its own membership. A peer that lags behind the caller may not have heard of it yet.
+/// Whether a node at `epoch` and `applied` is at least as far as another node at `their_epoch` and
+/// `their_last`. Only then can it report the other as removed: a lagging node may just not have
+/// applied the other's addition.
 pub(crate) fn is_ahead(
     epoch: u64,
     applied: Option<u64>,
     their_epoch: u64,
     their_last: Option<u64>,
 ) -> bool {
-    // A caller with nothing on disk has just been added.
+    // A node with an empty log has just been added.
     let Some(last) = their_last else { return false };
     epoch > their_epoch || (epoch == their_epoch && applied.is_some_and(|index| index >= last))
 }
 
 impl Shared {
-    /// Asks until there is an answer.
-    async fn ask(&self, target: Target) -> (u64, v1::GreetReply) {
-        let mut pause = self.heartbeat;
+    /// Sends the handshake request to one peer, and retries with backoff until it responds.
+    async fn exchange(&self, target: Target) -> (u64, v1::GreetReply) {
+        let mut backoff = self.heartbeat;
         loop {
-            let answer = self.transport.greet(&target, self.request());
-            if let Ok(Ok(reply)) = self.ports.within(self.election_timeout_max, answer).await {
+            let response = self.transport.greet(&target, self.request());
+            if let Ok(Ok(reply)) = self.ports.within(self.election_timeout_max, response).await {
                 return (target.node_id, reply);
             }
-            self.ports.clock.sleep(pause).await;
-            pause = (pause * 2).min(self.election_timeout_max);
+            self.ports.clock.sleep(backoff).await;
+            backoff = (backoff * 2).min(self.election_timeout_max);
         }
     }
 
@@ -248,26 +265,37 @@ impl Shared {
         }
     }
 
-    /// `is_member`: by what is on this node's own disk. One that has not read yet of its own
-    /// addition cannot have been removed.
-    fn judge(&self, node_id: u64, reply: &v1::GreetReply, is_member: bool) -> Result<(), StaysOut> {
+    /// Checks a peer's reply for a removal or rollback.
+    ///
+    /// `is_member` is whether this node's own disk lists it. If not, the node has yet to receive
+    /// the entry that adds it, so a reported removal is ignored.
+    fn check_reply(
+        &self,
+        node_id: u64,
+        reply: &v1::GreetReply,
+        is_member: bool,
+    ) -> Result<(), Quarantined> {
         if reply.removed && is_member {
             return Err(fenced(node_id, reply.epoch));
         }
-        match reply.seen.as_ref().and_then(|seen| self.on_disk().lack(seen)) {
+        match reply.seen.as_ref().and_then(|seen| self.on_disk().missing(seen)) {
             None => Ok(()),
-            Some(lack) => Err(StaysOut { why: Out::RolledBack, text: rolled_back(node_id, &lack) }),
+            Some(missing) => Err(Quarantined {
+                why: QuarantineReason::RolledBack,
+                text: rollback_message(node_id, &missing),
+            }),
         }
     }
 
-    /// The members as this node's own disk has them.
-    fn known(&self) -> Known {
+    /// The latest membership on this node's disk.
+    fn stored_members(&self) -> StoredMembers {
         let applied = self.state.applied();
         let mut newest = applied.membership.and_then(|stored| stored.membership);
         let mut from = applied.log_id.map_or(0, |id| id.index + 1);
         let first = self.log.state().purged.map_or(0, |id| id.index + 1);
         if from < first {
-            // A damaged one still says whom to ask.
+            // The log does not reach back to the state. Even a corrupt snapshot's header lists
+            // peers.
             let header =
                 self.on_disk().newest_snapshot().or_else(|| self.snapshots.damaged_headers().pop());
             let header = header.unwrap_or_default();
@@ -275,7 +303,7 @@ impl Shared {
             from = header.last_log_id.map_or(from, |id| id.index + 1);
         }
         let newest = self.newest_in_log(from.max(first)).or(newest);
-        Known::of(newest.unwrap_or_else(|| self.joined.clone()))
+        StoredMembers::of(newest.unwrap_or_else(|| self.joined.clone()))
     }
 
     fn newest_in_log(&self, from: u64) -> Option<v1::Membership> {
@@ -292,9 +320,9 @@ impl Shared {
     }
 }
 
-pub(crate) fn fenced(node_id: u64, epoch: u64) -> StaysOut {
-    StaysOut {
-        why: Out::Fenced,
+pub(crate) fn fenced(node_id: u64, epoch: u64) -> Quarantined {
+    Quarantined {
+        why: QuarantineReason::Fenced,
         text: format!(
             "node {node_id} reports that this node is no longer a member (epoch {epoch}): it was \
              removed, or the cluster was recovered without it. Run `conclaved rejoin --config \
@@ -303,15 +331,15 @@ pub(crate) fn fenced(node_id: u64, epoch: u64) -> StaysOut {
     }
 }
 
-/// A membership as read from the disk.
+/// A membership read from disk before Raft starts.
 #[derive(Default)]
-struct Known {
+struct StoredMembers {
     members: BTreeMap<u64, v1::Member>,
-    /// Two while a change is under way: each needs its own quorum.
+    /// The voter sets: two during joint consensus, and each needs its own majority.
     configs: Vec<BTreeSet<u64>>,
 }
 
-impl Known {
+impl StoredMembers {
     fn of(membership: v1::Membership) -> Self {
         let configs = membership.configs.into_iter();
         Self {
@@ -320,21 +348,27 @@ impl Known {
         }
     }
 
-    /// Says whom this node waits for. One whose disk names no voter, as where state and snapshots
-    /// are lost, may wait for members that are long gone.
-    fn report(&self, answered: &BTreeSet<u64>) {
-        if self.configs.is_empty() && answered.len() == 1 {
+    /// Logs which peers this node is waiting for. A node that has lost its state and snapshots
+    /// knows no voters, and may be waiting for members that no longer exist.
+    fn log_waiting(&self, responded: &BTreeSet<u64>) {
+        if self.configs.is_empty() && responded.len() == 1 {
             let members: Vec<u64> = self.members.keys().copied().collect();
             tracing::warn!(
                 ?members,
-                "neither state/ nor snapshots/ in this node's data names the voters, and no member from its join responds; if the cluster is running, rejoin it with `conclaved rejoin --config FILE`"
+                "neither state/ nor snapshots/ in this node's data names the voters, and no member \
+                 from its join responds; if the cluster is running, rejoin it with \
+                 `conclaved rejoin --config FILE`"
             );
         } else {
-            tracing::warn!(?answered, voters = ?self.configs, "waiting for a quorum to complete the start-up handshake");
+            tracing::warn!(
+                answered = ?responded,
+                voters = ?self.configs,
+                "waiting for a quorum to complete the start-up handshake"
+            );
         }
     }
 
-    fn has(&self, node_id: u64) -> bool {
+    fn contains(&self, node_id: u64) -> bool {
         self.members.contains_key(&node_id)
     }
 
@@ -343,14 +377,14 @@ impl Known {
         others.map(|(id, member)| Target { node_id: *id, member: member.clone() }).collect()
     }
 
-    /// A node that does not vote by what its own disk says may have voted by what its peers know, so
-    /// it needs as many answers as one that does. Only where its disk names no voter, somebody who
-    /// knows it has to do.
-    fn is_quorum(&self, answered: &BTreeSet<u64>, node_id: u64) -> bool {
+    /// Whether enough peers have responded. A learner needs a quorum of voters too, because its
+    /// disk may have been rolled back to before its promotion. If the disk lists no voters, any one
+    /// peer is enough.
+    fn is_quorum(&self, responded: &BTreeSet<u64>, node_id: u64) -> bool {
         if self.configs.is_empty() {
-            return answered.len() > 1 || self.peers(node_id).is_empty();
+            return responded.len() > 1 || self.peers(node_id).is_empty();
         }
-        self.configs.iter().all(|voters| voters.intersection(answered).count() * 2 > voters.len())
+        self.configs.iter().all(|voters| voters.intersection(responded).count() * 2 > voters.len())
     }
 }
 
@@ -358,55 +392,58 @@ impl Known {
 mod tests {
     use super::*;
 
-    fn known(configs: &[&[u64]], learners: &[u64]) -> Known {
+    fn stored_members(configs: &[&[u64]], learners: &[u64]) -> StoredMembers {
         let all = configs.iter().flat_map(|voters| voters.iter()).chain(learners);
         let member = |id: &u64| (*id, v1::Member { node_id: *id, ..v1::Member::default() });
-        Known {
+        StoredMembers {
             members: all.map(member).collect(),
             configs: configs.iter().map(|voters| voters.iter().copied().collect()).collect(),
         }
     }
 
-    fn quorum(known: &Known, node_id: u64, answered: &[u64]) -> bool {
-        known.is_quorum(&answered.iter().copied().chain([node_id]).collect(), node_id)
+    fn quorum(members: &StoredMembers, node_id: u64, responded: &[u64]) -> bool {
+        members.is_quorum(&responded.iter().copied().chain([node_id]).collect(), node_id)
     }
 
     #[test]
     fn a_voter_waits_for_a_quorum_of_each_configuration() {
-        let plain = known(&[&[1, 2, 3]], &[4]);
+        let plain = stored_members(&[&[1, 2, 3]], &[4]);
         assert!(!quorum(&plain, 1, &[]));
         assert!(!quorum(&plain, 1, &[4]), "a learner makes no quorum");
         assert!(quorum(&plain, 1, &[3]));
-        let joint = known(&[&[1, 2, 3], &[1, 4, 5]], &[]);
+        let joint = stored_members(&[&[1, 2, 3], &[1, 4, 5]], &[]);
         assert!(!quorum(&joint, 1, &[2, 3]));
         assert!(quorum(&joint, 1, &[2, 4]));
-        assert!(!quorum(&joint, 4, &[5]), "it votes in one of them");
+        assert!(!quorum(&joint, 4, &[5]), "both voter sets need a majority");
     }
 
     #[test]
-    fn who_does_not_vote_waits_for_a_quorum_of_those_who_do() {
-        let learner = known(&[&[1, 2, 3]], &[4, 5]);
+    fn a_non_voter_waits_for_a_quorum_of_voters() {
+        let learner = stored_members(&[&[1, 2, 3]], &[4, 5]);
         assert!(!quorum(&learner, 4, &[2]));
         assert!(!quorum(&learner, 4, &[2, 5]), "another learner makes no quorum");
         assert!(quorum(&learner, 4, &[2, 3]));
-        assert!(!quorum(&known(&[&[1, 2, 3]], &[]), 9, &[1]), "its disk does not know it");
-        assert!(quorum(&known(&[&[1]], &[]), 1, &[]));
+        assert!(
+            !quorum(&stored_members(&[&[1, 2, 3]], &[]), 9, &[1]),
+            "a node that its disk does not list needs a quorum too"
+        );
+        assert!(quorum(&stored_members(&[&[1]], &[]), 1, &[]));
     }
 
     #[test]
-    fn who_knows_no_voter_waits_for_somebody() {
-        assert!(!quorum(&known(&[], &[1, 2, 4]), 4, &[]));
-        assert!(quorum(&known(&[], &[1, 2, 4]), 4, &[2]));
-        assert!(quorum(&known(&[], &[]), 1, &[]));
+    fn a_node_that_knows_no_voters_waits_for_one_peer() {
+        assert!(!quorum(&stored_members(&[], &[1, 2, 4]), 4, &[]));
+        assert!(quorum(&stored_members(&[], &[1, 2, 4]), 4, &[2]));
+        assert!(quorum(&stored_members(&[], &[]), 1, &[]));
     }
 
     #[test]
-    fn only_who_is_ahead_can_say_that_a_node_was_removed() {
+    fn only_a_peer_that_is_ahead_can_report_a_removal() {
         assert!(is_ahead(1, Some(20), 1, Some(20)));
         assert!(!is_ahead(1, Some(19), 1, Some(20)), "it lags behind the caller");
         assert!(!is_ahead(1, Some(20), 1, None), "the caller is new");
         assert!(!is_ahead(1, None, 1, Some(3)));
-        assert!(!is_ahead(1, Some(99), 2, Some(3)), "it is of an older epoch itself");
-        assert!(is_ahead(2, Some(5), 1, Some(20)), "the survivor had less, and goes on without");
+        assert!(!is_ahead(1, Some(99), 2, Some(3)), "the peer is in an older epoch");
+        assert!(is_ahead(2, Some(5), 1, Some(20)), "a later epoch wins over a longer log");
     }
 }

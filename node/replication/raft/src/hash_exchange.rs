@@ -1,9 +1,11 @@
-//! Members ask one another how they are doing: replicas compare the hash of their state, and the
-//! odd one out stops; so does one that the cluster goes on without.
+//! Periodic status exchange between members, which detects divergence and removal.
 //!
-//! Apply is deterministic, so at equal index all hashes are equal, unless a disk, a memory or a
-//! bug changed one. The index compared is this node's newest checkpoint. What the peers have on
-//! disk is noted on the way, see [`crate::high_water_marks`].
+//! Applying entries is deterministic, so replicas have equal state hashes at equal indexes unless a
+//! disk fault, memory fault or bug changed one. Each node compares the hash at its latest
+//! checkpoint with its peers', and quarantines itself if a majority has another.
+//!
+//! A node also stops if a peer reports that it is no longer a member. The responses update the
+//! peers' high-water marks (see [`crate::high_water_marks`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,10 +20,10 @@ use crate::handshake::{fenced, is_ahead};
 use crate::node::Node;
 use crate::{PeerError, Target};
 
-/// Between two rounds.
+/// The interval between polls of the peers.
 const EXCHANGE_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Asks until the node stops, or until it finds that it must not take part.
+/// Polls the peers until this node stops, diverges or learns of its removal.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let mut compared = 0;
     while !node.flags.stopping() {
@@ -30,22 +32,22 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
             return;
         }
         let checkpoint = node.state.checkpoint().filter(|(index, _)| *index != compared);
-        let answers = ask(&node, checkpoint.map_or(0, |(index, _)| index)).await;
-        if let Some(Answer::Fences { node_id, epoch }) =
-            answers.iter().find(|answer| matches!(answer, Answer::Fences { .. }))
+        let reports = poll_peers(&node, checkpoint.map_or(0, |(index, _)| index)).await;
+        if let Some(PeerReport::Removed { node_id, epoch }) =
+            reports.iter().find(|report| matches!(report, PeerReport::Removed { .. }))
         {
             fence(&node, *node_id, *epoch).await;
             return;
         }
         let Some((index, own)) = checkpoint else { continue };
-        match judge(node.config.node_id, own, &hashes(&answers), &node.voters()) {
-            Verdict::Alone => {
+        match compare(node.config.node_id, own, &hashes(&reports), &node.voters()) {
+            Verdict::Diverged => {
                 quarantine(&node, index).await;
                 return;
             }
-            Verdict::Odd(odd) => {
+            Verdict::PeersDiverged(diverged) => {
                 compared = index;
-                for node_id in odd {
+                for node_id in diverged {
                     tracing::error!(
                         node_id,
                         index,
@@ -55,87 +57,96 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
                 }
             }
             Verdict::Equal => compared = index,
-            // Some peers had not reached that index, or did not answer: ask again.
+            // Too few peers have responded or reached the index. Compare it again in the next
+            // round.
             Verdict::Unknown => {}
         }
     }
 }
 
-/// What a peer answered.
-enum Answer {
-    /// Its hash at the index asked for, where it knows it.
+/// The result of polling one peer.
+enum PeerReport {
+    /// The peer's state hash at the requested index, if it has one.
     Status { node_id: u64, hash: Option<StateHash> },
-    /// It knows all that this node does, or a later epoch, and has no place for this node.
-    Fences { node_id: u64, epoch: u64 },
+    /// The peer is at least as far as this node, or in a later epoch, and does not list this node.
+    Removed { node_id: u64, epoch: u64 },
 }
 
-fn hashes(answers: &[Answer]) -> Vec<(u64, StateHash)> {
-    let known = answers.iter().filter_map(|answer| match answer {
-        Answer::Status { node_id, hash } => Some((*node_id, (*hash)?)),
-        Answer::Fences { .. } => None,
+fn hashes(reports: &[PeerReport]) -> Vec<(u64, StateHash)> {
+    let known = reports.iter().filter_map(|report| match report {
+        PeerReport::Status { node_id, hash } => Some((*node_id, (*hash)?)),
+        PeerReport::Removed { .. } => None,
     });
     known.collect()
 }
 
-/// Asks every peer; `index` is where its hash is wanted, 0 for none.
-async fn ask<R: AsyncRuntime>(node: &Node<R>, index: u64) -> Vec<Answer> {
-    let asked = node.peers().into_iter().map(|target| async move {
+/// Requests every peer's status, with its state hash at `index`. Index 0 requests no hash.
+async fn poll_peers<R: AsyncRuntime>(node: &Node<R>, index: u64) -> Vec<PeerReport> {
+    let polls = node.peers().into_iter().map(|target| async move {
         let node_id = target.node_id;
         let request = v1::StatusRequest {
             from: node.config.node_id,
             hash_index: index,
-            // It may be one that greeted nobody, because it no longer knows anybody.
-            seen: node.seen.of(node_id),
+            // Lets the peer detect a rollback that erased its membership, and so bypassed its
+            // start-up handshake.
+            seen: node.seen.get(node_id),
         };
-        let answer = node.transport.status(&target, request);
-        match node.ports.within(node.config.election_timeout_max, answer).await.ok()? {
+        let response = node.transport.status(&target, request);
+        match node.ports.within(node.config.election_timeout_max, response).await.ok()? {
             Ok(status) if status.not_a_member => {
-                let Place { since, is_member } = place(node);
-                let knows =
-                    is_ahead(status.epoch, Some(status.applied_index), node.epoch.applied(), since);
-                (knows && is_member).then_some(Answer::Fences { node_id, epoch: status.epoch })
+                let AppliedMembership { set_at, is_member } = applied_membership(node);
+                let peer_is_ahead = is_ahead(
+                    status.epoch,
+                    Some(status.applied_index),
+                    node.epoch.applied(),
+                    set_at,
+                );
+                (peer_is_ahead && is_member)
+                    .then_some(PeerReport::Removed { node_id, epoch: status.epoch })
             }
             Ok(status) => {
-                node.note_peer(node_id, &status);
-                Some(Answer::Status { node_id, hash: hash(&status.state_hash) })
+                node.record_peer(node_id, &status);
+                Some(PeerReport::Status { node_id, hash: hash(&status.state_hash) })
             }
-            // It may have dropped this node from its members: a greeting it answers to anybody.
-            Err(PeerError::Refused { .. }) => greet(node, &target).await,
+            // The peer may have removed this node. Unlike a status request, a handshake is accepted
+            // from former members.
+            Err(PeerError::Refused { .. }) => check_removal(node, &target).await,
             Err(PeerError::Unreachable { .. }) => None,
         }
     });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(polls).await.into_iter().flatten().collect()
 }
 
-async fn greet<R: AsyncRuntime>(node: &Node<R>, target: &Target) -> Option<Answer> {
-    // Looked at first, so that the end of the log, shown below, reaches the entry that let it in.
-    if !place(node).is_member {
+async fn check_removal<R: AsyncRuntime>(node: &Node<R>, target: &Target) -> Option<PeerReport> {
+    // Check this before reading the log, so that the position sent below includes the entry that
+    // added this node.
+    if !applied_membership(node).is_member {
         return None;
     }
-    // As one that starts, it shows the end of its log: who has applied that much and lacks this node
-    // knows that it was removed.
+    // Send the last log ID, as at start-up. A peer that has applied that far and does not list this
+    // node knows that it was removed.
     let ends = [node.state.applied_id(), node.log.state().last];
     let last = ends.into_iter().flatten().max_by_key(|id| (id.index, id.term));
-    let own = v1::Seen { durable: last, ..node.own() };
+    let own = v1::Seen { durable: last, ..node.high_water_mark() };
     let request = v1::GreetRequest { own: Some(own), epoch: node.epoch.applied() };
-    let answer = node.transport.greet(target, request);
-    let reply = node.ports.within(node.config.election_timeout_max, answer).await.ok()?.ok()?;
-    reply.removed.then_some(Answer::Fences { node_id: target.node_id, epoch: reply.epoch })
+    let response = node.transport.greet(target, request);
+    let reply = node.ports.within(node.config.election_timeout_max, response).await.ok()?.ok()?;
+    reply.removed.then_some(PeerReport::Removed { node_id: target.node_id, epoch: reply.epoch })
 }
 
-/// What this node has applied of its own membership.
-struct Place {
-    /// The entry that set it.
-    since: Option<u64>,
-    /// One that has not applied its own addition yet may only be new.
+/// This node's status in the membership that it has applied.
+struct AppliedMembership {
+    /// The index of the entry that set the membership.
+    set_at: Option<u64>,
+    /// False also for a new node that has not yet applied its own addition.
     is_member: bool,
 }
 
-fn place<R: AsyncRuntime>(node: &Node<R>) -> Place {
+fn applied_membership<R: AsyncRuntime>(node: &Node<R>) -> AppliedMembership {
     let stored = node.state.applied().membership.unwrap_or_default();
     let members = stored.membership.unwrap_or_default().members;
-    Place {
-        since: stored.log_id.map(|id| id.index),
+    AppliedMembership {
+        set_at: stored.log_id.map(|id| id.index),
         is_member: members.iter().any(|one| one.node_id == node.config.node_id),
     }
 }
@@ -144,41 +155,41 @@ fn hash(bytes: &[u8]) -> Option<StateHash> {
     bytes.try_into().ok().map(StateHash)
 }
 
-/// What the answers mean for this node.
+/// The result of comparing this node's state hash with its peers'.
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
-    /// Too few answered.
+    /// No hash is held by a quorum of voters.
     Unknown,
-    /// All that answered agree.
+    /// A quorum of voters has this node's hash, and no peer reported another.
     Equal,
-    /// A quorum of voters agrees with this node, these members do not.
-    Odd(BTreeSet<u64>),
-    /// A quorum of voters agrees on another hash.
-    Alone,
+    /// A quorum of voters has this node's hash, but these members have another.
+    PeersDiverged(BTreeSet<u64>),
+    /// A quorum of voters has a hash that differs from this node's.
+    Diverged,
 }
 
-/// A hash is right once a quorum of the voters has it; fewer could be wrong together.
-fn judge(
+/// Treats a hash as correct only if a quorum of voters has it, since a minority can share a fault.
+fn compare(
     node_id: u64,
     own: StateHash,
-    answers: &[(u64, StateHash)],
+    reports: &[(u64, StateHash)],
     voters: &BTreeSet<u64>,
 ) -> Verdict {
     let quorum = voters.len() / 2 + 1;
-    let holding = |hash: StateHash| {
+    let voters_with = |hash: StateHash| {
         let own_vote = (hash == own && voters.contains(&node_id)).then_some(node_id);
-        let others = answers.iter().filter(|(id, theirs)| *theirs == hash && voters.contains(id));
+        let others = reports.iter().filter(|(id, theirs)| *theirs == hash && voters.contains(id));
         others.map(|(id, _)| *id).chain(own_vote).collect::<BTreeSet<u64>>().len()
     };
-    let differing = || answers.iter().filter(|(_, theirs)| *theirs != own);
-    if differing().any(|(_, theirs)| holding(*theirs) >= quorum) {
-        return Verdict::Alone;
+    let differing = || reports.iter().filter(|(_, theirs)| *theirs != own);
+    if differing().any(|(_, theirs)| voters_with(*theirs) >= quorum) {
+        return Verdict::Diverged;
     }
-    if holding(own) < quorum {
+    if voters_with(own) < quorum {
         return Verdict::Unknown;
     }
-    let odd: BTreeSet<u64> = differing().map(|(id, _)| *id).collect();
-    if odd.is_empty() { Verdict::Equal } else { Verdict::Odd(odd) }
+    let diverged: BTreeSet<u64> = differing().map(|(id, _)| *id).collect();
+    if diverged.is_empty() { Verdict::Equal } else { Verdict::PeersDiverged(diverged) }
 }
 
 async fn fence<R: AsyncRuntime>(node: &Node<R>, node_id: u64, epoch: u64) {
@@ -207,48 +218,51 @@ mod tests {
         StateHash([byte; 64])
     }
 
-    fn judged(own: u8, answers: &[(u64, u8)], voters: &[u64]) -> Verdict {
-        let answers: Vec<_> = answers.iter().map(|(id, byte)| (*id, hash_of(*byte))).collect();
-        judge(1, hash_of(own), &answers, &voters.iter().copied().collect())
+    fn verdict(own: u8, reports: &[(u64, u8)], voters: &[u64]) -> Verdict {
+        let reports: Vec<_> = reports.iter().map(|(id, byte)| (*id, hash_of(*byte))).collect();
+        compare(1, hash_of(own), &reports, &voters.iter().copied().collect())
     }
 
     #[test]
-    fn one_against_two_is_alone() {
-        assert_eq!(judged(7, &[(2, 8), (3, 8)], &[1, 2, 3]), Verdict::Alone);
+    fn a_node_that_differs_from_the_majority_has_diverged() {
+        assert_eq!(verdict(7, &[(2, 8), (3, 8)], &[1, 2, 3]), Verdict::Diverged);
     }
 
     #[test]
-    fn the_majority_names_the_odd_one() {
-        assert_eq!(judged(7, &[(2, 7), (3, 8)], &[1, 2, 3]), Verdict::Odd(BTreeSet::from([3])));
-    }
-
-    #[test]
-    fn one_against_one_decides_nothing() {
-        assert_eq!(judged(7, &[(2, 8)], &[1, 2, 3]), Verdict::Unknown);
-        assert_eq!(judged(7, &[(2, 8)], &[1, 2]), Verdict::Unknown);
-    }
-
-    #[test]
-    fn two_of_five_voters_do_not_condemn_a_third() {
-        assert_eq!(judged(7, &[(2, 8), (3, 8)], &[1, 2, 3, 4, 5]), Verdict::Unknown);
-    }
-
-    #[test]
-    fn learners_do_not_count_as_judges() {
+    fn the_majority_identifies_the_diverged_peer() {
         assert_eq!(
-            judged(7, &[(2, 7), (8, 9), (9, 9)], &[1, 2]),
-            Verdict::Odd(BTreeSet::from([8, 9]))
+            verdict(7, &[(2, 7), (3, 8)], &[1, 2, 3]),
+            Verdict::PeersDiverged(BTreeSet::from([3]))
         );
     }
 
     #[test]
-    fn a_learner_is_judged_by_the_voters() {
-        assert_eq!(judged(7, &[(2, 8), (3, 8)], &[2, 3]), Verdict::Alone);
+    fn a_tie_is_inconclusive() {
+        assert_eq!(verdict(7, &[(2, 8)], &[1, 2, 3]), Verdict::Unknown);
+        assert_eq!(verdict(7, &[(2, 8)], &[1, 2]), Verdict::Unknown);
     }
 
     #[test]
-    fn agreement_is_equal() {
-        assert_eq!(judged(7, &[(2, 7), (3, 7)], &[1, 2, 3]), Verdict::Equal);
-        assert_eq!(judged(7, &[], &[1]), Verdict::Equal);
+    fn a_minority_of_voters_is_inconclusive() {
+        assert_eq!(verdict(7, &[(2, 8), (3, 8)], &[1, 2, 3, 4, 5]), Verdict::Unknown);
+    }
+
+    #[test]
+    fn learners_do_not_count_toward_the_quorum() {
+        assert_eq!(
+            verdict(7, &[(2, 7), (8, 9), (9, 9)], &[1, 2]),
+            Verdict::PeersDiverged(BTreeSet::from([8, 9]))
+        );
+    }
+
+    #[test]
+    fn a_learner_is_compared_with_the_voters() {
+        assert_eq!(verdict(7, &[(2, 8), (3, 8)], &[2, 3]), Verdict::Diverged);
+    }
+
+    #[test]
+    fn equal_hashes_pass() {
+        assert_eq!(verdict(7, &[(2, 7), (3, 7)], &[1, 2, 3]), Verdict::Equal);
+        assert_eq!(verdict(7, &[], &[1]), Verdict::Equal);
     }
 }

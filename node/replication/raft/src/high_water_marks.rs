@@ -1,8 +1,9 @@
-//! What this node sees of its peers' disks, kept so that it can tell them when they start again
-//! (see [`crate::handshake`]).
+//! Records each peer's high-water mark: the furthest durable progress observed for it.
 //!
-//! Every figure noted here is a fact about a disk that never goes back by itself: terms whose vote
-//! was synced, and entries that were both synced there and committed.
+//! The start-up handshake returns the mark to a restarted peer, which uses it to detect a
+//! rolled-back disk (see [`crate::handshake`]). A mark therefore has only values that never
+//! decrease on a sound disk: the boot counter, the term of a synced vote, and an entry that is both
+//! synced and committed.
 
 use std::cmp::min_by_key;
 use std::sync::Arc;
@@ -17,17 +18,17 @@ use crate::blocking;
 use crate::convert::encode;
 use crate::node::Node;
 
-/// What was seen is on disk at most this much later.
+/// The interval at which the marks are written to disk.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the node stops. What followers acknowledged is noted every heartbeat: one that dies
-/// now asks for it before the next second is over.
+/// Records followers' progress at every heartbeat interval, and saves the marks every second.
+/// Recording is frequent because a crashed follower can be back within a second.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let clock = node.ports.clock.clone();
     let mut save_at = clock.monotonic() + SAVE_INTERVAL;
     while !node.flags.stopping() {
         node.pause(node.config.heartbeat).await;
-        note_followers(&node);
+        record_followers(&node);
         let now = clock.monotonic();
         if now < save_at {
             continue;
@@ -36,7 +37,8 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         let seen = node.seen.clone();
         match blocking::run::<R, _>(move || seen.save()).await {
             Ok(Ok(())) => {}
-            // It is a guard less, for others; the log's writer decides whether this disk is lost.
+            // A failed save only weakens the peers' rollback detection. The log writer decides
+            // whether a disk error is fatal.
             Ok(Err(error)) | Err(error) => {
                 tracing::warn!(%error, "failed to save the peer progress file");
             }
@@ -44,8 +46,8 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     }
 }
 
-/// A leader knows at any moment what its followers acknowledged.
-fn note_followers<R: AsyncRuntime>(node: &Node<R>) {
+/// On the leader, records the last committed entry that each follower has acknowledged.
+fn record_followers<R: AsyncRuntime>(node: &Node<R>) {
     let metrics = node.metrics.borrow_watched();
     if metrics.state != ServerState::Leader {
         return;
@@ -58,7 +60,7 @@ fn note_followers<R: AsyncRuntime>(node: &Node<R>) {
     for (node_id, matched) in others {
         let Some(matched) = matched else { continue };
         let durable = min_by_key(*matched, committed, |id| id.index);
-        node.seen.saw(&v1::Seen {
+        node.seen.observe(&v1::Seen {
             node_id: *node_id,
             durable: Some(encode::log_id(&durable)),
             ..v1::Seen::default()
@@ -67,15 +69,15 @@ fn note_followers<R: AsyncRuntime>(node: &Node<R>) {
 }
 
 impl<R: AsyncRuntime> Node<R> {
-    /// Takes note of what a peer says that it has on disk.
-    pub(crate) fn note_peer(&self, node_id: u64, status: &v1::StatusReply) {
+    /// Records the high-water mark that a peer reported in its status.
+    pub(crate) fn record_peer(&self, node_id: u64, status: &v1::StatusReply) {
         if let Some(own) = status.own.filter(|own| own.node_id == node_id) {
-            self.seen.saw(&own);
+            self.seen.observe(&own);
         }
     }
 
-    /// What this node has on disk.
-    pub(crate) fn own(&self) -> v1::Seen {
+    /// This node's own high-water mark, for its peers to record.
+    pub(crate) fn high_water_mark(&self) -> v1::Seen {
         v1::Seen {
             node_id: self.config.node_id,
             boot_counter: self.boot_counter,
@@ -84,7 +86,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// The newest entry that is on disk and known to be committed, where that can be told.
+    /// The latest entry that is both synced locally and known to be committed, if any.
     fn durable(&self) -> Option<LogId> {
         let committed = self.metrics.borrow_watched().local_committed;
         let committed = encode::log_id_option(committed.as_ref())?;

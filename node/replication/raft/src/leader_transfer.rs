@@ -1,7 +1,7 @@
-//! Who leads next.
+//! Leadership transfer, and the choice of a successor.
 //!
-//! Leadership is handed only to a voter that answered just now and has the log: a transfer to a
-//! dead node costs more than an election. Of those the fittest is chosen.
+//! The successor is the fittest voter that has just responded and is caught up. A transfer to a
+//! dead node would take longer than an election.
 
 use conclave_ports::Elapsed;
 use conclave_proto::v1;
@@ -9,21 +9,21 @@ use futures::future::join_all;
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::membership::{Changed, LAG_ENTRIES_MAX, acked_within};
+use crate::membership::{ChangeResult, LAG_ENTRIES_MAX, acked_within};
 use crate::node::Node;
 use crate::raft_metrics::{MetricsOf, target};
 use crate::{MembershipError, Target};
 
-/// How well a node leads.
+/// How suitable a node is as leader, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Fitness {
-    /// It can take no command, and its disk is slow.
+    /// The node is sealed and its disk is slow.
     SealedAndSlow,
-    /// It can take no command.
+    /// The node is sealed, so it accepts no commands.
     Sealed,
-    /// It can take commands, some at least; its disk is full or slow.
+    /// The node is unsealed, but its disk is full or slow.
     Unfit,
-    /// Nothing is missing.
+    /// The node is unsealed and its disk is healthy.
     Fit,
 }
 
@@ -43,13 +43,13 @@ impl<R: AsyncRuntime> Node<R> {
         Fitness::new(self.flags.sealed(), self.flags.unfit())
     }
 
-    /// Hands over because somebody asked: to the fittest that is not sealed.
-    pub(crate) async fn transfer(&self) -> Changed<()> {
+    /// Transfers leadership on request, to the fittest unsealed voter.
+    pub(crate) async fn transfer(&self) -> ChangeResult<()> {
         self.transfer_to(Fitness::Unfit).await
     }
 
-    /// Hands over where another node leads better than this one.
-    pub(crate) async fn transfer_to_fitter(&self) -> Changed<()> {
+    /// Transfers leadership only to a voter that is fitter than this node, or fully fit.
+    pub(crate) async fn transfer_to_fitter(&self) -> ChangeResult<()> {
         let better = match self.fitness() {
             Fitness::SealedAndSlow => Fitness::Sealed,
             Fitness::Sealed => Fitness::Unfit,
@@ -58,43 +58,43 @@ impl<R: AsyncRuntime> Node<R> {
         self.transfer_to(better).await
     }
 
-    async fn transfer_to(&self, least: Fitness) -> Changed<()> {
-        self.must_lead()?;
-        let successor = self.successor(least).await?;
+    async fn transfer_to(&self, minimum: Fitness) -> ChangeResult<()> {
+        self.ensure_leader()?;
+        let successor = self.successor(minimum).await?;
         let node_id = self.config.node_id;
         tracing::info!(to = successor.node_id, "transferring leadership");
-        let handing = async {
-            let asked = self.raft.trigger().transfer_leader(successor.node_id).await;
-            asked.map_err(|_| MembershipError::Unavailable)?;
-            let led =
+        let transferring = async {
+            let triggered = self.raft.trigger().transfer_leader(successor.node_id).await;
+            triggered.map_err(|_| MembershipError::Unavailable)?;
+            let has_new_leader =
                 |metrics: &MetricsOf<R>| metrics.current_leader.is_some_and(|id| id != node_id);
-            self.until(led).await
+            self.wait_for_metrics(has_new_leader).await
         };
-        self.bounded(2, handing).await
+        self.within_elections(2, transferring).await
     }
 
-    /// The best voter to lead next, among those that answer.
-    async fn successor(&self, least: Fitness) -> Changed<Target> {
+    /// Polls the live voters, and selects the fittest that is caught up and meets `minimum`.
+    async fn successor(&self, minimum: Fitness) -> ChangeResult<Target> {
         let (last, candidates) = self.candidates();
         let limit = self.config.election_timeout_min;
-        let asked = candidates.into_iter().map(|target| async move {
+        let requests = candidates.into_iter().map(|target| async move {
             let request = v1::StatusRequest { from: self.config.node_id, ..Default::default() };
-            let answer = self.transport.status(&target, request);
-            match self.ports.within(limit, answer).await {
+            let response = self.transport.status(&target, request);
+            match self.ports.within(limit, response).await {
                 Ok(Ok(status)) => Some((target, status)),
                 Ok(Err(_)) | Err(Elapsed) => None,
             }
         });
-        let answers = join_all(asked).await.into_iter().flatten();
-        let able = answers
+        let responses = join_all(requests).await.into_iter().flatten();
+        let eligible = responses
             .map(|(target, status)| {
                 let fitness = Fitness::new(status.sealed, status.unfit);
                 ((fitness, status.last_log_id.map_or(0, |id| id.index)), target)
             })
-            .filter(|((fitness, _), _)| *fitness >= least)
+            .filter(|((fitness, _), _)| *fitness >= minimum)
             .filter(|((_, index), _)| index.saturating_add(LAG_ENTRIES_MAX) >= last);
-        // Of equals the lowest id, so that a run can be repeated.
-        let best = able.reduce(|best, next| if next.0 > best.0 { next } else { best });
+        // On a tie, keep the lowest ID, so that the choice is deterministic.
+        let best = eligible.reduce(|best, next| if next.0 > best.0 { next } else { best });
         best.map(|(_, target)| target).ok_or_else(|| {
             MembershipError::Refused(
                 "no other voter is live, caught up, unsealed and fit to lead".to_owned(),
@@ -102,7 +102,7 @@ impl<R: AsyncRuntime> Node<R> {
         })
     }
 
-    /// The last index, and the other voters that acknowledged something recently.
+    /// The leader's last log index, and the other voters that responded recently.
     fn candidates(&self) -> (u64, Vec<Target>) {
         let metrics = self.metrics.borrow_watched();
         let members = metrics.membership_config.membership();

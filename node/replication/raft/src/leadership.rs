@@ -1,13 +1,16 @@
-//! Whether this node leads still, by the word of those who would have to elect another.
+//! The leader's half of ReadIndex: confirms leadership and computes the read index.
 //!
-//! What is read here is stale only where a later leader has committed something before the read came.
-//! That leader has the votes of a quorum, and no quorum is without one of any other. So it is enough
-//! that a quorum says, once the read is there, that it has voted in no later term. A vote is on disk
-//! before it counts, so that a number in memory says this: nobody's Raft is asked. A follower that asks
-//! for a read point says it of itself by asking, which with this node is two of three.
+//! A read on the leader is stale only if a later leader committed an entry before the read arrived.
+//! That leader needs the votes of a quorum, and any two quorums intersect. It is therefore enough
+//! that a quorum reports, after the read arrived, that it has not voted in a later term.
 //!
-//! The point is at or above all that anybody has seen: what this leader acknowledged it had applied,
-//! and what its followers apply it has told them to be committed.
+//! A vote counts only once it is on disk, so each node reports its term from an in-memory counter,
+//! without involving openraft. A follower includes its own term in its ReadIndex request. With
+//! three voters, that follower and the leader are already a quorum.
+//!
+//! The read index is the higher of the leader's applied index and the highest commit index that it
+//! has sent. The first covers every acknowledged write. The second covers everything that a
+//! follower may have applied and served.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,118 +23,126 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::{AsyncRuntime, ServerState};
 
 use crate::cluster_time::ClusterTime;
-use crate::commit_notices::Told;
+use crate::commit_notices::CommitNotices;
 use crate::progress::Progress;
 use crate::raft_metrics::{self, MetricsReceiver};
 use crate::types::Membership;
 use crate::{PeerError, PeerTransport, Target};
 
-type Answer = Result<v1::ReadIndexReply, PeerError>;
+type ReadIndexResult = Result<v1::ReadIndexReply, PeerError>;
 
-/// What this node needs to know that it leads.
+/// Confirms that this node is still the leader.
 pub(crate) struct Leadership<R: AsyncRuntime> {
     pub(crate) node_id: u64,
     pub(crate) metrics: MetricsReceiver<R>,
-    /// The newest term whose vote is on disk.
+    /// The highest term for which this node's vote is on disk.
     pub(crate) vote_saved: Arc<Progress>,
     pub(crate) state: State,
-    pub(crate) told: Arc<Told>,
+    pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) transport: Arc<dyn PeerTransport>,
     pub(crate) ports: Ports,
-    /// A voter that has not answered by then is passed over.
-    pub(crate) answer_max: Duration,
-    /// Who did not vouch when asked last, the latest at the end: they are asked after all others.
-    pub(crate) silent: Mutex<Vec<u64>>,
+    /// How long to wait for a voter's term.
+    pub(crate) response_timeout: Duration,
+    /// Voters whose last response was missing or had another term, most recent last. They are
+    /// contacted after all others.
+    pub(crate) unconfirmed: Mutex<Vec<u64>>,
 }
 
-/// The newest term that a member had voted in when the reads were there already.
-pub(crate) struct Word {
+/// The highest term in which a member had voted, as of a time after the pending reads arrived.
+pub(crate) struct TermReport {
     pub(crate) node_id: u64,
     pub(crate) term: u64,
 }
 
 impl<R: AsyncRuntime> Leadership<R> {
-    /// A point that everything acknowledged or read before the reads came is at or below, where this
-    /// node leads by these words and its own. It asks nobody.
-    pub(crate) fn point(&self, words: &[Word]) -> Option<v1::ReadPoint> {
+    /// Returns a read point if this node is the leader and, with `reports`, a quorum confirms its
+    /// term. The point covers everything acknowledged or read earlier. Sends no messages.
+    pub(crate) fn point(&self, reports: &[TermReport]) -> Option<v1::ReadPoint> {
         let term = self.vote_saved.get();
-        let vouches = |id: u64| {
-            id == self.node_id || words.iter().any(|word| word.node_id == id && word.term == term)
+        let confirms = |id: u64| {
+            id == self.node_id
+                || reports.iter().any(|report| report.node_id == id && report.term == term)
         };
         {
             let metrics = self.metrics.borrow_watched();
             let members = metrics.membership_config.membership();
             let leads = metrics.state == ServerState::Leader && metrics.current_term == term;
-            if !leads || !is_quorum(members, vouches) {
+            if !leads || !is_quorum(members, confirms) {
                 return None;
             }
         }
-        // What earlier leaders committed is applied before the first entry of its own.
+        // Once an entry of this term is applied, so is everything that earlier leaders committed.
         let applied = self.state.applied_id().filter(|id| id.term == term)?;
-        let index = applied.index.max(self.told.committed.get());
-        // Without a time no lifetime can be judged, so nothing may be read either.
+        let index = applied.index.max(self.commit_notices.committed.get());
+        // Reads need the cluster time to check expiry, so without it there is no read point.
         Some(v1::ReadPoint { index, leader_ms: self.time.now()? })
     }
 
-    /// The same, for which it asks as few voters as it needs.
+    /// Requests the terms of just enough voters for a quorum, and returns a read point if they
+    /// confirm this node's leadership.
     pub(crate) async fn confirm(&self) -> Option<v1::ReadPoint> {
-        let asked = self.voters_to_ask()?;
-        let words = join_all(asked.iter().map(|voter| self.ask(voter))).await;
-        let words: Vec<_> = words.into_iter().flatten().collect();
-        self.remember_silent(&asked, &words);
-        self.point(&words)
+        let contacted = self.voters_to_contact()?;
+        let reports = join_all(contacted.iter().map(|voter| self.request_term(voter))).await;
+        let reports: Vec<_> = reports.into_iter().flatten().collect();
+        self.record_unconfirmed(&contacted, &reports);
+        self.point(&reports)
     }
 
-    fn remember_silent(&self, asked: &[Target], words: &[Word]) {
+    fn record_unconfirmed(&self, contacted: &[Target], reports: &[TermReport]) {
         let term = self.vote_saved.get();
-        let mut silent = self.silent();
-        for id in asked.iter().map(|voter| voter.node_id) {
-            silent.retain(|other| *other != id);
-            if !words.iter().any(|word| word.node_id == id && word.term == term) {
-                silent.push(id);
+        let mut unconfirmed = self.unconfirmed();
+        for id in contacted.iter().map(|voter| voter.node_id) {
+            unconfirmed.retain(|other| *other != id);
+            if !reports.iter().any(|report| report.node_id == id && report.term == term) {
+                unconfirmed.push(id);
             }
         }
     }
 
-    /// A list of ids is whole whatever became of who held it.
-    fn silent(&self) -> MutexGuard<'_, Vec<u64>> {
-        self.silent.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the list of unconfirmed voters. Poisoning is harmless: any list of IDs is valid.
+    fn unconfirmed(&self) -> MutexGuard<'_, Vec<u64>> {
+        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn ask(&self, voter: &Target) -> Option<Word> {
-        let answer = self.ports.within(self.answer_max, self.question(voter)).await;
-        let reply = answer.ok()?.ok()?;
-        Some(Word { node_id: voter.node_id, term: reply.term })
+    async fn request_term(&self, voter: &Target) -> Option<TermReport> {
+        let response =
+            self.ports.within(self.response_timeout, self.request_read_index(voter)).await;
+        let reply = response.ok()?.ok()?;
+        Some(TermReport { node_id: voter.node_id, term: reply.term })
     }
 
-    /// Asks a member for a read point, or for its word. It has this node's with the question.
-    pub(crate) fn question(&self, member: &Target) -> BoxFuture<'static, Answer> {
+    /// Sends a ReadIndex request with this node's term. The reply has the member's term and, if the
+    /// member is the leader, a read point.
+    pub(crate) fn request_read_index(
+        &self,
+        member: &Target,
+    ) -> BoxFuture<'static, ReadIndexResult> {
         let request = v1::ReadIndexRequest { from: self.node_id, term: self.vote_saved.get() };
         self.transport.read_index(member, request)
     }
 
-    /// As few as are a quorum with this node. Of those who were silent it tries the longest ago first, so
-    /// that in the end it asks only voters that answer, if there are enough.
-    fn voters_to_ask(&self) -> Option<Vec<Target>> {
+    /// The fewest voters that form a quorum with this node. Voters that failed to confirm come
+    /// last, oldest failure first, so the choice converges on responsive voters.
+    fn voters_to_contact(&self) -> Option<Vec<Target>> {
         let metrics = self.metrics.borrow_watched();
         if metrics.state != ServerState::Leader {
             return None;
         }
         let members = metrics.membership_config.membership();
         let mut others: Vec<_> = members.voter_ids().filter(|id| *id != self.node_id).collect();
-        let silent = self.silent();
-        others.sort_by_key(|id| silent.iter().position(|other| other == id));
-        drop(silent);
-        let enough = (0..=others.len()).find(|most| {
-            is_quorum(members, |id| id == self.node_id || others[..*most].contains(&id))
+        let unconfirmed = self.unconfirmed();
+        others.sort_by_key(|id| unconfirmed.iter().position(|other| other == id));
+        drop(unconfirmed);
+        let enough = (0..=others.len()).find(|count| {
+            is_quorum(members, |id| id == self.node_id || others[..*count].contains(&id))
         });
         others.truncate(enough?);
         Some(others.into_iter().filter_map(|id| raft_metrics::target(members, id)).collect())
     }
 }
 
-/// Whether the voters that are `counted` are a majority; of both sets while the membership changes.
+/// Whether the `counted` voters are a majority. Joint consensus needs a majority of both sets.
 fn is_quorum(members: &Membership, counted: impl Fn(u64) -> bool) -> bool {
     let mut sets = members.get_joint_config().iter();
     sets.all(|voters| voters.iter().filter(|id| counted(**id)).count() * 2 > voters.len())

@@ -1,61 +1,112 @@
-//! openraft behind one face.
+//! Raft consensus for Conclave, built on openraft.
 //!
-//! Owns the cluster's order of commands: proposing, the read barrier, membership, leadership and
-//! the receiving end of peer messages. Its invariant: what [`Consensus::propose`] answered with
-//! an outcome is committed, and what [`Consensus::read_barrier`] answered is at least as new as
-//! everything answered before it began, on any node.
+//! This crate orders the cluster's commands. openraft supplies elections and log replication, and
+//! `conclave_store` supplies the log, the state machine and the snapshots. The rest of the node
+//! sees only the [`Consensus`] trait.
 //!
-//! It sees ciphertext only. It must never know keys, tokens or what a command means, and no other
-//! crate knows openraft: its types are neither stored nor sent nor part of this face. It takes
-//! time, randomness and tasks from [`conclave_ports`] and from the runtime it is started on, so
-//! that a whole cluster runs in one thread under one seed.
+//! # Guarantees
+//!
+//! - If [`Consensus::propose`] succeeds, a quorum has synced the command and this node has applied
+//!   it.
+//! - If [`Consensus::read_barrier`] succeeds, this node has applied every write that was
+//!   acknowledged or read, on any node, before the call. A local read is then linearizable.
+//!
+//! # Boundaries
+//!
+//! - Commands hold only ciphertext. This crate never sees keys or tokens, so a *sealed* node, which
+//!   has no keys, can still vote and replicate.
+//! - openraft's types are never stored, sent or exported. The log and the wire use the protobuf
+//!   messages of `conclave.v1`.
+//! - Time, randomness and tasks come from [`conclave_ports`] and the runtime given to [`start_on`],
+//!   and the network from a [`PeerTransport`]. A whole cluster can therefore run in one thread,
+//!   reproducibly from a seed.
+//!
+//! # Life of a node
+//!
+//! 1. The caller opens the node's storage as [`RaftParts`].
+//! 2. [`StartupHandshake::run`] checks with a quorum that the disk was not rolled back and that the
+//!    node is still a member.
+//! 3. [`start()`] reconciles the log, state and snapshots, then starts openraft with the node
+//!    sealed.
+//! 4. The first node calls [`Consensus::bootstrap`]. The leader adds each later node with
+//!    [`Consensus::admit_member`], as a learner until it has caught up.
+//! 5. After [`Consensus::set_readiness`] reports it unsealed, the node accepts commands whenever it
+//!    is the leader.
+//!
+//! # Additions to standard Raft
+//!
+//! | Mechanism | Purpose | Module |
+//! |---|---|---|
+//! | Cluster time | The leader timestamps each command, so all replicas agree on expiry. | `cluster_time` |
+//! | Election priority | A node that is sealed, or has a full or slow disk, leads only if no other does. | `election_priority` |
+//! | Fast failover | An election starts as soon as an unreachable leader's lease expires. | `failover` |
+//! | Rollback detection | A node whose disk has lost votes or entries stops, rather than vote again. | `handshake` |
+//! | Divergence detection | Replicas compare state hashes, and one that differs from the majority stops. | `hash_exchange` |
+//! | Epochs | After a quorum loss, one survivor can become a new cluster that rejects the old one. | `epoch` |
+//!
+//! # Reading order
+//!
+//! Start with `consensus` for the interface and `node` for its implementation. Then follow a write
+//! through `propose`, `log_storage`, `network` and `state_machine`, and a read through
+//! `read_barrier` and `leadership`. `start` lists the background tasks.
 
-// The face, the node behind it, and how it starts.
+// The interface and its implementation.
 mod consensus;
 mod node;
+mod receive;
+mod transport;
+
+// Start-up.
+mod handshake;
 mod reconcile;
 mod snapshot_fetch;
 mod start;
 
-// What a node does when it is asked, and by itself.
-mod addresses;
-mod clock_agreement;
-mod clock_skew;
-mod compaction;
-mod disk_watch;
-mod election_priority;
-mod epoch;
-mod failover;
-mod handshake;
-mod hash_exchange;
-mod high_water_marks;
-mod leader_transfer;
+// Writes and reads.
+mod commit_notices;
 mod leadership;
-mod log_retention;
-mod membership;
-mod observer;
 mod propose;
 mod read_barrier;
-mod receive;
-mod rollback;
+
+// Membership and elections.
+mod addresses;
+mod disk_watch;
+mod election_priority;
+mod failover;
+mod leader_transfer;
+mod membership;
+
+// Snapshots and log compaction.
+mod compaction;
+mod log_retention;
+mod snapshot;
 mod snapshot_slot;
 
-// What openraft is given: storage, network, types.
-mod commit_notices;
+// Cluster time.
+mod clock_agreement;
+mod clock_skew;
+mod cluster_time;
+
+// Detection of rolled-back, diverged and removed nodes.
+mod epoch;
+mod hash_exchange;
+mod high_water_marks;
+mod rollback;
+
+// Adapters for openraft.
 mod convert;
 mod log_storage;
 mod network;
-mod snapshot;
+mod observer;
+mod raft_metrics;
 mod state_machine;
-mod transport;
 mod types;
 
-// Small tools.
+// Support.
 mod blocking;
-mod cluster_time;
+mod deprecated;
 mod flags;
 mod progress;
-mod raft_metrics;
 
 #[cfg(test)]
 mod test_clocks;
@@ -66,7 +117,9 @@ pub use consensus::{
 };
 #[cfg(feature = "fuzz")]
 pub use convert::round_trip;
-pub use handshake::{Greeter, StaysOut};
+#[doc(hidden)]
+pub use deprecated::*;
+pub use handshake::{Quarantined, StartupHandshake};
 pub use membership::was_removed;
 pub use start::{start, start_on};
 pub use transport::{PeerError, PeerTransport, SnapshotParts, Target};

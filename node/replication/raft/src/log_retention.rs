@@ -1,125 +1,137 @@
-//! Entries that the receivers of snapshots will ask for next.
+//! Retains the log entries that a follower needs after its snapshot transfer.
 //!
-//! A snapshot may take minutes to arrive. Meanwhile a busy leader stores newer ones and cuts its
-//! log behind them; a receiver that finds the entries after its snapshot gone needs another
-//! snapshot, and so on for ever. So what follows a snapshot under way is held until its receiver
-//! has caught up.
+//! A transfer can take minutes. Meanwhile, a busy leader builds newer snapshots and purges its log.
+//! The follower would then need another snapshot, and might never catch up. The leader therefore
+//! retains the entries after a snapshot until its receiver has caught up.
 //!
-//! That is bounded: a receiver that is gone or makes no progress is given up, and so is one that
-//! falls ever further behind, and all of them where the disk fills. It gets another snapshot then.
+//! Retention also ends if the receiver is removed, stalls or keeps falling behind, or if the disk
+//! is full. That receiver then gets another snapshot.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// A receiver that has its snapshot, or whose transfer broke, and whose log then stands still for
-/// this long, is given up.
-const STANDSTILL_MAX: Duration = Duration::from_secs(60);
-/// So many times a snapshot's bytes may be written to the log while it is sent: at that pace the
-/// receiver never catches up.
-const HELD_SNAPSHOTS_MAX: u64 = 4;
-/// At least so many bytes may be, however small the snapshot is.
-const HELD_BYTES_MIN: u64 = 512 * 1024 * 1024;
-/// A node that lacks more than this lags: a second of a busy cluster.
+/// Retention ends if, after the transfer ends or fails, the receiver makes no progress for this
+/// long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Retention ends once the log has grown by this multiple of the snapshot's size. At such a write
+/// rate, the receiver would never catch up.
+const RETAINED_SNAPSHOTS_MAX: u64 = 4;
+/// The log may always grow by this much before retention ends, however small the snapshot is.
+const RETAINED_BYTES_MIN: u64 = 512 * 1024 * 1024;
+/// A node that is more than this many entries behind is lagging. A busy cluster writes them in
+/// about a second.
 pub(crate) const LAGGING_ENTRIES: u64 = 1_024;
 
-/// What is held, by receiver.
+/// The log reservations of snapshot receivers, by node ID.
 #[derive(Debug, Default)]
-pub(crate) struct Holds {
-    all: Mutex<BTreeMap<u64, Hold>>,
+pub(crate) struct LogRetention {
+    reservations: Mutex<BTreeMap<u64, Reservation>>,
 }
 
-/// A snapshot that begins its way.
+/// A snapshot transfer, as of its start.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Begun {
-    /// The last entry in it.
-    pub(crate) last: u64,
-    /// Its length.
-    pub(crate) bytes: u64,
-    /// Bytes that the log wrote so far, ever.
-    pub(crate) written: u64,
+pub(crate) struct SnapshotTransfer {
+    /// The last log index in the snapshot.
+    pub(crate) last_index: u64,
+    /// The size of the snapshot file.
+    pub(crate) snapshot_bytes: u64,
+    /// The log's total of bytes written when the transfer started.
+    pub(crate) log_bytes_written: u64,
 }
 
 #[derive(Debug)]
-struct Hold {
-    begun: Begun,
-    /// Shared with the [`Sending`] that this hold is for: gone once that one has ended.
-    under_way: std::sync::Weak<()>,
-    /// The newest entry it was known to have, and since when, once the transfer has ended.
-    stood: Option<(Option<u64>, Duration)>,
+struct Reservation {
+    transfer: SnapshotTransfer,
+    /// Refers to the transfer's [`TransferGuard`], and expires when the transfer ends.
+    in_progress: std::sync::Weak<()>,
+    /// After the transfer, the receiver's match index and when it last changed.
+    last_progress: Option<(Option<u64>, Duration)>,
 }
 
-/// Held while a snapshot is on its way.
-pub(crate) struct Sending {
-    _under_way: Arc<()>,
+/// Marks a snapshot transfer as in progress until it is dropped.
+pub(crate) struct TransferGuard {
+    _in_progress: Arc<()>,
 }
 
-/// A look at everything that decides how long entries are held.
-pub(crate) struct Look<'a> {
+/// The state of log and replication that decides whether a reservation is still needed.
+pub(crate) struct LogStatus<'a> {
     pub(crate) now: Duration,
-    /// Bytes that the log wrote so far, ever.
-    pub(crate) written: u64,
-    /// No disk space is left to hold anything with.
-    pub(crate) full: bool,
-    /// What would be cut if nothing was held: up to and including this entry.
-    pub(crate) through: u64,
-    /// The last entry that there is.
-    pub(crate) last: u64,
-    /// What a leader's followers are known to have; None elsewhere.
+    /// The log's total of bytes written.
+    pub(crate) log_bytes_written: u64,
+    /// Whether the disk is full, which ends all reservations.
+    pub(crate) disk_full: bool,
+    /// The last index that would be purged without any reservation.
+    pub(crate) purge_through: u64,
+    /// The index of the last log entry.
+    pub(crate) last_log_index: u64,
+    /// On the leader, looks up a follower's match index. It returns `None` for a non-member, and
+    /// `Some(None)` if no entry has matched yet.
     pub(crate) matched: Option<&'a dyn Fn(u64) -> Option<Option<u64>>>,
 }
 
-impl Holds {
-    /// A snapshot is being sent; it takes the place of the one before to the same node.
-    pub(crate) fn begin(&self, node_id: u64, begun: Begun) -> Sending {
-        let under_way = Arc::new(());
-        let hold = Hold { begun, under_way: Arc::downgrade(&under_way), stood: None };
-        self.all().insert(node_id, hold);
-        Sending { _under_way: under_way }
+impl LogRetention {
+    /// Reserves the entries after a snapshot. Replaces any earlier reservation for the same node.
+    pub(crate) fn begin(&self, node_id: u64, transfer: SnapshotTransfer) -> TransferGuard {
+        let in_progress = Arc::new(());
+        let reservation = Reservation {
+            transfer,
+            in_progress: Arc::downgrade(&in_progress),
+            last_progress: None,
+        };
+        self.reservations().insert(node_id, reservation);
+        TransferGuard { _in_progress: in_progress }
     }
 
-    /// The last entry that may be cut; all where None.
-    pub(crate) fn cut_through(&self, look: &Look<'_>) -> Option<u64> {
-        let mut all = self.all();
-        all.retain(|node_id, hold| hold.stands(*node_id, look));
-        all.values().map(|hold| hold.begun.last).min()
+    /// Drops expired reservations. Returns the last index that may be purged, or `None` if no
+    /// reservation remains.
+    pub(crate) fn purge_limit(&self, log: &LogStatus<'_>) -> Option<u64> {
+        let mut reservations = self.reservations();
+        reservations.retain(|node_id, reservation| reservation.is_needed(*node_id, log));
+        reservations.values().map(|reservation| reservation.transfer.last_index).min()
     }
 
-    /// Whether anything was held when it was looked at last, or has begun since.
-    pub(crate) fn are_any(&self) -> bool {
-        !self.all().is_empty()
+    /// Whether any reservation exists. An expired one counts until [`Self::purge_limit`] drops it.
+    pub(crate) fn is_active(&self) -> bool {
+        !self.reservations().is_empty()
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<u64, Hold>> {
-        // Each entry is written at once.
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
+    fn reservations(&self) -> MutexGuard<'_, BTreeMap<u64, Reservation>> {
+        // Poisoning is harmless: no update leaves the map inconsistent.
+        self.reservations.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Hold {
-    fn stands(&mut self, node_id: u64, look: &Look<'_>) -> bool {
-        let bytes_max = self.begun.bytes.saturating_mul(HELD_SNAPSHOTS_MAX).max(HELD_BYTES_MIN);
-        if look.full || look.written.saturating_sub(self.begun.written) > bytes_max {
+impl Reservation {
+    fn is_needed(&mut self, node_id: u64, log: &LogStatus<'_>) -> bool {
+        let bytes_max = self
+            .transfer
+            .snapshot_bytes
+            .saturating_mul(RETAINED_SNAPSHOTS_MAX)
+            .max(RETAINED_BYTES_MIN);
+        if log.disk_full
+            || log.log_bytes_written.saturating_sub(self.transfer.log_bytes_written) > bytes_max
+        {
             tracing::warn!(
                 node_id,
                 "the log is no longer retained for a snapshot transfer in progress"
             );
             return false;
         }
-        if self.under_way.strong_count() > 0 {
+        if self.in_progress.strong_count() > 0 {
             return true;
         }
-        // Only a leader knows of a member what it has.
-        let Some(matched) = look.matched.and_then(|matched| matched(node_id)) else { return false };
-        if matched
-            .is_some_and(|index| index >= look.through && index + LAGGING_ENTRIES >= look.last)
-        {
+        // Release the entries if this node is no longer the leader or the receiver was removed.
+        let Some(matched) = log.matched.and_then(|matched| matched(node_id)) else { return false };
+        if matched.is_some_and(|index| {
+            index >= log.purge_through && index + LAGGING_ENTRIES >= log.last_log_index
+        }) {
             return false;
         }
-        match self.stood {
-            Some((before, since)) if before == matched => look.now - since <= STANDSTILL_MAX,
+        match self.last_progress {
+            Some((before, since)) if before == matched => log.now - since <= STALL_TIMEOUT,
             _ => {
-                self.stood = Some((matched, look.now));
+                self.last_progress = Some((matched, log.now));
                 true
             }
         }
@@ -130,92 +142,98 @@ impl Hold {
 mod tests {
     use super::*;
 
-    const BEGUN: Begun = Begun { last: 100, bytes: 1_000, written: 50 };
+    const TRANSFER: SnapshotTransfer =
+        SnapshotTransfer { last_index: 100, snapshot_bytes: 1_000, log_bytes_written: 50 };
 
-    fn cut(holds: &Holds, seconds: u64, matched: Option<Option<u64>>) -> Option<u64> {
+    fn limit(retention: &LogRetention, seconds: u64, matched: Option<Option<u64>>) -> Option<u64> {
         let matched = move |_| matched;
-        holds.cut_through(&Look {
+        retention.purge_limit(&LogStatus {
             now: Duration::from_secs(seconds),
-            written: 50,
-            full: false,
-            through: 300,
-            last: 400 + LAGGING_ENTRIES,
+            log_bytes_written: 50,
+            disk_full: false,
+            purge_through: 300,
+            last_log_index: 400 + LAGGING_ENTRIES,
             matched: Some(&matched),
         })
     }
 
     #[test]
-    fn what_follows_is_held_until_the_receiver_has_caught_up() {
-        let holds = Holds::default();
-        assert_eq!(cut(&holds, 0, Some(None)), None);
-        let sending = holds.begin(4, BEGUN);
-        assert_eq!(cut(&holds, 0, Some(None)), Some(100));
-        assert_eq!(cut(&holds, 10_000, Some(None)), Some(100), "while it is on its way");
-        drop(sending);
-        assert_eq!(cut(&holds, 10_001, Some(Some(100))), Some(100));
-        assert_eq!(cut(&holds, 10_050, Some(Some(250))), Some(100));
-        assert_eq!(cut(&holds, 10_109, Some(Some(399))), Some(100));
-        assert!(holds.are_any());
-        assert_eq!(cut(&holds, 10_110, Some(Some(400))), None);
-        assert!(!holds.are_any());
+    fn entries_are_retained_until_the_receiver_catches_up() {
+        let retention = LogRetention::default();
+        assert_eq!(limit(&retention, 0, Some(None)), None);
+        let guard = retention.begin(4, TRANSFER);
+        assert_eq!(limit(&retention, 0, Some(None)), Some(100));
+        assert_eq!(
+            limit(&retention, 10_000, Some(None)),
+            Some(100),
+            "the transfer is still running"
+        );
+        drop(guard);
+        assert_eq!(limit(&retention, 10_001, Some(Some(100))), Some(100));
+        assert_eq!(limit(&retention, 10_050, Some(Some(250))), Some(100));
+        assert_eq!(limit(&retention, 10_109, Some(Some(399))), Some(100));
+        assert!(retention.is_active());
+        assert_eq!(limit(&retention, 10_110, Some(Some(400))), None);
+        assert!(!retention.is_active());
     }
 
     #[test]
-    fn a_receiver_that_is_gone_or_stands_still_is_given_up() {
-        let holds = Holds::default();
-        drop(holds.begin(4, BEGUN));
-        assert_eq!(cut(&holds, 0, None), None, "it is no member any more");
-        drop(holds.begin(4, BEGUN));
-        assert_eq!(cut(&holds, 1, Some(Some(100))), Some(100));
-        assert_eq!(cut(&holds, 61, Some(Some(100))), Some(100));
-        assert_eq!(cut(&holds, 62, Some(Some(100))), None);
+    fn retention_ends_for_a_removed_or_stalled_receiver() {
+        let retention = LogRetention::default();
+        drop(retention.begin(4, TRANSFER));
+        assert_eq!(limit(&retention, 0, None), None, "the receiver was removed");
+        drop(retention.begin(4, TRANSFER));
+        assert_eq!(limit(&retention, 1, Some(Some(100))), Some(100));
+        assert_eq!(limit(&retention, 61, Some(Some(100))), Some(100));
+        assert_eq!(limit(&retention, 62, Some(Some(100))), None);
     }
 
     #[test]
-    fn a_deposed_leader_holds_only_what_is_on_its_way() {
-        let holds = Holds::default();
-        let look = Look {
+    fn a_deposed_leader_retains_entries_only_during_the_transfer() {
+        let retention = LogRetention::default();
+        let log = LogStatus {
             now: Duration::ZERO,
-            written: 50,
-            full: false,
-            through: 400,
-            last: 400,
+            log_bytes_written: 50,
+            disk_full: false,
+            purge_through: 400,
+            last_log_index: 400,
             matched: None,
         };
-        let sending = holds.begin(4, BEGUN);
-        assert_eq!(holds.cut_through(&look), Some(100));
-        drop(sending);
-        assert_eq!(holds.cut_through(&look), None);
+        let guard = retention.begin(4, TRANSFER);
+        assert_eq!(retention.purge_limit(&log), Some(100));
+        drop(guard);
+        assert_eq!(retention.purge_limit(&log), None);
     }
 
     #[test]
-    fn the_next_try_holds_what_follows_its_own_snapshot() {
-        let holds = Holds::default();
-        let first = holds.begin(4, BEGUN);
-        let second = holds.begin(4, Begun { last: 300, ..BEGUN });
+    fn a_new_transfer_replaces_the_earlier_reservation() {
+        let retention = LogRetention::default();
+        let first = retention.begin(4, TRANSFER);
+        let second = retention.begin(4, SnapshotTransfer { last_index: 300, ..TRANSFER });
         drop(first);
-        assert_eq!(cut(&holds, 0, None), Some(300));
-        let _other = holds.begin(5, Begun { last: 200, ..BEGUN });
-        assert_eq!(cut(&holds, 0, None), Some(200), "the least of all");
+        assert_eq!(limit(&retention, 0, None), Some(300));
+        let _other = retention.begin(5, SnapshotTransfer { last_index: 200, ..TRANSFER });
+        assert_eq!(limit(&retention, 0, None), Some(200), "the lowest reservation applies");
         drop(second);
     }
 
     #[test]
-    fn a_log_that_grows_without_bound_or_fills_the_disk_is_not_held() {
-        let look = |written, full| Look {
+    fn retention_ends_at_the_byte_limit_or_on_a_full_disk() {
+        let log = |log_bytes_written, disk_full| LogStatus {
             now: Duration::ZERO,
-            written,
-            full,
-            through: 400,
-            last: 400,
+            log_bytes_written,
+            disk_full,
+            purge_through: 400,
+            last_log_index: 400,
             matched: None,
         };
-        let holds = Holds::default();
-        let _sending = holds.begin(4, BEGUN);
-        assert_eq!(holds.cut_through(&look(50 + HELD_BYTES_MIN, false)), Some(100));
-        assert_eq!(holds.cut_through(&look(51 + HELD_BYTES_MIN, false)), None);
-        let _large = holds.begin(4, Begun { bytes: HELD_BYTES_MIN, ..BEGUN });
-        assert_eq!(holds.cut_through(&look(50 + 4 * HELD_BYTES_MIN, false)), Some(100));
-        assert_eq!(holds.cut_through(&look(50, true)), None);
+        let retention = LogRetention::default();
+        let _guard = retention.begin(4, TRANSFER);
+        assert_eq!(retention.purge_limit(&log(50 + RETAINED_BYTES_MIN, false)), Some(100));
+        assert_eq!(retention.purge_limit(&log(51 + RETAINED_BYTES_MIN, false)), None);
+        let _large =
+            retention.begin(4, SnapshotTransfer { snapshot_bytes: RETAINED_BYTES_MIN, ..TRANSFER });
+        assert_eq!(retention.purge_limit(&log(50 + 4 * RETAINED_BYTES_MIN, false)), Some(100));
+        assert_eq!(retention.purge_limit(&log(50, true)), None);
     }
 }

@@ -1,8 +1,8 @@
-//! openraft's log storage over [`Log`].
+//! Implements openraft's log storage on [`Log`].
 //!
-//! Appends, votes, truncations and purges enter one queue in order; its writer (a thread of the
-//! server, or a step of the simulation) calls back once an operation is on disk. What
-//! openraft awaits here is exactly that callback.
+//! Appends, votes, truncations and purges enter one FIFO queue. Its writer, a thread in the server
+//! or a step in the simulation, runs a callback when an operation is on disk. openraft waits for
+//! exactly that callback.
 
 use std::fmt::Debug;
 use std::io;
@@ -20,24 +20,25 @@ use crate::convert::{decode, encode};
 use crate::progress::Progress;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 
-/// Entries of one append request end after this many bytes: with one largest command on top a
-/// request stays well below the 4 MiB that gRPC accepts. openraft takes up to 64 requests of a
-/// stream before the first is on disk, and all of their entries are in memory until they are: so
-/// much is what a follower that catches up takes for it.
+/// The size at which an append request takes no more entries. Even with a maximum-size command on
+/// top, a request stays well below gRPC's 4 MiB limit.
+///
+/// This also bounds a catching-up follower's memory: openraft buffers up to 64 requests of a stream
+/// before the first is on disk.
 const APPEND_BYTES: usize = 256 * 1024;
-/// How much of the log is read at once for applying. What is kept of an entry holds on
-/// to all that was read with it.
+/// The size of one log read when applying. Entries share the read buffer, so retaining part of one
+/// entry keeps the whole buffer alive.
 const APPLY_READ_BYTES: usize = 1024 * 1024;
 
-/// The writing half.
+/// openraft's write access to the log and the vote.
 pub(crate) struct LogStorage<R> {
     log: Log,
-    /// The newest term whose vote is on disk.
+    /// The highest term for which this node's vote is on disk.
     vote_saved: Arc<Progress>,
     runtime: PhantomData<fn() -> R>,
 }
 
-/// The reading half, one per replication stream and one for applying.
+/// openraft's read access to the log. Each replication stream and the apply loop has its own.
 pub(crate) struct LogReader<R> {
     log: Log,
     runtime: PhantomData<fn() -> R>,
@@ -70,9 +71,9 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStorage<R> {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        let (done, on_disk) = durable();
+        let (done, on_disk) = sync_callback();
         self.log.save_vote(encode::vote(vote), done);
-        settled(on_disk).await?;
+        wait_for_sync(on_disk).await?;
         self.vote_saved.raise(vote.leader_id.term);
         Ok(())
     }
@@ -82,22 +83,22 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for LogStorage<R> {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut flushed = Flushed(Some(callback));
+        let mut flushed = FlushGuard(Some(callback));
         let entries = entries.into_iter().map(|entry| encode::entry(&entry)).collect();
         self.log.append(entries, Box::new(move |result| flushed.complete(result)));
         Ok(())
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        let (done, on_disk) = durable();
+        let (done, on_disk) = sync_callback();
         self.log.truncate_after(encode::log_id_option(last.as_ref()), done);
-        settled(on_disk).await
+        wait_for_sync(on_disk).await
     }
 
     async fn purge(&mut self, through: LogId) -> io::Result<()> {
-        let (done, on_disk) = durable();
+        let (done, on_disk) = sync_callback();
         self.log.purge(encode::log_id(&through), done);
-        settled(on_disk).await
+        wait_for_sync(on_disk).await
     }
 }
 
@@ -115,10 +116,11 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogReader<R> {
         Ok(self.log.vote().as_ref().map(decode::vote))
     }
 
-    /// Entries that were purged meanwhile are answered with none. A leader purges as soon as a
-    /// stream reports an error, and the stream may still try to send what it was told before:
-    /// an error here would end the leader. Of nothing openraft makes a heartbeat, and learns from
-    /// its answer what the peer needs.
+    /// Returns no entries, rather than an error, if `start` has been purged.
+    ///
+    /// A leader can purge as soon as a replication stream reports an error, while that stream still
+    /// tries to send earlier entries. An error here would stop the leader. openraft turns an empty
+    /// result into a heartbeat, and learns from the response what the peer needs.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         if self.log.state().purged.is_some_and(|purged| start <= purged.index) {
             return Ok(Vec::new());
@@ -126,7 +128,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogReader<R> {
         read_from(&self.log, bounds(&self.log, &(start..end)), APPEND_BYTES)
     }
 
-    /// Reads on as the stream is polled, so that applying a long log takes bounded memory.
+    /// Reads lazily as the stream is polled, so that applying a long log takes bounded memory.
     async fn entries_stream<B>(
         &mut self,
         range: B,
@@ -144,7 +146,8 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for LogReader<R> {
     }
 }
 
-/// One read's worth of entries, and what is left of the range; an error ends the stream.
+/// Reads the next batch of entries, and returns it with the rest of the range. After an error, the
+/// rest is empty.
 fn next_chunk(log: &Log, range: Range<u64>) -> Option<(Vec<io::Result<Entry>>, Range<u64>)> {
     if range.is_empty() {
         return None;
@@ -158,8 +161,8 @@ fn next_chunk(log: &Log, range: Range<u64>) -> Option<(Vec<io::Result<Entry>>, R
     })
 }
 
-/// Entries from exactly the start of the range. One that is gone is an error: what followed it
-/// would otherwise be sent or applied in its place.
+/// Reads entries from exactly `range.start`. A missing first entry is an error, because a later
+/// entry would otherwise be sent or applied in its place.
 fn read_from(log: &Log, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
     let start = range.start;
     let entries = read(log, range.clone(), bytes_max)?;
@@ -177,7 +180,7 @@ fn read(log: &Log, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>
     decode::entries(log.read(range, bytes_max)?).map_err(io::Error::other)
 }
 
-/// The range in numbers; it ends where the log does.
+/// Converts range bounds to an index range, clamped to the end of the log.
 fn bounds(log: &Log, range: &impl RangeBounds<u64>) -> Range<u64> {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
@@ -193,11 +196,11 @@ fn bounds(log: &Log, range: &impl RangeBounds<u64>) -> Range<u64> {
     start..end.min(after_last)
 }
 
-/// Completes openraft's callback exactly once, whatever becomes of the writer: one that were
-/// lost would stall commits for ever without a word.
-struct Flushed<R: AsyncRuntime>(Option<IOFlushed<TypeConfig<R>>>);
+/// Completes openraft's flush callback exactly once, even if the log writer drops it. A lost
+/// callback would stall commits silently and forever.
+struct FlushGuard<R: AsyncRuntime>(Option<IOFlushed<TypeConfig<R>>>);
 
-impl<R: AsyncRuntime> Flushed<R> {
+impl<R: AsyncRuntime> FlushGuard<R> {
     fn complete(&mut self, result: io::Result<()>) {
         if let Some(callback) = self.0.take() {
             callback.io_completed(result);
@@ -205,19 +208,19 @@ impl<R: AsyncRuntime> Flushed<R> {
     }
 }
 
-impl<R: AsyncRuntime> Drop for Flushed<R> {
+impl<R: AsyncRuntime> Drop for FlushGuard<R> {
     fn drop(&mut self) {
         self.complete(Err(writer_ended()));
     }
 }
 
-fn durable() -> (Done, oneshot::Receiver<io::Result<()>>) {
+fn sync_callback() -> (Done, oneshot::Receiver<io::Result<()>>) {
     let (sender, receiver) = oneshot::channel();
-    // The receiver is gone only where Raft itself is: nobody waits for the answer then.
+    // The receiver is dropped only when Raft has stopped, so a failed send can be ignored.
     (Box::new(move |result| drop(sender.send(result))), receiver)
 }
 
-async fn settled(on_disk: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
+async fn wait_for_sync(on_disk: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
     on_disk.await.unwrap_or_else(|_| Err(writer_ended()))
 }
 

@@ -1,8 +1,8 @@
-//! Who votes.
+//! Membership changes: adding, promoting, demoting and removing members.
 //!
-//! A joiner is a learner until it has caught up, so that it never counts towards a quorum it
-//! cannot serve. A voter goes only where the rest has a live quorum of its own. One change is under
-//! way at a time. Who leads next is another question, see [`crate::leader_transfer`].
+//! A new member is a learner until it has caught up, so it never counts toward a quorum that it
+//! cannot serve. A voter is removed only if the remaining voters have a live quorum. Only one
+//! change runs at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,25 +20,27 @@ use crate::raft_metrics::{MetricsOf, peers};
 use crate::types::{MemberInfo, Membership, TypeConfig};
 use crate::{AddMember, Consensus, MembershipError, Newcomer, ProposeError, Target};
 
-/// A log that is at most this many entries behind the leader's has caught up.
+/// A node has caught up if its log is at most this many entries behind the leader's.
 pub(crate) const LAG_ENTRIES_MAX: u64 = 64;
-/// How long an addition waits for the joiner to catch up, in election timeouts. After that the
-/// promotion goes on in the background.
+/// Election timeouts that a caller waits for a learner to catch up. The promotion then continues in
+/// the background.
 const CATCH_UP_ELECTIONS: u32 = 12;
-/// How long a removal waits for the remaining voters to show that they live, in election timeouts.
+/// Election timeouts that a removal waits for a quorum of the remaining voters to respond.
 const QUORUM_CHECK_ELECTIONS: u32 = 2;
-/// How long a change may wait for its quorum, in election timeouts.
-pub(crate) const CHANGE_ELECTIONS: u32 = 6;
+/// Election timeouts that a membership change may take to commit.
+pub(crate) const CHANGE_TIMEOUT_ELECTIONS: u32 = 6;
 
 type Change = ChangeMembers<u64, MemberInfo>;
-pub(crate) type Changed<T> = Result<T, MembershipError>;
+pub(crate) type ChangeResult<T> = Result<T, MembershipError>;
 
-/// Whether a node of this id was a member once and is none any more. Ids are log indexes, and no other
-/// change comes between an id and its member: one up to the entry that set a membership is in it, or was
-/// removed.
+/// Whether `node_id` belongs to a former member.
 ///
-/// **The membership must be committed**, as one that was applied is. By one that only stands in a log's end
-/// who joined meanwhile would count as removed, and that may be the very leader that is to cut off this end.
+/// A node ID is a log index, and the first membership change after that index adds the node. An ID
+/// at or below the membership's index is therefore either in the membership or removed.
+///
+/// **The membership must be committed**, as an applied one is. An uncommitted one could make a node
+/// that joined under another leader look removed. That node may be the very leader that has to
+/// truncate the uncommitted entry.
 #[must_use]
 pub fn was_removed(committed: Option<&v1::StoredMembership>, node_id: u64) -> bool {
     committed.is_some_and(|stored| {
@@ -49,7 +51,7 @@ pub fn was_removed(committed: Option<&v1::StoredMembership>, node_id: u64) -> bo
 }
 
 impl<R: AsyncRuntime> Node<R> {
-    pub(crate) async fn bootstrap_alone(&self, member: v1::Member) -> Changed<()> {
+    pub(crate) async fn bootstrap_alone(&self, member: v1::Member) -> ChangeResult<()> {
         let (node_id, mut info) = decode::member(&member);
         info.voter_wanted = true;
         if node_id != self.config.node_id {
@@ -64,44 +66,44 @@ impl<R: AsyncRuntime> Node<R> {
             }
             Err(error) => return refused(error),
         }
-        // Index 0 is the membership, index 1 the first entry of the first leader.
-        let led = |metrics: &MetricsOf<R>| {
+        // Index 0 is the initial membership, and index 1 is the first leader's blank entry.
+        let is_leading = |metrics: &MetricsOf<R>| {
             metrics.state == ServerState::Leader && applied_index(metrics) >= 1
         };
-        self.bounded(CHANGE_ELECTIONS, self.until(led)).await
+        self.within_elections(CHANGE_TIMEOUT_ELECTIONS, self.wait_for_metrics(is_leading)).await
     }
 
-    /// Adds a member, and waits a while for it to vote where it is to.
-    pub(crate) async fn add(&self, add: AddMember) -> Changed<()> {
+    /// Adds a member. If it is to be a voter, waits a limited time for its promotion.
+    pub(crate) async fn add(&self, add: AddMember) -> ChangeResult<()> {
         let (node_id, voter) = (add.member.node_id, add.voter);
         match self.addition(add)? {
             Some(change) => self.change(change).await?,
-            None => self.until_committed().await?,
+            None => self.wait_until_committed().await?,
         }
-        if voter { self.until_it_votes(node_id).await } else { Ok(()) }
+        if voter { self.wait_until_voter(node_id).await } else { Ok(()) }
     }
 
-    /// Once this succeeded every future leader knows the member.
+    /// Adds a learner under a new ID. After success, every future leader knows the member.
     ///
-    /// Its id is the index of an entry of its own: nobody had it, and nobody will. No other change comes
-    /// between the two, or a node that lags would take this member for a removed one ([`was_removed`]),
-    /// and would not listen to it, not even as leader.
-    pub(crate) async fn admit(&self, newcomer: Newcomer<'_>) -> Changed<v1::Member> {
+    /// The ID is the log index of an empty command, so it is unique. The lock keeps other changes
+    /// from committing between that command and the addition. Otherwise a lagging node would
+    /// consider the member removed ([`was_removed`]) and reject it, even as leader.
+    pub(crate) async fn admit(&self, newcomer: Newcomer<'_>) -> ChangeResult<v1::Member> {
         let admitting = async {
             let _permit =
-                self.changing.acquire().await.map_err(|_| MembershipError::Unavailable)?;
+                self.membership_lock.acquire().await.map_err(|_| MembershipError::Unavailable)?;
             let add = newcomer(self.allocate_id().await?)?;
             let member = add.member.clone();
             match self.addition(add)? {
                 Some(change) => self.commit(change, false).await?,
-                None => self.until_committed().await?,
+                None => self.wait_until_committed().await?,
             }
             Ok(member)
         };
-        self.bounded(CHANGE_ELECTIONS, admitting).await
+        self.within_elections(CHANGE_TIMEOUT_ELECTIONS, admitting).await
     }
 
-    async fn allocate_id(&self) -> Changed<u64> {
+    async fn allocate_id(&self) -> ChangeResult<u64> {
         match self.propose(v1::Command::default()).await {
             Ok(proposed) => Ok(proposed.revision),
             Err(ProposeError::NotLeader) => Err(MembershipError::NotLeader),
@@ -110,139 +112,151 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    /// What lets a member in, nothing where that is on its way. The wish to vote stands in the membership
-    /// itself, so that no change of leaders forgets it.
-    fn addition(&self, add: AddMember) -> Changed<Option<Change>> {
+    /// The change that adds a member, or `None` if the membership already has it. The intent to
+    /// promote it is stored in the membership, so it survives a change of leader.
+    fn addition(&self, add: AddMember) -> ChangeResult<Option<Change>> {
         let (node_id, mut info) = decode::member(&add.member);
         info.voter_wanted = add.voter;
         if node_id == 0 {
             return refused("a member needs an id above 0");
         }
-        self.must_lead()?;
-        if self.is_taken(node_id, &info) {
+        self.ensure_leader()?;
+        if self.is_duplicate(node_id, &info) {
             return refused("another member has this name or this key; remove it first");
         }
         let node = BTreeMap::from([(node_id, info.clone())]);
-        match self.known(node_id) {
-            Some(known) if !known.info.is_same_node(&info) => {
+        match self.member_record(node_id) {
+            Some(record) if !record.info.is_same_node(&info) => {
                 refused("another member has this id; ids are never reused")
             }
-            Some(known) if known.voter || known.info.voter_wanted || !add.voter => Ok(None),
+            Some(record) if record.voter || record.info.voter_wanted || !add.voter => Ok(None),
             Some(_) => Ok(Some(Change::SetNodes(node))),
             None => Ok(Some(Change::AddNodes(node))),
         }
     }
 
-    /// One node under two ids would vote twice.
-    fn is_taken(&self, node_id: u64, info: &MemberInfo) -> bool {
+    /// Whether another member has this name or key. One node with two IDs would vote twice.
+    fn is_duplicate(&self, node_id: u64, info: &MemberInfo) -> bool {
         let metrics = self.metrics.borrow_watched();
         let mut others =
             metrics.membership_config.membership().nodes().filter(|(id, _)| **id != node_id);
         others.any(|(_, other)| other.name == info.name || other.spki_pin == info.spki_pin)
     }
 
-    /// The membership in force may be one that the next leader does not have.
-    async fn until_committed(&self) -> Changed<()> {
+    /// Waits until the effective membership is committed. Until then, a new leader may not have it.
+    async fn wait_until_committed(&self) -> ChangeResult<()> {
         let settled =
             |metrics: &MetricsOf<R>| is_committed(metrics) || metrics.state != ServerState::Leader;
-        self.bounded(CHANGE_ELECTIONS, self.until(settled)).await?;
-        self.must_lead()
+        self.within_elections(CHANGE_TIMEOUT_ELECTIONS, self.wait_for_metrics(settled)).await?;
+        self.ensure_leader()
     }
 
-    async fn until_it_votes(&self, node_id: u64) -> Changed<()> {
+    async fn wait_until_voter(&self, node_id: u64) -> ChangeResult<()> {
         let votes = |metrics: &MetricsOf<R>| {
             let members = metrics.membership_config.membership();
-            let votes = is_settled(metrics) && !waiting_learners(members).contains(&node_id);
-            // Whoever leads next goes on.
+            let votes = is_settled(metrics) && !pending_voters(members).contains(&node_id);
+            // If leadership moves, the next leader completes the promotion.
             votes || metrics.state != ServerState::Leader
         };
-        if self.bounded(CATCH_UP_ELECTIONS, self.until(votes)).await.is_err() {
+        if self.within_elections(CATCH_UP_ELECTIONS, self.wait_for_metrics(votes)).await.is_err() {
             tracing::warn!(node_id, "the new member is still catching up; it will vote later");
         }
         Ok(())
     }
 
-    /// One step towards the membership that is wanted, if this node leads and no change is under
-    /// way: ends a change whose leader died half-way, or makes a voter of a learner that has
-    /// caught up.
-    pub(crate) async fn tend_members(&self) {
-        let Ok(_permit) = self.changing.try_acquire() else { return };
+    /// Takes one step toward the intended membership, unless another change is running. The step
+    /// completes an interrupted joint consensus, or promotes a learner that has caught up.
+    pub(crate) async fn advance_membership(&self) {
+        let Ok(_permit) = self.membership_lock.try_acquire() else { return };
         let limit = self.config.election_timeout_max;
         let mut eligible =
-            waiting_learners(self.metrics.borrow_watched().membership_config.membership());
+            pending_voters(self.metrics.borrow_watched().membership_config.membership());
         eligible.retain(|id| self.promotion_check.get().is_none_or(|check| check(*id)));
         let step = next_step(&self.metrics.borrow_watched(), &eligible, limit);
-        let Some((step, keep)) = step else { return };
-        if let Err(error) = self.bounded(CHANGE_ELECTIONS, self.commit(step, keep)).await {
+        let Some((step, retain)) = step else { return };
+        if let Err(error) =
+            self.within_elections(CHANGE_TIMEOUT_ELECTIONS, self.commit(step, retain)).await
+        {
             tracing::debug!(%error, "a membership change is still pending");
         }
     }
 
-    pub(crate) async fn remove(&self, node_id: u64) -> Changed<()> {
-        self.must_lead()?;
-        let Some(known) = self.known(node_id) else {
+    pub(crate) async fn remove(&self, node_id: u64) -> ChangeResult<()> {
+        self.ensure_leader()?;
+        let Some(record) = self.member_record(node_id) else {
             return refused("no such member");
         };
         let ids = BTreeSet::from([node_id]);
-        if !known.voter {
+        if !record.voter {
             return self.change(Change::RemoveNodes(ids)).await;
         }
-        self.may_go(node_id).await?;
-        // So that whoever ends a change that is cut short knows that this one does not stay.
-        self.want_vote(node_id, &known.info, true).await?;
+        self.check_removable(node_id).await?;
+        // If the change is interrupted, this flag tells the next leader that it is a removal and
+        // not a demotion.
+        self.set_voter_wanted(node_id, &record.info, true).await?;
         self.change(Change::RemoveVoters(ids)).await
     }
 
-    /// A learner becomes a voter.
-    pub(crate) async fn promote(&self, node_id: u64) -> Changed<()> {
-        self.must_lead()?;
-        let Some(known) = self.known(node_id) else {
+    /// Marks a learner for promotion, and waits a limited time for it to become a voter.
+    pub(crate) async fn promote(&self, node_id: u64) -> ChangeResult<()> {
+        self.ensure_leader()?;
+        let Some(record) = self.member_record(node_id) else {
             return refused("no such member");
         };
-        self.want_vote(node_id, &known.info, true).await?;
-        if known.voter { Ok(()) } else { self.until_it_votes(node_id).await }
+        self.set_voter_wanted(node_id, &record.info, true).await?;
+        if record.voter { Ok(()) } else { self.wait_until_voter(node_id).await }
     }
 
-    /// A voter becomes a learner. The wish is written first: a learner that is wanted as voter
-    /// would be promoted again, and a voter that is not stays as learner, whoever ends the change.
-    pub(crate) async fn demote(&self, node_id: u64) -> Changed<()> {
-        self.must_lead()?;
-        let Some(known) = self.known(node_id) else {
+    /// Demotes a voter to learner. `voter_wanted` is cleared first. That prevents an automatic
+    /// promotion, and tells a leader that completes the change to keep the node as a learner.
+    pub(crate) async fn demote(&self, node_id: u64) -> ChangeResult<()> {
+        self.ensure_leader()?;
+        let Some(record) = self.member_record(node_id) else {
             return refused("no such member");
         };
-        if known.voter {
-            self.may_go(node_id).await?;
+        if record.voter {
+            self.check_removable(node_id).await?;
         }
-        self.want_vote(node_id, &known.info, false).await?;
-        if !known.voter {
+        self.set_voter_wanted(node_id, &record.info, false).await?;
+        if !record.voter {
             return Ok(());
         }
-        self.change_keeping(Change::RemoveVoters(BTreeSet::from([node_id])), true).await
+        self.change_retaining(Change::RemoveVoters(BTreeSet::from([node_id])), true).await
     }
 
-    async fn want_vote(&self, node_id: u64, known: &MemberInfo, wanted: bool) -> Changed<()> {
-        if known.voter_wanted == wanted {
+    async fn set_voter_wanted(
+        &self,
+        node_id: u64,
+        record: &MemberInfo,
+        wanted: bool,
+    ) -> ChangeResult<()> {
+        if record.voter_wanted == wanted {
             return Ok(());
         }
-        let info = MemberInfo { voter_wanted: wanted, ..known.clone() };
+        let info = MemberInfo { voter_wanted: wanted, ..record.clone() };
         self.change(Change::SetNodes(BTreeMap::from([(node_id, info)]))).await
     }
 
-    /// Whether the cluster can do without this voter. A leader that is to go hands over first.
-    async fn may_go(&self, node_id: u64) -> Changed<()> {
+    /// Checks that the cluster can lose this voter. If it is the leader, transfers leadership and
+    /// returns `NotLeader`.
+    async fn check_removable(&self, node_id: u64) -> ChangeResult<()> {
         if self.voters().len() == 1 {
             return refused("the last voter cannot be removed or demoted; add another one first");
         }
         if node_id == self.config.node_id {
-            // Whoever leads next takes this node's vote: the caller asks it.
+            // The caller retries on the new leader, which then makes the change.
             self.transfer().await?;
             return Err(MembershipError::NotLeader);
         }
-        // Taking the vote of a live node while others are dead would end the quorum for good.
+        // Removing a live voter while others are down could lose the quorum permanently.
         let age_max = self.config.election_timeout_max;
         let own = self.config.node_id;
         let keeps = |metrics: &MetricsOf<R>| keeps_quorum_without(metrics, node_id, own, age_max);
-        if self.bounded(QUORUM_CHECK_ELECTIONS, self.until(keeps)).await.is_err() {
+        if self
+            .within_elections(QUORUM_CHECK_ELECTIONS, self.wait_for_metrics(keeps))
+            .await
+            .is_err()
+        {
             return refused(
                 "too few of the remaining voters respond to keep a quorum; restore them first",
             );
@@ -250,30 +264,32 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(())
     }
 
-    /// Commits a change after which a voter that goes is gone.
-    async fn change(&self, change: Change) -> Changed<()> {
-        self.change_keeping(change, false).await
+    /// Commits a change. A removed voter leaves the cluster.
+    async fn change(&self, change: Change) -> ChangeResult<()> {
+        self.change_retaining(change, false).await
     }
 
-    /// Commits a change, waiting for one that is under way to end first. `keep`: a voter that goes
-    /// stays as learner.
-    async fn change_keeping(&self, change: Change, keep: bool) -> Changed<()> {
+    /// Waits for any running change, then commits this one. With `retain`, a removed voter stays as
+    /// a learner.
+    async fn change_retaining(&self, change: Change, retain: bool) -> ChangeResult<()> {
         let changing = async {
             let _permit =
-                self.changing.acquire().await.map_err(|_| MembershipError::Unavailable)?;
-            self.commit(change, keep).await
+                self.membership_lock.acquire().await.map_err(|_| MembershipError::Unavailable)?;
+            self.commit(change, retain).await
         };
-        self.bounded(CHANGE_ELECTIONS, changing).await
+        self.within_elections(CHANGE_TIMEOUT_ELECTIONS, changing).await
     }
 
-    /// The caller holds `changing`. A change takes two entries; where its caller gives up between
-    /// them, or the leader dies, [`Self::tend_members`] writes the second.
-    async fn commit(&self, change: Change, keep: bool) -> Changed<()> {
+    /// Commits a change. The caller must hold `membership_lock`.
+    ///
+    /// Joint consensus takes two entries. If the caller is cancelled or the leader fails between
+    /// them, [`Self::advance_membership`] writes the second.
+    async fn commit(&self, change: Change, retain: bool) -> ChangeResult<()> {
         loop {
-            let result = self.raft.change_membership(change.clone(), keep).await;
+            let result = self.raft.change_membership(change.clone(), retain).await;
             match result.map_err(refusal::<R>) {
                 Ok(_) => return Ok(()),
-                Err(Refusal::Later) => self.ports.clock.sleep(self.config.heartbeat).await,
+                Err(Refusal::Retry) => self.ports.clock.sleep(self.config.heartbeat).await,
                 Err(Refusal::Final(error)) => return Err(error),
             }
         }
@@ -283,7 +299,7 @@ impl<R: AsyncRuntime> Node<R> {
         self.metrics.borrow_watched().state == ServerState::Leader
     }
 
-    pub(crate) fn must_lead(&self) -> Changed<()> {
+    pub(crate) fn ensure_leader(&self) -> ChangeResult<()> {
         if self.is_leader() { Ok(()) } else { Err(MembershipError::NotLeader) }
     }
 
@@ -296,27 +312,30 @@ impl<R: AsyncRuntime> Node<R> {
         peers(metrics.membership_config.membership(), self.config.node_id)
     }
 
-    fn known(&self, node_id: u64) -> Option<Known> {
+    fn member_record(&self, node_id: u64) -> Option<MemberRecord> {
         let metrics = self.metrics.borrow_watched();
         let members = metrics.membership_config.membership();
         let info = members.get_node(&node_id)?.clone();
-        Some(Known { info, voter: members.voter_ids().any(|id| id == node_id) })
+        Some(MemberRecord { info, voter: members.voter_ids().any(|id| id == node_id) })
     }
 
-    pub(crate) async fn bounded<T>(
+    pub(crate) async fn within_elections<T>(
         &self,
         elections: u32,
-        work: impl Future<Output = Changed<T>>,
-    ) -> Changed<T> {
+        work: impl Future<Output = ChangeResult<T>>,
+    ) -> ChangeResult<T> {
         let limit = self.config.election_timeout_max * elections;
         self.ports.within(limit, work).await.unwrap_or(Err(MembershipError::Unavailable))
     }
 
-    /// Completes once the metrics look as wanted.
-    pub(crate) async fn until(&self, wanted: impl Fn(&MetricsOf<R>) -> bool + Send) -> Changed<()> {
+    /// Waits until openraft's metrics satisfy `condition`.
+    pub(crate) async fn wait_for_metrics(
+        &self,
+        condition: impl Fn(&MetricsOf<R>) -> bool + Send,
+    ) -> ChangeResult<()> {
         let mut metrics = self.metrics.clone();
         loop {
-            if wanted(&metrics.borrow_and_update()) {
+            if condition(&metrics.borrow_and_update()) {
                 return Ok(());
             }
             if metrics.changed().await.is_err() {
@@ -326,7 +345,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 }
 
-struct Known {
+struct MemberRecord {
     info: MemberInfo,
     voter: bool,
 }
@@ -335,7 +354,7 @@ fn applied_index<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> u64 {
     metrics.last_applied.map_or(0, |id| id.index)
 }
 
-/// Whether the last change of membership has ended.
+/// Whether the membership is committed and not in joint consensus.
 pub(crate) fn is_settled<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> bool {
     let stored = &metrics.membership_config;
     is_committed(metrics) && stored.membership().get_joint_config().len() == 1
@@ -346,7 +365,8 @@ fn is_committed<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> bool {
     set_by <= metrics.local_committed.map(|id| id.index)
 }
 
-/// What a leader does next about its members, and whether a voter that goes stays as learner.
+/// The leader's next automatic membership change, and whether it retains a removed voter as a
+/// learner.
 fn next_step<R: AsyncRuntime>(
     metrics: &MetricsOf<R>,
     eligible: &BTreeSet<u64>,
@@ -357,25 +377,25 @@ fn next_step<R: AsyncRuntime>(
     }
     let members = metrics.membership_config.membership();
     if !is_settled(metrics) {
-        return Some((Change::AddVoterIds(BTreeSet::new()), goes_as_learner(members)));
+        return Some((Change::AddVoterIds(BTreeSet::new()), is_demotion(members)));
     }
-    let waiting = waiting_learners(members);
-    // A learner that does not answer would only be missing from the quorum.
+    let waiting = pending_voters(members);
+    // An unresponsive learner would raise the quorum without contributing to it.
     let ready = |id: &u64| caught_up(metrics, *id) && acked_within(metrics, *id, age_max);
     let next = waiting.intersection(eligible).copied().find(ready)?;
     Some((Change::AddVoterIds(BTreeSet::from([next])), false))
 }
 
-/// Whether the voter that a change under way takes out was demoted, not removed.
-fn goes_as_learner(members: &Membership) -> bool {
+/// Whether the current joint consensus demotes its outgoing voter, rather than removing it.
+fn is_demotion(members: &Membership) -> bool {
     let configs = members.get_joint_config();
-    let stays = configs.last().cloned().unwrap_or_default();
-    let mut going = members.voter_ids().filter(|id| !stays.contains(id));
-    going.any(|id| members.get_node(&id).is_some_and(|info| !info.voter_wanted))
+    let remaining = configs.last().cloned().unwrap_or_default();
+    let mut outgoing = members.voter_ids().filter(|id| !remaining.contains(id));
+    outgoing.any(|id| members.get_node(&id).is_some_and(|info| !info.voter_wanted))
 }
 
-/// Learners that are to vote, ascending.
-fn waiting_learners(members: &Membership) -> BTreeSet<u64> {
+/// The learners that are marked for promotion.
+fn pending_voters(members: &Membership) -> BTreeSet<u64> {
     let voters: BTreeSet<u64> = members.voter_ids().collect();
     let wanted = members.nodes().filter(|(_, info)| info.voter_wanted).map(|(id, _)| *id);
     wanted.filter(|id| !voters.contains(id)).collect()
@@ -389,12 +409,12 @@ fn caught_up<R: AsyncRuntime>(metrics: &MetricsOf<R>, node_id: u64) -> bool {
 
 fn keeps_quorum_without<R: AsyncRuntime>(
     metrics: &MetricsOf<R>,
-    gone: u64,
+    removed: u64,
     own: u64,
     age_max: Duration,
 ) -> bool {
     let voters = metrics.membership_config.membership().voter_ids();
-    let rest: Vec<u64> = voters.filter(|id| *id != gone).collect();
+    let rest: Vec<u64> = voters.filter(|id| *id != removed).collect();
     let live = rest.iter().filter(|id| **id == own || acked_within(metrics, **id, age_max));
     live.count() * 2 > rest.len()
 }
@@ -411,8 +431,8 @@ pub(crate) fn acked_within<R: AsyncRuntime>(
 }
 
 enum Refusal {
-    /// Another change has to be committed first.
-    Later,
+    /// The change can be retried once an earlier one commits or a quorum responds.
+    Retry,
     Final(MembershipError),
 }
 
@@ -421,18 +441,18 @@ fn refusal<R: AsyncRuntime>(
 ) -> Refusal {
     use ChangeMembershipError as Why;
     match error {
-        // A leader whose quorum has not answered it yet, or not lately.
+        // This node is the leader, but no quorum has responded to it recently.
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward))
             if forward.reason == ForwardReason::LeaseExpired =>
         {
-            Refusal::Later
+            Refusal::Retry
         }
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
             Refusal::Final(MembershipError::NotLeader)
         }
         RaftError::APIError(ClientWriteError::ChangeMembershipError(
             Why::InProgress(_) | Why::UncommittedLeaderLog(_),
-        )) => Refusal::Later,
+        )) => Refusal::Retry,
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) | RaftError::Fatal(_) => {
             Refusal::Final(MembershipError::Unavailable)
         }
@@ -440,7 +460,7 @@ fn refusal<R: AsyncRuntime>(
     }
 }
 
-fn refused<T>(why: impl ToString) -> Changed<T> {
+fn refused<T>(why: impl ToString) -> ChangeResult<T> {
     Err(MembershipError::Refused(why.to_string()))
 }
 
@@ -449,7 +469,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_up_to_a_membership_that_lacks_it_was_removed() {
+    fn an_unlisted_id_up_to_the_membership_index_was_removed() {
         let members = [1, 7].map(|node_id| v1::Member { node_id, ..v1::Member::default() });
         let stored = v1::StoredMembership {
             log_id: Some(v1::LogId { term: 2, leader_id: 0, index: 9 }),
@@ -457,6 +477,6 @@ mod tests {
         };
         let removed: Vec<u64> = (1..12).filter(|id| was_removed(Some(&stored), *id)).collect();
         assert_eq!(removed, [2, 3, 4, 5, 6, 8, 9]);
-        assert!(!was_removed(None, 1), "it knows of nobody yet");
+        assert!(!was_removed(None, 1), "no membership is known yet");
     }
 }

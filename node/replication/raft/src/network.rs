@@ -1,7 +1,7 @@
-//! openraft's network over [`PeerTransport`].
+//! Implements openraft's network interface on [`PeerTransport`].
 //!
-//! openraft keeps three clients per peer (replication, heartbeats and votes, snapshots). They are
-//! one type here, because the transport sorts messages onto connections by itself.
+//! openraft keeps three clients per peer: for replication, for heartbeats and votes, and for
+//! snapshots. One type serves all three, because the transport chooses the connection.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -26,37 +26,37 @@ use openraft::raft::{
 use openraft::{AsyncRuntime, OptionalSend, RaftNetworkFactory};
 
 use crate::cluster_time::ClusterTime;
-use crate::commit_notices::{Told, with_entries};
+use crate::commit_notices::{CommitNotices, delay_commit_notices};
 use crate::convert::{decode, encode};
 use crate::epoch::Epoch;
-use crate::log_retention::{Begun, Holds};
+use crate::log_retention::{LogRetention, SnapshotTransfer};
 use crate::snapshot::{Snapshot, StoredSnapshot, read_chunk};
 use crate::types::{MemberInfo, TypeConfig, Vote};
 use crate::{PeerError, PeerTransport, Target};
 
-/// A snapshot of which the peer took no part for this long is given up. Long, because it also
-/// covers what the peer does with it after the last part.
-const SNAPSHOT_SILENCE_MAX: Duration = Duration::from_secs(120);
+/// A snapshot transfer fails if the peer takes no chunk for this long. The limit is generous
+/// because it also covers the installation after the last chunk.
+const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Makes clients.
-pub(crate) struct Network<R> {
-    /// This node.
+/// Creates openraft's clients, and holds what they share.
+#[derive(Clone)]
+pub(crate) struct Network {
+    /// This node's ID.
     pub(crate) from: u64,
     pub(crate) transport: Arc<dyn PeerTransport>,
     pub(crate) log: Log,
     pub(crate) snapshots: SnapshotStore,
-    pub(crate) holds: Arc<Holds>,
+    pub(crate) retention: Arc<LogRetention>,
     pub(crate) ports: Ports,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) epoch: Arc<Epoch>,
-    pub(crate) told: Arc<Told>,
+    pub(crate) commit_notices: Arc<CommitNotices>,
     pub(crate) retry: Retry,
-    /// A stream that owes an answer for this long is given up.
-    pub(crate) idle_max: Duration,
-    pub(crate) runtime: PhantomData<fn() -> R>,
+    /// How long a replication stream may wait to open, or for an outstanding response.
+    pub(crate) idle_timeout: Duration,
 }
 
-/// How long to wait before a peer is tried again; each wait is twice the last one.
+/// Exponential backoff for a peer that fails: each delay doubles, from `first` up to `max`.
 #[derive(Clone, Copy)]
 pub(crate) struct Retry {
     pub(crate) first: Duration,
@@ -68,7 +68,7 @@ impl Retry {
         std::iter::successors(Some(self.first), move |delay| Some((*delay * 2).min(self.max)))
     }
 
-    /// Before the try after this many failures.
+    /// The delay before the next attempt, after this many consecutive failures.
     fn delay_after(self, failures: u32) -> Duration {
         match failures {
             0 => Duration::ZERO,
@@ -77,55 +77,35 @@ impl Retry {
     }
 }
 
-/// Talks to one peer.
+/// Sends openraft's RPCs to one peer.
 pub(crate) struct Client<R> {
-    from: u64,
+    network: Network,
     target: Target,
-    transport: Arc<dyn PeerTransport>,
-    log: Log,
-    snapshots: SnapshotStore,
-    holds: Arc<Holds>,
-    ports: Ports,
-    time: Arc<ClusterTime>,
-    epoch: Arc<Epoch>,
-    told: Arc<Told>,
-    retry: Retry,
-    /// Streams in a row that failed before they took a request.
+    /// The number of consecutive streams that failed before sending a request.
     failures: Arc<AtomicU32>,
-    idle_max: Duration,
     runtime: PhantomData<fn() -> R>,
 }
 
 type RpcResult<R, T> = Result<T, RPCError<TypeConfig<R>>>;
 
-impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network<R> {
+impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network {
     type Network = Client<R>;
 
     async fn new_client(&mut self, target: u64, node: &MemberInfo) -> Client<R> {
         Client {
-            from: self.from,
+            network: self.clone(),
             target: Target { node_id: target, member: encode::member(target, node) },
-            transport: self.transport.clone(),
-            log: self.log.clone(),
-            snapshots: self.snapshots.clone(),
-            holds: self.holds.clone(),
-            ports: self.ports.clone(),
-            time: self.time.clone(),
-            epoch: self.epoch.clone(),
-            told: self.told.clone(),
-            retry: self.retry,
             failures: Arc::default(),
-            idle_max: self.idle_max,
             runtime: PhantomData,
         }
     }
 }
 
 impl<R: AsyncRuntime> NetBackoff<TypeConfig<R>> for Client<R> {
-    /// Before a request or a snapshot is sent again. A peer that comes back is found within one
-    /// election timeout.
+    /// The delays before a request or snapshot is resent. They are capped, so a recovered peer is
+    /// reached within one election timeout.
     fn backoff(&self) -> Option<Backoff> {
-        Some(Backoff::new(self.retry.delays()))
+        Some(Backoff::new(self.network.retry.delays()))
     }
 }
 
@@ -138,66 +118,70 @@ impl<R: AsyncRuntime> NetStreamAppend<TypeConfig<R>> for Client<R> {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
     {
-        // A heartbeat is one message, comes at its own pace and is soon too late.
+        // A stream of at most one request is a heartbeat, which must never be delayed.
         let heartbeat = input.size_hint().1.is_some_and(|most| most <= 1);
-        let standing = Standing::new(self.failures.clone());
+        let counters = StreamCounters::new(self.failures.clone());
         let encoded = self.encoded(input);
         let requests = if heartbeat {
             encoded
         } else {
-            with_entries(encoded, self.told.clone(), self.ports.clock.clone())
+            delay_commit_notices(
+                encoded,
+                self.network.commit_notices.clone(),
+                self.network.ports.clock.clone(),
+            )
         };
-        let requests = self.noted(requests, standing.sent.clone());
+        let requests = self.stamped(requests, counters.sent.clone());
         async move {
             if !heartbeat {
                 self.wait_after_failures().await;
             }
-            let opening = self.transport.append(&self.target, requests);
-            let opened = match self.ports.within(self.idle_max, opening).await {
+            let opening = self.network.transport.append(&self.target, requests);
+            let opened = match self.network.ports.within(self.network.idle_timeout, opening).await {
                 Ok(opened) => opened.map_err(|error| unreachable::<R>(&error)),
-                Err(Elapsed) => Err(silent::<R>(self.target.node_id)),
+                Err(Elapsed) => Err(timed_out::<R>(self.target.node_id)),
             };
-            let replies = opened.inspect_err(|_| standing.failed())?;
-            let (ports, idle_max) = (self.ports.clone(), self.idle_max);
+            let replies = opened.inspect_err(|_| counters.failed())?;
+            let (ports, idle_timeout) = (self.network.ports.clone(), self.network.idle_timeout);
             let node_id = self.target.node_id;
-            let acks = Acks { replies, standing, received: 0, ports, idle_max, node_id };
+            let acks = Acks { replies, counters, received: 0, ports, idle_timeout, node_id };
             Ok(acks.into_results::<R>())
         }
         .boxed()
     }
 }
 
-/// How a stream to a peer fares.
-struct Standing {
+/// Counts a replication stream's requests, and its client's consecutive failures.
+struct StreamCounters {
     sent: Arc<AtomicU64>,
     failures: Arc<AtomicU32>,
 }
 
-impl Standing {
+impl StreamCounters {
     fn new(failures: Arc<AtomicU32>) -> Self {
         Self { sent: Arc::default(), failures }
     }
 
-    /// openraft waits before it hands out the first request of a stream that follows an error.
-    /// Where the stream fails earlier (nobody listens, or the peer refuses), nobody else waits.
+    /// Counts a failure if the stream has sent nothing. openraft backs off only before a new
+    /// stream's first request, so a refused connection would otherwise be retried in a busy loop.
     fn failed(&self) {
         if self.sent.load(Ordering::Acquire) == 0 {
             self.failures.fetch_add(1, Ordering::AcqRel);
         }
     }
 
-    fn answered(&self) {
+    fn responded(&self) {
         self.failures.store(0, Ordering::Release);
     }
 }
 
-/// The answers of one replication stream. openraft never times it out, so this does.
+/// The responses of one replication stream. Adds a timeout, because openraft has none.
 struct Acks {
     replies: BoxStream<'static, Result<v1::AppendReply, PeerError>>,
-    standing: Standing,
+    counters: StreamCounters,
     received: u64,
     ports: Ports,
-    idle_max: Duration,
+    idle_timeout: Duration,
     node_id: u64,
 }
 
@@ -208,7 +192,7 @@ impl Acks {
         futures::stream::unfold(Some(self), |acks| async move {
             let mut acks = acks?;
             let result = acks.next::<R>().await?;
-            // After an error or a refusal openraft opens a new stream.
+            // End the stream after an error or rejection. openraft opens a new one.
             let rest = matches!(result, Ok(Ok(_))).then_some(acks);
             Some((result, rest))
         })
@@ -219,32 +203,34 @@ impl Acks {
         &mut self,
     ) -> Option<RpcResult<R, StreamAppendResult<TypeConfig<R>>>> {
         loop {
-            let owed_before = self.owed();
-            let idle = self.ports.clock.sleep(self.idle_max);
+            let was_outstanding = self.has_outstanding();
+            let idle = self.ports.clock.sleep(self.idle_timeout);
             match futures::future::select(self.replies.next(), idle).await {
-                Either::Left((reply, _)) => return self.settle::<R>(reply),
-                Either::Right(_) if owed_before => return Some(Err(silent::<R>(self.node_id))),
+                Either::Left((reply, _)) => return self.handle_reply::<R>(reply),
+                Either::Right(_) if was_outstanding => {
+                    return Some(Err(timed_out::<R>(self.node_id)));
+                }
                 Either::Right(_) => {}
             }
         }
     }
 
-    fn settle<R: AsyncRuntime>(
+    fn handle_reply<R: AsyncRuntime>(
         &mut self,
         reply: Option<Result<v1::AppendReply, PeerError>>,
     ) -> Option<RpcResult<R, StreamAppendResult<TypeConfig<R>>>> {
         match &reply {
             Some(Ok(_)) => {
                 self.received += 1;
-                self.standing.answered();
+                self.counters.responded();
             }
-            Some(Err(_)) | None => self.standing.failed(),
+            Some(Err(_)) | None => self.counters.failed(),
         }
         Some(decoded_reply::<R>(reply?, self.node_id))
     }
 
-    fn owed(&self) -> bool {
-        self.standing.sent.load(Ordering::Acquire) > self.received
+    fn has_outstanding(&self) -> bool {
+        self.counters.sent.load(Ordering::Acquire) > self.received
     }
 }
 
@@ -253,7 +239,7 @@ fn decoded_reply<R: AsyncRuntime>(
     node_id: u64,
 ) -> RpcResult<R, StreamAppendResult<TypeConfig<R>>> {
     let reply = reply.map_err(|error| unreachable::<R>(&error))?;
-    decode::append_reply(&reply).map_err(|error| garbled::<R>(node_id, &error))
+    decode::append_reply(&reply).map_err(|error| malformed::<R>(node_id, &error))
 }
 
 impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for Client<R> {
@@ -262,7 +248,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for Client<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         option: RPCOption,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        self.ask_for_vote(rpc, option, false).await
+        self.request_vote(rpc, option, false).await
     }
 
     async fn pre_vote(
@@ -270,7 +256,7 @@ impl<R: AsyncRuntime> NetVote<TypeConfig<R>> for Client<R> {
         rpc: VoteRequest<TypeConfig<R>>,
         option: RPCOption,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
-        self.ask_for_vote(rpc, option, true).await
+        self.request_vote(rpc, option, true).await
     }
 }
 
@@ -279,23 +265,25 @@ impl<R: AsyncRuntime> Client<R> {
         &self,
         input: impl Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + 'static,
     ) -> BoxStream<'static, v1::AppendRequest> {
-        let from = self.from;
+        let from = self.network.from;
         input.map(move |request| encode::append_request(from, &request)).boxed()
     }
 
-    /// Counts what goes out, so that the receiving half knows what is owed, and tells time and newest
-    /// recovery. What is told to be committed is noted before: the peer may serve it before it is
-    /// applied here.
-    fn noted(
+    /// Counts outgoing requests for the response timeout, and adds the cluster time and latest
+    /// recovery to each.
+    ///
+    /// The commit index is recorded before it is sent, because the follower may serve reads at that
+    /// index before the leader has applied it.
+    fn stamped(
         &self,
         requests: BoxStream<'static, v1::AppendRequest>,
         sent: Arc<AtomicU64>,
     ) -> BoxStream<'static, v1::AppendRequest> {
-        let (time, epoch, told) = (self.time.clone(), self.epoch.clone(), self.told.clone());
+        let Network { time, epoch, commit_notices, .. } = self.network.clone();
         requests
             .map(move |request| {
                 sent.fetch_add(1, Ordering::AcqRel);
-                told.committed.raise(request.committed.map_or(0, |id| id.index));
+                commit_notices.committed.raise(request.committed.map_or(0, |id| id.index));
                 let leader_ms = time.now().unwrap_or(0);
                 v1::AppendRequest { leader_ms, recovery: epoch.recovery(), ..request }
             })
@@ -303,29 +291,30 @@ impl<R: AsyncRuntime> Client<R> {
     }
 
     async fn wait_after_failures(&self) {
-        let delay = self.retry.delay_after(self.failures.load(Ordering::Acquire));
+        let delay = self.network.retry.delay_after(self.failures.load(Ordering::Acquire));
         if !delay.is_zero() {
-            self.ports.clock.sleep(delay).await;
+            self.network.ports.clock.sleep(delay).await;
         }
     }
 
-    async fn ask_for_vote(
+    async fn request_vote(
         &self,
         rpc: VoteRequest<TypeConfig<R>>,
         option: RPCOption,
         pre_vote: bool,
     ) -> RpcResult<R, VoteResponse<TypeConfig<R>>> {
         let request = v1::VoteRequest {
-            from: self.from,
+            from: self.network.from,
             vote: Some(encode::vote(&rpc.vote)),
             last_log_id: encode::log_id_option(rpc.last_log_id.as_ref()),
             pre_vote,
             leadership_transfer: rpc.leadership_transfer,
-            recovery: self.epoch.recovery(),
+            recovery: self.network.epoch.recovery(),
         };
-        let reply = self.bounded(option, self.transport.vote(&self.target, request)).await?;
+        let reply =
+            self.with_deadline(option, self.network.transport.vote(&self.target, request)).await?;
         let vote = reply.vote.as_ref().ok_or(decode::Malformed("no vote"));
-        let vote = vote.map_err(|error| garbled::<R>(self.target.node_id, &error))?;
+        let vote = vote.map_err(|error| malformed::<R>(self.target.node_id, &error))?;
         Ok(VoteResponse {
             vote: decode::vote(vote),
             vote_granted: reply.granted,
@@ -333,32 +322,30 @@ impl<R: AsyncRuntime> Client<R> {
         })
     }
 
-    /// Waits for an answer no longer than openraft would.
-    async fn bounded<T>(
+    /// Waits for a response until openraft's deadline for the RPC.
+    async fn with_deadline<T>(
         &self,
         option: RPCOption,
-        answer: BoxFuture<'static, Result<T, PeerError>>,
+        response: BoxFuture<'static, Result<T, PeerError>>,
     ) -> RpcResult<R, T> {
-        match self.ports.within(option.hard_ttl(), answer).await {
-            Ok(answer) => answer.map_err(|error| unreachable::<R>(&error)),
-            Err(Elapsed) => Err(silent::<R>(self.target.node_id)),
+        match self.network.ports.within(option.hard_ttl(), response).await {
+            Ok(response) => response.map_err(|error| unreachable::<R>(&error)),
+            Err(Elapsed) => Err(timed_out::<R>(self.target.node_id)),
         }
     }
-}
 
-impl<R: AsyncRuntime> Client<R> {
-    /// Waits for the answer to a snapshot as long as the peer asks for parts, or installs them.
-    async fn while_pulled(
+    /// Waits for the response to a snapshot transfer, for as long as the transfer makes progress.
+    async fn while_progressing(
         &self,
         mut sending: BoxFuture<'static, Result<v1::SnapshotReply, PeerError>>,
         pulled: Arc<AtomicU64>,
     ) -> RpcResult<R, v1::SnapshotReply> {
         loop {
             let before = pulled.load(Ordering::Acquire);
-            match self.ports.within(SNAPSHOT_SILENCE_MAX, &mut sending).await {
+            match self.network.ports.within(SNAPSHOT_IDLE_TIMEOUT, &mut sending).await {
                 Ok(reply) => return reply.map_err(|error| unreachable::<R>(&error)),
                 Err(Elapsed) if pulled.load(Ordering::Acquire) > before => {}
-                Err(Elapsed) => return Err(silent::<R>(self.target.node_id)),
+                Err(Elapsed) => return Err(timed_out::<R>(self.target.node_id)),
             }
         }
     }
@@ -371,13 +358,15 @@ impl<R: AsyncRuntime> NetTransferLeader<TypeConfig<R>> for Client<R> {
         option: RPCOption,
     ) -> RpcResult<R, TransferLeaderResponse<TypeConfig<R>>> {
         let message = v1::TransferRequest {
-            from: self.from,
+            from: self.network.from,
             from_leader: Some(encode::vote(request.from_leader())),
             to: *request.to_node_id(),
             last_log_id: encode::log_id_option(request.last_log_id()),
-            recovery: self.epoch.recovery(),
+            recovery: self.network.epoch.recovery(),
         };
-        let reply = self.bounded(option, self.transport.transfer(&self.target, message)).await?;
+        let reply = self
+            .with_deadline(option, self.network.transport.transfer(&self.target, message))
+            .await?;
         if reply.accepted {
             return Ok(Ok(()));
         }
@@ -396,38 +385,38 @@ impl<R: AsyncRuntime> NetSnapshot<TypeConfig<R>> for Client<R> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
-        // What follows it in the log is held for as long as this lives, and until it is caught up.
-        let _held = self.holds.begin(
+        // Retain the entries after the snapshot during the transfer, and until the peer catches up.
+        let _retained = self.network.retention.begin(
             self.target.node_id,
-            Begun {
-                last: snapshot.meta.last_log_id.map_or(0, |id| id.index),
-                bytes: snapshot.snapshot.0.file_bytes().unwrap_or(0),
-                written: self.log.figures().bytes,
+            SnapshotTransfer {
+                last_index: snapshot.meta.last_log_id.map_or(0, |id| id.index),
+                snapshot_bytes: snapshot.snapshot.0.file_bytes().unwrap_or(0),
+                log_bytes_written: self.network.log.metrics().bytes,
             },
         );
         let start = v1::SnapshotStart {
-            from: self.from,
+            from: self.network.from,
             vote: Some(encode::vote(&vote)),
             header: Some(snapshot.snapshot.0.header().clone()),
-            recovery: self.epoch.recovery(),
+            recovery: self.network.epoch.recovery(),
         };
         let pulled = Arc::new(AtomicU64::new(0));
-        let store = self.snapshots.clone();
+        let store = self.network.snapshots.clone();
         let parts = snapshot_parts::<R>(start, snapshot.snapshot, store, pulled.clone());
-        let sending = self.transport.snapshot(&self.target, parts);
-        let sending = std::pin::pin!(self.while_pulled(sending, pulled));
+        let sending = self.network.transport.snapshot(&self.target, parts);
+        let sending = std::pin::pin!(self.while_progressing(sending, pulled));
         let reply = match futures::future::select(std::pin::pin!(cancel), sending).await {
             Either::Left((closed, _)) => return Err(closed.into()),
             Either::Right((reply, _)) => reply?,
         };
         let vote = reply.vote.as_ref().ok_or(decode::Malformed("no vote"));
-        let vote = vote.map_err(|error| garbled::<R>(self.target.node_id, &error))?;
+        let vote = vote.map_err(|error| malformed::<R>(self.target.node_id, &error))?;
         Ok(SnapshotResponse::new(decode::vote(vote)))
     }
 }
 
-/// Reads the snapshot as the transport asks for more. A read error ends the stream early; the
-/// receiver then misses records and refuses the whole, and the next try sends another snapshot.
+/// Streams a snapshot, reading chunks on demand. A read error ends the stream early. The receiver
+/// then rejects the incomplete snapshot, and the next attempt sends another one.
 fn snapshot_parts<R: AsyncRuntime>(
     start: v1::SnapshotStart,
     snapshot: StoredSnapshot,
@@ -462,10 +451,10 @@ fn unreachable<R: AsyncRuntime>(error: &PeerError) -> RPCError<TypeConfig<R>> {
     Unreachable::new(error).into()
 }
 
-fn garbled<R: AsyncRuntime>(node_id: u64, error: &decode::Malformed) -> RPCError<TypeConfig<R>> {
+fn malformed<R: AsyncRuntime>(node_id: u64, error: &decode::Malformed) -> RPCError<TypeConfig<R>> {
     NetworkError::from_string(format!("peer {node_id} sent a {error}")).into()
 }
 
-fn silent<R: AsyncRuntime>(node_id: u64) -> RPCError<TypeConfig<R>> {
+fn timed_out<R: AsyncRuntime>(node_id: u64) -> RPCError<TypeConfig<R>> {
     Unreachable::from_string(format!("peer {node_id} does not respond")).into()
 }

@@ -1,12 +1,12 @@
-//! One node: openraft, the store and the transport, behind [`Consensus`].
+//! The implementation of [`Consensus`], which connects openraft, storage and the transport.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use conclave_ports::{Elapsed, Ports};
 use conclave_proto::v1;
+use conclave_store::high_water::HighWaterStore;
 use conclave_store::log::Log;
-use conclave_store::seen::SeenStore;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::State;
 use futures::FutureExt;
@@ -20,23 +20,23 @@ use crate::cluster_time::ClusterTime;
 use crate::epoch::Epoch;
 use crate::flags::Flags;
 use crate::leadership::Leadership;
-use crate::log_retention::Holds;
+use crate::log_retention::LogRetention;
 use crate::progress::Progress;
 use crate::propose::{ProposalQueue, encode_checked, frees_space, stopped};
 use crate::raft_metrics::{self, MetricsReceiver};
-use crate::read_barrier::{Rounds, confirmed};
+use crate::read_barrier::{RoundQueue, confirmed};
 use crate::rollback::OnDisk;
-use crate::snapshot_slot::Receiving;
+use crate::snapshot_slot::SnapshotSlot;
 use crate::types::RaftOf;
 use crate::{
     AddMember, Consensus, MembershipError, Newcomer, PeerError, PeerTransport, PromotionCheck,
     ProposeError, Proposed, RaftConfig, RaftStatus, ReadError, Readiness,
 };
 
-/// `changed` completes after this long even if nothing changed.
+/// The longest time that [`Consensus::changed`] waits.
 const CHANGED_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// What the tasks of a node share. They end once [`Flags::stopping`] is set.
+/// The state that a node's tasks share. The tasks exit once [`Flags::stopping`] is true.
 pub(crate) struct Node<R: AsyncRuntime> {
     pub(crate) config: RaftConfig,
     pub(crate) raft: RaftOf<R>,
@@ -44,60 +44,61 @@ pub(crate) struct Node<R: AsyncRuntime> {
     pub(crate) log: Log,
     pub(crate) state: State,
     pub(crate) snapshots: SnapshotStore,
-    pub(crate) seen: SeenStore,
+    pub(crate) seen: HighWaterStore,
     pub(crate) boot_counter: u64,
-    /// The newest term whose vote is on disk.
+    /// The highest term for which this node's vote is on disk.
     pub(crate) vote_saved: Arc<Progress>,
     pub(crate) transport: Arc<dyn PeerTransport>,
     pub(crate) ports: Ports,
     pub(crate) flags: Arc<Flags>,
     pub(crate) time: Arc<ClusterTime>,
-    /// The applied index.
+    /// The index of the last applied entry.
     pub(crate) applied: Arc<Progress>,
     pub(crate) epoch: Arc<Epoch>,
-    /// Rises whenever `status` may have changed.
+    /// Incremented whenever `status` may have changed.
     pub(crate) changes: Arc<Progress>,
     pub(crate) proposals: ProposalQueue,
     pub(crate) leadership: Arc<Leadership<R>>,
-    /// Rounds of this node as leader.
-    pub(crate) leading: Rounds,
-    /// Rounds of this node as reader.
-    pub(crate) reading: Rounds,
-    /// Held by the one membership change of this node that is under way.
-    pub(crate) changing: Semaphore,
+    /// Batches this node's leadership confirmations, for local reads and followers' reads.
+    pub(crate) leader_queue: RoundQueue,
+    /// Batches local reads into requests for the leader's read index.
+    pub(crate) read_queue: RoundQueue,
+    /// Allows one membership change at a time.
+    pub(crate) membership_lock: Semaphore,
     pub(crate) promotion_check: OnceLock<PromotionCheck>,
-    /// Whose snapshot is received.
-    pub(crate) receiving: Receiving,
-    /// What must not be cut from the log.
-    pub(crate) holds: Arc<Holds>,
+    /// Allows one incoming snapshot transfer at a time.
+    pub(crate) snapshot_slot: SnapshotSlot,
+    /// Protects the log entries that snapshot receivers still need from being purged.
+    pub(crate) retention: Arc<LogRetention>,
 }
 
 impl<R: AsyncRuntime> Node<R> {
-    /// A quorum that answered longer ago than this may be gone.
+    /// How long a quorum's last acknowledgement counts toward `has_quorum`.
     pub(crate) fn quorum_age_max(&self) -> Duration {
         self.config.election_timeout_max * 2
     }
 
-    /// Sleeps, unless the node stops meanwhile: its tasks hold the disk.
+    /// Sleeps, but wakes when the node stops, so that tasks release the data directory promptly.
     pub(crate) async fn pause(&self, duration: Duration) {
         let _ = self.ports.within(duration, self.flags.stopped()).await;
     }
 
-    /// Lets openraft campaign only for a node that leads well, and tells who waits for a change.
-    pub(crate) fn note_fitness(&self) {
+    /// Enables openraft's election timer only if this node is fit to lead, and signals a status
+    /// change.
+    pub(crate) fn update_fitness(&self) {
         self.raft.runtime_config().elect(self.flags.fit());
         self.changes.bump();
     }
 
-    /// Ends Raft and the tasks of this node.
+    /// Stops openraft and this node's background tasks.
     pub(crate) async fn stop(&self) {
         self.flags.stop();
-        // The only error is that the core panicked, which the status already tells.
+        // This fails only if openraft's core panicked, which `status` already reports.
         drop(self.raft.shutdown().await);
         self.changes.bump();
     }
 
-    /// What this node has on disk, whatever Raft makes of it.
+    /// This node's durable state, read from storage rather than from openraft.
     pub(crate) fn on_disk(&self) -> OnDisk<'_> {
         OnDisk {
             boot_counter: self.boot_counter,
@@ -107,7 +108,7 @@ impl<R: AsyncRuntime> Node<R> {
         }
     }
 
-    pub(crate) fn stopped_because(&self) -> Option<&'static str> {
+    pub(crate) fn stop_reason(&self) -> Option<&'static str> {
         if self.flags.quarantined() {
             Some("its state differs from its peers'; run `conclaved rejoin`")
         } else if self.flags.fenced() {
@@ -122,12 +123,12 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     async fn propose_timed(&self, mut command: v1::Command) -> Result<Proposed, ProposeError> {
-        if let Some(why) = self.stopped_because() {
+        if let Some(why) = self.stop_reason() {
             return Err(stopped(why));
         }
         match self.flags.readiness() {
             Readiness::Ready => {}
-            // A caretaker keeps the cluster going; what it commits for clients it could not audit.
+            // A sealed leader keeps the cluster running, but cannot audit clients' commands.
             Readiness::Sealed => return Err(ProposeError::NotLeader),
             Readiness::Full if !self.is_leader() => return Err(ProposeError::NotLeader),
             Readiness::Full if frees_space(&command) => {}
@@ -138,7 +139,7 @@ impl<R: AsyncRuntime> Node<R> {
         let started = self.ports.clock.monotonic();
         let elapsed = || self.ports.clock.monotonic().saturating_sub(started);
         let mut result = self.proposals.propose(command.clone()).await;
-        // A new leader refuses until a quorum has answered it, a message there and back.
+        // A new leader rejects proposals until a quorum has responded, which takes one round trip.
         while matches!(result, Err(ProposeError::NotLeader))
             && self.is_leader()
             && elapsed() < self.config.heartbeat * 2
@@ -151,30 +152,30 @@ impl<R: AsyncRuntime> Node<R> {
         result
     }
 
-    /// The time to stamp a command with. A new leader of a cluster that started as a whole has to
-    /// ask for it first.
+    /// The cluster time for a command's timestamp. After a full cluster restart, the new leader
+    /// first waits briefly for the time to be established.
     async fn stamp(&self) -> Result<u64, ProposeError> {
         if let Some(now_ms) = self.time.now() {
             return Ok(now_ms);
         }
         if self.is_leader() {
-            // Elapsed is told by the missing time.
+            // After a timeout, the time is still unknown and the check below fails.
             let _ = self.ports.within(self.config.heartbeat * 2, self.time.known()).await;
         }
         self.time.now().ok_or(ProposeError::NotLeader)
     }
 
     async fn read_point(&self) -> Result<v1::ReadPoint, ReadError> {
-        if let Some(why) = self.stopped_because() {
+        if let Some(why) = self.stop_reason() {
             return Err(ReadError::Stopped(why.to_owned()));
         }
-        // Who is a quorum by itself has nobody to ask.
+        // A sole voter is its own quorum and needs no ReadIndex round.
         let own = self.leadership.point(&[]).filter(|point| point.index <= self.applied.get());
         if let Some(point) = own {
             return Ok(point);
         }
         let election = self.config.election_timeout_max;
-        let confirming = confirmed(&self.reading, &self.ports, self.config.heartbeat / 4);
+        let confirming = confirmed(&self.read_queue, &self.ports, self.config.heartbeat / 4);
         let point = self.ports.within(election * CONFIRM_ELECTIONS, confirming).await;
         let point = point.map_err(|Elapsed| ReadError::Unavailable)??;
         let mut waits = 1..LEADER_LAG_ELECTIONS;
@@ -208,7 +209,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     fn write_point(&self) -> Option<v1::ReadPoint> {
         let leads =
             raft_metrics::leads::<R>(&self.metrics.borrow_watched(), self.config.heartbeat * 2);
-        if !leads || self.stopped_because().is_some() {
+        if !leads || self.stop_reason().is_some() {
             return None;
         }
         Some(v1::ReadPoint { index: self.applied.get(), leader_ms: self.time.now()? })
@@ -225,12 +226,12 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         status.recovery = self.epoch.recovery();
         status.applied_index = status.applied_index.max(self.applied.get());
         if self.flags.died() {
-            let silent = || "the Raft core exited unexpectedly; see the server log".to_owned();
-            status.fatal = Some(status.fatal.unwrap_or_else(silent));
+            let unexplained = || "the Raft core exited unexpectedly; see the server log".to_owned();
+            status.fatal = Some(status.fatal.unwrap_or_else(unexplained));
             status.is_leader = false;
         }
         if self.flags.stopping() {
-            // It ended because it was told to.
+            // A requested stop is not a fatal error.
             status.fatal = None;
             status.is_leader = false;
         }
@@ -246,11 +247,12 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn changed(&self) -> BoxFuture<'_, ()> {
-        // Taken now, not at the first poll: what happens in between is not missed.
+        // Read the counter now rather than at the first poll, so that no change in between is
+        // missed.
         let seen = self.changes.get();
         async move {
             let risen = self.changes.reached(seen + 1);
-            // Elapsed is as good an answer: something *may* have changed.
+            // A timeout is fine: callers must tolerate spurious wake-ups.
             let _ = self.ports.within(CHANGED_WAIT_MAX, risen).await;
         }
         .boxed()
@@ -298,7 +300,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn set_readiness(&self, readiness: Readiness) {
         self.flags.set_readiness(readiness);
-        self.note_fitness();
+        self.update_fitness();
     }
 
     fn shutdown(&self) -> BoxFuture<'_, ()> {
@@ -306,7 +308,7 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 
     fn trigger_snapshot(&self) -> BoxFuture<'_, ()> {
-        // A Raft that has ended builds none; its end is reported by `status`.
+        // This fails only if Raft has stopped, which `status` reports.
         async { drop(self.raft.trigger().snapshot().await) }.boxed()
     }
 
@@ -350,9 +352,9 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
     }
 }
 
-/// Election timeouts that a read waits for a quorum's word. One passes before anybody campaigns, and the
-/// election takes its time: whoever asks as the leader dies is answered by the next.
+/// Election timeouts that a read waits for a read index. One passes before an election starts, so
+/// two let a read survive a leader failure.
 const CONFIRM_ELECTIONS: u32 = 2;
-/// Election timeouts that a leader waits for its own applies. A follower gives up after one, since it has the
-/// leader to hand the read to.
+/// Election timeouts that a read on the leader waits for the read index to be applied. A follower
+/// waits only one, because it can forward the read to the leader.
 const LEADER_LAG_ELECTIONS: u32 = 6;

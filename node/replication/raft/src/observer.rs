@@ -1,4 +1,4 @@
-//! Tells others what openraft's metrics say: those who wait for a change, and the metrics page.
+//! Watches openraft's metrics, exports them as gauges and signals status changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use crate::node::Node;
 use crate::raft_metrics::{self, MetricsOf};
 use crate::types::LogId;
 
-/// A busy node's metrics change with every entry; they are looked at this often. Of who leads and who is
-/// a member it hears at once.
+/// The sampling interval, since a busy node's metrics change with every entry. Leader and
+/// membership changes are noticed immediately.
 const OBSERVE_INTERVAL: Duration = Duration::from_millis(100);
-/// The same while no quorum is known, which requests wait for.
+/// The sampling interval while there is no quorum, because requests are waiting for one.
 const OBSERVE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
-/// What a change of is told to those who wait.
+/// The values whose changes wake the callers of [`Consensus::changed`].
 #[derive(Default, PartialEq)]
 struct Watched {
     term: u64,
     leader_id: Option<u64>,
     is_leader: bool,
     has_quorum: bool,
-    /// The entry that made the members who they are.
+    /// The log ID of the entry that set the membership.
     members: Option<LogId>,
     has_ended: bool,
 }
 
-/// Runs until Raft ends.
+/// Runs until openraft's core exits, and logs the error if the exit was unexpected.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let (mut metrics, mut server) = (node.metrics.clone(), node.raft.server_metrics());
     let mut before = Watched::default();
@@ -45,13 +45,13 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         let interval = if now.has_quorum { OBSERVE_INTERVAL } else { OBSERVE_INTERVAL_MIN };
         before = now;
         let _ = node.ports.within(interval, server.changed()).await;
-        // All metrics are sent right after those, at every turn of the core whatever happened, and once
-        // more when it ends: what they say then is published, too.
+        // openraft sends the full metrics right after the server metrics, in every iteration of its
+        // loop, and once more on exit. The final values are therefore published too.
         if metrics.changed().await.is_err() {
             break;
         }
     }
-    // A core that panicked leaves metrics that look alive.
+    // After a panic in the core, the last metrics still look healthy, so record the exit.
     if !node.flags.stopping() {
         node.flags.die();
     }

@@ -1,13 +1,13 @@
-//! A counter that tasks wait on.
+//! A monotonic counter that tasks can wait on.
 //!
-//! Built on `Notify`, which wakes waiters in the order they came: tokio's own watch channel picks
-//! by a random number and would make a simulation differ from run to run.
+//! It uses `Notify`, which wakes waiters in FIFO order. tokio's `watch` channel orders them
+//! randomly, which would make simulations nondeterministic.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::Notify;
 
-/// Only ever rises.
+/// A counter that never decreases.
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     value: AtomicU64,
@@ -23,24 +23,24 @@ impl Progress {
         self.value.load(Ordering::Acquire)
     }
 
-    /// Raises the value; a lower one changes nothing.
+    /// Raises the counter to `value`, unless it is already that high.
     pub(crate) fn raise(&self, value: u64) {
         if self.value.fetch_max(value, Ordering::AcqRel) < value {
             self.risen.notify_waiters();
         }
     }
 
-    /// Raises the value by one.
+    /// Increments the counter.
     pub(crate) fn bump(&self) {
         self.value.fetch_add(1, Ordering::AcqRel);
         self.risen.notify_waiters();
     }
 
-    /// Completes once the value is at least `value`.
+    /// Waits until the counter is at least `value`.
     pub(crate) async fn reached(&self, value: u64) {
         while self.get() < value {
             let mut risen = std::pin::pin!(self.risen.notified());
-            // Registered before the check, so that a rise in between is not missed.
+            // Register before checking, so that an increase in between is not missed.
             risen.as_mut().enable();
             if self.get() >= value {
                 return;

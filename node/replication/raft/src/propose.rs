@@ -1,11 +1,11 @@
-//! Proposing commands: a bounded queue, and one task that hands Raft everything that waits.
+//! Proposals: a bounded queue, and one task that submits its commands to openraft in batches.
 //!
-//! Many waiting commands travel in one message to openraft's core, one log entry each, so that a
-//! revision is a log index.
+//! Each command of a batch gets its own log entry, so its revision is its log index.
 //!
-//! A batch costs the same whatever its length: a sync on every node, a message to each follower and
-//! back. So while one is on its way the next is gathered, for a moment at most: under load there are
-//! few long batches, a lone command never waits, and where answers take long nobody waits for them.
+//! A batch has a fixed cost: one sync on every node and one round trip to each follower. While one
+//! batch is in flight, the next therefore accumulates, for a few milliseconds at most. Load
+//! produces few large batches, a lone command never waits, and a slow batch does not hold up the
+//! next.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,65 +26,64 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use crate::types::{CommandBytes, RaftOf, TypeConfig};
 use crate::{ProposeError, Proposed};
 
-/// Commands handed to Raft at once.
+/// The maximum number of commands in a batch.
 const BATCH_COMMANDS_MAX: usize = 1024;
-/// Bytes after which a batch takes no more commands.
+/// The size at which a batch takes no more commands.
 const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How long a batch is gathered at most while the one before is on its way. Busy nodes that share a
-/// machine need some milliseconds for one, and that is when long batches are worth most.
-const GATHERED_MAX: Duration = Duration::from_millis(5);
-/// KiB of commands that were not answered yet; with more, proposing is refused as busy.
-const WAITING_KIB_MAX: u32 = 256 * 1024;
+/// How long a batch may accumulate while the previous one is in flight. Busy nodes that share a
+/// machine need several milliseconds per batch, and benefit most from large ones.
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(5);
+/// The maximum total size of pending commands, in KiB. Beyond it, proposals fail as busy.
+const PENDING_KIB_MAX: u32 = 256 * 1024;
 
-/// A place among the commands that were not answered yet, by number and by size.
+/// A command's share of the limits on the number and size of pending commands.
 struct Slot {
     _command: OwnedSemaphorePermit,
     _kib: OwnedSemaphorePermit,
 }
 
-/// A command in the queue. The slot is held until the answer is known, so the bounds cover what
-/// waits for the disk and the quorum, too.
-pub(crate) struct Waiting {
+/// A command in the queue, and the caller that is waiting for its result.
+pub(crate) struct Proposal {
     command: CommandBytes,
-    answer: oneshot::Sender<Result<Proposed, ProposeError>>,
-    _slot: Slot,
+    waiter: Waiter,
 }
 
-/// The sending side.
+/// The sending side of the proposal queue, which enforces its limits.
 pub(crate) struct ProposalQueue {
-    sender: mpsc::Sender<Waiting>,
+    sender: mpsc::Sender<Proposal>,
     slots: Arc<Semaphore>,
     slots_max: usize,
     kib: Arc<Semaphore>,
-    /// How long commands take until they are applied. It is looked up once.
+    /// The latency from proposal to apply. The handle is cached to avoid a look-up per command.
     pub(crate) seconds: Histogram,
 }
 
 impl ProposalQueue {
-    pub(crate) fn new(waiting_commands_max: usize) -> (Self, mpsc::Receiver<Waiting>) {
+    pub(crate) fn new(waiting_commands_max: usize) -> (Self, mpsc::Receiver<Proposal>) {
         let slots_max = waiting_commands_max.clamp(1, Semaphore::MAX_PERMITS);
         let (sender, receiver) = mpsc::channel(slots_max);
         let slots = Arc::new(Semaphore::new(slots_max));
-        let kib = Arc::new(Semaphore::new(WAITING_KIB_MAX as usize));
+        let kib = Arc::new(Semaphore::new(PENDING_KIB_MAX as usize));
         let seconds = metrics::histogram!("conclave_raft_proposal_seconds");
         (Self { sender, slots, slots_max, kib, seconds }, receiver)
     }
 
-    /// Commands that were not answered yet.
+    /// The number of commands that are queued or in flight.
     pub(crate) fn waiting(&self) -> usize {
         self.slots_max - self.slots.available_permits()
     }
 
     pub(crate) async fn propose(&self, command: Bytes) -> Result<Proposed, ProposeError> {
         let slot = self.take_slot(command.len())?;
-        let (answer, answered) = oneshot::channel();
-        let waiting = Waiting { command: CommandBytes(command), answer, _slot: slot };
-        self.sender.try_send(waiting).map_err(|refused| match refused {
+        let (responder, response) = oneshot::channel();
+        let waiter = Waiter { responder, _slot: slot };
+        let proposal = Proposal { command: CommandBytes(command), waiter };
+        self.sender.try_send(proposal).map_err(|refused| match refused {
             mpsc::error::TrySendError::Full(_) => ProposeError::Busy,
             mpsc::error::TrySendError::Closed(_) => stopped("it was shut down"),
         })?;
-        // A proposer that vanished may have handed the command over before.
-        answered.await.unwrap_or(Err(ProposeError::Unknown))
+        // If the proposer task dropped the sender, it may already have submitted the command.
+        response.await.unwrap_or(Err(ProposeError::Unknown))
     }
 
     fn take_slot(&self, bytes: usize) -> Result<Slot, ProposeError> {
@@ -97,10 +96,11 @@ impl ProposalQueue {
     }
 }
 
-/// Encodes a command, unless it breaks a limit. Takes it, so that it is gone while its bytes wait.
+/// Validates and encodes a command. It takes ownership, so only the encoded copy stays in memory
+/// while the proposal is pending.
 ///
-/// The state machine refuses such a command as well, on every replica alike; here it is kept out
-/// of the log, and its author learns why.
+/// Every replica's state machine would reject an invalid command too. Checking here keeps it out of
+/// the log and gives the caller the reason.
 pub(crate) fn encode_checked(command: v1::Command) -> Result<Bytes, ProposeError> {
     let too_large = |bytes, bytes_max| Err(ProposeError::TooLarge { bytes, bytes_max });
     let encoded = command.encode_to_vec();
@@ -115,7 +115,7 @@ pub(crate) fn encode_checked(command: v1::Command) -> Result<Bytes, ProposeError
     Ok(encoded.into())
 }
 
-/// Whether a command only takes away, so that a node without disk space can afford it.
+/// Whether a command stores no new data, so that a node with a full disk can accept it.
 pub(crate) fn frees_space(command: &v1::Command) -> bool {
     use v1::cluster_change::Kind as Change;
     use v1::session_change::Kind as Session;
@@ -126,91 +126,92 @@ pub(crate) fn frees_space(command: &v1::Command) -> bool {
         && command.writes.iter().all(|write| write.value.is_none())
 }
 
-/// Hands over what waits until the queue is closed.
+/// Submits queued commands to openraft in batches until the queue is closed.
 pub(crate) async fn run_proposer<R: AsyncRuntime>(
     raft: RaftOf<R>,
-    mut queue: mpsc::Receiver<Waiting>,
+    mut queue: mpsc::Receiver<Proposal>,
     ports: Ports,
 ) {
-    let mut before = None;
+    let mut previous_batch = None;
     while let Some(first) = queue.recv().await {
-        if let Some(answered) = before.take() {
-            // Elapsed is as good: it only says that the batch before takes long.
-            let _ = ports.within(GATHERED_MAX, answered).await;
+        if let Some(finished) = previous_batch.take() {
+            // If the previous batch is slow, stop waiting and submit this one alongside it.
+            let _ = ports.within(BATCH_DELAY_MAX, finished).await;
         }
-        // Others that are about to propose get into the same batch.
+        // Yield, so that tasks that are about to propose join this batch.
         yield_once().await;
         let (commands, waiters) = collect(first, &mut queue);
         match raft.client_write_many(commands).await {
             Ok(results) => {
-                let (under_way, answered) = oneshot::channel::<()>();
-                before = Some(answered);
+                let (in_flight, finished) = oneshot::channel::<()>();
+                previous_batch = Some(finished);
                 drop(R::spawn(async move {
-                    answer_all::<R>(results, waiters).await;
-                    drop(under_way);
+                    respond_to_all::<R>(results, waiters).await;
+                    drop(in_flight);
                 }));
             }
             Err(fatal) => {
                 for waiter in waiters {
-                    waiter.answer(Err(stopped(&fatal.to_string())));
+                    waiter.respond(Err(stopped(&fatal.to_string())));
                 }
             }
         }
     }
 }
 
-/// What openraft says about one command.
-type Written<R> = Result<WriteResult<TypeConfig<R>>, Fatal<TypeConfig<R>>>;
+/// openraft's result for one command.
+type CommandResult<R> = Result<WriteResult<TypeConfig<R>>, Fatal<TypeConfig<R>>>;
 
-/// Whom to tell what became of a command.
+/// The caller of a pending command. It holds the command's slot until the result is known, so the
+/// limits also cover commands that are waiting for the disk or a quorum.
 struct Waiter {
-    answer: oneshot::Sender<Result<Proposed, ProposeError>>,
+    responder: oneshot::Sender<Result<Proposed, ProposeError>>,
     _slot: Slot,
 }
 
 impl Waiter {
-    fn answer(self, result: Result<Proposed, ProposeError>) {
-        // A caller that went away no longer wants to know.
-        drop(self.answer.send(result));
+    fn respond(self, result: Result<Proposed, ProposeError>) {
+        // Sending fails only if the caller has stopped waiting.
+        drop(self.responder.send(result));
     }
 }
 
 fn collect(
-    first: Waiting,
-    queue: &mut mpsc::Receiver<Waiting>,
+    first: Proposal,
+    queue: &mut mpsc::Receiver<Proposal>,
 ) -> (Vec<CommandBytes>, Vec<Waiter>) {
     let (mut commands, mut waiters, mut bytes) = (Vec::new(), Vec::new(), 0);
     let mut next = Some(first);
-    while let Some(Waiting { command, answer, _slot }) = next {
+    while let Some(Proposal { command, waiter }) = next {
         bytes += command.0.len();
         commands.push(command);
-        waiters.push(Waiter { answer, _slot });
+        waiters.push(waiter);
         let full = commands.len() >= BATCH_COMMANDS_MAX || bytes >= BATCH_BYTES_MAX;
         next = if full { None } else { queue.try_recv().ok() };
     }
     (commands, waiters)
 }
 
-async fn answer_all<R: AsyncRuntime>(
-    mut results: BoxStream<'static, Written<R>>,
+async fn respond_to_all<R: AsyncRuntime>(
+    mut results: BoxStream<'static, CommandResult<R>>,
     waiters: Vec<Waiter>,
 ) {
     for waiter in waiters {
-        // A stream that ends early leaves the rest unanswered, that is: unknown. It panics where it
-        // is asked again.
+        // openraft's stream panics if it is polled after its end. Dropping the remaining waiters
+        // reports `Unknown` to their callers.
         let Some(result) = results.next().await else { return };
-        waiter.answer(outcome::<R>(result));
+        waiter.respond(outcome::<R>(result));
     }
 }
 
-fn outcome<R: AsyncRuntime>(result: Written<R>) -> Result<Proposed, ProposeError> {
+fn outcome<R: AsyncRuntime>(result: CommandResult<R>) -> Result<Proposed, ProposeError> {
     match result {
         Ok(Ok(written)) => {
             Ok(Proposed { revision: written.log_id.index, outcome: written.response.0 })
         }
-        // Refused before it was appended anywhere.
+        // openraft rejected the command before appending it.
         Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotLeader),
-        // Appended, then lost sight of: another leader may still commit it.
+        // The command may have been appended, so another leader may still commit it.
         Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
     }
 }
@@ -228,28 +229,29 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stream_that_ends_early_is_not_asked_again_and_leaves_the_rest_unknown() {
+    async fn a_result_stream_that_ends_early_leaves_the_other_outcomes_unknown() {
         let (queue, mut received) = ProposalQueue::new(3);
         let proposals = async {
             let one = || queue.propose(Bytes::from_static(b"command"));
             join_all([one(), one(), one()]).await
         };
-        let answering = async {
-            let first = received.recv().await.expect("the queue lives");
+        let responding = async {
+            let first = received.recv().await.expect("the queue is open");
             yield_once().await;
             let (commands, waiters) = collect(first, &mut received);
             assert_eq!((commands.len(), waiters.len()), (3, 3));
-            // As openraft's own: one answer, then the end, and a panic behind it.
+            // Like openraft's stream, this one panics if it is polled after its end. It has one
+            // result.
             let results = futures::stream::unfold(true, |begins| async move {
                 let refused = ClientWriteError::ForwardToLeader(ForwardToLeader::empty());
-                let written: Written<TokioRuntime> = Ok(Err(refused));
+                let written: CommandResult<TokioRuntime> = Ok(Err(refused));
                 begins.then_some((written, false))
             });
-            answer_all::<TokioRuntime>(results.boxed(), waiters).await;
+            respond_to_all::<TokioRuntime>(results.boxed(), waiters).await;
         };
-        let (answers, ()) = futures::future::join(proposals, answering).await;
+        let (outcomes, ()) = futures::future::join(proposals, responding).await;
         assert!(matches!(
-            answers[..],
+            outcomes[..],
             [Err(ProposeError::NotLeader), Err(ProposeError::Unknown), Err(ProposeError::Unknown)]
         ));
     }

@@ -1,4 +1,4 @@
-//! Reading openraft's metrics.
+//! Queries on openraft's `RaftMetrics`, its published view of term, role, log and membership.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::{MemberView, RaftStatus, Target};
 pub(crate) type MetricsOf<R> = RaftMetrics<TypeConfig<R>>;
 pub(crate) type MetricsReceiver<R> = alias::WatchReceiverOf<TypeConfig<R>, MetricsOf<R>>;
 
-/// Who leads, as far as this node knows.
+/// The current leader, as far as this node knows.
 pub(crate) enum Leader {
     Myself,
     Peer(Target),
@@ -26,15 +26,15 @@ pub(crate) fn leader<R: AsyncRuntime>(metrics: &MetricsReceiver<R>, node_id: u64
     }
     let members = metrics.membership_config.membership();
     match metrics.current_leader {
-        // It was deposed and has not heard of a successor.
+        // There is no leader, or this node was deposed and does not know its successor yet.
         None => Leader::Unknown,
         Some(id) if id == node_id => Leader::Unknown,
         Some(id) => target(members, id).map_or(Leader::Unknown, Leader::Peer),
     }
 }
 
-/// The id of who leads, as far as this node knows; a member that can be reached, or itself.
-pub(crate) fn leading_id<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> Option<u64> {
+/// The leader's ID, if it is this node or a member with a known address.
+pub(crate) fn current_leader_id<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> Option<u64> {
     if metrics.state == ServerState::Leader {
         return Some(metrics.id);
     }
@@ -43,26 +43,26 @@ pub(crate) fn leading_id<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> Option<u64>
     metrics.current_leader.filter(reachable)
 }
 
-/// The id of the member whose key has this pin.
+/// The ID of the member whose TLS key has this pin.
 pub(crate) fn member_by_pin<R: AsyncRuntime>(metrics: &MetricsOf<R>, pin: &[u8]) -> Option<u64> {
     let mut members = metrics.membership_config.membership().nodes();
     members.find(|(_, info)| info.spki_pin == pin).map(|(id, _)| *id)
 }
 
-/// Where to reach a member.
+/// A member's address and key pin, or `None` if it is not in `members`.
 pub(crate) fn target(members: &Membership, node_id: u64) -> Option<Target> {
     let info = members.get_node(&node_id)?;
     Some(Target { node_id, member: encode::member(node_id, info) })
 }
 
-/// Every other member.
+/// All members except `node_id`.
 pub(crate) fn peers(members: &Membership, node_id: u64) -> Vec<Target> {
     let others = members.nodes().filter(|(id, _)| **id != node_id);
     others.map(|(id, info)| Target { node_id: *id, member: encode::member(*id, info) }).collect()
 }
 
-/// Everything that [`crate::Consensus::status`] tells and openraft knows.
-/// `quorum_age_max`: an older answer of a quorum no longer counts.
+/// Builds the part of the status that openraft knows; the caller fills in the node's own flags. A
+/// quorum's acknowledgement counts for `quorum_age_max`.
 pub(crate) fn status<R: AsyncRuntime>(
     metrics: &MetricsOf<R>,
     quorum_age_max: Duration,
@@ -89,7 +89,7 @@ pub(crate) fn status<R: AsyncRuntime>(
     }
 }
 
-/// Whether this node leads and a quorum has answered it within `quorum_age_max`.
+/// Whether this node is the leader and a quorum has responded within `quorum_age_max`.
 pub(crate) fn leads<R: AsyncRuntime>(metrics: &MetricsOf<R>, quorum_age_max: Duration) -> bool {
     metrics.state == ServerState::Leader && has_quorum::<R>(metrics, quorum_age_max)
 }

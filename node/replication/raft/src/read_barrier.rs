@@ -1,9 +1,9 @@
-//! ReadIndex, single-flight.
+//! The read barrier: batches linearizable reads into ReadIndex rounds.
 //!
-//! A read is linearizable once this node applied an index that some leader confirmed, by a round
-//! of questions *begun after the read arrived*, to be at least the commit index. Confirming is
-//! the expensive half and the same for everyone, so all reads that wait when a round starts share
-//! it; a read that comes while a round is under way waits for the next one.
+//! A read is linearizable once this node has applied a read index that the leader confirmed in a
+//! round that *started after the read arrived*. Confirmation is the expensive step, so all reads
+//! that are waiting when a round starts share it. A read that arrives during a round waits for the
+//! next one.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,46 +19,46 @@ use openraft::errors::{LinearizableReadError, RaftError};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::leadership::Leadership;
-use crate::raft_metrics::{Leader, leader, leading_id};
+use crate::raft_metrics::{Leader, current_leader_id, leader};
 use crate::types::{RaftOf, TypeConfig};
 use crate::{ReadError, Target};
 
-/// Reads that may wait for a round; more are told that none is available.
+/// The maximum number of reads waiting for a round. More fail as unavailable.
 const READS_WAITING_MAX: usize = 65_536;
 
-/// A round that so many reads share costs each too little to wait for more.
+/// A round stops lingering once it has this many reads, because more would save little.
 const READS_EXPECTED_MAX: usize = 8;
 
-/// A confirmed read point, or why there is none.
+/// The result of a ReadIndex round.
 pub(crate) type Round = Result<v1::ReadPoint, RoundError>;
 
-/// Why a round yielded nothing. All but `Stopped` may pass by themselves.
+/// Why a ReadIndex round failed. All errors except `Stopped` can be temporary.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum RoundError {
-    /// The node that was asked does not lead.
+    /// No leader is known, or the contacted node is no longer the leader.
     NotLeader,
-    /// No quorum confirmed in time, or the leader could not be reached.
+    /// No quorum confirmed in time, or the leader was unreachable.
     Unavailable,
-    /// Raft has ended.
+    /// Raft has stopped, for the given reason.
     Stopped(String),
 }
 
-/// The reads that have joined no round yet.
-pub(crate) type Waiting = mpsc::Receiver<oneshot::Sender<Round>>;
+/// The receiving side of a [`RoundQueue`]: reads that have not joined a round yet.
+pub(crate) type QueuedReads = mpsc::Receiver<oneshot::Sender<Round>>;
 
-/// A queue of reads before a task that runs one round at a time.
+/// A queue of reads, served by a task that runs one round at a time.
 #[derive(Clone)]
-pub(crate) struct Rounds {
+pub(crate) struct RoundQueue {
     queue: mpsc::Sender<oneshot::Sender<Round>>,
 }
 
-impl Rounds {
-    pub(crate) fn new() -> (Self, Waiting) {
+impl RoundQueue {
+    pub(crate) fn new() -> (Self, QueuedReads) {
         let (queue, waiting) = mpsc::channel(READS_WAITING_MAX);
         (Self { queue }, waiting)
     }
 
-    /// The outcome of the next round to start.
+    /// Waits for the result of the next round to start.
     pub(crate) async fn join(&self) -> Round {
         let (sender, receiver) = oneshot::channel();
         self.queue.try_send(sender).map_err(|_| RoundError::Unavailable)?;
@@ -66,19 +66,20 @@ impl Rounds {
     }
 }
 
-/// Runs rounds while somebody waits, until the queue is closed.
+/// Runs one round at a time for the queued reads, until the queue is closed.
 ///
-/// A round lingers, for `linger` at most, until as many reads have come as there were when the last one ended:
-/// who was answered then is likely to ask again. So a lone reader waits once, after others have left.
+/// A round waits up to `linger` for as many reads as were pending when the previous round ended,
+/// because those clients are likely to read again. A reader that is left alone therefore lingers
+/// only once.
 pub(crate) async fn run_rounds(
-    mut waiting: Waiting,
+    mut waiting: QueuedReads,
     round: impl Fn() -> BoxFuture<'static, Round> + Send,
     clock: Arc<dyn Clock>,
     linger: Duration,
 ) {
     let mut expected = 0;
     while let Some(first) = waiting.recv().await {
-        // Reads that arrive at the same moment share this round.
+        // Yield, so that reads that arrive at the same moment share this round.
         yield_once().await;
         let mut joined = vec![first];
         while let Ok(next) = waiting.try_recv() {
@@ -96,28 +97,30 @@ pub(crate) async fn run_rounds(
         let outcome = round().await;
         expected = (joined.len() + waiting.len()).min(READS_EXPECTED_MAX);
         for reader in joined {
-            // A reader that gave up no longer wants to know.
+            // Sending fails only if the reader has stopped waiting.
             drop(reader.send(outcome.clone()));
         }
     }
 }
 
-/// A round on the leader itself: a quorum confirms that it still leads. Where too few of those
-/// answer who are asked first, Raft asks everybody by heartbeats, and knows what is wrong.
+/// Runs a round on the leader, in which a quorum confirms its leadership.
+///
+/// It first contacts the fewest voters possible. If they do not confirm, it falls back to
+/// openraft's ReadIndex, which sends heartbeats to all voters and reports the cause of a failure.
 pub(crate) async fn leader_round<R: AsyncRuntime>(
     raft: RaftOf<R>,
     leadership: Arc<Leadership<R>>,
-    round_max: Duration,
+    round_timeout: Duration,
 ) -> Round {
     if let Some(point) = leadership.confirm().await {
         return Ok(point);
     }
     let Leadership { time, ports, .. } = &*leadership;
-    let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(round_max);
-    // openraft bounds the wait by itself; the outer bound covers a core that is stuck.
-    match ports.within(round_max * 2, raft.get_read_linearizer(option)).await {
+    let option = LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(round_timeout);
+    // openraft enforces `round_timeout` itself. The outer timeout covers a stuck core task.
+    match ports.within(round_timeout * 2, raft.get_read_linearizer(option)).await {
         Ok(Ok(linearizer)) => {
-            // Without a time no lifetime can be judged, so nothing may be read either.
+            // Reads need the cluster time to check expiry, so without it there is no read point.
             let leader_ms = time.now().ok_or(RoundError::Unavailable)?;
             Ok(v1::ReadPoint { index: linearizer.read_log_id().index(), leader_ms })
         }
@@ -136,42 +139,42 @@ fn refusal<R: AsyncRuntime>(
     }
 }
 
-/// What a round of this node, as reader, needs.
+/// Obtains read points for this node's own reads, from whichever node is the leader.
 pub(crate) struct Reader<R: AsyncRuntime> {
     pub(crate) leadership: Arc<Leadership<R>>,
-    /// Where rounds are run if this node leads.
-    pub(crate) leading: Rounds,
-    pub(crate) round_max: Duration,
+    /// The queue for leadership confirmations, used while this node is the leader.
+    pub(crate) leader_queue: RoundQueue,
+    pub(crate) round_timeout: Duration,
 }
 
 impl<R: AsyncRuntime> Reader<R> {
-    /// One question to whoever leads, given up as soon as somebody else does.
+    /// Requests a read point from the current leader. Fails as soon as the leader changes.
     pub(crate) async fn round(self: Arc<Self>) -> Round {
         let Leadership { node_id, metrics, .. } = &*self.leadership;
-        let (asked, answer) = match leader::<R>(metrics, *node_id) {
-            Leader::Myself => (*node_id, self.leading.join().boxed()),
-            Leader::Peer(target) => (target.node_id, self.ask(target).boxed()),
+        let (leader_id, response) = match leader::<R>(metrics, *node_id) {
+            Leader::Myself => (*node_id, self.leader_queue.join().boxed()),
+            Leader::Peer(target) => (target.node_id, self.request_from(target).boxed()),
             Leader::Unknown => return Err(RoundError::NotLeader),
         };
-        match select(answer, pin!(self.deposed(asked))).await {
+        match select(response, pin!(self.deposed(leader_id))).await {
             Either::Left((round, _)) => round,
             Either::Right(((), _)) => Err(RoundError::NotLeader),
         }
     }
 
-    async fn ask(&self, leader: Target) -> Round {
-        let asked = self.leadership.question(&leader);
-        match self.leadership.ports.within(self.round_max, asked).await {
+    async fn request_from(&self, leader: Target) -> Round {
+        let response = self.leadership.request_read_index(&leader);
+        match self.leadership.ports.within(self.round_timeout, response).await {
             Ok(Ok(reply)) => self.accept(reply),
             Ok(Err(_)) | Err(Elapsed) => Err(RoundError::Unavailable),
         }
     }
 
-    /// Completes once `leader_id` leads no more: its answer would come late or never.
+    /// Waits until `leader_id` is no longer the leader, after which its response is unlikely.
     async fn deposed(&self, leader_id: u64) {
         let mut metrics = self.leadership.metrics.clone();
-        // They change with every entry, so no more is looked at than must be.
-        while leading_id::<R>(&metrics.borrow_watched()) == Some(leader_id)
+        // The metrics change with every entry, so this check must stay cheap.
+        while current_leader_id::<R>(&metrics.borrow_watched()) == Some(leader_id)
             && metrics.changed().await.is_ok()
         {}
     }
@@ -180,7 +183,7 @@ impl<R: AsyncRuntime> Reader<R> {
         use v1::read_index_reply::Outcome;
         match reply.outcome {
             Some(Outcome::Point(point)) => {
-                self.leadership.time.hear(point.leader_ms);
+                self.leadership.time.observe(point.leader_ms);
                 Ok(point)
             }
             Some(Outcome::NotLeader(_)) => Err(RoundError::NotLeader),
@@ -189,9 +192,9 @@ impl<R: AsyncRuntime> Reader<R> {
     }
 }
 
-/// Asks for rounds until one is confirmed. The caller bounds it.
+/// Joins rounds until one succeeds or Raft stops. The caller must apply a timeout.
 pub(crate) async fn confirmed(
-    rounds: &Rounds,
+    rounds: &RoundQueue,
     ports: &Ports,
     pause: Duration,
 ) -> Result<v1::ReadPoint, ReadError> {
@@ -211,17 +214,18 @@ mod tests {
     use futures::future::join_all;
 
     use super::*;
-    use crate::test_clocks::Paused;
+    use crate::test_clocks::PausedClock;
 
-    /// For reads that come at these milliseconds: the number of each one's round, and when it is answered.
+    /// Simulates reads that arrive at `arrivals_ms`. Returns each read's round number and
+    /// completion time.
     async fn served(linger_ms: u64, round_ms: u64, arrivals_ms: &[u64]) -> Vec<(u64, u128)> {
-        let (rounds, waiting) = Rounds::new();
-        let (clock, count) = (Paused::new(), AtomicU64::new(0));
+        let (rounds, waiting) = RoundQueue::new();
+        let (clock, count) = (PausedClock::new(), AtomicU64::new(0));
         let time = clock.clone();
         let round = move || {
             let index = count.fetch_add(1, Ordering::Relaxed);
-            let answer = time.sleep(Duration::from_millis(round_ms));
-            answer.map(move |()| Ok(v1::ReadPoint { index, leader_ms: 0 })).boxed()
+            let response = time.sleep(Duration::from_millis(round_ms));
+            response.map(move |()| Ok(v1::ReadPoint { index, leader_ms: 0 })).boxed()
         };
         let running = run_rounds(waiting, round, clock.clone(), Duration::from_millis(linger_ms));
         let reads = join_all(arrivals_ms.iter().map(async |ms| {
@@ -240,23 +244,23 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_round_lingers_until_as_many_have_come_as_shared_the_last() {
+    async fn a_round_lingers_for_as_many_reads_as_the_previous_round_had() {
         assert_eq!(served(5, 0, &[0, 0, 10, 12]).await, [(0, 0), (0, 0), (1, 12), (1, 12)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn reads_that_come_during_a_round_are_not_served_by_it_and_count_for_the_next() {
+    async fn reads_that_arrive_during_a_round_join_the_next_round() {
         let served = served(5, 3, &[0, 1, 2, 5, 20, 21, 22]).await;
         assert_eq!(served, [(0, 3), (1, 8), (1, 8), (1, 8), (2, 25), (2, 25), (2, 25)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_reader_that_is_left_alone_waits_once() {
+    async fn a_lone_reader_lingers_only_once() {
         assert_eq!(served(5, 0, &[0, 0, 10, 20]).await[2..], [(1, 15), (2, 20)]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_round_lingers_for_no_crowd() {
+    async fn a_round_stops_lingering_at_the_batch_limit() {
         let arrivals = [vec![0; 3 * READS_EXPECTED_MAX], vec![10; READS_EXPECTED_MAX]].concat();
         assert_eq!(served(5, 0, &arrivals).await.last(), Some(&(1, 10)));
     }

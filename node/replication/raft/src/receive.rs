@@ -1,5 +1,4 @@
-//! The receiving end of peer messages. Whatever a message lacks or claims, the worst it gets is
-//! [`PeerError::Refused`].
+//! Handlers for RPCs from peers. An invalid message causes [`PeerError::Refused`], never a panic.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,66 +16,66 @@ use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest};
 
 use crate::convert::decode::Malformed;
 use crate::convert::{decode, encode};
-use crate::epoch::{Gate, Unheard};
-use crate::leadership::Word;
+use crate::epoch::{RecoveryFilter, Rejection};
+use crate::leadership::TermReport;
 use crate::node::Node;
 use crate::read_barrier::RoundError;
-use crate::rollback::rolled_back;
+use crate::rollback::rollback_message;
 use crate::snapshot::StoredSnapshot;
 use crate::types::{TypeConfig, Vote};
 use crate::{PeerError, blocking};
 
-/// A snapshot sender that is silent for this long has given up.
-const SNAPSHOT_SILENCE_MAX: Duration = Duration::from_secs(30);
+/// How long to wait for the next part of an incoming snapshot.
+const SNAPSHOT_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-type Answer<T> = Result<T, PeerError>;
+type RpcResult<T> = Result<T, PeerError>;
 type Parts = BoxStream<'static, v1::SnapshotPart>;
 
 impl<R: AsyncRuntime> Node<R> {
     pub(crate) fn receive_appends(
         &self,
         requests: BoxStream<'static, v1::AppendRequest>,
-    ) -> BoxStream<'static, Answer<v1::AppendReply>> {
-        let unheard = Arc::new(OnceLock::new());
-        let decoded = self.decoded_appends(requests, unheard.clone());
+    ) -> BoxStream<'static, RpcResult<v1::AppendReply>> {
+        let rejection = Arc::new(OnceLock::new());
+        let decoded = self.decoded_appends(requests, rejection.clone());
         let node_id = self.config.node_id;
         let replies = self.raft.stream_append(decoded).map(move |result| {
             result
                 .map(|result| encode::append_reply(&result))
                 .map_err(|fatal| refused_by(node_id, &fatal))
         });
-        // After the answers to what was heard, say why the stream ends.
-        let last = futures::stream::once(async move { unheard.get().copied() });
-        let last = last.filter_map(move |error: Option<Unheard>| async move {
+        // If a request was rejected, send the reason after the replies to the accepted ones.
+        let last = futures::stream::once(async move { rejection.get().copied() });
+        let last = last.filter_map(move |error: Option<Rejection>| async move {
             error.map(|error| Err(refused_by(node_id, &error)))
         });
         replies.chain(last).boxed()
     }
 
-    /// Ends at the first message that is not heard.
+    /// Decodes append requests. At the first rejected one, stores the reason and ends the stream.
     fn decoded_appends(
         &self,
         requests: BoxStream<'static, v1::AppendRequest>,
-        unheard: Arc<OnceLock<Unheard>>,
+        rejection: Arc<OnceLock<Rejection>>,
     ) -> impl Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + Send + 'static {
         let (flags, clock, time) =
             (self.flags.clone(), self.ports.clock.clone(), self.time.clone());
-        let (node_id, gate) = (self.config.node_id, Gate::of(self));
+        let (node_id, filter) = (self.config.node_id, RecoveryFilter::of(self));
         requests.scan((), move |(), wire| {
             let leader_ms = wire.leader_ms;
             let decoded = || {
-                not_from(node_id, wire.from)?;
-                gate.check(wire.from, wire.recovery)?;
-                Ok::<_, Unheard>(decode::append_request(wire)?)
+                check_not_self(node_id, wire.from)?;
+                filter.check(wire.from, wire.recovery)?;
+                Ok::<_, Rejection>(decode::append_request(wire)?)
             };
             let request = match decoded() {
                 Ok(request) => {
-                    flags.hear(clock.monotonic());
-                    time.hear(leader_ms);
+                    flags.record_contact(clock.monotonic());
+                    time.observe(leader_ms);
                     Some(request)
                 }
                 Err(error) => {
-                    let _ = unheard.set(error);
+                    let _ = rejection.set(error);
                     None
                 }
             };
@@ -84,11 +83,12 @@ impl<R: AsyncRuntime> Node<R> {
         })
     }
 
-    pub(crate) async fn receive_vote(&self, wire: v1::VoteRequest) -> Answer<v1::VoteReply> {
+    pub(crate) async fn receive_vote(&self, wire: v1::VoteRequest) -> RpcResult<v1::VoteReply> {
         let request = self.decoded_vote(&wire).map_err(|error| self.refused(&error))?;
         let log = self.log.state();
         if log.last.is_none() && log.purged.is_none() {
-            // A voter has caught up once. This one forgot what it had, and for whom it voted.
+            // Every voter once caught up, so a node without a log has lost its data and its earlier
+            // votes.
             return Err(self.refused(&"it has no log, so it cannot be a voter"));
         }
         let reply = if wire.pre_vote {
@@ -98,7 +98,7 @@ impl<R: AsyncRuntime> Node<R> {
         };
         let reply = reply.map_err(|error| self.refused(&error))?;
         if reply.vote_granted {
-            self.flags.hear(self.ports.clock.monotonic());
+            self.flags.record_contact(self.ports.clock.monotonic());
         }
         Ok(v1::VoteReply {
             vote: Some(encode::vote(&reply.vote)),
@@ -107,12 +107,15 @@ impl<R: AsyncRuntime> Node<R> {
         })
     }
 
-    fn decoded_vote(&self, wire: &v1::VoteRequest) -> Result<VoteRequest<TypeConfig<R>>, Unheard> {
-        not_from(self.config.node_id, wire.from)?;
-        Gate::of(self).check(wire.from, wire.recovery)?;
+    fn decoded_vote(
+        &self,
+        wire: &v1::VoteRequest,
+    ) -> Result<VoteRequest<TypeConfig<R>>, Rejection> {
+        check_not_self(self.config.node_id, wire.from)?;
+        RecoveryFilter::of(self).check(wire.from, wire.recovery)?;
         Ok(VoteRequest {
             vote: decode::vote_of_sender(wire.from, wire.vote.as_ref())?,
-            last_log_id: decode::sane_log_id(wire.last_log_id.as_ref())?,
+            last_log_id: decode::checked_log_id(wire.last_log_id.as_ref())?,
             leadership_transfer: wire.leadership_transfer,
         })
     }
@@ -120,13 +123,13 @@ impl<R: AsyncRuntime> Node<R> {
     pub(crate) async fn receive_transfer(
         &self,
         wire: v1::TransferRequest,
-    ) -> Answer<v1::TransferReply> {
+    ) -> RpcResult<v1::TransferReply> {
         let decoded = || {
-            not_from(self.config.node_id, wire.from)?;
-            Gate::of(self).check(wire.from, wire.recovery)?;
+            check_not_self(self.config.node_id, wire.from)?;
+            RecoveryFilter::of(self).check(wire.from, wire.recovery)?;
             let from_leader = decode::vote_of_sender(wire.from, wire.from_leader.as_ref())?;
-            let last = decode::sane_log_id(wire.last_log_id.as_ref())?;
-            Ok::<_, Unheard>(TransferLeaderRequest::new(from_leader, wire.to, last))
+            let last = decode::checked_log_id(wire.last_log_id.as_ref())?;
+            Ok::<_, Rejection>(TransferLeaderRequest::new(from_leader, wire.to, last))
         };
         let request = decoded().map_err(|error| self.refused(&error))?;
         let reply = self.raft.handle_transfer_leader(request).await;
@@ -134,28 +137,29 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(v1::TransferReply { accepted: reply.is_ok() })
     }
 
-    /// A read point, if this node leads: at once where it is a quorum with who asks, or else by its
-    /// next round.
+    /// Handles a ReadIndex request. The leader responds at once if it forms a quorum with the
+    /// requester, and otherwise after its next confirmation round.
     pub(crate) async fn receive_read_index(
         &self,
         request: v1::ReadIndexRequest,
-    ) -> Answer<v1::ReadIndexReply> {
+    ) -> RpcResult<v1::ReadIndexReply> {
         use v1::read_index_reply::Outcome;
-        if let Some(why) = self.stopped_because() {
+        if let Some(why) = self.stop_reason() {
             return Err(self.refused(why));
         }
-        let word = Word { node_id: request.from, term: request.term };
-        let round = match self.leadership.point(&[word]) {
+        let report = TermReport { node_id: request.from, term: request.term };
+        let round = match self.leadership.point(&[report]) {
             Some(point) => Ok(point),
-            // Who has elected another needs no round, and may be that other, asking for this node's word.
+            // Skip the round if the requester has voted in a later term. It may be the new leader,
+            // which needs only this node's term.
             None if request.term <= self.vote_saved.get() && self.is_leader() => {
-                self.leading.join().await
+                self.leader_queue.join().await
             }
             None => Err(RoundError::NotLeader),
         };
         let outcome = match round {
             Ok(point) => {
-                self.leadership.told.read_at.raise(point.index);
+                self.leadership.commit_notices.read_index.raise(point.index);
                 Outcome::Point(point)
             }
             Err(RoundError::NotLeader) => {
@@ -171,11 +175,11 @@ impl<R: AsyncRuntime> Node<R> {
     pub(crate) async fn receive_status(
         &self,
         request: &v1::StatusRequest,
-    ) -> Answer<v1::StatusReply> {
+    ) -> RpcResult<v1::StatusReply> {
         if self.flags.stopping() {
             return Err(self.refused(&"it is stopping"));
         }
-        self.must_hold(request).await?;
+        self.check_rollback(request).await?;
         let hash = match request.hash_index {
             0 => None,
             index => self.state.hash_at(index),
@@ -192,7 +196,7 @@ impl<R: AsyncRuntime> Node<R> {
             checkpoint_index: self.state.checkpoint().map_or(0, |(index, _)| index),
             wall_ms: self.ports.clock.wall_ms(),
             cluster_ms: self.time.now().unwrap_or(0),
-            own: Some(self.own()),
+            own: Some(self.high_water_mark()),
             epoch: applied.epoch.max(1),
             unfit: self.flags.unfit(),
             applied_hash: applied.state_hash.0.to_vec().into(),
@@ -201,12 +205,15 @@ impl<R: AsyncRuntime> Node<R> {
         })
     }
 
-    /// Ends this node where a peer saw more of it than there is. A node that was put back to before
-    /// it knew anybody greeted nobody, so it is told while it runs.
-    async fn must_hold(&self, request: &v1::StatusRequest) -> Answer<()> {
+    /// Stops this node if the requester recorded more progress than its disk holds. A node that was
+    /// rolled back to before it knew any peers passes the start-up handshake, so this check also
+    /// runs later.
+    async fn check_rollback(&self, request: &v1::StatusRequest) -> RpcResult<()> {
         let seen = request.seen.filter(|seen| seen.node_id == self.config.node_id);
-        let Some(lack) = seen.and_then(|seen| self.on_disk().lack(&seen)) else { return Ok(()) };
-        let why = rolled_back(request.from, &lack);
+        let Some(missing) = seen.and_then(|seen| self.on_disk().missing(&seen)) else {
+            return Ok(());
+        };
+        let why = rollback_message(request.from, &missing);
         tracing::error!("{why}");
         self.flags.roll_back();
         self.changes.bump();
@@ -214,20 +221,20 @@ impl<R: AsyncRuntime> Node<R> {
         Err(self.refused(&why))
     }
 
-    /// Stores a snapshot whole, then lets Raft decide whether to take it.
-    pub(crate) async fn receive_snapshot(&self, mut parts: Parts) -> Answer<v1::SnapshotReply> {
+    /// Stores the complete snapshot, then lets openraft decide whether to install it.
+    pub(crate) async fn receive_snapshot(&self, mut parts: Parts) -> RpcResult<v1::SnapshotReply> {
         let (vote, header) = self.snapshot_start(&mut parts).await?;
         let own = self.metrics.borrow_watched().vote;
         if own > vote {
-            // The sender was deposed: tell it before it sends gigabytes.
+            // The sender was deposed. Return the higher vote before it transfers gigabytes.
             return Ok(v1::SnapshotReply { vote: Some(encode::vote(&own)) });
         }
-        let Some(turn) = self.receiving.enter(vote).await else {
+        let Some(slot) = self.snapshot_slot.acquire(vote).await else {
             return Err(self.refused(&"another snapshot transfer is in progress"));
         };
         let receiver = self.snapshots.receive(header).map_err(|error| self.refused(&error))?;
         let storing = std::pin::pin!(self.store_parts(receiver, parts));
-        let reader = match select(std::pin::pin!(turn.replaced()), storing).await {
+        let reader = match select(std::pin::pin!(slot.preempted()), storing).await {
             Either::Left(((), _)) => return Err(self.refused(&"a newer leader sends a snapshot")),
             Either::Right((reader, _)) => reader?,
         };
@@ -240,22 +247,22 @@ impl<R: AsyncRuntime> Node<R> {
         Ok(v1::SnapshotReply { vote: Some(encode::vote(&reply.vote)) })
     }
 
-    async fn snapshot_start(&self, parts: &mut Parts) -> Answer<(Vote, v1::SnapshotHeader)> {
+    async fn snapshot_start(&self, parts: &mut Parts) -> RpcResult<(Vote, v1::SnapshotHeader)> {
         let Some(Part::Start(start)) = self.next_part(parts).await? else {
             return Err(self.refused(&"a snapshot must begin with its header"));
         };
         let decoded = || {
-            not_from(self.config.node_id, start.from)?;
-            Gate::of(self).check(start.from, start.recovery)?;
+            check_not_self(self.config.node_id, start.from)?;
+            RecoveryFilter::of(self).check(start.from, start.recovery)?;
             let vote = decode::vote_of_sender(start.from, start.vote.as_ref())?;
             let header = start.header.clone().ok_or(Malformed("no header"))?;
-            decode::sane_log_id(header.last_log_id.as_ref())?;
+            decode::checked_log_id(header.last_log_id.as_ref())?;
             decode::snapshot_meta(&header)?;
             let ours = &self.config.cluster_id;
             if !ours.is_empty() && header.cluster_id != *ours {
                 return Err(Malformed("a snapshot of another cluster").into());
             }
-            Ok::<_, Unheard>((vote, header))
+            Ok::<_, Rejection>((vote, header))
         };
         decoded().map_err(|error| self.refused(&error))
     }
@@ -264,9 +271,9 @@ impl<R: AsyncRuntime> Node<R> {
         &self,
         mut receiver: SnapshotReceiver,
         mut parts: Parts,
-    ) -> Answer<SnapshotReader> {
+    ) -> RpcResult<SnapshotReader> {
         while let Some(part) = self.next_part(&mut parts).await? {
-            self.flags.hear(self.ports.clock.monotonic());
+            self.flags.record_contact(self.ports.clock.monotonic());
             let Part::Chunk(chunk) = part else {
                 return Err(self.refused(&"duplicate snapshot header"));
             };
@@ -282,8 +289,8 @@ impl<R: AsyncRuntime> Node<R> {
         finished.map_err(|error| self.refused(&error))
     }
 
-    async fn next_part(&self, parts: &mut Parts) -> Answer<Option<Part>> {
-        match self.ports.within(SNAPSHOT_SILENCE_MAX, parts.next()).await {
+    async fn next_part(&self, parts: &mut Parts) -> RpcResult<Option<Part>> {
+        match self.ports.within(SNAPSHOT_IDLE_TIMEOUT, parts.next()).await {
             Ok(None) => Ok(None),
             Ok(Some(v1::SnapshotPart { part: Some(part) })) => Ok(Some(part)),
             Ok(Some(v1::SnapshotPart { part: None })) => Err(self.refused(&"an empty part")),
@@ -300,6 +307,6 @@ fn refused_by(node_id: u64, why: &(impl ToString + ?Sized)) -> PeerError {
     PeerError::Refused { node_id, reason: why.to_string() }
 }
 
-fn not_from(node_id: u64, from: u64) -> Result<(), Malformed> {
+fn check_not_self(node_id: u64, from: u64) -> Result<(), Malformed> {
     if from == node_id { Err(Malformed("it claims to come from its receiver")) } else { Ok(()) }
 }

@@ -1,12 +1,12 @@
-//! Bringing state machine and log into step before Raft looks at them.
+//! Reconciles the state machine, snapshots and log before openraft starts.
 //!
-//! The state is derived: it may be empty or behind, then the newest snapshot comes first and the
-//! log after it. The log may end before the state or contradict it, where a snapshot was received
-//! right before a crash: what it holds up to there was never committed.
-//!
-//! Where the state and every snapshot are lost and the log begins later, a peer's snapshot comes
-//! first ([`crate::snapshot_fetch`]). The vote and the rest of the log stay as they are all the while: this
-//! node has promised both to others.
+//! - The state machine is derived data, and may be empty or behind. It is then rebuilt from the
+//!   latest snapshot, and openraft replays the log on top.
+//! - If the node crashed just after receiving a snapshot, the log may end before the state or
+//!   contradict it. Such a log is discarded: a conflicting entry was never committed.
+//! - If the state and all snapshots are lost and the log is purged, a peer's snapshot fills the gap
+//!   (see [`crate::snapshot_fetch`]). The vote and the remaining log are kept, because other nodes
+//!   rely on both.
 
 use std::io;
 
@@ -20,24 +20,25 @@ use crate::log_storage::LogStorage;
 use crate::types::Vote;
 use crate::{RaftConfig, RaftParts, blocking, snapshot, snapshot_fetch};
 
-/// Brings a node's state, snapshots and log into step.
+/// Makes a node's state, snapshots, log and vote consistent with each other.
 pub(crate) async fn run<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
     use_newest_snapshot::<R>(parts).await?;
     let purged = parts.log.state().purged;
-    let lacks = |purged: LogId| applied(parts).is_none_or(|applied| applied.index < purged.index);
-    if let Some(purged) = purged.filter(|purged| lacks(*purged)) {
+    let is_behind =
+        |purged: LogId| applied(parts).is_none_or(|applied| applied.index < purged.index);
+    if let Some(purged) = purged.filter(|purged| is_behind(*purged)) {
         fetch_and_import::<R>(config, parts, purged.index).await?;
     }
     if applied(parts).is_none() {
         return Ok(());
     }
-    settle_log::<R>(config, parts).await?;
+    reconcile_log::<R>(config, parts).await?;
     let Some(applied) = applied(parts) else { return Ok(()) };
-    settle_vote::<R>(config, parts, &applied).await?;
-    keep_a_snapshot::<R>(config, parts).await
+    reconcile_vote::<R>(config, parts, &applied).await?;
+    ensure_snapshot::<R>(config, parts).await
 }
 
-/// Where the newest snapshot is newer than the state, it becomes the state.
+/// Imports the latest snapshot if it is newer than the state.
 async fn use_newest_snapshot<R: AsyncRuntime>(parts: &RaftParts) -> io::Result<()> {
     if let Newest::Snapshot(reader) = newest::<R>(parts).await?
         && is_newer(&reader, applied(parts).as_ref())
@@ -47,7 +48,7 @@ async fn use_newest_snapshot<R: AsyncRuntime>(parts: &RaftParts) -> io::Result<(
     Ok(())
 }
 
-/// Verifies whole files.
+/// Finds the latest snapshot. This blocks, because it verifies entire files.
 async fn newest<R: AsyncRuntime>(parts: &RaftParts) -> io::Result<Newest> {
     let snapshots = parts.snapshots.clone();
     let newest = blocking::run::<R, _>(move || snapshots.newest()).await?;
@@ -62,16 +63,16 @@ async fn import<R: AsyncRuntime>(parts: &RaftParts, reader: SnapshotReader) -> i
 async fn fetch_and_import<R: AsyncRuntime>(
     config: &RaftConfig,
     parts: &RaftParts,
-    reach: u64,
+    min_index: u64,
 ) -> io::Result<()> {
-    let reader = snapshot_fetch::snapshot::<R>(config, parts, reach).await?;
+    let reader = snapshot_fetch::snapshot::<R>(config, parts, min_index).await?;
     import::<R>(parts, reader).await
 }
 
-/// Brings the vote up to the term of what was applied: a snapshot may have been the first message
-/// of its term. A vote for itself in a term that had its leader harms nobody, and that leader's
-/// next message overrules it.
-async fn settle_vote<R: AsyncRuntime>(
+/// Raises the vote to the term of the last applied entry. The vote can be lower if a snapshot was
+/// the first message of its term. A vote for itself is harmless in a term that already has a
+/// leader, whose next message overrides it.
+async fn reconcile_vote<R: AsyncRuntime>(
     config: &RaftConfig,
     parts: &RaftParts,
     applied: &LogId,
@@ -92,16 +93,16 @@ fn is_newer(reader: &SnapshotReader, applied: Option<&LogId>) -> bool {
     stored > decode::log_id_option(applied)
 }
 
-/// Makes the log contain what was applied, or begin right after it.
-async fn settle_log<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
-    if log_holds_applied(parts)? {
+/// Ensures that the log contains the last applied entry, or starts right after it.
+async fn reconcile_log<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
+    if log_contains_applied(parts)? {
         return Ok(());
     }
     if parts.state.is_restoring() {
-        // A copy would lack what is staged. The state goes back to a snapshot; the leader sends
-        // what follows.
-        step_back::<R>(config, parts).await?;
-        if log_holds_applied(parts)? {
+        // A snapshot built now would omit the staged restore. Revert the state to an existing
+        // snapshot instead, and let the leader resend the later entries.
+        revert_to_snapshot::<R>(config, parts).await?;
+        if log_contains_applied(parts)? {
             return Ok(());
         }
     }
@@ -110,7 +111,7 @@ async fn settle_log<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> 
         index = applied.index,
         "the log lacks applied entries; resetting it to the applied index"
     );
-    // The log may be dropped only behind a snapshot of this node's own.
+    // The log may be discarded only once a local snapshot covers it.
     save_at_least::<R>(config, parts, &applied).await?;
     let log = parts.log.state();
     let mut storage = LogStorage::<R>::new(parts.log.clone());
@@ -120,7 +121,7 @@ async fn settle_log<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> 
     storage.purge(decode::log_id(&applied)).await
 }
 
-fn log_holds_applied(parts: &RaftParts) -> io::Result<bool> {
+fn log_contains_applied(parts: &RaftParts) -> io::Result<bool> {
     let Some(applied) = applied(parts) else { return Ok(true) };
     let log = parts.log.state();
     if log.purged.is_some_and(|purged| purged.index >= applied.index) {
@@ -135,8 +136,11 @@ fn log_holds_applied(parts: &RaftParts) -> io::Result<bool> {
     Ok(stored.as_ref().map(decode::log_id) == Some(decode::log_id(&applied)))
 }
 
-/// Replaces the state by a snapshot that the log reaches.
-async fn step_back<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> io::Result<()> {
+/// Replaces the state with a snapshot that covers the purged entries, fetching one if necessary.
+async fn revert_to_snapshot<R: AsyncRuntime>(
+    config: &RaftConfig,
+    parts: &RaftParts,
+) -> io::Result<()> {
     let purged = parts.log.state().purged.map_or(0, |purged| purged.index);
     match newest::<R>(parts).await? {
         Newest::Snapshot(reader)
@@ -148,9 +152,9 @@ async fn step_back<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) -> i
     }
 }
 
-/// A log that was cut has a snapshot behind it that reaches the cut, should the newest ones be
-/// damaged: peers that lag are sent one, and the state is rebuilt from it.
-async fn keep_a_snapshot<R: AsyncRuntime>(
+/// Ensures that a snapshot covers the purged entries, even if the latest ones were corrupt. Lagging
+/// peers and a rebuild of the state both need it.
+async fn ensure_snapshot<R: AsyncRuntime>(
     config: &RaftConfig,
     parts: &RaftParts,
 ) -> io::Result<()> {

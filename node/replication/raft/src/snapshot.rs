@@ -1,7 +1,8 @@
-//! Building, storing and importing snapshots.
+//! Builds, serves and imports snapshots.
 //!
-//! A snapshot that openraft is told about is one that [`SnapshotStore::save`] or a receiver's
-//! `finish` wrote, synced and read back; only behind such a one may the log be purged.
+//! openraft learns of a snapshot only after it has been written, synced and read back, by
+//! [`SnapshotStore::save`] or at the end of a transfer. The log is purged only behind such a
+//! snapshot.
 
 use std::io;
 use std::marker::PhantomData;
@@ -21,7 +22,7 @@ use crate::convert::decode;
 use crate::types::{CommittedLeader, MemberInfo, TypeConfig};
 use crate::{PeerError, SnapshotParts};
 
-/// What openraft passes around as a snapshot.
+/// openraft's snapshot type: the metadata and a handle to the file.
 pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, u64, MemberInfo, StoredSnapshot>;
 
 /// A handle to a snapshot on disk.
@@ -34,7 +35,7 @@ impl StoredSnapshot {
     }
 }
 
-/// A snapshot as it is sent to a peer that asked for one.
+/// Streams a snapshot to a peer that requested it. `permit` is held until the stream ends.
 pub(crate) fn served_parts(
     node_id: u64,
     reader: SnapshotReader,
@@ -42,7 +43,7 @@ pub(crate) fn served_parts(
     permit: OwnedSemaphorePermit,
 ) -> SnapshotParts {
     let header = Some(reader.header().clone());
-    // Who asked for it looks at neither vote nor recovery.
+    // The requester ignores the vote and the recovery, so they stay unset.
     let start = v1::SnapshotStart { from: node_id, header, ..v1::SnapshotStart::default() };
     let chunks = futures::stream::unfold(Some((reader, store, permit)), move |rest| async move {
         let (mut reader, store, permit) = rest?;
@@ -52,7 +53,7 @@ pub(crate) fn served_parts(
                 Some((Ok(part), Some((reader, store, permit))))
             }
             Err(error) => {
-                // The next one who asks gets another.
+                // Have the store verify its files again, so that the next request gets a sound one.
                 store.distrust();
                 Some((Err(PeerError::Refused { node_id, reason: error.to_string() }), None))
             }
@@ -62,7 +63,7 @@ pub(crate) fn served_parts(
     futures::stream::iter([Ok(start)]).chain(chunks).boxed()
 }
 
-/// The next chunk and the reader; None at the end. A disk that is slow holds up nobody but the caller.
+/// Reads the next chunk on the blocking pool, and returns it with the reader. `None` at the end.
 pub(crate) async fn read_chunk<R: AsyncRuntime>(
     mut reader: SnapshotReader,
 ) -> Result<Option<(v1::SnapshotChunk, SnapshotReader)>, SnapshotError> {
@@ -70,42 +71,41 @@ pub(crate) async fn read_chunk<R: AsyncRuntime>(
     blocking::run::<R, _>(reading).await?
 }
 
-/// Holds the state as it was when building was decided on, while applies go on.
+/// Builds a snapshot from a point-in-time view of the state, while entries continue to be applied.
 pub(crate) struct SnapshotBuilder<R> {
     export: Option<Result<Export, StateError>>,
     state: State,
     snapshots: SnapshotStore,
     cluster_id: Vec<u8>,
-    life: Weak<()>,
+    alive: Weak<()>,
     runtime: PhantomData<fn() -> R>,
 }
 
 impl<R> SnapshotBuilder<R> {
-    /// `life` ends with the node.
+    /// Captures the current state. `alive` expires when the node stops.
     pub(crate) fn new(
         state: &State,
         snapshots: SnapshotStore,
         cluster_id: Vec<u8>,
-        life: Weak<()>,
+        alive: Weak<()>,
     ) -> Self {
         let export = Some(state.export());
-        Self { export, state: state.clone(), snapshots, cluster_id, life, runtime: PhantomData }
+        Self { export, state: state.clone(), snapshots, cluster_id, alive, runtime: PhantomData }
     }
 }
 
 impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder<R> {
     type SnapshotData = StoredSnapshot;
 
-    /// An error here ends Raft, and a full disk is none that should: the copy is begun anew until
-    /// there is space, or no restore that it would lack. Each try fills what is left of a full disk, so
-    /// they become rarer.
+    /// Builds the snapshot, and retries while the disk is full or a restore is staged, because an
+    /// error would stop Raft. Each attempt fills up a nearly full disk, so the retries back off.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        let mut pauses = 1;
+        let mut intervals = 1;
         loop {
             let export = self.export.take().unwrap_or_else(|| self.state.export());
             let export = match export {
                 Err(StateError::Restoring) => {
-                    pause::<R>(1, &self.life).await?;
+                    back_off::<R>(1, &self.alive).await?;
                     continue;
                 }
                 export => export.map_err(io::Error::other)?,
@@ -113,10 +113,10 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder<R> 
             let (snapshots, cluster_id) = (self.snapshots.clone(), self.cluster_id.clone());
             match blocking::run::<R, _>(move || store(&snapshots, export, &cluster_id)).await? {
                 Ok(reader) => return StoredSnapshot::into_snapshot(reader),
-                Err(error) if passes(&error) => {
+                Err(error) if is_transient(&error) => {
                     tracing::warn!(%error, "restarting the snapshot");
-                    pause::<R>(pauses, &self.life).await?;
-                    pauses = BUILD_PAUSES_MAX.min(2 * pauses);
+                    back_off::<R>(intervals, &self.alive).await?;
+                    intervals = RETRY_INTERVALS_MAX.min(2 * intervals);
                 }
                 Err(error) => return Err(into_io(error)),
             }
@@ -124,20 +124,20 @@ impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder<R> 
     }
 }
 
-/// Waits before another try, unless the node ends: nobody waits for the snapshot then, and who still held
-/// the state would keep the next start from opening its files.
-async fn pause<R: AsyncRuntime>(pauses: u32, life: &Weak<()>) -> io::Result<()> {
-    for _ in 0..pauses {
-        R::sleep(BUILD_PAUSE).await;
-        if life.strong_count() == 0 {
+/// Sleeps for `intervals` retry intervals. Fails if the node stops meanwhile, because the builder's
+/// handle to the state would keep a restart from opening its files.
+async fn back_off<R: AsyncRuntime>(intervals: u32, alive: &Weak<()>) -> io::Result<()> {
+    for _ in 0..intervals {
+        R::sleep(RETRY_INTERVAL).await;
+        if alive.strong_count() == 0 {
             return Err(io::Error::other("the node stopped before the snapshot was built"));
         }
     }
     Ok(())
 }
 
-/// A full disk gets space again; a state that was replaced under the copy is copied again.
-fn passes(error: &SnapshotError) -> bool {
+/// Whether a retry can succeed: the disk was full, or the state was replaced during the export.
+fn is_transient(error: &SnapshotError) -> bool {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
     match error {
         SnapshotError::Io(error) => matches!(error.kind(), StorageFull | QuotaExceeded),
@@ -148,7 +148,7 @@ fn passes(error: &SnapshotError) -> bool {
     }
 }
 
-/// Keeps the kind of an error of the disk.
+/// Converts to an I/O error, preserving the `ErrorKind` of a disk error.
 fn into_io(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,
@@ -156,12 +156,12 @@ fn into_io(error: SnapshotError) -> io::Error {
     }
 }
 
-/// Between two tries to build a snapshot, at least.
-const BUILD_PAUSE: Duration = Duration::from_millis(500);
-/// So many such pauses at most: half a minute.
-const BUILD_PAUSES_MAX: u32 = 60;
+/// The initial delay between attempts to build a snapshot.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The maximum backoff in retry intervals, which is 30 seconds.
+const RETRY_INTERVALS_MAX: u32 = 60;
 
-/// Writes an export as the newest snapshot and opens it.
+/// Stores an export of the state as a snapshot, and opens it.
 pub(crate) fn save(
     snapshots: &SnapshotStore,
     export: Export,
@@ -175,7 +175,8 @@ fn store(
     export: Export,
     cluster_id: &[u8],
 ) -> Result<SnapshotReader, SnapshotError> {
-    // Not the newest one there is: a peer's may arrive meanwhile, and it is not installed yet.
+    // Use the returned reader rather than the latest snapshot, which may be one from the leader
+    // that is not installed yet.
     let reader = snapshots.save(export, cluster_id)?;
     let header = reader.header();
     let index = header.last_log_id.map_or(0, |id| id.index);
@@ -185,7 +186,7 @@ fn store(
     Ok(reader)
 }
 
-/// Replaces the state by a stored snapshot.
+/// Replaces the state with the contents of a stored snapshot.
 pub(crate) fn import(state: &State, reader: SnapshotReader) -> io::Result<()> {
     let mut reader = reader.danger_unchecked();
     let header = reader.header().clone();

@@ -1,7 +1,7 @@
-//! One snapshot is received at a time: that of the newest leader.
+//! Allows one incoming snapshot transfer at a time, and gives the newest leader priority.
 //!
-//! A deposed leader may go on sending for minutes, or hang in the middle. Its successor does not
-//! wait for that: what is being received is given up for a sender with a higher vote.
+//! A deposed leader may keep sending for minutes, or hang. A sender with a higher vote therefore
+//! preempts the transfer in progress.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -9,40 +9,40 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 use crate::types::Vote;
 
-/// Who may send a snapshot now.
-pub(crate) struct Receiving {
-    turn: Semaphore,
-    /// The newest vote of those that send, or wait for their turn to.
+/// The exclusive right to send this node a snapshot.
+pub(crate) struct SnapshotSlot {
+    permits: Semaphore,
+    /// The highest vote among the senders that hold the slot or wait for it.
     newest: Mutex<Option<Vote>>,
-    replaced: Notify,
+    preempted: Notify,
 }
 
-/// Held while a snapshot is received.
-pub(crate) struct Turn<'a> {
-    announced: Announced<'a>,
+/// Holds the slot while a snapshot is being received.
+pub(crate) struct SlotGuard<'a> {
+    claim: Claim<'a>,
     _permit: SemaphorePermit<'a>,
 }
 
-struct Announced<'a> {
-    receiving: &'a Receiving,
+struct Claim<'a> {
+    snapshot_slot: &'a SnapshotSlot,
     vote: Vote,
 }
 
-impl Receiving {
+impl SnapshotSlot {
     pub(crate) fn new() -> Self {
-        Self { turn: Semaphore::new(1), newest: Mutex::default(), replaced: Notify::new() }
+        Self { permits: Semaphore::new(1), newest: Mutex::default(), preempted: Notify::new() }
     }
 
-    /// Waits until the sender before has given up. None where one with an equal or higher vote
-    /// sends already.
-    pub(crate) async fn enter(&self, vote: Vote) -> Option<Turn<'_>> {
-        let announced = self.announce(vote)?;
-        let permit = self.turn.acquire().await.ok()?;
-        // A third one may have come meanwhile.
-        announced.stands().then_some(Turn { announced, _permit: permit })
+    /// Preempts the current sender and waits for it to release the slot. Returns `None` if another
+    /// sender has an equal or higher vote.
+    pub(crate) async fn acquire(&self, vote: Vote) -> Option<SlotGuard<'_>> {
+        let claim = self.claim(vote)?;
+        let permit = self.permits.acquire().await.ok()?;
+        // A sender with an even higher vote may have arrived during the wait.
+        claim.is_newest().then_some(SlotGuard { claim, _permit: permit })
     }
 
-    fn announce(&self, vote: Vote) -> Option<Announced<'_>> {
+    fn claim(&self, vote: Vote) -> Option<Claim<'_>> {
         {
             let mut newest = self.newest();
             if newest.as_ref().is_some_and(|newest| *newest >= vote) {
@@ -50,40 +50,40 @@ impl Receiving {
             }
             *newest = Some(vote);
         }
-        self.replaced.notify_waiters();
-        Some(Announced { receiving: self, vote })
+        self.preempted.notify_waiters();
+        Some(Claim { snapshot_slot: self, vote })
     }
 
     fn newest(&self) -> MutexGuard<'_, Option<Vote>> {
-        // One value that is written at once.
+        // Poisoning is harmless: the value is replaced in a single write.
         self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Turn<'_> {
-    /// Completes once a newer leader wants to send.
-    pub(crate) async fn replaced(&self) {
+impl SlotGuard<'_> {
+    /// Waits until a sender with a higher vote claims the slot.
+    pub(crate) async fn preempted(&self) {
         loop {
-            let mut replaced = std::pin::pin!(self.announced.receiving.replaced.notified());
-            // Registered before the check, so that nothing in between is missed.
-            replaced.as_mut().enable();
-            if !self.announced.stands() {
+            let mut preempted = std::pin::pin!(self.claim.snapshot_slot.preempted.notified());
+            // Register before checking, so that a notification in between is not missed.
+            preempted.as_mut().enable();
+            if !self.claim.is_newest() {
                 return;
             }
-            replaced.await;
+            preempted.await;
         }
     }
 }
 
-impl Announced<'_> {
-    fn stands(&self) -> bool {
-        *self.receiving.newest() == Some(self.vote)
+impl Claim<'_> {
+    fn is_newest(&self) -> bool {
+        *self.snapshot_slot.newest() == Some(self.vote)
     }
 }
 
-impl Drop for Announced<'_> {
+impl Drop for Claim<'_> {
     fn drop(&mut self) {
-        let mut newest = self.receiving.newest();
+        let mut newest = self.snapshot_slot.newest();
         if *newest == Some(self.vote) {
             *newest = None;
         }

@@ -1,4 +1,4 @@
-//! Starting a node: once state and log are in step, start openraft and the tasks.
+//! Starts a node: reconciles its storage, then starts openraft and the background tasks.
 
 use std::marker::PhantomData;
 use std::sync::{Arc, Mutex};
@@ -13,11 +13,11 @@ use openraft::{AsyncRuntime, Config, SnapshotPolicy};
 use tokio::sync::Semaphore;
 
 use crate::cluster_time::ClusterTime;
-use crate::commit_notices::Told;
+use crate::commit_notices::CommitNotices;
 use crate::epoch::Epoch;
 use crate::flags::Flags;
 use crate::leadership::Leadership;
-use crate::log_retention::Holds;
+use crate::log_retention::LogRetention;
 use crate::log_storage::LogStorage;
 use crate::network::{Network, Retry};
 use crate::node::Node;
@@ -25,8 +25,8 @@ use crate::observer;
 use crate::progress::Progress;
 use crate::propose::{ProposalQueue, run_proposer};
 use crate::raft_metrics::MetricsReceiver;
-use crate::read_barrier::{Reader, Rounds, Waiting, leader_round, run_rounds};
-use crate::snapshot_slot::Receiving;
+use crate::read_barrier::{QueuedReads, Reader, RoundQueue, leader_round, run_rounds};
+use crate::snapshot_slot::SnapshotSlot;
 use crate::state_machine::StateMachine;
 use crate::types::RaftOf;
 use crate::{MembershipError, Raft, RaftConfig, RaftParts};
@@ -35,17 +35,17 @@ use crate::{
     hash_exchange, high_water_marks, reconcile,
 };
 
-/// openraft's queue to the state machine. Where it is short, slow applies hold up heartbeats and
-/// the leader believes that it lost its quorum.
+/// The capacity of openraft's queue to the state machine. With a short queue, slow applies delay
+/// heartbeats, and the leader concludes that it has lost its quorum.
 const APPLY_QUEUE_MAX: u64 = 65_536;
-/// A replication stream that owes an answer for this many election timeouts is given up.
+/// Election timeouts that a replication stream may wait for a response.
 const STREAM_IDLE_ELECTIONS: u32 = 4;
 
-/// Starts consensus on tokio, as [`start_on`] does. Boxed, so that it is compiled here once and not again
-/// with every program.
+/// Calls [`start_on`] with the tokio runtime. The future is boxed so that openraft is compiled
+/// once, in this crate, rather than in every program.
 ///
 /// # Errors
-/// As [`start_on`].
+/// See [`start_on`].
 pub fn start(
     config: RaftConfig,
     parts: RaftParts,
@@ -53,15 +53,16 @@ pub fn start(
     start_on::<TokioRuntime>(config, parts).boxed()
 }
 
-/// Starts consensus on runtime `R`.
+/// Starts a Raft node on the async runtime `R`.
 ///
-/// The node begins as [`crate::Readiness::Sealed`]: it votes and replicates, and takes commands
+/// The node starts as [`crate::Readiness::Sealed`]: it votes and replicates, but accepts commands
 /// only after [`crate::Consensus::set_readiness`].
 ///
+/// If the node needs a peer's snapshot, this waits indefinitely, and is safe to cancel meanwhile.
+///
 /// # Errors
-/// [`MembershipError::Refused`] with the reason, where the data directory cannot be brought into
-/// step or the configuration contradicts itself. Nothing runs then. Where only a peer can help, it
-/// waits for one, and may be dropped meanwhile.
+/// [`MembershipError::Refused`] if the data directory cannot be reconciled or the configuration is
+/// invalid. No task is left running.
 pub async fn start_on<R: AsyncRuntime>(
     config: RaftConfig,
     parts: RaftParts,
@@ -83,25 +84,25 @@ pub async fn start_on<R: AsyncRuntime>(
         time: time.clone(),
         clock: clock.clone(),
         slowest: Duration::ZERO,
-        life: Arc::default(),
+        alive: Arc::default(),
         runtime: PhantomData,
     };
-    let holds = Arc::<Holds>::default();
-    let told = Arc::<Told>::default();
+    let retention = Arc::<LogRetention>::default();
+    let notices = Arc::<CommitNotices>::default();
     let network =
-        network::<R>(&config, &parts, time.clone(), epoch.clone(), holds.clone(), told.clone());
+        network(&config, &parts, time.clone(), epoch.clone(), retention.clone(), notices.clone());
     let log = LogStorage::new(parts.log.clone());
     let vote_saved = log.vote_saved();
     let raft = RaftOf::<R>::new(config.node_id, openraft_config(&config)?, network, log, machine);
     let raft = raft.await.map_err(refused)?;
     let mut metrics = raft.metrics();
-    // The first metrics are placeholders; from here on `status` tells what is on disk.
+    // openraft's first metrics are placeholders. Wait for real ones, so that `status` is accurate.
     metrics.changed().await.map_err(refused)?;
 
-    let leadership = leadership::<R>(&config, &parts, &metrics, &vote_saved, &time, told);
+    let leadership = leadership::<R>(&config, &parts, &metrics, &vote_saved, &time, notices);
     let (proposals, proposed) = ProposalQueue::new(config.waiting_commands_max);
-    let (leading, leader_waiting) = Rounds::new();
-    let (reading, reader_waiting) = Rounds::new();
+    let (leader_queue, leader_reads) = RoundQueue::new();
+    let (read_queue, local_reads) = RoundQueue::new();
     let node = Arc::new(Node::<R> {
         metrics,
         raft,
@@ -120,37 +121,34 @@ pub async fn start_on<R: AsyncRuntime>(
         changes: Arc::new(Progress::default()),
         proposals,
         leadership,
-        leading,
-        reading,
-        changing: Semaphore::new(1),
+        leader_queue,
+        read_queue,
+        membership_lock: Semaphore::new(1),
         promotion_check: std::sync::OnceLock::new(),
-        receiving: Receiving::new(),
-        holds,
+        snapshot_slot: SnapshotSlot::new(),
+        retention,
         config,
     });
-    spawn(
-        &node.ports,
-        "raft proposer",
-        run_proposer::<R>(node.raft.clone(), proposed, node.ports.clone()),
-    );
-    spawn_rounds(&node, leader_waiting, reader_waiting);
-    watch(&node);
+    let proposer = run_proposer::<R>(node.raft.clone(), proposed, node.ports.clone());
+    spawn(&node.ports, "raft proposer", proposer);
+    spawn_rounds(&node, leader_reads, local_reads);
+    spawn_background_tasks(&node);
     Ok(node)
 }
 
-/// What goes on beside the requests.
-fn watch<R: AsyncRuntime>(node: &Arc<Node<R>>) {
+/// Spawns the monitoring and maintenance tasks.
+fn spawn_background_tasks<R: AsyncRuntime>(node: &Arc<Node<R>>) {
     let ports = &node.ports;
     spawn(ports, "raft observer", observer::run(node.clone()));
-    spawn(ports, "raft clocks", clock_agreement::run(node.clone()));
+    spawn(ports, "raft clock agreement", clock_agreement::run(node.clone()));
     spawn(ports, "raft clock skew", clock_skew::run(node.clone()));
-    spawn(ports, "raft caretaker", election_priority::run(node.clone()));
-    spawn(ports, "raft vacancy", failover::run(node.clone()));
-    spawn(ports, "raft members", election_priority::tend(node.clone()));
+    spawn(ports, "raft election priority", election_priority::run(node.clone()));
+    spawn(ports, "raft failover", failover::run(node.clone()));
+    spawn(ports, "raft members", election_priority::run_membership_changes(node.clone()));
     spawn(ports, "raft compaction", compaction::run(node.clone()));
     spawn(ports, "raft disk watch", disk_watch::run(node.clone()));
     spawn(ports, "raft hash exchange", hash_exchange::run(node.clone()));
-    spawn(ports, "raft witness", high_water_marks::run(node.clone()));
+    spawn(ports, "raft high-water marks", high_water_marks::run(node.clone()));
 }
 
 fn spawn(ports: &Ports, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
@@ -161,27 +159,26 @@ fn refused(why: impl ToString) -> MembershipError {
     MembershipError::Refused(why.to_string())
 }
 
-fn network<R>(
+fn network(
     config: &RaftConfig,
     parts: &RaftParts,
     time: Arc<ClusterTime>,
     epoch: Arc<Epoch>,
-    holds: Arc<Holds>,
-    told: Arc<Told>,
-) -> Network<R> {
+    retention: Arc<LogRetention>,
+    notices: Arc<CommitNotices>,
+) -> Network {
     Network {
         from: config.node_id,
         transport: parts.transport.clone(),
         log: parts.log.clone(),
         snapshots: parts.snapshots.clone(),
-        holds,
+        retention,
         ports: parts.ports.clone(),
         time,
         epoch,
-        told,
+        commit_notices: notices,
         retry: Retry { first: config.heartbeat / 2, max: config.election_timeout_max },
-        idle_max: config.election_timeout_max * STREAM_IDLE_ELECTIONS,
-        runtime: PhantomData,
+        idle_timeout: config.election_timeout_max * STREAM_IDLE_ELECTIONS,
     }
 }
 
@@ -191,42 +188,46 @@ fn leadership<R: AsyncRuntime>(
     metrics: &MetricsReceiver<R>,
     vote_saved: &Arc<Progress>,
     time: &Arc<ClusterTime>,
-    told: Arc<Told>,
+    notices: Arc<CommitNotices>,
 ) -> Arc<Leadership<R>> {
     Arc::new(Leadership {
         node_id: config.node_id,
         metrics: metrics.clone(),
         vote_saved: vote_saved.clone(),
         state: parts.state.clone(),
-        told,
+        commit_notices: notices,
         time: time.clone(),
         transport: parts.transport.clone(),
         ports: parts.ports.clone(),
-        answer_max: config.heartbeat,
-        silent: Mutex::default(),
+        response_timeout: config.heartbeat,
+        unconfirmed: Mutex::default(),
     })
 }
 
-/// How long one read round may take.
-fn round_max(config: &RaftConfig) -> Duration {
+/// The timeout of one ReadIndex round.
+fn round_timeout(config: &RaftConfig) -> Duration {
     config.heartbeat * 2
 }
 
-fn spawn_rounds<R: AsyncRuntime>(node: &Node<R>, leading: Waiting, reading: Waiting) {
+fn spawn_rounds<R: AsyncRuntime>(
+    node: &Node<R>,
+    leader_reads: QueuedReads,
+    local_reads: QueuedReads,
+) {
     let (ports, linger) = (&node.ports, node.config.read_linger);
-    // Who joins a leader's round has lingered already.
-    let leading = run_rounds(leading, leader_rounds(node), ports.clock.clone(), Duration::ZERO);
-    spawn(ports, "raft leader rounds", leading);
-    let reading = run_rounds(reading, reader_rounds(node), ports.clock.clone(), linger);
-    spawn(ports, "raft read rounds", reading);
+    // Leader rounds do not linger, because their reads already did on the node that received them.
+    let task = run_rounds(leader_reads, leader_rounds(node), ports.clock.clone(), Duration::ZERO);
+    spawn(ports, "raft leader rounds", task);
+    let task = run_rounds(local_reads, reader_rounds(node), ports.clock.clone(), linger);
+    spawn(ports, "raft read rounds", task);
 }
 
 fn leader_rounds<R: AsyncRuntime>(
     node: &Node<R>,
 ) -> impl Fn() -> BoxFuture<'static, crate::read_barrier::Round> + Send + use<R> {
     let (raft, leadership) = (node.raft.clone(), node.leadership.clone());
-    let round_max = round_max(&node.config);
-    move || leader_round::<R>(raft.clone(), leadership.clone(), round_max).boxed()
+    let round_timeout = round_timeout(&node.config);
+    move || leader_round::<R>(raft.clone(), leadership.clone(), round_timeout).boxed()
 }
 
 fn reader_rounds<R: AsyncRuntime>(
@@ -234,8 +235,8 @@ fn reader_rounds<R: AsyncRuntime>(
 ) -> impl Fn() -> BoxFuture<'static, crate::read_barrier::Round> + Send + use<R> {
     let reader = Arc::new(Reader::<R> {
         leadership: node.leadership.clone(),
-        leading: node.leading.clone(),
-        round_max: round_max(&node.config),
+        leader_queue: node.leader_queue.clone(),
+        round_timeout: round_timeout(&node.config),
     });
     move || reader.clone().round().boxed()
 }
@@ -244,25 +245,26 @@ fn openraft_config(config: &RaftConfig) -> Result<Arc<Config>, MembershipError> 
     let openraft_config = Config {
         cluster_name: "conclave".to_owned(),
         heartbeat_interval: millis(config.heartbeat),
-        // Who has just answered an append needs none. The next is due a heartbeat later, so this must be
-        // short: a leader that nobody answered for two of them doubts that it leads.
+        // Skip the heartbeat to a peer that has just acknowledged an append. Keep this short: the
+        // next heartbeat is a full interval later, and a leader doubts its quorum after two
+        // intervals without a response.
         heartbeat_min_interval: Some(millis(config.heartbeat / 4)),
         election_timeout_min: millis(config.election_timeout_min),
         election_timeout_max: millis(config.election_timeout_max),
-        // The node starts sealed; its caretaker decides when to campaign.
+        // The node starts sealed, so `election_priority` decides when it starts an election.
         enable_elect: false,
         enable_pre_vote: Some(true),
-        // A leader that restarts is sealed, so it must not resume without an election.
+        // A restarted leader is sealed, so it must not resume leadership without an election.
         enable_leader_restore: Some(false),
-        // Who has less on its disk than its peers saw is kept out by the greeting. What the leader
-        // alone saw of a node that does not vote may be gone all the same: it is sent again.
+        // The start-up handshake stops nodes with rolled-back disks. A learner can still lose
+        // entries that only the leader recorded, so let the leader resend them.
         allow_log_reversion: Some(true),
         quorum_loss_probe_interval: Some(millis(config.election_timeout_max) * 2),
         state_machine_channel_size: Some(APPLY_QUEUE_MAX),
-        // When a snapshot is built and the log is cut is decided here, see `compaction`.
+        // The `compaction` task decides when to build snapshots and purge the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // A peer further behind than what is kept gets a snapshot.
+        // A peer that lags by more entries than the log retains gets a snapshot.
         replication_lag_threshold: config.keep_entries.max(config.snapshot_entries),
         ..Config::default()
     };

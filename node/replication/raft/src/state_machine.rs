@@ -1,4 +1,4 @@
-//! openraft's state machine over [`State`].
+//! Implements openraft's state machine on [`State`].
 
 use std::io;
 use std::marker::PhantomData;
@@ -21,24 +21,24 @@ use crate::progress::Progress;
 use crate::snapshot::{Snapshot, SnapshotBuilder, StoredSnapshot, import, save};
 use crate::types::{Applied, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// After each entry while the state's engine is far behind.
+/// The pause after each entry while the storage engine has a large write backlog.
 const CONGESTED_PAUSE: Duration = Duration::from_millis(1);
 
-/// Applies committed entries and tells how far it got.
+/// Applies committed entries and publishes the applied index.
 pub(crate) struct StateMachine<R> {
     pub(crate) state: State,
     pub(crate) snapshots: SnapshotStore,
     pub(crate) log: Log,
     pub(crate) cluster_id: Vec<u8>,
-    /// The applied index, for those who wait to read.
+    /// The applied index, on which reads wait.
     pub(crate) applied: Arc<Progress>,
     pub(crate) epoch: Arc<Epoch>,
     pub(crate) time: Arc<ClusterTime>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The longest that an entry has taken, with all that it waited for.
+    /// The longest time that applying one entry has taken, including waits.
     pub(crate) slowest: Duration,
-    /// By this whoever builds a snapshot sees that the node has ended.
-    pub(crate) life: Arc<()>,
+    /// Dropped when the node stops. Snapshot builders detect that through a weak reference.
+    pub(crate) alive: Arc<()>,
     pub(crate) runtime: PhantomData<fn() -> R>,
 }
 
@@ -57,18 +57,19 @@ impl<R: AsyncRuntime> StateMachine<R> {
         Ok(())
     }
 
-    /// Publishes what was applied: once a batch, and before a pause.
+    /// Publishes the applied index, timestamp and epoch. Called after each batch and before a
+    /// pause.
     fn publish(&self) -> io::Result<()> {
-        let (stamped_ms, epoch) = self.state.moment();
-        self.time.applied(stamped_ms);
-        self.epoch.note_applied(epoch, &self.state)?;
+        let (stamped_ms, epoch) = self.state.time_and_epoch();
+        self.time.observe_applied(stamped_ms);
+        self.epoch.record_applied(epoch, &self.state)?;
         self.applied.raise(self.state.applied_id().map_or(0, |id| id.index));
         Ok(())
     }
 
     fn builder(&self) -> SnapshotBuilder<R> {
         let (snapshots, cluster_id) = (self.snapshots.clone(), self.cluster_id.clone());
-        SnapshotBuilder::new(&self.state, snapshots, cluster_id, Arc::downgrade(&self.life))
+        SnapshotBuilder::new(&self.state, snapshots, cluster_id, Arc::downgrade(&self.alive))
     }
 }
 
@@ -83,7 +84,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         Ok((decode::log_id_option(applied.log_id.as_ref()), membership))
     }
 
-    /// An entry that cannot be applied stops the node: a replica that skipped it would differ.
+    /// An entry that cannot be applied stops the node, because skipping it would diverge the
+    /// replica.
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig<R>>>> + Unpin + OptionalSend,
@@ -91,12 +93,12 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         let mut result = Ok(());
         while let Some(item) = entries.next().await {
             match item.and_then(|item| self.apply_one(item)) {
-                // Many short waits that hold up no thread, instead of a long one that does.
+                // Apply backpressure with short async sleeps, before the engine blocks the thread.
                 Ok(()) if self.state.is_congested() => {
                     self.publish()?;
                     R::sleep(CONGESTED_PAUSE).await;
                 }
-                // A node that catches up has entries for seconds, and heartbeats to answer meanwhile.
+                // Catching up can take seconds, so yield to let the node respond to heartbeats.
                 Ok(()) => tokio::task::coop::consume_budget().await,
                 Err(error) => {
                     result = Err(error);
@@ -108,8 +110,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         result.and(published)
     }
 
-    /// While a restore is staged a copy of the state would lack what its later entries build on.
-    /// openraft asks again after more entries.
+    /// Declines while a restore is staged, because a snapshot would omit the staged data that later
+    /// entries need. openraft tries again after more entries.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder<R>> {
         (force || !self.state.is_restoring()).then(|| self.builder())
     }
@@ -128,8 +130,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         self.publish()
     }
 
-    /// One that the log goes on from: where those are damaged, a new one takes their place. openraft
-    /// would send an older one again and again, and end for want of any.
+    /// Returns a snapshot that covers the purged entries, and builds one if those on disk are
+    /// corrupt. openraft would resend an older snapshot forever, and would stop if there were none.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshots = self.snapshots.clone();
         let newest = blocking::run::<R, _>(move || snapshots.newest()).await?;

@@ -1,90 +1,91 @@
-//! How typed peer messages travel: tonic over mutual TLS in production, queues in simulation.
+//! The interface for sending RPCs to peers: gRPC in production, in-memory queues in simulation.
 
 use conclave_proto::v1;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 
-/// What a peer sends of a snapshot that was asked for.
+/// A snapshot that a peer streams in response to a fetch: its header, then its chunks.
 pub type SnapshotParts = BoxStream<'static, Result<v1::SnapshotPart, PeerError>>;
 
-/// A peer to talk to, as the membership names it.
+/// The peer to which an RPC is sent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Target {
-    /// Its Raft id.
+    /// The peer's Raft ID.
     pub node_id: u64,
-    /// Where, and with which key it must answer.
+    /// The peer's membership record, with its address and the pin of its TLS key.
     pub member: v1::Member,
 }
 
-/// Why a peer did not answer.
+/// Why an RPC to a peer failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PeerError {
-    /// It could not be reached, or the connection broke: it may or may not have acted.
+    /// The connection failed or broke. The peer may or may not have processed the request.
     #[error("peer {node_id} is unreachable: {reason}")]
     Unreachable {
-        /// Which.
+        /// The peer's ID.
         node_id: u64,
-        /// For the log.
+        /// The cause, for the log.
         reason: String,
     },
-    /// It answered that it cannot serve now (starting, stopping, not a member).
+    /// The peer rejected the request, for example while starting or because the sender is unknown.
     #[error("peer {node_id} refused: {reason}")]
     Refused {
-        /// Which.
+        /// The peer's ID.
         node_id: u64,
-        /// For the log.
+        /// The cause, for the log.
         reason: String,
     },
 }
 
-/// Sends typed messages to peers. Connections are the implementation's business: it keeps
-/// replication, heartbeats with votes, and snapshots on three connections a peer, opens them
-/// lazily, and never blocks here to do so.
+/// Sends RPCs to peers.
+///
+/// An implementation uses separate connections for replication, for heartbeats and votes, and for
+/// snapshots. It opens them lazily, and never blocks in these methods.
 pub trait PeerTransport: Send + Sync + 'static {
-    /// Opens a replication stream: requests go out in order, replies come back in order.
+    /// Opens an AppendEntries stream. Requests and replies keep their order.
     fn append(
         &self,
         target: &Target,
         requests: BoxStream<'static, v1::AppendRequest>,
     ) -> BoxFuture<'static, Result<BoxStream<'static, Result<v1::AppendReply, PeerError>>, PeerError>>;
 
-    /// A vote or a pre-vote.
+    /// Requests a vote or pre-vote.
     fn vote(
         &self,
         target: &Target,
         request: v1::VoteRequest,
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>>;
 
-    /// A whole snapshot.
+    /// Sends a complete snapshot for the peer to install.
     fn snapshot(
         &self,
         target: &Target,
         parts: BoxStream<'static, v1::SnapshotPart>,
     ) -> BoxFuture<'static, Result<v1::SnapshotReply, PeerError>>;
 
-    /// Asks the target to take over leadership.
+    /// Notifies the peer of a leadership transfer.
     fn transfer(
         &self,
         target: &Target,
         request: v1::TransferRequest,
     ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>>;
 
-    /// Asks the leader for a point that a linearizable read may wait for.
+    /// Requests a read point from the leader, or the term of any other member.
     fn read_index(
         &self,
         target: &Target,
         request: v1::ReadIndexRequest,
     ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>>;
 
-    /// Tells a peer what this node has on disk, before it takes part.
+    /// Sends the start-up handshake request, to which the peer returns this node's high-water mark.
     fn greet(
         &self,
         target: &Target,
         request: v1::GreetRequest,
     ) -> BoxFuture<'static, Result<v1::GreetReply, PeerError>>;
 
-    /// Asks for a snapshot, before this node takes part: a start without vote, then the chunks.
+    /// Requests the peer's latest snapshot, before Raft starts on this node.
     fn fetch_snapshot(
         &self,
         target: &Target,
@@ -94,7 +95,7 @@ pub trait PeerTransport: Send + Sync + 'static {
         std::future::ready(Err(PeerError::Refused { node_id, reason })).boxed()
     }
 
-    /// Asks how the peer is doing.
+    /// Requests the peer's progress, clocks and state hash.
     fn status(
         &self,
         target: &Target,

@@ -1,5 +1,7 @@
-//! The types openraft is instantiated with. None of them is ever serialised: what reaches the log
-//! or the wire is a message of `conclave.v1`, see [`crate::convert`].
+//! openraft's type parameters.
+//!
+//! These types are never serialized. The log and the wire use `conclave.v1` messages (see
+//! [`crate::convert`]).
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -12,7 +14,7 @@ use openraft::{AsyncRuntime, OptionalSend, RaftTypeConfig, alias, impls};
 
 use crate::state_machine::StateMachine;
 
-/// openraft on runtime `R`: tokio in production, a seeded executor in simulation.
+/// openraft's types for runtime `R`: tokio in production, a seeded executor in simulation.
 pub(crate) struct TypeConfig<R>(PhantomData<fn() -> R>);
 
 impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
@@ -37,12 +39,12 @@ impl<R: AsyncRuntime> RaftTypeConfig for TypeConfig<R> {
     type ErrorSource = impls::BoxedErrorSource;
 }
 
-/// Our instance of openraft.
+/// The openraft handle for runtime `R`.
 pub(crate) type RaftOf<R> = openraft::Raft<TypeConfig<R>, StateMachine<R>>;
 
-/// One leader a term, as Raft's paper has it.
+/// Allows at most one leader per term, as in the Raft paper.
 pub(crate) type LeaderId = impls::leader_id_std::LeaderId<u64, u64>;
-/// Of a leader that a quorum elected only the term matters.
+/// Identifies an elected leader by its term alone.
 pub(crate) type CommittedLeader = <LeaderId as RaftLeaderId>::Committed;
 pub(crate) type Vote = impls::Vote<LeaderId>;
 pub(crate) type LogId = openraft::LogId<CommittedLeader>;
@@ -52,7 +54,7 @@ pub(crate) type Membership = openraft::Membership<u64, MemberInfo>;
 pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeader, u64, MemberInfo>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeader, u64, MemberInfo>;
 
-/// An encoded `conclave.v1.Command`. Raft carries it and never looks inside.
+/// An encoded `conclave.v1.Command`, which is opaque to openraft.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct CommandBytes(pub(crate) Bytes);
 
@@ -68,31 +70,32 @@ impl fmt::Display for CommandBytes {
     }
 }
 
-/// What applying an entry did, on its way back to the proposer.
+/// The state machine's response to a proposal.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Applied(pub(crate) Outcome);
 
-/// A member without its id, which openraft keeps beside it.
+/// A member's record, without the ID that openraft uses as its key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MemberInfo {
     pub(crate) name: String,
     pub(crate) cluster_addr: String,
     pub(crate) api_addr: String,
     pub(crate) spki_pin: Bytes,
-    /// It is to vote once it has caught up, whoever leads then.
+    /// Whether any leader should promote this member to voter once it has caught up.
     pub(crate) voter_wanted: bool,
-    /// An operator let it in.
+    /// Whether an operator admitted this node, as the founder or with a join token, rather than by
+    /// the shared join secret alone.
     pub(crate) approved: bool,
 }
 
 impl MemberInfo {
-    /// Whether both are one node, voting or not.
+    /// Whether the records are equal apart from `voter_wanted`.
     pub(crate) fn is_same_node(&self, other: &Self) -> bool {
         *self == Self { voter_wanted: self.voter_wanted, ..other.clone() }
     }
 }
 
-// Deriving these would ask them of `R`, which is never instantiated.
+// Derived impls would require these traits of `R`, which is only a marker.
 impl<R> fmt::Debug for TypeConfig<R> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("TypeConfig")

@@ -1,4 +1,4 @@
-//! `conclave.v1` → openraft. A message that lacks what it must have is [`Malformed`].
+//! Converts `conclave.v1` messages to openraft types. An invalid message is [`Malformed`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +12,7 @@ use crate::types::{
     StoredMembership, Vote,
 };
 
-/// A message that this version cannot understand.
+/// A message with a missing, invalid or unknown field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed message: {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
@@ -32,18 +32,18 @@ pub(crate) fn vote(vote: &v1::Vote) -> Vote {
     }
 }
 
-/// Indices beyond this are nonsense; refusing them spares everyone overflow checks.
+/// The highest log index accepted from a peer. The limit makes later overflow checks unnecessary.
 const INDEX_MAX: u64 = 1 << 62;
 
-/// A log id from a peer.
-pub(crate) fn sane_log_id(id: Option<&v1::LogId>) -> Result<Option<LogId>, Malformed> {
+/// Decodes a log ID from a peer, and rejects an index that is out of range.
+pub(crate) fn checked_log_id(id: Option<&v1::LogId>) -> Result<Option<LogId>, Malformed> {
     match id {
         Some(id) if id.index > INDEX_MAX => Err(Malformed("an index out of range")),
         _ => Ok(log_id_option(id)),
     }
 }
 
-/// The vote of a message that must carry one, cast by its sender.
+/// Decodes a message's required vote, and checks that it names the sender `from`.
 pub(crate) fn vote_of_sender(from: u64, wire: Option<&v1::Vote>) -> Result<Vote, Malformed> {
     let wire = wire.ok_or(Malformed("no vote"))?;
     if wire.node_id != from || from == 0 {
@@ -109,9 +109,9 @@ pub(crate) fn append_request<C>(
 where
     C: RaftTypeConfig<Vote = Vote, LeaderId = LeaderId, Entry = Entry>,
 {
-    let prev_log_id = sane_log_id(wire.prev.as_ref())?;
+    let prev_log_id = checked_log_id(wire.prev.as_ref())?;
     let entries = entries(wire.entries)?;
-    // openraft trusts its network here: a gap would become a hole in the log.
+    // openraft does not check that entries are consecutive, and a gap would corrupt the log.
     let first = prev_log_id.map_or(0, |prev| prev.index + 1);
     if entries.iter().zip(first..).any(|(entry, index)| entry.log_id.index != index) {
         return Err(Malformed("the entries do not follow each other"));
@@ -119,7 +119,7 @@ where
     Ok(AppendEntriesRequest {
         vote: vote_of_sender(wire.from, wire.vote.as_ref())?,
         prev_log_id,
-        leader_commit: sane_log_id(wire.committed.as_ref())?,
+        leader_commit: checked_log_id(wire.committed.as_ref())?,
         entries,
     })
 }

@@ -1,4 +1,4 @@
-//! openraft → `conclave.v1`.
+//! Converts openraft types to `conclave.v1` messages.
 
 use conclave_proto::v1;
 use conclave_proto::v1::entry::Payload as Wire;
@@ -7,7 +7,7 @@ use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult
 
 use crate::types::{Entry, LogId, MemberInfo, Membership, Payload, Vote};
 
-/// The leader's id is left 0: the term names the leader, and replicas must store equal bytes.
+/// Leaves `leader_id` 0: the term identifies the leader, and replicas must store identical bytes.
 pub(crate) fn log_id(id: &LogId) -> v1::LogId {
     v1::LogId { term: id.leader_id.term, leader_id: 0, index: id.index }
 }
@@ -65,7 +65,7 @@ where
         prev: log_id_option(request.prev_log_id.as_ref()),
         committed: log_id_option(request.leader_commit.as_ref()),
         entries: request.entries.iter().map(entry).collect(),
-        // Set by whoever sends it, as it leaves.
+        // The replication stream sets these two fields when it sends the request.
         leader_ms: 0,
         recovery: None,
     }

@@ -1,5 +1,7 @@
-//! Between openraft's types and the messages of `conclave.v1`, which are all that is stored or
-//! sent. [`encode`] cannot fail; [`decode`] meets bytes of disks and peers and never panics.
+//! Conversions between openraft's types and the `conclave.v1` protobuf messages.
+//!
+//! Only the messages are stored or sent. [`encode`] cannot fail. [`decode`] handles untrusted input
+//! from disk and peers, and never panics.
 
 pub(crate) mod decode;
 pub(crate) mod encode;

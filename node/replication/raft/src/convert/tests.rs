@@ -1,4 +1,4 @@
-//! What is encoded decodes to itself, and what peers send decodes to itself or is refused.
+//! Tests that conversions round-trip, and that malformed messages are rejected.
 
 use std::collections::BTreeSet;
 
@@ -26,8 +26,8 @@ fn any_vote() -> impl Strategy<Value = Vote> {
 }
 
 fn any_member() -> impl Strategy<Value = MemberInfo> {
-    let texts = ("[a-z]{0,8}", "[a-z:0-9]{0,12}", "[a-z:/]{0,12}");
-    (texts, any::<[u8; 32]>(), any::<bool>(), any::<bool>()).prop_map(
+    let strings = ("[a-z]{0,8}", "[a-z:0-9]{0,12}", "[a-z:/]{0,12}");
+    (strings, any::<[u8; 32]>(), any::<bool>(), any::<bool>()).prop_map(
         |((name, cluster_addr, api_addr), pin, voter_wanted, approved)| MemberInfo {
             name,
             cluster_addr,
@@ -107,9 +107,9 @@ proptest! {
         }
     }
 
-    /// Whatever fields a peer leaves out or fills with anything: an answer, never a panic.
+    /// Arbitrary bytes from a peer produce a value or an error, never a panic.
     #[test]
-    fn anything_is_decoded_or_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         use prost::Message;
         if let Ok(request) = v1::AppendRequest::decode(bytes.as_slice()) {
             drop(decode::append_request::<C>(request));
@@ -140,9 +140,9 @@ fn request() -> v1::AppendRequest {
 }
 
 #[test]
-fn an_append_request_that_lies_is_refused() {
+fn a_malformed_append_request_is_rejected() {
     assert!(decode::append_request::<C>(request()).is_ok());
-    let lies: [fn(&mut v1::AppendRequest); 8] = [
+    let corruptions: [fn(&mut v1::AppendRequest); 8] = [
         |request| request.vote = None,
         |request| request.from = 3,
         |request| request.entries[0].id = None,
@@ -152,10 +152,10 @@ fn an_append_request_that_lies_is_refused() {
         |request| request.prev.as_mut().expect("set").index = u64::MAX,
         |request| request.committed = Some(v1::LogId { term: 1, leader_id: 0, index: u64::MAX }),
     ];
-    for (number, lie) in lies.into_iter().enumerate() {
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
         let mut request = request();
-        lie(&mut request);
-        assert!(decode::append_request::<C>(request).is_err(), "lie {number} was believed");
+        corrupt(&mut request);
+        assert!(decode::append_request::<C>(request).is_err(), "corruption {number} was accepted");
     }
 }
 

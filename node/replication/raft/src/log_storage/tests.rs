@@ -1,9 +1,8 @@
-//! openraft's own suite for storage, on the real log, state and snapshots.
+//! Runs openraft's storage test suite on the real log, state machine and snapshot store.
 //!
-//! The suite is made for stores that hold any entries at all. Three things that Raft never does
-//! are translated here: a log that does not begin at entry 0, an apply that leaves entries out,
-//! and a snapshot handed from one node's store to another's state machine without a network in
-//! between.
+//! The suite does three things that a running Raft node never does, and the wrappers here adapt
+//! them: it starts a log above index 0, skips entries when applying, and installs another store's
+//! snapshot without a transfer.
 
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -26,6 +25,7 @@ use crate::cluster_time::ClusterTime;
 use crate::progress::Progress;
 use crate::snapshot::{Snapshot, SnapshotBuilder, StoredSnapshot};
 use crate::state_machine::StateMachine;
+use crate::test_clocks::ManualClock;
 use crate::types::{SnapshotMeta, StoredMembership};
 
 type C = TypeConfig<SimRuntime>;
@@ -37,7 +37,7 @@ fn openraft_suite_passes() {
     });
 }
 
-/// A log that was closed fails what comes after; nobody waits for ever.
+/// Operations on a closed log must fail rather than hang.
 #[test]
 fn a_closed_log_fails_votes_and_appends() {
     SimRuntime::with_seed(1).block_on(async {
@@ -54,7 +54,7 @@ fn a_closed_log_fails_votes_and_appends() {
 fn an_unused_callback_reports_an_error() {
     SimRuntime::with_seed(1).block_on(async {
         let (sender, flushed) = C::oneshot();
-        drop(Flushed::<SimRuntime>(Some(IOFlushed::signal(sender))));
+        drop(FlushGuard::<SimRuntime>(Some(IOFlushed::signal(sender))));
         assert!(flushed.await.expect("the callback ran").is_err());
     });
 }
@@ -67,7 +67,7 @@ fn a_purged_entry_is_an_error_and_not_a_hole() {
         let purged = LogId::new_term_index(1, 4);
         storage.0.purge(purged).await.expect("it purges");
         let mut reader = storage.0.get_log_reader().await;
-        // Nothing, and no error: a stream may still ask for what its leader just purged.
+        // A replication stream may request entries that were just purged. That is not an error.
         assert_eq!(reader.limited_get_log_entries(3, 8).await.expect("no error").len(), 0);
         assert_eq!(reader.limited_get_log_entries(5, 8).await.expect("stored").len(), 3);
         assert_eq!(reader.try_get_log_entries(3..8).await.expect("stored").len(), 3);
@@ -109,29 +109,13 @@ impl StoreBuilder<C, SuiteLog, SuiteMachine> for Builder {
             cluster_id: b"suite".to_vec(),
             applied: Arc::new(Progress::default()),
             epoch: Arc::default(),
-            time: Arc::new(ClusterTime::new(Arc::new(NoClock), 0)),
-            clock: Arc::new(NoClock),
+            time: Arc::new(ClusterTime::new(Arc::new(ManualClock::default()), 0)),
+            clock: Arc::new(ManualClock::default()),
             slowest: std::time::Duration::ZERO,
-            life: Arc::default(),
+            alive: Arc::default(),
             runtime: PhantomData,
         };
         Ok(((), SuiteLog(LogStorage::new(log)), SuiteMachine(machine)))
-    }
-}
-
-struct NoClock;
-
-impl conclave_ports::Clock for NoClock {
-    fn wall_ms(&self) -> u64 {
-        0
-    }
-
-    fn monotonic(&self) -> std::time::Duration {
-        std::time::Duration::ZERO
-    }
-
-    fn sleep(&self, duration: std::time::Duration) -> futures::future::BoxFuture<'static, ()> {
-        Box::pin(SimRuntime::sleep(duration))
     }
 }
 
@@ -182,7 +166,7 @@ impl RaftLogStorage<C> for SuiteLog {
     }
 }
 
-/// Skips what a log that begins later than 0 does not hold.
+/// A log reader that skips the missing indexes at the start of a log.
 struct SuiteReader(LogReader<SimRuntime>);
 
 impl SuiteReader {
@@ -224,7 +208,7 @@ impl RaftLogReader<C> for SuiteReader {
     }
 }
 
-/// Applies blank entries in place of those that the suite leaves out.
+/// Applies blank entries for the indexes that the suite skips.
 fn fill_up_to(state: &State, index: u64) {
     while let Some(last) = state.applied().log_id.filter(|last| last.index + 1 < index) {
         let left_out = v1::LogId { index: last.index + 1, ..last };
@@ -261,7 +245,7 @@ impl RaftStateMachine<C> for SuiteMachine {
         self.0.get_snapshot_builder().await
     }
 
-    /// First stores what comes from elsewhere, as the receiver of a snapshot does.
+    /// Copies the snapshot into the local store first, as a real transfer does.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,

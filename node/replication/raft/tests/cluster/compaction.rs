@@ -1,4 +1,4 @@
-//! How far a log is cut while a snapshot is on its way, and when a snapshot is built.
+//! Tests when snapshots are built, and which entries are retained during a snapshot transfer.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,11 +10,11 @@ use conclave_store::disk::MemoryDisk;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::State;
 
-use crate::snapshots::damage;
+use crate::snapshots::corrupt;
 use crate::support::{Cluster, ELECTION_MAX, Opened, cluster_change, member, put, simulate};
 use crate::{durable, write_many};
 
-/// A hundred writes a second or so, until `done`, at most for three minutes.
+/// Writes about 100 times a second for up to three minutes. Returns whether `done` became true.
 async fn write_until(cluster: &Cluster, done: impl Fn() -> bool) -> bool {
     let leader = cluster.raft(cluster.leader().await);
     for n in 0..18_000 {
@@ -31,25 +31,26 @@ fn purged(cluster: &Cluster, id: u64) -> u64 {
     cluster.nodes[&id].log.state().purged.map_or(0, |purged| purged.index)
 }
 
-/// A leader of three that has cut its log, and a fourth node that needs its slow snapshot.
+/// Forms three nodes with a purged log, and adds node 4, whose snapshot transfer is slow. Returns
+/// the leader.
 async fn with_slow_joiner(cluster: &mut Cluster) -> u64 {
     (cluster.snapshot_entries, cluster.keep_entries) = (50, 10);
     cluster.form(3).await;
     write_many(cluster, 0..200).await;
     cluster.sleep(Duration::from_secs(2)).await;
     let leader = cluster.leader().await;
-    assert!(purged(cluster, leader) > 50, "the log was cut");
+    assert!(purged(cluster, leader) > 50, "the log was purged");
     cluster.router.slow_snapshots(Duration::from_secs(5));
     cluster.start(4).await.set_readiness(Readiness::Ready);
     let add = AddMember { member: member(4), voter: false };
     let adding = cluster.raft(leader);
-    // It answers once the learner has caught up, or after a while.
+    // The call's result does not matter here, so wait for one election timeout at most.
     let _ = cluster.ports.within(ELECTION_MAX, adding.add_member(add)).await;
     leader
 }
 
 #[test]
-fn a_joiner_catches_up_under_writes_however_slowly_its_snapshot_comes() {
+fn a_new_member_catches_up_under_load_after_one_slow_snapshot() {
     for seed in 1_000..1_003 {
         simulate(seed, async |mut cluster| {
             let leader = with_slow_joiner(&mut cluster).await;
@@ -58,29 +59,29 @@ fn a_joiner_catches_up_under_writes_however_slowly_its_snapshot_comes() {
             assert!(!caught_up());
             assert!(write_until(&cluster, caught_up).await, "{:?}", joiner.status());
             assert_eq!(cluster.router.snapshot_calls(), 1);
-            // What was held for it is cut now.
+            // The entries that were retained for the new member can now be purged.
             let (log, before) = (cluster.nodes[&leader].log.clone(), purged(&cluster, leader));
-            let cut = || log.state().purged.is_some_and(|purged| purged.index > before + 200);
-            assert!(write_until(&cluster, cut).await, "the log is never cut again");
+            let is_purged = || log.state().purged.is_some_and(|purged| purged.index > before + 200);
+            assert!(write_until(&cluster, is_purged).await, "the log is never purged again");
             assert_eq!(cluster.router.snapshot_calls(), 1);
         });
     }
 }
 
 #[test]
-fn nothing_is_held_for_a_joiner_that_is_gone() {
+fn log_retention_ends_when_the_snapshot_receiver_stops() {
     simulate(1_010, async |mut cluster| {
         let leader = with_slow_joiner(&mut cluster).await;
         let log = cluster.nodes[&leader].log.clone();
         cluster.sleep(Duration::from_secs(3)).await;
         let before = purged(&cluster, leader);
         cluster.stop(4).await;
-        let cut = || log.state().purged.is_some_and(|purged| purged.index > before + 500);
-        assert!(write_until(&cluster, cut).await, "it is held for ever");
+        let is_purged = || log.state().purged.is_some_and(|purged| purged.index > before + 500);
+        assert!(write_until(&cluster, is_purged).await, "the entries are retained forever");
     });
 }
 
-/// Begins a restore that goes no further.
+/// Begins a restore and leaves it staged.
 async fn begin_restore(cluster: &Cluster) {
     let leader = cluster.leader().await;
     let header = cluster.nodes[&leader].state.export().expect("an export").header().clone();
@@ -113,7 +114,7 @@ async fn all_equal(cluster: &Cluster) {
         .await;
 }
 
-/// Rows whose snapshot is a large one.
+/// Writes 192 KiB values, to make the snapshot large.
 async fn write_large(cluster: &Cluster, rows: u32) {
     let value = "x".repeat(192 << 10);
     for n in 0..rows {
@@ -122,7 +123,7 @@ async fn write_large(cluster: &Cluster, rows: u32) {
 }
 
 #[test]
-fn a_full_disk_gives_back_what_an_earlier_start_wrote() {
+fn a_node_restarted_on_a_full_disk_compacts_its_existing_log() {
     simulate(1_015, async |mut cluster| {
         (cluster.snapshot_entries, cluster.keep_entries) = (40, 10);
         cluster.form(3).await;
@@ -132,7 +133,11 @@ fn a_full_disk_gives_back_what_an_earlier_start_wrote() {
         let before = newest_snapshot(&mut cluster, full);
         write_large(&cluster, 50).await;
         cluster.sleep(Duration::from_secs(2)).await;
-        assert_eq!(newest_snapshot(&mut cluster, full), before, "it waits for more log");
+        assert_eq!(
+            newest_snapshot(&mut cluster, full),
+            before,
+            "the log is too small for a new snapshot"
+        );
 
         cluster.stop(full).await;
         cluster.start(full).await.set_readiness(Readiness::Full);
@@ -142,7 +147,7 @@ fn a_full_disk_gives_back_what_an_earlier_start_wrote() {
 }
 
 #[test]
-fn a_snapshot_is_built_while_there_is_space_for_it() {
+fn low_disk_space_triggers_an_early_snapshot() {
     simulate(1_015, async |mut cluster| {
         (cluster.snapshot_entries, cluster.keep_entries) = (40, 10);
         cluster.form(1).await;
@@ -151,7 +156,11 @@ fn a_snapshot_is_built_while_there_is_space_for_it() {
         let before = newest_snapshot(&mut cluster, 1);
         write_large(&cluster, 50).await;
         cluster.sleep(Duration::from_secs(2)).await;
-        assert_eq!(newest_snapshot(&mut cluster, 1), before, "it waits for more log");
+        assert_eq!(
+            newest_snapshot(&mut cluster, 1),
+            before,
+            "the log is too small for a new snapshot"
+        );
 
         let disk = cluster.disk(1);
         disk.set_space_bytes_max(Some(disk.used_bytes() + (16 << 20)));
@@ -160,7 +169,7 @@ fn a_snapshot_is_built_while_there_is_space_for_it() {
     });
 }
 
-/// A node that was asked for a snapshot and has no space for it.
+/// Triggers a snapshot on a single node whose disk is full. Returns the disk.
 async fn build_without_space(cluster: &mut Cluster) -> Arc<MemoryDisk> {
     cluster.form(1).await;
     cluster.write("a", "1").await;
@@ -172,7 +181,7 @@ async fn build_without_space(cluster: &mut Cluster) -> Arc<MemoryDisk> {
 }
 
 #[test]
-fn a_snapshot_that_finds_no_space_is_begun_ever_more_rarely() {
+fn snapshot_retries_back_off_on_a_full_disk() {
     simulate(1_016, async |mut cluster| {
         let disk = build_without_space(&mut cluster).await;
         cluster.sleep(Duration::from_secs(60)).await;
@@ -180,7 +189,7 @@ fn a_snapshot_that_finds_no_space_is_begun_ever_more_rarely() {
         cluster.sleep(Duration::from_secs(40)).await;
         let store = SnapshotStore::open(disk).expect("snapshots open");
         let stored = store.latest().expect("a good disk").expect("a snapshot");
-        // The last part of its id counts those that were begun.
+        // The last component of a snapshot ID counts the attempts to build one.
         let id = &stored.header().snapshot_id;
         let begun = id.rsplit('-').next().and_then(|number| number.parse::<u32>().ok());
         assert!(begun.is_some_and(|begun| (3..12).contains(&begun)), "{id}");
@@ -188,7 +197,7 @@ fn a_snapshot_that_finds_no_space_is_begun_ever_more_rarely() {
 }
 
 #[test]
-fn a_snapshot_that_waits_for_space_ends_with_its_node() {
+fn snapshot_retries_end_when_the_node_stops() {
     simulate(1_017, async |mut cluster| {
         let disk = build_without_space(&mut cluster).await;
         cluster.stop(1).await;
@@ -209,7 +218,7 @@ fn no_snapshot_is_built_while_a_restore_is_staged() {
         begin_restore(&cluster).await;
         let before: Vec<u64> = (1..=3).map(|id| newest_snapshot(&mut cluster, id)).collect();
         write_many(&cluster, 120..320).await;
-        // Asked for by hand, it is put off as well.
+        // An explicitly triggered snapshot is deferred too.
         cluster.raft(1).trigger_snapshot().await;
         cluster.sleep(Duration::from_secs(5)).await;
         assert!(cluster.nodes.values().all(|node| node.state.is_restoring()));
@@ -225,8 +234,8 @@ fn no_snapshot_is_built_while_a_restore_is_staged() {
     });
 }
 
-/// Stops a follower in the middle of a restore, and lets another node lead, which knows nothing of
-/// what the follower had.
+/// Stops a follower during a restore, and returns its ID and state. Then transfers leadership, so
+/// that the leader does not know the follower's match index.
 async fn stopped_while_restoring(cluster: &mut Cluster) -> (u64, State) {
     (cluster.snapshot_entries, cluster.keep_entries) = (50, 10);
     cluster.form(3).await;
@@ -250,8 +259,8 @@ fn open_with(cluster: &mut Cluster, id: u64, state: State) -> Opened {
     opened
 }
 
-/// Ends a stopped node's log some entries before what its state applied.
-async fn lose_the_tail(cluster: &mut Cluster, id: u64, state: &State) {
+/// Truncates a stopped node's log to four entries before its applied index.
+async fn truncate_tail(cluster: &mut Cluster, id: u64, state: &State) {
     let log = cluster.open_log(id);
     let last = state.applied_id().expect("something was applied").index - 4;
     let entries = log.read(last..last + 1, 1).expect("the log reads");
@@ -262,22 +271,25 @@ async fn lose_the_tail(cluster: &mut Cluster, id: u64, state: &State) {
 }
 
 #[test]
-fn a_restoring_state_that_is_ahead_of_its_log_steps_back_to_a_snapshot() {
-    for (seed, damaged) in [(1_030, false), (1_031, true)] {
+fn a_restoring_state_that_is_ahead_of_its_log_reverts_to_a_snapshot() {
+    for (seed, corrupted) in [(1_030, false), (1_031, true)] {
         simulate(seed, async |mut cluster| {
             let (id, state) = stopped_while_restoring(&mut cluster).await;
-            lose_the_tail(&mut cluster, id, &state).await;
-            if damaged {
-                assert!(damage(&cluster.disk(id)) > 0, "it had a snapshot");
+            truncate_tail(&mut cluster, id, &state).await;
+            if corrupted {
+                assert!(corrupt(&cluster.disk(id)) > 0, "it had a snapshot");
             }
             let opened = open_with(&mut cluster, id, state);
             let before = opened.parts.log.state();
             cluster.start_opened(opened).await.expect("it starts").set_readiness(Readiness::Ready);
             let after = cluster.nodes[&id].log.state();
-            assert_eq!(after.purged, before.purged, "the log does not begin anew");
+            assert_eq!(after.purged, before.purged, "the log is not reset");
             cluster.write("a", "1").await;
             all_equal(&cluster).await;
-            assert!(cluster.nodes[&id].state.is_restoring(), "the log tells it again");
+            assert!(
+                cluster.nodes[&id].state.is_restoring(),
+                "replaying the log stages the restore again"
+            );
             abort_restore(&cluster).await;
             all_equal(&cluster).await;
             assert!(!cluster.nodes[&id].state.is_restoring());
@@ -285,21 +297,21 @@ fn a_restoring_state_that_is_ahead_of_its_log_steps_back_to_a_snapshot() {
     }
 }
 
-/// Behind a log that was cut there has to be a snapshot, and one of this state would lack what is
-/// staged: a peer's takes its place.
+/// A purged log needs a snapshot. One built locally would omit the staged restore, so the node must
+/// use a peer's.
 #[test]
-fn a_restoring_node_whose_snapshots_are_damaged_fetches_one() {
+fn a_restoring_node_with_corrupt_snapshots_fetches_one() {
     simulate(1_040, async |mut cluster| {
         let (id, state) = stopped_while_restoring(&mut cluster).await;
-        assert!(damage(&cluster.disk(id)) > 0, "it had a snapshot");
+        assert!(corrupt(&cluster.disk(id)) > 0, "it had a snapshot");
         let opened = open_with(&mut cluster, id, state);
         let before = opened.parts.log.state();
         cluster.start_opened(opened).await.expect("it starts").set_readiness(Readiness::Ready);
-        let reach = before.purged.expect("the log was cut").index;
+        let reach = before.purged.expect("the log was purged").index;
         assert!(newest_snapshot(&mut cluster, id) >= reach);
         let last = |state: conclave_store::log::LogState| state.last.map(|id| id.index);
         let now = cluster.nodes[&id].log.state();
-        assert!(last(now) >= last(before), "its log is whole");
+        assert!(last(now) >= last(before), "no log entry was lost");
         cluster.write("a", "1").await;
         all_equal(&cluster).await;
         assert!(cluster.nodes[&id].state.is_restoring());

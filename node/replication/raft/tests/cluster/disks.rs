@@ -1,4 +1,4 @@
-//! Disks that are slow, hang or are full: who leads, and how often that changes.
+//! Tests how slow, hung and full disks affect leadership.
 
 use std::time::Duration;
 
@@ -9,21 +9,21 @@ use futures::{FutureExt, future};
 
 use crate::support::{Cluster, ELECTION_MAX, HEARTBEAT, key, put, simulate};
 
-/// Disks with syncs of 200 ms.
+/// The sync latency of a slow disk.
 const SLOW: Duration = Duration::from_millis(200);
-/// Together they write every few milliseconds.
+/// The number of concurrent writers in [`under_load`].
 const CLIENTS: u64 = 4;
 
 fn term(cluster: &Cluster) -> u64 {
     cluster.nodes.values().map(|node| node.raft.status().term).max().expect("a node")
 }
 
-/// Writes all the time, some clients at once, for this long. Each rests between its writes: what a
-/// slow disk does shows with few of them, and virtual time makes thousands of any second.
+/// Runs concurrent writers for `duration`. Each pauses between writes, because a few writes reveal
+/// a slow disk, and an unthrottled simulation would run thousands per virtual second.
 async fn under_load(cluster: &Cluster, duration: Duration) {
     let until = cluster.ports.clock.monotonic() + duration;
     let client = |client: u64| async move {
-        let mut taken = 0;
+        let mut committed = 0;
         while cluster.ports.clock.monotonic() < until {
             let leading = cluster.nodes.iter().filter(|(_, node)| node.raft.status().is_leader);
             let newest = leading.max_by_key(|(_, node)| node.raft.status().term);
@@ -32,26 +32,26 @@ async fn under_load(cluster: &Cluster, duration: Duration) {
                 continue;
             };
             let write = node.raft.propose(put(&format!("client {client}"), "1"));
-            // A node whose disk hangs may never answer.
+            // A node with a hung disk may never respond.
             if let Ok(Ok(_)) = cluster.ports.within(ELECTION_MAX * 2, write).await {
-                taken += 1;
+                committed += 1;
             }
             cluster.sleep(HEARTBEAT / 4).await;
         }
-        taken
+        committed
     };
-    let taken: u64 = future::join_all((0..CLIENTS).map(client)).await.into_iter().sum();
-    assert!(taken > 0, "nothing was written");
+    let committed: u64 = future::join_all((0..CLIENTS).map(client)).await.into_iter().sum();
+    assert!(committed > 0, "nothing was written");
 }
 
-/// The leader, and two others.
+/// The IDs of the leader and the two followers.
 async fn roles(cluster: &Cluster) -> (u64, u64, u64) {
     let leader = cluster.leader().await;
     (leader, 1 + leader % 3, 1 + (leader + 1) % 3)
 }
 
 #[test]
-fn a_slow_follower_changes_no_leader() {
+fn a_slow_follower_causes_no_leader_change() {
     for seed in 700..705 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -67,7 +67,7 @@ fn a_slow_follower_changes_no_leader() {
 }
 
 #[test]
-fn a_slow_leader_hands_over_once() {
+fn a_slow_leader_transfers_leadership_once() {
     for seed in 710..715 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -76,13 +76,13 @@ fn a_slow_leader_hands_over_once() {
             cluster.slow_down(slow, SLOW);
             under_load(&cluster, Duration::from_secs(60)).await;
             assert_ne!(cluster.leader().await, slow);
-            assert_eq!(term(&cluster) - before, 1, "one hand-over, one term");
+            assert_eq!(term(&cluster) - before, 1, "one transfer takes one term");
         });
     }
 }
 
 #[test]
-fn where_all_disks_are_slow_leadership_stays() {
+fn leadership_is_stable_when_all_disks_are_slow() {
     simulate(720, async |mut cluster| {
         cluster.form(3).await;
         let before = term(&cluster);
@@ -90,14 +90,14 @@ fn where_all_disks_are_slow_leadership_stays() {
             cluster.slow_down(id, SLOW);
         }
         under_load(&cluster, Duration::from_secs(60)).await;
-        // The followers may be found slow after the leader: it hands over once at most.
+        // The leader may detect its slow disk before the followers do, and so transfer once.
         assert!(term(&cluster) - before <= 1, "{} changes", term(&cluster) - before);
         cluster.write("a", "it goes on").await;
     });
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_hands_over_within_two_election_timeouts() {
+fn a_leader_with_a_hung_disk_transfers_within_two_election_timeouts() {
     for seed in 730..740 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -112,7 +112,7 @@ fn a_leader_whose_disk_hangs_hands_over_within_two_election_timeouts() {
                 let others = cluster.nodes.iter().filter(|(id, _)| **id != hung);
                 others.filter(|(_, node)| node.raft.status().is_leader).map(|(id, _)| *id).next()
             });
-            // The write is what hangs; the followers' disks commit it.
+            // This write hangs on the leader's disk, and commits through the followers' disks.
             let old = cluster.raft(hung);
             let written = old.propose(put("a", "2"));
             let (successor, written) = future::join(successor, written).await;
@@ -132,7 +132,7 @@ fn a_leader_whose_disk_hangs_hands_over_within_two_election_timeouts() {
 }
 
 #[test]
-fn a_full_leader_hands_over_and_heals() {
+fn a_leader_with_a_full_disk_transfers_leadership_and_recovers() {
     for seed in 750..755 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -153,7 +153,7 @@ fn a_full_leader_hands_over_and_heals() {
             let refused = cluster.raft(full).propose(put("a", "2")).await;
             assert!(matches!(refused, Err(ProposeError::NotLeader)), "{refused:?}");
             cluster.sleep(Duration::from_secs(20)).await;
-            assert_eq!(term(&cluster) - before, 1, "one hand-over");
+            assert_eq!(term(&cluster) - before, 1, "leadership is transferred once");
             cluster.raft(full).set_readiness(Readiness::Ready);
             assert!(!cluster.raft(full).status().unfit);
         });
@@ -165,9 +165,9 @@ fn delete(name: &str) -> v1::Command {
     v1::Command { writes: vec![write], ..Default::default() }
 }
 
-/// Everybody's disk is full: whoever leads stays, answers reads and lets go of what is deleted.
+/// If every disk is full, the leader stays in office, serves reads and accepts deletes.
 #[test]
-fn where_all_are_full_a_caretaker_stays_and_deletes() {
+fn the_leader_stays_and_accepts_deletes_when_all_disks_are_full() {
     simulate(760, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
@@ -189,7 +189,7 @@ fn where_all_are_full_a_caretaker_stays_and_deletes() {
         }
         raft.propose(delete("a")).await.expect("deleting frees space");
         assert_eq!(cluster.read(leader, "a").await, None);
-        raft.remove_member(1 + leader % 3).await.expect("membership changes go on");
+        raft.remove_member(1 + leader % 3).await.expect("membership changes still work");
 
         raft.set_readiness(Readiness::Ready);
         cluster.write("b", "1").await;
@@ -198,7 +198,7 @@ fn where_all_are_full_a_caretaker_stays_and_deletes() {
 }
 
 #[test]
-fn a_full_follower_leaves_the_lead_to_others() {
+fn a_follower_with_a_full_disk_has_low_election_priority() {
     for seed in 770..780 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -207,36 +207,36 @@ fn a_full_follower_leaves_the_lead_to_others() {
             cluster.raft(full).set_readiness(Readiness::Full);
             cluster.stop(leader).await;
             assert_eq!(cluster.leader().await, other);
-            // And where only full ones are left, one of them leads all the same.
+            // If only nodes with full disks remain, one of them is elected anyway.
             cluster.raft(other).set_readiness(Readiness::Full);
             cluster.start(leader).await.set_readiness(Readiness::Full);
             cluster.stop(other).await;
-            let caretaker = cluster.leader().await;
-            assert_eq!(cluster.read(caretaker, "a").await.as_deref(), Some("1"));
-            cluster.raft(caretaker).propose(delete("a")).await.expect("it takes deletes");
+            let unfit_leader = cluster.leader().await;
+            assert_eq!(cluster.read(unfit_leader, "a").await.as_deref(), Some("1"));
+            cluster.raft(unfit_leader).propose(delete("a")).await.expect("deletes are accepted");
         });
     }
 }
 
 #[test]
-fn who_was_asked_to_hand_over_prefers_a_fit_successor_and_takes_an_unfit_one() {
+fn a_requested_transfer_prefers_a_fit_voter_but_accepts_an_unfit_one() {
     simulate(780, async |mut cluster| {
         cluster.form(3).await;
         let (leader, full, fit) = roles(&cluster).await;
         cluster.raft(full).set_readiness(Readiness::Full);
-        cluster.raft(leader).transfer_leadership().await.expect("it hands over");
+        cluster.raft(leader).transfer_leadership().await.expect("leadership is transferred");
         assert_eq!(cluster.leader().await, fit);
         cluster.raft(leader).set_readiness(Readiness::Sealed);
-        // It leads for long enough to know who answers it.
+        // Give the new leader time to receive its followers' acknowledgements.
         cluster.sleep(HEARTBEAT * 2).await;
-        cluster.raft(fit).transfer_leadership().await.expect("it hands over");
+        cluster.raft(fit).transfer_leadership().await.expect("leadership is transferred");
         assert_eq!(cluster.leader().await, full);
     });
 }
 
-/// Two nodes that take turns at being slow do not take turns at leading.
+/// Two nodes whose disks are slow alternately must not pass leadership back and forth.
 #[test]
-fn slow_nodes_do_not_play_ping_pong() {
+fn leadership_does_not_flap_between_slow_nodes() {
     simulate(790, async |mut cluster| {
         cluster.form(3).await;
         let (first, second, third) = roles(&cluster).await;

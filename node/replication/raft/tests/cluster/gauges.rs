@@ -1,4 +1,4 @@
-//! What a node tells the metrics page.
+//! Tests the gauges that a node exports.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,7 +8,7 @@ use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, Share
 
 use crate::support::{HEARTBEAT, simulate};
 
-/// Keeps the gauge of one name.
+/// A metrics recorder that keeps only the gauge with the given name.
 struct OneGauge(Arc<AtomicU64>, &'static str);
 
 impl OneGauge {
@@ -41,9 +41,9 @@ impl Recorder for OneGauge {
     }
 }
 
-/// Its process may live on: one that is quarantined tells why, one whose disk is full waits for space.
+/// The process can outlive Raft, for example when it is quarantined or waiting for disk space.
 #[test]
-fn a_leader_that_has_stopped_is_shown_as_none() {
+fn the_leader_gauge_is_zero_after_raft_stops() {
     let leads = OneGauge::named("conclave_raft_leader");
     metrics::with_local_recorder(&leads, || {
         simulate(504, async |mut cluster| {

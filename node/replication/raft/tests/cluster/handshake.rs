@@ -1,130 +1,43 @@
-//! Before a node takes part: honest nodes always may, one whose disk went back in time never does.
+//! Tests the start-up handshake: a sound disk always passes, and a rolled-back disk never does.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_proto::v1::entry::Payload;
 use conclave_raft::{
-    AddMember, Greeter, PeerError, PeerTransport, ProposeError, RaftParts, Readiness, StaysOut,
-    Target,
+    AddMember, PeerError, ProposeError, Quarantined, RaftParts, Readiness, StartupHandshake,
 };
-use conclave_store::identity::Out;
-use conclave_store::seen::SeenStore;
+use conclave_store::high_water::HighWaterStore;
+use conclave_store::identity::QuarantineReason;
 use conclave_store::snapshot::SnapshotStore;
-use futures::FutureExt;
-use futures::future::BoxFuture;
-use futures::stream::BoxStream;
 
-use crate::support::{Cluster, ELECTION_MAX, HEARTBEAT, member, open_state, simulate};
+use crate::support::{
+    Cluster, ELECTION_MAX, HEARTBEAT, Script, ScriptedTransport, member, open_state, put, simulate,
+};
 use crate::{durable, write_many};
-
-/// What a peer says when it is greeted, call by call; the last answer is for ever.
-type Script = Vec<Option<v1::GreetReply>>;
-
-/// A transport that knows greetings only.
-#[derive(Clone, Default)]
-struct Scripted {
-    answers: Arc<Mutex<BTreeMap<u64, Script>>>,
-    calls: Arc<Mutex<Vec<(u64, v1::GreetRequest)>>>,
-}
-
-fn unreachable<T: Send + 'static>(target: &Target) -> BoxFuture<'static, Result<T, PeerError>> {
-    let (node_id, reason) = (target.node_id, "it is down".to_owned());
-    std::future::ready(Err(PeerError::Unreachable { node_id, reason })).boxed()
-}
-
-impl PeerTransport for Scripted {
-    fn append(
-        &self,
-        target: &Target,
-        _: BoxStream<'static, v1::AppendRequest>,
-    ) -> BoxFuture<'static, Result<BoxStream<'static, Result<v1::AppendReply, PeerError>>, PeerError>>
-    {
-        unreachable(target)
-    }
-
-    fn vote(
-        &self,
-        target: &Target,
-        _: v1::VoteRequest,
-    ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
-        unreachable(target)
-    }
-
-    fn snapshot(
-        &self,
-        target: &Target,
-        _: BoxStream<'static, v1::SnapshotPart>,
-    ) -> BoxFuture<'static, Result<v1::SnapshotReply, PeerError>> {
-        unreachable(target)
-    }
-
-    fn transfer(
-        &self,
-        target: &Target,
-        _: v1::TransferRequest,
-    ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>> {
-        unreachable(target)
-    }
-
-    fn read_index(
-        &self,
-        target: &Target,
-        _: v1::ReadIndexRequest,
-    ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>> {
-        unreachable(target)
-    }
-
-    fn greet(
-        &self,
-        target: &Target,
-        request: v1::GreetRequest,
-    ) -> BoxFuture<'static, Result<v1::GreetReply, PeerError>> {
-        self.calls.lock().expect("one thread").push((target.node_id, request));
-        let mut answers = self.answers.lock().expect("one thread");
-        let script = answers.entry(target.node_id).or_default();
-        let first = script.first().copied().flatten();
-        if script.len() > 1 {
-            script.remove(0);
-        }
-        match first {
-            Some(reply) => std::future::ready(Ok(reply)).boxed(),
-            None => unreachable(target),
-        }
-    }
-
-    fn status(
-        &self,
-        target: &Target,
-        _: v1::StatusRequest,
-    ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
-        unreachable(target)
-    }
-}
 
 fn id(term: u64, index: u64) -> v1::LogId {
     v1::LogId { term, leader_id: 0, index }
 }
 
-fn fine() -> v1::GreetReply {
+fn no_objection() -> v1::GreetReply {
     v1::GreetReply { seen: None, epoch: 1, removed: false }
 }
 
-fn saw(boot_counter: u64, vote_term: u64, durable: Option<v1::LogId>) -> v1::GreetReply {
+fn recorded(boot_counter: u64, vote_term: u64, durable: Option<v1::LogId>) -> v1::GreetReply {
     let seen = v1::Seen { node_id: 1, boot_counter, vote_term, durable };
-    v1::GreetReply { seen: Some(seen), ..fine() }
+    v1::GreetReply { seen: Some(seen), ..no_objection() }
 }
 
-/// Node 1 in its third start, with a vote in term 5 and entries 0 to 9 of term 4 and the given
-/// voters and learners.
-async fn greeter(
+/// Creates the handshake of node 1, with boot counter 3, a vote in term 5, entries 0 to 9 of term
+/// 4, and the given voters and learners.
+async fn handshake(
     cluster: &mut Cluster,
     configs: &[&[u64]],
     learners: &[u64],
-    peers: &Scripted,
-) -> Greeter {
+    peers: &ScriptedTransport,
+) -> StartupHandshake {
     let log = cluster.open_log(1);
     let voters = configs.iter().flat_map(|voters| voters.iter());
     let mut ids: Vec<u64> = voters.chain(learners).copied().collect();
@@ -144,7 +57,7 @@ async fn greeter(
     log.save_vote(v1::Vote { term: 5, node_id: 2, committed: false }, done);
     stored.await.expect("the writer ran").expect("it is on disk");
     let parts = RaftParts {
-        seen: SeenStore::open(cluster.disk(1)).expect("a good disk"),
+        seen: HighWaterStore::open(cluster.disk(1)).expect("a good disk"),
         boot_counter: 3,
         joined: v1::Membership::default(),
         log,
@@ -153,72 +66,74 @@ async fn greeter(
         transport: Arc::new(peers.clone()),
         ports: cluster.ports.clone(),
     };
-    Greeter::new(&cluster.config(1), &parts)
+    StartupHandshake::new(&cluster.config(1), &parts)
 }
 
-/// Greets peers 2 and 3 that answer by these scripts; none where that took over a minute.
-fn greeted(two: Script, three: Script) -> Option<Result<(), StaysOut>> {
+/// Runs node 1's handshake against scripted peers 2 and 3. `None` if it takes over a minute.
+fn run_handshake(two: Script, three: Script) -> Option<Result<(), Quarantined>> {
     simulate(1, async |mut cluster| {
-        let peers = Scripted::default();
-        *peers.answers.lock().expect("one thread") = BTreeMap::from([(2, two), (3, three)]);
-        let greeter = greeter(&mut cluster, &[&[1, 2, 3]], &[], &peers).await;
-        cluster.ports.within(Duration::from_secs(60), greeter.greet()).await.ok()
+        let peers = ScriptedTransport::new(two, three);
+        let handshake = handshake(&mut cluster, &[&[1, 2, 3]], &[], &peers).await;
+        cluster.ports.within(Duration::from_secs(60), handshake.run()).await.ok()
     })
 }
 
-fn out(result: Option<Result<(), StaysOut>>) -> Out {
-    result.expect("an end").expect_err("it stays out").why
+fn reason(result: Option<Result<(), Quarantined>>) -> QuarantineReason {
+    result.expect("a result before the timeout").expect_err("the node is quarantined").why
 }
 
 #[test]
-fn a_quorum_lets_a_node_in() {
-    assert!(matches!(greeted(vec![Some(fine())], vec![None]), Some(Ok(()))));
-    let later = vec![None, None, None, None, None, Some(fine())];
-    assert!(matches!(greeted(later, vec![None]), Some(Ok(()))));
-    assert!(greeted(vec![None], vec![None]).is_none(), "it waits for as long as nobody answers");
+fn the_handshake_completes_with_a_quorum() {
+    assert!(matches!(run_handshake(vec![Some(no_objection())], vec![None]), Some(Ok(()))));
+    let later = vec![None, None, None, None, None, Some(no_objection())];
+    assert!(matches!(run_handshake(later, vec![None]), Some(Ok(()))));
+    assert!(run_handshake(vec![None], vec![None]).is_none(), "no peer responds");
 }
 
 #[test]
-fn a_peer_that_saw_no_more_than_there_is_lets_a_node_in() {
-    for reply in [saw(3, 5, Some(id(4, 9))), saw(2, 4, Some(id(4, 1))), saw(3, 5, None)] {
-        assert!(matches!(greeted(vec![Some(reply)], vec![None]), Some(Ok(()))));
+fn a_disk_at_or_above_its_high_water_mark_passes() {
+    for reply in
+        [recorded(3, 5, Some(id(4, 9))), recorded(2, 4, Some(id(4, 1))), recorded(3, 5, None)]
+    {
+        assert!(matches!(run_handshake(vec![Some(reply)], vec![None]), Some(Ok(()))));
     }
 }
 
 #[test]
-fn a_peer_that_saw_more_keeps_a_node_out() {
+fn a_disk_below_its_high_water_mark_is_quarantined() {
     let more = [
-        saw(4, 0, None),
-        saw(0, 6, None),
-        saw(0, 0, Some(id(4, 10))),
-        saw(0, 0, Some(id(5, 9))),
-        saw(0, 0, Some(id(3, 8))),
+        recorded(4, 0, None),
+        recorded(0, 6, None),
+        recorded(0, 0, Some(id(4, 10))),
+        recorded(0, 0, Some(id(5, 9))),
+        recorded(0, 0, Some(id(3, 8))),
     ];
     for reply in more {
-        let result = greeted(vec![None], vec![None, Some(reply)]);
-        assert_eq!(out(result), Out::RolledBack, "{reply:?}");
+        let result = run_handshake(vec![None], vec![None, Some(reply)]);
+        assert_eq!(reason(result), QuarantineReason::RolledBack, "{reply:?}");
     }
-    // The one that is as quick as the others is heard, too.
-    let both = greeted(vec![Some(fine())], vec![Some(saw(4, 0, None))]);
-    assert_eq!(out(both), Out::RolledBack);
+    // A reply that arrives just after the quorum is reached still counts.
+    let both = run_handshake(vec![Some(no_objection())], vec![Some(recorded(4, 0, None))]);
+    assert_eq!(reason(both), QuarantineReason::RolledBack);
 }
 
 #[test]
-fn a_node_that_was_removed_is_told() {
-    let removed = v1::GreetReply { removed: true, epoch: 2, ..fine() };
-    assert_eq!(out(greeted(vec![Some(removed)], vec![None])), Out::Fenced);
+fn a_reported_removal_fences_the_node() {
+    let removed = v1::GreetReply { removed: true, epoch: 2, ..no_objection() };
+    assert_eq!(reason(run_handshake(vec![Some(removed)], vec![None])), QuarantineReason::Fenced);
 }
 
 #[test]
-fn what_a_node_shows_is_what_is_on_its_disk() {
+fn the_request_reports_the_progress_on_disk() {
     simulate(2, async |mut cluster| {
-        let peers = Scripted::default();
-        let answers = BTreeMap::from([(2, vec![Some(fine())]), (3, vec![Some(fine())])]);
-        *peers.answers.lock().expect("one thread") = answers;
-        let greeter = greeter(&mut cluster, &[&[1, 2, 3]], &[], &peers).await;
+        let peers = ScriptedTransport::new(vec![Some(no_objection())], vec![Some(no_objection())]);
+        let handshake = handshake(&mut cluster, &[&[1, 2, 3]], &[], &peers).await;
         let began = cluster.ports.clock.monotonic();
-        greeter.greet().await.expect("nothing is missing");
-        assert!(cluster.ports.clock.monotonic() - began < HEARTBEAT, "nobody is waited for");
+        handshake.run().await.expect("nothing is missing");
+        assert!(
+            cluster.ports.clock.monotonic() - began < HEARTBEAT,
+            "the handshake ends when all peers have responded"
+        );
         let calls = peers.calls.lock().expect("one thread");
         let own = v1::Seen { node_id: 1, boot_counter: 3, vote_term: 5, durable: Some(id(4, 9)) };
         assert_eq!(calls.len(), 2);
@@ -226,50 +141,47 @@ fn what_a_node_shows_is_what_is_on_its_disk() {
     });
 }
 
-/// By its own disk it does not vote; that may be what it lost.
+/// A node whose disk lists it as a learner may have lost the entry that promoted it.
 #[test]
 fn a_learner_waits_for_a_quorum_of_the_voters() {
-    for (three, let_in) in [(None, false), (Some(fine()), true)] {
+    for (three, passes) in [(None, false), (Some(no_objection()), true)] {
         simulate(3, async |mut cluster| {
-            let peers = Scripted::default();
-            *peers.answers.lock().expect("one thread") =
-                BTreeMap::from([(2, vec![Some(fine())]), (3, vec![three])]);
-            let greeter = greeter(&mut cluster, &[&[2, 3]], &[1], &peers).await;
+            let peers = ScriptedTransport::new(vec![Some(no_objection())], vec![three]);
+            let handshake = handshake(&mut cluster, &[&[2, 3]], &[1], &peers).await;
             let ports = cluster.ports.clone();
-            let waited = ports.within(HEARTBEAT * 20, greeter.greet()).await;
-            assert_eq!(waited.is_ok_and(|answer| answer.is_ok()), let_in);
+            let waited = ports.within(HEARTBEAT * 20, handshake.run()).await;
+            assert_eq!(waited.is_ok_and(|response| response.is_ok()), passes);
         });
     }
 }
 
 #[test]
-fn single_voters_wait_for_nobody() {
+fn a_sole_voter_needs_no_response() {
     let cases: [(&[u64], &[u64]); 2] = [(&[1], &[]), (&[1], &[2])];
     for (configs, learners) in cases {
         simulate(3, async |mut cluster| {
-            let peers = Scripted::default();
-            *peers.answers.lock().expect("one thread") =
-                BTreeMap::from([(2, vec![None]), (3, vec![None])]);
-            let greeter = greeter(&mut cluster, &[configs], learners, &peers).await;
+            let peers = ScriptedTransport::new(vec![None], vec![None]);
+            let handshake = handshake(&mut cluster, &[configs], learners, &peers).await;
             let began = cluster.ports.clock.monotonic();
-            greeter.greet().await.expect("nobody objects");
+            handshake.run().await.expect("nobody objects");
             assert!(cluster.ports.clock.monotonic() - began <= HEARTBEAT);
         });
     }
 }
 
 #[test]
-fn a_learner_hears_of_its_rollback_where_somebody_answers() {
+fn one_peer_can_reveal_a_learners_rollback() {
     simulate(4, async |mut cluster| {
-        let peers = Scripted::default();
-        *peers.answers.lock().expect("one thread") =
-            BTreeMap::from([(2, vec![Some(saw(9, 0, None))]), (3, vec![None])]);
-        let greeter = greeter(&mut cluster, &[&[2, 3]], &[1], &peers).await;
-        assert_eq!(greeter.greet().await.expect_err("it stays out").why, Out::RolledBack);
+        let peers = ScriptedTransport::new(vec![Some(recorded(9, 0, None))], vec![None]);
+        let handshake = handshake(&mut cluster, &[&[2, 3]], &[1], &peers).await;
+        assert_eq!(
+            handshake.run().await.expect_err("the node is quarantined").why,
+            QuarantineReason::RolledBack
+        );
     });
 }
 
-/// Whatever ends a process or a machine, a node that kept its disk is let in.
+/// A node that keeps its disk passes the handshake after any shutdown or power failure.
 #[test]
 fn ordinary_restarts_are_never_refused() {
     for seed in 0..12_u64 {
@@ -286,44 +198,44 @@ fn ordinary_restarts_are_never_refused() {
                 };
                 for id in &ids {
                     if random >> 32 & 1 == 0 {
-                        cluster.cut_power(*id).await;
+                        cluster.power_failure(*id).await;
                     } else {
                         cluster.stop(*id).await;
                     }
                 }
-                let out = cluster.greet_and_start(ids).await;
-                assert!(out.is_empty(), "seed {seed}, round {round}: {out:?}");
+                let quarantined = cluster.start_with_handshake(ids).await;
+                assert!(quarantined.is_empty(), "seed {seed}, round {round}: {quarantined:?}");
                 cluster.write("a", "it goes on").await;
             }
         });
     }
 }
 
-/// Entries that were on the disk of a deposed leader, and of nobody else, are cut.
+/// Raft truncates a deposed leader's uncommitted entries. That must not count as a rollback.
 #[test]
-fn a_truncated_tail_is_no_rollback() {
+fn a_truncated_log_tail_is_not_a_rollback() {
     for seed in 550..553 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
             let old = cluster.leader().await;
             cluster.router.isolate(old, (1..=3).filter(|id| *id != old));
             let cut_off = cluster.raft(old);
-            let lost = (0..5).map(|n| cut_off.propose(crate::support::put("lost", &n.to_string())));
+            let lost = (0..5).map(|n| cut_off.propose(put("lost", &n.to_string())));
             let waiting = cluster.ports.within(ELECTION_MAX, futures::future::join_all(lost));
             assert!(waiting.await.is_err());
             cluster.sleep(Duration::from_secs(5)).await;
             cluster.router.heal();
             cluster.write("a", "1").await;
             cluster.sleep(Duration::from_secs(5)).await;
-            cluster.cut_power(old).await;
-            let out = cluster.greet_and_start([old]).await;
-            assert!(out.is_empty(), "{out:?}");
+            cluster.power_failure(old).await;
+            let quarantined = cluster.start_with_handshake([old]).await;
+            assert!(quarantined.is_empty(), "{quarantined:?}");
         });
     }
 }
 
 #[test]
-fn a_directory_that_was_put_back_stays_out_and_says_why() {
+fn a_rolled_back_directory_is_quarantined_with_an_explanation() {
     for seed in 560..566 {
         simulate(seed, async |mut cluster| {
             if seed % 2 == 0 {
@@ -333,15 +245,15 @@ fn a_directory_that_was_put_back_stays_out_and_says_why() {
             write_many(&cluster, 0..20).await;
             let id = 1 + seed % 3;
             cluster.stop(id).await;
-            let copy = cluster.copy_of(id);
-            assert!(cluster.greet_and_start([id]).await.is_empty());
+            let copy = cluster.copy_disk(id);
+            assert!(cluster.start_with_handshake([id]).await.is_empty());
             write_many(&cluster, 20..120).await;
             cluster.sleep(Duration::from_secs(5)).await;
             cluster.stop(id).await;
-            cluster.put_back(id, &copy);
-            let out = cluster.greet_and_start([id]).await;
-            let why = out.get(&id).expect("it stays out");
-            assert_eq!(why.why, Out::RolledBack);
+            cluster.roll_back_disk(id, &copy);
+            let quarantined = cluster.start_with_handshake([id]).await;
+            let why = quarantined.get(&id).expect("the node is quarantined");
+            assert_eq!(why.why, QuarantineReason::RolledBack);
             assert!(why.text.contains("was rolled back"), "{why}");
             assert!(why.text.contains("conclaved rejoin"), "{why}");
             cluster.write("a", "the others go on").await;
@@ -349,32 +261,30 @@ fn a_directory_that_was_put_back_stays_out_and_says_why() {
     }
 }
 
-/// The copy was made while the node ran, so that it was started no more often than the copy says.
+/// The disk is copied while the node runs, so the boot counter does not reveal the rollback.
 #[test]
-fn lost_entries_alone_keep_a_node_out_even_after_all_restarted() {
+fn lost_entries_are_detected_even_after_a_full_cluster_restart() {
     for seed in 580..583 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
             write_many(&cluster, 0..20).await;
             cluster.sleep(Duration::from_secs(3)).await;
             let id = 1 + seed % 3;
-            let copy = cluster.copy_of(id);
+            let copy = cluster.copy_disk(id);
             write_many(&cluster, 20..40).await;
             cluster.sleep(Duration::from_secs(5)).await;
-            for node in 1..=3 {
-                cluster.stop(node).await;
-            }
-            cluster.put_back(id, &copy);
-            let out = cluster.greet_and_start(1..=3).await;
-            assert_eq!(out.keys().collect::<Vec<_>>(), [&id]);
-            assert!(out[&id].text.contains("entry"), "{}", out[&id]);
+            cluster.stop_all().await;
+            cluster.roll_back_disk(id, &copy);
+            let quarantined = cluster.start_with_handshake(1..=3).await;
+            assert_eq!(quarantined.keys().collect::<Vec<_>>(), [&id]);
+            assert!(quarantined[&id].text.contains("entry"), "{}", quarantined[&id]);
             cluster.write("a", "the others go on").await;
         });
     }
 }
 
 #[test]
-fn a_node_that_was_removed_while_it_was_down_is_told() {
+fn a_node_removed_while_offline_is_fenced_at_start_up() {
     simulate(590, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -382,14 +292,17 @@ fn a_node_that_was_removed_while_it_was_down_is_told() {
         cluster.stop(gone).await;
         cluster.raft(leader).remove_member(gone).await.expect("the others are enough");
         cluster.write("a", "1").await;
-        let out = cluster.greet_and_start([gone]).await;
-        assert_eq!(out.get(&gone).expect("it stays out").why, Out::Fenced);
+        let quarantined = cluster.start_with_handshake([gone]).await;
+        assert_eq!(
+            quarantined.get(&gone).expect("the node is quarantined").why,
+            QuarantineReason::Fenced
+        );
     });
 }
 
-/// A joiner that restarts half-way reads of memberships without itself, and so do peers that lag.
+/// A node that restarts while joining has only memberships without itself, as do lagging peers.
 #[test]
-fn a_joiner_that_restarts_half_way_is_not_taken_for_removed() {
+fn a_node_that_restarts_while_joining_is_not_fenced() {
     for delay in (0..20_u64).step_by(3) {
         simulate(600 + delay, async |mut cluster| {
             cluster.form(3).await;
@@ -401,8 +314,8 @@ fn a_joiner_that_restarts_half_way_is_not_taken_for_removed() {
             let dying = async {
                 clock.sleep(Duration::from_millis(delay)).await;
                 cluster.stop(4).await;
-                let out = cluster.greet_and_start([4]).await;
-                assert!(out.is_empty(), "{out:?}");
+                let quarantined = cluster.start_with_handshake([4]).await;
+                assert!(quarantined.is_empty(), "{quarantined:?}");
             };
             let (added, ()) = futures::join!(leader.add_member(add), dying);
             added.expect("it is added");
@@ -411,25 +324,24 @@ fn a_joiner_that_restarts_half_way_is_not_taken_for_removed() {
 }
 
 #[test]
-fn a_greeting_that_is_given_up_leaves_nothing_behind() {
+fn a_cancelled_handshake_does_not_affect_the_next_start() {
     simulate(620, async |mut cluster| {
         cluster.form(3).await;
-        for id in 1..=3 {
-            cluster.stop(id).await;
-        }
+        cluster.stop_all().await;
         let opened = cluster.open(1);
-        assert!(cluster.ports.within(ELECTION_MAX * 5, opened.greeter.greet()).await.is_err());
+        assert!(cluster.ports.within(ELECTION_MAX * 5, opened.handshake.run()).await.is_err());
         cluster.router.detach(1);
         opened.parts.log.close();
         drop(opened);
-        assert!(cluster.greet_and_start(1..=3).await.is_empty());
+        assert!(cluster.start_with_handshake(1..=3).await.is_empty());
         cluster.write("a", "1").await;
     });
 }
 
-/// Put back to before it knew anybody a node greets nobody. Its peers tell it while it runs.
+/// A node that is rolled back to before it knew any peers has no one to contact at start-up. Its
+/// peers' status requests must reveal the rollback instead.
 #[test]
-fn a_running_node_hears_from_its_peers_what_it_lacks() {
+fn a_running_node_detects_its_rollback_from_status_requests() {
     let more = [
         v1::Seen { boot_counter: 99, ..v1::Seen::default() },
         v1::Seen { vote_term: 99, ..v1::Seen::default() },
@@ -440,32 +352,32 @@ fn a_running_node_hears_from_its_peers_what_it_lacks() {
             cluster.form(3).await;
             cluster.write("a", "1").await;
             let leader = cluster.leader().await;
-            let (teller, told) = (1 + leader % 3, 1 + (leader + 1) % 3);
-            cluster.stop(teller).await;
-            let opened = cluster.open(teller);
-            opened.parts.seen.saw(&v1::Seen { node_id: told, ..seen });
+            let (reporter, rolled_back_id) = (1 + leader % 3, 1 + (leader + 1) % 3);
+            cluster.stop(reporter).await;
+            let opened = cluster.open(reporter);
+            opened.parts.seen.observe(&v1::Seen { node_id: rolled_back_id, ..seen });
             cluster.start_opened(opened).await.expect("it starts").set_readiness(Readiness::Ready);
             let began = cluster.ports.clock.monotonic();
             cluster
-                .eventually("the news", |cluster| {
-                    cluster.raft(told).status().rolled_back.then_some(())
+                .eventually("rollback detection", |cluster| {
+                    cluster.raft(rolled_back_id).status().rolled_back.then_some(())
                 })
                 .await;
             assert!(cluster.ports.clock.monotonic() - began < Duration::from_secs(5));
-            let status = cluster.raft(told).status();
+            let status = cluster.raft(rolled_back_id).status();
             assert_eq!((status.fatal, status.is_leader), (None, false));
-            let refused = cluster.raft(told).propose(crate::support::put("a", "2")).await;
+            let refused = cluster.raft(rolled_back_id).propose(put("a", "2")).await;
             assert!(matches!(refused, Err(ProposeError::Stopped(_))), "{refused:?}");
             cluster.write("a", "the others go on").await;
             assert!(!cluster.raft(leader).status().rolled_back);
-            assert!(!cluster.raft(teller).status().rolled_back);
+            assert!(!cluster.raft(reporter).status().rolled_back);
         });
     }
 }
 
-/// It could have voted in that term before it lost all it had.
+/// The node may have voted in the same term before it lost its data.
 #[test]
-fn a_node_without_a_log_gives_no_vote() {
+fn a_node_without_a_log_refuses_to_vote() {
     simulate(640, async |mut cluster| {
         let node = cluster.start(1).await;
         for pre_vote in [true, false] {

@@ -1,4 +1,4 @@
-//! Nodes that are to vote end as voters, whoever leads meanwhile.
+//! Tests that joining nodes become voters, even across changes of leader.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,12 +16,12 @@ fn voter(id: u64) -> AddMember {
     AddMember { member: member(id), voter: true }
 }
 
-/// Comes under the id that the test has for it.
-fn known(add: AddMember) -> Newcomer<'static> {
+/// Admits a member under the ID in `add`, ignoring the allocated one.
+fn with_fixed_id(add: AddMember) -> Newcomer<'static> {
     Box::new(|_| Ok(add))
 }
 
-/// Completes once the leader's settled membership has exactly these voters and no learner.
+/// Waits until the leader has applied a membership with exactly these voters and no learners.
 async fn until_voters_are(cluster: &Cluster, ids: &[u64]) {
     cluster
         .eventually("the voters", |cluster| {
@@ -36,13 +36,13 @@ async fn until_voters_are(cluster: &Cluster, ids: &[u64]) {
 }
 
 #[test]
-fn three_joiners_at_once_vote_although_their_leader_dies() {
+fn three_concurrent_joiners_are_promoted_despite_a_leader_failure() {
     for seed in 300..305 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
             let leader = cluster.leader().await;
             let first = cluster.raft(leader);
-            // They do not run yet, so they cannot catch up.
+            // The new nodes are not running yet, so they cannot catch up.
             let added = join_all((4..=6).map(|id| first.add_member(voter(id)))).await;
             assert!(added.into_iter().all(|result| result.is_ok()));
             let members = first.status().members;
@@ -88,13 +88,13 @@ fn voters_of(entry: &v1::Entry) -> Option<usize> {
 }
 
 #[test]
-fn a_learner_may_be_asked_to_vote_later() {
+fn adding_a_learner_again_as_voter_promotes_it() {
     simulate(311, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.raft(cluster.leader().await);
         let learner = AddMember { member: member(4), voter: false };
         leader.add_member(learner).await.expect("a learner is added");
-        leader.add_member(voter(4)).await.expect("the wish is noted");
+        leader.add_member(voter(4)).await.expect("the learner is marked for promotion");
         assert_eq!(leader.status().members[3].member, wanted(4));
         assert!(!leader.status().members[3].voter);
         cluster.start(4).await.set_readiness(Readiness::Ready);
@@ -103,7 +103,7 @@ fn a_learner_may_be_asked_to_vote_later() {
 }
 
 #[test]
-fn a_learner_that_is_not_to_vote_stays_one() {
+fn a_non_voter_is_never_promoted_automatically() {
     simulate(312, async |mut cluster| {
         cluster.form(3).await;
         cluster.start(4).await.set_readiness(Readiness::Ready);
@@ -115,9 +115,9 @@ fn a_learner_that_is_not_to_vote_stays_one() {
     });
 }
 
-/// A change of voters takes two entries. The next leader writes the second.
+/// Joint consensus takes two entries. If the leader fails between them, the next writes the second.
 #[test]
-fn a_change_whose_leader_dies_half_way_is_ended_by_the_next() {
+fn the_next_leader_completes_an_interrupted_promotion() {
     for delay in 0..16_u64 {
         simulate(320 + delay, async move |mut cluster| {
             cluster.form(3).await;
@@ -133,7 +133,7 @@ fn a_change_whose_leader_dies_half_way_is_ended_by_the_next() {
             let (_, ()) = futures::join!(first.add_member(voter(4)), dying);
             cluster.start(leader).await.set_readiness(Readiness::Ready);
             let next = cluster.raft(cluster.leader().await);
-            // The wish itself may have died with the leader.
+            // Repeat the request, because the old leader may have failed before committing it.
             let _ = next.add_member(voter(4)).await;
             until_voters_are(&cluster, &[1, 2, 3, 4]).await;
         });
@@ -141,7 +141,7 @@ fn a_change_whose_leader_dies_half_way_is_ended_by_the_next() {
 }
 
 #[test]
-fn a_voter_whose_removal_was_cut_short_is_no_learner_that_comes_back() {
+fn an_interrupted_removal_does_not_leave_a_learner() {
     for delay in 0..12_u64 {
         simulate(340 + delay, async move |mut cluster| {
             cluster.form(5).await;
@@ -157,7 +157,7 @@ fn a_voter_whose_removal_was_cut_short_is_no_learner_that_comes_back() {
             cluster.start(leader).await.set_readiness(Readiness::Ready);
             let next = cluster.leader().await;
             if next != gone {
-                // Refused where it is gone already.
+                // This fails if the first removal has already completed.
                 let _ = cluster.raft(next).remove_member(gone).await;
                 let rest: Vec<u64> = (1..=5).filter(|id| *id != gone).collect();
                 cluster.sleep(Duration::from_secs(5)).await;
@@ -167,10 +167,10 @@ fn a_voter_whose_removal_was_cut_short_is_no_learner_that_comes_back() {
     }
 }
 
-/// A joiner is answered once it was admitted. From then on it waits for the cluster, so that it
-/// must not depend on the one node that knows it.
+/// A node that has been admitted only waits for the cluster, so its admission must survive the
+/// leader's failure.
 #[test]
-fn whoever_was_admitted_votes_in_the_end_although_the_leader_dies_at_once() {
+fn an_admitted_node_is_promoted_even_if_the_leader_fails_at_once() {
     let outcomes = [Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0))];
     for delay in 0..16_u64 {
         let outcomes = outcomes.clone();
@@ -183,15 +183,15 @@ fn whoever_was_admitted_votes_in_the_end_although_the_leader_dies_at_once() {
                 clock.sleep(Duration::from_micros(delay * 500)).await;
                 cluster.stop(leader).await;
             };
-            let (admitted, ()) = futures::join!(first.admit_member(known(voter(4))), dying);
+            let (admitted, ()) = futures::join!(first.admit_member(with_fixed_id(voter(4))), dying);
             outcomes[usize::from(admitted.is_ok())].fetch_add(1, Ordering::Relaxed);
             cluster.start(4).await.set_readiness(Readiness::Ready);
             cluster.leader().await;
             if admitted.is_err() {
-                // It asks the next leader under another id, and the old one is removed.
+                // The node retries on the next leader with a new ID, after its old ID is removed.
                 let next = cluster.raft(cluster.leader().await);
                 let _ = next.remove_member(4).await;
-                next.admit_member(known(voter(5))).await.expect("it is admitted");
+                next.admit_member(with_fixed_id(voter(5))).await.expect("it is admitted");
                 cluster.start(5).await.set_readiness(Readiness::Ready);
             }
             cluster.start(leader).await.set_readiness(Readiness::Ready);
@@ -203,7 +203,7 @@ fn whoever_was_admitted_votes_in_the_end_although_the_leader_dies_at_once() {
 }
 
 #[test]
-fn nobody_is_admitted_before_a_quorum_has_it() {
+fn admission_fails_without_a_quorum() {
     simulate(400, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -211,10 +211,10 @@ fn nobody_is_admitted_before_a_quorum_has_it() {
         for id in (1..=3).filter(|id| *id != leader) {
             cluster.stop(id).await;
         }
-        // The second time the member stands in the leader's own log already.
+        // On the second attempt, the member may already be in the leader's uncommitted log.
         for _ in 0..2 {
             let refused =
-                first.admit_member(known(voter(4))).await.expect_err("nobody else has it");
+                first.admit_member(with_fixed_id(voter(4))).await.expect_err("there is no quorum");
             let expected = [MembershipError::Unavailable, MembershipError::NotLeader];
             let expected = expected.map(|error| error.to_string());
             assert!(expected.contains(&refused.to_string()), "{refused}");
@@ -222,31 +222,34 @@ fn nobody_is_admitted_before_a_quorum_has_it() {
     });
 }
 
-/// Its answer was lost, it asked again, and the first leader comes back with the first addition.
+/// This can happen if a join response is lost, the node retries, and its first addition commits
+/// anyway.
 #[test]
 fn one_node_is_not_admitted_under_two_ids() {
     simulate(401, async |mut cluster| {
         cluster.form(3).await;
         let first = cluster.raft(cluster.leader().await);
-        first.admit_member(known(voter(4))).await.expect("it is admitted");
+        first.admit_member(with_fixed_id(voter(4))).await.expect("it is admitted");
         for (name, pin) in [("node-4", member(5).spki_pin), ("node-5", member(4).spki_pin)] {
             let again = v1::Member { name: name.to_owned(), spki_pin: pin, ..member(5) };
             let add = AddMember { member: again, voter: true };
-            let refused = first.admit_member(known(add)).await.expect_err("it is a member already");
+            let refused =
+                first.admit_member(with_fixed_id(add)).await.expect_err("it is a member already");
             assert!(refused.to_string().contains("remove it first"), "{refused}");
         }
-        first.remove_member(4).await.expect("it goes");
+        first.remove_member(4).await.expect("the member is removed");
         let again = v1::Member { node_id: 5, ..member(4) };
         first
-            .admit_member(known(AddMember { member: again, voter: true }))
+            .admit_member(with_fixed_id(AddMember { member: again, voter: true }))
             .await
-            .expect("once removed");
+            .expect("the name and key are free after the removal");
     });
 }
 
-/// A node that lags takes an id below its membership that is not in it for a removed one's.
+/// Otherwise a lagging node could have a membership that is newer than the ID but lacks it, and
+/// would consider the member removed.
 #[test]
-fn no_change_comes_between_an_id_and_its_member() {
+fn the_first_membership_after_an_id_allocation_adds_that_member() {
     simulate(402, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -269,10 +272,11 @@ fn no_change_comes_between_an_id_and_its_member() {
     });
 }
 
-/// A leader that was cut off has a change of the members that nobody else has, at a later index than the id
-/// of who joined meanwhile. That one may lead when it comes back.
+/// An isolated leader has an uncommitted membership whose index is above the ID of a node that
+/// joined meanwhile. It must not consider that node removed, because the node may be the next
+/// leader.
 #[test]
-fn who_joined_behind_a_lost_leaders_back_was_not_removed() {
+fn an_isolated_leader_does_not_consider_a_new_member_removed() {
     simulate(403, async |mut cluster| {
         cluster.form(3).await;
         let lost = cluster.leader().await;
@@ -281,7 +285,7 @@ fn who_joined_behind_a_lost_leaders_back_was_not_removed() {
         let mut writes = join_all((0..20).map(|n| old.propose(put("lost", &n.to_string()))));
         assert!(futures::poll!(&mut writes).is_pending());
         cluster.sleep(HEARTBEAT / 4).await;
-        old.add_member(voter(4)).await.expect_err("nobody else hears of it");
+        old.add_member(voter(4)).await.expect_err("the leader is isolated");
 
         let next = cluster.raft(cluster.leader().await);
         let joined = next.admit_member(Box::new(|id| Ok(voter(id)))).await;
@@ -292,9 +296,9 @@ fn who_joined_behind_a_lost_leaders_back_was_not_removed() {
         let removed = |cluster: &Cluster| {
             was_removed(cluster.nodes[&lost].state.applied().membership.as_ref(), joined)
         };
-        assert!(!removed(&cluster), "it would not be heard as leader");
+        assert!(!removed(&cluster), "the new member would be rejected as leader");
 
-        next.remove_member(joined).await.expect("it goes");
+        next.remove_member(joined).await.expect("the member is removed");
         cluster.router.heal();
         cluster.eventually("the removal", |cluster| removed(cluster).then_some(())).await;
     });

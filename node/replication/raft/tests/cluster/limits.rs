@@ -1,4 +1,4 @@
-//! No replica ever dies of an entry that another accepted: the largest commands go all the way.
+//! Tests that every replica can receive and apply the largest command that a leader accepts.
 
 use conclave_proto::v1;
 use conclave_raft::ProposeError;
@@ -8,19 +8,19 @@ use prost::Message;
 
 use crate::support::{Cluster, key, put, simulate};
 
-/// A command that has this many bytes once the leader stamped it.
+/// A command whose encoded size is exactly `bytes` after the leader stamps it with `now_ms`.
 fn command_of(bytes: usize, now_ms: u64) -> v1::Command {
     let mut command = put("large", &"x".repeat(VALUE_BYTES_MAX));
     command.stamped_ms = now_ms;
     let rest = bytes - command.encoded_len();
-    // Tag and length of the second write and of its parts shrink with what they hold: approach.
+    // The size of the protobuf framing depends on the value's size, so search upward for a fit.
     let mut value = rest - 32;
     loop {
         let second = v1::Write { key: Some(key("rest")), value: Some(vec![7; value].into()) };
-        let mut whole = command.clone();
-        whole.writes.push(second);
-        if whole.encoded_len() == bytes {
-            return v1::Command { stamped_ms: 0, ..whole };
+        let mut candidate = command.clone();
+        candidate.writes.push(second);
+        if candidate.encoded_len() == bytes {
+            return v1::Command { stamped_ms: 0, ..candidate };
         }
         value += 1;
     }
@@ -46,7 +46,7 @@ fn the_largest_command_is_applied_everywhere_and_one_byte_more_is_refused() {
         let leader = cluster.raft(cluster.leader().await);
         let now_ms = cluster.ports.clock.wall_ms();
         let largest = command_of(COMMAND_BYTES_MAX, now_ms);
-        let proposed = leader.propose(largest.clone()).await.expect("it is taken");
+        let proposed = leader.propose(largest.clone()).await.expect("the command commits");
         assert_eq!(proposed.outcome, Outcome::Applied { revision: proposed.revision });
         all_applied(&cluster, proposed.revision).await;
 
@@ -61,11 +61,11 @@ fn the_largest_command_is_applied_everywhere_and_one_byte_more_is_refused() {
         assert!(matches!(refused, Err(ProposeError::TooLarge { .. })), "{refused:?}");
         assert_eq!(leader.status().last_log_index, before, "nothing was appended");
 
-        // Many at once, and to a node that was away.
+        // Repeat with many concurrent commands, and a node that has to catch up on them.
         let away = 1 + cluster.leader().await % 3;
         cluster.stop(away).await;
         let all = join_all((0..8).map(|_| leader.propose(largest.clone()))).await;
-        let last = all.into_iter().map(|one| one.expect("it is taken").revision).max();
+        let last = all.into_iter().map(|one| one.expect("the command commits").revision).max();
         cluster.start(away).await;
         all_applied(&cluster, last.expect("eight")).await;
     });

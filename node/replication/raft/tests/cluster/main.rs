@@ -1,4 +1,6 @@
-//! Three nodes, one thread, one seed: what a cluster promises.
+//! Tests of whole clusters, simulated in one thread and reproducible from a seed.
+//!
+//! This file covers writes, reads, elections and start-up. The modules cover one topic each.
 
 mod compaction;
 mod disks;
@@ -8,6 +10,7 @@ mod joins;
 mod limits;
 mod members;
 mod message_counts;
+mod real_runtime;
 mod recoveries;
 mod retries;
 mod snapshots;
@@ -70,7 +73,7 @@ fn three_nodes_commit_and_every_one_reads() {
 }
 
 #[test]
-fn reads_that_wait_share_a_round() {
+fn concurrent_reads_share_one_read_index_round() {
     simulate(3, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
@@ -83,19 +86,19 @@ fn reads_that_wait_share_a_round() {
 }
 
 #[test]
-fn a_leader_asks_no_more_voters_than_it_needs() {
+fn a_leader_confirms_reads_with_the_fewest_voters() {
     simulate(4, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
         let id = cluster.leader().await;
         let leader = cluster.raft(id);
         let before = cluster.router.read_index_calls();
-        leader.read_barrier().await.expect("one of two answers");
+        leader.read_barrier().await.expect("one follower responds");
         assert_eq!(cluster.router.read_index_calls() - before, 1);
         for gone in (1..=3).filter(|other| *other != id) {
             cluster.router.isolate(gone, (1..=3).filter(|other| *other != gone));
             for _ in 0..3 {
-                leader.read_barrier().await.expect("the other one answers");
+                leader.read_barrier().await.expect("the other follower responds");
             }
             cluster.router.heal();
             cluster.sleep(HEARTBEAT * 2).await;
@@ -103,9 +106,9 @@ fn a_leader_asks_no_more_voters_than_it_needs() {
     });
 }
 
-/// Whichever two of the four others are silent, a leader comes to ask those who answer.
+/// With two of four followers down, the leader learns to confirm reads with the other two.
 #[test]
-fn a_leader_asks_around_two_silent_voters_of_five() {
+fn read_confirmation_avoids_two_unresponsive_voters_of_five() {
     simulate(5, async |mut cluster| {
         cluster.form(5).await;
         cluster.write("a", "1").await;
@@ -116,17 +119,20 @@ fn a_leader_asks_around_two_silent_voters_of_five() {
             cluster.router.isolate(gone, (1..=5).filter(|other| *other != gone));
         }
         for _ in 0..6 {
-            leader.read_barrier().await.expect("two of four answer");
+            leader.read_barrier().await.expect("two of four followers respond");
         }
-        let asked = cluster.ports.clock.monotonic();
-        leader.read_barrier().await.expect("two of four answer");
-        assert!(cluster.ports.clock.monotonic() - asked < HEARTBEAT, "nobody silent is asked");
+        let started = cluster.ports.clock.monotonic();
+        leader.read_barrier().await.expect("two of four followers respond");
+        assert!(
+            cluster.ports.clock.monotonic() - started < HEARTBEAT,
+            "no unresponsive voter is contacted"
+        );
     });
 }
 
-/// Two nodes of three may have elected another leader and read what it wrote.
+/// Such a follower and the third node may have elected a new leader and committed newer writes.
 #[test]
-fn a_follower_that_voted_for_another_gets_no_read_point_of_the_old_leader() {
+fn an_old_leader_gives_no_read_point_to_a_follower_with_a_later_term() {
     simulate(6, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
@@ -137,10 +143,10 @@ fn a_follower_that_voted_for_another_gets_no_read_point_of_the_old_leader() {
         for (from, voted, is_served) in
             [(follower, term, true), (follower, term + 1, false), (9, term, false)]
         {
-            let answer = leader.on_read_index(v1::ReadIndexRequest { from, term: voted }).await;
-            let outcome = answer.ok().and_then(|reply| reply.outcome);
+            let response = leader.on_read_index(v1::ReadIndexRequest { from, term: voted }).await;
+            let outcome = response.ok().and_then(|reply| reply.outcome);
             let served = matches!(outcome, Some(v1::read_index_reply::Outcome::Point(_)));
-            assert_eq!(served, is_served, "{from} voted in {voted}, and asked in {term}");
+            assert_eq!(served, is_served, "node {from} in term {voted}, leader in term {term}");
         }
     });
 }
@@ -148,11 +154,11 @@ fn a_follower_that_voted_for_another_gets_no_read_point_of_the_old_leader() {
 #[test]
 fn a_dead_leader_is_replaced_and_nothing_is_lost() {
     for seed in 100..112 {
-        simulate(seed, a_leader_dies);
+        simulate(seed, fail_over);
     }
 }
 
-async fn a_leader_dies(mut cluster: Cluster) {
+async fn fail_over(mut cluster: Cluster) {
     cluster.form(3).await;
     cluster.write("a", "before").await;
     let dead = cluster.leader().await;
@@ -161,7 +167,7 @@ async fn a_leader_dies(mut cluster: Cluster) {
     let successor = cluster.leader().await;
     let took = cluster.ports.clock.monotonic() - died;
     assert_ne!(successor, dead);
-    // Its lease, and then one of two at once.
+    // Failover takes the old leader's lease plus one election without a split vote.
     assert!(took < ELECTION_MAX + HEARTBEAT * 3, "failover took {took:?}");
     assert_eq!(cluster.read(successor, "a").await.as_deref(), Some("before"));
     cluster.write("b", "after").await;
@@ -173,13 +179,13 @@ async fn a_leader_dies(mut cluster: Cluster) {
 }
 
 #[test]
-fn a_read_outlasts_the_death_of_the_leader() {
+fn a_read_survives_a_leader_failure() {
     for seed in 0..5 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
             let dead = cluster.leader().await;
             cluster.write("a", "1").await;
-            cluster.cut_power(dead).await;
+            cluster.power_failure(dead).await;
             assert_eq!(cluster.read(1 + dead % 3, "a").await.as_deref(), Some("1"));
         });
     }
@@ -216,7 +222,7 @@ fn a_leader_without_quorum_serves_nothing() {
 }
 
 #[test]
-fn a_sealed_node_leaves_the_lead_to_ready_ones() {
+fn a_sealed_node_has_low_election_priority() {
     for seed in 10..14 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -230,42 +236,40 @@ fn a_sealed_node_leaves_the_lead_to_ready_ones() {
 }
 
 #[test]
-fn an_all_sealed_cluster_elects_a_caretaker_that_hands_over() {
+fn a_sealed_cluster_elects_a_leader_that_transfers_to_an_unsealed_node() {
     simulate(6, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
-        for id in 1..=3 {
-            cluster.stop(id).await;
-        }
+        cluster.stop_all().await;
         let stopped = cluster.ports.clock.monotonic();
         for id in 1..=3 {
             cluster.start(id).await;
         }
-        let caretaker = cluster.leader().await;
+        let unfit_leader = cluster.leader().await;
         let took = cluster.ports.clock.monotonic() - stopped;
         assert!(took >= ELECTION_MAX * 3, "it campaigned after {took:?}");
-        let refused = cluster.raft(caretaker).propose(put("a", "2")).await;
+        let refused = cluster.raft(unfit_leader).propose(put("a", "2")).await;
         assert!(matches!(refused, Err(ProposeError::NotLeader)));
         for id in 1..=3 {
             assert_eq!(cluster.read(id, "a").await.as_deref(), Some("1"), "ReadIndex works");
         }
 
-        let ready = 1 + caretaker % 3;
+        let ready = 1 + unfit_leader % 3;
         cluster.raft(ready).set_readiness(Readiness::Ready);
         let handed = cluster.ports.clock.monotonic();
         cluster
-            .eventually("the hand-over", |cluster| {
+            .eventually("the leadership transfer", |cluster| {
                 cluster.raft(ready).status().is_leader.then_some(())
             })
             .await;
         let took = cluster.ports.clock.monotonic() - handed;
-        assert!(took < Duration::from_secs(1), "the hand-over took {took:?}");
+        assert!(took < Duration::from_secs(1), "the transfer took {took:?}");
         cluster.write("a", "2").await;
     });
 }
 
 #[test]
-fn leadership_goes_to_an_unsealed_voter_or_stays() {
+fn leadership_is_transferred_only_to_an_unsealed_voter() {
     simulate(7, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -273,7 +277,7 @@ fn leadership_goes_to_an_unsealed_voter_or_stays() {
         let follower = cluster.raft(ready).transfer_leadership().await;
         assert!(matches!(follower, Err(MembershipError::NotLeader)));
         cluster.raft(sealed).set_readiness(Readiness::Sealed);
-        cluster.raft(leader).transfer_leadership().await.expect("it hands over");
+        cluster.raft(leader).transfer_leadership().await.expect("leadership is transferred");
         assert_eq!(cluster.leader().await, ready);
 
         cluster.raft(leader).set_readiness(Readiness::Sealed);
@@ -297,7 +301,7 @@ fn a_lagging_node_gets_a_snapshot() {
         assert_eq!(cluster.read(lagging, "k299").await.as_deref(), Some("299"));
         assert!(cluster.router.snapshot_calls() > 0, "the log alone cannot have caught it up");
 
-        // What it got is its own now: it comes back from its disk alone.
+        // The received snapshot is durable, so the node restarts from its own disk.
         cluster.stop(lagging).await;
         let again = cluster.start(lagging).await;
         assert!(again.status().applied_index >= 250, "{:?}", again.status());
@@ -306,7 +310,7 @@ fn a_lagging_node_gets_a_snapshot() {
 }
 
 #[test]
-fn members_come_and_go() {
+fn members_are_added_promoted_and_removed() {
     simulate(9, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -332,7 +336,10 @@ fn members_come_and_go() {
         assert!(matches!(unknown, Err(MembershipError::Refused(_))));
 
         let gone = cluster.raft(leader).remove_member(leader).await;
-        assert!(matches!(gone, Err(MembershipError::NotLeader)), "it hands over first: {gone:?}");
+        assert!(
+            matches!(gone, Err(MembershipError::NotLeader)),
+            "the leader steps down first: {gone:?}"
+        );
         let successor = cluster.leader().await;
         assert_ne!(successor, leader);
         cluster.raft(successor).remove_member(leader).await.expect("the old leader goes");
@@ -344,7 +351,7 @@ fn members_come_and_go() {
 }
 
 #[test]
-fn the_last_voter_stays() {
+fn the_last_voter_cannot_be_removed() {
     simulate(21, async |mut cluster| {
         cluster.form(1).await;
         let refused = cluster.raft(1).remove_member(1).await;
@@ -357,7 +364,7 @@ fn a_slow_joiner_votes_once_it_has_caught_up() {
     simulate(22, async |mut cluster| {
         cluster.form(1).await;
         write_many(&cluster, 0..300).await;
-        // Nobody answers at node 2 yet.
+        // Node 2 is not running yet.
         let add = AddMember { member: member(2), voter: true };
         cluster.raft(1).add_member(add).await.expect("it is added as learner");
         assert!(!cluster.raft(1).status().members[1].voter);
@@ -372,60 +379,51 @@ fn a_slow_joiner_votes_once_it_has_caught_up() {
 }
 
 #[test]
-fn the_odd_one_out_stops_and_the_others_go_on() {
+fn a_diverged_follower_is_quarantined_and_the_cluster_continues() {
     simulate(23, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
-        let odd = 1 + leader % 3;
-        // Seen from the odd one both others answer with one and the same other hash.
-        for id in (1..=3).filter(|id| *id != odd) {
-            let flip: support::Tamper = Arc::new(|status| {
-                if !status.state_hash.is_empty() {
-                    status.state_hash = vec![0xee; 64].into();
-                }
-            });
-            cluster.router.tamper(odd, id, flip);
-        }
-        write_many(&cluster, 0..1_100).await;
-        cluster
-            .eventually("the quarantine", |cluster| {
-                cluster.raft(odd).status().quarantined.then_some(())
-            })
-            .await;
-        let status = cluster.raft(odd).status();
+        let diverged = 1 + leader % 3;
+        diverge(&cluster, diverged).await;
+        let status = cluster.raft(diverged).status();
         assert_eq!(status.fatal, None);
-        serves_nothing(&cluster, odd).await;
+        assert_serves_nothing(&cluster, diverged).await;
         cluster.write("a", "the others go on").await;
     });
 }
 
 #[test]
-fn a_leader_that_is_the_odd_one_out_stops_and_another_leads() {
+fn a_diverged_leader_is_quarantined_and_replaced() {
     simulate(31, async |mut cluster| {
         cluster.form(3).await;
-        let odd = cluster.leader().await;
-        for id in (1..=3).filter(|id| *id != odd) {
-            let flip: support::Tamper = Arc::new(|status| {
-                if !status.state_hash.is_empty() {
-                    status.state_hash = vec![0xee; 64].into();
-                }
-            });
-            cluster.router.tamper(odd, id, flip);
-        }
-        write_many(&cluster, 0..1_100).await;
-        cluster
-            .eventually("the quarantine", |cluster| {
-                cluster.raft(odd).status().quarantined.then_some(())
-            })
-            .await;
-        serves_nothing(&cluster, odd).await;
-        assert_ne!(cluster.leader().await, odd);
+        let diverged = cluster.leader().await;
+        diverge(&cluster, diverged).await;
+        assert_serves_nothing(&cluster, diverged).await;
+        assert_ne!(cluster.leader().await, diverged);
         cluster.write("a", "the others go on").await;
     });
 }
 
-/// A quarantined node answers nobody: clients, readers and peers alike.
-async fn serves_nothing(cluster: &Cluster, id: u64) {
+/// Makes both peers report the same wrong state hash to a node, and waits for its quarantine.
+async fn diverge(cluster: &Cluster, diverged: u64) {
+    for id in (1..=3).filter(|id| *id != diverged) {
+        let flip: support::Tamper = Arc::new(|status| {
+            if !status.state_hash.is_empty() {
+                status.state_hash = vec![0xee; 64].into();
+            }
+        });
+        cluster.router.tamper(diverged, id, flip);
+    }
+    write_many(cluster, 0..1_100).await;
+    cluster
+        .eventually("the quarantine", |cluster| {
+            cluster.raft(diverged).status().quarantined.then_some(())
+        })
+        .await;
+}
+
+/// Asserts that a quarantined node rejects proposals, reads and peers' requests.
+async fn assert_serves_nothing(cluster: &Cluster, id: u64) {
     let node = cluster.raft(id);
     let status = node.status();
     assert!(status.quarantined && !status.is_leader, "{status:?}");
@@ -465,7 +463,7 @@ fn limits_are_checked_before_anything_is_appended() {
 }
 
 #[test]
-fn a_node_that_was_shut_down_says_so() {
+fn requests_fail_as_stopped_after_shutdown() {
     simulate(25, async |mut cluster| {
         cluster.form(1).await;
         let node = cluster.raft(1);
@@ -477,15 +475,15 @@ fn a_node_that_was_shut_down_says_so() {
 }
 
 #[test]
-fn changes_are_announced() {
+fn a_leader_change_wakes_status_waiters() {
     simulate(26, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
         let follower = cluster.raft(1 + leader % 3);
-        // Whatever the start-up still had to tell.
+        // Let the status changes from start-up pass.
         cluster.sleep(Duration::from_secs(1)).await;
         let changed = follower.changed();
-        cluster.raft(leader).transfer_leadership().await.expect("it hands over");
+        cluster.raft(leader).transfer_leadership().await.expect("leadership is transferred");
         let began = cluster.ports.clock.monotonic();
         changed.await;
         assert!(cluster.ports.clock.monotonic() - began < Duration::from_millis(200));
@@ -493,7 +491,7 @@ fn changes_are_announced() {
 }
 
 #[test]
-fn stamped_time_never_goes_back() {
+fn the_cluster_time_never_decreases() {
     simulate(27, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
@@ -510,7 +508,7 @@ fn stamped_time_never_goes_back() {
 }
 
 #[test]
-fn one_seed_is_one_history() {
+fn a_seed_determines_the_execution() {
     let history = |seed| {
         traced(seed, async |mut cluster: Cluster| {
             cluster.form(3).await;
@@ -521,12 +519,12 @@ fn one_seed_is_one_history() {
         })
     };
     assert!(history(77) == history(77), "two runs of one seed differ");
-    assert!(history(77) != history(78), "the seed decides nothing");
+    assert!(history(77) != history(78), "different seeds give the same run");
 }
 
-/// A snapshot that arrived right before a crash, over a log tail that was never committed.
+/// Models a crash just after a snapshot arrived, while the log still has conflicting entries.
 #[test]
-fn a_snapshot_wins_over_the_uncommitted_tail_it_contradicts() {
+fn a_snapshot_replaces_a_conflicting_uncommitted_log() {
     simulate(28, async |mut cluster| {
         let log = cluster.open_log(1);
         let tail = (0..=20).map(|index| entry(1, index)).collect();
@@ -551,7 +549,7 @@ fn a_snapshot_wins_over_the_uncommitted_tail_it_contradicts() {
 }
 
 #[test]
-fn a_log_whose_beginning_is_lost_does_not_start() {
+fn a_purged_log_without_snapshot_or_peers_fails_to_start() {
     simulate(29, async |mut cluster| {
         let log = cluster.open_log(1);
         let (done, stored) = durable();
@@ -564,9 +562,9 @@ fn a_log_whose_beginning_is_lost_does_not_start() {
     });
 }
 
-/// Messages that lack or invent something are refused, and the node goes on.
+/// Incomplete or inconsistent messages are rejected, and the node keeps running.
 #[test]
-fn what_a_peer_makes_up_is_refused() {
+fn malformed_peer_messages_are_rejected() {
     simulate(30, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -612,7 +610,7 @@ fn foreign_snapshot(from: u64) -> v1::SnapshotPart {
     })))
 }
 
-/// The first entry makes node 1 the only voter, the others are blank.
+/// Entry 0 makes node 1 the only voter. All other entries are blank.
 fn entry(term: u64, index: u64) -> v1::Entry {
     let payload = match index {
         0 => Payload::Membership(v1::Membership {
@@ -637,7 +635,7 @@ async fn write_many(cluster: &Cluster, numbers: std::ops::Range<u64>) {
     }
 }
 
-/// A member as the membership has it once it was asked to vote.
+/// The membership record of a node that is a voter or marked for promotion.
 fn wanted(id: u64) -> v1::Member {
     v1::Member { voter_wanted: true, ..member(id) }
 }

@@ -1,5 +1,4 @@
-//! Voters become learners and the other way round; what is cut short is ended; who has no place in
-//! a later epoch stops.
+//! Tests promotion, demotion, interrupted membership changes, and the fencing of removed nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use futures::future::join_all;
 use crate::support::{Cluster, Tamper, member, put, simulate};
 use crate::wanted;
 
-/// The newest membership that a node applied, once it is no longer in the middle of a change.
+/// The voters and learners that a node has applied, or `None` during joint consensus.
 fn settled(cluster: &Cluster, id: u64) -> Option<(Vec<u64>, Vec<u64>)> {
     let stored = cluster.nodes[&id].state.applied().membership?.membership?;
     let [voters] = stored.configs.as_slice() else { return None };
@@ -34,7 +33,7 @@ async fn until_settled(cluster: &Cluster, voters: &[u64], learners: &[u64]) {
 }
 
 #[test]
-fn a_voter_becomes_a_learner_that_stays_one_and_a_voter_again() {
+fn a_demoted_voter_stays_a_learner_until_promoted() {
     simulate(800, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -44,7 +43,7 @@ fn a_voter_becomes_a_learner_that_stays_one_and_a_voter_again() {
         let mut voters = vec![leader, other];
         voters.sort_unstable();
         until_settled(&cluster, &voters, &[id]).await;
-        raft.demote_member(id).await.expect("it is one already");
+        raft.demote_member(id).await.expect("the demotion is idempotent");
         cluster.sleep(Duration::from_secs(20)).await;
         until_settled(&cluster, &voters, &[id]).await;
         cluster.write("a", "1").await;
@@ -52,7 +51,7 @@ fn a_voter_becomes_a_learner_that_stays_one_and_a_voter_again() {
 
         raft.promote_member(id).await.expect("it is promoted");
         until_settled(&cluster, &[1, 2, 3], &[]).await;
-        raft.promote_member(id).await.expect("it votes already");
+        raft.promote_member(id).await.expect("the promotion is idempotent");
         let unknown = raft.promote_member(9).await;
         assert!(matches!(unknown, Err(MembershipError::Refused(_))));
         let unknown = raft.demote_member(9).await;
@@ -61,7 +60,7 @@ fn a_voter_becomes_a_learner_that_stays_one_and_a_voter_again() {
 }
 
 #[test]
-fn a_slow_learner_is_promoted_while_writes_go_on() {
+fn a_slow_learner_is_promoted_under_load() {
     simulate(820, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -87,25 +86,25 @@ fn a_slow_learner_is_promoted_while_writes_go_on() {
 }
 
 #[test]
-fn a_leader_that_is_demoted_hands_over_first() {
+fn a_leader_transfers_leadership_before_its_demotion() {
     simulate(801, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
-        let answer = cluster.raft(leader).demote_member(leader).await;
-        assert!(matches!(answer, Err(MembershipError::NotLeader)), "{answer:?}");
+        let response = cluster.raft(leader).demote_member(leader).await;
+        assert!(matches!(response, Err(MembershipError::NotLeader)), "{response:?}");
         let next = cluster.leader().await;
         assert_ne!(next, leader);
-        cluster.raft(next).demote_member(leader).await.expect("the next one does it");
+        cluster.raft(next).demote_member(leader).await.expect("the new leader demotes it");
         let rest: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
         until_settled(&cluster, &rest, &[leader]).await;
         let follower = rest.into_iter().find(|id| *id != next).expect("two voters");
-        let answer = cluster.raft(follower).promote_member(leader).await;
-        assert!(matches!(answer, Err(MembershipError::NotLeader)));
+        let response = cluster.raft(follower).promote_member(leader).await;
+        assert!(matches!(response, Err(MembershipError::NotLeader)));
     });
 }
 
 #[test]
-fn no_vote_is_taken_where_the_rest_has_no_live_quorum() {
+fn no_voter_is_removed_unless_the_others_have_a_live_quorum() {
     simulate(802, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -113,22 +112,22 @@ fn no_vote_is_taken_where_the_rest_has_no_live_quorum() {
         cluster.stop(dead).await;
         cluster.sleep(Duration::from_secs(2)).await;
         let raft = cluster.raft(leader);
-        for answer in [raft.demote_member(live).await, raft.remove_member(live).await] {
-            assert!(matches!(answer, Err(MembershipError::Refused(_))), "{answer:?}");
+        for response in [raft.demote_member(live).await, raft.remove_member(live).await] {
+            assert!(matches!(response, Err(MembershipError::Refused(_))), "{response:?}");
         }
-        raft.demote_member(dead).await.expect("the dead one may go");
-        raft.remove_member(dead).await.expect("altogether");
+        raft.demote_member(dead).await.expect("the dead voter is demoted");
+        raft.remove_member(dead).await.expect("the dead node is removed");
         cluster.write("a", "1").await;
     });
     simulate(803, async |mut cluster| {
         cluster.form(1).await;
-        let answer = cluster.raft(1).demote_member(1).await;
-        assert!(matches!(answer, Err(MembershipError::Refused(_))), "the last voter stays");
+        let response = cluster.raft(1).demote_member(1).await;
+        assert!(matches!(response, Err(MembershipError::Refused(_))), "the last voter stays");
     });
 }
 
 #[test]
-fn three_joins_at_once_while_others_go() {
+fn concurrent_joins_and_a_demotion_are_serialized() {
     for seed in 810..815 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -142,7 +141,7 @@ fn three_joins_at_once_while_others_go() {
                 (4..=6).map(|id| raft.add_member(AddMember { member: member(id), voter: true }));
             let (joined, demoted) = futures::join!(join_all(joins), raft.demote_member(gone));
             assert!(joined.iter().all(Result::is_ok), "{joined:?}");
-            // It waited for the others in vain, or it was done: both are answers.
+            // The demotion may time out behind the concurrent joins. If so, retry it.
             if demoted.is_err() {
                 raft.demote_member(gone).await.expect("it is demoted now");
             }
@@ -154,7 +153,7 @@ fn three_joins_at_once_while_others_go() {
     }
 }
 
-/// Each set of voters differs from the one before by one node.
+/// Asserts that consecutive voter sets in a node's log differ by at most one node.
 fn one_change_at_a_time(cluster: &Cluster, id: u64) {
     let log = &cluster.nodes[&id].log;
     let end = log.state().last.expect("entries").index + 1;
@@ -170,9 +169,9 @@ fn one_change_at_a_time(cluster: &Cluster, id: u64) {
     }
 }
 
-/// The leader dies once the first of the two entries of a change is on another node's disk, before
-/// it wrote the second. Nobody asks again.
-async fn cut_short(mut cluster: Cluster, demote: bool) {
+/// Stops the leader after the joint membership reaches a follower, but before the final one is
+/// written. Checks that the change completes without another request.
+async fn interrupt_change(mut cluster: Cluster, demote: bool) {
     cluster.form(3).await;
     let leader = cluster.leader().await;
     let (gone, other) = (1 + leader % 3, 1 + (leader + 1) % 3);
@@ -209,21 +208,21 @@ async fn cut_short(mut cluster: Cluster, demote: bool) {
 }
 
 #[test]
-fn a_removal_that_was_cut_short_is_ended_without_being_asked_again() {
+fn an_interrupted_removal_completes_automatically() {
     for seed in 820..826 {
-        simulate(seed, async |cluster| cut_short(cluster, false).await);
+        simulate(seed, async |cluster| interrupt_change(cluster, false).await);
     }
 }
 
 #[test]
-fn a_demotion_that_was_cut_short_leaves_a_learner() {
+fn an_interrupted_demotion_leaves_a_learner() {
     for seed in 830..836 {
-        simulate(seed, async |cluster| cut_short(cluster, true).await);
+        simulate(seed, async |cluster| interrupt_change(cluster, true).await);
     }
 }
 
 #[test]
-fn members_say_whether_they_are_to_vote() {
+fn the_membership_records_the_intended_role() {
     simulate(840, async |mut cluster| {
         cluster.form(2).await;
         let leader = cluster.leader().await;
@@ -235,7 +234,7 @@ fn members_say_whether_they_are_to_vote() {
     });
 }
 
-/// A peer of a later epoch that has no place for this node.
+/// Alters a status reply to claim a later epoch in which the requester is not a member.
 fn later_epoch() -> Tamper {
     Arc::new(|status: &mut v1::StatusReply| {
         status.epoch += 1;
@@ -244,7 +243,7 @@ fn later_epoch() -> Tamper {
 }
 
 #[test]
-fn a_node_that_a_later_epoch_has_no_place_for_stops() {
+fn a_node_missing_from_a_later_epoch_is_fenced() {
     simulate(850, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -261,7 +260,7 @@ fn a_node_that_a_later_epoch_has_no_place_for_stops() {
 }
 
 #[test]
-fn a_peer_that_lags_fences_nobody() {
+fn a_lagging_peer_cannot_fence_a_node() {
     simulate(851, async |mut cluster| {
         cluster.form(3).await;
         let tamper: Tamper = Arc::new(|status| {
@@ -275,7 +274,7 @@ fn a_peer_that_lags_fences_nobody() {
     });
 }
 
-/// Nobody sends it the entry that removes it.
+/// The leader never replicates the removal to the node, which learns of it by polling its peers.
 #[test]
 fn a_node_that_is_removed_while_it_runs_stops() {
     for seed in 853..856 {
@@ -302,7 +301,7 @@ fn a_node_that_is_removed_while_it_runs_stops() {
 fn changed_addresses_are_replicated_and_add_no_member() {
     simulate(821, async |mut cluster| {
         cluster.form(3).await;
-        // Until the last promotion has finished.
+        // Wait for the last promotion to finish.
         cluster.sleep(Duration::from_secs(1)).await;
         let leader = cluster.leader().await;
         let raft = cluster.raft(leader);

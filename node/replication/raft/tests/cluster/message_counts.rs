@@ -1,5 +1,7 @@
-//! No message that another makes superfluous: a follower hears of a commit with the next entries, or as
-//! soon as it is read, or a moment later; and heartbeats are for those who get nothing else.
+//! Tests that the leader sends no redundant messages.
+//!
+//! A follower receives the commit index with the next entries, when it serves a read, or after a
+//! short delay. It receives heartbeats only while there are no entries to replicate.
 
 use std::time::Duration;
 
@@ -13,34 +15,34 @@ async fn leader_and_follower(cluster: &mut Cluster) -> (u64, u64) {
 }
 
 #[test]
-fn one_write_after_the_other_is_one_message_each() {
+fn sequential_writes_take_one_message_each() {
     simulate(500, async |mut cluster| {
         let (_, follower) = leader_and_follower(&mut cluster).await;
         let before = cluster.router.empty_requests(follower);
         for n in 1..=50 {
             cluster.write("a", &n.to_string()).await;
         }
-        let told = cluster.router.empty_requests(follower) - before;
-        assert!(told <= 5, "{told} messages told of a commit only");
+        let notices = cluster.router.empty_requests(follower) - before;
+        assert!(notices <= 5, "{notices} commit notices were sent");
     });
 }
 
 #[test]
-fn a_follower_that_is_read_hears_at_once() {
+fn a_follower_read_does_not_wait_for_the_commit_delay() {
     simulate(501, async |mut cluster| {
         let (_, follower) = leader_and_follower(&mut cluster).await;
         for n in 1..=20 {
             cluster.write("a", &n.to_string()).await;
-            let asked = cluster.ports.clock.monotonic();
+            let started = cluster.ports.clock.monotonic();
             assert_eq!(cluster.read(follower, "a").await, Some(n.to_string()));
-            let took = cluster.ports.clock.monotonic() - asked;
+            let took = cluster.ports.clock.monotonic() - started;
             assert!(took < Duration::from_millis(5), "the read took {took:?}");
         }
     });
 }
 
 #[test]
-fn a_follower_that_nobody_reads_applies_all_the_same() {
+fn a_follower_without_reads_applies_after_the_commit_delay() {
     simulate(502, async |mut cluster| {
         let (leader, follower) = leader_and_follower(&mut cluster).await;
         cluster.write("a", "1").await;
@@ -51,7 +53,7 @@ fn a_follower_that_nobody_reads_applies_all_the_same() {
 }
 
 #[test]
-fn who_answers_writes_gets_no_heartbeats() {
+fn a_follower_that_acknowledges_appends_gets_no_heartbeats() {
     simulate(503, async |mut cluster| {
         let (_, follower) = leader_and_follower(&mut cluster).await;
         let until = cluster.ports.clock.monotonic() + Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! One of the nodes is made the whole cluster, and the others are still there.
+//! Tests quorum recovery: one survivor becomes a new cluster while the old nodes still exist.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use conclave_proto::v1::cluster_change::Kind;
 use conclave_proto::v1::entry::Payload;
 use conclave_proto::v1::snapshot_part::Part;
 use conclave_raft::{AddMember, PeerError, Raft, Readiness};
-use conclave_store::identity::Out;
+use conclave_store::identity::QuarantineReason;
 use futures::{StreamExt, stream};
 
 use crate::support::{
@@ -17,7 +17,7 @@ use crate::support::{
 };
 use crate::{durable, wanted};
 
-/// The other two come back as they were.
+/// The two other nodes restart with their data from before the recovery.
 #[test]
 fn an_old_majority_is_fenced_by_the_survivor() {
     simulate(852, async |mut cluster| {
@@ -26,19 +26,20 @@ fn an_old_majority_is_fenced_by_the_survivor() {
         cluster.sleep(Duration::from_secs(3)).await;
         let survivor = cluster.leader().await;
         let old: Vec<u64> = (1..=3).filter(|id| *id != survivor).collect();
-        for id in 1..=3 {
-            cluster.stop(id).await;
-        }
+        cluster.stop_all().await;
         recover(&mut cluster, survivor).await;
 
-        assert!(cluster.greet_and_start([survivor]).await.is_empty());
+        assert!(cluster.start_with_handshake([survivor]).await.is_empty());
         cluster.write("b", "a new epoch").await;
         assert_eq!(cluster.raft(survivor).status().epoch, 2);
-        let out = cluster.greet_and_start(old.clone()).await;
-        assert!(!out.is_empty(), "at least the first to ask the survivor is told");
-        assert!(out.values().all(|why| why.why == Out::Fenced), "{out:?}");
-        // Should the two have let each other in, they are told while they run.
-        for id in old.iter().filter(|id| !out.contains_key(id)) {
+        let quarantined = cluster.start_with_handshake(old.clone()).await;
+        assert!(!quarantined.is_empty(), "at least one old node fails the handshake");
+        assert!(
+            quarantined.values().all(|why| why.why == QuarantineReason::Fenced),
+            "{quarantined:?}"
+        );
+        // If the old nodes passed the handshake with each other, the status exchange fences them.
+        for id in old.iter().filter(|id| !quarantined.contains_key(id)) {
             let fenced = |cluster: &Cluster| cluster.raft(*id).status().fenced.then_some(());
             cluster.eventually("the fence", fenced).await;
         }
@@ -47,13 +48,13 @@ fn an_old_majority_is_fenced_by_the_survivor() {
     });
 }
 
-/// The others ran all the while, and nothing tells them to stop: the survivor has to keep them out.
+/// The old nodes keep running and are never fenced, so the survivor must reject their messages.
 #[test]
 fn an_old_majority_that_still_runs_does_not_depose_the_survivor() {
     simulate(853, async |mut cluster| {
-        let (survivor, [leader, other]) = recover_out_of_reach(&mut cluster).await;
+        let (survivor, [leader, other]) = recover_isolated(&mut cluster).await;
         let raft = cluster.raft(survivor);
-        raft.propose(put("b", "a new epoch")).await.expect("it is the whole cluster");
+        raft.propose(put("b", "a new epoch")).await.expect("the survivor commits alone");
 
         let unfenced: Tamper = Arc::new(|status| status.not_a_member = false);
         cluster.router.tamper(leader, survivor, unfenced.clone());
@@ -68,11 +69,11 @@ fn an_old_majority_that_still_runs_does_not_depose_the_survivor() {
     });
 }
 
-/// Both clusters admitted it, and the old one's answer was lost.
+/// Both clusters admit the node, but it receives only the new cluster's join response.
 #[test]
-fn a_newcomer_follows_the_cluster_whose_answer_it_has() {
+fn a_new_node_follows_the_cluster_whose_join_response_it_received() {
     simulate(856, async |mut cluster| {
-        let (survivor, [old_leader, _]) = recover_out_of_reach(&mut cluster).await;
+        let (survivor, [old_leader, _]) = recover_isolated(&mut cluster).await;
         let leader = cluster.raft(survivor);
         let mut newcomer = cluster.open(4);
         newcomer.config.recovery = leader.status().recovery;
@@ -80,16 +81,17 @@ fn a_newcomer_follows_the_cluster_whose_answer_it_has() {
         let add = || AddMember { member: member(4), voter: false };
         cluster.raft(old_leader).add_member(add()).await.expect("the old cluster goes on");
         cluster.sleep(HEARTBEAT * 10).await;
-        assert_eq!(newcomer.status().last_log_index, 0, "what it applied would stay");
+        assert_eq!(newcomer.status().last_log_index, 0, "the old cluster's entries are rejected");
         leader.add_member(add()).await.expect("the member is added");
         let applied = |_: &Cluster| (newcomer.status().epoch == 2).then_some(());
         cluster.eventually("the recovery", applied).await;
     });
 }
 
-/// A cluster may be recovered more than once. Who joins it then reads of the first time before the last.
+/// After several recoveries, a joining node knows the latest one but applies the earlier ones
+/// first.
 #[test]
-fn the_newest_recovery_that_a_node_knows_of_counts() {
+fn the_latest_known_recovery_stays_in_effect() {
     simulate(857, async |mut cluster| {
         cluster.form(1).await;
         cluster.stop(1).await;
@@ -106,30 +108,35 @@ fn the_newest_recovery_that_a_node_knows_of_counts() {
     });
 }
 
-/// The old cluster may have admitted nodes that the survivor never heard of, and may have as many epochs.
+/// The old cluster may have admitted nodes that the survivor does not know, and may have reached
+/// the same epoch number.
 #[test]
-fn who_does_not_know_of_a_recovery_is_heard_only_as_a_member() {
+fn a_sender_with_another_recovery_is_accepted_only_if_it_is_a_member() {
     simulate(854, async |mut cluster| {
         cluster.form(1).await;
         cluster.stop(1).await;
         let recovery = recover(&mut cluster, 1).await;
-        // Older versions name none.
+        // Older versions send no recovery ID.
         let others = [None, Some(v1::LogId { term: recovery.term + 1, ..recovery })];
         let node = cluster.start(1).await;
         assert_eq!(node.status().epoch, 1, "the recovery is not applied yet");
-        keeps_out(&node, others).await;
+        assert_rejects(&node, others).await;
         node.set_readiness(Readiness::Ready);
         cluster.write("a", "1").await;
         let joined = cluster.start(4).await;
         let add = AddMember { member: member(4), voter: false };
         node.add_member(add).await.expect("the member is added");
         restore(&cluster, 3).await;
-        keeps_out(&node, others).await;
-        keeps_out(&joined, others).await;
+        assert_rejects(&node, others).await;
+        assert_rejects(&joined, others).await;
         for named in others {
-            assert_eq!(heard(&node, 4, named).await, [true; 4], "it may lag behind the recovery");
+            assert_eq!(
+                accepted(&node, 4, named).await,
+                [true; 4],
+                "it may lag behind the recovery"
+            );
         }
-        let newcomer = heard(&node, 9, Some(recovery)).await;
+        let newcomer = accepted(&node, 9, Some(recovery)).await;
         assert_eq!(newcomer, [true; 4], "this node may lag behind its addition");
         assert!(node.status().is_leader);
 
@@ -138,27 +145,28 @@ fn who_does_not_know_of_a_recovery_is_heard_only_as_a_member() {
         cluster.stop(1).await;
         let node = cluster.start(1).await;
         assert_eq!(node.status().epoch, 3, "it begins with its snapshot");
-        keeps_out(&node, others).await;
+        assert_rejects(&node, others).await;
     });
 }
 
-/// A restore begins an epoch, too, but the cluster is the same: who lags behind it may come to lead.
+/// A restore also starts an epoch, but the cluster is the same, and a node that has not applied the
+/// restore may become its leader.
 #[test]
-fn a_restore_keeps_nobody_out() {
+fn a_restore_causes_no_sender_to_be_rejected() {
     simulate(855, async |mut cluster| {
         cluster.form(1).await;
         restore(&cluster, 2).await;
-        assert_eq!(heard(&cluster.raft(1), 9, None).await, [true; 4]);
+        assert_eq!(accepted(&cluster.raft(1), 9, None).await, [true; 4]);
     });
 }
 
-async fn keeps_out(node: &Raft, recoveries: [Option<v1::LogId>; 2]) {
+async fn assert_rejects(node: &Raft, recoveries: [Option<v1::LogId>; 2]) {
     for named in recoveries {
-        assert_eq!(heard(node, 9, named).await, [false; 4], "{named:?}");
+        assert_eq!(accepted(node, 9, named).await, [false; 4], "{named:?}");
     }
 }
 
-/// Restores a backup with nothing in it, which begins this epoch.
+/// Restores an empty backup, and waits until all nodes are in `epoch`.
 async fn restore(cluster: &Cluster, epoch: u64) {
     let header = open_state().export().expect("an export").header().clone();
     let restore_id = Bytes::from(vec![7; 16]);
@@ -175,9 +183,9 @@ async fn restore(cluster: &Cluster, epoch: u64) {
     cluster.eventually("the epoch", arrived).await;
 }
 
-/// Whether an append, a vote, a transfer and a snapshot are heard. They are of an old term, so that
-/// nothing comes of them.
-async fn heard(node: &Raft, from: u64, recovery: Option<v1::LogId>) -> [bool; 4] {
+/// Whether the node accepts an append, a vote request, a leadership transfer and a snapshot from
+/// `from`. The messages have an old term, so they have no effect.
+async fn accepted(node: &Raft, from: u64, recovery: Option<v1::LogId>) -> [bool; 4] {
     let vote = |committed| Some(v1::Vote { term: 0, node_id: from, committed });
     let append = v1::AppendRequest { from, vote: vote(true), recovery, ..Default::default() };
     let appended = node.on_append(stream::iter([append]).boxed()).next().await;
@@ -190,18 +198,19 @@ async fn heard(node: &Raft, from: u64, recovery: Option<v1::LogId>) -> [bool; 4]
     let start = v1::SnapshotStart { from, vote: vote(true), header: Some(header), recovery };
     let start = v1::SnapshotPart { part: Some(Part::Start(Box::new(start))) };
     let sent = node.on_snapshot(stream::iter([start]).boxed()).await;
-    let appended = appended.expect("an answer");
-    [is_heard(appended), is_heard(voted), is_heard(transferred), is_heard(sent)]
+    let appended = appended.expect("a reply");
+    [is_accepted(appended), is_accepted(voted), is_accepted(transferred), is_accepted(sent)]
 }
 
-fn is_heard<T>(answer: Result<T, PeerError>) -> bool {
-    let Err(error) = answer else { return true };
+fn is_accepted<T>(response: Result<T, PeerError>) -> bool {
+    let Err(error) = response else { return true };
     assert!(error.to_string().contains("conclaved rejoin"), "{error}");
     false
 }
 
-/// Makes one of three nodes the whole cluster. The others, the leader first, run on where they cannot reach it.
-async fn recover_out_of_reach(cluster: &mut Cluster) -> (u64, [u64; 2]) {
+/// Isolates and recovers one of three nodes while the others keep running. Returns the survivor and
+/// the other two, their leader first.
+async fn recover_isolated(cluster: &mut Cluster) -> (u64, [u64; 2]) {
     cluster.form(3).await;
     cluster.write("a", "1").await;
     let leader = cluster.leader().await;
@@ -209,18 +218,18 @@ async fn recover_out_of_reach(cluster: &mut Cluster) -> (u64, [u64; 2]) {
     cluster.router.isolate(survivor, [leader, other]);
     cluster.stop(survivor).await;
     recover(cluster, survivor).await;
-    assert!(cluster.greet_and_start([survivor]).await.is_empty());
+    assert!(cluster.start_with_handshake([survivor]).await.is_empty());
     let raft = cluster.raft(survivor);
-    cluster.eventually("a lead", |_| raft.status().is_leader.then_some(())).await;
+    cluster.eventually("the survivor's election", |_| raft.status().is_leader.then_some(())).await;
     cluster.sleep(HEARTBEAT * 5).await;
     (survivor, [leader, other])
 }
 
-/// Writes what `conclaved recover` does, on the disk of a node that does not run.
+/// Writes the entries and vote of `conclaved recover` to a stopped node's disk.
 async fn recover(cluster: &mut Cluster, survivor: u64) -> v1::LogId {
     let log = cluster.open_log(survivor);
     let last = log.state().last.expect("entries");
-    // The others may have gone through some terms meanwhile.
+    // Skip many terms, because the old cluster may have held elections meanwhile.
     let term = last.term + 1_000;
     let id = |index| v1::LogId { term, leader_id: 0, index };
     let recovery = id(last.index + 2);

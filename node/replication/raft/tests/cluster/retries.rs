@@ -1,5 +1,4 @@
-//! A peer that refuses is asked again, but not all the time; and a restart takes no longer than
-//! it must.
+//! Tests the backoff toward failing peers, and the election time after a full restart.
 
 use std::time::Duration;
 
@@ -8,11 +7,11 @@ use conclave_raft::Readiness;
 use crate::support::{Cluster, ELECTION_MAX, HEARTBEAT, simulate};
 
 #[test]
-fn a_peer_that_refuses_is_left_alone_for_a_while() {
+fn replication_to_a_refusing_peer_backs_off() {
     simulate(400, async |mut cluster| {
         cluster.form(3).await;
         let peer = 1 + cluster.leader().await % 3;
-        // Its process ends and starts again; until Raft runs in it, it refuses.
+        // Model a restarted process, which refuses appends until Raft is running.
         cluster.router.refuse_appends(peer);
         cluster.stop(peer).await;
         cluster.start(peer).await;
@@ -44,7 +43,7 @@ fn a_peer_that_refuses_is_left_alone_for_a_while() {
 }
 
 #[test]
-fn a_dead_peer_is_left_alone_for_a_while() {
+fn replication_to_a_dead_peer_backs_off() {
     simulate(401, async |mut cluster| {
         cluster.form(3).await;
         let peer = 1 + cluster.leader().await % 3;
@@ -62,9 +61,7 @@ fn a_dead_peer_is_left_alone_for_a_while() {
 async fn restarted_after(mut cluster: Cluster, unseal_after: Duration) -> Duration {
     cluster.form(3).await;
     cluster.write("a", "1").await;
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
+    cluster.stop_all().await;
     for id in 1..=3 {
         cluster.start(id).await;
     }
@@ -77,9 +74,10 @@ async fn restarted_after(mut cluster: Cluster, unseal_after: Duration) -> Durati
     cluster.ports.clock.monotonic() - unsealed
 }
 
-/// All at once, each with a static seal: one election timeout, not the patience of a sealed node.
+/// Nodes with a static seal unseal at once, so they must not wait out a sealed node's election
+/// delay.
 #[test]
-fn nodes_that_unseal_by_themselves_elect_within_one_timeout() {
+fn auto_unsealed_nodes_elect_a_leader_within_one_timeout() {
     let mut took = Vec::new();
     for unseal_after in [0, 50, 300, 900] {
         for seed in 410..430 {

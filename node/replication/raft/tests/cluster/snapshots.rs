@@ -1,4 +1,4 @@
-//! Snapshots that are received, cut short, lost and fetched from a peer.
+//! Tests snapshot transfers, corrupt snapshots, and fetching a snapshot from a peer.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ fn drafts(disk: &MemoryDisk) -> usize {
 }
 
 #[test]
-fn a_newer_leaders_snapshot_replaces_the_one_that_is_being_received() {
+fn a_newer_leaders_snapshot_preempts_the_transfer_in_progress() {
     simulate(950, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -52,7 +52,7 @@ fn a_newer_leaders_snapshot_replaces_the_one_that_is_being_received() {
         drop(second);
         assert_eq!(drafts(&disk), 0);
 
-        // A sender that falls silent, and one whose chunk does not fit.
+        // A sender that stalls, a chunk out of order and a truncated snapshot are all rejected.
         let silent = node.on_snapshot(sends(other, 61)).await;
         assert!(matches!(silent, Err(PeerError::Refused { .. })), "{silent:?}");
         let chunk = v1::SnapshotChunk { number: 7, ..v1::SnapshotChunk::default() };
@@ -66,14 +66,14 @@ fn a_newer_leaders_snapshot_replaces_the_one_that_is_being_received() {
     });
 }
 
-/// Flips a byte in the middle of every snapshot of a node.
-pub(crate) fn damage(disk: &MemoryDisk) -> usize {
-    damage_newest(disk, usize::MAX)
+/// Flips a bit in every snapshot on the disk. Returns the number of snapshots.
+pub(crate) fn corrupt(disk: &MemoryDisk) -> usize {
+    corrupt_newest(disk, usize::MAX)
 }
 
-/// The same, of so many of the newest ones.
-fn damage_newest(disk: &MemoryDisk, most: usize) -> usize {
-    let mut damaged = 0;
+/// Flips a bit in each of the `most` newest snapshots. Returns the number changed.
+fn corrupt_newest(disk: &MemoryDisk, most: usize) -> usize {
+    let mut corrupted = 0;
     let mut names = disk.list("snapshots").expect("the directory");
     names.sort_unstable();
     for name in names.into_iter().rev().take(most) {
@@ -84,12 +84,13 @@ fn damage_newest(disk: &MemoryDisk, most: usize) -> usize {
         file.read_at(middle, &mut byte).expect("it reads");
         file.write_at(middle, &[byte[0] ^ 1]).expect("it is written");
         file.sync().expect("it is synced");
-        damaged += 1;
+        corrupted += 1;
     }
-    damaged
+    corrupted
 }
 
-/// Its state is gone (in these tests it always is), its snapshots are damaged, its log begins later.
+/// Stops a follower whose log is purged, and corrupts its snapshots. Its in-memory state is lost,
+/// as in every restart here. Returns its ID and vote.
 async fn without_a_snapshot(cluster: &mut Cluster) -> (u64, v1::Vote) {
     (cluster.snapshot_entries, cluster.keep_entries) = (50, 10);
     cluster.form(3).await;
@@ -98,21 +99,21 @@ async fn without_a_snapshot(cluster: &mut Cluster) -> (u64, v1::Vote) {
     let id = 1 + cluster.leader().await % 3;
     let vote = cluster.nodes[&id].log.vote().expect("a vote");
     cluster.stop(id).await;
-    assert!(damage(&cluster.disk(id)) > 0, "it had a snapshot");
+    assert!(corrupt(&cluster.disk(id)) > 0, "it had a snapshot");
     (id, vote)
 }
 
 #[test]
-fn a_node_whose_snapshots_are_damaged_fetches_one_and_keeps_its_promises() {
+fn a_node_with_corrupt_snapshots_fetches_one_and_keeps_its_log_and_vote() {
     for seed in 960..966 {
         simulate(seed, async |mut cluster| {
             let (id, vote) = without_a_snapshot(&mut cluster).await;
             let opened = cluster.open(id);
             let log = opened.parts.log.clone();
             let before = log.state();
-            assert!(before.purged.is_some(), "the log was cut");
-            opened.greeter.greet().await.expect("nothing is missing that a peer saw");
-            let raft = cluster.start_opened(opened).await.expect("a peer helps");
+            assert!(before.purged.is_some(), "the log was purged");
+            opened.handshake.run().await.expect("the disk was not rolled back");
+            let raft = cluster.start_opened(opened).await.expect("a peer sends a snapshot");
             let index = |state: conclave_store::log::LogState| state.last.map(|last| last.index);
             assert!(index(log.state()) >= index(before), "what was acknowledged is still there");
             assert!(log.vote().expect("a vote").term >= vote.term);
@@ -133,7 +134,7 @@ fn a_node_whose_snapshots_are_damaged_fetches_one_and_keeps_its_promises() {
 }
 
 #[test]
-fn without_a_peer_that_can_help_it_waits_and_takes_no_part() {
+fn start_up_waits_until_a_peer_can_send_a_snapshot() {
     simulate(970, async |mut cluster| {
         let (id, _) = without_a_snapshot(&mut cluster).await;
         cluster.router.isolate(id, (1..=3).filter(|other| *other != id));
@@ -146,11 +147,11 @@ fn without_a_peer_that_can_help_it_waits_and_takes_no_part() {
             let mut starting = std::pin::pin!(starting.fuse());
             let mut waiting = clock.sleep(Duration::from_secs(60)).fuse();
             futures::select_biased! {
-                _ = starting => panic!("nobody could have helped"),
+                _ = starting => panic!("the node started without a reachable peer"),
                 () = waiting => {}
             }
         }
-        assert_eq!(log.state(), before, "nothing was given up");
+        assert_eq!(log.state(), before, "the log is unchanged");
         log.close();
         cluster.router.detach(id);
         cluster.router.heal();
@@ -160,10 +161,9 @@ fn without_a_peer_that_can_help_it_waits_and_takes_no_part() {
     });
 }
 
-/// Peers build large snapshots seldom, and on an idle cluster never: whoever waits for one is owed
-/// it.
+/// Large snapshots are built rarely, and never on an idle cluster, so a fetch must trigger one.
 #[test]
-fn a_snapshot_that_a_peer_waits_for_is_owed_where_none_reaches_and_it_can_be_built() {
+fn a_fetch_needs_a_new_snapshot_only_for_an_applied_index_that_none_covers() {
     simulate(972, async |mut cluster| {
         cluster.form(3).await;
         write_many(&cluster, 0..20).await;
@@ -171,7 +171,7 @@ fn a_snapshot_that_a_peer_waits_for_is_owed_where_none_reaches_and_it_can_be_bui
         let id = 1 + cluster.leader().await % 3;
         cluster.stop(id).await;
         let opened = cluster.open(id);
-        let greeter = opened.greeter.clone();
+        let handshake = opened.handshake.clone();
         let raft = cluster.start_opened(opened).await.expect("the node starts");
         let leader = cluster.raft(cluster.leader().await);
         let applied = leader.status().applied_index;
@@ -179,34 +179,34 @@ fn a_snapshot_that_a_peer_waits_for_is_owed_where_none_reaches_and_it_can_be_bui
             .eventually("the log", |_| (raft.status().applied_index >= applied).then_some(()))
             .await;
         let request = |reach_index| v1::FetchSnapshotRequest { from: id, reach_index };
-        assert!(greeter.owes_snapshot(&request(applied)), "it has none");
+        assert!(handshake.needs_new_snapshot(&request(applied)), "no snapshot exists yet");
         let beyond = raft.status().last_log_index + 100;
-        assert!(!greeter.owes_snapshot(&request(beyond)), "it has not got there itself");
+        assert!(!handshake.needs_new_snapshot(&request(beyond)), "the index is not applied yet");
         raft.trigger_snapshot().await;
         cluster
             .eventually("a snapshot", |_| {
-                greeter.on_fetch_snapshot(&request(applied)).ok().map(drop)
+                handshake.on_fetch_snapshot(&request(applied)).ok().map(drop)
             })
             .await;
-        assert!(!greeter.owes_snapshot(&request(applied)), "there is one");
+        assert!(!handshake.needs_new_snapshot(&request(applied)), "a snapshot covers the index");
     });
 }
 
-/// It may have what it knew as a member, and nothing that was written since.
+/// A removed node may fetch data from its time as a member, but nothing written later.
 #[test]
 fn a_removed_node_is_sent_no_later_snapshot() {
     simulate(973, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
         let (node, gone) = (cluster.raft(leader), 1 + leader % 3);
-        let greeter = cluster.router.greeter(leader).expect("it runs");
+        let handshake = cluster.router.handshake(leader).expect("it runs");
         let sends = |from, reach_index| {
-            greeter.on_fetch_snapshot(&v1::FetchSnapshotRequest { from, reach_index }).is_ok()
+            handshake.on_fetch_snapshot(&v1::FetchSnapshotRequest { from, reach_index }).is_ok()
         };
         node.trigger_snapshot().await;
         cluster.eventually("a snapshot", |_| sends(gone, 1).then_some(())).await;
-        node.remove_member(gone).await.expect("it goes");
-        assert!(sends(gone, 1), "it was a member then");
+        node.remove_member(gone).await.expect("the member is removed");
+        assert!(sends(gone, 1), "the snapshot predates the removal");
 
         let removal = node.status().membership_index;
         node.trigger_snapshot().await;
@@ -215,9 +215,9 @@ fn a_removed_node_is_sent_no_later_snapshot() {
     });
 }
 
-/// A whole log needs no snapshot, whatever became of the snapshots.
+/// A log that was never purged can rebuild the state without any snapshot.
 #[test]
-fn a_damaged_snapshot_beside_a_whole_log_does_no_harm() {
+fn a_corrupt_snapshot_is_harmless_with_a_complete_log() {
     simulate(971, async |mut cluster| {
         (cluster.snapshot_entries, cluster.keep_entries) = (50, 1_000);
         cluster.form(3).await;
@@ -225,7 +225,7 @@ fn a_damaged_snapshot_beside_a_whole_log_does_no_harm() {
         cluster.sleep(Duration::from_secs(5)).await;
         for id in 1..=3 {
             cluster.stop(id).await;
-            assert!(damage(&cluster.disk(id)) > 0, "it had a snapshot");
+            assert!(corrupt(&cluster.disk(id)) > 0, "it had a snapshot");
         }
         for id in 1..=3 {
             cluster.start(id).await.set_readiness(Readiness::Ready);
@@ -236,10 +236,10 @@ fn a_damaged_snapshot_beside_a_whole_log_does_no_harm() {
     });
 }
 
-/// The files turned bad after they were verified, so the leader finds out only as it sends one. What
-/// it sends next is new: an older one would end before its log begins.
+/// The files become corrupt after verification, so the leader notices only while sending one. It
+/// must build a new snapshot, because an older one would end before its log begins.
 #[test]
-fn a_leader_whose_stored_snapshots_turn_out_bad_builds_another() {
+fn a_leader_rebuilds_a_snapshot_that_turns_out_corrupt() {
     for (seed, most) in [(980, usize::MAX), (981, 1)] {
         simulate(seed, async |mut cluster| {
             (cluster.snapshot_entries, cluster.keep_entries) = (50, 10);
@@ -251,11 +251,11 @@ fn a_leader_whose_stored_snapshots_turn_out_bad_builds_another() {
             cluster.sleep(Duration::from_secs(2)).await;
             write_many(&cluster, 150..300).await;
             cluster.sleep(Duration::from_secs(2)).await;
-            assert!(damage_newest(&cluster.disk(leader), most) > 0, "it had a snapshot");
+            assert!(corrupt_newest(&cluster.disk(leader), most) > 0, "it had a snapshot");
             cluster.start(lagging).await.set_readiness(Readiness::Ready);
             assert_eq!(cluster.raft(leader).status().fatal, None);
             cluster
-                .eventually("the log's end", |cluster| {
+                .eventually("the follower to catch up", |cluster| {
                     let applied = |id| cluster.raft(id).status().applied_index;
                     (applied(lagging) >= applied(leader)).then_some(())
                 })
@@ -286,9 +286,9 @@ fn an_acknowledged_snapshot_is_durable_while_the_log_is_not_flushed() {
         assert!(cluster.raft(id).status().committed_index >= revision);
 
         let request = v1::FetchSnapshotRequest { from: id, reach_index: revision };
-        let greeter = cluster.router.greeter(leader).expect("it runs");
+        let handshake = cluster.router.handshake(leader).expect("it runs");
         let vote = cluster.nodes[&leader].log.vote();
-        let parts = greeter.on_fetch_snapshot(&request).expect("it has one").map(move |part| {
+        let parts = handshake.on_fetch_snapshot(&request).expect("it has one").map(move |part| {
             let mut part = part.expect("it is read");
             if let Some(Part::Start(start)) = &mut part.part {
                 (start.from, start.vote) = (leader, vote);
@@ -299,7 +299,7 @@ fn an_acknowledged_snapshot_is_durable_while_the_log_is_not_flushed() {
         assert!(cluster.nodes[&id].log.synced().is_some_and(|last| last.index < revision));
 
         cluster.router.isolate(id, [leader, other]);
-        cluster.cut_power(id).await;
+        cluster.power_failure(id).await;
         cluster.slow_down(id, Duration::from_micros(200));
         assert!(cluster.start(id).await.status().applied_index >= revision);
     });

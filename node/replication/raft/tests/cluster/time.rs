@@ -1,4 +1,4 @@
-//! The cluster's time: what moves it, and what does not.
+//! Tests the cluster time under clock jumps, failovers and restarts.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use conclave_raft::{ProposeError, ReadError, Readiness};
 
 use crate::support::{Cluster, HEARTBEAT, put, simulate};
 
-/// Long against every timeout, short enough to be simulated beat by beat.
-const WHILE: Duration = Duration::from_secs(30);
+/// Much longer than any timeout, but short enough to simulate every heartbeat.
+const LONG_WAIT: Duration = Duration::from_secs(30);
 const HOUR: Duration = Duration::from_secs(3_600);
 const HOUR_MS: u64 = 3_600_000;
 const DAY_MS: i64 = 24 * 3_600_000;
-/// A message is one millisecond under way, and a heartbeat may be missing at the end.
+/// How far the cluster time may trail the true time, because of message latency.
 const LAG_MS_MAX: u64 = 5;
 
-/// The leader's time, as a read on `id` learns it, and the true time then.
+/// The cluster time that a read on node `id` obtains, and the true time.
 async fn times(cluster: &Cluster, id: u64) -> (u64, u64) {
     let point = cluster.raft(id).read_barrier().await.expect("a read point");
     (point.leader_ms, cluster.ports.clock.wall_ms())
@@ -26,12 +26,6 @@ async fn assert_true_time(cluster: &Cluster, id: u64) {
     assert!(cluster_ms + LAG_MS_MAX >= true_ms, "{cluster_ms} is long before {true_ms}");
 }
 
-async fn stop_all(cluster: &mut Cluster) {
-    for id in 1..=3 {
-        cluster.stop(id).await;
-    }
-}
-
 async fn start_all(cluster: &mut Cluster) {
     for id in 1..=3 {
         cluster.start(id).await.set_readiness(Readiness::Ready);
@@ -39,7 +33,7 @@ async fn start_all(cluster: &mut Cluster) {
 }
 
 #[test]
-fn a_wall_clock_that_jumps_moves_nothing() {
+fn a_wall_clock_jump_does_not_move_the_cluster_time() {
     simulate(200, async |mut cluster| {
         cluster.form(3).await;
         let leader = cluster.leader().await;
@@ -56,14 +50,14 @@ fn a_wall_clock_that_jumps_moves_nothing() {
 }
 
 #[test]
-fn a_new_leader_goes_on_with_the_time_it_heard() {
+fn a_new_leader_continues_the_cluster_time() {
     for seed in 210..216 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
             for id in 1..=3 {
                 cluster.skew(id, DAY_MS * i64::try_from(id).expect("small"));
             }
-            cluster.sleep(WHILE).await;
+            cluster.sleep(LONG_WAIT).await;
             let leader = cluster.leader().await;
             let (before, _) = times(&cluster, leader).await;
             cluster.stop(leader).await;
@@ -75,9 +69,9 @@ fn a_new_leader_goes_on_with_the_time_it_heard() {
     }
 }
 
-/// What it replays from its own log is old; the leader tells it what time it is.
+/// The timestamps in the node's own log are old, so it must take the time from the leader.
 #[test]
-fn a_node_that_was_away_does_not_turn_time_back() {
+fn a_restarted_node_does_not_turn_the_time_back() {
     for seed in 220..226 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -85,11 +79,11 @@ fn a_node_that_was_away_does_not_turn_time_back() {
             let leader = cluster.leader().await;
             let away = 1 + leader % 3;
             cluster.stop(away).await;
-            cluster.sleep(WHILE).await;
+            cluster.sleep(LONG_WAIT).await;
             cluster.skew(away, -DAY_MS);
             cluster.start(away).await.set_readiness(Readiness::Ready);
             cluster.sleep(HEARTBEAT * 3).await;
-            // The only one that could lead instead stays sealed.
+            // Seal the other candidate, so that the restarted node wins the election.
             cluster.raft(1 + away % 3).set_readiness(Readiness::Sealed);
             cluster.stop(leader).await;
             assert_eq!(cluster.leader().await, away);
@@ -100,7 +94,7 @@ fn a_node_that_was_away_does_not_turn_time_back() {
 }
 
 #[test]
-fn a_leader_that_heard_no_time_asks_who_did() {
+fn a_leader_without_a_cluster_time_gets_it_from_a_voter() {
     for seed in 230..250 {
         simulate(seed, async |mut cluster| {
             cluster.form(3).await;
@@ -113,7 +107,7 @@ fn a_leader_that_heard_no_time_asks_who_did() {
             for id in [leader, a] {
                 cluster.start(id).await.set_readiness(Readiness::Ready);
             }
-            // It keeps the time and lets others lead.
+            // This node still knows the cluster time. Seal it, so that a restarted node is elected.
             cluster.raft(b).set_readiness(Readiness::Sealed);
             let successor = cluster.leader().await;
             assert_true_time(&cluster, successor).await;
@@ -128,7 +122,7 @@ fn after_a_mass_restart_the_majority_of_clocks_decides() {
         cluster.form(3).await;
         cluster.write("a", "1").await;
         let (before, _) = times(&cluster, 1).await;
-        stop_all(&mut cluster).await;
+        cluster.stop_all().await;
         cluster.sleep(HOUR).await;
         cluster.skew(2, DAY_MS);
         start_all(&mut cluster).await;
@@ -141,12 +135,12 @@ fn after_a_mass_restart_the_majority_of_clocks_decides() {
 }
 
 #[test]
-fn clocks_set_back_do_not_take_back_what_was_stamped() {
+fn clocks_set_back_cannot_go_below_the_last_timestamp() {
     simulate(251, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
         let stamped_ms = cluster.nodes[&1].state.view().stamped_ms();
-        stop_all(&mut cluster).await;
+        cluster.stop_all().await;
         for id in 1..=3 {
             cluster.skew(id, -DAY_MS);
         }
@@ -158,11 +152,11 @@ fn clocks_set_back_do_not_take_back_what_was_stamped() {
 }
 
 #[test]
-fn without_clocks_that_agree_nothing_is_written() {
+fn reads_and_writes_fail_until_clocks_agree() {
     simulate(252, async |mut cluster| {
         cluster.form(3).await;
         cluster.write("a", "1").await;
-        stop_all(&mut cluster).await;
+        cluster.stop_all().await;
         for (id, skew_ms) in [(1, 0), (2, 10_000), (3, -10_000)] {
             cluster.skew(id, skew_ms);
         }
@@ -176,7 +170,7 @@ fn without_clocks_that_agree_nothing_is_written() {
         }
         assert_eq!(leader.status().last_log_index, last, "nothing was appended");
 
-        // Somebody sets one clock; the cluster goes on by itself.
+        // Once one clock is corrected, the cluster resumes without a restart.
         cluster.skew(2, 4_000);
         cluster.sleep(HEARTBEAT).await;
         leader.propose(put("a", "2")).await.expect("two of three agree");
@@ -185,7 +179,7 @@ fn without_clocks_that_agree_nothing_is_written() {
 }
 
 #[test]
-fn a_single_voter_has_its_own_clock() {
+fn a_single_voter_uses_its_own_clock() {
     simulate(253, async |mut cluster| {
         cluster.skew(1, -DAY_MS);
         cluster.form(1).await;

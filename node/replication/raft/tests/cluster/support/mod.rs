@@ -1,7 +1,8 @@
-//! A cluster of real nodes in one thread: real log and state code on disks in memory, a router in
-//! place of sockets, openraft's seeded runtime in place of tokio.
+//! The test cluster: real nodes in one thread, with in-memory disks, a simulated network and
+//! openraft's seeded runtime.
 
 mod router;
+mod scripted;
 mod sim_ports;
 
 use std::collections::BTreeMap;
@@ -13,18 +14,19 @@ use bytes::Bytes;
 use conclave_ports::{Clock, Ports};
 use conclave_proto::v1;
 use conclave_raft::{
-    AddMember, Greeter, MembershipError, ProposeError, Proposed, Raft, RaftConfig, RaftParts,
-    Readiness, StaysOut, start_on,
+    AddMember, MembershipError, ProposeError, Proposed, Quarantined, Raft, RaftConfig, RaftParts,
+    Readiness, StartupHandshake, start_on,
 };
 use conclave_store::disk::{Disk, MemoryDisk, Open};
+use conclave_store::high_water::HighWaterStore;
 use conclave_store::log::{Log, LogConfig};
-use conclave_store::seen::SeenStore;
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{MemoryEngine, State, StateConfig};
 use futures::FutureExt;
 use futures::future::join_all;
 use openraft_rt_sim::SimRuntime;
 pub(crate) use router::{Router, Tamper};
+pub(crate) use scripted::{Script, ScriptedTransport};
 pub(crate) use sim_ports::{ports, skewed};
 use tokio::sync::Notify;
 
@@ -32,14 +34,14 @@ pub(crate) const HEARTBEAT: Duration = Duration::from_millis(100);
 pub(crate) const ELECTION_MAX: Duration = Duration::from_millis(800);
 pub(crate) const CLUSTER_ID: &[u8] = b"test cluster";
 
-/// Runs a test on a fresh runtime of this seed.
+/// Runs a test on a new simulated runtime with this seed.
 pub(crate) fn simulate<T>(seed: u64, test: impl AsyncFnOnce(Cluster) -> T) -> T {
     use openraft::AsyncRuntime;
     let mut runtime = SimRuntime::with_seed(seed);
     runtime.block_on(async move { test(Cluster::new(seed)).await })
 }
 
-/// As [`simulate`]; also the executor's trace.
+/// Runs a test like [`simulate`], and returns the executor's trace.
 pub(crate) fn traced(seed: u64, test: impl AsyncFnOnce(Cluster)) -> Vec<String> {
     use openraft::AsyncRuntime;
     let mut runtime = SimRuntime::with_seed(seed);
@@ -54,29 +56,29 @@ pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<u64, Running>,
     disks: BTreeMap<u64, MemoryDisk>,
     skews_ms: BTreeMap<u64, Arc<AtomicI64>>,
-    /// How long a node's disk takes for a sync, in microseconds.
+    /// Each node's sync latency in microseconds. `u64::MAX` means that its disk hangs.
     syncs_us: BTreeMap<u64, Arc<AtomicU64>>,
     boots: BTreeMap<u64, u64>,
-    /// Boots of the machine, which are fewer than starts of the node.
+    /// Each node's machine boot ID, which changes on a power failure but not on a process restart.
     boot_ids: BTreeMap<u64, u8>,
     pub(crate) snapshot_entries: u64,
     pub(crate) keep_entries: u64,
 }
 
-/// A node before consensus runs.
+/// A node whose storage is open, but on which Raft has not started.
 pub(crate) struct Opened {
     pub(crate) config: RaftConfig,
     pub(crate) parts: RaftParts,
-    pub(crate) greeter: Greeter,
+    pub(crate) handshake: StartupHandshake,
 }
 
-/// A node's disk as it was.
-pub(crate) struct Copy {
+/// A copy of a node's files and boot counter.
+pub(crate) struct DiskImage {
     files: Vec<(String, Vec<u8>)>,
     boots: u64,
 }
 
-/// Takes as long as a sync; one that hangs ends once the disk no longer hangs.
+/// Sleeps for the disk's sync latency, and for as long as the disk hangs.
 async fn sync(clock: &Arc<dyn Clock>, sync_us: &AtomicU64) {
     loop {
         match sync_us.load(Ordering::Relaxed) {
@@ -123,7 +125,7 @@ impl Cluster {
         self.start_opened(opened).await
     }
 
-    /// Opens what a node has on disk; from then on it answers greetings.
+    /// Opens a node's storage. From then on, the node responds to start-up handshakes.
     pub(crate) fn open(&mut self, id: u64) -> Opened {
         let disk = self.disk(id);
         let skew_ms = self.skew_of(id);
@@ -132,7 +134,7 @@ impl Cluster {
         let boot_counter = *boot_counter;
         let parts = RaftParts {
             joined: conclave_proto::v1::Membership::default(),
-            seen: SeenStore::open(disk.clone()).expect("a good disk"),
+            seen: HighWaterStore::open(disk.clone()).expect("a good disk"),
             boot_counter,
             log: self.open_log(id),
             state: open_state(),
@@ -141,9 +143,9 @@ impl Cluster {
             ports: skewed(&self.ports, skew_ms),
         };
         let config = self.config(id);
-        let greeter = Greeter::new(&config, &parts);
-        self.router.attach_greeter(id, greeter.clone());
-        Opened { config, parts, greeter }
+        let handshake = StartupHandshake::new(&config, &parts);
+        self.router.attach_handshake(id, handshake.clone());
+        Opened { config, parts, handshake }
     }
 
     pub(crate) async fn start_opened(&mut self, opened: Opened) -> Result<Raft, MembershipError> {
@@ -156,19 +158,19 @@ impl Cluster {
         Ok(raft)
     }
 
-    /// Starts nodes as the server does: they greet first, all at the same time. Those that stay
-    /// out answer no more.
-    pub(crate) async fn greet_and_start(
+    /// Starts nodes as the server does, after running their handshakes concurrently. Returns the
+    /// nodes that failed the handshake, which stay offline.
+    pub(crate) async fn start_with_handshake(
         &mut self,
         ids: impl IntoIterator<Item = u64>,
-    ) -> BTreeMap<u64, StaysOut> {
+    ) -> BTreeMap<u64, Quarantined> {
         let opened: Vec<_> = ids.into_iter().map(|id| self.open(id)).collect();
-        let greeters: Vec<_> = opened.iter().map(|one| one.greeter.clone()).collect();
-        let greeted = join_all(greeters.iter().map(Greeter::greet)).await;
-        let mut out = BTreeMap::new();
-        for (opened, greeted) in opened.into_iter().zip(greeted) {
+        let handshakes: Vec<_> = opened.iter().map(|one| one.handshake.clone()).collect();
+        let results = join_all(handshakes.iter().map(StartupHandshake::run)).await;
+        let mut quarantined = BTreeMap::new();
+        for (opened, result) in opened.into_iter().zip(results) {
             let id = opened.config.node_id;
-            match greeted {
+            match result {
                 Ok(()) => {
                     let raft = self.start_opened(opened).await.expect("the node starts");
                     raft.set_readiness(Readiness::Ready);
@@ -176,21 +178,21 @@ impl Cluster {
                 Err(why) => {
                     self.router.detach(id);
                     opened.parts.log.close();
-                    out.insert(id, why);
+                    quarantined.insert(id, why);
                 }
             }
         }
-        out
+        quarantined
     }
 
-    /// A copy of a stopped node's disk, with all that was written.
-    pub(crate) fn copy_of(&self, id: u64) -> Copy {
+    /// Copies a node's disk, including unsynced writes.
+    pub(crate) fn copy_disk(&self, id: u64) -> DiskImage {
         let files = self.disks[&id].contents();
-        Copy { files, boots: self.boots.get(&id).copied().unwrap_or_default() }
+        DiskImage { files, boots: self.boots.get(&id).copied().unwrap_or_default() }
     }
 
-    /// Puts a copy in the place of a stopped node's disk.
-    pub(crate) fn put_back(&mut self, id: u64, copy: &Copy) {
+    /// Replaces a stopped node's disk with an earlier copy.
+    pub(crate) fn roll_back_disk(&mut self, id: u64, copy: &DiskImage) {
         let disk = MemoryDisk::new();
         for (path, bytes) in &copy.files {
             if let Some((directory, _)) = path.rsplit_once('/') {
@@ -204,7 +206,7 @@ impl Cluster {
         self.boots.insert(id, copy.boots);
     }
 
-    /// Makes the syncs of a node's log this slow.
+    /// Sets the sync latency of a node's log.
     pub(crate) fn slow_down(&mut self, id: u64, sync: Duration) {
         let sync_us = u64::try_from(sync.as_micros()).expect("a short sync");
         self.syncs_of(id).store(sync_us, Ordering::Relaxed);
@@ -219,7 +221,7 @@ impl Cluster {
         self.syncs_us.entry(id).or_insert_with(|| Arc::new(AtomicU64::new(200))).clone()
     }
 
-    /// Sets the wall clock of a node to this much after the true time.
+    /// Offsets a node's wall clock from the true time.
     pub(crate) fn skew(&mut self, id: u64, skew_ms: i64) {
         self.skew_of(id).store(skew_ms, Ordering::Relaxed);
     }
@@ -232,7 +234,7 @@ impl Cluster {
         Arc::new(self.disks.entry(id).or_default().clone())
     }
 
-    /// Opens a node's log and starts a task that writes what is queued.
+    /// Opens a node's log and spawns its writer task.
     pub(crate) fn open_log(&mut self, id: u64) -> Log {
         let mut boot_id = [id as u8; 16];
         boot_id[0] = self.boot_ids.get(&id).copied().unwrap_or_default();
@@ -272,7 +274,7 @@ impl Cluster {
         }
     }
 
-    /// Ends a node without a word to the others.
+    /// Stops a node without notifying its peers.
     pub(crate) async fn stop(&mut self, id: u64) {
         self.router.detach(id);
         let node = self.nodes.remove(&id).expect("the node runs");
@@ -280,15 +282,22 @@ impl Cluster {
         node.log.close();
     }
 
-    /// Ends a node's machine: of what was not synced stays what chance leaves.
-    pub(crate) async fn cut_power(&mut self, id: u64) {
+    /// Stops all running nodes, in order of ID.
+    pub(crate) async fn stop_all(&mut self) {
+        while let Some(&id) = self.nodes.keys().next() {
+            self.stop(id).await;
+        }
+    }
+
+    /// Simulates a power failure, which loses a random part of the node's unsynced writes.
+    pub(crate) async fn power_failure(&mut self, id: u64) {
         let ports = self.ports.clone();
         self.disk(id).power_cut(|| u64::from_le_bytes(ports.random()));
         self.stop(id).await;
         self.boot_ids.entry(id).and_modify(|boot| *boot += 1).or_insert(1);
     }
 
-    /// A ready cluster of nodes 1 to `size`, node 1 leading.
+    /// Forms a cluster of ready voters 1 to `size`, with node 1 as leader.
     pub(crate) async fn form(&mut self, size: u64) {
         let first = self.start(1).await;
         first.bootstrap(member(1)).await.expect("the cluster bootstraps");
@@ -304,7 +313,7 @@ impl Cluster {
         self.nodes[&id].raft.clone()
     }
 
-    /// The leader that a majority of the running nodes knows, once there is one.
+    /// Waits until a majority of the running nodes agrees on a leader, and returns its ID.
     pub(crate) async fn leader(&self) -> u64 {
         self.eventually("a leader", |cluster| {
             let leading = cluster.nodes.iter().filter(|(_, node)| node.raft.status().is_leader);
@@ -319,19 +328,19 @@ impl Cluster {
         .await
     }
 
-    /// Polls until `seen` yields something; panics after a virtual minute.
-    pub(crate) async fn eventually<T>(&self, what: &str, seen: impl Fn(&Self) -> Option<T>) -> T {
+    /// Polls until `probe` returns a value. Panics after a minute of virtual time.
+    pub(crate) async fn eventually<T>(&self, what: &str, probe: impl Fn(&Self) -> Option<T>) -> T {
         for _ in 0..6_000 {
-            if let Some(value) = seen(self) {
+            if let Some(value) = probe(self) {
                 return value;
             }
             self.sleep(Duration::from_millis(10)).await;
         }
         let statuses: Vec<_> = self.nodes.values().map(|node| node.raft.status()).collect();
-        panic!("{what} did not come: {statuses:#?}");
+        panic!("timed out waiting for {what}: {statuses:#?}");
     }
 
-    /// Proposes one write to whoever leads, until it is taken.
+    /// Writes one key through the current leader, and retries after `NotLeader`.
     pub(crate) async fn write(&self, name: &str, value: &str) -> Proposed {
         loop {
             let leader = self.leader().await;
@@ -343,7 +352,7 @@ impl Cluster {
         }
     }
 
-    /// Reads behind a barrier on one node.
+    /// Performs a linearizable read on one node.
     pub(crate) async fn read(&self, id: u64, name: &str) -> Option<String> {
         let node = &self.nodes[&id];
         let point = node.raft.read_barrier().await.expect("a read point");

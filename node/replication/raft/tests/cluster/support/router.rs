@@ -1,4 +1,4 @@
-//! Messages between nodes of one thread: a millisecond each way, links that can be cut.
+//! The simulated network, with 1 ms of latency in each direction and links that can be cut.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use conclave_ports::Ports;
 use conclave_proto::v1;
-use conclave_raft::{Greeter, PeerError, PeerTransport, Raft, SnapshotParts, Target};
+use conclave_raft::{PeerError, PeerTransport, Raft, SnapshotParts, StartupHandshake, Target};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
 
 const HOP: Duration = Duration::from_millis(1);
 
-/// Changes a status on its way.
+/// Modifies a status reply in transit.
 pub(crate) type Tamper = Arc<dyn Fn(&mut v1::StatusReply) + Send + Sync>;
 
 #[derive(Clone)]
@@ -25,21 +25,21 @@ pub(crate) struct Router {
 #[derive(Default)]
 struct Inner {
     nodes: BTreeMap<u64, Raft>,
-    greeters: BTreeMap<u64, Greeter>,
-    /// Directed.
+    handshakes: BTreeMap<u64, StartupHandshake>,
+    /// The links that are down, as (sender, receiver).
     cut: BTreeSet<(u64, u64)>,
-    /// By who asks and who answers.
+    /// Status modifications, by (requester, responder).
     tampered: BTreeMap<(u64, u64), Tamper>,
-    /// Ids that refuse every append at once.
+    /// The nodes that refuse every append request.
     refusing: BTreeSet<u64>,
-    /// By who is sent to, heartbeats excluded.
+    /// The number of replication streams opened to each node, excluding heartbeats.
     streams: BTreeMap<u64, u64>,
     heartbeats: BTreeMap<u64, u64>,
-    /// Requests without entries on those streams, likewise.
+    /// The number of requests without entries on each node's replication streams.
     empty_requests: BTreeMap<u64, u64>,
     read_index_calls: u64,
     snapshot_calls: u64,
-    /// How long each part of a snapshot takes, on top.
+    /// The extra latency of each snapshot part.
     snapshot_delay: Duration,
 }
 
@@ -56,19 +56,19 @@ impl Router {
         self.lock().nodes.insert(id, raft);
     }
 
-    pub(crate) fn greeter(&self, id: u64) -> Option<Greeter> {
-        self.lock().greeters.get(&id).cloned()
+    pub(crate) fn handshake(&self, id: u64) -> Option<StartupHandshake> {
+        self.lock().handshakes.get(&id).cloned()
     }
 
-    /// From now on this node answers greetings, whether Raft runs in it or not.
-    pub(crate) fn attach_greeter(&self, id: u64, greeter: Greeter) {
-        self.lock().greeters.insert(id, greeter);
+    /// Makes a node respond to start-up handshakes, whether or not Raft is running on it.
+    pub(crate) fn attach_handshake(&self, id: u64, handshake: StartupHandshake) {
+        self.lock().handshakes.insert(id, handshake);
     }
 
     pub(crate) fn detach(&self, id: u64) {
         let mut inner = self.lock();
         inner.nodes.remove(&id);
-        inner.greeters.remove(&id);
+        inner.handshakes.remove(&id);
     }
 
     pub(crate) fn cut(&self, a: u64, b: u64) {
@@ -83,8 +83,8 @@ impl Router {
         self.lock().cut.clear();
     }
 
-    pub(crate) fn tamper(&self, asks: u64, answers: u64, tamper: Tamper) {
-        self.lock().tampered.insert((asks, answers), tamper);
+    pub(crate) fn tamper(&self, requester: u64, responder: u64, tamper: Tamper) {
+        self.lock().tampered.insert((requester, responder), tamper);
     }
 
     pub(crate) fn refuse_appends(&self, id: u64) {
@@ -95,7 +95,7 @@ impl Router {
         self.lock().refusing.remove(&id);
     }
 
-    /// Replication streams and heartbeats that anybody tried to send to `id` so far.
+    /// The numbers of replication streams and heartbeats attempted to node `id`.
     pub(crate) fn append_calls(&self, id: u64) -> (u64, u64) {
         let inner = self.lock();
         let count = |calls: &BTreeMap<u64, u64>| calls.get(&id).copied().unwrap_or(0);
@@ -112,7 +112,7 @@ impl Router {
         Err(PeerError::Refused { node_id: to, reason: "raft does not run here".to_owned() })
     }
 
-    /// Requests without entries that were sent to `id` so far, heartbeats excluded.
+    /// The number of requests without entries sent to node `id`, excluding heartbeats.
     pub(crate) fn empty_requests(&self, id: u64) -> u64 {
         self.lock().empty_requests.get(&id).copied().unwrap_or(0)
     }
@@ -127,7 +127,7 @@ impl Router {
         self.lock().read_index_calls
     }
 
-    /// From now on each part of a snapshot that a leader sends takes this long.
+    /// Adds `delay` to each part of every later snapshot transfer from a leader.
     pub(crate) fn slow_snapshots(&self, delay: Duration) {
         self.lock().snapshot_delay = delay;
     }
@@ -145,7 +145,7 @@ impl Router {
         inner.nodes.contains_key(&to) && !inner.cut.contains(&(from, to))
     }
 
-    /// The node at the other end, after one hop.
+    /// Simulates a request's latency, and returns the receiving node if it is reachable.
     async fn reach(&self, from: u64, to: u64) -> Result<Raft, PeerError> {
         self.ports.clock.sleep(HOP).await;
         if !self.open(from, to) {
@@ -154,23 +154,23 @@ impl Router {
         self.lock().nodes.get(&to).cloned().ok_or_else(|| unreachable(to))
     }
 
-    fn reach_greeter(&self, from: u64, to: u64) -> Result<Greeter, PeerError> {
+    fn reach_handshake(&self, from: u64, to: u64) -> Result<StartupHandshake, PeerError> {
         let cut = self.lock().cut.contains(&(from, to));
-        self.greeter(to).filter(|_| !cut).ok_or_else(|| unreachable(to))
+        self.handshake(to).filter(|_| !cut).ok_or_else(|| unreachable(to))
     }
 
-    /// The answer, after one hop back.
-    async fn back<T>(
+    /// Simulates a response's latency, and delivers it if the link is still up.
+    async fn respond<T>(
         &self,
         from: u64,
         to: u64,
-        answer: Result<T, PeerError>,
+        response: Result<T, PeerError>,
     ) -> Result<T, PeerError> {
         self.ports.clock.sleep(HOP).await;
-        if self.open(from, to) { answer } else { Err(unreachable(from)) }
+        if self.open(from, to) { response } else { Err(unreachable(from)) }
     }
 
-    /// Items that get through, each after one hop; ends where the link is cut.
+    /// Delays each item of a stream by one hop. The stream ends if the link is cut.
     fn hop<T: Send + 'static>(
         &self,
         from: u64,
@@ -197,32 +197,19 @@ struct Transport {
 }
 
 impl Transport {
+    /// Sends a unary RPC: runs `call` on the receiving node, with one hop of latency each way.
     fn call<T: Send + 'static>(
         &self,
         to: u64,
-        call: impl AsyncFnOnceBoxed<T>,
+        call: impl FnOnce(Raft) -> BoxFuture<'static, Result<T, PeerError>> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, PeerError>> {
         let (router, from) = (self.router.clone(), self.from);
         async move {
             let raft = router.reach(from, to).await?;
-            let answer = call.call(raft).await;
-            router.back(to, from, answer).await
+            let response = call(raft).await;
+            router.respond(to, from, response).await
         }
         .boxed()
-    }
-}
-
-/// A closure that asks a node.
-trait AsyncFnOnceBoxed<T>: Send + 'static {
-    fn call(self, raft: Raft) -> BoxFuture<'static, Result<T, PeerError>>;
-}
-
-impl<T, F> AsyncFnOnceBoxed<T> for F
-where
-    F: FnOnce(Raft) -> BoxFuture<'static, Result<T, PeerError>> + Send + 'static,
-{
-    fn call(self, raft: Raft) -> BoxFuture<'static, Result<T, PeerError>> {
-        self(raft)
     }
 }
 
@@ -303,7 +290,7 @@ impl PeerTransport for Transport {
         let (router, from, to) = (self.router.clone(), self.from, target.node_id);
         async move {
             router.ports.clock.sleep(HOP).await;
-            let reply = router.reach_greeter(from, to)?.on_greet(&request);
+            let reply = router.reach_handshake(from, to)?.respond(&request);
             router.ports.clock.sleep(HOP).await;
             Ok(reply)
         }
@@ -318,7 +305,7 @@ impl PeerTransport for Transport {
         let (router, from, to) = (self.router.clone(), self.from, target.node_id);
         async move {
             router.ports.clock.sleep(HOP).await;
-            let parts = router.reach_greeter(from, to)?.on_fetch_snapshot(&request)?;
+            let parts = router.reach_handshake(from, to)?.on_fetch_snapshot(&request)?;
             Ok(router.hop(to, to, parts))
         }
         .boxed()

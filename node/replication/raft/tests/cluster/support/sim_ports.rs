@@ -1,4 +1,4 @@
-//! Ports on the simulated runtime.
+//! The clock, random source and task spawner of the simulated runtime.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use openraft_rt_sim::{SimInstant, SimRuntime};
 
 const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// A clock whose wall hand somebody moved.
+/// A clock whose wall time has an adjustable offset.
 struct Skewed {
     clock: Arc<dyn Clock>,
     skew_ms: Arc<AtomicI64>,
@@ -54,7 +54,7 @@ impl Clock for SimClock {
     }
 }
 
-/// SplitMix64.
+/// A SplitMix64 random number generator.
 struct SeededRng(AtomicU64);
 
 impl Rng for SeededRng {

@@ -1,23 +1,21 @@
-//! The same code on the runtime of production: threads, real time, a real disk.
+//! Tests a node on the production runtime: tokio threads, real time and a real disk.
 #![expect(clippy::disallowed_methods, reason = "a test's own ports read the real clock")]
 
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use bytes::Bytes;
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use conclave_proto::v1;
-use conclave_raft::{
-    PeerError, PeerTransport, Raft, RaftConfig, RaftParts, Readiness, Target, start,
-};
+use conclave_raft::{Raft, RaftConfig, RaftParts, Readiness, start};
 use conclave_store::disk::RealDisk;
 use conclave_store::log::{Log, LogConfig};
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{MemoryEngine, State, StateConfig};
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+
+use crate::support::{ScriptedTransport, key, put};
 
 struct RealClock(Instant);
 
@@ -52,76 +50,6 @@ impl Spawn for TokioSpawn {
     }
 }
 
-/// A node that is alone has nobody to talk to.
-struct Alone;
-
-fn nobody<T>(target: &Target) -> BoxFuture<'static, Result<T, PeerError>>
-where
-    T: Send + 'static,
-{
-    let (node_id, reason) = (target.node_id, "alone".to_owned());
-    std::future::ready(Err(PeerError::Unreachable { node_id, reason })).boxed()
-}
-
-impl PeerTransport for Alone {
-    fn append(
-        &self,
-        target: &Target,
-        _: BoxStream<'static, v1::AppendRequest>,
-    ) -> BoxFuture<'static, Result<BoxStream<'static, Result<v1::AppendReply, PeerError>>, PeerError>>
-    {
-        nobody(target)
-    }
-
-    fn vote(
-        &self,
-        target: &Target,
-        _: v1::VoteRequest,
-    ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
-        nobody(target)
-    }
-
-    fn snapshot(
-        &self,
-        target: &Target,
-        _: BoxStream<'static, v1::SnapshotPart>,
-    ) -> BoxFuture<'static, Result<v1::SnapshotReply, PeerError>> {
-        nobody(target)
-    }
-
-    fn transfer(
-        &self,
-        target: &Target,
-        _: v1::TransferRequest,
-    ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>> {
-        nobody(target)
-    }
-
-    fn read_index(
-        &self,
-        target: &Target,
-        _: v1::ReadIndexRequest,
-    ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>> {
-        nobody(target)
-    }
-
-    fn greet(
-        &self,
-        target: &Target,
-        _: v1::GreetRequest,
-    ) -> BoxFuture<'static, Result<v1::GreetReply, PeerError>> {
-        nobody(target)
-    }
-
-    fn status(
-        &self,
-        target: &Target,
-        _: v1::StatusRequest,
-    ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
-        nobody(target)
-    }
-}
-
 struct Node {
     raft: Raft,
     state: State,
@@ -129,7 +57,7 @@ struct Node {
     writer: std::thread::JoinHandle<()>,
 }
 
-/// The tasks of a node before let go of the directory at their next step.
+/// Locks the data directory, retrying until the previous node's tasks have released it.
 async fn lock(directory: &Path) -> RealDisk {
     let deadline = Instant::now() + Duration::from_secs(120);
     loop {
@@ -153,7 +81,7 @@ async fn open(directory: &Path) -> Node {
         checkpoint_entries: 1_024,
     };
     let state = State::open(Arc::new(MemoryEngine::new()), config).expect("the state opens");
-    let seen = conclave_store::seen::SeenStore::open(disk.clone()).expect("a good disk");
+    let seen = conclave_store::high_water::HighWaterStore::open(disk.clone()).expect("a good disk");
     let parts = RaftParts {
         joined: conclave_proto::v1::Membership::default(),
         seen,
@@ -161,7 +89,7 @@ async fn open(directory: &Path) -> Node {
         log: log.clone(),
         state: state.clone(),
         snapshots: SnapshotStore::open(disk).expect("snapshots open"),
-        transport: Arc::new(Alone),
+        transport: Arc::new(ScriptedTransport::default()),
         ports: Ports {
             clock: Arc::new(RealClock(Instant::now())),
             rng: Arc::new(FixedRng),
@@ -191,17 +119,8 @@ async fn close(node: Node) {
     node.writer.join().expect("the writer ends");
 }
 
-fn key(name: &str) -> v1::Key {
-    v1::Key { segments: vec![Bytes::copy_from_slice(name.as_bytes())], flat: false }
-}
-
-fn put(name: &str, value: &str) -> v1::Command {
-    let value = Some(Bytes::copy_from_slice(value.as_bytes()));
-    v1::Command { writes: vec![v1::Write { key: Some(key(name)), value }], ..Default::default() }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_keeps_what_it_committed_over_a_restart() {
+async fn committed_writes_survive_a_restart() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = open(directory.path()).await;
     let member = v1::Member { node_id: 1, name: "one".to_owned(), ..Default::default() };

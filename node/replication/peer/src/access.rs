@@ -18,25 +18,26 @@ pub(crate) struct Caller {
     pub(crate) pin: SpkiPin,
     /// The TLS exporter value, which identifies the session at both ends.
     pub(crate) exporter: [u8; EXPORTER_BYTES],
-    /// For the log.
+    /// The client's address, for the log.
     pub(crate) remote: SocketAddr,
     certificate: Arc<CertificateDer<'static>>,
     /// Whether the session's single-use seal challenge has been used.
-    pub(crate) seal_answered: Arc<AtomicBool>,
+    pub(crate) seal_challenge_used: Arc<AtomicBool>,
     /// The cached node ID from the client's certificate.
-    signed_for: Arc<OnceLock<Option<u64>>>,
+    certified_id: Arc<OnceLock<Option<u64>>>,
 }
 
-/// A kind of message.
+/// The authorization class of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
-    /// Also allowed from unknown IDs, because the local membership may lag. `conclave_raft` rejects
-    /// nodes that the old cluster admitted after a recovery.
+    /// A Raft RPC. It is also allowed from an unknown ID that the cluster CA certified, because the
+    /// local membership may lag. `conclave_raft` rejects nodes that the old cluster admitted after
+    /// a recovery.
     Raft,
-    /// Allowed only from known members.
+    /// A request that is allowed only from known members.
     Member,
-    /// Allowed from any node ever admitted, so that it can learn of its removal, unless
-    /// [`Access::has_conflicting_id`].
+    /// A start-up handshake. It is allowed from any node ever admitted, so that the node can learn
+    /// of its removal, unless another member has its ID.
     Handshake,
 }
 
@@ -57,8 +58,8 @@ impl Caller {
             exporter,
             remote,
             certificate: Arc::new(certificate.clone().into_owned()),
-            seal_answered: Arc::default(),
-            signed_for: Arc::default(),
+            seal_challenge_used: Arc::default(),
+            certified_id: Arc::default(),
         })
     }
 }
@@ -74,11 +75,12 @@ impl Access {
         Self { directory, identity }
     }
 
-    /// Whether the caller is neither a current nor a former member.
+    /// Whether the caller is neither a member nor a certified node that may have just been
+    /// admitted.
     pub(crate) fn is_non_member(&self, caller: &Caller) -> bool {
-        let let_in = |node_id| !self.directory.is_removed(node_id);
+        let is_admitted = |node_id| !self.directory.is_removed(node_id);
         self.directory.member_by_pin(&caller.pin).is_none()
-            && !self.signed_for(caller).is_some_and(let_in)
+            && !self.certified_id(caller).is_some_and(is_admitted)
     }
 
     /// Checks that the connection's key belongs to the sender `from`.
@@ -96,30 +98,33 @@ impl Access {
     pub(crate) fn has_conflicting_id(&self, caller: &Caller, from: u64) -> bool {
         self.directory.is_member(from)
             && self.directory.member_by_pin(&caller.pin) != Some(from)
-            && self.signed_for(caller) == Some(from)
+            && self.certified_id(caller) == Some(from)
     }
 
-    /// A known key may have rejoined under a new ID.
+    /// Whether the caller may send as `from`. The certificate counts even if the key is known under
+    /// another ID, because the node may have rejoined.
     fn may_send(&self, caller: &Caller, from: u64, kind: Kind) -> bool {
         if self.directory.member_by_pin(&caller.pin) == Some(from) {
             return true;
         }
-        let let_in = || !self.directory.is_member(from) && self.signed_for(caller) == Some(from);
+        let is_admitted =
+            || !self.directory.is_member(from) && self.certified_id(caller) == Some(from);
         match kind {
             Kind::Member => false,
-            Kind::Handshake => let_in(),
-            Kind::Raft => !self.directory.is_removed(from) && let_in(),
+            Kind::Handshake => is_admitted(),
+            Kind::Raft => !self.directory.is_removed(from) && is_admitted(),
         }
     }
 
-    /// Cached per connection, because it verifies a signature.
-    fn signed_for(&self, caller: &Caller) -> Option<u64> {
-        if let Some(known) = caller.signed_for.get() {
+    /// The node ID for which the cluster CA certified the caller. It is cached per connection,
+    /// because it takes a signature verification.
+    fn certified_id(&self, caller: &Caller) -> Option<u64> {
+        if let Some(known) = caller.certified_id.get() {
             return *known;
         }
         // Cache nothing until the CA is known.
         self.identity.authority()?;
-        *caller.signed_for.get_or_init(|| self.identity.fellow(&caller.certificate))
+        *caller.certified_id.get_or_init(|| self.identity.peer_node_id(&caller.certificate))
     }
 }
 

@@ -26,7 +26,7 @@ use crate::connect::lazy_channel;
 use crate::failure::{Failure, ForwardError};
 use crate::reused_stream::{ReplyStream, ReusedStream};
 
-/// [`PeerTransport`] over tonic, and the calls to peers that are not Raft's.
+/// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
     identity: Arc<NodeIdentity>,
     ports: Ports,
@@ -47,14 +47,14 @@ struct Channels {
     control: Channel,
     snapshot: Channel,
     forward: Channel,
-    /// On the control connection.
+    /// The heartbeat stream, on the control connection.
     heartbeats: ReusedStream<v1::AppendRequest, v1::AppendReply>,
-    /// On the control connection.
+    /// The ReadIndex stream, on the control connection.
     read_points: ReusedStream<v1::ReadIndexRequest, v1::ReadIndexReply>,
 }
 
 impl TonicTransport {
-    /// Connects with `identity`.
+    /// Creates a transport that authenticates to peers with `identity`.
     #[must_use]
     pub fn new(identity: Arc<NodeIdentity>, ports: Ports) -> Arc<Self> {
         Arc::new(Self { identity, ports, peers: Mutex::default(), announced: Mutex::default() })
@@ -68,13 +68,13 @@ impl TonicTransport {
         limit: Duration,
     ) -> BoxFuture<'static, Result<v1::ForwardReply, ForwardError>> {
         let node_id = target.node_id;
-        let answer = self.call(
+        let response = self.call(
             target,
             limit,
             |channels| &channels.forward,
             move |mut client| async move { client.forward(request).await },
         );
-        async move { answer.await.map_err(|failure| failure.into_forward_error(node_id)) }.boxed()
+        async move { response.await.map_err(|failure| failure.into_forward_error(node_id)) }.boxed()
     }
 
     /// Forwards a restore request and streams its backup, at most once.
@@ -88,16 +88,16 @@ impl TonicTransport {
         let message = |part| v1::RestorePart { part: Some(part) };
         let begin = stream::iter([message(RestorePart::Request(request))]);
         let parts = begin.chain(bytes.map(move |data| message(RestorePart::Data(data)))).boxed();
-        let answer = self.call(
+        let response = self.call(
             target,
-            RESTORE_LIMIT,
+            RESTORE_TIMEOUT,
             |channels| &channels.snapshot,
             |client| send_restore(client, parts),
         );
-        async move { answer.await.map_err(|failure| failure.into_forward_error(node_id)) }.boxed()
+        async move { response.await.map_err(|failure| failure.into_forward_error(node_id)) }.boxed()
     }
 
-    /// Asks an unsealed leader for the root key.
+    /// Requests the root key from an unsealed leader.
     pub fn peer_unseal(
         &self,
         target: &Target,
@@ -105,7 +105,7 @@ impl TonicTransport {
     ) -> BoxFuture<'static, Result<v1::PeerUnsealReply, PeerError>> {
         self.request(
             target,
-            UNSEAL_LIMIT,
+            UNSEAL_TIMEOUT,
             |channels| &channels.forward,
             move |mut client| async move { client.peer_unseal(request).await },
         )
@@ -119,7 +119,7 @@ impl TonicTransport {
     ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
         self.request(
             target,
-            CONTROL_LIMIT,
+            CONTROL_TIMEOUT,
             |channels| &channels.control,
             move |mut client| async move { client.announce(request).await },
         )
@@ -129,18 +129,18 @@ impl TonicTransport {
     pub async fn announce_at(&self, target: &Target, address: &str, request: v1::AnnounceRequest) {
         let Some(pin) = SpkiPin::from_bytes(&target.member.spki_pin) else { return };
         let mut client = client(lazy_channel(&self.identity, address, Expect::Pin(pin)));
-        let sent = self.ports.within(CONTROL_LIMIT, client.announce(request).boxed()).await;
+        let sent = self.ports.within(CONTROL_TIMEOUT, client.announce(request).boxed()).await;
         let found = matches!(sent, Ok(Ok(_)));
         tracing::debug!(node_id = target.node_id, address, found, "searched for a member");
     }
 
-    /// Dials this member at `address` from now on, whatever the membership says.
+    /// Overrides the membership's address for this member.
     pub fn set_address(&self, node_id: u64, address: &str) {
         let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
         announced.insert(node_id, address.to_owned());
     }
 
-    /// Closes the connections to everyone whose id is not in `members`.
+    /// Closes the connections to all nodes that are not in `members`.
     pub fn retain(&self, members: &[u64]) {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.retain(|node_id, _| members.contains(node_id));
@@ -148,7 +148,7 @@ impl TonicTransport {
         announced.retain(|node_id, _| members.contains(node_id));
     }
 
-    /// As [`Self::call`], with the failure as Raft sees it.
+    /// Makes a unary call, and converts its failure to a [`PeerError`].
     fn request<Reply, Call, Outcome>(
         &self,
         target: &Target,
@@ -162,11 +162,11 @@ impl TonicTransport {
         Outcome: Future<Output = Result<Response<Reply>, Status>> + Send + 'static,
     {
         let node_id = target.node_id;
-        let answer = self.call(target, limit, pick, call);
-        async move { answer.await.map_err(|failure| failure.into_peer_error(node_id)) }.boxed()
+        let response = self.call(target, limit, pick, call);
+        async move { response.await.map_err(|failure| failure.into_peer_error(node_id)) }.boxed()
     }
 
-    /// One request, one reply, within `limit`.
+    /// Makes a unary call with a timeout, on the connection that `pick` selects.
     fn call<Reply, Call, Outcome>(
         &self,
         target: &Target,
@@ -182,18 +182,18 @@ impl TonicTransport {
         let Some(channels) = self.channels(target) else {
             return std::future::ready(Err(Failure::NoPin)).boxed();
         };
-        let answer = call(client(pick(&channels).clone()));
+        let response = call(client(pick(&channels).clone()));
         let ports = self.ports.clone();
         async move {
-            match ports.within(limit, answer).await {
-                Ok(answer) => answer.map(Response::into_inner).map_err(Failure::Status),
+            match ports.within(limit, response).await {
+                Ok(response) => response.map(Response::into_inner).map_err(Failure::Status),
                 Err(_) => Err(Failure::TimedOut),
             }
         }
         .boxed()
     }
 
-    /// `None` where the membership has no key for it.
+    /// The peer's connections, replaced if its address or key changed. `None` if it has no key pin.
     fn channels(&self, target: &Target) -> Option<Arc<Channels>> {
         let pin = SpkiPin::from_bytes(&target.member.spki_pin)?;
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -259,7 +259,7 @@ impl PeerTransport for TonicTransport {
     ) -> BoxFuture<'static, Result<v1::GreetReply, PeerError>> {
         self.request(
             target,
-            CONTROL_LIMIT,
+            CONTROL_TIMEOUT,
             |channels| &channels.control,
             move |mut client| async move { client.greet(request).await },
         )
@@ -273,7 +273,7 @@ impl PeerTransport for TonicTransport {
         let node_id = target.node_id;
         let opened = self.request(
             target,
-            REPLY_LIMIT,
+            REPLY_TIMEOUT,
             |channels| &channels.snapshot,
             move |mut client| async move { client.fetch_snapshot(request).await },
         );
@@ -284,8 +284,8 @@ impl PeerTransport for TonicTransport {
         .boxed()
     }
 
-    /// A stream that will hold one request at most is a heartbeat, and does not queue behind
-    /// replication.
+    /// A stream of at most one request is a heartbeat. It uses the control connection, so that it
+    /// does not queue behind replication.
     fn append(
         &self,
         target: &Target,
@@ -319,7 +319,7 @@ impl PeerTransport for TonicTransport {
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
         self.request(
             target,
-            CONTROL_LIMIT,
+            CONTROL_TIMEOUT,
             |channels| &channels.control,
             move |mut client| async move { client.vote(request).await },
         )
@@ -332,7 +332,7 @@ impl PeerTransport for TonicTransport {
     ) -> BoxFuture<'static, Result<v1::SnapshotReply, PeerError>> {
         self.request(
             target,
-            SNAPSHOT_LIMIT,
+            SNAPSHOT_TIMEOUT,
             |channels| &channels.snapshot,
             |client| send_snapshot(client, parts),
         )
@@ -345,7 +345,7 @@ impl PeerTransport for TonicTransport {
     ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>> {
         self.request(
             target,
-            CONTROL_LIMIT,
+            CONTROL_TIMEOUT,
             |channels| &channels.control,
             move |mut client| async move { client.transfer_leader(request).await },
         )
@@ -360,8 +360,9 @@ impl PeerTransport for TonicTransport {
             (target.node_id, self.channels(target), self.ports.clone());
         async move {
             let channels = channels.ok_or_else(|| Failure::NoPin.into_peer_error(node_id))?;
-            let answer = ports.within(CONTROL_LIMIT, channels.read_index(node_id, request)).await;
-            answer.map_err(|_| Failure::TimedOut.into_peer_error(node_id))?
+            let response =
+                ports.within(CONTROL_TIMEOUT, channels.read_index(node_id, request)).await;
+            response.map_err(|_| Failure::TimedOut.into_peer_error(node_id))?
         }
         .boxed()
     }
@@ -373,7 +374,7 @@ impl PeerTransport for TonicTransport {
     ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
         self.request(
             target,
-            CONTROL_LIMIT,
+            CONTROL_TIMEOUT,
             |channels| &channels.control,
             move |mut client| async move { client.status(request).await },
         )
@@ -400,7 +401,7 @@ async fn open_append(
         })
         .boxed();
     let opened = send_append(client(channel), counted);
-    let replies = match ports.within(REPLY_LIMIT, opened).await {
+    let replies = match ports.within(REPLY_TIMEOUT, opened).await {
         Ok(Ok(response)) => response.into_inner(),
         Ok(Err(status)) => return Err(Failure::Status(status).into_peer_error(node_id)),
         Err(_) => return Err(Failure::TimedOut.into_peer_error(node_id)),
@@ -409,8 +410,8 @@ async fn open_append(
     Ok(futures::stream::unfold(Some(replies), next_reply).boxed())
 }
 
-/// Generic over the stream, and boxed in here: rustc cannot prove that a future which holds a
-/// `dyn Stream` across tonic's call is `Send`, but it can for an opaque `S`.
+/// Opens an append stream. The function is generic and boxes its future, because rustc cannot prove
+/// `Send` for a future that holds a `dyn Stream` across tonic's call.
 fn send_append<S>(
     mut client: PeerClient<Channel>,
     requests: S,
@@ -421,7 +422,7 @@ where
     async move { client.append(requests).await }.boxed()
 }
 
-/// Generic and boxed for the same reason as [`send_append`].
+/// Streams a snapshot. Generic and boxed so that rustc can prove the future `Send`.
 fn send_snapshot<S>(
     mut client: PeerClient<Channel>,
     parts: S,
@@ -432,7 +433,7 @@ where
     async move { client.snapshot(parts).await }.boxed()
 }
 
-/// Generic and boxed for the same reason as [`send_append`].
+/// Streams a backup. Generic and boxed so that rustc can prove the future `Send`.
 fn send_restore<S>(
     mut client: PeerClient<Channel>,
     parts: S,
@@ -443,8 +444,8 @@ where
     async move { client.restore(parts).await }.boxed()
 }
 
-/// The replies of an append stream. The stream itself has no time limit; but while replies are
-/// due, one must come within [`REPLY_LIMIT`].
+/// The replies of an append stream. An idle stream never times out, but while requests are
+/// outstanding, a reply must arrive within [`REPLY_TIMEOUT`].
 struct Replies {
     node_id: u64,
     replies: Streaming<v1::AppendReply>,
@@ -454,7 +455,7 @@ struct Replies {
     clock: Arc<dyn Clock>,
 }
 
-/// A `REPLY_LIMIT` timer, with the stream's progress when it was set.
+/// A `REPLY_TIMEOUT` timer, with the stream's progress when it was started.
 struct Watch {
     timer: BoxFuture<'static, ()>,
     received: u64,
@@ -492,14 +493,14 @@ impl Replies {
 
     fn set_watch(&self) -> Watch {
         Watch {
-            timer: self.clock.sleep(REPLY_LIMIT),
+            timer: self.clock.sleep(REPLY_TIMEOUT),
             received: self.received,
             due: self.sent.load(Ordering::Relaxed) > self.received,
         }
     }
 }
 
-/// Ends after the first error.
+/// Yields the next reply, and ends the stream after the first error.
 async fn next_reply(
     replies: Option<Replies>,
 ) -> Option<(Result<v1::AppendReply, PeerError>, Option<Replies>)> {
@@ -510,12 +511,12 @@ async fn next_reply(
     }
 }
 
-/// Raft times out earlier; this limit frees abandoned calls.
-const CONTROL_LIMIT: Duration = Duration::from_secs(5);
-/// Longer than any stall of a healthy follower's disk.
-const REPLY_LIMIT: Duration = Duration::from_secs(5);
+/// The timeout of control RPCs. Raft times out earlier, so this only frees abandoned calls.
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout of a stream's next reply, longer than any stall of a healthy follower's disk.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Allows a large backup over a slow link. Keep-alive detects a dead peer much sooner.
-const RESTORE_LIMIT: Duration = Duration::from_secs(24 * 3600);
-const UNSEAL_LIMIT: Duration = Duration::from_secs(10);
-/// Sending and installing; keep-alive notices a dead peer long before.
-const SNAPSHOT_LIMIT: Duration = Duration::from_secs(3600);
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const UNSEAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// Covers both transfer and installation. Keep-alive detects a dead peer much sooner.
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(3600);

@@ -31,7 +31,7 @@ pub(crate) async fn dial(
 
 /// A channel that connects on first use and reconnects after failures.
 pub(crate) fn lazy_channel(identity: &Arc<NodeIdentity>, address: &str, expect: Expect) -> Channel {
-    let connector = Dialler { identity: Arc::clone(identity), address: address.to_owned(), expect };
+    let connector = Dialer { identity: Arc::clone(identity), address: address.to_owned(), expect };
     endpoint().connect_with_connector_lazy(connector)
 }
 
@@ -52,13 +52,13 @@ fn endpoint() -> Endpoint {
 }
 
 /// A connector for one address.
-struct Dialler {
+struct Dialer {
     identity: Arc<NodeIdentity>,
     address: String,
     expect: Expect,
 }
 
-impl Service<Uri> for Dialler {
+impl Service<Uri> for Dialer {
     type Response = TokioIo<TlsStream<TcpStream>>;
     type Error = io::Error;
     type Future = BoxFuture<'static, io::Result<Self::Response>>;
@@ -68,8 +68,8 @@ impl Service<Uri> for Dialler {
     }
 
     fn call(&mut self, _uri: Uri) -> Self::Future {
-        let dialled = dial(Arc::clone(&self.identity), self.address.clone(), self.expect);
-        Box::pin(async move { dialled.await.map(TokioIo::new) })
+        let dialed = dial(Arc::clone(&self.identity), self.address.clone(), self.expect);
+        Box::pin(async move { dialed.await.map(TokioIo::new) })
     }
 }
 
@@ -91,9 +91,9 @@ impl Service<Uri> for Once {
     }
 }
 
-/// Never sent; pins name the peer.
+/// A placeholder that is never sent. Peers are identified by their key pins.
 const SERVER_NAME: &str = "peer.conclave.internal";
-/// TCP and TLS together.
+/// The timeout for the TCP and TLS handshakes together.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -11,33 +11,33 @@ pub enum ForwardError {
     /// The connection failed, so the request was not sent.
     #[error("cannot connect to node {node_id}: {reason}")]
     NotSent {
-        /// The peer.
+        /// The peer's ID.
         node_id: u64,
-        /// For the log.
+        /// The cause, for the log.
         reason: String,
     },
     /// The peer cannot serve now. Nothing was executed.
     #[error("node {node_id} refused: {reason}")]
     Refused {
-        /// The peer.
+        /// The peer's ID.
         node_id: u64,
-        /// For the log.
+        /// The cause, for the log.
         reason: String,
     },
     /// The peer does not consider this node a member. Nothing was executed.
     #[error("node {node_id} does not know this node: {reason}")]
     Stranger {
-        /// The peer.
+        /// The peer's ID.
         node_id: u64,
-        /// For the log.
+        /// The cause, for the log.
         reason: String,
     },
     /// The request may or may not have been executed.
     #[error("node {node_id} did not respond: {reason}")]
     Lost {
-        /// The peer.
+        /// The peer's ID.
         node_id: u64,
-        /// For the log.
+        /// The cause, for the log.
         reason: String,
     },
 }
@@ -60,7 +60,7 @@ impl Failure {
             }
             Self::Status(status) => PeerError::Unreachable { node_id, reason: reason_of(&status) },
             Self::NoPin => PeerError::Refused { node_id, reason: NO_PIN.to_owned() },
-            Self::TimedOut => PeerError::Unreachable { node_id, reason: OVERDUE.to_owned() },
+            Self::TimedOut => PeerError::Unreachable { node_id, reason: TIMED_OUT.to_owned() },
         }
     }
 
@@ -77,12 +77,13 @@ impl Failure {
             }
             Self::Status(status) => ForwardError::Lost { node_id, reason: reason_of(&status) },
             Self::NoPin => ForwardError::NotSent { node_id, reason: NO_PIN.to_owned() },
-            Self::TimedOut => ForwardError::Lost { node_id, reason: OVERDUE.to_owned() },
+            Self::TimedOut => ForwardError::Lost { node_id, reason: TIMED_OUT.to_owned() },
         }
     }
 }
 
-/// A status with a source comes from this side's transport; one without was sent by the peer.
+/// Whether the peer refused the call. A status from the peer has no source error, unlike one from
+/// the local transport.
 fn is_refusal(status: &Status) -> bool {
     let refused = matches!(
         status.code(),
@@ -128,4 +129,4 @@ fn reason_of(status: &Status) -> String {
 }
 
 const NO_PIN: &str = "the membership has no key for it";
-const OVERDUE: &str = "timed out";
+const TIMED_OUT: &str = "timed out";

@@ -1,7 +1,7 @@
 //! Bounds the TLS handshakes in progress on the peer port without making any connection wait.
 //!
-//! When the table is full, a new connection evicts another: an idle one if there is any, of those
-//! one from the source address that has the most, and of those the oldest. A member sends its first
+//! When the table is full, a new connection evicts another. The victim is idle if possible, then
+//! from the source address with the most connections, then the oldest. A member sends its first
 //! bytes at once and finishes within a round trip or two, so idle connections evict each other.
 
 use std::cmp::Reverse;
@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
 pub(crate) const HANDSHAKES_MAX: usize = 128;
-/// So many of the newest connections do not count as idle: their first bytes may be in flight.
+/// This many of the newest connections never count as idle, as their first bytes may be in flight.
 const NEWEST_COUNT: u64 = 32;
 
 /// The handshakes in progress.

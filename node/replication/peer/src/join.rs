@@ -56,7 +56,7 @@ impl VerifiedJoin {
     }
 }
 
-/// The member's side.
+/// The server side of the join handshake, which runs on cluster members.
 pub(crate) struct JoinService {
     pub(crate) handler: Arc<dyn PeerHandler>,
     pub(crate) pin: SpkiPin,
@@ -96,7 +96,8 @@ impl Join for JoinService {
         let request = request.into_inner();
         let session = self.session(&caller);
         let nonce = nonce_of(&request.nonce)?;
-        if request.token_id == SEAL_ANSWER_ID && caller.seal_answered.swap(true, Ordering::Relaxed)
+        if request.token_id == SEAL_ANSWER_ID
+            && caller.seal_challenge_used.swap(true, Ordering::Relaxed)
         {
             return Err(Status::unauthenticated(
                 "this challenge was already used; request a new one on a new connection",
@@ -104,7 +105,7 @@ impl Join for JoinService {
         }
         let secret = self.secret(&request.token_id).await?;
         let cluster_nonce = self.cluster_nonce(&session, &request.token_id, &nonce);
-        if !session.node_proof_is(&request.proof, &secret, &nonce, &cluster_nonce) {
+        if !session.verify_node_proof(&request.proof, &secret, &nonce, &cluster_nonce) {
             tracing::warn!(remote = %caller.remote, "a node that tried to join did not know the secret");
             return Err(Status::unauthenticated("the proof is wrong; check the join secret"));
         }
@@ -183,7 +184,7 @@ fn refusal_status(refusal: JoinRefusal) -> Status {
 pub struct JoinParams {
     /// The node's key.
     pub identity: Arc<NodeIdentity>,
-    /// For nonces and time limits.
+    /// The source of nonces and timers.
     pub ports: Ports,
     /// The peer listeners to try in order, as `host:port`.
     pub addresses: Vec<String>,
@@ -191,11 +192,11 @@ pub struct JoinParams {
     pub token_id: Vec<u8>,
     /// The secret to prove.
     pub secret: Zeroizing<Vec<u8>>,
-    /// Its name.
+    /// The node's name.
     pub name: String,
-    /// Its peer listener, as `host:port`.
+    /// The node's peer listener, as `host:port`.
     pub cluster_addr: String,
-    /// The URL of its public listener.
+    /// The URL of the node's API listener.
     pub api_addr: String,
     /// Join as a learner that never votes.
     pub non_voter: bool,
@@ -317,7 +318,7 @@ enum ErrorRank {
     Permanent,
     Temporary,
     Unreachable,
-    /// The configured peers may include this node and other uninitialized ones.
+    /// The peer is uninitialized. That is common, since the configured peers may include this node.
     NoMember,
 }
 
@@ -347,7 +348,7 @@ async fn join_through(
     for _hop in 0..=HOPS_MAX {
         match Attempt::connect(params, &address).await?.run(feature_level).await? {
             Outcome::Joined(reply) => return Ok(*reply),
-            Outcome::AskLeader(leader) => address = leader,
+            Outcome::Redirect(leader) => address = leader,
         }
     }
     Err(JoinError::NoLeader { address })
@@ -355,7 +356,7 @@ async fn join_through(
 
 enum Outcome {
     Joined(Box<v1::JoinReply>),
-    AskLeader(String),
+    Redirect(String),
 }
 
 /// The handshake with one node, over one TLS session.
@@ -371,10 +372,10 @@ impl<'a> Attempt<'a> {
         let unreachable =
             |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
         let identity = Arc::clone(&params.identity);
-        let dialled = dial(identity, address.to_owned(), Expect::AnyoneWhoProvesLater);
+        let dialed = dial(identity, address.to_owned(), Expect::AnyoneWhoProvesLater);
         let connection = params
             .ports
-            .within(CONNECT_TIMEOUT * 3, dialled)
+            .within(CONNECT_TIMEOUT * 3, dialed)
             .await
             .map_err(|_| unreachable("timed out".to_owned()))?
             .map_err(|error| unreachable(error.to_string()))?;
@@ -388,12 +389,12 @@ impl<'a> Attempt<'a> {
         let nonce: Nonce = self.params.ports.random();
         let challenge = match self.hello(&nonce).await {
             Ok(challenge) => challenge,
-            Err(status) => return self.other_than_joined(&status),
+            Err(status) => return self.handle_refusal(&status),
         };
         let cluster_nonce = self.verify(&challenge, &nonce)?;
         match self.prove(&nonce, &cluster_nonce, feature_level).await? {
             Ok(reply) => self.check_reply(reply).map(|reply| Outcome::Joined(Box::new(reply))),
-            Err(status) => self.other_than_joined(&status),
+            Err(status) => self.handle_refusal(&status),
         }
     }
 
@@ -402,13 +403,13 @@ impl<'a> Attempt<'a> {
             token_id: self.params.token_id.clone().into(),
             nonce: nonce.to_vec().into(),
         };
-        let answer = self.params.ports.within(HELLO_LIMIT, self.client.hello(hello)).await;
-        answer.map_err(|_| timed_out())?.map(Response::into_inner)
+        let response = self.params.ports.within(HELLO_TIMEOUT, self.client.hello(hello)).await;
+        response.map_err(|_| timed_out())?.map(Response::into_inner)
     }
 
     /// Verifies the cluster's proof before this node sends its own.
     fn verify(&self, challenge: &v1::JoinChallenge, nonce: &Nonce) -> Result<Nonce, JoinError> {
-        let known = self.session.cluster_proof_is(&challenge.proof, &self.params.secret, nonce);
+        let known = self.session.verify_cluster_proof(&challenge.proof, &self.params.secret, nonce);
         match challenge.nonce.as_ref().try_into() {
             Ok(cluster_nonce) if known => Ok(cluster_nonce),
             _ => Err(JoinError::NotTheCluster { address: self.address.to_owned() }),
@@ -438,8 +439,8 @@ impl<'a> Attempt<'a> {
             non_voter: params.non_voter,
             feature_level,
         };
-        let answer = params.ports.within(JOIN_LIMIT, self.client.join(request)).await;
-        Ok(answer.unwrap_or_else(|_| Err(timed_out())).map(Response::into_inner))
+        let response = params.ports.within(JOIN_TIMEOUT, self.client.join(request)).await;
+        Ok(response.unwrap_or_else(|_| Err(timed_out())).map(Response::into_inner))
     }
 
     /// The certificate must match this node's key and ID, and the CA in the reply.
@@ -449,22 +450,22 @@ impl<'a> Attempt<'a> {
         let certificate = CertificateDer::from(reply.certificate.to_vec());
         let authority =
             CaCertificate::from_der(&reply.ca_certificate).map_err(|e| bad(e.to_string()))?;
-        let signed_for = authority.node_id_of(&certificate).map_err(|e| bad(e.to_string()))?;
+        let certified_id = authority.node_id_of(&certificate).map_err(|e| bad(e.to_string()))?;
         let pin = SpkiPin::of_certificate(&certificate).map_err(|e| bad(e.to_string()))?;
-        if signed_for != reply.node_id || pin != self.params.identity.pin() {
+        if certified_id != reply.node_id || pin != self.params.identity.pin() {
             return Err(bad("its certificate is another node's".to_owned()));
         }
         Ok(reply)
     }
 
-    fn other_than_joined(&self, status: &Status) -> Result<Outcome, JoinError> {
+    fn handle_refusal(&self, status: &Status) -> Result<Outcome, JoinError> {
         let address = self.address.to_owned();
         let reason = status.message().to_owned();
         match status.code() {
             Code::FailedPrecondition => {
                 let leader = status.metadata().get(LEADER_KEY).and_then(|v| v.to_str().ok());
                 match leader.and_then(Address::parse) {
-                    Some(leader) => Ok(Outcome::AskLeader(leader.to_string())),
+                    Some(leader) => Ok(Outcome::Redirect(leader.to_string())),
                     None => Err(JoinError::NoLeader { address }),
                 }
             }
@@ -488,20 +489,20 @@ fn timed_out() -> Status {
     Status::deadline_exceeded("timed out")
 }
 
-/// Metadata of a refusal: the leader's peer listener, as `host:port`.
+/// The metadata key for the leader's peer address, as `host:port`, in a redirect.
 const LEADER_KEY: &str = "conclave-leader";
 const HOPS_MAX: usize = 3;
-const HELLO_LIMIT: Duration = Duration::from_secs(5);
-/// Allocating an id and changing the membership take two commits and a catch-up.
-const JOIN_LIMIT: Duration = Duration::from_secs(30);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
+/// Covers two commits, for the ID and the membership change, and the time to catch up.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn the_most_telling_error_is_chosen_wherever_it_stands() {
-        let falling = || {
+    fn the_most_informative_error_is_chosen_in_any_order() {
+        let by_rank = || {
             let address = || "one:8201".to_owned();
             vec![
                 JoinError::Refused { address: address(), reason: "no".to_owned() },
@@ -510,10 +511,10 @@ mod tests {
                 JoinError::NotReady { address: address(), reason: JoinRefusal::ALONE.to_owned() },
             ]
         };
-        for (place, expected) in falling().iter().enumerate() {
-            for turn in 0..falling().len() - place {
-                let mut errors = falling().split_off(place);
-                errors.rotate_left(turn);
+        for (rank, expected) in by_rank().iter().enumerate() {
+            for rotation in 0..by_rank().len() - rank {
+                let mut errors = by_rank().split_off(rank);
+                errors.rotate_left(rotation);
                 assert_eq!(most_informative(errors).unwrap().to_string(), expected.to_string());
             }
         }

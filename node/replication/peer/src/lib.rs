@@ -9,6 +9,7 @@
 mod access;
 mod client;
 mod connect;
+mod deprecated;
 mod failure;
 mod handshakes;
 mod join;
@@ -46,12 +47,8 @@ pub use unseal::{UnsealContext, UnsealError, UnsealKey, seal_root_key};
 
 use conclave_tls::SpkiPin;
 
-// Compatibility with version 0.1.0.
 #[doc(hidden)]
-pub use self::{
-    PeerStatus as Standing, UnsealContext as UnsealPlace, most_informative as most_telling,
-    peer_status as standing_of,
-};
+pub use deprecated::*;
 
 /// The local view of the membership. It is consulted for every message, so it must not block.
 pub trait PeerDirectory: Send + Sync + 'static {
@@ -65,9 +62,9 @@ pub trait PeerDirectory: Send + Sync + 'static {
     fn is_removed(&self, node_id: u64) -> bool;
 }
 
-/// What the node supplies to the peer port.
+/// The node's implementation of the requests that arrive on the peer port.
 pub trait PeerHandler: Send + Sync + 'static {
-    /// Consensus, `None` before it starts and after it stopped.
+    /// The Raft node, or `None` while Raft is not running.
     fn consensus(&self) -> Option<Raft>;
 
     /// The start-up handshake: returns what this node recorded about a current or former member.
@@ -95,7 +92,7 @@ pub trait PeerHandler: Send + Sync + 'static {
         parts: BoxStream<'static, std::io::Result<Bytes>>,
     ) -> BoxFuture<'_, Result<v1::ForwardReply, Status>>;
 
-    /// Gives a member the root key, where the cluster's policy allows it.
+    /// Returns the encrypted root key to a member, if the cluster's policy allows it.
     fn peer_unseal(
         &self,
         request: v1::PeerUnsealRequest,
@@ -133,7 +130,7 @@ pub trait PeerHandler: Send + Sync + 'static {
 pub enum JoinRefusal {
     /// This node is not the leader. Holds the leader's peer address, if known.
     NotLeader(Option<String>),
-    /// The token is unknown, used or too old, or this node has no join secret.
+    /// The token is unknown, used or expired, or this node has no join secret.
     UnknownToken,
     /// A temporary failure: sealed, starting or without quorum. The joiner sees the reason.
     NotReady(String),

@@ -36,10 +36,10 @@ use crate::{MESSAGE_BYTES_MAX, PeerDirectory, PeerHandler};
 /// The peer port could not be served.
 #[derive(Debug, thiserror::Error)]
 pub enum PeerServerError {
-    /// TLS.
+    /// The TLS configuration is invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// gRPC.
+    /// The gRPC server stopped with an error.
     #[error("the peer listener stopped: {0}; restart the node")]
     Ended(String),
 }
@@ -149,7 +149,7 @@ impl Acceptor {
         let ended = self.connections.clone();
         let accepting = std::pin::pin!(self.accept_all(listener));
         let closed = std::pin::pin!(ended.closed());
-        // Ends when the server dropped its end of the queue.
+        // Stop accepting when the gRPC server drops its end of the queue.
         select(closed, accepting).await;
     }
 
@@ -158,7 +158,7 @@ impl Acceptor {
             match listener.accept().await {
                 Ok((tcp, remote)) => {
                     let task =
-                        self.clone().shake_hands(tcp, remote, self.handshakes.begin(remote.ip()));
+                        self.clone().establish(tcp, remote, self.handshakes.begin(remote.ip()));
                     self.ports.spawn.spawn_contained("peer handshake", task.boxed());
                     // Lets handshakes progress, and evicted ones close, during a burst.
                     yield_once().await;
@@ -171,7 +171,7 @@ impl Acceptor {
         }
     }
 
-    async fn shake_hands(
+    async fn establish(
         self,
         tcp: TcpStream,
         remote: SocketAddr,
@@ -184,11 +184,11 @@ impl Acceptor {
                 Either::Right(_) => Err(io::Error::other("too many handshakes are in progress")),
             }
         };
-        let result = self.ports.within(HANDSHAKE_LIMIT, unless_evicted).await;
+        let result = self.ports.within(HANDSHAKE_TIMEOUT, unless_evicted).await;
         drop(handshake);
         let outcome = match result {
             Ok(Ok(connection)) => {
-                // An error means that the server ends; the connection is dropped with it.
+                // Sending fails only during shutdown, and then drops the connection.
                 let _ended = self.connections.send(connection).await;
                 "ok"
             }
@@ -226,7 +226,7 @@ impl Acceptor {
         let permit = Arc::clone(&self.non_members)
             .try_acquire_owned()
             .map_err(|_| io::Error::other("too many unknown nodes are connected"))?;
-        let end = self.ports.clock.sleep(NON_MEMBER_LIMIT);
+        let end = self.ports.clock.sleep(NON_MEMBER_TIMEOUT);
         Ok(NonMember { end, bytes_left: NON_MEMBER_BYTES_MAX, _permit: permit })
     }
 }
@@ -243,7 +243,7 @@ struct Connection {
 impl Connection {
     /// Whether to close a connection that reached a non-member limit. Membership is checked again,
     /// because a leader can connect before this node learns of its own admission.
-    fn is_cut_off(&mut self) -> bool {
+    fn should_close(&mut self) -> bool {
         if self.access.is_non_member(&self.caller) {
             return true;
         }
@@ -283,7 +283,7 @@ impl AsyncRead for Connection {
         {
             // A completed timer must not be polled again.
             non_member.end = std::future::ready(()).boxed();
-            if self.is_cut_off() {
+            if self.should_close() {
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
         }
@@ -291,10 +291,10 @@ impl AsyncRead for Connection {
         let polled = Pin::new(&mut self.tls).poll_read(context, buffer);
         let read = buffer.filled().len() - before;
         if let Some(non_member) = &mut self.non_member {
-            // Messages are buffered before they are authorized.
+            // Limit a non-member's bytes, because messages are buffered before they are authorized.
             match non_member.bytes_left.checked_sub(read) {
                 Some(left) => non_member.bytes_left = left,
-                None if self.is_cut_off() => {
+                None if self.should_close() => {
                     return Poll::Ready(Err(io::ErrorKind::QuotaExceeded.into()));
                 }
                 None => {}
@@ -347,19 +347,19 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// From the first byte of TCP to the last of TLS.
-const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// The time from accepting a TCP connection to completing its TLS handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Established connections that wait for the gRPC server.
 const WAITING_CONNECTIONS_MAX: usize = 16;
 const NON_MEMBERS_MAX: usize = 64;
-/// Long enough to join while a leader is elected.
-const NON_MEMBER_LIMIT: Duration = Duration::from_secs(60);
-/// Joining takes a few kilobytes, keep-alive for a minute a few more.
+/// The lifetime of a non-member's connection, long enough to join during an election.
+const NON_MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
+/// The bytes that a non-member may send. A join and a minute of keep-alives take a few kilobytes.
 const NON_MEMBER_BYTES_MAX: usize = 64 * 1024;
-/// After an accept error, such as too many open files.
+/// The pause after an accept error, such as too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
-/// A member may forward all of its clients' requests at once.
+/// Streams per connection. A member may forward all of its clients' requests at once.
 const STREAMS_MAX: u32 = 4096;
 const HEADER_BYTES_MAX: u32 = 16 * 1024;
 /// Each frame is a separate write, so a batch of entries should fit in one.

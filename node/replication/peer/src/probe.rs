@@ -14,27 +14,27 @@ use crate::proof::Nonce;
 /// The initialization status of a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeerStatus {
-    /// It belongs to a cluster.
+    /// The peer belongs to a cluster.
     Initialised,
-    /// It is uninitialized.
+    /// The peer is uninitialized.
     Alone,
-    /// It did not respond.
+    /// The peer did not respond.
     Silent,
 }
 
 /// Queries the status of the peer listener at `address`.
 pub async fn peer_status(identity: &Arc<NodeIdentity>, ports: &Ports, address: &str) -> PeerStatus {
-    probe(identity, ports, address).await.map_or(PeerStatus::Silent, |(standing, _)| standing)
+    probe(identity, ports, address).await.map_or(PeerStatus::Silent, |(status, _)| status)
 }
 
-/// As [`peer_status`], with the peer's key, by which a node recognizes itself. `None` if the peer
-/// does not respond.
+/// Queries a peer's status and key pin. The pin lets a node recognize its own address. Returns
+/// `None` if the peer does not respond.
 pub async fn probe(
     identity: &Arc<NodeIdentity>,
     ports: &Ports,
     address: &str,
 ) -> Option<(PeerStatus, SpkiPin)> {
-    let asked = async {
+    let exchange = async {
         let expect = Expect::AnyoneWhoProvesLater;
         let connection = dial(Arc::clone(identity), address.to_owned(), expect).await.ok()?;
         let certificate = connection.get_ref().1.peer_certificates()?.first()?;
@@ -43,7 +43,7 @@ pub async fn probe(
         let hello = v1::JoinHello { token_id: Vec::new().into(), nonce: nonce.to_vec().into() };
         Some((JoinClient::new(single_channel(connection)).hello(hello).await, pin))
     };
-    let (response, pin) = ports.within(CONNECT_TIMEOUT, asked).await.ok()??;
+    let (response, pin) = ports.within(CONNECT_TIMEOUT, exchange).await.ok()??;
     // Only an uninitialized node refuses permanently.
     let is_alone = response.is_err_and(|status| status.code() == Code::PermissionDenied);
     Some((if is_alone { PeerStatus::Alone } else { PeerStatus::Initialised }, pin))

@@ -13,7 +13,7 @@
 use conclave_tls::SpkiPin;
 use ring::hmac;
 
-/// The session a proof belongs to, the same bytes at both ends.
+/// The TLS session to which a proof is bound. Both ends compute the same values.
 pub(crate) struct Session {
     pub(crate) exporter: [u8; EXPORTER_BYTES],
     pub(crate) cluster_pin: SpkiPin,
@@ -28,8 +28,8 @@ impl Session {
         sign(secret, &self.message(CLUSTER_DOMAIN, &[joiner]))
     }
 
-    /// In constant time.
-    pub(crate) fn cluster_proof_is(&self, proof: &[u8], secret: &[u8], joiner: &Nonce) -> bool {
+    /// Verifies the cluster's proof in constant time.
+    pub(crate) fn verify_cluster_proof(&self, proof: &[u8], secret: &[u8], joiner: &Nonce) -> bool {
         verify(secret, &self.message(CLUSTER_DOMAIN, &[joiner]), proof)
     }
 
@@ -42,8 +42,8 @@ impl Session {
         sign(secret, &self.message(NODE_DOMAIN, &[joiner, cluster]))
     }
 
-    /// In constant time.
-    pub(crate) fn node_proof_is(
+    /// Verifies the joining node's proof in constant time.
+    pub(crate) fn verify_node_proof(
         &self,
         proof: &[u8],
         secret: &[u8],
@@ -74,7 +74,7 @@ impl Session {
     }
 }
 
-/// Encodes the parts unambiguously.
+/// Concatenates the parts, each after its length as a big-endian `u32`.
 pub(crate) fn length_prefixed<'a>(parts: impl Iterator<Item = &'a [u8]>) -> Vec<u8> {
     let mut message = Vec::new();
     for part in parts {
@@ -117,7 +117,7 @@ mod tests {
     /// The expected values were computed by another implementation of HMAC, from the formula in
     /// this module's documentation.
     #[test]
-    fn proofs_are_the_golden_ones() {
+    fn proofs_match_the_golden_vectors() {
         let session = session();
         let (secret, joiner, cluster) = ([4; 32], [5; 32], [6; 32]);
         assert_eq!(
@@ -135,8 +135,8 @@ mod tests {
         let (secret, joiner, cluster) = ([4; 32], [5; 32], [6; 32]);
         let cluster_proof = session().cluster_proof(&secret, &joiner);
         let node_proof = session().node_proof(&secret, &joiner, &cluster);
-        assert!(session().cluster_proof_is(&cluster_proof, &secret, &joiner));
-        assert!(session().node_proof_is(&node_proof, &secret, &joiner, &cluster));
+        assert!(session().verify_cluster_proof(&cluster_proof, &secret, &joiner));
+        assert!(session().verify_node_proof(&node_proof, &secret, &joiner, &cluster));
         let other_pin = SpkiPin::from_bytes(&[9; 32]).expect("32 bytes");
         for changed in [
             Session { exporter: [9; 32], ..session() },
@@ -148,19 +148,19 @@ mod tests {
                 ..session()
             },
         ] {
-            assert!(!changed.cluster_proof_is(&cluster_proof, &secret, &joiner));
-            assert!(!changed.node_proof_is(&node_proof, &secret, &joiner, &cluster));
+            assert!(!changed.verify_cluster_proof(&cluster_proof, &secret, &joiner));
+            assert!(!changed.verify_node_proof(&node_proof, &secret, &joiner, &cluster));
         }
-        assert!(!session().cluster_proof_is(&cluster_proof, &[9; 32], &joiner));
-        assert!(!session().cluster_proof_is(&cluster_proof, &secret, &[9; 32]));
-        assert!(!session().node_proof_is(&node_proof, &secret, &cluster, &joiner));
-        assert!(!session().node_proof_is(&cluster_proof, &secret, &joiner, &cluster));
-        assert!(!session().cluster_proof_is(&cluster_proof[..31], &secret, &joiner));
-        assert!(!session().cluster_proof_is(&[], &secret, &joiner));
+        assert!(!session().verify_cluster_proof(&cluster_proof, &[9; 32], &joiner));
+        assert!(!session().verify_cluster_proof(&cluster_proof, &secret, &[9; 32]));
+        assert!(!session().verify_node_proof(&node_proof, &secret, &cluster, &joiner));
+        assert!(!session().verify_node_proof(&cluster_proof, &secret, &joiner, &cluster));
+        assert!(!session().verify_cluster_proof(&cluster_proof[..31], &secret, &joiner));
+        assert!(!session().verify_cluster_proof(&[], &secret, &joiner));
     }
 
     #[test]
-    fn lengths_keep_neighbours_apart() {
+    fn length_prefixes_make_the_encoding_unambiguous() {
         let split = |parts: &[&[u8]]| length_prefixed(parts.iter().copied());
         assert_ne!(split(&[b"ab", b"c"]), split(&[b"a", b"bc"]));
         assert_ne!(split(&[b"ab"]), split(&[b"ab", b""]));

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::Context as _;
 
-/// Appends bytes to one file. Connections interleave in it as they come.
+/// Appends the decrypted traffic of all connections to one file, interleaved.
 ///
 /// Writes are synchronous, so recording slows the node.
 pub struct FrameRecorder {
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_disk_does_not_end_anything() {
+    fn a_write_failure_is_not_fatal() {
         let full = Path::new("/dev/full");
         let recorder = FrameRecorder {
             file: Mutex::new(File::options().append(true).open(full).expect("it exists")),

@@ -32,10 +32,10 @@ use zeroize::Zeroizing;
 use crate::JoinError;
 use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
 
-/// Used in place of a join token ID, which is always longer.
+/// The token ID that selects the seal challenge. Real join token IDs are always longer.
 pub const SEAL_ANSWER_ID: &[u8] = b"seal";
 
-/// Derives the join secret from the root key, with the module's formula.
+/// Derives the join secret: `HKDF-SHA256(salt = cluster_id, key = root_key, info = DOMAIN)`.
 #[must_use]
 pub fn derive_seal_answer(root_key: &RootKey, cluster_id: &[u8; 16]) -> Zeroizing<Vec<u8>> {
     let salt = hkdf::Salt::new(hkdf::HKDF_SHA256, cluster_id);
@@ -58,21 +58,21 @@ pub async fn seal_record_of(
 ) -> Result<SealRecord, JoinError> {
     let unreachable =
         |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
-    let asked = async {
+    let exchange = async {
         // Any server will do, because the cluster's shares cannot open a forged record.
         let expect = Expect::AnyoneWhoProvesLater;
         let connection = dial(Arc::clone(identity), address.to_owned(), expect)
             .await
             .map_err(|error| unreachable(error.to_string()))?;
         let mut client = JoinClient::new(single_channel(connection));
-        let answered = client.show_seal(v1::ShowSealRequest {}).await.map(Response::into_inner);
-        answered.map_err(|status| JoinError::NotReady {
+        let response = client.show_seal(v1::ShowSealRequest {}).await.map(Response::into_inner);
+        response.map_err(|status| JoinError::NotReady {
             address: address.to_owned(),
             reason: status.message().to_owned(),
         })
     };
     let reply = ports
-        .within(CONNECT_TIMEOUT, asked)
+        .within(CONNECT_TIMEOUT, exchange)
         .await
         .unwrap_or_else(|_| Err(unreachable("timed out".to_owned())))?;
     from_reply(reply).ok_or_else(|| JoinError::BadAnswer {
@@ -140,7 +140,7 @@ mod tests {
     /// The expected value was computed by another implementation of HMAC, from the formula in this
     /// module's documentation.
     #[test]
-    fn the_secret_is_the_golden_one() {
+    fn the_secret_matches_the_golden_vector() {
         let secret = derive_seal_answer(&root_key(7), &[1; 16]);
         assert_eq!(hex::encode(&*secret), GOLDEN);
         assert_ne!(*secret, *derive_seal_answer(&root_key(8), &[1; 16]));
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn records_arrive_as_they_left() {
+    fn seal_records_round_trip() {
         let record = from_reply(reply()).expect("it is well-formed");
         assert_eq!(record.recipients[0].threshold, 3);
         assert_eq!(into_reply(record), reply());

@@ -166,8 +166,8 @@ impl Peer for PeerService {
         request: Request<Streaming<v1::ReadIndexRequest>>,
     ) -> Result<Response<Self::ReadIndexesStream>, Status> {
         let (service, caller) = (self.clone(), caller_of(&request)?);
-        let answer = move |request| service.clone().read_point(caller.clone(), request);
-        Ok(Response::new(request.into_inner().and_then(answer).boxed()))
+        let respond = move |request| service.clone().read_point(caller.clone(), request);
+        Ok(Response::new(request.into_inner().and_then(respond).boxed()))
     }
 
     async fn status(

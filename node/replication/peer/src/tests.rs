@@ -1,4 +1,4 @@
-//! Two nodes over loopback: the transport, who may speak, joining, and hostile connections.
+//! Fixtures for tests of the peer port over loopback: a fake node and its server.
 
 mod calls;
 mod joins;
@@ -28,12 +28,12 @@ use super::*;
 const CLUSTER: [u8; 16] = [7; 16];
 const SERVER_ID: u64 = 1;
 
-/// A consensus that answers with what it was asked.
+/// A fake Raft node whose replies echo the requests.
 #[derive(Default)]
 struct Echo {
-    /// Set: appends are read but never answered.
+    /// If set, append requests are read but get no reply.
     mute: AtomicBool,
-    /// Streams of appends that were opened.
+    /// The number of append streams opened.
     streams: AtomicUsize,
     snapshot_parts: Mutex<Vec<v1::SnapshotPart>>,
 }
@@ -157,7 +157,7 @@ fn append(from: u64, index: u64) -> v1::AppendRequest {
     v1::AppendRequest { from, prev, ..v1::AppendRequest::default() }
 }
 
-/// The server's node: directory and handler in one.
+/// The fake node behind the server, which is both its directory and its handler.
 struct Host {
     members: Mutex<BTreeMap<SpkiPin, u64>>,
     removed: Mutex<Vec<u64>>,
@@ -226,14 +226,14 @@ impl PeerHandler for Host {
         &'a self,
         token_id: &'a [u8],
     ) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, JoinRefusal>> {
-        let answer = if let Some(leader) = &*self.leader.lock().expect("no panic") {
+        let response = if let Some(leader) = &*self.leader.lock().expect("no panic") {
             Err(JoinRefusal::NotLeader(Some(leader.clone())))
         } else if token_id.is_empty() || token_id == b"token" || token_id == b"seal" {
             Ok(Zeroizing::new(self.secret.clone()))
         } else {
             Err(JoinRefusal::UnknownToken)
         };
-        std::future::ready(answer).boxed()
+        std::future::ready(response).boxed()
     }
     fn admit(&self, join: VerifiedJoin) -> BoxFuture<'_, Result<v1::JoinReply, JoinRefusal>> {
         let request = join.request().clone();
@@ -275,7 +275,7 @@ fn make_identity(name: &str) -> Arc<NodeIdentity> {
     NodeIdentity::load_or_make(directory.path(), name).expect("an identity")
 }
 
-/// An identity that the authority signed for `node_id`; its files are not needed afterwards.
+/// An identity that the CA certified for `node_id`. It outlives its temporary directory.
 fn make_signed_identity(name: &str, ca: &ClusterCa, node_id: u64) -> Arc<NodeIdentity> {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let identity = NodeIdentity::load_or_make(directory.path(), name).expect("an identity");
@@ -285,7 +285,7 @@ fn make_signed_identity(name: &str, ca: &ClusterCa, node_id: u64) -> Arc<NodeIde
     identity
 }
 
-/// A running peer port.
+/// A running peer server.
 struct Running {
     address: SocketAddr,
     identity: Arc<NodeIdentity>,
@@ -299,7 +299,7 @@ fn host() -> Host {
         members: Mutex::default(),
         removed: Mutex::default(),
         echo: Some(Arc::default()),
-        ca: ClusterCa::make(&CLUSTER).expect("an authority"),
+        ca: ClusterCa::make(&CLUSTER).expect("a CA"),
         secret: vec![5; 32],
         leader: Mutex::default(),
         admitted: Mutex::default(),
@@ -348,14 +348,14 @@ impl Running {
         Target { node_id: SERVER_ID, member }
     }
 
-    /// A transport whose key is that of member `node_id`.
+    /// Registers a new key as member `node_id`, and returns a transport that uses it.
     fn member(&self, node_id: u64) -> Arc<TonicTransport> {
         let identity = make_identity("member");
         self.host.members.lock().expect("no panic").insert(identity.pin(), node_id);
         TonicTransport::new(identity, system::ports())
     }
 
-    /// Makes it a follower that names its leader's address.
+    /// Makes the node redirect joins to `leader`.
     fn point_to(&self, leader: SocketAddr) {
         *self.host.leader.lock().expect("no panic") = Some(leader.to_string());
     }
@@ -383,7 +383,7 @@ fn refusal(result: Result<impl Sized, PeerError>) -> String {
     }
 }
 
-/// What is said to a sender who is no member.
+/// Asserts that a forwarded request was refused as from a non-member, and returns the reason.
 fn forward_refusal(result: Result<v1::ForwardReply, ForwardError>) -> String {
     match result {
         Err(ForwardError::Stranger { reason, .. }) => reason,

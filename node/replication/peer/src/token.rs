@@ -11,7 +11,7 @@ use crate::JoinError;
 
 /// A join token: base64url of `{"v":1,"id":hex,"secret":hex,"addrs":[…]}`.
 pub struct JoinToken {
-    /// Names the token; not secret.
+    /// The token's ID, which is not secret.
     pub id: Vec<u8>,
     /// The secret that both sides prove.
     pub secret: Zeroizing<Vec<u8>>,
@@ -76,7 +76,7 @@ pub fn read_join_secret(path: &Path) -> Result<Zeroizing<Vec<u8>>, JoinError> {
 pub(crate) const TOKEN_ID_BYTES_MAX: usize = 64;
 const TOKEN_BYTES_MAX: usize = 16 * 1024;
 const SECRET_BYTES_MIN: usize = 32;
-/// 256 bits in base64 without padding.
+/// The length of 256 bits in base64 without padding.
 const SECRET_TEXT_BYTES_MIN: usize = 43;
 
 #[cfg(test)]
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_tokens_are_refused_without_repeating_them() {
+    fn invalid_tokens_are_rejected_without_being_quoted() {
         let secret = "ab".repeat(32);
         let short = "ab".repeat(31);
         for text in [

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! HPKE (RFC 9180, base mode), DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM
-//! info = m("conclave peer unseal v1", cluster id, boot id, giver's node id, taker's node id)
+//! info = m("conclave peer unseal v1", cluster id, boot id, sender's node id, recipient's node id)
 //! m    = each part after its length, 32 bits, big-endian; node ids are 8 bytes, big-endian
 //! ```
 //!
@@ -23,9 +23,9 @@ pub struct UnsealContext {
     pub cluster_id: Vec<u8>,
     /// The recipient's boot ID.
     pub boot_id: [u8; 16],
-    /// The sending leader.
+    /// The node ID of the leader that sends the key.
     pub giver: u64,
-    /// The receiving member.
+    /// The node ID of the member that receives the key.
     pub taker: u64,
 }
 
@@ -37,7 +37,7 @@ impl UnsealContext {
     }
 }
 
-/// The root key could not be sealed or opened.
+/// The root key could not be encrypted or decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum UnsealError {
     /// The recipient's public key is invalid.
@@ -58,10 +58,10 @@ pub struct UnsealKey {
 }
 
 impl UnsealKey {
-    /// Makes a fresh key.
+    /// Generates an ephemeral key pair.
     ///
     /// # Errors
-    /// [`UnsealError::Make`] where the random source fails.
+    /// [`UnsealError::Make`] if the random source fails.
     pub fn make() -> Result<Self, UnsealError> {
         let (public, private) = SUITE.generate_key_pair().map_err(|_| UnsealError::Make)?;
         Ok(Self { public: public.0, private })
@@ -120,15 +120,18 @@ mod tests {
     }
 
     #[test]
-    fn the_taker_opens_what_was_sealed_to_it() {
+    fn the_recipient_decrypts_the_root_key() {
         let key = UnsealKey::make().expect("a key");
         let reply = seal_root_key(&context(), key.public(), b"root key").expect("a valid key");
         assert!(!reply.ciphertext.windows(8).any(|window| window == b"root key"));
-        assert_eq!(key.open(&context(), &reply).expect("it is for us").as_slice(), b"root key");
+        assert_eq!(
+            key.open(&context(), &reply).expect("the key and context match").as_slice(),
+            b"root key"
+        );
     }
 
     #[test]
-    fn another_place_or_key_does_not_open_it() {
+    fn another_context_or_key_fails_to_decrypt() {
         for other in [
             UnsealContext { cluster_id: vec![9; 16], ..context() },
             UnsealContext { boot_id: [9; 16], ..context() },
@@ -144,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn bad_bytes_are_errors() {
+    fn malformed_keys_and_replies_are_errors() {
         assert!(matches!(seal_root_key(&context(), b"short", b"k"), Err(UnsealError::PublicKey)));
         for reply in [
             v1::PeerUnsealReply::default(),

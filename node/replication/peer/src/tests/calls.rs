@@ -1,4 +1,4 @@
-//! What members ask of each other, and who may.
+//! Tests the RPCs between members, their authorization, and hostile connections.
 
 use super::*;
 
@@ -6,27 +6,27 @@ use super::*;
 async fn every_call_makes_the_round_trip() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
-    assert!(vote(&transport, &target, 2).await.expect("answered").granted);
+    assert!(vote(&transport, &target, 2).await.expect("a reply").granted);
     let read = transport.read_index(&target, v1::ReadIndexRequest { from: 2, term: 1 }).await;
     assert!(matches!(
-        read.expect("answered").outcome,
+        read.expect("a reply").outcome,
         Some(v1::read_index_reply::Outcome::Point(v1::ReadPoint { index: 42, .. }))
     ));
     let status =
         transport.status(&target, v1::StatusRequest { from: 2, ..Default::default() }).await;
-    assert_eq!(status.expect("answered").node_id, SERVER_ID);
+    assert_eq!(status.expect("a reply").node_id, SERVER_ID);
     let transfer = v1::TransferRequest { from: 2, ..v1::TransferRequest::default() };
     assert_eq!(refusal(transport.transfer(&target, transfer).await), "out of order");
     let sealed = bytes::Bytes::from(vec![1; 3 << 20]);
     let forward = v1::ForwardRequest { from: 2, sealed: sealed.clone() };
     let reply = transport.forward(&target, forward, Duration::from_secs(10)).await;
-    assert_eq!(reply.expect("answered").sealed, sealed);
+    assert_eq!(reply.expect("a reply").sealed, sealed);
     let unseal = v1::PeerUnsealRequest { from: 2, ..Default::default() };
     assert_eq!(refusal(transport.peer_unseal(&target, unseal).await), "the policy says no");
 }
 
 #[tokio::test]
-async fn appends_are_answered_in_order_while_the_stream_stays_open() {
+async fn an_append_stream_replies_in_order() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     let (sender, requests) = tokio::sync::mpsc::channel(8);
@@ -54,34 +54,34 @@ async fn heartbeat(
 }
 
 #[tokio::test]
-async fn heartbeats_share_a_stream_until_one_is_given_up() {
+async fn heartbeats_share_a_stream_until_one_is_cancelled() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     for index in 1..=3 {
         let expected = matched(append(2, index).prev);
-        assert_eq!(heartbeat(&transport, &target, index).await.expect("answered"), expected);
+        assert_eq!(heartbeat(&transport, &target, index).await.expect("a reply"), expected);
     }
     assert_eq!(server.echo().streams.load(Ordering::Relaxed), 1);
-    // One that was given up may still be answered; the next one must not get that answer.
+    // A cancelled heartbeat may still get a reply, which the next heartbeat must not receive.
     let given_up = heartbeat(&transport, &target, 4).now_or_never();
     assert!(given_up.is_none());
     let expected = matched(append(2, 5).prev);
-    assert_eq!(heartbeat(&transport, &target, 5).await.expect("answered"), expected);
+    assert_eq!(heartbeat(&transport, &target, 5).await.expect("a reply"), expected);
     assert_eq!(server.echo().streams.load(Ordering::Relaxed), 2);
 }
 
 #[tokio::test]
-async fn a_stream_that_stands_gives_no_read_point_in_the_name_of_another() {
+async fn a_reused_read_index_stream_authorizes_every_request() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     let request = |from| transport.read_index(&target, v1::ReadIndexRequest { from, term: 1 });
-    request(2).await.expect("answered");
+    request(2).await.expect("a reply");
     assert!(refusal(request(3).await).contains("the member it claims"));
-    request(2).await.expect("answered on another stream");
+    request(2).await.expect("a reply on a new stream");
 }
 
 #[tokio::test]
-async fn a_snapshot_arrives_whole() {
+async fn a_snapshot_arrives_intact() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     let parts = snapshot_parts(2, 40);
@@ -91,18 +91,18 @@ async fn a_snapshot_arrives_whole() {
 }
 
 #[tokio::test]
-async fn a_backup_arrives_whole_behind_its_request() {
+async fn a_backup_arrives_intact_after_its_request() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     let parts: Vec<_> = (0..12).map(|n| bytes::Bytes::from(vec![n; 1 << 20])).collect();
     let request = v1::ForwardRequest { from: 2, sealed: vec![99; 40].into() };
     let reply = transport.restore(&target, request, stream::iter(parts.clone()).boxed()).await;
     let sent = [vec![99; 40], parts.concat()].concat();
-    assert_eq!(reply.expect("answered").sealed, digest(&sent));
+    assert_eq!(reply.expect("a reply").sealed, digest(&sent));
 }
 
 #[tokio::test]
-async fn only_a_member_hands_over_a_backup() {
+async fn only_a_member_can_forward_a_restore() {
     let server = serve(host()).await;
     let target = server.target();
     let none = || stream::iter([bytes::Bytes::from_static(b"backup")]).boxed();
@@ -110,7 +110,7 @@ async fn only_a_member_hands_over_a_backup() {
     let member = server.member(2);
     let reply = member.restore(&target, forward(3), none()).await;
     assert!(forward_refusal(reply).contains("the member it claims"));
-    // Raft is spoken with whom the cluster's authority signed; requests come from members only.
+    // A certificate from the cluster CA allows Raft RPCs, but only members may forward requests.
     let identity = make_signed_identity("newcomer", &server.host.ca, 8);
     let newcomer = TonicTransport::new(identity, system::ports());
     assert!(
@@ -122,7 +122,7 @@ async fn only_a_member_hands_over_a_backup() {
     );
 }
 
-/// A start and `count` chunks of 256 KiB.
+/// A snapshot header and `count` chunks of 256 KiB.
 fn snapshot_parts(from: u64, count: u64) -> Vec<v1::SnapshotPart> {
     let start = v1::SnapshotStart { from, ..v1::SnapshotStart::default() };
     let chunk = |number| {
@@ -143,7 +143,7 @@ fn snapshot_parts(from: u64, count: u64) -> Vec<v1::SnapshotPart> {
 }
 
 #[tokio::test]
-async fn row_109_only_the_holder_of_a_members_key_speaks_as_that_member() {
+async fn sending_as_a_member_requires_that_members_key() {
     let server = serve(host()).await;
     let target = server.target();
     let member = server.member(2);
@@ -175,12 +175,12 @@ async fn a_stream_ends_at_the_first_message_of_another_sender() {
 }
 
 #[tokio::test]
-async fn a_node_the_cluster_let_in_may_speak_raft_until_it_is_removed() {
+async fn a_certified_node_may_send_raft_rpcs_until_it_is_removed() {
     let server = serve(host()).await;
     let target = server.target();
     let identity = make_signed_identity("newcomer", &server.host.ca, 8);
     let transport = TonicTransport::new(identity, system::ports());
-    assert!(vote(&transport, &target, 8).await.expect("answered").granted);
+    assert!(vote(&transport, &target, 8).await.expect("a reply").granted);
     assert!(refusal(vote(&transport, &target, 7).await).contains("claims"));
     let forward = v1::ForwardRequest { from: 8, ..Default::default() };
     let reply = transport.forward(&target, forward, Duration::from_secs(5)).await;
@@ -189,28 +189,28 @@ async fn a_node_the_cluster_let_in_may_speak_raft_until_it_is_removed() {
     assert!(refusal(vote(&transport, &target, 8).await).contains("claims"));
 }
 
-/// A node that joins again keeps its key and has another id. Who lags knows it by the one before, and would
-/// never catch up if it did not listen to it as leader.
+/// A node that rejoins keeps its key but gets a new ID. A lagging peer knows only the old ID, and
+/// would never catch up if it rejected that node as leader.
 #[tokio::test]
-async fn a_node_that_was_let_in_again_may_speak_raft_to_who_knows_its_id_of_before() {
+async fn a_rejoined_node_may_send_raft_rpcs_to_a_peer_that_knows_its_old_id() {
     let server = serve(host()).await;
     let target = server.target();
     let identity = make_signed_identity("again", &server.host.ca, 8);
     server.host.members.lock().expect("no panic").insert(identity.pin(), 7);
     let transport = TonicTransport::new(identity, system::ports());
-    assert!(vote(&transport, &target, 8).await.expect("answered").granted);
+    assert!(vote(&transport, &target, 8).await.expect("a reply").granted);
     let own = Some(v1::Seen { node_id: 8, ..v1::Seen::default() });
-    let greeted = transport.greet(&target, v1::GreetRequest { own, epoch: 1 }).await;
-    assert!(!greeted.expect("answered").removed);
+    let reply = transport.greet(&target, v1::GreetRequest { own, epoch: 1 }).await;
+    assert!(!reply.expect("a reply").removed);
     let forward = v1::ForwardRequest { from: 8, ..Default::default() };
     let reply = transport.forward(&target, forward, Duration::from_secs(5)).await;
     assert!(forward_refusal(reply).contains("claims"), "only known members forward");
     assert!(refusal(vote(&transport, &target, 9).await).contains("claims"));
 }
 
-/// A leader calls on the node that it has just let in before that node knows it.
+/// A leader can connect to a newly admitted node before that node knows the membership.
 #[tokio::test]
-async fn the_limits_of_a_stranger_end_where_it_is_none_any_more() {
+async fn non_member_limits_end_when_the_caller_becomes_a_member() {
     let server = serve(host()).await;
     let target = server.target();
     let identity = make_identity("leader");
@@ -220,17 +220,17 @@ async fn the_limits_of_a_stranger_end_where_it_is_none_any_more() {
     let early = transport.forward(&target, request(1), limit).await;
     assert!(forward_refusal(early).contains("claims"));
     let longer = transport.forward(&target, request(1 << 20), limit).await;
-    assert!(longer.is_err(), "a stranger may not send this much");
+    assert!(longer.is_err(), "a non-member may not send this much");
     let early = transport.forward(&target, request(1), limit).await;
     assert!(forward_refusal(early).contains("claims"));
     server.host.members.lock().expect("no panic").insert(identity.pin(), 2);
-    let reply = transport.forward(&target, request(1 << 20), limit).await.expect("answered");
+    let reply = transport.forward(&target, request(1 << 20), limit).await.expect("a reply");
     assert_eq!(reply.sealed.len(), 1 << 20);
 }
 
-/// A cluster that took another one's backup has that one's authority from then on.
+/// Two clusters share a CA after one restores the other's backup.
 #[tokio::test]
-async fn a_node_of_another_cluster_under_the_same_authority_is_a_stranger() {
+async fn a_node_of_another_cluster_with_the_same_ca_is_refused() {
     let server = serve(host()).await;
     let target = server.target();
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -242,44 +242,44 @@ async fn a_node_of_another_cluster_under_the_same_authority_is_a_stranger() {
     let transport = TonicTransport::new(identity, system::ports());
     assert!(refusal(vote(&transport, &target, 8).await).contains("claims"));
     let own = Some(v1::Seen { node_id: 8, ..v1::Seen::default() });
-    let greeting = v1::GreetRequest { own, epoch: 1 };
-    assert!(refusal(transport.greet(&target, greeting).await).contains("claims"));
+    let handshake = v1::GreetRequest { own, epoch: 1 };
+    assert!(refusal(transport.greet(&target, handshake).await).contains("claims"));
 }
 
 #[tokio::test]
-async fn a_removed_node_is_greeted_a_stranger_and_a_liar_are_not() {
+async fn the_start_up_handshake_accepts_a_removed_node_but_no_impostor() {
     let server = serve(Host { echo: None, ..host() }).await;
     let target = server.target();
     server.host.removed.lock().expect("no panic").push(8);
-    let greeting = |node_id| v1::GreetRequest {
+    let handshake = |node_id| v1::GreetRequest {
         own: Some(v1::Seen { node_id, boot_counter: 4, ..v1::Seen::default() }),
         epoch: 1,
     };
     let identity = make_signed_identity("gone", &server.host.ca, 8);
     let removed = TonicTransport::new(identity, system::ports());
-    let reply = removed.greet(&target, greeting(8)).await.expect("answered");
+    let reply = removed.greet(&target, handshake(8)).await.expect("a reply");
     assert_eq!((reply.seen.map(|seen| seen.boot_counter), reply.epoch), (Some(4), 7));
-    assert!(refusal(removed.greet(&target, greeting(7)).await).contains("claims"));
+    assert!(refusal(removed.greet(&target, handshake(7)).await).contains("claims"));
     let fetch = v1::FetchSnapshotRequest { from: 8, reach_index: 3 };
     assert!(refusal(removed.fetch_snapshot(&target, fetch).await.map(drop)).contains("claims"));
     let non_member = TonicTransport::new(make_identity("nobody"), system::ports());
-    assert!(refusal(non_member.greet(&target, greeting(8)).await).contains("claims"));
+    assert!(refusal(non_member.greet(&target, handshake(8)).await).contains("claims"));
 }
 
-/// What it says of itself would be remembered of the member, which would then count as rolled back.
+/// Otherwise its progress would be recorded for the real member, which would then seem rolled back.
 #[tokio::test]
-async fn a_node_that_the_old_cluster_gave_the_id_of_a_member_is_told_that_it_is_none() {
+async fn an_old_cluster_node_with_a_conflicting_id_is_reported_as_removed() {
     let server = serve(Host { echo: None, ..host() }).await;
     let (member, target) = (server.member(8), server.target());
     let identity = make_signed_identity("old", &server.host.ca, 8);
     let other = TonicTransport::new(identity, system::ports());
     let own = Some(v1::Seen { node_id: 8, boot_counter: 99, ..v1::Seen::default() });
-    let greeting = |epoch| v1::GreetRequest { own, epoch };
-    let told = v1::GreetReply { seen: None, epoch: 7, removed: true };
-    assert_eq!(other.greet(&target, greeting(6)).await.expect("answered"), told);
-    let refused = refusal(other.greet(&target, greeting(7)).await);
+    let handshake = |epoch| v1::GreetRequest { own, epoch };
+    let removal = v1::GreetReply { seen: None, epoch: 7, removed: true };
+    assert_eq!(other.greet(&target, handshake(6)).await.expect("a reply"), removal);
+    let refused = refusal(other.greet(&target, handshake(7)).await);
     assert!(refused.contains("claims"), "the server may be of the old cluster: {refused}");
-    let reply = member.greet(&target, greeting(6)).await.expect("answered");
+    let reply = member.greet(&target, handshake(6)).await.expect("a reply");
     assert_eq!((reply.seen, reply.removed), (own, false));
 }
 
@@ -288,12 +288,12 @@ async fn a_fetched_snapshot_arrives_part_by_part() {
     let server = serve(Host { echo: None, ..host() }).await;
     let (transport, target) = (server.member(2), server.target());
     let fetch = v1::FetchSnapshotRequest { from: 2, reach_index: 3 };
-    let parts = transport.fetch_snapshot(&target, fetch).await.expect("answered");
+    let parts = transport.fetch_snapshot(&target, fetch).await.expect("a reply");
     assert_eq!(parts.filter_map(|part| std::future::ready(part.ok())).count().await, 3);
 }
 
 #[tokio::test]
-async fn a_node_without_raft_says_so() {
+async fn raft_rpcs_are_refused_while_raft_is_not_running() {
     let server = serve(Host { echo: None, ..host() }).await;
     let (transport, target) = (server.member(2), server.target());
     assert!(refusal(vote(&transport, &target, 2).await).contains("Raft is not running"));
@@ -331,7 +331,7 @@ async fn forward(transport: &TonicTransport, target: &Target) -> Result<(), Forw
 }
 
 #[tokio::test]
-async fn a_forward_that_met_a_closed_port_or_another_key_was_surely_not_sent() {
+async fn a_forward_to_a_closed_port_or_wrong_key_is_reported_as_not_sent() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     let mut wrong = server.target();
@@ -342,22 +342,22 @@ async fn a_forward_that_met_a_closed_port_or_another_key_was_surely_not_sent() {
     let sent = forward(&transport, &wrong).await;
     assert!(matches!(sent, Err(ForwardError::NotSent { .. })), "no key: {sent:?}");
     forward(&transport, &target).await.expect("it is served");
-    // A leader that is gone, seen over a connection that stood.
+    // Stop the server while the client has an established connection.
     server.stop.send(()).expect("it runs");
     server.ended.await.expect("it reports").expect("it ends well");
     let mut sent = forward(&transport, &target).await;
     if matches!(sent, Err(ForwardError::Lost { .. })) {
-        // The old connection may take one request before it notices.
+        // The first request may still use the broken connection.
         sent = forward(&transport, &target).await;
     }
     let Err(ForwardError::NotSent { reason, .. }) = sent else { panic!("TCP: {sent:?}") };
     assert!(reason.to_lowercase().contains("refused"), "the cause is named: {reason}");
 }
 
-/// A port that accepts, proves the right key, and breaks the connection once a request came in.
+/// The server completes TLS with the right key, then closes the connection during the request.
 #[tokio::test]
 async fn a_forward_whose_connection_breaks_may_have_been_executed() {
-    let ca = ClusterCa::make(&CLUSTER).expect("an authority");
+    let ca = ClusterCa::make(&CLUSTER).expect("a CA");
     let identity = make_signed_identity("server", &ca, SERVER_ID);
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("it is bound");
@@ -383,7 +383,7 @@ async fn a_forward_whose_connection_breaks_may_have_been_executed() {
 }
 
 #[tokio::test]
-async fn a_recording_holds_what_peers_say_above_tls() {
+async fn the_recorder_captures_decrypted_traffic() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let path = directory.path().join("frames.bin");
     let recorder = FrameRecorder::open(&path).expect("writable");
@@ -392,8 +392,8 @@ async fn a_recording_holds_what_peers_say_above_tls() {
     let request = v1::ForwardRequest { from: 2, sealed: b"said above TLS".to_vec().into() };
     transport.forward(&target, request, Duration::from_secs(5)).await.expect("it is served");
     let recorded = std::fs::read(&path).expect("it was recorded");
-    let said = recorded.windows(14).filter(|window| window == b"said above TLS").count();
-    assert_eq!(said, 2, "the request and the answer");
+    let occurrences = recorded.windows(14).filter(|window| window == b"said above TLS").count();
+    assert_eq!(occurrences, 2, "the request and the response");
 }
 
 #[tokio::test]
@@ -406,14 +406,18 @@ async fn overdue_acknowledgements_end_a_stream_but_idling_does_not() {
     server.echo().mute.store(true, Ordering::Relaxed);
     let busy = stream::iter([append(2, 1), append(2, 2)]).chain(stream::pending()).boxed();
     let mut busy = transport.append(&target, busy).await.expect("it opens");
-    let error = busy.next().await.expect("an end").expect_err("nothing was acknowledged");
+    let error = busy
+        .next()
+        .await
+        .expect("a result before the timeout")
+        .expect_err("nothing was acknowledged");
     assert!(error.to_string().contains("timed out"), "{error}");
     assert!(busy.next().await.is_none());
     assert!(idle.next().now_or_never().is_none(), "an idle stream stays open");
 }
 
 #[tokio::test]
-async fn row_052_garbage_and_silence_do_not_end_the_accept_loop() {
+async fn garbage_resets_and_idle_connections_do_not_end_the_accept_loop() {
     let server = serve(host()).await;
     let target = server.target();
     let mut silent = Vec::new();
@@ -423,20 +427,20 @@ async fn row_052_garbage_and_silence_do_not_end_the_accept_loop() {
             0 => silent.push(tcp),
             1 => tcp.write_all(&[round; 300]).await.expect("it takes bytes"),
             2 => tcp.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("it takes bytes"),
-            _ => tcp.set_zero_linger().expect("a reset instead of an end"),
+            _ => tcp.set_zero_linger().expect("closing sends a reset"),
         }
     }
     let mut garbage = TcpStream::connect(server.address).await.expect("it accepts");
     garbage.write_all(&[0xff; 64]).await.expect("it takes bytes");
     let mut rest = Vec::new();
-    // An alert and the end, or a reset.
+    // The server sends a TLS alert and closes the connection, or resets it.
     garbage.read_to_end(&mut rest).await.ok();
     let transport = server.member(2);
     assert!(vote(&transport, &target, 2).await.expect("members are served").granted);
 }
 
 #[tokio::test]
-async fn row_110_a_message_over_the_limit_is_refused_and_the_node_goes_on() {
+async fn an_oversized_message_is_refused_and_the_server_keeps_running() {
     let server = serve(host()).await;
     let (transport, target) = (server.member(2), server.target());
     let sealed = vec![0; MESSAGE_BYTES_MAX + 1].into();
@@ -466,7 +470,7 @@ async fn idle_connections_do_not_keep_a_member_waiting() {
         idle.push(tokio::net::TcpStream::connect(server.address).await.expect("it connects"));
     }
     let (transport, target) = (server.member(2), server.target());
-    assert!(vote(&transport, &target, 2).await.expect("answered").granted);
+    assert!(vote(&transport, &target, 2).await.expect("a reply").granted);
     let newest = idle.last().expect("there are some").try_read(&mut [0]);
     let still_open = newest.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock);
     assert!(still_open, "the member was served only after the idle connections timed out");
@@ -485,7 +489,7 @@ async fn only_a_member_announces_its_own_valid_addresses() {
     };
     // An announced address takes precedence over the membership's.
     transport.set_address(SERVER_ID, &std::mem::take(&mut target.member.cluster_addr));
-    transport.announce(&target, request(2, "node.example:8201")).await.expect("answered");
+    transport.announce(&target, request(2, "node.example:8201")).await.expect("a reply");
     let for_another = transport.announce(&target, request(3, "node.example:8201")).await;
     assert!(refusal(for_another).contains("key"));
     let unspecified = transport.announce(&target, request(2, "0.0.0.0:8201")).await;

@@ -1,4 +1,4 @@
-//! The handshake of a node that joins.
+//! Tests the join handshake.
 
 use super::*;
 
@@ -25,7 +25,7 @@ async fn a_node_that_knows_the_secret_joins() {
     let server = serve(host()).await;
     for token_id in [&b""[..], b"token"] {
         let params = JoinParams { token_id: token_id.to_vec(), ..joiner(&server) };
-        let reply = join(&params, 1).await.expect("it is let in");
+        let reply = join(&params, 1).await.expect("the node is admitted");
         assert_eq!(reply.node_id, 9);
         let admitted = server.host.admitted.lock().expect("no panic").pop().expect("one");
         assert_eq!((admitted.name.as_str(), admitted.non_voter), ("joiner", true));
@@ -54,14 +54,14 @@ async fn an_unknown_token_is_refused() {
 #[tokio::test]
 async fn names_and_addresses_are_checked_after_the_proof() {
     let server = serve(host()).await;
-    for (params, word) in [
+    for (params, field) in [
         (JoinParams { name: "a/b".to_owned(), ..joiner(&server) }, "name"),
         (JoinParams { cluster_addr: "0.0.0.0:1".to_owned(), ..joiner(&server) }, "cluster address"),
         (JoinParams { api_addr: "no-scheme".to_owned(), ..joiner(&server) }, "API address"),
     ] {
         let error = join_error(&params).await;
         assert!(
-            matches!(&error, JoinError::Refused { reason, .. } if reason.contains(word)),
+            matches!(&error, JoinError::Refused { reason, .. } if reason.contains(field)),
             "{error}"
         );
     }
@@ -69,7 +69,7 @@ async fn names_and_addresses_are_checked_after_the_proof() {
 }
 
 #[tokio::test]
-async fn a_joiner_follows_to_the_leader_but_not_in_circles() {
+async fn a_joiner_follows_a_limited_number_of_redirects() {
     let leader = serve(host()).await;
     let follower = follower_of(leader.address).await;
     assert_eq!(join(&joiner(&follower), 1).await.expect("it follows").node_id, 9);
@@ -84,11 +84,11 @@ async fn a_joiner_follows_to_the_leader_but_not_in_circles() {
     one.point_to(other.address);
     other.point_to(one.address);
     assert!(matches!(join_error(&joiner(&one)).await, JoinError::NoLeader { .. }));
-    // Another address helps where the first does not answer.
+    // If the first address is unreachable, the next one is tried.
     let mut params = joiner(&leader);
     params.addresses.insert(0, dead.to_string());
     assert!(join(&params, 1).await.is_ok());
-    // A refusal says more than silence, whichever came first.
+    // A refusal is reported in preference to an unreachable address, in any order.
     params.name = "a/b".to_owned();
     params.addresses.push(dead.to_string());
     assert!(matches!(join_error(&params).await, JoinError::Refused { .. }));
@@ -102,7 +102,7 @@ async fn follower_of(leader: SocketAddr) -> Running {
     follower
 }
 
-/// Speaks the handshake by hand, with one thing wrong.
+/// Performs the handshake manually, so that each test can alter one input.
 mod tampered {
     use super::*;
     use crate::connect::{dial, single_channel};
@@ -112,7 +112,7 @@ mod tampered {
     use tonic::Code;
     use tonic::transport::Channel;
 
-    struct Hand {
+    struct ManualJoin {
         client: JoinClient<Channel>,
         session: Session,
         identity: Arc<NodeIdentity>,
@@ -120,7 +120,7 @@ mod tampered {
         cluster_nonce: [u8; 32],
     }
 
-    async fn hand(server: &Running) -> Hand {
+    async fn manual_join(server: &Running) -> ManualJoin {
         let identity = make_identity("joiner");
         let address = server.address.to_string();
         let tls = dial(Arc::clone(&identity), address, Expect::AnyoneWhoProvesLater).await;
@@ -136,12 +136,12 @@ mod tampered {
         let nonce = [1; 32];
         let hello = v1::JoinHello { token_id: Vec::new().into(), nonce: nonce.to_vec().into() };
         let challenge = client.hello(hello).await.expect("a challenge").into_inner();
-        assert!(session.cluster_proof_is(&challenge.proof, &server.host.secret, &nonce));
+        assert!(session.verify_cluster_proof(&challenge.proof, &server.host.secret, &nonce));
         let cluster_nonce = challenge.nonce.as_ref().try_into().expect("32 bytes");
-        Hand { client, session, identity, nonce, cluster_nonce }
+        ManualJoin { client, session, identity, nonce, cluster_nonce }
     }
 
-    impl Hand {
+    impl ManualJoin {
         fn request(&self, secret: &[u8]) -> v1::JoinRequest {
             let proof = self.session.node_proof(secret, &self.nonce, &self.cluster_nonce);
             v1::JoinRequest {
@@ -166,44 +166,45 @@ mod tampered {
     #[tokio::test]
     async fn a_proof_with_anything_changed_is_refused() {
         let server = serve(host()).await;
-        let mut hand = hand(&server).await;
-        let good = hand.request(&server.host.secret);
+        let mut manual_join = manual_join(&server).await;
+        let good = manual_join.request(&server.host.secret);
         let mut flipped = good.clone();
         let mut proof = flipped.proof.to_vec();
         proof[0] ^= 1;
         flipped.proof = proof.into();
         let wrong = [
-            hand.request(&[6; 32]),
+            manual_join.request(&[6; 32]),
             flipped,
             v1::JoinRequest { nonce: vec![2; 32].into(), ..good.clone() },
             v1::JoinRequest { proof: Vec::new().into(), ..good.clone() },
             v1::JoinRequest { token_id: b"token".to_vec().into(), ..good.clone() },
         ];
         for request in wrong {
-            assert_eq!(hand.code(request).await, Code::Unauthenticated);
+            assert_eq!(manual_join.code(request).await, Code::Unauthenticated);
         }
         let short = v1::JoinRequest { nonce: vec![2; 31].into(), ..good.clone() };
-        assert_eq!(hand.code(short).await, Code::InvalidArgument);
+        assert_eq!(manual_join.code(short).await, Code::InvalidArgument);
         assert!(server.host.admitted.lock().expect("no panic").is_empty());
-        assert_eq!(hand.code(good).await, Code::Ok);
+        assert_eq!(manual_join.code(good).await, Code::Ok);
     }
 
     #[tokio::test]
-    async fn a_proof_is_of_no_use_on_another_connection() {
+    async fn a_proof_cannot_be_replayed_on_another_connection() {
         let server = serve(host()).await;
-        let first = hand(&server).await;
+        let first = manual_join(&server).await;
         let stolen = first.request(&server.host.secret);
-        let mut second = hand(&server).await;
+        let mut second = manual_join(&server).await;
         assert_eq!(second.code(stolen).await, Code::Unauthenticated);
     }
 
     #[tokio::test]
     async fn another_nodes_certificate_request_is_refused() {
         let server = serve(host()).await;
-        let mut hand = hand(&server).await;
+        let mut manual_join = manual_join(&server).await;
         let csr = make_identity("other").make_csr("other").expect("a request");
-        let request = v1::JoinRequest { csr: csr.into(), ..hand.request(&server.host.secret) };
-        assert_eq!(hand.code(request).await, Code::InvalidArgument);
+        let request =
+            v1::JoinRequest { csr: csr.into(), ..manual_join.request(&server.host.secret) };
+        assert_eq!(manual_join.code(request).await, Code::InvalidArgument);
         assert!(server.host.admitted.lock().expect("no panic").is_empty());
     }
 }

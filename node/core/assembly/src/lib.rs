@@ -1,7 +1,7 @@
 //! The request core of an unsealed node, as the gateway and the runtime use it.
 //!
 //! [`Core`] assembles `conclave-kernel`, which has the request pipeline and the stored state, with
-//! the handlers of the system API in `node/core/api`. This crate also has the tests of the whole.
+//! the handlers of the system API in `node/core/api`.
 //!
 //! It knows no specific engine, and nothing of Raft, the disk or HTTP.
 

@@ -1,31 +1,6 @@
-//! Tests of the assembled core, on an in-memory ledger.
+//! Tests of the assembly itself. Each assembled crate has its own tests, in its `tests` directory.
 
 mod api_inventory;
-mod approle;
-mod audit;
-mod bad_engine;
-mod ceremonies;
-mod engine_contract;
-mod engine_services;
+mod core_methods;
 mod help;
-mod idempotency;
-mod identity;
-mod join_tokens;
-mod leases;
-mod letter_case;
-mod listing;
-mod lockout;
-mod mounting;
-mod name_rotation;
-mod namespaces;
-mod oidc;
-mod pipeline;
-mod quotas;
 mod routes;
-mod rules;
-mod settings;
-mod sys;
-mod tidy;
-mod tokens;
-mod userpass;
-mod wrapping;

@@ -12,8 +12,8 @@ use conclave_mount::{Engine, MountOptions, Route, RouteTable};
 
 use super::routes;
 
-const INVENTORY: &str = include_str!("../api_inventory.txt");
-const MISSING: &str = include_str!("../api_not_there.txt");
+const INVENTORY: &str = include_str!("api_inventory.txt");
+const MISSING: &str = include_str!("api_not_there.txt");
 
 /// The routes that the node serves outside the core, also while it is sealed.
 const NODE_ROUTES: [(&str, &str); 6] = [

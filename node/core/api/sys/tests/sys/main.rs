@@ -1,0 +1,18 @@
+//! The handlers of `sys/`, tested through a whole core.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod authorization;
+mod ceremonies;
+mod cluster;
+mod cors;
+mod mounts;
+mod name_rotation;
+mod password_policies;
+mod pause;
+mod plugins;
+mod policies;
+mod quotas;
+mod tools;
+mod user_interface;
+mod version_history;

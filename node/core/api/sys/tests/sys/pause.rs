@@ -1,0 +1,47 @@
+//! `sys/pause` and `sys/resume`.
+
+use conclave_core::testing::{Bench, assert_invalid, code};
+use conclave_kernel::ErrorCode;
+use conclave_kernel::pause::Pause;
+use conclave_kernel::testing::finish;
+use serde_json::json;
+
+fn state(bench: &Bench) -> Pause {
+    Pause::at(&bench.transaction()).unwrap()
+}
+
+#[test]
+fn pausing_and_resuming_need_sudo() {
+    let bench = Bench::new();
+    let policy = r#"path "sys/*" { capabilities = ["update"] }"#;
+    bench.write_policy("no-sudo", policy);
+    let token = bench.create_token(&json!({"policies": ["no-sudo"]}));
+    for (path, cause) in [("sys/pause", Some("operator")), ("sys/resume", None)] {
+        assert_eq!(code(bench.post_as(&token, path, &json!({}))), ErrorCode::PermissionDenied);
+        for _ in 0..2 {
+            bench.write(path, &json!({})).unwrap();
+            assert_eq!(state(&bench).cause(), cause);
+        }
+    }
+}
+
+#[test]
+fn an_older_member_prevents_pausing_but_not_resuming() {
+    let bench = Bench::new();
+    bench.write("sys/pause", &json!({})).unwrap();
+    bench.set_feature_level(2);
+    bench.write("sys/resume", &json!({})).unwrap();
+    assert_invalid(bench.write("sys/pause", &json!({})));
+    assert!(!state(&bench).is_paused());
+}
+
+#[test]
+fn a_resume_from_before_a_restore_does_not_resume_the_copy() {
+    let bench = Bench::new();
+    let ledger = bench.core.barrier().ledger();
+    let before = ledger.view();
+    finish(Pause::default().copied(1, 1).store(ledger.as_ref(), before.as_ref())).unwrap();
+    let late = finish(Pause::default().resumed().store(ledger.as_ref(), before.as_ref()));
+    assert_eq!(code(late), ErrorCode::Busy);
+    assert!(state(&bench).is_copy());
+}

@@ -1,0 +1,114 @@
+//! The configuration of quotas.
+
+use conclave_core::testing::{Bench, assert_invalid, code};
+use conclave_kernel::{ErrorCode, Operation};
+use serde_json::json;
+
+#[test]
+fn a_quota_is_written_read_listed_and_deleted() {
+    let bench = Bench::new();
+    let list = || bench.list("sys/quotas/rate-limit");
+    assert_eq!(code(list()), ErrorCode::NotFound);
+    let body = json!({"rate": "2.5", "interval": "1m", "block_interval": 10, "path": "secret"});
+    bench.write("sys/quotas/rate-limit/a", &body).unwrap();
+    bench.write("sys/quotas/rate-limit/0", &json!({"rate": 10})).unwrap();
+    assert_eq!(list().unwrap(), json!({"keys": ["0", "a"]}));
+    let read = bench.read("sys/quotas/rate-limit/a").unwrap();
+    assert_eq!(
+        read,
+        json!({"block_interval": 10, "group_by": "ip", "inheritable": false, "interval": 60,
+                   "name": "a", "path": "secret/", "rate": 2.5, "role": "", "type": "rate-limit"})
+    );
+    assert_eq!(bench.read("sys/quotas/rate-limit/0").unwrap()["inheritable"], true);
+    let twice = bench.write("sys/quotas/rate-limit/b", &json!({"rate": 1, "path": "secret/"}));
+    assert_invalid(twice);
+    bench.delete("sys/quotas/rate-limit/a").unwrap();
+    bench.delete("sys/quotas/rate-limit/a").unwrap();
+    assert_eq!(
+        code(bench.call(Operation::Read, "sys/quotas/rate-limit/a", &json!({}))),
+        ErrorCode::NotFound
+    );
+}
+
+#[test]
+fn invalid_quotas_are_refused() {
+    let bench = Bench::new();
+    let bad = [
+        json!({}),
+        json!({"rate": 0}),
+        json!({"rate": -1}),
+        json!({"rate": "NaN"}),
+        json!({"rate": "inf"}),
+        json!({"rate": 1e10}),
+        json!({"rate": [1]}),
+        json!({"rate": null}),
+        json!({"rate": 1, "path": "nowhere/"}),
+        json!({"rate": 1, "path": "*"}),
+        json!({"rate": 1, "path": "secret//x"}),
+        json!({"rate": 1, "path": "secret/../x"}),
+        json!({"rate": 1, "path": "secret/".to_owned() + &"x".repeat(300)}),
+        json!({"rate": 1, "path": "secret/", "role": "r"}),
+        json!({"rate": 1, "role": "r"}),
+        json!({"rate": 1, "inheritable": false}),
+        json!({"rate": 1, "path": "secret/", "inheritable": true}),
+        json!({"rate": 1, "group_by": "none"}),
+        json!({"rate": 1, "interval": "31d"}),
+        json!({"rate": 1, "interval": -1}),
+    ];
+    for body in bad {
+        let refused = bench.write("sys/quotas/rate-limit/a", &body);
+        assert_eq!(code(refused), ErrorCode::InvalidRequest, "{body}");
+    }
+    let good = [
+        "secret/data/x",
+        "secret/data/*",
+        "secret/da*",
+        "secret/*/",
+        "sys/",
+        "sys/mounts",
+        "auth/token",
+    ];
+    for path in good {
+        bench.write("sys/quotas/rate-limit/a", &json!({"rate": 1, "path": path})).unwrap();
+    }
+    assert_eq!(bench.read("sys/quotas/rate-limit/a").unwrap()["path"], "auth/token/");
+}
+
+/// Terraform sends `inheritable` explicitly.
+#[test]
+fn a_quota_of_a_namespace_is_inheritable() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    for kind in ["rate-limit", "lease-count"] {
+        let (quota, field) = (format!("sys/quotas/{kind}/a"), "inheritable");
+        let write = |path: &str, wanted: bool| {
+            let body = json!({"rate": 1, "max_leases": 1, "path": path, field: wanted});
+            bench.write(&quota, &body)
+        };
+        write("team/", true).unwrap();
+        assert_eq!(bench.read(&quota).unwrap()[field], true);
+        assert_invalid(write("team", false));
+        assert_invalid(write("team/sys", true));
+    }
+}
+
+#[test]
+fn a_configuration_write_keeps_omitted_fields() {
+    let bench = Bench::new();
+    let config = bench.read("sys/quotas/config").unwrap();
+    assert_eq!(config["rate_limit_exempt_paths"].as_array().unwrap().len(), 7);
+    bench
+        .write("sys/quotas/config", &json!({"rate_limit_exempt_paths": "sys/mounts, sys/in*"}))
+        .unwrap();
+    bench
+        .write("sys/quotas/config", &json!({"enable_rate_limit_response_headers": "true"}))
+        .unwrap();
+    let config = bench.read("sys/quotas/config").unwrap();
+    assert_eq!(config["rate_limit_exempt_paths"], json!(["sys/mounts", "sys/in*"]));
+    assert_eq!(config["enable_rate_limit_response_headers"], true);
+    bench.write("sys/quotas/config", &json!({"rate_limit_exempt_paths": []})).unwrap();
+    assert_eq!(bench.read("sys/quotas/config").unwrap()["rate_limit_exempt_paths"], json!([]));
+    let audit = json!({"enable_rate_limit_audit_logging": true});
+    bench.write("sys/quotas/config", &audit).unwrap();
+    assert_eq!(bench.read("sys/quotas/config").unwrap()["enable_rate_limit_audit_logging"], true);
+}

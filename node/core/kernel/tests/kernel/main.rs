@@ -1,0 +1,19 @@
+//! The pipeline and the stored state, tested through a whole core on an in-memory ledger.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod audit;
+mod bad_engine;
+mod engine_contract;
+mod engine_services;
+mod idempotency;
+mod join_tokens;
+mod leases;
+mod listing;
+mod lockout;
+mod namespaces;
+mod pipeline;
+mod policy_rules;
+mod quotas;
+mod settings;
+mod wrapping;

@@ -16,9 +16,9 @@ pub mod seen {
 #[deprecated = "use `LogMetrics`"]
 pub type LogFigures = LogMetrics;
 
+// A re-export, because variants cannot be imported through a type alias.
 #[doc(hidden)]
-#[deprecated = "use `QuarantineReason`"]
-pub type Out = QuarantineReason;
+pub use crate::identity::QuarantineReason as Out;
 
 #[doc(hidden)]
 impl HighWaterStore {

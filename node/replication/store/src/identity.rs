@@ -25,7 +25,6 @@ use crate::disk::{Disk, read_all, write_atomically};
 use frame::FramedFile;
 
 #[doc(hidden)]
-#[expect(deprecated, reason = "keeps the released path")]
 pub use crate::deprecated::Out;
 
 /// The subdirectory that holds these files.

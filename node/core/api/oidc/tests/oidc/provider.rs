@@ -165,7 +165,7 @@ fn spent_codes_are_swept_when_they_expire() {
     let (app, caller) = (Application::new(&bench, "confidential"), new_caller(&bench, "anna"));
     let rows = || {
         let tx = bench.transaction();
-        tx.survey(&rows::spent_codes(), 9).unwrap().names.len()
+        tx.scan(&rows::spent_codes(), 9).unwrap().names.len()
     };
     redeem(&bench, &app.exchange(&app.code(&bench, &caller))).unwrap();
     maintain_on_new_node(&bench);

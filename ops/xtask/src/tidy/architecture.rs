@@ -20,7 +20,7 @@ pub(super) fn check(
         let manifest = Path::new(text(package, "manifest_path"));
         let folder = manifest.parent().and_then(|folder| folder.strip_prefix(root).ok());
         let Some(folder) = folder.and_then(Path::to_str) else { continue };
-        if !page.contains(&format!("`{folder}")) {
+        if !names(&page, folder) {
             breaches.push(format!("{PAGE} does not name {folder}"));
         }
     }
@@ -32,7 +32,14 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Quoted words that begin with a top-level folder and hold no blank or wildcard are paths.
+/// Whether the page quotes the folder, or quotes its name on a line that quotes its parent.
+fn names(page: &str, folder: &str) -> bool {
+    let (parent, name) = folder.rsplit_once('/').unwrap_or_default();
+    let quotes = |line: &str, word: &str| line.contains(&format!("`{word}`"));
+    page.lines().any(|line| quotes(line, folder) || (quotes(line, parent) && quotes(line, name)))
+}
+
+/// A path starts with a top-level folder and contains no space or wildcard.
 fn is_path(quoted: &str) -> bool {
     let first = quoted.split('/').next().unwrap_or_default();
     ["proto", "node", "client", "jepsen", "benches", "ops"].contains(&first)

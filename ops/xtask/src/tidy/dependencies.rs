@@ -1,5 +1,4 @@
-//! What may come in from outside: licences, banned crates, version floors, one version of the crates
-//! that must be one.
+//! Rules for third-party crates: licences, bans, minimum versions and duplicate versions.
 
 use serde_json::Value;
 
@@ -24,8 +23,8 @@ const LICENCES: &[&str] = &[
     "OpenSSL",
 ];
 
-/// Crate and why it must not come in. `fxhash` and `instant`, unmaintained, come with sled 0.34 and
-/// are tolerated: decision note 0002 says why, and when they go.
+/// Banned crates, with the reason. sled 0.34 brings the unmaintained `fxhash` and `instant`, which
+/// are tolerated; see decision note 0002.
 const BANNED: &[(&str, &str)] = &[
     ("rsa", "RUSTSEC-2023-0071: timing of RSA decryption"),
     ("sharks", "RUSTSEC-2024-0398: biased coefficients"),
@@ -47,7 +46,7 @@ const FLOORS: &[(&str, (u64, u64, u64))] = &[
     ("openraft", (0, 10, 0)),
 ];
 
-/// Two versions of these in one program would be two runtimes, two wires or two TLS stacks.
+/// Crates that must have one version, so that a program has one runtime, codec and TLS stack.
 const SINGLE: &[&str] = &["rustls", "hyper", "tokio", "prost", "tonic", "ring", "openraft"];
 
 /// Reports every breach.

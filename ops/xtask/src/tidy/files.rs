@@ -15,15 +15,8 @@ const FOLDERS: &[&str] = &["proto", "node", "client", "jepsen", "benches", "ops"
 
 /// Reports files and crates that are too long, and files that lack their opening doc.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
-    let mut files = Vec::new();
-    for folder in FOLDERS {
-        collect(&root.join(folder), &mut files)?;
-    }
     let mut crates = BTreeMap::<String, usize>::new();
-    for file in files {
-        let text = std::fs::read_to_string(&file)
-            .with_context(|| format!("reading {}", file.display()))?;
-        let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
+    for (name, text) in sources(root)? {
         let lines = without_tests(&name, &text).lines().count();
         if let Some((directory, module)) = name.split_once("/src/")
             && !module.starts_with("testing")
@@ -42,6 +35,20 @@ pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<(
         breaches.push(format!("{name} has {lines} lines without tests, at most {CRATE_LINES_MAX}"));
     }
     Ok(())
+}
+
+/// The relative path and the contents of every Rust file in the workspace.
+pub(super) fn sources(root: &Path) -> anyhow::Result<Vec<(String, String)>> {
+    let mut files = Vec::new();
+    for folder in FOLDERS {
+        collect(&root.join(folder), &mut files)?;
+    }
+    let read = |file: PathBuf| {
+        let name = file.strip_prefix(root)?.display().to_string();
+        let text = std::fs::read_to_string(&file).with_context(|| format!("reading {name}"))?;
+        Ok((name, text))
+    };
+    files.into_iter().map(read).collect()
 }
 
 /// A file's text up to its test module; empty for a file of tests.

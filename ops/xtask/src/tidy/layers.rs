@@ -1,6 +1,7 @@
-//! The kernel's modules form layers without import cycles.
+//! The top-level modules of the largest crates form layers without import cycles.
 //!
-//! A layer is a paragraph of `mod` lines in its `lib.rs`, highest first. Tests are exempt.
+//! A layer is a paragraph of `mod` lines in the crate root, highest first. Tests and deprecated
+//! aliases are exempt.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,25 +9,41 @@ use std::path::Path;
 
 use super::files::{collect, without_tests};
 
-const SOURCE: &str = "node/core/kernel/src";
+/// The source directory and root file of each layered crate.
+const CRATES: [(&str, &str); 4] = [
+    ("node/core/kernel/src", "lib.rs"),
+    ("node/server/runtime/src", "lib.rs"),
+    ("client/agent/src", "lib.rs"),
+    ("client/cli/src", "main.rs"),
+];
 
 /// The names at the crate root that each top-level module refers to.
 type Imports = BTreeMap<String, BTreeSet<String>>;
 
 /// Reports imports from a higher layer, and imports that are part of a cycle.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
-    let (source, mut files, mut imports) = (root.join(SOURCE), Vec::new(), Imports::new());
-    collect(&source, &mut files)?;
+    for (directory, crate_root) in CRATES {
+        let source = root.join(directory);
+        let modules = std::fs::read_to_string(source.join(crate_root))?;
+        let found = violations(&modules, &imports(&source)?);
+        breaches.extend(found.iter().map(|violation| format!("{directory}: {violation}")));
+    }
+    Ok(())
+}
+
+fn imports(source: &Path) -> anyhow::Result<Imports> {
+    let (mut files, mut imports) = (Vec::new(), Imports::new());
+    collect(source, &mut files)?;
     for file in files {
-        let name = file.strip_prefix(&source)?.display().to_string();
+        let name = file.strip_prefix(source)?.display().to_string();
         let path: Vec<_> = words(&name).filter(|word| !["mod", "rs"].contains(word)).collect();
         let text = std::fs::read_to_string(&file)?;
         let names = root_names(without_tests(&name, &text), path.len());
         imports.entry(path[0].to_owned()).or_default().extend(names);
     }
-    let found = violations(&std::fs::read_to_string(source.join("lib.rs"))?, &imports);
-    breaches.extend(found.iter().map(|violation| format!("{SOURCE}: {violation}")));
-    Ok(())
+    imports.remove("deprecated");
+    imports.values_mut().for_each(|names| _ = names.remove("deprecated"));
+    Ok(imports)
 }
 
 fn violations(lib: &str, imports: &Imports) -> Vec<String> {

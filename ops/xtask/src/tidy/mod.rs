@@ -1,5 +1,5 @@
-//! Rules about the tree that no compiler keeps: who imports whom, how long files are, which crates
-//! and licences may come in, how secrets are compared, and that the architecture page names what exists.
+//! Rules that the compiler does not enforce: imports, file sizes, dependencies and their licences,
+//! comparisons of secrets, terminology, and the paths and links in the manual.
 
 mod architecture;
 mod dependencies;
@@ -8,13 +8,14 @@ mod imports;
 mod layers;
 mod links;
 mod secrets;
+mod words;
 
 use anyhow::{Context, bail};
 use serde_json::Value;
 
 use crate::step;
 
-/// Checks all of them and reports every breach, not only the first.
+/// Checks every rule and reports all violations.
 ///
 /// # Errors
 /// There is a breach.
@@ -27,6 +28,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     files::check(&step::root(), &mut breaches)?;
     layers::check(&step::root(), &mut breaches)?;
     secrets::check(&step::root(), &mut breaches)?;
+    words::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
     links::check(&step::root(), &mut breaches)?;
     if breaches.is_empty() {

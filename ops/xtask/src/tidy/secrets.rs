@@ -1,14 +1,12 @@
-//! THREATS row 34: a node compares secrets in constant time, or looks them up by a keyed hash.
+//! A node compares secrets in constant time, or looks them up by a keyed hash.
 //!
-//! The types of secrets lack `PartialEq`, which compile-fail tests hold. But what `expose` hands out,
-//! `Zeroizing` and plain strings have it, and these are looked for here. This reads text and knows no
-//! types: it sees a secret by its name, and misses one that is called `given` or is the key of a map.
+//! Secret types do not implement `PartialEq`, but strings, `Zeroizing` and the result of `expose` do.
+//! This rule looks for comparisons of those. It is textual: it recognizes a secret by its name, so
+//! it misses one with a neutral name or one that is a map key.
 
 use std::path::Path;
 
-use anyhow::Context;
-
-use super::files::collect;
+use super::files::sources;
 
 /// The last word of a name that holds a secret. Not `key`: nearly all of those are keys of rows.
 const SECRET_WORDS: &[&str] = &[
@@ -29,29 +27,26 @@ const SECRET_WORDS: &[&str] = &[
 /// Calls that yield the same bytes.
 const VIEWS: &[&str] =
     &["as_bytes", "as_deref", "as_ref", "as_slice", "as_str", "clone", "to_vec", "trim"];
-/// What ends at the first difference.
+/// Comparisons that stop at the first difference.
 const COMPARISONS: &[&str] =
     &[" == ", " != ", ".eq(", ".ne(", ".cmp(", ".starts_with(", ".ends_with("];
 /// Types that hold the bytes of a secret and can be compared.
-const HOLDERS: &[&str] = &["Zeroizing", "Share", "Password"];
+const SECRET_TYPES: &[&str] = &["Zeroizing", "Share", "Password"];
 
-/// File, finding, and why it tells nobody anything.
+/// The file, the finding, and why it leaks nothing.
 const HARMLESS: &[(&str, &str, &str)] = &[
     ("node/keys/seal/src/attempts.rs", "attempt.nonce == nonce", "it has passed `check_nonce`"),
     ("node/keys/seal/src/attempts.rs", "attempt.nonce() == nonce", "both are the node's own"),
 ];
 
-/// Reports what compares a secret in variable time, and excuses that nothing needs any more.
+/// Reports variable-time comparisons of secrets, and unused allowlist entries.
 pub(super) fn check(root: &Path, breaches: &mut Vec<String>) -> anyhow::Result<()> {
-    let mut files = Vec::new();
-    collect(&root.join("node"), &mut files)?;
     let mut unused = HARMLESS.to_vec();
-    for file in files {
-        let name = file.strip_prefix(root).unwrap_or(&file).display().to_string();
-        if ["/tests", "/testing", "node/sim/"].iter().any(|part| name.contains(part)) {
+    for (name, text) in sources(root)? {
+        let is_test = ["/tests", "/testing", "node/sim/"].iter().any(|part| name.contains(part));
+        if is_test || !name.starts_with("node/") {
             continue;
         }
-        let text = std::fs::read_to_string(&file).with_context(|| format!("reading {name}"))?;
         for found in findings(&text) {
             match unused.iter().position(|(file, what, _)| *file == name && *what == found) {
                 Some(at) => drop(unused.remove(at)),
@@ -70,22 +65,22 @@ fn findings(text: &str) -> Vec<String> {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with("//"));
     // On one line, wherever rustfmt broke it.
     let code = lines.collect::<Vec<_>>().join(" ").replace(" .", ".");
-    comparisons(&code).chain(comparable_holders(&code)).collect()
+    comparisons(&code).chain(comparable_types(&code)).collect()
 }
 
 fn comparisons(code: &str) -> impl Iterator<Item = String> {
-    let places = COMPARISONS.iter().flat_map(|sign| code.match_indices(sign));
-    places.filter_map(|(at, sign)| {
+    let operators = COMPARISONS.iter().flat_map(|sign| code.match_indices(sign));
+    operators.filter_map(|(at, sign)| {
         let (before, after) = (&code[..at], &code[at + sign.len()..]);
         let left = &before[at - operand_bytes(before.chars().rev(), ")]", "([")..];
         let right = &after[..operand_bytes(after.chars(), "([", ")]")];
-        let tells =
+        let leaks =
             [left, right].into_iter().any(is_secret) && ![left, right].into_iter().any(is_constant);
-        tells.then(|| format!("{left}{sign}{right}"))
+        leaks.then(|| format!("{left}{sign}{right}"))
     })
 }
 
-/// How far an operand reaches, from its operator outwards.
+/// The length of an operand, read outwards from its operator.
 fn operand_bytes(chars: impl Iterator<Item = char>, opening: &str, closing: &str) -> usize {
     let mut depth = 0;
     let belongs = |c: &char| {
@@ -101,7 +96,7 @@ fn is_secret(operand: &str) -> bool {
     name.and_then(|name| name.rsplit('_').next()).is_some_and(|word| SECRET_WORDS.contains(&word))
 }
 
-/// What stands in the source is no secret, and how near something is to it neither.
+/// A comparison with a literal or a constant leaks nothing.
 fn is_constant(operand: &str) -> bool {
     let is_named = |name: &str| !name.starts_with(char::is_lowercase);
     operand.trim_start_matches('b').starts_with(['"', '\''])
@@ -110,7 +105,7 @@ fn is_constant(operand: &str) -> bool {
 }
 
 /// Types that derive `PartialEq` over the bytes of a secret.
-fn comparable_holders(code: &str) -> impl Iterator<Item = String> {
+fn comparable_types(code: &str) -> impl Iterator<Item = String> {
     code.split("#[derive(").skip(1).filter_map(|rest| {
         let (derived, item) = rest.split_once(")]")?;
         let mut depth = 0;
@@ -120,7 +115,7 @@ fn comparable_holders(code: &str) -> impl Iterator<Item = String> {
         })?;
         let mut words = names(&item[..end]).skip_while(|word| !["struct", "enum"].contains(word));
         let name = words.nth(1)?;
-        let holds = words.any(|word| HOLDERS.contains(&word));
+        let holds = words.any(|word| SECRET_TYPES.contains(&word));
         (holds && derived.contains("PartialEq")).then(|| format!("PartialEq for {name}"))
     })
 }
@@ -134,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn row_034_a_secret_that_is_compared_in_variable_time_is_found() {
+    fn variable_time_comparisons_of_secrets_are_found() {
         for code in [
             "if given == self.recovery_token {",
             "if key.expose() != other {",
@@ -150,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tells_nothing_is_let_be() {
+    fn harmless_comparisons_are_accepted() {
         for code in [
             "secret.ct_eq(given)",
             "if share.len() != other.len() {",

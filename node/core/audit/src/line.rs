@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use conclave_duration::rfc3339;
+
 use crate::chain::{CLOSING_BYTES_MAX, Hashing, OpenLine};
 use crate::device::DeviceOptions;
 use crate::filter;
 use crate::key::HashKey;
-use crate::object::{Object, format_time, truncate, write_string};
+use crate::object::{Object, truncate, write_string};
 use crate::record::{AuthPart, MountPart, Record, RequestPart, ResponsePart, TokenPart, WrapPart};
 use crate::values::{Form, Rules, write_body, write_single_hash};
 
@@ -85,7 +87,7 @@ impl Line<'_> {
         let mut out = Vec::with_capacity(LINE_BYTES_USUAL + 2 * bodies.min(LINE_BYTES_USUAL));
         out.extend_from_slice(self.format.options.prefix.as_bytes());
         let mut line = Object::begin(&mut out);
-        line.string("time", &format_time(record.time_ms));
+        line.string("time", &rfc3339(record.time_ms));
         line.string("type", if response.is_some() { "response" } else { "request" });
         let write_shared = |line: &mut Object<'_>| {
             if let Some(auth) = &record.auth {

@@ -1,8 +1,10 @@
 //! Markers: records about the device itself, such as reopening, torn lines and missed records.
 
-use crate::object::{Object, format_time, write_string};
-use crate::tail::Torn;
+use conclave_duration::rfc3339;
 use serde::Deserialize;
+
+use crate::object::{Object, write_string};
+use crate::tail::Torn;
 
 /// The reason for a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +47,7 @@ impl Marker {
     /// The record without its closing brace.
     pub(crate) fn write(&self, time_ms: u64, path: &str, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"time\":");
-        write_string(&format_time(time_ms), out);
+        write_string(&rfc3339(time_ms), out);
         out.extend_from_slice(b",\"type\":\"device\",\"device\":");
         let mut device = Object::begin(out);
         device.string("path", path);

@@ -1,5 +1,7 @@
 //! A streaming JSON object writer that omits empty fields.
 
+use conclave_duration::rfc3339;
+
 pub(crate) struct Object<'o> {
     out: &'o mut Vec<u8>,
     first: bool,
@@ -83,7 +85,7 @@ impl<'o> Object<'o> {
     /// Milliseconds since the Unix epoch as RFC 3339 in UTC.
     pub(crate) fn time(&mut self, name: &'static str, ms: u64) {
         if ms != 0 {
-            self.string(name, &format_time(ms));
+            self.string(name, &rfc3339(ms));
         }
     }
 
@@ -94,11 +96,6 @@ impl<'o> Object<'o> {
 
 pub(crate) fn write_string(text: &str, out: &mut Vec<u8>) {
     serde_json::to_writer(out, text).expect("a string can be written to memory");
-}
-
-pub(crate) fn format_time(ms: u64) -> String {
-    let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    time.unwrap_or(jiff::Timestamp::MAX).to_string()
 }
 
 /// Truncates `text` to `bytes_max` at a character boundary.

@@ -1,6 +1,11 @@
-//! The duration syntax of requests, flags and configuration files, shared by server and clients.
+//! Parses the durations of requests, flags and configuration files, and formats timestamps.
+//! The server and the clients share this crate. It never reads a clock.
+
+mod timestamp;
 
 use std::time::Duration;
+
+pub use timestamp::{checked_rfc3339, rfc3339, timestamp};
 
 /// Parses a Go duration such as `1h30m` or `1.5s`, a number of days such as `7d`, or an integer
 /// number of seconds. Returns `None` if the text is empty, malformed, negative or out of range.

@@ -65,7 +65,7 @@ impl BackupWriter {
         let file = File::open(verify::find_state(dir.path())?)?;
         let state_bytes = file.metadata()?.len();
         let fields = ManifestInfo {
-            created: rfc3339(info.now_ms),
+            created: conclave_duration::checked_rfc3339(info.now_ms).unwrap_or_default(),
             cluster_name: info.cluster_name,
             keyring_term: info.keyring_term,
             state_bytes,
@@ -173,13 +173,6 @@ fn export(
 pub(crate) fn sums(meta: &[u8], state_digest: &[u8]) -> Vec<u8> {
     let meta = hex::encode(digest(&SHA256, meta));
     format!("{meta}  {META}\n{}  {STATE}\n", hex::encode(state_digest)).into_bytes()
-}
-
-fn rfc3339(wall_ms: u64) -> String {
-    i64::try_from(wall_ms)
-        .ok()
-        .and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok())
-        .map_or_else(String::new, |time| time.to_string())
 }
 
 pub(crate) const CHUNK_BYTES: usize = 256 << 10;

@@ -47,9 +47,7 @@ impl SyslogSink {
     }
 
     fn message(&self, line: &[u8]) -> Vec<u8> {
-        let ms = i64::try_from(self.clock.wall_ms()).unwrap_or(i64::MAX);
-        let time = jiff::Timestamp::from_millisecond(ms).unwrap_or(jiff::Timestamp::MAX);
-        let time = time.strftime("%b %e %H:%M:%S");
+        let time = conclave_duration::timestamp(self.clock.wall_ms()).strftime("%b %e %H:%M:%S");
         let mut message = format!("<{}>{time} {}", self.priority, self.sender).into_bytes();
         message.extend_from_slice(line.strip_suffix(b"\n").unwrap_or(line));
         message

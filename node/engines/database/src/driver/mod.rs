@@ -16,7 +16,6 @@ use base64::Engine as _;
 use conclave_mount::{EngineError, ErrorCode, Network};
 use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt, RemoteHandle};
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::pool::{REVOCATION_TIME_MAX, TIME_MAX};
@@ -188,8 +187,7 @@ impl Change {
     /// Renders the statements, or `default` if there are none.
     fn sql(&self, dialect: Dialect, default: &str) -> Result<Vec<String>, Failure> {
         let expires = self.expires_ms.map(|ms| {
-            let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-            time.unwrap_or(Timestamp::MAX).strftime("%Y-%m-%d %H:%M:%S+0000").to_string()
+            conclave_duration::timestamp(ms).strftime("%Y-%m-%d %H:%M:%S+0000").to_string()
         });
         let values = Values {
             name: &self.username,

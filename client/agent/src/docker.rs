@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use conclave_glob::matches_glob;
 use conclave_sdk::{ErrorCode, Operation, TokenSource};
 use data_encoding::BASE64;
 use http::{Method, StatusCode};
@@ -14,12 +15,12 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tracing::{info, warn};
 
+use crate::Error;
 use crate::block::Block;
 use crate::dependency::split_kv2;
 use crate::files::Attributes;
 use crate::listener::{self, Address, Handler, Listener, Request, Response};
 use crate::time::Task;
-use crate::{Error, pattern};
 
 /// The `docker_plugin` block.
 pub(crate) struct Settings {
@@ -67,13 +68,12 @@ impl Settings {
     fn allows(&self, service: &str, path: &str) -> bool {
         let is_name = service.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-.".contains(&it));
         let is_canonical = path.split('/').all(|segment| !matches!(segment, "" | "." | ".."));
-        let rules = self.services.iter().filter(|(name, _)| pattern::matches(name, service));
+        let rules = self.services.iter().filter(|(name, _)| matches_glob(name, service));
         let mut allowed = rules.flat_map(|(_, paths)| paths);
         !service.is_empty()
             && is_name
             && is_canonical
-            && allowed
-                .any(|allowed| pattern::matches(&allowed.replace("{{service}}", service), path))
+            && allowed.any(|allowed| matches_glob(&allowed.replace("{{service}}", service), path))
     }
 }
 

@@ -28,7 +28,6 @@ pub mod child;
 mod files;
 mod metrics;
 mod mode;
-mod pattern;
 mod time;
 
 pub use agent::run;

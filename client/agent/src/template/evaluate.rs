@@ -1,5 +1,6 @@
 //! Walks a template's syntax tree.
 
+use conclave_glob::matches_glob;
 use gotmpl::parse::{BranchNode, Expr, ListNode, Node, Number, PipeNode, SmolStr};
 
 use super::budget::{self, Budget};
@@ -8,7 +9,6 @@ use super::value::{Map, Value};
 use super::{ExtraFile, Lookup, OUTPUT_BYTES_MAX, Rendered, Template, secrets};
 use crate::dependency::{Query, Stop};
 use crate::files::{self, Account, Attributes};
-use crate::pattern;
 
 pub(super) fn run(template: &Template, lookup: Lookup<'_>) -> Result<Rendered, Stop> {
     let mut evaluator = Evaluator {
@@ -247,7 +247,7 @@ impl<'a> Evaluator<'a> {
 
     fn call(&mut self, name: &str, args: Args) -> Result<Value, Stop> {
         let options = &self.template.options;
-        if options.function_denylist.iter().any(|denied| pattern::matches(denied, name)) {
+        if options.function_denylist.iter().any(|denied| matches_glob(denied, name)) {
             return Err("disabled by function_denylist".to_owned().into());
         }
         let query = match name {

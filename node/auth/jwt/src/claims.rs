@@ -152,8 +152,6 @@ pub(crate) fn as_list(value: &Value) -> &[Value] {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-    use proptest::test_runner::RngSeed;
     use serde_json::json;
 
     use super::*;
@@ -206,26 +204,6 @@ mod tests {
             let bound = Map::from_iter([("/a/b~1c".to_owned(), expected.clone())]);
             let result = check_bound(&json!({"a": {"b/c": actual}}), &bound, glob);
             assert_eq!(result.is_ok(), matched, "{expected} {actual}");
-        }
-    }
-
-    fn naive_glob(pattern: &[char], text: &[char]) -> bool {
-        match pattern {
-            [] => text.is_empty(),
-            ['*', rest @ ..] => (0..=text.len()).any(|skip| naive_glob(rest, &text[skip..])),
-            [first, rest @ ..] => text.first() == Some(first) && naive_glob(rest, &text[1..]),
-        }
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig {
-            cases: 2000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
-        })]
-
-        #[test]
-        fn globs_agree_with_a_naive_matcher(pattern in "[aé*]{0,6}", text in "[aé*]{0,6}") {
-            let chars = |text: &str| text.chars().collect::<Vec<_>>();
-            prop_assert_eq!(matches_glob(&pattern, &text), naive_glob(&chars(&pattern), &chars(&text)));
         }
     }
 }

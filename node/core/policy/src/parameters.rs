@@ -192,7 +192,8 @@ fn string_is_in(text: &str, values: &[Value]) -> bool {
     globs.any(|glob| glob_matches(glob, text) && commas(glob) == commas(text))
 }
 
-/// A leading or trailing `*` matches anything; a lone `*` is literal.
+/// A leading or trailing `*` matches anything. Unlike in `matches_glob`, an inner or lone `*` is
+/// literal, as in Vault's policies.
 fn glob_matches(glob: &str, text: &str) -> bool {
     if glob.len() < 2 {
         return glob == text;

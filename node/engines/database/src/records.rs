@@ -161,16 +161,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn globs_match_anywhere() {
-        for pattern in ["*", "app-ro", "app*", "*ro", "a*-*o", "*p*p*"] {
-            assert!(matches_glob(pattern, "app-ro"), "{pattern}");
-        }
-        for pattern in ["", "app", "app-r*ro", "*p*p*p*", "b*"] {
-            assert!(!matches_glob(pattern, "app-ro"), "{pattern}");
-        }
-    }
-
-    #[test]
     fn stored_layouts_do_not_change() {
         let text = |text: &str| text.to_owned();
         let account = Account {

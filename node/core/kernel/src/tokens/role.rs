@@ -95,25 +95,3 @@ impl RoleRecord {
 fn is_among(names: &[String], globs: &[String], text: &str) -> bool {
     names.iter().any(|name| name == text) || globs.iter().any(|glob| matches_glob(glob, text))
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stars_stand_for_any_text() {
-        for (glob, text, matches) in [
-            ("a*", "abc", true),
-            ("*c", "abc", true),
-            ("a*c", "abc", true),
-            ("a*b*c", "a-b-c", true),
-            ("a*b*c", "acb", false),
-            ("abc", "abc", true),
-            ("abc", "abcd", false),
-            ("*", "", true),
-            ("a*a", "a", false),
-        ] {
-            assert_eq!(matches_glob(glob, text), matches, "{glob} {text}");
-        }
-    }
-}

@@ -9,9 +9,9 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::pace::{now, pause};
-use crate::process::Memory;
+use crate::procfs::Memory;
 use crate::programs;
+use crate::runtime::{now, pause};
 
 /// `conclave-benches agent`
 #[derive(clap::Args)]

@@ -12,12 +12,12 @@ use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use tokio::process::{Child, Command};
 
-use crate::fail_over::Mortal;
+use crate::failover::Mortal;
 use crate::http::{Door, Http};
 use crate::metrics::Metrics;
-use crate::pace::until;
-use crate::process::Memory;
+use crate::procfs::Memory;
 use crate::programs;
+use crate::runtime::until;
 
 #[derive(Deserialize)]
 struct Ready {

@@ -16,9 +16,9 @@ use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, Door, Http};
 use crate::load::{self, Pace, Work};
 use crate::openbao::OpenBao;
-use crate::pace::pause;
-use crate::process::Memory;
-use crate::turns::{Goal, Schedule, Turns};
+use crate::procfs::Memory;
+use crate::rounds::{Goal, Schedule, Turns};
+use crate::runtime::pause;
 
 /// `conclave-benches engines`
 #[derive(clap::Args)]

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 
-use crate::pace;
+use crate::runtime;
 
 /// A cluster behind Vault's door, ours or another.
 pub(crate) struct Door {
@@ -127,7 +127,7 @@ impl Http {
         let name = ServerName::from(self.address.ip());
         let stream = TokioIo::new(self.connector.connect(name, stream).await?);
         let (sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        let driver = pace::task(connection);
+        let driver = runtime::task(connection);
         Ok(Connection { sender, driver, host: self.address.to_string(), token: self.token.clone() })
     }
 }

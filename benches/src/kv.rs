@@ -13,8 +13,8 @@ use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, Door, Http};
 use crate::load::{self, FILLERS, Figures, Pace, Work};
 use crate::openbao::OpenBao;
+use crate::rounds::{Goal, Schedule, Turns};
 use crate::token;
-use crate::turns::{Goal, Schedule, Turns};
 use crate::versions::Versions;
 
 /// `conclave-benches kv`

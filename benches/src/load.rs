@@ -8,8 +8,8 @@ use std::time::Duration;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-use crate::pace::{Alarm, now, pause, task, until};
-use crate::process::{MachineTime, cpu_seconds};
+use crate::procfs::{MachineTime, cpu_seconds};
+use crate::runtime::{Alarm, now, pause, task, until};
 
 /// One client: does the same thing again and again.
 pub(crate) trait Work: Send + 'static {

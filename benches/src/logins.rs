@@ -10,7 +10,7 @@ use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, Http};
 use crate::load::{self, Pace, Work};
 use crate::openbao::OpenBao;
-use crate::turns::{Goal, Schedule, Turns};
+use crate::rounds::{Goal, Schedule, Turns};
 
 /// `conclave-benches logins`
 #[derive(clap::Args)]

@@ -8,30 +8,30 @@
 mod agent;
 mod big_state;
 mod cluster;
+mod disk_baseline;
 mod engines;
 mod etcd;
-mod fail_over;
-mod floor;
+mod failover;
 mod http;
 mod kv;
 mod leases;
 mod load;
-mod local;
 mod logins;
 mod memory;
 mod metrics;
 mod noisy_tenant;
 mod openbao;
-mod pace;
 mod pki;
 mod plot;
-mod process;
+mod procfs;
 mod programs;
 mod provider_login;
 mod replica;
+mod rounds;
+mod runtime;
 mod sdk;
+mod tls_files;
 mod token;
-mod turns;
 mod versions;
 mod watch;
 
@@ -39,8 +39,8 @@ use clap::{Parser, Subcommand};
 
 use cluster::{Cluster, Tuning};
 use etcd::Etcd;
+use rounds::{Estimate, Goal, Schedule, Side, Turns};
 use sdk::Operation;
-use turns::{Estimate, Goal, Schedule, Side, Turns};
 
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -69,7 +69,7 @@ enum Command {
     /// Transit, JWT login and PostgreSQL credentials.
     Engines(engines::Arguments),
     /// How long writes fail after the leader is killed.
-    FailOver(fail_over::Arguments),
+    FailOver(failover::Arguments),
     /// KV over HTTP with a service token, a policy of 20 rules and an audit log in a file.
     Kv(kv::Arguments),
     /// Issuing leases, mass expiry, memory per lease, and failover with many leases.
@@ -128,7 +128,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::LdapLogin(arguments)) => provider_login::ldap(arguments).await,
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
-        Some(Command::FailOver(arguments)) => fail_over::run(arguments).await,
+        Some(Command::FailOver(arguments)) => failover::run(arguments).await,
         Some(Command::Kv(arguments)) => kv::run(arguments).await,
         Some(Command::Leases(arguments)) => leases::run(arguments).await,
         Some(Command::Logins(arguments)) => logins::run(arguments).await,
@@ -146,7 +146,7 @@ async fn main() -> anyhow::Result<()> {
 async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
     let LoadArguments { secrets, value_bytes, .. } = arguments;
     let span = arguments.schedule.span();
-    let floor = floor::measure(span)?;
+    let floor = disk_baseline::measure(span)?;
     println!("floor: one writer, 512 B overwritten in a preallocated file + fdatasync");
     println!(
         "       {:.0}/s, p50 {:.0} us, p99 {:.0} us\n",

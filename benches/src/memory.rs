@@ -10,8 +10,8 @@ use crate::etcd::Etcd;
 use crate::http::Connection;
 use crate::load::{self, Work};
 use crate::openbao::OpenBao;
-use crate::pace::pause;
-use crate::process::Memory;
+use crate::procfs::Memory;
+use crate::runtime::pause;
 
 /// `conclave-benches memory`
 #[derive(clap::Args)]

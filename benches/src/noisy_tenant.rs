@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
 use crate::http::{Connection, Http};
-use crate::pace::{Alarm, now, pause, task, within};
+use crate::runtime::{Alarm, now, pause, task, within};
 
 /// `conclave-benches noisy-tenant`
 #[derive(clap::Args)]

@@ -9,10 +9,10 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::fail_over::Mortal;
+use crate::failover::Mortal;
 use crate::http::{Door, Http};
-use crate::local::{TlsFiles, free_ports};
-use crate::pace::until;
+use crate::runtime::until;
+use crate::tls_files::{TlsFiles, free_ports};
 
 /// Three nodes and their files.
 pub(crate) struct OpenBao {

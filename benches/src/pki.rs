@@ -8,12 +8,12 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::fail_over;
+use crate::failover;
 use crate::http::{Connection, Door, Http};
 use crate::load::{self, Figures, Pace, Work};
 use crate::openbao::OpenBao;
-use crate::pace::{now, pause};
-use crate::turns::{Goal, Schedule, Turns};
+use crate::rounds::{Goal, Schedule, Turns};
+use crate::runtime::{now, pause};
 
 /// `conclave-benches pki`
 #[derive(clap::Args)]
@@ -84,9 +84,9 @@ pub(crate) async fn run_large(arguments: LargeArguments) -> anyhow::Result<()> {
         let ratio = empty.to(large, |turn| turn.per_second);
         turns.judge("time per certificate, large to empty", clients, ratio, Goal::AtMost(1.2));
     }
-    let large_ms = fail_over::median(&mut large, kills).await?;
+    let large_ms = failover::median(&mut large, kills).await?;
     large.stop().await?;
-    let empty_ms = fail_over::median(&mut empty, kills).await?;
+    let empty_ms = failover::median(&mut empty, kills).await?;
     empty.stop().await?;
     println!("\nfailover, median of {kills}: large {large_ms:.0} ms, empty {empty_ms:.0} ms");
     turns.end()

@@ -14,7 +14,7 @@ use crate::cluster::{Cluster, Tuning};
 use crate::http::Connection;
 use crate::load::{self, Pace, Work};
 use crate::openbao::OpenBao;
-use crate::turns::{Goal, Schedule, Turns};
+use crate::rounds::{Goal, Schedule, Turns};
 
 /// `conclave-benches aws-login` and `ldap-login`
 #[derive(clap::Args)]

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use tokio::process::Command;
 
 use crate::cluster::Cluster;
-use crate::pace::{now, until};
+use crate::runtime::{now, until};
 use crate::sdk::Bench;
-use crate::{local, programs};
+use crate::{programs, tls_files};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -37,7 +37,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 }
 
 async fn time_replica(cluster: &Cluster, name: &str, secrets: usize) -> anyhow::Result<Duration> {
-    let ports = local::free_ports(2)?;
+    let ports = tls_files::free_ports(2)?;
     let [api, peer] = [0, 1].map(|index| format!("127.0.0.1:{}", ports[index]));
     let address = format!("https://{api}");
     let mut config: Value = serde_json::from_slice(&std::fs::read(cluster.config_file())?)?;

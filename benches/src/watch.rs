@@ -14,10 +14,10 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Tuning};
 use crate::etcd::Etcd;
-use crate::pace::{now, pause, within};
-use crate::process::Memory;
+use crate::procfs::Memory;
+use crate::rounds::{Goal, Schedule, Turns};
+use crate::runtime::{now, pause, within};
 use crate::sdk::{Bench, Operation};
-use crate::turns::{Goal, Schedule, Turns};
 use crate::{agent, load, programs};
 
 /// `conclave-benches watch`

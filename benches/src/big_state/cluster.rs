@@ -14,10 +14,10 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use tokio::process::{Child, Command};
 
-use super::limit::Limit;
+use super::memory_limit::Limit;
 use super::sampler::{NODES, Sampler};
-use crate::pace;
 use crate::programs::conclaved;
+use crate::runtime;
 
 #[derive(Deserialize)]
 struct Ready {
@@ -65,7 +65,7 @@ impl Cluster {
             .stdout(Stdio::null())
             .kill_on_drop(true)
             .spawn()?;
-        pace::until(START_MAX, "cluster start-up", async || {
+        runtime::until(START_MAX, "cluster start-up", async || {
             let ended = supervisor.try_wait()?;
             anyhow::ensure!(ended.is_none(), "conclaved dev exited before its cluster was ready");
             Ok(ready_file.exists())
@@ -123,7 +123,7 @@ impl Cluster {
             self.start(node, sampler)?;
         }
         for node in 0..NODES {
-            pace::until(START_MAX, "a serving node", async || {
+            runtime::until(START_MAX, "a serving node", async || {
                 self.check_running()?;
                 Ok(self.status(node).await.is_some_and(|s| !s.sealed && s.leader_id != 0))
             })
@@ -228,7 +228,7 @@ impl Cluster {
 
     /// Makes this node the leader.
     pub(crate) async fn make_leader(&self, node: usize) -> anyhow::Result<()> {
-        pace::until(LEAD_MAX, "a leader change", async || {
+        runtime::until(LEAD_MAX, "a leader change", async || {
             match self.leader().await {
                 Some(leader) if leader == node => return Ok(true),
                 Some(leader) => {
@@ -237,7 +237,7 @@ impl Cluster {
                 }
                 None => {}
             }
-            pace::pause(Duration::from_secs(1)).await;
+            runtime::pause(Duration::from_secs(1)).await;
             Ok(false)
         })
         .await

@@ -11,11 +11,11 @@
 //! moment ago on the whole state, with nobody using it. What the writes take counts as growth then.
 
 mod cluster;
-mod limit;
+mod memory_limit;
 mod report;
 mod sampler;
 mod snapshots;
-mod values;
+mod value_limit;
 mod writers;
 
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 
 use crate::metrics::Metrics;
-use crate::pace;
+use crate::runtime;
 use cluster::{Cluster, SnapshotRule};
 use report::{Bounds, Growth, Learner, Report};
 use sampler::{NODES, Sampler};
@@ -119,7 +119,7 @@ impl Run<'_> {
         let mut growths = Growths { rest, found: Vec::new() };
 
         self.sampler.phase("steady");
-        let from = pace::now();
+        let from = runtime::now();
         let built = self.build(cluster, &mut growths).await?;
         let baseline = steady.between(from + SETTLE, built.from);
         let caught_up = self.reinstall(cluster, &mut growths).await?;
@@ -156,7 +156,7 @@ impl Run<'_> {
         cluster.start_all(self.sampler).await?;
         let client = cluster.patient_client(FILL_CONNECTIONS).await?;
         self.sampler.phase("values");
-        values::round_trips(cluster).await?;
+        value_limit::round_trips(cluster).await?;
         let bytes = self.arguments.mib << 20;
         let small = bytes * usize::from(self.arguments.small_percent) / 100;
         let value_bytes = usize::from(self.arguments.value_kib) << 10;
@@ -165,7 +165,7 @@ impl Run<'_> {
         self.sampler.phase("fill large");
         writers::fill(&client, "large", (bytes - small) / value_bytes, value_bytes).await?;
         self.sampler.phase("idle");
-        pace::pause(IDLE).await;
+        runtime::pause(IDLE).await;
         Ok(())
     }
 
@@ -186,7 +186,7 @@ impl Run<'_> {
         cluster.start_all(self.sampler).await?;
         cluster.make_leader(LEADER).await?;
         let since = self.sampler.phase("at rest");
-        pace::pause(REST).await;
+        runtime::pause(REST).await;
         Ok(std::array::from_fn(|node| median(self.sampler.resident(node, since))))
     }
 
@@ -195,21 +195,21 @@ impl Run<'_> {
         let data = cluster.data_dir(LEADER).to_path_buf();
         let before = Snapshots::of(&data).newest;
         let steady_since = self.sampler.elapsed();
-        pace::until(STEP_MAX, "a snapshot to start", async || {
+        runtime::until(STEP_MAX, "a snapshot to start", async || {
             cluster.check_running()?;
             Ok(Snapshots::of(&data).draft)
         })
         .await?;
         let level = median(self.sampler.resident(LEADER, steady_since));
-        let (at, from) = (self.sampler.phase("build"), pace::now());
-        pace::until(STEP_MAX, "a snapshot to finish", async || {
+        let (at, from) = (self.sampler.phase("build"), runtime::now());
+        runtime::until(STEP_MAX, "a snapshot to finish", async || {
             cluster.check_running()?;
             Ok(Snapshots::of(&data).newest > before)
         })
         .await?;
-        let to = pace::now();
+        let to = runtime::now();
         // What is kept after the step counts too.
-        pace::pause(AFTER).await;
+        runtime::pause(AFTER).await;
         let samples = self.sampler.resident(LEADER, at);
         growths.take("build a snapshot", cluster.name(LEADER), level, &samples);
         Ok(Span { from, to })
@@ -228,12 +228,12 @@ impl Run<'_> {
         client.operator().remove_member(&name).await?;
         cluster.stop(WIPED, self.sampler).await?;
         std::fs::remove_dir_all(cluster.data_dir(WIPED))?;
-        pace::pause(AFTER).await;
+        runtime::pause(AFTER).await;
         let level = median(self.sampler.resident(LEADER, steady_since));
 
-        let (at, from) = (self.sampler.phase("install"), pace::now());
+        let (at, from) = (self.sampler.phase("install"), runtime::now());
         cluster.start(WIPED, self.sampler)?;
-        pace::until(CATCH_UP_MAX, "a learner to catch up", async || {
+        runtime::until(CATCH_UP_MAX, "a learner to catch up", async || {
             cluster.check_running()?;
             let Some(leader) = cluster.status(LEADER).await else { return Ok(false) };
             let Some(status) = cluster.status(WIPED).await else { return Ok(false) };
@@ -242,9 +242,9 @@ impl Run<'_> {
             Ok(votes && !status.sealed && status.applied_index >= leader.applied_index)
         })
         .await?;
-        let to = pace::now();
+        let to = runtime::now();
         self.sampler.phase("caught up");
-        pace::pause(AFTER).await;
+        runtime::pause(AFTER).await;
         let sender = self.sampler.resident(LEADER, at);
         growths.take("send a snapshot", cluster.name(LEADER), level, &sender);
         let receiver = self.sampler.resident(WIPED, at);
@@ -261,9 +261,9 @@ impl Run<'_> {
         let target = cluster.status(LEADER).await.context("the leader is gone")?.applied_index;
         cluster.stop(LEADER, self.sampler).await?;
         std::fs::remove_dir_all(cluster.data_dir(LEADER).join("state"))?;
-        let (at, from) = (self.sampler.phase("rebuild"), pace::now());
+        let (at, from) = (self.sampler.phase("rebuild"), runtime::now());
         cluster.start(LEADER, self.sampler)?;
-        pace::until(STEP_MAX, "a state rebuild", async || {
+        runtime::until(STEP_MAX, "a state rebuild", async || {
             cluster.check_running()?;
             let status = cluster.status(LEADER).await;
             Ok(status.is_some_and(|s| !s.sealed && s.applied_index >= target))
@@ -271,7 +271,7 @@ impl Run<'_> {
         .await?;
         let took = from.elapsed();
         self.sampler.phase("rebuilt");
-        pace::pause(AFTER).await;
+        runtime::pause(AFTER).await;
         let samples = self.sampler.resident(LEADER, at);
         growths.take("rebuild the state", cluster.name(LEADER), growths.rest[LEADER], &samples);
         Ok(took)
@@ -293,7 +293,7 @@ impl Run<'_> {
         cluster.make_leader(LEADER).await?;
         let client = cluster.patient_client(STEADY_CONNECTIONS).await?;
         let steady = Steady::start(&client, self.arguments.rate);
-        pace::pause(SETTLE).await;
+        runtime::pause(SETTLE).await;
         let span = self.reinstall(cluster, growths).await?;
         let service = steady.between(span.from, span.to);
         let (errors, skipped) = steady.stop().await?;

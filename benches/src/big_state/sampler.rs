@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use crate::pace::now;
-use crate::process::field_kib;
+use crate::procfs::field_kib;
+use crate::runtime::now;
 
 /// Nodes in a cluster here.
 pub(crate) const NODES: usize = 3;

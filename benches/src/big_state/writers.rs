@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-use crate::pace;
+use crate::runtime;
 
 /// Writes `count` secrets of `value_bytes` below `folder`, many at a time.
 pub(crate) async fn fill(
@@ -24,7 +24,7 @@ pub(crate) async fn fill(
     let tasks: Vec<_> = (0..clients)
         .map(|_| {
             let (kv, next, value) = (client.kv("secret"), next.clone(), value.clone());
-            pace::task(async move {
+            runtime::task(async move {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
                     if number >= count as u64 {
@@ -78,7 +78,7 @@ pub(crate) struct Service {
 impl Steady {
     pub(crate) fn start(client: &Client, per_second: u64) -> Self {
         let log = Arc::new(Log::default());
-        let task = pace::task(drive(client.clone(), per_second, log.clone()));
+        let task = runtime::task(drive(client.clone(), per_second, log.clone()));
         Self { log, task }
     }
 
@@ -112,7 +112,7 @@ impl Steady {
 async fn drive(client: Client, per_second: u64, log: Arc<Log>) {
     let under_way = Arc::new(Semaphore::new(UNDER_WAY_MAX));
     let value = json!({"v": "y".repeat(SMALL_VALUE_BYTES)}).to_string();
-    let begun = pace::now();
+    let begun = runtime::now();
     let mut sent = 0;
     while !log.ended.load(Ordering::Acquire) {
         let due = (begun.elapsed().as_secs_f64() * per_second as f64) as u64;
@@ -122,12 +122,12 @@ async fn drive(client: Client, per_second: u64, log: Arc<Log>) {
                 continue;
             };
             let (kv, log, value) = (client.kv("secret"), log.clone(), value.clone());
-            drop(pace::task(async move {
-                let sent = pace::now();
+            drop(runtime::task(async move {
+                let sent = runtime::now();
                 let path = format!("steady/{}", number % STEADY_KEYS);
                 match kv.put(&path, value.into_bytes(), None).await {
                     Ok(_) => {
-                        let one = Acknowledged { at: pace::now(), latency: sent.elapsed() };
+                        let one = Acknowledged { at: runtime::now(), latency: sent.elapsed() };
                         log.acknowledged.lock().expect("no panic").push(one);
                     }
                     Err(_) => {
@@ -138,7 +138,7 @@ async fn drive(client: Client, per_second: u64, log: Arc<Log>) {
             }));
         }
         sent = due;
-        pace::pause(TICK).await;
+        runtime::pause(TICK).await;
     }
     let _all = under_way.acquire_many(UNDER_WAY_MAX as u32).await;
 }

@@ -1,7 +1,7 @@
 //! Debian's etcd beside us in the same run: three members, TLS on clients and peers, the same
 //! client library (tonic), the same number of clients a connection.
 
-mod user;
+mod auth;
 mod watch;
 
 use std::process::Stdio;
@@ -16,10 +16,10 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic_prost::ProstCodec;
 
-use crate::fail_over::Mortal;
+use crate::failover::Mortal;
 use crate::load::{self, FILLERS, Figures, Pace, Work};
-use crate::local::{TlsFiles, free_ports};
-use crate::pace::{until, within};
+use crate::runtime::{until, within};
+use crate::tls_files::{TlsFiles, free_ports};
 
 /// What the clients do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Etcd {
 
     /// From now on its clients bring a token, as ours do, of a user with 20 permissions.
     pub(crate) async fn enable_auth(&mut self) -> anyhow::Result<()> {
-        user::require(&self.channel(self.leader).await?).await?;
+        auth::require(&self.channel(self.leader).await?).await?;
         self.has_auth = true;
         Ok(())
     }
@@ -148,7 +148,7 @@ impl Etcd {
         for _ in 0..clients.div_ceil(CLIENTS_PER_CONNECTION) {
             channels.push(self.channel(self.leader).await?);
         }
-        let token = if self.has_auth { Some(user::log_in(&channels[0]).await?) } else { None };
+        let token = if self.has_auth { Some(auth::log_in(&channels[0]).await?) } else { None };
         let one = |client: usize| {
             let channel = channels[client % channels.len()].clone();
             One { channel, token: token.clone(), operation, keys, value: value.clone() }

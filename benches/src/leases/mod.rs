@@ -15,11 +15,11 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::fail_over;
+use crate::failover;
 use crate::http::{Connection, Http};
 use crate::load::{self, Pace, TABLE_HEAD, Work};
 use crate::openbao::OpenBao;
-use crate::pace::{now, pause, until};
+use crate::runtime::{now, pause, until};
 
 /// `conclave-benches leases`
 #[derive(clap::Args)]
@@ -63,14 +63,14 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     println!("{TABLE_HEAD}");
     measure_rates(&cluster, &arguments).await?;
     end_together(&cluster, &arguments).await?;
-    let without = fail_over::median(&mut cluster, arguments.kills).await?;
+    let without = failover::median(&mut cluster, arguments.kills).await?;
 
     let before = cluster.leader_mib().await?;
     let made = lend(&cluster, &arguments, arguments.count, |_| "lend/for/2000000".into()).await?;
     load::settle(&cluster.pids()).await?;
     pause(REST).await;
     let after = cluster.leader_mib().await?;
-    let with = fail_over::median(&mut cluster, arguments.kills).await?;
+    let with = failover::median(&mut cluster, arguments.kills).await?;
     println!(
         "\n{} idle leases: created at {made:.0}/s; the leader had {before:.1} MiB and has \
          {after:.1}, {:.2} MiB more per 100,000",

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{END_MAX, wall};
 use crate::http::{Connection, Http};
 use crate::load::{self, Work};
-use crate::pace::{now, pause, until};
+use crate::runtime::{now, pause, until};
 
 /// How many a second end, of so many that fall due within one, while nobody else asks for anything.
 pub(super) async fn ended_per_second(

@@ -6,7 +6,7 @@ use hdrhistogram::Histogram;
 use rustix::fs::{FallocateFlags, fallocate, fdatasync};
 use serde::Serialize;
 
-use crate::pace::now;
+use crate::runtime::now;
 
 /// One writer's syncs.
 #[derive(Serialize)]

@@ -7,7 +7,7 @@ use anyhow::Context;
 use crate::cluster::Cluster;
 use crate::etcd::Etcd;
 use crate::openbao::OpenBao;
-use crate::pace::{now, pause, within};
+use crate::runtime::{now, pause, within};
 
 /// `conclave-benches fail-over`
 #[derive(clap::Args)]

@@ -1,10 +1,10 @@
 //! Transactions and watches, through the SDK and through the generated gRPC clients.
 
-use conclave_e2e::Cluster;
 use conclave_proto::v1::txn_client::TxnClient;
 use conclave_proto::v1::watch_client::WatchClient;
 use conclave_proto::v1::{TxnAction, TxnOperation, TxnRequest, WatchRequest};
 use conclave_sdk::{ConnectOptions, Error, ErrorCode, Transaction};
+use conclave_testkit::Cluster;
 use serde_json::json;
 use tonic::transport::Endpoint;
 

@@ -1,6 +1,6 @@
 //! Health checking and reflection, as generic gRPC tools use them.
 
-use conclave_e2e::Cluster;
+use conclave_testkit::Cluster;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
@@ -23,18 +23,18 @@ async fn a_node_describes_its_services_and_their_health() -> Result<(), Box<dyn 
     let mut reflection = ServerReflectionClient::new(channel.clone());
     let mut responses =
         reflection.server_reflection_info(UnboundedReceiverStream::new(requests)).await?;
-    let mut ask = async |request| {
+    let mut query = async |request| {
         sender
             .send(ServerReflectionRequest { message_request: Some(request), ..Default::default() })
             .unwrap();
         format!("{:?}", soon(responses.get_mut().message()).await)
     };
-    let services = ask(MessageRequest::ListServices(String::new())).await;
+    let services = query(MessageRequest::ListServices(String::new())).await;
     assert!(services.contains("conclave.v1.Kv") && services.contains("grpc.health.v1.Health"));
     assert!(!services.contains("Peer"), "{services}");
     let symbol = |name: &str| MessageRequest::FileContainingSymbol(format!("conclave.v1.{name}"));
-    assert!(ask(symbol("Kv.Get")).await.contains("file_descriptor_proto"));
-    assert!(ask(symbol("Missing")).await.contains("NotFound"));
+    assert!(query(symbol("Kv.Get")).await.contains("file_descriptor_proto"));
+    assert!(query(symbol("Missing")).await.contains("NotFound"));
 
     let mut health = HealthClient::new(channel);
     let of = |service: &str| HealthCheckRequest { service: service.into() };

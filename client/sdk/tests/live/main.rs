@@ -14,8 +14,8 @@ mod settings_example;
 
 use std::time::Duration;
 
-use conclave_e2e::Cluster;
 use conclave_sdk::{Client, Config, ConnectOptions, Error, Login};
+use conclave_testkit::Cluster;
 use serde_json::{Value, json};
 
 async fn connect(address: &str, options: ConnectOptions) -> Client {

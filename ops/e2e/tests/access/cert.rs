@@ -1,7 +1,7 @@
 //! Certificate login.
 
 use conclave_e2e::Cluster;
-use conclave_testkit::{Service, free_port, wait_for};
+use conclave_testkit::{Service, free_port};
 use serde_json::Value;
 
 use crate::{command, output, save};
@@ -77,9 +77,7 @@ fn logins_renewals_and_revocations_hold_on_every_node() {
     output(&cluster, "conclave write auth/cert/crls/ca crl=@crl.pem");
     cluster.kill_leader();
     for node in &cluster.nodes {
-        wait_for("the node to find the leader", || {
-            (node.api.request("GET", "sys/mounts", Value::Null).0 == 200).then_some(())
-        });
+        node.api.retry("GET", "sys/mounts", Value::Null);
         assert!(post(&cluster, &node.api.address, "a", "auth/cert/login").contains("revoked"));
         assert!(post(&cluster, &node.api.address, "b", "auth/cert/login").contains("client_token"));
     }

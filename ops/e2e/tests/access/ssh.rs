@@ -59,8 +59,8 @@ fn sshd_and_ssh_accept_each_others_certificates() {
 
 fn start_sshd(cluster: &Cluster, port: u16, host: &Value) -> Service {
     let ca = cluster.api().with_token("").raw("GET", "ssh/public_key", &[], b"").unwrap();
-    assert_eq!(ca.headers()["content-type"], "text/plain");
-    save(cluster, "trusted", std::str::from_utf8(ca.body()).unwrap());
+    assert_eq!(ca.header("content-type"), Some("text/plain"));
+    save(cluster, "trusted", &ca.text());
     save(cluster, "host", host["private_key"].as_str().unwrap());
     save(cluster, "host-cert.pub", host["signed_key"].as_str().unwrap());
     std::fs::set_permissions(cluster.directory().join("host"), PermissionsExt::from_mode(0o600))

@@ -27,7 +27,7 @@ fn a_wrapped_secret_id_serves_for_every_login() {
     wait_for("a second login", || {
         (look_up(agent.read("token")).1["data"]["creation_ttl"] == 3600).then_some(())
     });
-    agent.signal("TERM");
+    agent.signal(Signal::TERM);
     assert_eq!(agent.exit_code(), 0);
     assert_eq!(look_up(agent.read("token")).0, 403);
     assert!(!agent.path("pid").exists());

@@ -23,9 +23,9 @@ fn the_child_is_restarted_and_gets_signals_and_sets_the_exit_code() {
         agent.expect("child", "start");
         put(&cluster, "app", json!({"key": "two"}));
         agent.expect("child", "two");
-        agent.signal("HUP");
+        agent.signal(Signal::HUP);
         assert_eq!(agent.expect("child", "hup\n"), "start $(one)\nstop\nstart two\nhup\n");
-        agent.signal("TERM");
+        agent.signal(Signal::TERM);
         assert_eq!(agent.exit_code(), 7);
     }
 }

@@ -18,8 +18,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use conclave_e2e::{Cluster, built, run, signal};
-use conclave_testkit::{program, wait_for};
+use conclave_e2e::{Cluster, built, run};
+use conclave_testkit::{Signal, program, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -136,8 +136,9 @@ impl Agent {
         (status.parse().unwrap(), serde_json::from_str(body).unwrap_or_else(|_| body.into()))
     }
 
-    fn signal(&self, name: &str) {
-        self.process.iter().for_each(|process| signal(process.id(), name));
+    /// An agent that has exited is ignored.
+    fn signal(&self, signal: Signal) {
+        let _ = self.process.as_ref().map(|process| conclave_testkit::signal(process.id(), signal));
     }
 
     fn exit_code(&mut self) -> i32 {
@@ -155,7 +156,7 @@ impl Drop for Agent {
             let lines: Vec<_> = output.lines().collect();
             eprintln!("agent output:\n{}", lines[lines.len().saturating_sub(15)..].join("\n"));
         }
-        self.signal("TERM");
+        self.signal(Signal::TERM);
         let _ = self.process.as_mut().map(Child::wait);
     }
 }

@@ -32,9 +32,7 @@ fn namespaces_apply_as_with_vault_agent() {
             );
             let _proxy = Agent::new(&cluster, &program, "proxy", &config).spawn();
             let proxy = Api::new(&format!("http://{address}"), "", None);
-            wait_for(&format!("{through_proxy} through {program:?} with {method}"), || {
-                (proxy.request("GET", through_proxy, Value::Null).0 == 200).then_some(())
-            });
+            proxy.retry("GET", through_proxy, Value::Null);
         }
     }
 }

@@ -88,13 +88,13 @@ fn the_agent_rides_out_a_sealed_cluster() {
     running.expect("a", "one");
 
     cluster.api().post("sys/seal", Value::Null);
-    running.signal("HUP");
+    running.signal(Signal::HUP);
     let starting = Agent::start(&cluster, &config);
     running.expect("output", "cannot refresh secret/app");
     starting.expect("output", "authentication failed");
     assert_eq!(running.read("a"), "one");
 
-    for key in cluster.ready["unseal_keys"].as_array().unwrap() {
+    for key in cluster.unseal_keys() {
         cluster.api().post("sys/unseal", json!({"key": key}));
     }
     put(&cluster, "app", json!({"key": "two"}));

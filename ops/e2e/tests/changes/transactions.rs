@@ -170,8 +170,7 @@ fn a_retry_returns_the_first_result() {
     for _ in 0..2 {
         let response =
             cluster.api().raw("POST", "sys/txn", &[("idempotency-key", "k")], body.as_bytes());
-        let response: Value = serde_json::from_slice(response.unwrap().body()).unwrap();
-        assert_eq!(response["data"]["results"], json!([{"version": 1}]));
+        assert_eq!(response.unwrap().json()["data"]["results"], json!([{"version": 1}]));
     }
 }
 

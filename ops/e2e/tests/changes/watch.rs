@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use conclave_e2e::{Cluster, built, run, signal};
+use conclave_e2e::{Cluster, run};
 use conclave_testkit::{program, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -76,7 +76,7 @@ fn watchers_see_exactly_the_committed_writes_through_three_leader_kills() {
     let mut cluster = Cluster::start_with(3, &["--plain-http", "--seal=static"], "");
     let apis: Vec<_> = cluster.nodes.iter().map(|node| node.api.clone()).collect();
     let watcher = watch(&cluster, Cluster::TOKEN, &["secret/app"]);
-    let (done, mut restarted) = (AtomicBool::new(false), Vec::new());
+    let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for api in &apis {
             scope.spawn(|| {
@@ -90,26 +90,18 @@ fn watchers_see_exactly_the_committed_writes_through_three_leader_kills() {
             for _ in 0..3 {
                 watcher.at_least(watcher.events().len() + 30);
                 let index = cluster.leader();
-                signal(cluster.nodes[index].pid, "KILL");
+                cluster.nodes[index].kill().unwrap();
                 watcher.at_least(watcher.events().len() + 30);
-                let config = cluster.ready["nodes"][index]["config"].as_str().unwrap();
-                let node = Process::spawn(
-                    cluster.command(built("conclaved")).args(["server", "--config", config]),
-                );
-                cluster.nodes[index].pid = node.0.id();
-                restarted.push(node);
-                let serves = || apis[index].request("GET", "secret/data/app", Value::Null).0 == 200;
-                wait_for("the restart", || serves().then_some(()));
+                cluster.nodes[index].start().unwrap();
+                apis[index].retry("GET", "secret/data/app", Value::Null);
             }
         });
         let outcome = kills.join();
         done.store(true, Ordering::Relaxed);
         outcome.unwrap();
     });
-    let last = wait_for("a last write", || {
-        apis[0].request("POST", "secret/data/app", json!({"data": {}})).1["data"]["version"]
-            .as_u64()
-    });
+    let last = apis[0].retry("POST", "secret/data/app", json!({"data": {}}));
+    let last = last["data"]["version"].as_u64().unwrap();
     let events = watcher.at_least(last as usize);
     let versions: Vec<_> = events.iter().map(|event| event["version"].as_u64().unwrap()).collect();
     assert_eq!(versions, Vec::from_iter(1..=last));
@@ -237,7 +229,7 @@ fn a_watch_stays_in_its_namespace_and_pauses_while_that_is_sealed() {
 }
 
 #[test]
-fn a_restore_or_an_unknown_position_asks_for_a_resync() {
+fn a_restore_or_an_unknown_position_requires_a_resync() {
     let cluster = Cluster::start(1);
     let watcher = watch(&cluster, Cluster::TOKEN, &["secret/"]);
     put(&cluster.api(), "secret/data/a");

@@ -71,9 +71,7 @@ fn an_issued_aws_key_logs_in_until_the_next_leader_revokes_it() {
     );
 
     cluster.kill_leader();
-    wait_for("a read", || {
-        (cluster.api().request("GET", "aws/roles/app", Value::Null).0 == 200).then_some(())
-    });
+    cluster.api().retry("GET", "aws/roles/app", Value::Null);
     revoke(&cluster.api(), &issued);
     let refused = cluster.cli(&["login"]).args(arguments.split(' ')).envs(key).output().unwrap();
     assert!(

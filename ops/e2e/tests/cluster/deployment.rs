@@ -1,13 +1,11 @@
 //! Nodes that share one configuration, as the pods of a StatefulSet do.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::net::TcpListener;
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 
-use conclave_e2e::{Api, built};
-use conclave_testkit::wait_for;
+use conclave_testkit::{Api, Node, built, free_ports, wait_for, wait_until};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -19,10 +17,10 @@ pub(crate) struct Deployment {
     pub(crate) peers: Vec<u8>,
     /// More keys of their `storage` block.
     pub(crate) storage: &'static str,
-    processes: BTreeMap<u8, Child>,
-    /// The API port and the cluster port, held on 127.0.0.1. Each node binds them on a loopback
-    /// address of its own, so nothing else takes a stopped node's port.
-    ports: [TcpListener; 2],
+    nodes: BTreeMap<u8, Node>,
+    /// The API port, which the peer port follows. Each node binds them on a loopback address of its
+    /// own, so that addresses sort as the nodes do: the lowest one initializes the cluster.
+    port: u16,
     directory: TempDir,
 }
 
@@ -32,8 +30,8 @@ impl Deployment {
             config: config.to_owned(),
             peers: peers.to_vec(),
             storage: "",
-            processes: BTreeMap::new(),
-            ports: [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").expect("a free port")),
+            nodes: BTreeMap::new(),
+            port: free_ports(2).expect("free ports"),
             directory: tempfile::tempdir().expect("a temporary directory"),
         }
     }
@@ -54,24 +52,26 @@ impl Deployment {
             seal "static" {{ current_key = "{key}" }}
             {ACCESS}{extra}"#
         );
-        let file = self.path(&format!("n{node}.hcl"));
-        fs::write(&file, config).expect("the configuration is written");
-        let log = File::create(self.path(&format!("n{node}.log"))).expect("a log file");
-        let mut server = self.command(built("conclaved"), node);
-        server.args(["server", "--exit-with-parent", "--config"]).arg(file);
-        server.envs(variables.iter().copied()).stdin(Stdio::piped()).stderr(log);
-        self.processes.insert(node, server.spawn().expect("conclaved starts"));
+        let (name, program) = (format!("n{node}"), built("conclaved"));
+        let logs = self.path("logs").join(&name);
+        let mut server = Node::with_addresses(&program, &logs, &name, [api, cluster]).unwrap();
+        // Beside the other nodes' files, so that relative paths mean the same to all.
+        server.config_file = self.path(&format!("{name}.hcl"));
+        fs::write(&server.config_file, config).unwrap();
+        let mut command = server.command();
+        command.arg("--exit-with-parent").env_clear().envs(variables.iter().copied());
+        server.spawn(&mut command).unwrap();
+        self.nodes.insert(node, server);
     }
 
     pub(crate) fn kill(&mut self, node: u8) {
-        let mut process = self.processes.remove(&node).expect("the node was started");
-        process.kill().and_then(|()| process.wait()).expect("the node stops");
+        self.nodes.get_mut(&node).unwrap().kill().unwrap();
     }
 
     /// Waits for a node to exit with an error, and returns its log.
     pub(crate) fn failure(&mut self, node: u8) -> String {
-        let process = self.processes.get_mut(&node).expect("the node was started");
-        assert!(!wait_for("the node to exit", || process.try_wait().ok()?).success());
+        let status = self.nodes.get_mut(&node).unwrap().wait_for_exit().unwrap();
+        assert!(!status.unwrap().success());
         self.log(node)
     }
 
@@ -82,11 +82,10 @@ impl Deployment {
 
     /// Polls `path` until its `data` meets the condition.
     pub(crate) fn wait(&self, node: u8, path: &str, condition: impl Fn(&Value) -> bool) -> Value {
-        let api = self.api(node);
-        wait_for(&format!("{path} on n{node}"), || {
-            let (status, mut body) = api.request("GET", path, Value::Null);
-            (status == 200).then(|| body["data"].take()).filter(&condition)
-        })
+        let response = self.api(node).until("GET", path, Value::Null, |response| {
+            response.status == 200 && condition(&response.json()["data"])
+        });
+        response.json()["data"].take()
     }
 
     /// Waits until exactly these nodes vote and all members are healthy.
@@ -100,22 +99,20 @@ impl Deployment {
 
     /// Repeats an idempotent write until it succeeds: a loaded machine can cause an election.
     pub(crate) fn write(&self, node: u8, path: &str, body: &Value) {
-        let api = self.api(node);
-        wait_for(path, || (api.request("POST", path, body.clone()).0 / 100 == 2).then_some(()));
+        self.api(node).retry("POST", path, body.clone());
     }
 
     /// Waits until a time series meets the condition.
     pub(crate) fn wait_for_metric(&self, node: u8, series: &str, condition: impl Fn(f64) -> bool) {
         wait_for(series, || {
-            let response = self.api(node).raw("GET", "sys/metrics?format=prometheus", &[], &[]);
-            let text = String::from_utf8(response.ok()?.into_body()).ok()?;
+            let text = self.api(node).metrics();
             let value = text.lines().find_map(|line| line.strip_prefix(series))?;
             condition(value.trim().parse().ok()?).then_some(())
         });
     }
 
     pub(crate) fn wait_for_log(&self, node: u8, text: &str) {
-        wait_for(text, || self.log(node).contains(text).then_some(()));
+        wait_until(text, || self.log(node).contains(text));
     }
 
     /// A program with an empty environment, set up as a client of `node`.
@@ -132,25 +129,11 @@ impl Deployment {
     }
 
     pub(crate) fn log(&self, node: u8) -> String {
-        fs::read_to_string(self.path(&format!("n{node}.log"))).unwrap_or_default()
+        self.nodes[&node].log()
     }
 
     fn addresses(&self, node: u8) -> [String; 2] {
-        let port = |held: &TcpListener| held.local_addr().expect("a bound socket").port();
-        self.ports.each_ref().map(|held| format!("127.0.8.{node}:{}", port(held)))
-    }
-}
-
-impl Drop for Deployment {
-    fn drop(&mut self) {
-        while let Some(&node) = self.processes.keys().next() {
-            self.kill(node);
-            if std::thread::panicking() {
-                let log = self.log(node);
-                let lines: Vec<_> = log.lines().collect();
-                eprintln!("n{node}:\n{}", lines[lines.len().saturating_sub(12)..].join("\n"));
-            }
-        }
+        [self.port, self.port + 1].map(|port| format!("127.0.8.{node}:{port}"))
     }
 }
 

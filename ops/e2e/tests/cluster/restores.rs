@@ -66,8 +66,8 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
     // The node keeps its keys in a second drill, and every job is overdue.
     let file = fs::read(&backup).unwrap();
     let response = api.raw("POST", "sys/storage/raft/snapshot-force", &[], &file).unwrap();
-    assert_eq!(response.status(), 204);
-    assert_eq!(response.headers()["x-conclave-paused"], "true");
+    assert_eq!(response.status, 204);
+    assert_eq!(response.header("x-conclave-paused"), Some("true"));
     copy.wait(1, "sys/leases/failing", |queued| queued.to_string().contains(&short.to_string()));
     assert_eq!(api.get("sys/health")["pause_cause"], "restore");
     assert_eq!(postgres.query(ACCOUNTS).unwrap(), accounts);
@@ -125,10 +125,9 @@ fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
     let file = fs::read(&backup).unwrap();
     let post =
         |path: &str| api.raw("POST", &format!("sys/storage/raft/{path}"), &[], &file).unwrap();
-    assert_eq!(post("snapshot?dry_run=true").status(), 400);
-    assert_eq!(post("snapshot?resume=maybe").status(), 400);
-    let preview: Value = serde_json::from_slice(post("snapshot-preview").body()).unwrap();
-    assert_eq!(preview["data"]["undone"], undone);
+    assert_eq!(post("snapshot?dry_run=true").status, 400);
+    assert_eq!(post("snapshot?resume=maybe").status, 400);
+    assert_eq!(post("snapshot-preview").json()["data"]["undone"], undone);
     assert_eq!(numbers(), before, "a preview changes nothing");
 
     let report = restore("");
@@ -218,7 +217,7 @@ fn mount_database(api: &Api, postgres: &Postgres, period: &str) {
 fn crl_number(nodes: &Deployment, path: &str) -> u64 {
     let file = nodes.path("crl.der");
     let crl = nodes.api(1).raw("GET", &format!("pki/{path}"), &[], &[]).expect("a response");
-    fs::write(&file, crl.body()).expect("the CRL is written");
+    fs::write(&file, crl.body).expect("the CRL is written");
     let arguments = ["crl", "-inform", "DER", "-noout", "-crlnumber", "-in"];
     let line = run(Command::new("openssl").args(arguments).arg(file));
     u64::from_str_radix(line.trim_start_matches("crlNumber=").trim_start_matches("0x"), 16)

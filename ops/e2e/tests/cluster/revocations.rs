@@ -20,7 +20,7 @@ fn mount(api: &Api, postgres: &Postgres, namespace: &str, names: &[&str]) {
     }
 }
 
-/// Changes an administrator's password behind the engine's back, and ends its sessions.
+/// Changes an administrator's password without the engine's knowledge, and ends its sessions.
 fn lock_out(postgres: &Postgres, name: &str) {
     postgres.query(&format!("ALTER ROLE {name} PASSWORD 'second'")).unwrap();
     let sessions = format!("FROM pg_stat_activity WHERE usename = '{name}'");
@@ -48,15 +48,8 @@ fn wait_for_failing(cluster: &Cluster, count: usize) -> Vec<Value> {
 }
 
 fn wait_for_metric(cluster: &Cluster, start: &str) {
-    wait_for(start, || {
-        let api = &cluster.nodes[cluster.leader()].api;
-        let response = api.raw("GET", "sys/metrics?format=prometheus", &[], b"").ok()?;
-        str::from_utf8(response.body())
-            .unwrap()
-            .lines()
-            .find(|line| line.starts_with(start))
-            .map(drop)
-    });
+    let metrics = || cluster.nodes[cluster.leader()].api.metrics();
+    wait_for(start, || metrics().lines().find(|line| line.starts_with(start)).map(drop));
 }
 
 #[test]
@@ -94,7 +87,7 @@ fn failing_revocations_outlive_their_mount_and_leader_until_repaired() {
     let settings = run(&mut cluster.cli(&["lease", "repair", &accessor, "config/broken"]));
     assert!(settings.contains("postgresql-database-plugin") && !settings.contains("first"));
     run(&mut cluster.cli(&["lease", "repair", &accessor, "config/broken", "password=second"]));
-    // The leader's own retry may come first, so the exit code is open.
+    // The leader's own retry may come first, so any exit code is valid.
     cluster.cli(&["lease", "retry", &accessor]).output().unwrap();
     wait_for_failing(&cluster, 0);
     assert_eq!(existing(&postgres, &stuck), 0);

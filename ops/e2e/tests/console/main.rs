@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use conclave_e2e::{Cluster, built, repository};
+use conclave_e2e::{Cluster, Node, built, repository};
 use conclave_fakes::{Azure, Google};
-use conclave_testkit::{
-    Moto, Postgres, Service, Slapd, free_port, has_node_modules, install_node_modules, program,
-};
+use conclave_testkit::{Moto, Postgres, Slapd, has_node_modules, install_node_modules, program};
 use serde_json::{Value, json};
 
 #[test]
@@ -24,7 +22,7 @@ fn every_flow_works_in_chromium() {
     let cluster =
         Cluster::start_in(&endpoints.map(|name| (name, &*azure.url)), 3, &["--plain-http"], "");
     let (postgres, moto) = (Postgres::start(), Moto::start(cluster.directory()));
-    let (_node, uninitialized) = uninitialized_node(&cluster);
+    let uninitialized = uninitialized_node(&cluster);
     let slapd = Slapd::start(cluster.directory());
     let pids: BTreeMap<_, _> =
         cluster.nodes.iter().map(|node| (&node.api.address, node.pid)).collect();
@@ -33,7 +31,7 @@ fn every_flow_works_in_chromium() {
         "address": cluster.follower().address,
         "token": Cluster::TOKEN,
         "pids": pids,
-        "uninitialized": uninitialized,
+        "uninitialized": uninitialized.api.address,
         "aws": {
             "access_key": moto.access_key, "secret_key": moto.secret_key,
             "iam_endpoint": moto.endpoint, "sts_endpoint": moto.endpoint,
@@ -58,17 +56,10 @@ fn every_flow_works_in_chromium() {
     assert!(status.expect("node starts").success());
 }
 
-fn uninitialized_node(cluster: &Cluster) -> (Service, String) {
-    let port = free_port();
-    let [api, peer] = [port, free_port()].map(|port| format!("127.0.0.1:{port}"));
-    let config = json!({
-        "ui": true,
-        "listener": {"tcp": {"address": api, "cluster_address": peer, "tls_disable": true}},
-        "storage": {"raft": {"path": "new", "node_id": "new"}},
-    });
-    std::fs::write(cluster.directory().join("new.json"), config.to_string()).expect("written");
-    let mut server = cluster.command(built("conclaved"));
-    server.args(["server", "--config", "new.json"]);
-    let service = Service::start(&mut server, port, &cluster.directory().join("new.log"));
-    (service, format!("http://{api}"))
+fn uninitialized_node(cluster: &Cluster) -> Node {
+    let directory = cluster.directory().join("new");
+    let mut node = Node::new(&built("conclaved"), &directory, "new").expect("a node");
+    node.configure(&json!({"ui": true})).and_then(|()| node.start()).expect("conclaved starts");
+    node.wait_until_listening();
+    node
 }

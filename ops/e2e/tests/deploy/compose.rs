@@ -4,9 +4,9 @@ use std::process::Command;
 
 use conclave_e2e::{Api, built};
 use conclave_testkit::Service;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::{reserved_port, source, text, wait_for_members, wait_for_path, yaml};
+use crate::{reserved_port, source, text, wait_for_members, yaml};
 
 #[test]
 fn three_nodes_form_a_cluster_without_a_manual_step() {
@@ -35,7 +35,7 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
     };
     let (nodes, _running): (Vec<_>, Vec<_>) = ports.iter().map(start).unzip();
     for node in &nodes {
-        wait_for_path(node, "sys/health?standbyok=true");
+        node.retry("GET", "sys/health?standbyok=true", Value::Null);
     }
 
     let login = nodes[0].post("auth/userpass/login/admin", json!({"password": "correct horse"}));

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::process::Command;
 
 use conclave_e2e::{Api, built, repository, run};
-use conclave_testkit::{Service, program};
+use conclave_testkit::{Service, free_ports, program};
 use serde_json::{Value, json};
 
-use crate::{items, reserved_port, text, wait_for_path};
+use crate::{items, text};
 
 #[test]
 fn the_image_runs_without_root_from_the_variables_of_vault() {
@@ -31,21 +31,20 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
     };
     assert_eq!(run(&mut container(&[], &json!(["sh", "-c", "id -u"]))), "100");
 
-    // The development server also takes the next port.
-    let has_next = |port: &u16| crate::reserve(port + 1).is_ok();
-    let port = std::iter::repeat_with(reserved_port).find(has_next).unwrap();
+    // Each server also takes the next port, for its peers.
+    let port = free_ports(2).unwrap();
     let variables = [
         format!("VAULT_DEV_LISTEN_ADDRESS=127.0.0.1:{port}"),
         "VAULT_DEV_ROOT_TOKEN_ID=dev".into(),
     ];
     let _dev = Service::start(&mut container(&variables, &image["Cmd"]), port, &root.join("dev"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), "dev", None);
-    wait_for_path(&api, "secret/config");
+    api.retry("GET", "secret/config", Value::Null);
     let put = json!(["vault", "kv", "put", "secret/app", "a=b"]);
     run(&mut container(&[format!("VAULT_ADDR={}", api.address)], &put));
     assert_eq!(api.get("secret/data/app")["data"]["data"]["a"], "b");
 
-    let port = reserved_port();
+    let port = free_ports(2).unwrap();
     let config = json!({
         "storage": {"file": {"path": "/vault/file"}},
         "listener": [{"tcp": {"address": format!("127.0.0.1:{port}"), "tls_disable": true}}],

@@ -45,8 +45,8 @@ fn a_node_exports_every_metric_that_they_use() {
         backup "local" { interval = "1h"  storage_type = "local"  path_prefix = "backups" }"#;
     let cluster = Cluster::start_with(1, &["--plain-http"], config);
     wait_for("every metric", || {
-        let response = cluster.api().raw("GET", "sys/metrics?format=prometheus", &[], b"").ok()?;
-        let exported = metric_names(str::from_utf8(response.body()).unwrap());
+        let metrics = cluster.api().metrics();
+        let exported = metric_names(&metrics);
         if expected.extract_if(.., |name| exported.contains(name)).count() > 0 {
             println!("not exported yet: {expected:?}");
         }

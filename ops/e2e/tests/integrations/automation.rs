@@ -4,7 +4,7 @@ use std::fs;
 
 use conclave_e2e::run;
 use conclave_testkit::{program, tools_directory};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{PASSWORD, ROLE_ID, SECRET_ID, example, installed, job, start};
 
@@ -67,8 +67,8 @@ fn the_requests_of_puppet_and_chef_succeed() {
         let api = anonymous.with_token(login["auth"]["client_token"].as_str().unwrap());
         let read = |path| {
             let response = api.raw("GET", path, headers, b"").unwrap();
-            assert_eq!(response.headers()["content-type"], "application/json");
-            serde_json::from_slice::<Value>(response.body()).unwrap()
+            assert_eq!(response.header("content-type"), Some("application/json"));
+            response.json()
         };
         assert_eq!(read(path)["data"]["data"]["password"], PASSWORD);
         assert!(read("secret/data/other")["errors"][0].to_string().contains("permission denied"));

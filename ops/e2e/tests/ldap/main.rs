@@ -93,5 +93,5 @@ fn log_in(api: &Api, user: &str, password: &str) -> (u16, Vec<u8>) {
     let (path, body) = (format!("auth/ldap/login/{user}"), json!({"password": password}));
     let response = api.with_token("").raw("POST", &path, &[], body.to_string().as_bytes());
     let response = response.expect("a response");
-    (response.status().as_u16(), response.into_body())
+    (response.status, response.body)
 }

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 
 use conclave_e2e::{Api, Cluster};
-use conclave_testkit::{Postgres, Service, free_port, program, wait_for};
+use conclave_testkit::{Postgres, start_vault, wait_until};
 use serde_json::{Value, json};
 
 use crate::{findings, get, migrate, output, put, report, text};
@@ -14,7 +14,7 @@ fn a_killed_migration_resumes_without_a_difference() {
     let count =
         std::env::var("CONCLAVE_TEST_MIGRATE_SECRETS").map_or(300, |n| n.parse::<usize>().unwrap());
     let cluster = Cluster::start(1);
-    let (_server, vault) = start_vault(&cluster);
+    let (_server, vault) = start_vault(cluster.directory(), "source");
     let names: Vec<_> =
         (0..count).map(|index| format!("team-{}/app-{index}", index % 17)).collect();
     for (index, name) in names.iter().enumerate() {
@@ -49,11 +49,10 @@ fn a_killed_migration_resumes_without_a_difference() {
 #[test]
 fn clients_keep_working_and_the_report_names_the_rest() {
     let cluster = Cluster::start(1);
-    let ((_server, vault), target) = (start_vault(&cluster), cluster.api());
+    let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     for (path, body) in include_str!("source.txt").lines().filter_map(|line| line.split_once(' ')) {
         // A new KV mount refuses requests for a moment.
-        let send = || vault.raw("POST", path, &[], body.as_bytes()).unwrap().status();
-        wait_for(path, || send().is_success().then_some(()));
+        wait_until(path, || vault.raw("POST", path, &[], body.as_bytes()).unwrap().is_success());
     }
     create_identities(&vault);
     let postgres = Postgres::start();
@@ -72,8 +71,8 @@ fn clients_keep_working_and_the_report_names_the_rest() {
     for path in manual.split(' ') {
         assert!(findings(&first, "manual").contains(&path), "{path}");
     }
-    let exact = target.raw("GET", "old/app/db", &[], &[]).unwrap().into_body();
-    assert!(String::from_utf8(exact).unwrap().contains("123456789012345678901234567890"));
+    let exact = target.raw("GET", "old/app/db", &[], &[]).unwrap();
+    assert!(exact.text().contains("123456789012345678901234567890"));
     assert_eq!(target.get("sys/auth/userpass/tune")["data"]["user_lockout_threshold"], 3);
 
     let secret_id = target.post("auth/approle/role/web/secret-id", json!({}));
@@ -117,9 +116,9 @@ fn clients_keep_working_and_the_report_names_the_rest() {
 }
 
 #[test]
-fn catching_up_overwrites_nothing_unasked() {
+fn catching_up_overwrites_nothing_without_the_flag() {
     let cluster = Cluster::start(1);
-    let ((_server, vault), target) = (start_vault(&cluster), cluster.api());
+    let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     let names = ["grown", "diverged", "deleted", "undeleted"];
     for name in names.into_iter().chain(["removed"]) {
         put(&vault, name, json!({"k": "canary"}));
@@ -162,17 +161,6 @@ fn catching_up_overwrites_nothing_unasked() {
     let mut command = migrate(&vault, &cluster, &[]);
     command.env("CONCLAVE_SOURCE_TOKEN", "expired");
     assert!(output(command, 2)[1].starts_with("error: source:"));
-}
-
-fn start_vault(cluster: &Cluster) -> (Service, Api) {
-    let port = free_port();
-    let mut command = cluster.command(program("vault"));
-    command.args(["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=source"]);
-    command.arg(format!("-dev-listen-address=127.0.0.1:{port}"));
-    let server = Service::start(&mut command, port, &cluster.directory().join("vault.log"));
-    let api = Api::new(&format!("http://127.0.0.1:{port}"), "source", None);
-    wait_for("Vault", || (api.request("GET", "secret/config", Value::Null).0 == 200).then_some(()));
-    (server, api)
 }
 
 /// Gives the AppRole `web` an entity in nested groups, and a policy with an accessor and a group ID.

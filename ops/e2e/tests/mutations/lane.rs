@@ -11,7 +11,7 @@ use crate::servers::{PASSWORD, Protocol, Servers};
 pub(crate) struct Lane {
     api: Api,
     protocol: Protocol,
-    /// With the namespace.
+    /// The path of the mount, including its namespace.
     mount: String,
     config: Value,
     proxy: Proxy,

@@ -44,9 +44,7 @@ fn every_node_issues_and_reports_a_revocation_even_after_tidy_and_failover() {
     only_reading_an_issuer_is_public(&api);
     cluster.kill_leader();
     for node in &cluster.nodes {
-        wait_for("reads", || {
-            (node.api.request("GET", "pki/cert/ca", Value::Null).0 == 200).then_some(())
-        });
+        node.api.retry("GET", "pki/cert/ca", Value::Null);
     }
     expect_revoked(&cluster);
     expiry_reports(&cluster, text(&kept["serial_number"]));
@@ -114,11 +112,10 @@ fn expiry_reports(cluster: &Cluster, serial: &str) {
     // A change to the issuers or their URLs starts a scan.
     cluster.api().post("pki/config/cluster", json!({"path": "https://ca.example.test/v1/pki"}));
     wait_for("the metric", || {
-        let leader = &cluster.nodes[cluster.leader()].api;
-        let response = leader.raw("GET", "sys/metrics?format=prometheus", &[], b"").ok()?;
-        let is_it = |line: &str| {
+        let metrics = cluster.nodes[cluster.leader()].api.metrics();
+        let is_expected = |line: &str| {
             line.starts_with("conclave_pki_certificates_expiring") && line.ends_with("\"7d\"} 1")
         };
-        String::from_utf8_lossy(response.body()).lines().any(is_it).then_some(())
+        metrics.lines().any(is_expected).then_some(())
     });
 }

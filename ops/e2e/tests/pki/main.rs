@@ -61,8 +61,8 @@ fn read(cluster: &Cluster, file: &str) -> String {
 /// Fetches `path` into a file, without a token.
 fn download(cluster: &Cluster, api: &Api, path: &str, file: &str) {
     let response = api.with_token("").raw("GET", path, &[], b"").expect("a response");
-    assert_eq!(response.status(), 200, "{path}");
-    std::fs::write(cluster.directory().join(file), response.body()).expect("the file is written");
+    assert_eq!(response.status, 200, "{path}");
+    std::fs::write(cluster.directory().join(file), response.body).expect("the file is written");
 }
 
 /// Runs `openssl`, checks that its output has every `expected` text, and returns the output.
@@ -78,7 +78,7 @@ fn openssl(cluster: &Cluster, arguments: &str, expected: &[&str]) -> String {
     all
 }
 
-/// Asks a node's OCSP responder about a certificate of `pki/`.
+/// Queries a node's OCSP responder about a certificate of `pki/`.
 #[track_caller]
 fn expect_ocsp(cluster: &Cluster, api: &Api, file: &str, status: &str) {
     let url = format!("{}/v1/pki/ocsp", api.address);

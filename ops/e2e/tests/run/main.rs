@@ -7,8 +7,8 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use conclave_e2e::{Cluster, run, signal};
-use conclave_testkit::{Postgres, wait_for};
+use conclave_e2e::{Cluster, run};
+use conclave_testkit::{Postgres, Signal, signal, wait_for};
 use serde_json::{Value, json};
 
 fn start() -> Cluster {
@@ -118,7 +118,7 @@ fn one_lease_is_renewed_and_then_revoked() {
         lease["data"]["last_renewal"].as_str().map(drop)
     });
     let _input = child.stdin.take();
-    signal(child.id(), "TERM");
+    signal(child.id(), Signal::TERM).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(143));
     assert!(log_in(&account).is_err());
 

@@ -20,13 +20,13 @@ pub(crate) struct Clouds {
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// Of both keys.
+    /// The current version of both keys.
     pub(crate) version: u32,
     /// Earlier versions are destroyed.
     pub(crate) oldest_version: u32,
     /// Connections for Google Cloud are closed without a response.
     pub(crate) gcp_is_down: bool,
-    /// How many more requests are answered with 429.
+    /// How many more requests get a 429.
     pub(crate) throttled: u32,
     /// The version and plaintext of each ciphertext.
     stored: BTreeMap<String, (u32, Value)>,

@@ -95,8 +95,7 @@ fn any_of_survives_a_lost_kms_and_recovery_shares_survive_all() {
     clouds.state().gcp_is_down = true;
     server.restart(&any).serves();
     server.logs("seal check failed");
-    let metrics = server.api.raw("GET", "sys/metrics?format=prometheus", &[], &[]).unwrap();
-    assert!(String::from_utf8_lossy(metrics.body()).contains("conclave_seal_healthy 0"));
+    assert!(server.api.metrics().contains("conclave_seal_healthy 0"));
     let plan = json!({"secret_shares": 1, "secret_threshold": 1});
     let refusal = server.api.request("POST", "sys/rekey-recovery-key/init", plan).1;
     assert!(refusal.to_string().contains("gcpckms"), "{refusal}");

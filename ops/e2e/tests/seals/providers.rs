@@ -1,11 +1,9 @@
 //! Each key service on its own.
 
-use std::process::Command;
-
-use conclave_e2e::{Api, Cluster};
+use conclave_e2e::Cluster;
 use conclave_fakes::Fake;
-use conclave_testkit::{Moto, Service, free_port, program, wait_for};
-use serde_json::{Value, json};
+use conclave_testkit::{Moto, start_vault, wait_for};
+use serde_json::json;
 
 use crate::fakes::{CLIENT_SECRET, Clouds};
 use crate::server::{MIGRATED, Server, disabled, shares, with};
@@ -32,7 +30,7 @@ fn aws_kms_unseals_rekeys_and_restores() {
     let mut replacement = Server::new();
     replacement.restart(&seal).init(0);
     replacement.restore("snapshot-force", &backup).unwrap();
-    replacement.log_in(&server.token);
+    replacement.log_in(server.api.token());
     replacement.serves();
 }
 
@@ -90,14 +88,7 @@ fn transit_verifies_tls_and_migrates_to_vault() {
     server.restart(&untrusted).stays_sealed("certificate");
     server.restart(&seal.replace(&token, "wrong")).stays_sealed("403");
 
-    let port = free_port();
-    let mut vault = Command::new(program("vault"));
-    vault.env_clear().env("HOME", cluster.directory());
-    vault.args(["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root"]);
-    vault.arg(format!("-dev-listen-address=127.0.0.1:{port}"));
-    let _vault = Service::start(&mut vault, port, &cluster.directory().join("vault.log"));
-    let api = Api::new(&format!("http://127.0.0.1:{port}"), "root", None);
-    wait_for("Vault", || (api.request("GET", "secret/config", Value::Null).0 == 200).then_some(()));
+    let (_vault, api) = start_vault(cluster.directory(), "root");
     let (other, token) = transit(&api);
     server.restart(&(disabled(&seal) + &other)).logs(MIGRATED);
     let lookup = || api.with_token(&token).get("auth/token/lookup-self");
@@ -177,7 +168,7 @@ fn invalid_blocks_are_refused_by_name() {
         (r#"seal "pkcs11" { lib = "./absent.so" slot = 0 pin = "1" key_label = "a" }"#, "`lib`"),
         (&(static_key('a') + &static_key('b')), "seal_mode"),
     ] {
-        let output = Server::new().command(&["server", "--verify-only"], seals).output().unwrap();
+        let output = Server::new().command(seals).arg("--verify-only").output().unwrap();
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && error.contains(expected), "{seals}: {error}");
     }

@@ -1,102 +1,86 @@
 //! A `conclaved server` that restarts with other seals.
 
-use std::fs;
-use std::path::Path;
+use std::ops::Deref;
 use std::process::Command;
 
-use conclave_e2e::{Api, built, run};
-use conclave_testkit::{Service, free_port, wait_for};
+use conclave_testkit::{Node, built, free_ports, run, wait_for, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 pub(crate) struct Server {
-    pub(crate) api: Api,
     pub(crate) environment: Vec<(&'static str, String)>,
-    pub(crate) token: String,
-    process: Option<Service>,
-    ports: [u16; 2],
+    node: Node,
     retry_join: String,
-    directory: TempDir,
+    _directory: TempDir,
+}
+
+impl Deref for Server {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
 }
 
 impl Server {
     pub(crate) fn new() -> Self {
-        let ports = [free_port(), free_port()];
-        Self {
-            api: Api::new(&format!("http://127.0.0.1:{}", ports[0]), "", None),
-            environment: Vec::new(),
-            token: String::new(),
-            process: None,
-            ports,
-            retry_join: String::new(),
-            directory: tempfile::tempdir().unwrap(),
-        }
+        let (directory, port) = (tempfile::tempdir().unwrap(), free_ports(2).unwrap());
+        let (program, name) = (built("conclaved"), format!("node-{port}"));
+        let addresses = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
+        let node = Node::with_addresses(&program, directory.path(), &name, addresses).unwrap();
+        Self { environment: Vec::new(), node, retry_join: String::new(), _directory: directory }
     }
 
     /// Starts a server that joins this one.
     pub(crate) fn add_peer(&self, seals: &str) -> Self {
         let mut peer = Self::new();
         peer.retry_join =
-            format!(r#"retry_join {{ leader_cluster_addr = "127.0.0.1:{}" }}"#, self.ports[1]);
+            format!("retry_join {{ leader_cluster_addr = {:?} }}", self.cluster_address);
         peer.environment.clone_from(&self.environment);
-        peer.log_in(&self.token);
+        peer.log_in(self.api.token());
         peer.restart(seals);
         peer
     }
 
-    pub(crate) fn directory(&self) -> &Path {
-        self.directory.path()
-    }
-
-    /// `conclaved` with a configuration that has these seals.
-    pub(crate) fn command(&self, arguments: &[&str], seals: &str) -> Command {
-        let ([api, cluster], join) = (self.ports, &self.retry_join);
-        let config = format!(
-            r#"listener "tcp" {{ address = "127.0.0.1:{api}" cluster_address = "127.0.0.1:{cluster}" tls_disable = true }}
-            storage "raft" {{ path = "data" node_id = "node-{api}" {join} }}
-            {seals}"#
-        );
-        let file = self.directory().join("node.hcl");
-        fs::write(&file, config).unwrap();
-        let mut command = Command::new(built("conclaved"));
+    /// `conclaved server` with a configuration that has these seals.
+    pub(crate) fn command(&mut self, seals: &str) -> Command {
+        self.node.configure_hcl(&self.retry_join, seals).unwrap();
+        let mut command = self.node.command();
         command.env_clear().env("CONCLAVE_CLOUD_METADATA", "off").envs(self.environment.clone());
-        command.args(arguments).arg("--config").arg(file);
         command
     }
 
     pub(crate) fn kill(&mut self) {
-        self.process = None;
+        self.node.kill().unwrap();
     }
 
     /// Kills the process, if there is one, and starts another.
     pub(crate) fn restart(&mut self, seals: &str) -> &mut Self {
-        self.kill();
-        let (mut command, log) = (self.command(&["server"], seals), self.directory().join("log"));
-        self.process = Some(Service::start(&mut command, self.ports[0], &log));
-        self.until("a status", |status| status["sealed"].is_boolean());
+        if self.pid != 0 {
+            self.kill();
+        }
+        let mut command = self.command(seals);
+        self.node.spawn(&mut command).unwrap();
+        self.node.wait_until_listening();
         self
     }
 
     /// Initializes with shares that are all needed, and writes the secret that [`Self::serves`] reads.
     pub(crate) fn init(&mut self, count: u8) -> Vec<String> {
-        let response =
-            self.api.post("sys/init", json!({"secret_shares": count, "secret_threshold": count}));
-        self.log_in(response["root_token"].as_str().unwrap());
+        let shares = self.node.init(json!({"secret_shares": count, "secret_threshold": count}));
         self.write("cubbyhole/canary", json!({"value": "intact"}));
-        shares(response.get("recovery_keys").unwrap_or(&response["keys"]))
+        shares
     }
 
     pub(crate) fn log_in(&mut self, token: &str) {
-        (self.api, self.token) = (self.api.with_token(token), token.to_owned());
+        self.node.api = self.api.with_token(token);
     }
 
     /// Repeats a write until the cluster has a leader that accepts it.
     pub(crate) fn write(&self, path: &str, body: Value) -> Value {
-        wait_for(path, || {
-            let (status, response) = self.api.request("POST", path, body.clone());
-            assert!(!(400..500).contains(&status), "{path}: {response}");
-            (200..300).contains(&status).then_some(response)
-        })
+        let response = self.api.until("POST", path, body, |response| response.status < 500);
+        assert!(response.is_success(), "{path}: {response}");
+        response.json()
     }
 
     pub(crate) fn status(&self) -> Value {
@@ -108,8 +92,7 @@ impl Server {
     }
 
     pub(crate) fn serves(&self) {
-        let read = || self.api.request("GET", "cubbyhole/canary", Value::Null).1;
-        wait_for("the secret", || (read()["data"]["value"] == "intact").then_some(()));
+        self.api.wait_for("cubbyhole/canary", |secret| secret["data"]["value"] == "intact");
     }
 
     pub(crate) fn stays_sealed(&self, reason: &str) {
@@ -158,33 +141,20 @@ impl Server {
 
     pub(crate) fn backup(&self) -> Vec<u8> {
         let response = self.api.raw("GET", "sys/storage/raft/snapshot", &[], &[]).unwrap();
-        assert_eq!(response.status(), 200);
-        response.into_body()
+        assert_eq!(response.status, 200);
+        response.body
     }
 
     /// `endpoint` is `snapshot` or `snapshot-force`.
     pub(crate) fn restore(&self, endpoint: &str, backup: &[u8]) -> Result<(), String> {
         let response =
             self.api.raw("POST", &format!("sys/storage/raft/{endpoint}"), &[], backup).unwrap();
-        let body = String::from_utf8_lossy(response.body()).into_owned();
-        response.status().is_success().then_some(()).ok_or(body)
+        if response.is_success() { Ok(()) } else { Err(response.to_string()) }
     }
 
-    /// The log since the last start.
-    pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.directory().join("log")).unwrap_or_default()
-    }
-
+    /// Waits until the log since the last start contains `text`.
     pub(crate) fn logs(&self, text: &str) {
-        wait_for(text, || self.log().contains(text).then_some(()));
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("{}\n{}", self.status(), self.log());
-        }
+        wait_until(text, || self.log().contains(text));
     }
 }
 

@@ -4,10 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use conclave_testkit::{Service, program, wait_for};
+use conclave_testkit::{Api, Service, program};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::{openssl, reserved_port, text};
 
@@ -15,7 +14,7 @@ pub(super) struct ApiServer {
     pub(super) port: u16,
     pub(super) url: String,
     pub(super) ca: String,
-    agent: ureq::Agent,
+
     _services: [Service; 2],
     directory: TempDir,
 }
@@ -59,7 +58,7 @@ impl ApiServer {
         );
         let _services = [start(&programs[1], port, flags), etcd];
         let ca = fs::read_to_string(root.join("ca.crt")).unwrap();
-        let server = Self { port, url, agent: https_agent(&ca), ca, _services, directory };
+        let server = Self { port, url, ca, _services, directory };
         server.wait_for_status(Self::ADMIN, "/readyz", &[200]);
         server
     }
@@ -89,9 +88,8 @@ impl ApiServer {
 
     /// Authorization follows changes with a delay.
     pub(super) fn wait_for_status(&self, token: &str, path: &str, statuses: &[u16]) {
-        wait_for(&format!("{statuses:?} at {path}"), || {
-            statuses.contains(&self.request(token, "GET", path, Value::Null).0).then_some(())
-        });
+        let api = self.api(token);
+        api.until("GET", path, Value::Null, |response| statuses.contains(&response.status));
     }
 
     #[track_caller]
@@ -106,37 +104,12 @@ impl ApiServer {
 
     #[track_caller]
     pub(super) fn ok(&self, method: &str, path: &str, body: Value) -> Value {
-        let (status, response) = self.request(Self::ADMIN, method, path, body);
-        assert!((200..300).contains(&status), "{method} {path}: {status} {response}");
-        response
+        self.api(Self::ADMIN).ok(method, path, body)
     }
 
-    pub(super) fn request(
-        &self,
-        token: &str,
-        method: &str,
-        path: &str,
-        body: Value,
-    ) -> (u16, Value) {
-        let request = ureq::http::Request::builder()
-            .method(method)
-            .uri(format!("{}{path}", self.url))
-            .header("authorization", format!("Bearer {token}"))
-            .header("content-type", "application/json")
-            .body(if body.is_null() { String::new() } else { body.to_string() });
-        match self.agent.run(request.unwrap()) {
-            Ok(mut response) => {
-                let body = response.body_mut().read_to_string().unwrap();
-                (response.status().as_u16(), body.parse().unwrap_or_default())
-            }
-            Err(error) => (0, error.to_string().into()),
-        }
+    /// A client with a bearer token.
+    pub(super) fn api(&self, token: &str) -> Api {
+        let api = Api::new(&self.url, "", Some(&self.file("ca.crt")));
+        api.with_header("authorization", &format!("Bearer {token}"))
     }
-}
-
-pub(super) fn https_agent(ca: &str) -> ureq::Agent {
-    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
-    let roots = RootCerts::new_with_certs(&[Certificate::from_pem(ca.as_bytes()).unwrap()]);
-    let config = ureq::Agent::config_builder().proxy(None).http_status_as_error(false);
-    config.tls_config(TlsConfig::builder().root_certs(roots).build()).build().into()
 }

@@ -146,7 +146,7 @@ fn check_service_monitor(kube: &ApiServer, pod: &Pod) {
     let path = text(&endpoint["path"]).strip_prefix("/v1/").unwrap();
     let path = format!("{path}?format={}", text(&endpoint["params"]["format"][0]));
     let metrics = api.raw("GET", &path, &[], b"").unwrap();
-    assert!(String::from_utf8_lossy(metrics.body()).contains("\nconclave_raft_leader 0"));
+    assert!(metrics.text().contains("\nconclave_raft_leader 0"));
     assert_ne!(api.request("GET", "sys/seal-status", Value::Null).0, 200);
 }
 

@@ -17,7 +17,7 @@ pub(super) fn a_generated_role_works_until_it_is_revoked(release: &Release) {
     let token = text(&lease["data"]["service_account_token"]);
     kube.wait_for_status(token, &format!("{SHOP}/pods"), &[200]);
     for path in ["/api/v1/pods", &format!("{SHOP}/secrets")] {
-        assert_eq!(kube.request(token, "GET", path, Value::Null).0, 403);
+        assert_eq!(kube.api(token).request("GET", path, Value::Null).0, 403);
     }
 
     admin.post("sys/leases/revoke", json!({"lease_id": lease["lease_id"]}));

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::kubelet::named;
 use super::{ApiServer, Release};
-use crate::{items, manual, reserved_port, text, wait_for_path, yaml};
+use crate::{items, manual, reserved_port, text, yaml};
 
 const PODS: &str = "/api/v1/namespaces/shop/pods";
 
@@ -14,7 +14,7 @@ pub(super) fn the_init_container_writes_secrets(release: &Release) {
     let Release { admin, kube, kubelet, .. } = release;
     route_to_webhook(kube, kubelet.ports["conclave-injector-0:8080"]);
     wait_for("the webhook to reject a pod without a role", || {
-        let (_, reply) = kube.request(ApiServer::ADMIN, "POST", PODS, example(&[("role", "")]));
+        let (_, reply) = kube.api(ApiServer::ADMIN).request("POST", PODS, example(&[("role", "")]));
         text(&reply["message"]).contains("vault.hashicorp.com/role is required").then_some(())
     });
     let manifest = example(&[
@@ -60,7 +60,7 @@ pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Relea
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
     let token = read("token");
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
-    wait_for_path(&proxy, "secret/data/shop/database");
+    proxy.retry("GET", "secret/data/shop/database", Value::Null);
     admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
     wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
 

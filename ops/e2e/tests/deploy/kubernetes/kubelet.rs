@@ -10,11 +10,11 @@ use std::process::Command;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use conclave_e2e::built;
-use conclave_testkit::{Service, unprivileged, wait_for};
+use conclave_testkit::{Api, Service, unprivileged};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::api_server::{ApiServer, https_agent};
+use super::api_server::ApiServer;
 use crate::{items, text};
 
 pub(super) struct Kubelet {
@@ -57,13 +57,12 @@ impl Pod<'_> {
     }
 
     pub(super) fn wait_for_probes(&self) {
-        let agent = https_agent(&fs::read_to_string(self.root.join("vault/tls/ca.crt")).unwrap());
+        let ca_file = self.root.join("vault/tls/ca.crt");
         let container = self.object["spec"]["containers"][0].as_object().unwrap();
         for probe in container.values().filter_map(|field| field.get("httpGet")) {
             let port = self.port(text(&probe["port"]));
-            let url =
-                format!("{}://127.0.0.1:{port}{}", text(&probe["scheme"]), text(&probe["path"]));
-            wait_for(&url, || agent.get(&url).call().ok().filter(|reply| reply.status() == 200));
+            let url = format!("{}://127.0.0.1:{port}", text(&probe["scheme"]).to_lowercase());
+            Api::new(&url, "", Some(&ca_file)).retry("GET", text(&probe["path"]), Value::Null);
         }
     }
 

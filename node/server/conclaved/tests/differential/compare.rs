@@ -7,7 +7,6 @@
 use serde_json::Value;
 
 use crate::script::Step;
-use crate::server::Response;
 
 /// Fields whose value depends on the moment or on the server: only their type is compared.
 const VOLATILE: [&str; 3] = ["creation_time", "last_renewal_time", "server_time_utc"];
@@ -16,8 +15,24 @@ const VOLATILE: [&str; 3] = ["creation_time", "last_renewal_time", "server_time_
 const COUNTDOWNS: [&str; 2] = ["ttl", "lease_duration"];
 const COUNTDOWN_TOLERANCE_S: u64 = 120;
 
-/// Advice for people, which a script checks with `says` where clients rely on it.
+/// Warnings are not compared. A script checks them with `says` where clients rely on them.
 const WARNINGS: &str = "/warnings";
+
+pub(crate) struct Response {
+    pub(crate) status: u16,
+    /// `null` if empty, a string if it is not JSON.
+    pub(crate) body: Value,
+}
+
+impl From<conclave_testkit::Response> for Response {
+    fn from(response: conclave_testkit::Response) -> Self {
+        let body = match &*response.text() {
+            "" => Value::Null,
+            text => serde_json::from_str(text).unwrap_or_else(|_| text.into()),
+        };
+        Self { status: response.status, body }
+    }
+}
 
 pub(crate) fn differences(step: &Step, vault: &Response, conclave: &Response) -> Vec<String> {
     if vault.status != conclave.status {

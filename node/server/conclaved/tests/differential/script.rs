@@ -3,14 +3,14 @@
 //!
 //! ```text
 //! 200 POST auth/token/create {"policies": ["default"]}
-//!     save child /auth/client_token     $child is this value from now on, for each server its own
-//!     same /auth/policies               both servers return this very value
+//!     save child /auth/client_token     $child is this value from now on, separately for each server
+//!     same /auth/policies               both servers return the same value
 //! 403 GET sys/mounts
 //!     token $child                      in place of the root token; `none` sends no token
 //!     header X-Vault-Wrap-TTL: 60
 //!     retry                             repeats it until the status is right: for work in the background
 //!     says permission denied            both bodies contain this text
-//!     ignore /field                     fields whose pointer ends so: they depend on the server
+//!     ignore /field                     fields whose pointer ends with this: they depend on the server
 //!     differs 400 Heading               an intended difference: Conclave's status, and the bold
 //!                                       words that begin its entry in docs/vault-compatibility.md
 //! ```
@@ -22,7 +22,8 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use conclave_testkit::wait_for;
 
-use crate::server::{Response, Server};
+use crate::compare::Response;
+use crate::server::Server;
 
 /// One request, and what is expected of its responses.
 #[derive(Default)]
@@ -102,13 +103,18 @@ impl<'a> Session<'a> {
     }
 
     pub(crate) fn send(&mut self, step: &Step) -> anyhow::Result<Response> {
-        let mut headers: Vec<String> = step.headers.iter().map(|line| self.fill(line)).collect();
-        match step.token.as_deref().unwrap_or(&self.server.root_token) {
-            "none" => {}
-            token => headers.push(format!("X-Vault-Token: {}", self.fill(token))),
+        let root = &self.server.node.api;
+        let mut api = match step.token.as_deref() {
+            None => root.clone(),
+            Some("none") => root.with_token(""),
+            Some(token) => root.with_token(&self.fill(token)),
+        };
+        for line in &step.headers {
+            let (name, value) = line.split_once(": ").context("a header has a colon")?;
+            api = api.with_header(name, &self.fill(value));
         }
         let (path, body) = (self.fill(&step.path), self.fill(&step.body));
-        let send = || self.server.request(&step.method, &path, &headers, &body);
+        let send = || api.raw(&step.method, &path, &[], body.as_bytes()).map(Response::from);
         let mut response = send()?;
         if step.retry && response.status != step.status {
             response = wait_for(&path, || send().ok().filter(|again| again.status == step.status));

@@ -1,49 +1,48 @@
-//! Members that restart at other addresses. Every start of a `Process` takes new ports.
+//! Members that restart at other addresses. Every call of `nodes::start` takes new ports.
 
-use anyhow::ensure;
-use serde_json::json;
+use conclave_testkit::Node;
+use serde_json::{Value, json};
 
-use crate::operator::{Operator, config};
-use crate::plain::Process;
+use crate::nodes::{self, static_seal};
 
-#[tokio::test]
-async fn members_change_their_addresses_one_by_one_and_all_at_once() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let start = |name, peers: &[&Process]| {
-        Process::start(directory.path(), name, &config(name, "01", peers), &[])
+#[test]
+fn members_change_their_addresses_one_by_one_and_all_at_once() {
+    let (directory, seal) = (tempfile::tempdir().unwrap(), static_seal("01"));
+    let put = |node: &Node, path: &str, body: Value| {
+        node.api.with_token("").send("PUT", path, &body).unwrap()
     };
-    let a = start("a", &[])?;
-    let early = start("early", &[&a])?;
-    early.wait("sys/seal-status", |_| true).await?;
-    let (_, refusal) = early.ask("PUT", "sys/unseal", "", r#"{"key":"0102"}"#).await?;
-    ensure!(refusal.contains("has not joined its `retry_join` peers"), "{refusal}");
+    let mut a = nodes::start(directory.path(), "a", &seal, &[], "");
+    let mut early = nodes::start(directory.path(), "early", &seal, &[&a], "");
+    early.wait_until_listening();
+    let refusal = put(&early, "sys/unseal", json!({"key": "0102"}));
+    assert!(refusal.text().contains("has not joined its `retry_join` peers"), "{refusal}");
     drop(early);
-    let operator = Operator::init(&a).await?;
-    operator.put(&a, "sys/step-down", "").await?;
-    let (status, refusal) = a.ask("PUT", "sys/storage/raft/join", "", "{}").await?;
-    ensure!(status == 400 && refusal.contains("a cluster of its own"), "{status} {refusal}");
-    let (b, c) = (start("b", &[&a])?, start("c", &[&a])?);
-    operator.until_voters(&[&a, &b, &c]).await?;
 
-    let again = json!({"leader_cluster_addr": a.cluster}).to_string();
-    let (status, joined) = b.ask("PUT", "sys/storage/raft/join", "", &again).await?;
-    ensure!(status == 200 && joined.contains(r#""joined":true"#), "{status} {joined}");
+    let (token, _) = nodes::init(&mut a);
+    let start = |name, peers: &[&Node]| nodes::start(directory.path(), name, &seal, peers, &token);
+    a.api.retry("PUT", "sys/step-down", Value::Null);
+    let refusal = put(&a, "sys/storage/raft/join", json!({}));
+    assert!(refusal.status == 400 && refusal.text().contains("a cluster of its own"), "{refusal}");
+    let (b, c) = (start("b", &[&a]), start("c", &[&a]));
+    Node::wait_for_voters(&[&a, &b, &c]);
 
-    let mut nodes = vec![a, b, c];
+    let again = put(&b, "sys/storage/raft/join", json!({"leader_cluster_addr": a.cluster_address}));
+    assert!(again.status == 200 && again.text().contains(r#""joined":true"#), "{again}");
+
+    let mut members = vec![a, b, c];
     for name in ["a", "b", "c"] {
-        drop(nodes.remove(0));
-        operator.put(&nodes[0], "cubbyhole/moving", &json!({"name": name}).to_string()).await?;
-        nodes.push(start(name, &[])?);
-        operator.until_voters(&Vec::from_iter(&nodes)).await?;
+        drop(members.remove(0));
+        members[0].api.retry("PUT", "cubbyhole/moving", json!({"name": name}));
+        members.push(start(name, &[]));
+        Node::wait_for_voters(&Vec::from_iter(&members));
     }
-    let urls = Vec::from_iter(nodes.iter().map(|node| json!(format!("http://{}", node.api))));
-    nodes[0].wait("sys/leader", |leader| urls.contains(&leader["leader_address"])).await?;
+    let urls = Vec::from_iter(members.iter().map(|node| json!(node.api.address)));
+    members[0].api.wait_for("sys/leader", |leader| urls.contains(&leader["leader_address"]));
 
-    drop(nodes);
-    let a = start("a", &[])?;
-    let b = start("b", &[&a])?;
-    let c = start("c", &[&a, &b])?;
-    operator.until_voters(&[&a, &b, &c]).await?;
-    let read = ("GET", "cubbyhole/moving", "");
-    operator.until(&c, read, |secret| secret["data"]["name"] == "c").await.map(drop)
+    drop(members);
+    let a = start("a", &[]);
+    let b = start("b", &[&a]);
+    let c = start("c", &[&a, &b]);
+    Node::wait_for_voters(&[&a, &b, &c]);
+    c.api.wait_for("cubbyhole/moving", |secret| secret["data"]["name"] == "c");
 }

@@ -1,55 +1,52 @@
-//! Every field that the API tells of, with every wrong type, through the HTTP door of a real node.
+//! Sends every documented field with every wrong type to a real node, over HTTP.
 //!
-//! What is asked comes from the OpenAPI document of the node itself, so a new route is covered by
-//! being told of. Nothing may be answered with a 5xx or end the node. Nothing is random: each run
-//! asks the same in the same order. Of queries and of fields within fields the document does not tell:
-//! they stand in [`QUERIES`] and [`NESTED`].
+//! The requests come from the node's own OpenAPI document, so a new route is covered automatically.
+//! No request may cause a 5xx or stop the node. Every run sends the same requests in the same
+//! order. The document omits most query parameters and nested fields, so [`QUERIES`] and [`NESTED`]
+//! list them.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use conclave_sdk::{Client, Operation};
+use conclave_testkit::{Api, Stream, exchange};
 use serde_json::{Map, Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
 
-use crate::node::Node;
+use crate::nodes::start_tls;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_wrong_type_in_any_field_is_the_nodes_fault() -> anyhow::Result<()> {
+#[test]
+fn no_wrong_type_in_any_field_causes_a_server_error() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    prepare(&node.client(&token).await?).await?;
-    let mut door = Door::open(&node, &token).await?;
-    let (status, document) = door.ask("GET", "/v1/sys/internal/specs/openapi", "").await?;
-    ensure!(status == 200, "{status} {document}");
-    let document: Value = serde_json::from_str(&document)?;
+    let mut node = start_tls(directory.path(), &json!({}))?;
+    node.init(json!({}));
+    node.wait_until_active();
+    prepare(&node.api);
+    let document = node.api.get("sys/internal/specs/openapi");
 
-    let mut seen = Seen::default();
-    ask_queries(&mut door, &document, &mut seen).await?;
-    ask_nested(&mut door, &document, &mut seen).await?;
+    let (mut connection, mut tally) =
+        (Connection { api: &node.api, stream: None }, Tally::default());
+    send_queries(&mut connection, &document, &mut tally)?;
+    send_nested(&mut connection, &document, &mut tally)?;
     for route in routes(&document)? {
-        // Counts these requests as well, so each of its attempts begins without it.
+        // The quota would throttle the following requests, so it is deleted after each success.
         let is_quota = route.path.starts_with("/v1/sys/quotas/rate-limit/");
         for body in bodies(&route.fields) {
-            let (status, answer) = door.ask(route.method, &route.path, &body).await?;
-            seen.note(&route, &body, status, &answer);
+            let (status, response) = connection.send(route.method, &route.path, &body)?;
+            tally.record(&route, &body, status, &response);
             if is_quota && status < 300 {
-                let (status, answer) = door.ask("DELETE", &route.path, "").await?;
-                ensure!(status < 300, "the quota stays: {status} {answer}");
+                let (status, response) = connection.send("DELETE", &route.path, "")?;
+                ensure!(status < 300, "the quota was not deleted: {status} {response}");
             }
         }
     }
-    let (status, answer) = door.ask("GET", "/v1/sys/health", "").await?;
-    ensure!(status == 200, "the node is not well afterwards: {status} {answer}");
-    seen.judge()
+    let (status, response) = connection.send("GET", "/v1/sys/health", "")?;
+    ensure!(status == 200, "the node is unhealthy afterwards: {status} {response}");
+    tally.check()
 }
 
-/// What is mounted and written, so that handlers find what the requests name.
-async fn prepare(client: &Client) -> anyhow::Result<()> {
-    Node::mount_secret(client).await?;
+/// Creates what the requests name, so that they reach their handlers.
+fn prepare(api: &Api) {
     for (path, body) in [
+        ("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}})),
         ("sys/mounts/plain", json!({"type": "kv"})),
         ("sys/mounts/x", json!({"type": "kv"})),
         ("sys/auth/userpass", json!({"type": "userpass"})),
@@ -67,17 +64,20 @@ async fn prepare(client: &Client) -> anyhow::Result<()> {
         ("plain/x", json!({"value": 1})),
         ("cubbyhole/x", json!({"value": 1})),
     ] {
-        client.logical().call(Operation::Write, path, Some(&body)).await.context(path)?;
+        api.post(path, body);
     }
-    Ok(())
 }
 
-/// Each parameter with each value. Every list is asked for pages.
-async fn ask_queries(door: &mut Door<'_>, document: &Value, seen: &mut Seen) -> anyhow::Result<()> {
+/// Sends each query parameter with each value, and the paging parameters to every list.
+fn send_queries(
+    connection: &mut Connection<'_>,
+    document: &Value,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let mut queries = Vec::new();
     for (method, target, names) in QUERIES {
-        let (status, answer) = door.ask(method, &format!("/v1/{target}"), "").await?;
-        ensure!(status < 404, "{method} {target} reaches no handler: {status} {answer}");
+        let (status, response) = connection.send(method, &format!("/v1/{target}"), "")?;
+        ensure!(status < 404, "{method} {target} reaches no handler: {status} {response}");
         queries.push((method, format!("/v1/{target}"), names));
     }
     for (path, item) in document["paths"].as_object().context("no paths")? {
@@ -86,43 +86,50 @@ async fn ask_queries(door: &mut Door<'_>, document: &Value, seen: &mut Seen) -> 
             queries.push(("GET", format!("{}?{flag}=true&", sample(path)), "after limit"));
         }
     }
-    ensure!(queries.len() >= QUERIES.len() + LISTS_MIN, "too few lists were told of");
+    ensure!(queries.len() >= QUERIES.len() + LISTS_MIN, "the document has too few lists");
     for (method, target, names) in queries {
-        for (name, value) in each_with_each(names) {
+        for (name, value) in with_each_value(names) {
             let text = serde_json::from_str::<String>(&value).unwrap_or(value);
             let escaped: Vec<_> = text.bytes().map(|byte| format!("%{byte:02x}")).collect();
             let target = format!("{target}{name}={}", escaped.concat());
-            seen.ask(door, method, &target, "").await?;
+            tally.send(connection, method, &target, "")?;
         }
     }
     Ok(())
 }
 
-/// Each field within a field with each value. Something must be taken at each place, or what stands
-/// around the field is refused before anybody looks at it.
-async fn ask_nested(door: &mut Door<'_>, document: &Value, seen: &mut Seen) -> anyhow::Result<()> {
+/// Sends each nested field with each value. Some value must be accepted in each body; otherwise the
+/// request is refused before the field is parsed.
+fn send_nested(
+    connection: &mut Connection<'_>,
+    document: &Value,
+    tally: &mut Tally,
+) -> anyhow::Result<()> {
     let tune = routes(document)?.into_iter().find(|route| route.path == "/v1/sys/auth/x/tune");
-    let settings: Vec<_> = tune.context("nothing tunes")?.fields.keys().cloned().collect();
-    for (method, path, around, names) in NESTED {
-        let (path, mut taken) = (format!("/v1/{path}"), false);
-        for (name, value) in each_with_each(&names.replace('*', &settings.join(" "))) {
-            let body = around.replace('@', &pair(name, &value));
-            let is_taken = seen.ask(door, method, &path, &body).await? < 300;
-            if is_taken && path.ends_with("/fresh") {
-                ensure!(seen.ask(door, "DELETE", &path, "").await? < 300, "{path} stays");
+    let settings: Vec<_> = tune.context("no tune route")?.fields.keys().cloned().collect();
+    for (method, path, template, names) in NESTED {
+        let (path, mut any_accepted) = (format!("/v1/{path}"), false);
+        for (name, value) in with_each_value(&names.replace('*', &settings.join(" "))) {
+            let body = template.replace('@', &pair(name, &value));
+            let is_accepted = tally.send(connection, method, &path, &body)? < 300;
+            if is_accepted && path.ends_with("/fresh") {
+                ensure!(
+                    tally.send(connection, "DELETE", &path, "")? < 300,
+                    "{path} was not deleted"
+                );
             }
-            taken |= is_taken;
+            any_accepted |= is_accepted;
         }
-        ensure!(taken, "{method} {path} takes nothing within {around}");
+        ensure!(any_accepted, "{method} {path} accepts no value in {template}");
     }
     Ok(())
 }
 
-fn each_with_each(names: &str) -> impl Iterator<Item = (&str, String)> {
+fn with_each_value(names: &str) -> impl Iterator<Item = (&str, String)> {
     names.split(' ').flat_map(|name| values().into_iter().map(move |value| (name, value)))
 }
 
-/// Method, target, and the parameters that are read there.
+/// The method, the target, and the query parameters that it reads.
 const QUERIES: [(&str, &str, &str); 15] = [
     ("GET", "secret/data/x?", "version list scan help"),
     ("GET", "secret/subkeys/x?", "version depth"),
@@ -146,7 +153,8 @@ const QUERIES: [(&str, &str, &str); 15] = [
     ("DELETE", "auth/approle/role/x/secret-id-accessor/destroy?", "secret_id_accessor"),
 ];
 
-/// Method, path, a body with `@` where the field stands, and the fields; `*` is all that can be tuned.
+/// The method, the path, a body with `@` in place of the field, and the fields. `*` means every
+/// tunable setting.
 const NESTED: [(&str, &str, &str, &str); 11] = [
     ("POST", "secret/data/nested", r#"{"data":{},"options":{@}}"#, "cas"),
     ("PATCH", "secret/data/nested", r#"{"data":{},"options":{@}}"#, "cas other"),
@@ -185,7 +193,7 @@ fn routes(document: &Value) -> anyhow::Result<Vec<Route>> {
             };
             let reference = media["schema"]["$ref"].as_str().context("no reference")?;
             let schema = document.pointer(reference.trim_start_matches('#'));
-            let schema = schema.with_context(|| format!("{reference} is not there"))?;
+            let schema = schema.with_context(|| format!("{reference} is missing"))?;
             let fields = schema["properties"].as_object().context("no fields")?.clone();
             let required = schema["required"].as_array().into_iter().flatten();
             let required = required.filter_map(Value::as_str).map(str::to_owned).collect();
@@ -195,7 +203,7 @@ fn routes(document: &Value) -> anyhow::Result<Vec<Route>> {
     Ok(routes)
 }
 
-/// `/sys/mounts/{path}/tune` as `/v1/sys/mounts/x/tune`.
+/// Turns `/sys/mounts/{path}/tune` into `/v1/sys/mounts/x/tune`.
 fn sample(path: &str) -> String {
     let segment = |segment: &str| match segment.starts_with('{') {
         true => "x".to_owned(),
@@ -204,10 +212,10 @@ fn sample(path: &str) -> String {
     format!("/v1{}", path.split('/').map(segment).collect::<Vec<_>>().join("/"))
 }
 
-/// Each field with each value: alone, which is what most handlers refuse first, and beside the
-/// others with values that they may hold, which gets further. And bodies that are no object.
+/// Each field with each value, first alone and then among valid values for the other fields, which
+/// gets further into the handler. Also bodies that are not JSON objects.
 fn bodies(fields: &Map<String, Value>) -> Vec<String> {
-    let mut bodies: Vec<String> = NO_BODIES.map(str::to_owned).into();
+    let mut bodies: Vec<String> = NON_OBJECTS.map(str::to_owned).into();
     for field in fields.keys() {
         let others = fields.iter().filter(|(name, _)| *name != field);
         let others: Vec<_> =
@@ -226,7 +234,7 @@ fn pair(name: &str, value: &str) -> String {
     format!("{}:{value}", Value::from(name))
 }
 
-/// Values of every type, of which all but one are wrong for any field.
+/// JSON values of every type.
 fn values() -> Vec<String> {
     let deep = format!("{}1{}", "[".repeat(20), "]".repeat(20));
     let mut values = [
@@ -255,7 +263,7 @@ fn values() -> Vec<String> {
     values
 }
 
-/// What a field may hold.
+/// A valid value for a field.
 fn valid(name: &str, schema: &Value) -> String {
     let known = VALID.iter().find(|(field, _)| *field == name);
     let by_type = match schema["type"].as_str().unwrap_or_default() {
@@ -268,7 +276,7 @@ fn valid(name: &str, schema: &Value) -> String {
     known.map_or(by_type, |(_, value)| *value).to_owned()
 }
 
-/// Where not every value of the type is let through.
+/// Valid values for fields that do not accept every value of their type.
 const VALID: [(&str, &str); 11] = [
     ("type", "\"kv\""),
     ("token_type", "\"service\""),
@@ -279,47 +287,47 @@ const VALID: [(&str, &str); 11] = [
     ("pgp_key", "\"\""),
     ("pgp_keys", "[]"),
     ("policy", "\"path \\\"x\\\" { capabilities = [\\\"read\\\"] }\""),
-    // Hashing one in every request would take minutes.
+    // Hashing a password in every request would take minutes.
     ("password", "\"\""),
     ("password_hash", "\"\""),
 ];
 
-/// What holders of shares begin, which only so many may do in a while.
-const ATTEMPTS: [&str; 2] = ["/v1/sys/generate-root", "/v1/sys/rekey"];
+/// Key ceremonies, whose attempts are rate limited.
+const CEREMONIES: [&str; 2] = ["/v1/sys/generate-root", "/v1/sys/rekey"];
 
-const NO_BODIES: [&str; 7] = ["true", "1", "\"a\"", "[]", "[{}]", "{", "{\"a\":}"];
+const NON_OBJECTS: [&str; 7] = ["true", "1", "\"a\"", "[]", "[{}]", "{", "{\"a\":}"];
 
-/// How often each status was answered, and what must not be.
+/// The counts of statuses, and the unacceptable responses.
 #[derive(Default)]
-struct Seen {
+struct Tally {
     statuses: BTreeMap<u16, u32>,
     faults: Vec<String>,
     fields: usize,
     routes: usize,
-    /// Requests about queries and fields within fields.
-    beside: usize,
+    /// Requests that test query parameters and nested fields.
+    other_requests: usize,
     last: String,
 }
 
-impl Seen {
-    /// Asks what may be taken or refused; the status.
-    async fn ask(
+impl Tally {
+    /// Sends a request that may be accepted or refused, and returns the status.
+    fn send(
         &mut self,
-        door: &mut Door<'_>,
+        connection: &mut Connection<'_>,
         method: &str,
         target: &str,
         body: &str,
     ) -> anyhow::Result<u16> {
-        let (status, answer) = door.ask(method, target, body).await?;
+        let (status, response) = connection.send(method, target, body)?;
         *self.statuses.entry(status).or_default() += 1;
-        self.beside += 1;
+        self.other_requests += 1;
         if !(200..500).contains(&status) || status == 429 {
-            self.faults.push(format!("{method} {target} {body}: {status} {}", answer.trim_end()));
+            self.faults.push(format!("{method} {target} {body}: {status} {}", response.trim_end()));
         }
         Ok(status)
     }
 
-    fn note(&mut self, route: &Route, body: &str, status: u16, answer: &str) {
+    fn record(&mut self, route: &Route, body: &str, status: u16, response: &str) {
         let name = format!("{} {}", route.method, route.path);
         if name != self.last {
             self.routes += 1;
@@ -327,86 +335,56 @@ impl Seen {
             self.last.clone_from(&name);
         }
         *self.statuses.entry(status).or_default() += 1;
-        let no_object = NO_BODIES.contains(&body);
+        let is_non_object = NON_OBJECTS.contains(&body);
         let lacks = |field: &String| !body.contains(&format!("\"{field}\":"));
         let is_refused = (400..500).contains(&status);
-        // Too many requests would hide what these say.
+        // A 429 would hide how the handler responds.
         let fault = !(200..500).contains(&status)
-            || status == 429 && !ATTEMPTS.iter().any(|path| route.path.starts_with(path))
-            || no_object && status != 400
+            || status == 429 && !CEREMONIES.iter().any(|path| route.path.starts_with(path))
+            || is_non_object && status != 400
             || route.required.iter().any(lacks) && !is_refused;
         if fault {
-            self.faults.push(format!("{name} {body}: {status} {}", answer.trim_end()));
+            self.faults.push(format!("{name} {body}: {status} {}", response.trim_end()));
         }
     }
 
-    fn judge(&self) -> anyhow::Result<()> {
+    fn check(&self) -> anyhow::Result<()> {
         let Self { routes, fields, statuses, faults, .. } = self;
-        println!("{routes} routes, {fields} fields, answers by status: {statuses:?}");
-        println!("{} of them about queries and fields within fields", self.beside);
-        ensure!(*routes >= ROUTES_MIN && *fields >= FIELDS_MIN, "too little was told of");
+        println!("{routes} routes, {fields} fields, responses by status: {statuses:?}");
+        println!("{} of them for queries and nested fields", self.other_requests);
+        ensure!(
+            *routes >= ROUTES_MIN && *fields >= FIELDS_MIN,
+            "the document has too few routes or fields"
+        );
         ensure!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
         Ok(())
     }
 }
 
-/// There are more; fewer mean that the document no longer tells.
+/// Lower counts mean that the document has become incomplete.
 const ROUTES_MIN: usize = 50;
 const FIELDS_MIN: usize = 150;
 const LISTS_MIN: usize = 20;
 
-/// A connection to the HTTP door, and its token.
-struct Door<'n> {
-    stream: BufReader<TlsStream<TcpStream>>,
-    node: &'n Node,
-    token: String,
-    /// Whether the node ends the connection after what it answered last.
-    ends: bool,
+/// A keep-alive connection, which avoids a TLS handshake for each of the many requests.
+struct Connection<'a> {
+    api: &'a Api,
+    /// `None` until the first request, and after the node has closed the connection.
+    stream: Option<Box<dyn Stream>>,
 }
 
-impl<'n> Door<'n> {
-    async fn open(node: &'n Node, token: &str) -> anyhow::Result<Self> {
-        let stream = node.connect().await?;
-        Ok(Self { stream: BufReader::new(stream), node, token: token.to_owned(), ends: false })
-    }
-
-    /// The status and the body of the answer.
-    async fn ask(&mut self, method: &str, path: &str, body: &str) -> anyhow::Result<(u16, String)> {
-        if self.ends {
-            *self = Self::open(self.node, &self.token).await?;
-        }
-        let (address, token, length) = (&self.node.address, &self.token, body.len());
+impl Connection<'_> {
+    /// Returns the status and the body of the response.
+    fn send(&mut self, method: &str, target: &str, body: &str) -> anyhow::Result<(u16, String)> {
+        let mut stream = self.stream.take().map_or_else(|| self.api.connect(), Ok)?;
         let media = match method {
             "PATCH" => "application/merge-patch+json",
             _ => "application/json",
         };
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nhost: {address}\r\nx-vault-token: {token}\r\n\
-             content-type: {media}\r\ncontent-length: {length}\r\n\r\n"
-        );
-        self.stream.write_all([head.as_bytes(), body.as_bytes()].concat().as_slice()).await?;
-        self.stream.flush().await?;
-        self.answer().await.with_context(|| format!("{method} {path} {body} has no answer"))
-    }
-
-    async fn answer(&mut self) -> anyhow::Result<(u16, String)> {
-        let (mut status, mut length) = (0, 0);
-        loop {
-            let mut line = String::new();
-            ensure!(self.stream.read_line(&mut line).await? > 0, "the connection ended");
-            let line = line.trim_end().to_ascii_lowercase();
-            if let Some(rest) = line.strip_prefix("http/1.1 ") {
-                status = rest.get(..3).context("no status")?.parse()?;
-            } else if let Some(bytes) = line.strip_prefix("content-length: ") {
-                length = bytes.parse()?;
-            } else if line == "connection: close" {
-                self.ends = true;
-            } else if line.is_empty() {
-                break;
-            }
-        }
-        let mut body = vec![0; length];
-        self.stream.read_exact(&mut body).await?;
-        Ok((status, String::from_utf8(body)?))
+        let request = self.api.encode(method, target, &[("content-type", media)], body.as_bytes());
+        let response = exchange(&mut stream, &request);
+        let response = response.with_context(|| format!("{method} {target} {body}"))?;
+        self.stream = (response.header("connection") != Some("close")).then_some(stream);
+        Ok((response.status, String::from_utf8(response.body)?))
     }
 }

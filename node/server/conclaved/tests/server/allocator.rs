@@ -1,4 +1,5 @@
-//! The allocator's options come from `.cargo/config.toml` and its features, and no build fails without them.
+//! The allocator's options come from `.cargo/config.toml` and from its features. A build without
+//! them would still succeed.
 
 use std::process::Command;
 
@@ -9,10 +10,11 @@ fn the_allocator_is_built_with_our_options() {
         .env("_RJEM_MALLOC_CONF", "stats_print:true")
         .output()
         .expect("it starts");
-    let said = String::from_utf8_lossy(&run.stderr);
+    let report = String::from_utf8_lossy(&run.stderr);
     for option in ["opt.background_thread: true", "opt.dirty_decay_ms: 1000 "] {
-        assert!(said.contains(option), "no `{option}` in: {said}");
+        assert!(report.contains(option), "no `{option}` in: {report}");
     }
-    // Where the kernel has no huge pages, the option in force reads otherwise.
-    assert!(said.contains("thp:never"), "{said}");
+    // On a kernel without huge pages, `opt.thp` shows another value, so this checks the option
+    // string.
+    assert!(report.contains("thp:never"), "{report}");
 }

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 /// Reports `max_allowed_packet` as `4M`, which the driver fails to convert to a number.
 pub(crate) fn mysql() -> io::Result<Value> {
     let address = listen("127.0.0.1", |mut stream| {
-        let greeting = b"\x0a5.7.0\0\x01\0\0\0saltsalt\0\xff\xf7\x21\x02\0\x0f\0\x15\
+        let handshake = b"\x0a5.7.0\0\x01\0\0\0saltsalt\0\xff\xf7\x21\x02\0\x0f\0\x15\
             \0\0\0\0\0\0\0\0\0\0saltsaltsalt\0mysql_native_password\0";
         let column = b"\x03def\0\0\0\x01c\0\x0c\x21\0\x10\0\0\0\xfd\0\0\0\0\0";
         let (ok, end) = (b"\0\0\0\x02\0\0\0", b"\xfe\0\0\x02\0");
         let rows: [&[u8]; 6] = [b"\x02", column, column, end, b"\x024M\x024M", end];
-        for (first, packets) in [(0, &[&greeting[..]][..]), (2, &[&ok[..]][..]), (1, &rows[..])] {
+        for (first, packets) in [(0, &[&handshake[..]][..]), (2, &[&ok[..]][..]), (1, &rows[..])] {
             for (sequence, packet) in (first..).zip(packets) {
                 stream.write_all(&[&[packet.len() as u8, 0, 0, sequence][..], packet].concat())?;
             }

@@ -1,75 +1,75 @@
-//! No secret in any sink: a mark in every field, header and query of every route that the node tells
-//! of, and in what its configuration keeps secret, is looked for in everything that it writes or tells
-//! to others. (`jepsen canary` looks for values of a whole cluster on disk and between its nodes.)
+//! No secret reaches a log, metric, backup, file or another caller's response.
+//!
+//! The test puts a canary into every field, header and query parameter of every documented route,
+//! and searches all of the node's output for the canaries and for its real secrets.
+//! `conclave-jepsen canary` searches the disks and peer traffic of a whole cluster.
 
-use std::io::Write as _;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use conclave_testkit::{Api, Node};
 use serde_json::{Map, Value, json};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
-use tokio::task::JoinSet;
 
-use crate::plain::Process;
-use crate::receiver::{self, Receivers};
+use crate::{audit_receivers, nodes};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_marked_as_secret_is_in_no_sink() -> anyhow::Result<()> {
+#[test]
+fn no_secret_reaches_a_sink() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let mut world = World::found(directory.path()).await?;
-    let _monitor = world.follow("sys/monitor?log_level=trace", "monitor.log").await?;
-    let _watch = world.follow("sys/events/subscribe/*", "events.log").await?;
-    world.prepare().await?;
-    let routes = world.routes().await?;
-    ensure!(routes.len() >= ROUTES_MIN, "only {} routes are told of", routes.len());
+    let mut probe = Probe::start(directory.path())?;
+    probe.follow("sys/monitor?log_level=trace", "monitor.log")?;
+    probe.follow("sys/events/subscribe/*", "events.log")?;
+    probe.prepare()?;
+    let routes = probe.routes()?;
+    ensure!(routes.len() >= ROUTES_MIN, "only {} routes are documented", routes.len());
     for last in [false, true] {
         for route in routes.iter().filter(|route| (route.method == "DELETE") == last) {
-            world.drive(route).await?;
+            probe.drive(route)?;
         }
     }
-    world.ceremonies().await?;
+    probe.ceremonies()?;
     for route in &routes {
-        world.ask_as_another(route).await?;
+        probe.send_without_permission(route)?;
     }
-    world.judge(directory.path()).await
+    probe.search_sinks()
 }
 
-/// A node whose every secret is known here.
-struct World {
-    node: Process,
-    _receivers: Receivers,
-    root: String,
+/// A node, and every secret that it has seen.
+struct Probe {
+    node: Node,
+    anonymous: Api,
+    /// A token without permissions.
     other: String,
-    marks: Marks,
-    /// What was answered once, to its owner, and by what name.
+    canaries: Canaries,
+    /// The origin and value of each real secret.
     secrets: Vec<(String, String)>,
-    /// Where a mark was told to somebody who must not see it.
+    /// Each place where a canary or secret appeared but must not.
     leaks: Vec<String>,
-    answers: usize,
+    responses: usize,
 }
 
-/// Each is another text, so that a hit says which field it came from.
+/// The origin of each canary. Canaries are numbered, so a hit identifies its field.
 #[derive(Default)]
-struct Marks(Vec<String>);
+struct Canaries(Vec<String>);
 
-impl Marks {
-    fn make(&mut self, whence: String) -> String {
-        self.0.push(whence);
-        format!("{STEM}{:06}", self.0.len() - 1)
+impl Canaries {
+    fn make(&mut self, origin: String) -> String {
+        self.0.push(origin);
+        format!("{PREFIX}{:06}", self.0.len() - 1)
     }
 
-    /// Where the marks in `bytes` came from.
+    /// The origins of the canaries in `bytes`.
     fn found(&self, bytes: &[u8]) -> Vec<&str> {
         let mut found = Vec::new();
-        for at in positions(bytes, STEM.as_bytes()) {
-            let digits = bytes.get(at + STEM.len()..at + STEM.len() + 6).unwrap_or_default();
+        for at in positions(bytes, PREFIX.as_bytes()) {
+            let digits = bytes.get(at + PREFIX.len()..at + PREFIX.len() + 6).unwrap_or_default();
             let number = std::str::from_utf8(digits).ok().and_then(|text| text.parse().ok());
-            let whence = number.and_then(|number: usize| self.0.get(number));
-            found.push(whence.map_or("a mark that was cut", String::as_str));
+            let origin = number.and_then(|number: usize| self.0.get(number));
+            found.push(origin.map_or("a truncated canary", String::as_str));
         }
-        let decimal = STEM.bytes().map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");
-        for (form, text) in [("hex", hex::encode(STEM)), ("numbers", decimal)] {
+        let decimal = PREFIX.bytes().map(|byte| byte.to_string()).collect::<Vec<_>>().join(", ");
+        for (form, text) in [("hex", hex::encode(PREFIX)), ("numbers", decimal)] {
             if !positions(bytes, text.as_bytes()).is_empty() {
                 found.push(form);
             }
@@ -83,7 +83,7 @@ fn positions(bytes: &[u8], text: &[u8]) -> Vec<usize> {
     starts.map(|(at, _)| at).filter(|at| bytes[*at..].starts_with(text)).collect()
 }
 
-/// An operation that the node tells of.
+/// An operation in the node's OpenAPI document.
 struct Route {
     method: &'static str,
     path: String,
@@ -91,16 +91,16 @@ struct Route {
     fields: Map<String, Value>,
 }
 
-impl World {
-    /// A new cluster of one node, whose configuration has two secrets: the seal's key and the one to
-    /// join by.
-    async fn found(base: &Path) -> anyhow::Result<Self> {
-        let folder = base.join("node-1");
-        std::fs::create_dir_all(folder.join("logs"))?;
-        let receivers = receiver::listen(base, &folder.join("logs"))?;
+impl Probe {
+    /// Starts a single-node cluster whose configuration has two secrets: the seal key and the join
+    /// secret.
+    fn start(base: &Path) -> anyhow::Result<Self> {
+        let directory = base.join("node-1");
+        std::fs::create_dir_all(directory.join("logs"))?;
+        audit_receivers::listen(base, &directory.join("logs"))?;
         let (seal_key, join_secret) = ("c4a7".repeat(16), "9e3b".repeat(16));
         std::fs::write(base.join("join.secret"), &join_secret)?;
-        let extra = json!({
+        let config = json!({
             "log_level": "trace",
             "seal": {"static": {"key_env": "CANARY_SEAL_KEY"}},
             "join_secret_file": base.join("join.secret"),
@@ -112,62 +112,56 @@ impl World {
             },
             "audit_api_directory": "logs",
         });
-        let variables = [("CANARY_SEAL_KEY", seal_key.as_str())];
-        let node = Process::start(base, "node-1", &extra, &variables)?;
-        node.wait("sys/seal-status", |_| true).await?;
-        let body = json!({"recovery_shares": 3, "recovery_threshold": 2}).to_string();
-        let (status, made) = node.ask("PUT", "sys/init", "", &body).await?;
-        ensure!(status == 200, "{status} {made}");
-        let made: Value = serde_json::from_str(&made)?;
-        let root = made["root_token"].as_str().context("a root token")?.to_owned();
+        let mut node = nodes::prepare(base, "node-1", &config);
+        node.spawn(node.command().env("CANARY_SEAL_KEY", &seal_key))?;
+        node.wait_until_listening();
+        let anonymous = node.api.clone();
+        let shares = json!({"recovery_shares": 3, "recovery_threshold": 2});
+        let created = anonymous.ok("PUT", "sys/init", shares);
+        let root = created["root_token"].as_str().context("a root token")?.to_owned();
+        node.api = anonymous.with_token(&root);
         let mut secrets = vec![
             ("the seal's key".to_owned(), seal_key),
             ("the join secret".to_owned(), join_secret),
-            ("the root token".to_owned(), root.clone()),
+            ("the root token".to_owned(), root),
         ];
-        collect(&made, "init", &mut secrets);
-        node.wait("sys/health", |health| health["standby"] == false).await?;
+        collect(&created, "init", &mut secrets);
+        node.wait_until_active();
         Ok(Self {
             node,
-            _receivers: receivers,
-            root,
+            anonymous,
             other: String::new(),
-            marks: Marks::default(),
+            canaries: Canaries::default(),
             secrets,
             leaks: Vec::new(),
-            answers: 0,
+            responses: 0,
         })
     }
 
-    /// Copies a stream to a file that is searched like the node's own, until the result is dropped.
-    async fn follow(&self, path: &str, file: &str) -> anyhow::Result<JoinSet<std::io::Result<()>>> {
-        let mut stream = TcpStream::connect(&self.node.api).await?;
-        // HTTP/1.0 has no chunks, which could split a mark.
+    /// Copies a streaming response to a file, which is searched like the node's own files.
+    fn follow(&self, path: &str, file: &str) -> anyhow::Result<()> {
+        let mut stream = TcpStream::connect(self.node.api.authority())?;
+        let token = self.node.api.token();
+        // HTTP/1.0 has no chunks, which could split a canary.
         let request =
-            format!("GET /v1/{path} HTTP/1.0\r\nhost: a\r\nx-vault-token: {}\r\n\r\n", self.root);
-        stream.write_all(request.as_bytes()).await?;
+            format!("GET /v1/{path} HTTP/1.0\r\nhost: a\r\nx-vault-token: {token}\r\n\r\n");
+        stream.write_all(request.as_bytes())?;
         let mut status = [0; 12];
-        stream.read_exact(&mut status).await?;
+        stream.read_exact(&mut status)?;
         ensure!(status.ends_with(b"200"), "{}", String::from_utf8_lossy(&status));
-        let mut file = std::fs::File::create(self.node.folder.join(file))?;
-        let mut copier = JoinSet::new();
-        copier.spawn(async move {
-            let mut piece = vec![0; 16 << 10];
-            while let Ok(length @ 1..) = stream.read(&mut piece).await {
-                file.write_all(&piece[..length])?;
-            }
-            std::io::Result::Ok(())
-        });
-        Ok(copier)
+        let mut file = std::fs::File::create(self.node.directory().join(file))?;
+        std::thread::Builder::new().spawn(move || std::io::copy(&mut stream, &mut file))?;
+        Ok(())
     }
 
-    /// What is mounted and written, so that handlers find what requests name; values are marked.
-    async fn prepare(&mut self) -> anyhow::Result<()> {
-        let api_log = json!({"type": "file", "options": {"file_path": self.api_log()}});
-        self.write("sys/audit/api", &api_log).await?;
+    /// Creates what the requests name, so that they reach their handlers. The values are canaries.
+    fn prepare(&mut self) -> anyhow::Result<()> {
+        let api = &self.node.api;
+        let file = self.node.directory().join("logs/api.log");
+        api.post("sys/audit/api", json!({"type": "file", "options": {"file_path": file}}));
         for name in ["x-hidden", "x-token-like"] {
             let path = format!("sys/config/auditing/request-headers/{name}");
-            self.write(&path, &json!({"hmac": true})).await?;
+            api.post(&path, json!({"hmac": true}));
         }
         for (path, body) in [
             ("sys/mounts/secret", json!({"type": "kv", "options": {"version": "2"}})),
@@ -184,54 +178,39 @@ impl World {
                 json!({"policy": "path \"none\" { capabilities = [\"read\"] }"}),
             ),
         ] {
-            self.write(path, &body).await?;
+            api.post(path, body);
         }
-        let password = self.marks.make("the password of a login".into());
-        self.write("auth/userpass/users/x", &json!({"password": password})).await?;
-        let login = self.write("auth/userpass/login/x", &json!({"password": password})).await?;
+        let password = self.canaries.make("the password of a login".into());
+        api.post("auth/userpass/users/x", json!({"password": password}));
+        let login = api.post("auth/userpass/login/x", json!({"password": password}));
         collect(&login, "login", &mut self.secrets);
         for (path, nest) in [("secret/data/x", true), ("x/x", false), ("cubbyhole/x", false)] {
-            let value = self.marks.make(format!("a value at {path}"));
+            let value = self.canaries.make(format!("a value at {path}"));
             let data = json!({"text": value, "deep": {"list": [value, 1, {"text": value}]}});
             let body = if nest { json!({"data": data}) } else { data };
-            self.write(path, &body).await?;
+            api.post(path, body);
         }
-        let made = self.write("auth/token/create", &json!({"policies": ["none"]})).await?;
-        collect(&made, "create", &mut self.secrets);
-        let token = made["auth"]["client_token"].as_str().context("a token")?;
+        let created = api.post("auth/token/create", json!({"policies": ["none"]}));
+        collect(&created, "create", &mut self.secrets);
+        let token = created["auth"]["client_token"].as_str().context("a token")?;
         token.clone_into(&mut self.other);
-        let accessor = made["auth"]["accessor"].as_str().context("an accessor")?;
+        let accessor = created["auth"]["accessor"].as_str().context("an accessor")?;
         self.secrets.push(("an accessor".to_owned(), accessor.to_owned()));
         Ok(())
     }
 
-    fn api_log(&self) -> String {
-        // The node's own idea of its directory is that of its configuration file.
-        self.node.folder.join("logs/api.log").display().to_string()
-    }
-
-    async fn write(&mut self, path: &str, body: &Value) -> anyhow::Result<Value> {
-        let auth = format!("x-vault-token: {}\r\n", self.root);
-        let (status, answer) = self.node.ask("POST", path, &auth, &body.to_string()).await?;
-        ensure!(status < 300, "{path}: {status} {answer}");
-        Ok(serde_json::from_str(&answer).unwrap_or_default())
-    }
-
-    async fn routes(&self) -> anyhow::Result<Vec<Route>> {
-        let auth = format!("x-vault-token: {}\r\n", self.root);
-        let (status, text) = self.node.ask("GET", "sys/internal/specs/openapi", &auth, "").await?;
-        ensure!(status == 200, "{status} {text}");
-        let document: Value = serde_json::from_str(&text)?;
+    fn routes(&self) -> anyhow::Result<Vec<Route>> {
+        let document = self.node.api.get("sys/internal/specs/openapi");
         let mut routes = Vec::new();
         for (path, item) in document["paths"].as_object().context("no paths")? {
             for (name, method) in METHODS {
-                let Some(told) = item.get(name) else { continue };
-                let content = told["requestBody"]["content"].as_object();
+                let Some(operation) = item.get(name) else { continue };
+                let content = operation["requestBody"]["content"].as_object();
                 let media = content.and_then(|content| content.values().next());
                 let schema = media.and_then(|media| media["schema"]["$ref"].as_str());
                 let schema = schema.and_then(|at| document.pointer(at.trim_start_matches('#')));
                 let fields = schema.and_then(|schema| schema["properties"].as_object());
-                let query = told["parameters"].as_array().into_iter().flatten();
+                let query = operation["parameters"].as_array().into_iter().flatten();
                 let query = query.filter(|parameter| parameter["in"] == "query");
                 let query = query.filter_map(|parameter| parameter["name"].as_str());
                 let query = query.map(str::to_owned).collect();
@@ -239,75 +218,68 @@ impl World {
                 routes.push(Route { method, path: sample(path), query, fields });
             }
         }
-        routes.retain(|route| !ENDS.contains(&route.path.as_str()));
+        routes.retain(|route| !DISRUPTIVE.contains(&route.path.as_str()));
         Ok(routes)
     }
 
-    /// Marks all that a request to the route can carry, then each field alone beside plain ones, then
-    /// a body that breaks off.
-    async fn drive(&mut self, route: &Route) -> anyhow::Result<()> {
+    /// Sends a canary in each field alone, then in all fields, then in malformed bodies.
+    fn drive(&mut self, route: &Route) -> anyhow::Result<()> {
         if STREAMS.contains(&route.path.as_str()) {
             return Ok(());
         }
         let name = format!("{} {}", route.method, route.path);
         let mut all = Map::new();
         for (field, schema) in &route.fields {
-            let mark = self.marks.make(format!("{name} {field}"));
-            all.insert(field.clone(), shaped(schema, &mark));
+            let canary = self.canaries.make(format!("{name} {field}"));
+            all.insert(field.clone(), shaped(schema, &canary));
         }
         for field in route.fields.keys() {
             let mut others: Map<_, _> = route.fields.iter().map(plain_value).collect();
             others.insert(field.clone(), all[field].clone());
-            self.send(route, &Value::Object(others).to_string()).await?;
+            self.send(route, &Value::Object(others).to_string())?;
         }
-        let whole = Value::Object(all).to_string();
-        self.send(route, &whole).await?;
+        let body = Value::Object(all).to_string();
+        self.send(route, &body)?;
         if !route.fields.is_empty() {
-            let mark = self.marks.make(format!("{name} broken body"));
-            self.send(route, &format!("{{\"data\":{{\"value\":\"{mark}\"")).await?;
-            self.send(route, &format!("\"{mark}\"")).await?;
+            let canary = self.canaries.make(format!("{name} broken body"));
+            self.send(route, &format!("{{\"data\":{{\"value\":\"{canary}\""))?;
+            self.send(route, &format!("\"{canary}\""))?;
         }
         Ok(())
     }
 
-    async fn send(&mut self, route: &Route, body: &str) -> anyhow::Result<()> {
+    fn send(&mut self, route: &Route, body: &str) -> anyhow::Result<()> {
         let name = format!("{} {}", route.method, route.path);
-        let mut headers = format!("x-vault-token: {}\r\n", self.root);
+        let mut api = self.node.api.clone();
         for header in HEADERS {
-            let mark = self.marks.make(format!("{name} header {header}"));
-            headers += &format!("{header}: {mark}\r\n");
+            api = api.with_header(header, &self.canaries.make(format!("{name} header {header}")));
         }
         if route.method == "PATCH" {
-            headers += "content-type: application/merge-patch+json\r\n";
+            api = api.with_header("content-type", "application/merge-patch+json");
         }
         let mut query = Vec::new();
         for parameter in route.query.iter().map(String::as_str).chain(["unknown"]) {
             if parameter != "list" {
-                let mark = self.marks.make(format!("{name} query {parameter}"));
-                query.push(format!("{parameter}={mark}"));
+                let canary = self.canaries.make(format!("{name} query {parameter}"));
+                query.push(format!("{parameter}={canary}"));
             }
         }
         let path = format!("{}?{}", route.path, query.join("&"));
-        let (status, answer) = self.node.ask(route.method, &path, &headers, body).await?;
-        ensure!(status < 500 || status == 501, "{name} {body}: {status} {answer}");
-        self.answers += 1;
-        if let Ok(answer) = serde_json::from_str(&answer) {
-            collect(&answer, &name, &mut self.secrets);
-        }
-        if status >= 400 {
-            self.note(&format!("the refusal of {name} ({status} {answer})"), answer.as_bytes());
+        let response = api.raw(route.method, &path, &[], body.as_bytes())?;
+        ensure!(response.status < 500 || response.status == 501, "{name} {body}: {response}");
+        self.responses += 1;
+        collect(&response.json(), &name, &mut self.secrets);
+        if response.status >= 400 {
+            self.check_response(&format!("the refusal of {name} ({response})"), &response.body);
         }
         Ok(())
     }
 
-    /// What holders of shares say, and callers whose token or header is none.
-    async fn ceremonies(&mut self) -> anyhow::Result<()> {
-        let auth = format!("x-vault-token: {}\r\n", self.root);
-        self.node.ask("DELETE", "sys/generate-root/attempt", &auth, "").await?;
-        let (status, begun) =
-            self.node.ask("PUT", "sys/generate-root/attempt", &auth, "{}").await?;
-        ensure!(status == 200, "{status} {begun}");
-        let begun: Value = serde_json::from_str(&begun)?;
+    /// Runs a root token generation, and sends canaries as shares, passwords, tokens and other
+    /// headers.
+    fn ceremonies(&mut self) -> anyhow::Result<()> {
+        self.node.api.raw("DELETE", "sys/generate-root/attempt", &[], b"")?;
+        let begun = self.node.api.ok("PUT", "sys/generate-root/attempt", json!({}));
         collect(&begun, "generate-root", &mut self.secrets);
         let nonce = begun["nonce"].as_str().context("a nonce")?.to_owned();
         let keys = self.secrets.iter().filter(|(name, _)| name.contains("keys_base64"));
@@ -315,11 +287,8 @@ impl World {
         ensure!(keys.len() == 2, "init gave no shares");
         let mut last = Value::Null;
         for key in keys {
-            let body = json!({"key": key, "nonce": nonce}).to_string();
-            let (status, answer) =
-                self.node.ask("PUT", "sys/generate-root/update", "", &body).await?;
-            ensure!(status == 200, "{status} {answer}");
-            last = serde_json::from_str(&answer)?;
+            let body = json!({"key": key, "nonce": nonce});
+            last = self.anonymous.ok("PUT", "sys/generate-root/update", body);
         }
         ensure!(last["complete"] == true, "{last}");
         collect(&last, "generate-root", &mut self.secrets);
@@ -332,88 +301,81 @@ impl World {
             ("auth/userpass/login/x", "password"),
             ("auth/userpass/login/nobody", "password"),
         ] {
-            let mark = self.marks.make(format!("{path} {field}"));
-            let body = json!({field: mark}).to_string();
-            let (_, answer) = self.node.ask("POST", path, "", &body).await?;
-            self.note(&format!("the refusal of {path}"), answer.as_bytes());
+            let canary = self.canaries.make(format!("{path} {field}"));
+            let response = self.anonymous.send("POST", path, &json!({field: canary}))?;
+            self.check_response(&format!("the refusal of {path}"), &response.body);
         }
-        for header in [
-            "x-vault-token",
-            "authorization: Bearer",
-            "x-vault-namespace",
-            "x-vault-wrap-ttl",
-            "idempotency-key",
+        for (header, prefix) in [
+            ("x-vault-token", ""),
+            ("authorization", "Bearer "),
+            ("x-vault-namespace", ""),
+            ("x-vault-wrap-ttl", ""),
+            ("idempotency-key", ""),
         ] {
-            let mark = self.marks.make(format!("header {header}"));
-            let text = match header.contains(": ") {
-                true => format!("{header} {mark}\r\n"),
-                false => format!("{header}: {mark}\r\n"),
-            };
+            let canary = self.canaries.make(format!("header {header}"));
+            let api = self.anonymous.with_header(header, &format!("{prefix}{canary}"));
             for method in ["GET", "PUT"] {
-                let (_, answer) = self.node.ask(method, "secret/data/x", &text, "{}").await?;
-                self.note(&format!("the refusal of header {header}"), answer.as_bytes());
+                let response = api.raw(method, "secret/data/x", &[], b"{}")?;
+                self.check_response(&format!("the refusal of header {header}"), &response.body);
             }
         }
         Ok(())
     }
 
-    /// Nobody without a right hears anything of what others sent.
-    async fn ask_as_another(&mut self, route: &Route) -> anyhow::Result<()> {
-        let weak = format!("x-vault-token: {}\r\n", self.other);
-        for auth in ["", &weak] {
-            if OWN.iter().any(|own| route.path.contains(own)) {
-                continue;
-            }
-            let (_, answer) = self.node.ask(route.method, &route.path, auth, "").await?;
-            self.answers += 1;
-            let name = format!("the answer of {} {} to another", route.method, route.path);
-            self.note(&name, answer.as_bytes());
+    /// A caller without permission must see nothing that others sent.
+    fn send_without_permission(&mut self, route: &Route) -> anyhow::Result<()> {
+        if OWN.iter().any(|own| route.path.contains(own)) {
+            return Ok(());
+        }
+        for api in ["", &self.other].map(|token| self.anonymous.with_token(token)) {
+            let response = api.raw(route.method, &route.path, &[], b"")?;
+            self.responses += 1;
+            let name = format!("the response of {} {} to another caller", route.method, route.path);
+            self.check_response(&name, &response.body);
         }
         Ok(())
     }
 
-    fn note(&mut self, sink: &str, bytes: &[u8]) {
-        let mut found = self.marks.found(bytes);
-        // An answer to who sent it; whoever else asks sends none of these.
-        found.retain(|whence| !is_kind(whence));
-        if let Some(whence) = found.first() {
-            self.leaks.push(format!("{sink}: {whence} ({} in all)", found.len()));
+    fn check_response(&mut self, sink: &str, bytes: &[u8]) {
+        let mut found = self.canaries.found(bytes);
+        // These are echoed only to their sender.
+        found.retain(|origin| !is_echoed(origin));
+        if let Some(origin) = found.first() {
+            self.leaks.push(format!("{sink}: {origin} ({} in all)", found.len()));
         }
     }
 
-    async fn judge(mut self, base: &Path) -> anyhow::Result<()> {
-        let auth = format!("x-vault-token: {}\r\n", self.root);
-        let (status, page) =
-            self.node.ask("GET", "sys/metrics?format=prometheus", &auth, "").await?;
-        ensure!(status == 200 && page.contains("conclave_raft_term"), "{status} {page}");
-        let (status, backup) = self.node.ask("GET", "sys/storage/raft/snapshot", &auth, "").await?;
-        ensure!(status == 200 && backup.len() > 1000, "{status}");
+    fn search_sinks(mut self) -> anyhow::Result<()> {
+        let metrics = self.node.api.metrics();
+        ensure!(metrics.contains("conclave_raft_term"), "{metrics}");
+        let backup = self.node.api.raw("GET", "sys/storage/raft/snapshot", &[], b"")?;
+        ensure!(backup.status == 200 && backup.body.len() > 1000, "{}", backup.status);
         let mut sinks = vec![
-            ("metrics".to_owned(), page.into_bytes()),
-            ("a backup".to_owned(), backup.into_bytes()),
+            ("metrics".to_owned(), metrics.into_bytes()),
+            ("a backup".to_owned(), backup.body),
         ];
-        read_below(&base.join("node-1"), &mut sinks)?;
-        let events = std::fs::read_to_string(self.node.folder.join("events.log"))?;
+        read_below(self.node.directory(), &mut sinks)?;
+        let events = std::fs::read_to_string(self.node.directory().join("events.log"))?;
         ensure!(events.contains("kv-v2/data-write"), "the watch delivered no write: {events}");
         let mut records = 0;
         for (name, bytes) in &sinks {
             let is_audit = name.contains("/logs/");
             if is_audit {
                 let lines = positions(bytes, b"\n").len();
-                ensure!(lines > self.answers, "{name} lacks most of what was asked: {lines}");
+                ensure!(lines > self.responses, "{name} lacks most requests: {lines}");
                 records += lines;
             }
             let text = String::from_utf8_lossy(bytes);
-            let mut found = self.marks.found(bytes);
+            let mut found = self.canaries.found(bytes);
             if name.ends_with("/events.log") {
                 // The event of a moved mount reports its new path.
-                found.retain(|whence| *whence != "POST sys/remount to");
+                found.retain(|origin| *origin != "POST sys/remount to");
             }
             let found: Vec<_> =
-                found.into_iter().filter(|whence| !(is_audit && is_name(whence))).collect();
+                found.into_iter().filter(|origin| !(is_audit && is_name(origin))).collect();
             let distinct: std::collections::BTreeSet<_> = found.iter().collect();
             self.leaks.extend(
-                distinct.iter().take(LEAKS_SHOWN).map(|whence| format!("{name}: {whence}")),
+                distinct.iter().take(LEAKS_SHOWN).map(|origin| format!("{name}: {origin}")),
             );
             for (what, secret) in &self.secrets {
                 if text.contains(secret.as_str()) {
@@ -422,29 +384,29 @@ impl World {
             }
         }
         println!(
-            "{} marks and {} secrets in {} answers, {records} records and {} files",
-            self.marks.0.len(),
+            "{} canaries and {} secrets in {} responses, {records} records and {} files",
+            self.canaries.0.len(),
             self.secrets.len(),
-            self.answers,
+            self.responses,
             sinks.len()
         );
-        ensure!(records > 4 * self.answers, "the audit logs lack most of what was asked");
+        ensure!(records > 4 * self.responses, "the audit logs lack most requests");
         ensure!(self.leaks.is_empty(), "{} leaks:\n{}", self.leaks.len(), self.leaks.join("\n"));
         Ok(())
     }
 }
 
-/// What the log names by contract: paths, policies, and what a token says of its owner.
-fn is_name(whence: &str) -> bool {
-    is_kind(whence) || NAMES.iter().any(|field| whence.ends_with(&format!(" {field}")))
+/// Whether the audit log records this field in plaintext by design.
+fn is_name(origin: &str) -> bool {
+    is_echoed(origin) || NAMES.iter().any(|field| origin.ends_with(&format!(" {field}")))
 }
 
-/// What a refusal repeats because clients compare its words: the name of a kind that is not there.
-fn is_kind(whence: &str) -> bool {
-    KINDS.contains(&whence)
+/// Whether a response echoes this field by design.
+fn is_echoed(origin: &str) -> bool {
+    ECHOED.contains(&origin)
 }
 
-/// `/sys/mounts/{path}/tune` as `sys/mounts/x/tune`.
+/// Turns `/sys/mounts/{path}/tune` into `sys/mounts/x/tune`.
 fn sample(path: &str) -> String {
     let segment = |segment: &str| match segment.starts_with('{') {
         true => "x".to_owned(),
@@ -453,12 +415,12 @@ fn sample(path: &str) -> String {
     path.trim_start_matches('/').split('/').map(segment).collect::<Vec<_>>().join("/")
 }
 
-/// A value of the field's type that holds the mark wherever it can; where no text fits, the wrong type.
-fn shaped(schema: &Value, mark: &str) -> Value {
+/// A value of the field's type that contains the canary; a string if the type cannot hold one.
+fn shaped(schema: &Value, canary: &str) -> Value {
     match schema["type"].as_str().unwrap_or_default() {
-        "array" => json!([mark, mark]),
-        "object" => json!({"a": mark, "b": {"c": [mark]}}),
-        _ => json!(mark),
+        "array" => json!([canary, canary]),
+        "object" => json!({"a": canary, "b": {"c": [canary]}}),
+        _ => json!(canary),
     }
 }
 
@@ -475,59 +437,59 @@ fn plain_value((name, schema): (&String, &Value)) -> (String, Value) {
     (name.clone(), value)
 }
 
-/// Tokens, shares and what else an answer says once.
-fn collect(answer: &Value, whence: &str, secrets: &mut Vec<(String, String)>) {
-    match answer {
+/// Collects the tokens, shares and other secrets in a response.
+fn collect(response: &Value, origin: &str, secrets: &mut Vec<(String, String)>) {
+    match response {
         Value::Object(fields) => {
             for (name, value) in fields {
                 match value {
                     Value::String(text) if SECRETS.contains(&name.as_str()) && text.len() >= 16 => {
-                        secrets.push((format!("{whence} {name}"), text.clone()));
+                        secrets.push((format!("{origin} {name}"), text.clone()));
                     }
                     Value::Array(texts) if SECRETS.contains(&name.as_str()) => {
                         let texts = texts.iter().filter_map(Value::as_str);
-                        // Lists of names are called keys, too.
+                        // The names in a list response are called `keys` too.
                         let texts = texts.filter(|text| text.len() >= 16);
                         secrets.extend(
-                            texts.map(|text| (format!("{whence} {name}"), text.to_owned())),
+                            texts.map(|text| (format!("{origin} {name}"), text.to_owned())),
                         );
                     }
-                    other => collect(other, whence, secrets),
+                    other => collect(other, origin, secrets),
                 }
             }
         }
-        Value::Array(values) => values.iter().for_each(|value| collect(value, whence, secrets)),
+        Value::Array(values) => values.iter().for_each(|value| collect(value, origin, secrets)),
         _ => {}
     }
 }
 
-/// Every file below, but not the one that this test wrote itself.
-fn read_below(folder: &Path, sinks: &mut Vec<(String, Vec<u8>)>) -> anyhow::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
+/// Reads every file below a directory.
+fn read_below(directory: &Path, sinks: &mut Vec<(String, Vec<u8>)>) -> anyhow::Result<()> {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
             read_below(&path, sinks)?;
         } else if let Ok(bytes) = std::fs::read(&path) {
-            // A file may go while we look: segments roll, the state is written anew.
+            // A file may vanish meanwhile, when a segment or the state is replaced.
             sinks.push((path.display().to_string(), bytes));
         }
     }
     Ok(())
 }
 
-const STEM: &str = "KanarieZ7Q";
+const PREFIX: &str = "KanarieZ7Q";
 const METHODS: [(&str, &str); 4] =
     [("get", "GET"), ("post", "POST"), ("patch", "PATCH"), ("delete", "DELETE")];
-/// The first two by rule, hidden; the others have no rule.
+/// The first two are audited as HMACs; the others are not configured for auditing.
 const HEADERS: [&str; 6] =
     ["x-hidden", "x-token-like", "cookie", "x-unknown", "user-agent", "referer"];
 /// Their responses never end.
 const STREAMS: [&str; 2] = ["sys/monitor", "sys/events/subscribe/x"];
-/// What ends the token or the node that all the others need.
-const ENDS: [&str; 3] = ["sys/seal", "auth/token/revoke-self", "sys/step-down"];
-/// Where everybody is told of their own.
+/// Routes that would revoke the root token or take the node out of service.
+const DISRUPTIVE: [&str; 3] = ["sys/seal", "auth/token/revoke-self", "sys/step-down"];
+/// Routes that return the caller's own data.
 const OWN: [&str; 2] = ["-self", "cubbyhole/"];
-/// Fields whose values are names: paths, namespaces, policies, and what a token's owner is called.
+/// Fields that hold names: paths, namespaces, policies and a token's display name and metadata.
 const NAMES: [&str; 7] = [
     "paths",
     "x-vault-namespace",
@@ -537,9 +499,9 @@ const NAMES: [&str; 7] = [
     "meta",
     "metadata",
 ];
-/// Fields that name a kind, where an unknown one is repeated; and what OpenID Connect gives back to who
-/// sent it.
-const KINDS: [&str; 6] = [
+/// Fields that name a type or format, which an error repeats because clients compare its text.
+/// OpenID Connect returns `state` to its sender.
+const ECHOED: [&str; 6] = [
     "POST identity/oidc/provider/x/authorize state",
     "POST sys/auth/x type",
     "POST sys/mounts/x type",
@@ -547,7 +509,7 @@ const KINDS: [&str; 6] = [
     "POST sys/tools/hash/x format",
     "POST sys/tools/random source",
 ];
-/// Fields of answers that nobody else may see.
+/// Response fields that hold secrets.
 const SECRETS: [&str; 12] = [
     "client_token",
     "token",

@@ -1,102 +1,100 @@
-//! Database drivers run in child processes, so no database can end a node.
+//! Database drivers run in child processes, so no database can crash a node.
 
 use std::io::ErrorKind;
 use std::path::Path;
+use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
-use conclave_testkit::Postgres;
-use rustix::process::{Pid, Signal, kill_process};
+use anyhow::ensure;
+use conclave_testkit::{Api, Node, Postgres, Signal, signal, wait_until};
 use serde_json::{Value, json};
 
 use crate::broken_databases::{self, PASSWORD};
-use crate::plain::{Process, pause};
+use crate::nodes::{self, CONCLAVED};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn responses_that_crash_a_driver_fail_only_their_connection() -> anyhow::Result<()> {
+#[test]
+fn responses_that_crash_a_driver_fail_only_their_connection() -> anyhow::Result<()> {
     let (directory, postgres) = (tempfile::tempdir()?, Postgres::start());
-    let node = Node::start("", directory.path()).await?;
+    let (node, _) = start(Path::new(CONCLAVED), directory.path());
+    let api = &node.api;
     for namespace in ["tenant", "other"] {
-        node.add_namespace(namespace).await?;
-        node.add_postgres(namespace, &postgres).await?;
+        add_namespace(api, namespace);
+        add_postgres(api, namespace, &postgres);
     }
     let sessions = "SELECT pid FROM pg_stat_activity WHERE application_name = 'other'";
-    let sessions = || postgres.query(sessions).map_err(anyhow::Error::msg);
-    let before = sessions()?;
+    let before = postgres.query(sessions).unwrap();
 
     for (name, mut connection, cause) in [
         ("mysql", broken_databases::mysql()?, "the driver panicked"),
         ("mongodb", broken_databases::mongodb()?, "the driver process overflowed its stack"),
         ("postgres", broken_databases::postgres()?, "the driver process exceeded its memory limit"),
     ] {
-        let (path, expected) =
-            (format!("tenant/database/config/{name}"), format!("database \"{name}\": {cause}"));
-        node.fails(&path, &connection, &expected).await?;
+        let path = format!("tenant/database/config/{name}");
+        fails(api, &path, &connection, &format!("database \"{name}\": {cause}"))?;
         (connection["verify_connection"], connection["rotation_period"]) = (json!(false), json!(5));
-        node.call("POST", &path, &connection).await?;
+        api.post(&path, connection);
     }
     // From here on, only the stored rotation jobs contact the broken servers.
-    until("each job to crash twice", async || {
+    wait_until("each job to crash twice", || {
         let log = node.log();
         let crashes = |name: &'static str| {
             log.lines().filter(move |l| l.contains("child process") && l.contains(name))
         };
         crashes("/mongodb").count() >= 3 && crashes("/postgres").count() >= 3
-    })
-    .await?;
-    until("a crashing connection to back off", async || {
-        node.fails("tenant/database/rotate-root/mongodb", &json!({}), "next attempt").await.is_ok()
-    })
-    .await?;
+    });
+    wait_until("a crashing connection to back off", || {
+        fails(api, "tenant/database/rotate-root/mongodb", &json!({}), "next attempt").is_ok()
+    });
     for namespace in ["tenant", "other"] {
-        let user = node.call("GET", &format!("{namespace}/database/creds/app"), &json!({})).await?;
+        let user = api.get(&format!("{namespace}/database/creds/app"));
         let text = |name: &str| user["data"][name].as_str().unwrap_or_default();
-        postgres.query_as(text("username"), text("password"), "").map_err(anyhow::Error::msg)?;
+        postgres.query_as(text("username"), text("password"), "").unwrap();
     }
-    ensure!(!before.is_empty() && sessions()? == before, "the other namespace lost its session");
+    let after = postgres.query(sessions).unwrap();
+    ensure!(!before.is_empty() && after == before, "the other namespace lost its session");
     ensure!(!node.log().contains(PASSWORD));
-    let (_, metrics) = node.send("GET", "sys/metrics?format=prometheus", &json!({})).await?;
+    let metrics = api.metrics();
     ensure!(metrics.contains(r#"failures_total{kind="database",reason="memory"}"#), "{metrics}");
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_driver_process_is_confined_and_ends_with_its_node() -> anyhow::Result<()> {
+#[test]
+fn a_driver_process_is_confined_and_exits_with_its_node() -> anyhow::Result<()> {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let program = directory.path().join("conclaved");
-    std::fs::hard_link(env!("CARGO_BIN_EXE_conclaved"), &program)?;
-    let wrapper = format!(r#"bash -c 'exec "{}" "$@" 99</dev/null'"#, program.display());
-    let mut node = Node::start(&wrapper, directory.path()).await?;
+    std::fs::hard_link(CONCLAVED, &program)?;
+    let (mut node, shares) = start(&program, directory.path());
     // An upgrade replaces the file.
     std::fs::remove_file(&program)?;
     std::fs::write(&program, "another version")?;
 
-    node.add_namespace("tenant").await?;
+    add_namespace(&node.api, "tenant");
     for (name, ip) in [("closing", "127.0.0.1"), ("barred", "127.0.0.2")] {
         let address = broken_databases::listen(ip, |_| Ok(()))?;
         let mut connection =
             broken_databases::connection("postgresql", format!("postgres://{address}"));
         connection["verify_connection"] = json!(false);
-        node.call("POST", &format!("tenant/database/config/{name}"), &connection).await?;
+        node.api.post(&format!("tenant/database/config/{name}"), connection);
     }
-    ensure!(node.children().is_empty(), "a child started before it was needed");
-    node.fails("tenant/database/rotate-root/barred", &json!({}), "outbound_allow").await?;
-    let hung = node.start_child().await?;
+    ensure!(children(&node).is_empty(), "a child started before it was needed");
+    fails(&node.api, "tenant/database/rotate-root/barred", &json!({}), "outbound_allow")?;
+    let hung = start_child(&node)?;
     check_confinement(hung)?;
 
-    kill_process(hung, Signal::STOP)?;
-    node.fails(ROTATE, &json!({}), "\"closing\": the driver process stopped responding").await?;
-    ensure!(node.start_child().await? != hung);
+    signal(hung, Signal::STOP)?;
+    fails(&node.api, ROTATE, &json!({}), "\"closing\": the driver process stopped responding")?;
+    ensure!(start_child(&node)? != hung);
 
-    node.call("POST", "sys/seal", &json!({})).await?;
-    until("the child of a sealed node to end", async || node.children().is_empty()).await?;
-    node.unseal().await?;
-    let orphan = node.start_child().await?;
-    node.process.child.kill()?;
-    until("the child of a dead node to end", async || parent_of(orphan).is_none()).await
+    node.api.post("sys/seal", json!({}));
+    wait_until("the child of a sealed node to exit", || children(&node).is_empty());
+    unseal(&node, &shares);
+    let orphan = start_child(&node)?;
+    node.kill()?;
+    wait_until("the child of a dead node to exit", || parent_of(orphan).is_none());
+    Ok(())
 }
 
-fn check_confinement(child: Pid) -> anyhow::Result<()> {
-    let path = |name: &str| format!("/proc/{}/{name}", child.as_raw_pid());
+fn check_confinement(child: u32) -> anyhow::Result<()> {
+    let path = |name: &str| format!("/proc/{child}/{name}");
     let arguments = std::fs::read_to_string(path("cmdline"))?;
     ensure!(arguments.ends_with("/conclaved\0child-process\0database\0"), "{arguments:?}");
     let limits = std::fs::read_to_string(path("limits"))?;
@@ -115,110 +113,71 @@ fn check_confinement(child: Pid) -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Node {
-    process: Process,
-    init: Value,
+/// Starts an unsealed node with a variable and a descriptor that its children must not inherit.
+/// Also returns its shares.
+fn start(program: &Path, base: &Path) -> (Node, Vec<String>) {
+    let mut node = nodes::prepare(base, "node", &json!({"outbound_allow": ["127.0.0.1"]}));
+    node.program = program.to_owned();
+    let mut command = node.command_under(&["bash", "-c", r#"exec "$@" 99</dev/null"#, "bash"]);
+    node.spawn(command.env("NODE_SECRET", "x")).unwrap();
+    let shares = node.init(json!({"secret_shares": 1, "secret_threshold": 1}));
+    unseal(&node, &shares);
+    (node, shares)
 }
 
-impl Node {
-    async fn start(wrapper: &str, base: &Path) -> anyhow::Result<Self> {
-        let config = json!({"outbound_allow": ["127.0.0.1"]});
-        let process =
-            Process::start_under(wrapper, base, "node", &config, &[("NODE_SECRET", "x")])?;
-        process.wait("sys/seal-status", |status| status["initialized"] == false).await?;
-        let mut node = Self { process, init: Value::Null };
-        let shares = json!({"secret_shares": 1, "secret_threshold": 1});
-        node.init = node.call("POST", "sys/init", &shares).await?;
-        node.unseal().await?;
-        Ok(node)
-    }
-
-    async fn unseal(&self) -> anyhow::Result<()> {
-        self.call("POST", "sys/unseal", &json!({"key": self.init["keys"][0]})).await?;
-        let is_active = |health: &Value| health["sealed"] == false && health["standby"] == false;
-        self.process.wait("sys/health", is_active).await?;
-        // The first round of housekeeping drops every pool that was cached before it.
-        for _ in 0..10 {
-            pause().await;
-        }
-        Ok(())
-    }
-
-    async fn add_namespace(&self, name: &str) -> anyhow::Result<()> {
-        self.call("POST", &format!("sys/namespaces/{name}"), &json!({})).await?;
-        let mount = json!({"type": "database"});
-        self.call("POST", &format!("{name}/sys/mounts/database"), &mount).await.map(drop)
-    }
-
-    /// Adds the role `app`, and leaves one session open.
-    async fn add_postgres(&self, namespace: &str, postgres: &Postgres) -> anyhow::Result<()> {
-        let url = format!("{}?application_name={namespace}", postgres.connection_url());
-        let mut connection = broken_databases::connection("postgresql", url);
-        connection["username"] = json!(Postgres::SUPERUSER);
-        connection["password"] = json!(Postgres::PASSWORD);
-        connection["verify_connection"] = json!(false);
-        self.call("POST", &format!("{namespace}/database/config/real"), &connection).await?;
-        let create = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
-        let role = json!({"db_name": "real", "creation_statements": create});
-        self.call("POST", &format!("{namespace}/database/roles/app"), &role).await?;
-        self.call("GET", &format!("{namespace}/database/creds/app"), &json!({})).await.map(drop)
-    }
-
-    /// Uses the connection `closing`, and returns the only child.
-    async fn start_child(&self) -> anyhow::Result<Pid> {
-        self.fails(ROTATE, &json!({}), "\"closing\": error").await?;
-        let children = self.children();
-        ensure!(children.len() == 1, "{children:?}");
-        Ok(children[0])
-    }
-
-    fn children(&self) -> Vec<Pid> {
-        let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
-        let pids =
-            entries.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?));
-        pids.filter(|pid| parent_of(*pid) == Some(self.process.child.id())).collect()
-    }
-
-    fn log(&self) -> String {
-        std::fs::read_to_string(self.process.folder.join("node.log")).unwrap_or_default()
-    }
-
-    async fn fails(&self, path: &str, body: &Value, expected: &str) -> anyhow::Result<()> {
-        let (status, response) = self.send("POST", path, body).await?;
-        let is_expected = status >= 400 && response.replace("\\\"", "\"").contains(expected);
-        ensure!(is_expected, "{path}: {status} {response}");
-        Ok(())
-    }
-
-    async fn call(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {
-        let (status, response) = self.send(method, path, body).await?;
-        ensure!(status < 300, "{path}: {status} {response}");
-        Ok(serde_json::from_str(&response).unwrap_or_default())
-    }
-
-    async fn send(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<(u16, String)> {
-        let token = self.init["root_token"].as_str().unwrap_or_default();
-        let body = if method == "GET" { String::new() } else { body.to_string() };
-        let headers = format!("x-vault-token: {token}\r\n");
-        self.process.ask(method, path, &headers, &body).await.with_context(|| self.log())
-    }
+fn unseal(node: &Node, shares: &[String]) {
+    node.unseal(shares);
+    node.wait_until_active();
+    // The first round of housekeeping drops every pool that was cached before it.
+    std::thread::sleep(Duration::from_secs(1));
 }
 
-/// `None` if the process has ended, even if nobody has reaped it.
-fn parent_of(pid: Pid) -> Option<u32> {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
+fn add_namespace(api: &Api, name: &str) {
+    api.post(&format!("sys/namespaces/{name}"), json!({}));
+    api.post(&format!("{name}/sys/mounts/database"), json!({"type": "database"}));
+}
+
+/// Adds the role `app`, and leaves one session open.
+fn add_postgres(api: &Api, namespace: &str, postgres: &Postgres) {
+    let url = format!("{}?application_name={namespace}", postgres.connection_url());
+    let mut connection = broken_databases::connection("postgresql", url);
+    connection["username"] = json!(Postgres::SUPERUSER);
+    connection["password"] = json!(Postgres::PASSWORD);
+    connection["verify_connection"] = json!(false);
+    api.post(&format!("{namespace}/database/config/real"), connection);
+    let create = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'";
+    let role = json!({"db_name": "real", "creation_statements": create});
+    api.post(&format!("{namespace}/database/roles/app"), role);
+    api.get(&format!("{namespace}/database/creds/app"));
+}
+
+/// Uses the connection `closing`, and returns the node's only child.
+fn start_child(node: &Node) -> anyhow::Result<u32> {
+    fails(&node.api, ROTATE, &json!({}), "\"closing\": error")?;
+    let children = children(node);
+    ensure!(children.len() == 1, "{children:?}");
+    Ok(children[0])
+}
+
+fn children(node: &Node) -> Vec<u32> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    let pids = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    pids.filter(|pid| parent_of(*pid) == Some(node.pid)).collect()
+}
+
+/// Checks that a POST fails with an error that contains `expected`.
+fn fails(api: &Api, path: &str, body: &Value, expected: &str) -> anyhow::Result<()> {
+    let response = api.send("POST", path, body)?;
+    let is_expected = response.text().replace("\\\"", "\"").contains(expected);
+    ensure!(response.status >= 400 && is_expected, "{path}: {response}");
+    Ok(())
+}
+
+/// `None` if the process has exited, even if it has not been reaped.
+fn parent_of(pid: u32) -> Option<u32> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = stat.rsplit_once(") ")?.1.split(' ');
     fields.next().filter(|state| *state != "Z").and(fields.next()?.parse().ok())
-}
-
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) -> anyhow::Result<()> {
-    for _ in 0..crate::cluster::POLLS_MAX {
-        if holds().await {
-            return Ok(());
-        }
-        pause().await;
-    }
-    bail!("timed out waiting for {what}")
 }
 
 const ROTATE: &str = "tenant/database/rotate-root/closing";

@@ -1,5 +1,5 @@
-//! A data directory of format 1, made once and never again: every later version starts on it and
-//! serves what it holds. `format_1/README.md` says what it holds and how it was made.
+//! Every version must start on a data directory of storage format 1 and serve its contents.
+//! `format_1/README.md` describes the fixture.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,32 +10,33 @@ use conclave_sdk::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::node::Node;
+use crate::grpc::connect;
+use crate::nodes::start_tls;
 
-/// What `format_1/expected.json` says of the directory.
+/// The content of `format_1/expected.json`.
 #[derive(Deserialize)]
 struct Expected {
     root_token: String,
     epoch: u64,
-    /// Path to the data of each version that can be read.
+    /// For each path, the data of every readable version.
     secrets: BTreeMap<String, BTreeMap<u64, Value>>,
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_starts_on_it() -> anyhow::Result<()> {
+async fn format_1_remains_readable() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     unpack(directory.path())?;
     let expected: Expected = read_json(&fixture().join("expected.json"))?;
-    // Twice: what the first start makes of it is format 1 still, or the next one.
+    // The second start reads what the first one migrated.
     for round in 0..2 {
-        let node = Node::start(directory.path())?;
-        let client = node.client(&expected.root_token).await?;
+        let node = start_tls(directory.path(), &json!({}))?;
+        let client = connect(&node.api, &expected.root_token).await?;
         check(&client, &expected).await?;
         let path = format!("written-by-a-later-version/{round}");
         client.kv("secret").put(&path, &json!({ "round": round }), None).await?;
     }
-    let node = Node::start(directory.path())?;
-    let client = node.client(&expected.root_token).await?;
+    let node = start_tls(directory.path(), &json!({}))?;
+    let client = connect(&node.api, &expected.root_token).await?;
     let names = client.kv("secret").list("written-by-a-later-version").await?;
     ensure!(names == ["0", "1"], "{names:?}");
     Ok(())

@@ -1,63 +1,54 @@
-//! The data directories, backups and audit logs of storage formats 2 and later still open whole.
-//! `formats/README.md` describes the fixtures.
+//! The data directories, backups and audit logs of storage formats 2 and later remain fully
+//! readable. `formats/README.md` describes the fixtures.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, ensure};
 use conclave_core::FEATURE_LEVEL;
+use conclave_testkit::{Node, run};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::operator::{Operator, config};
-use crate::plain::Process;
+use crate::nodes::{self, CONCLAVED, static_seal};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn format_2_opens_whole() -> anyhow::Result<()> {
-    opens_whole("2").await
+#[test]
+fn format_2_remains_readable() -> anyhow::Result<()> {
+    check_fixture("2")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn format_3_opens_whole() -> anyhow::Result<()> {
-    opens_whole("3").await
+#[test]
+fn format_3_remains_readable() -> anyhow::Result<()> {
+    check_fixture("3")
 }
 
-async fn opens_whole(format: &str) -> anyhow::Result<()> {
+fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let expected: Expected =
         serde_json::from_slice(&std::fs::read(fixture.join("expected.json"))?)?;
-    let base = tempfile::tempdir()?;
-    let files = unpack(&fixture, base.path())?;
-    let mut verify = Command::new(env!("CARGO_BIN_EXE_conclaved"));
-    let verified = verify.args(["audit", "verify"]).arg(files.join("audit.log")).output()?;
-    ensure!(verified.status.success(), "the audit log: {verified:?}");
+    let (base, seal) = (tempfile::tempdir()?, static_seal(SEAL_KEY));
+    let files = base.path().join(NODE);
+    std::fs::create_dir(&files)?;
+    run(Command::new("tar")
+        .arg("-xzf")
+        .arg(fixture.join("directory.tar.gz"))
+        .arg("-C")
+        .arg(&files));
+    run(Command::new(CONCLAVED).args(["audit", "verify"]).arg(files.join("audit.log")));
 
     // The second start reads what the first one migrated.
     for start in ["first start", "second start"] {
-        let node = Process::start(base.path(), NODE, &config(NODE, SEAL_KEY, &[]), &[])?;
-        expected.check(&node).await.context(start)?;
+        expected.check(&nodes::start(base.path(), NODE, &seal, &[], ""), start);
     }
 
-    let copy = Process::start(base.path(), "copy", &config("copy", SEAL_KEY, &[]), &[])?;
-    let operator = Operator::init(&copy).await?;
-    operator.until_voters(&[&copy]).await?;
-    let mut restore = Command::new(conclave_testkit::program("curl"));
-    restore.args(["--silent", "--fail-with-body", "--noproxy", "*", "--upload-file"]);
-    restore.arg(files.join("backup.snap"));
-    restore.args(["--header", &format!("x-vault-token: {}", operator.token)]);
-    let restored = restore.arg(format!("http://{}/v1/sys/storage/raft/snapshot-force", copy.api));
-    let restored = restored.output()?;
-    ensure!(restored.status.success(), "the backup: {restored:?}");
-    expected.check(&copy).await.context("restored backup")
-}
-
-fn unpack(fixture: &Path, base: &Path) -> anyhow::Result<PathBuf> {
-    let (archive, into) = (fixture.join("directory.tar.gz"), base.join(NODE));
-    std::fs::create_dir(&into)?;
-    let status = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(&into).status()?;
-    ensure!(status.success(), "tar ended with {status}");
-    Ok(into)
+    let mut copy = nodes::start(base.path(), "copy", &seal, &[], "");
+    nodes::init(&mut copy);
+    Node::wait_for_voters(&[&copy]);
+    let backup = std::fs::read(files.join("backup.snap"))?;
+    let restored = copy.api.raw("PUT", "sys/storage/raft/snapshot-force", &[], &backup)?;
+    assert!(restored.is_success(), "{restored}");
+    expected.check(&copy, "restored backup");
+    Ok(())
 }
 
 #[derive(Deserialize)]
@@ -74,28 +65,32 @@ struct Recorded {
     /// The default is the root token.
     token: Option<String>,
     body: Option<Value>,
-    /// By JSON pointer.
+    /// The expected values, by JSON pointer.
     expect: BTreeMap<String, Value>,
 }
 
 impl Expected {
-    async fn check(&self, node: &Process) -> anyhow::Result<()> {
-        ensure!(!self.requests.is_empty(), "the fixture expects nothing");
+    fn check(&self, node: &Node, stage: &str) {
+        assert!(!self.requests.is_empty(), "the fixture expects nothing");
         // Some migrations wait for the feature level.
-        let root = Operator { token: self.root_token.clone(), share: String::new() };
-        let state = ("GET", "sys/storage/raft/autopilot/state", "");
-        root.until(node, state, |state| state["data"]["feature_level"] == FEATURE_LEVEL).await?;
+        node.api
+            .with_token(&self.root_token)
+            .wait_for("sys/storage/raft/autopilot/state", |state| {
+                state["data"]["feature_level"] == FEATURE_LEVEL
+            });
         for Recorded { method, path, token, body, expect } in &self.requests {
-            let headers = format!("x-vault-token: {}\r\n", token.as_ref().unwrap_or(&root.token));
+            let api = node.api.with_token(token.as_ref().unwrap_or(&self.root_token));
             let body = body.as_ref().map(Value::to_string).unwrap_or_default();
-            let (status, text) = node.ask(method, path, &headers, &body).await?;
-            ensure!(status == 200, "{method} {path}: {status} {text}");
-            let response: Value = serde_json::from_str(&text)?;
+            let response = api.raw(method, path, &[], body.as_bytes()).unwrap();
+            assert_eq!(response.status, 200, "{stage}: {method} {path}: {response}");
             for (pointer, value) in expect {
-                ensure!(response.pointer(pointer) == Some(value), "{path} {pointer}: {text}");
+                assert_eq!(
+                    response.json().pointer(pointer),
+                    Some(value),
+                    "{stage}: {path} {pointer}"
+                );
             }
         }
-        Ok(())
     }
 }
 

@@ -1,22 +1,23 @@
-//! A node and its host: volumes of other users, memory that cannot be locked, and what memory holds
-//! after sealing.
+//! A node and its host: volumes that other users own, memory that cannot be locked, and what
+//! remains in memory after sealing.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _, chown};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use conclave_testkit::poll;
 use regex::bytes::Regex;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::operator::{Operator, config, until_logged};
-use crate::plain::{Process, pause};
+use crate::nodes::{self, static_seal};
 
 const NOBODY: u32 = 65_534;
 
-/// Only root can give a directory to another user. It runs the node without capabilities, so that
-/// the node is as unprivileged there as any user. Other users test the unreadable directory alone.
-#[tokio::test]
-async fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
+/// Only root can give a directory to another user. Root runs the node without capabilities, so that
+/// it is as unprivileged as any user. Other users test only the unreadable directory.
+#[test]
+fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let is_root = rustix::process::geteuid().is_root();
     for (name, mode) in [("group", 0o2775), ("all", 0o777)] {
@@ -29,14 +30,15 @@ async fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
         }
         fs::set_permissions(&lost, Permissions::from_mode(0o000))?;
         fs::set_permissions(&volume, Permissions::from_mode(mode))?;
-        let mut config = config(name, "01", &[]);
-        config["storage"]["raft"]["data_bytes_max"] = json!(8_u64 << 30);
-        let wrapper = if is_root { "setpriv --bounding-set=-all --inh-caps=-all" } else { "" };
-        let node = Process::start_under(wrapper, directory.path(), name, &config, &[])?;
-        let operator = Operator::init(&node).await?;
-        operator.put(&node, "cubbyhole/a", r#"{"n":1}"#).await?;
+        let mut config = static_seal("01");
+        config["storage"] = json!({"raft": {"data_bytes_max": 8_u64 << 30}});
+        let mut node = nodes::prepare(directory.path(), name, &config);
+        let unprivileged = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"];
+        node.spawn(&mut node.command_under(if is_root { &unprivileged[..] } else { &[] }))?;
+        nodes::init(&mut node);
+        node.api.retry("PUT", "cubbyhole/a", json!({"n": 1}));
         if is_root {
-            until_logged(&[&node], "belongs to another user").await?;
+            node.wait_for_log("belongs to another user");
         }
         for entry in fs::read_dir(&volume)? {
             let entry = entry?;
@@ -49,47 +51,45 @@ async fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
 }
 
 /// In a user namespace the node has no `CAP_IPC_LOCK`, and the test may read its memory.
-#[tokio::test]
-async fn a_failed_mlock_is_reported_and_sealing_leaves_no_secret_in_memory() -> anyhow::Result<()> {
+#[test]
+fn a_failed_mlock_is_reported_and_sealing_leaves_no_secret_in_memory() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let wrapper = "prlimit --memlock=0 unshare --user --map-root-user";
-    let node = Process::start_under(wrapper, directory.path(), "a", &json!({}), &[])?;
-    let shamir = r#"{"secret_shares":1,"secret_threshold":1}"#;
-    let operator = Operator::init_with(&node, "keys", shamir).await?;
-    let unseal = json!({"key": operator.share}).to_string();
-    for (path, body) in [("sys/unseal", &*unseal), ("sys/seal", ""), ("sys/unseal", &unseal)] {
-        operator.put(&node, path, body).await?;
-    }
-    until_logged(&[&node], "mlock failed").await?;
+    let mut node = nodes::prepare(directory.path(), "a", &json!({}));
+    let wrapper = ["prlimit", "--memlock=0", "unshare", "--user", "--map-root-user"];
+    node.spawn(&mut node.command_under(&wrapper))?;
+    let share_hex = node.init(json!({"secret_shares": 1, "secret_threshold": 1})).remove(0);
+    let api = node.api.clone();
+    api.retry("PUT", "sys/unseal", json!({"key": share_hex}));
+    api.retry("PUT", "sys/seal", Value::Null);
+    api.retry("PUT", "sys/unseal", json!({"key": share_hex}));
+    node.wait_for_log("mlock failed");
 
     let value = "canary-6f1d0c2b9a8e4d57";
-    operator.put(&node, "sys/mounts/secret", r#"{"type":"kv-v2"}"#).await?;
+    api.retry("PUT", "sys/mounts/secret", json!({"type": "kv-v2"}));
     for copies in [1, 10, 100, 1000, 10_000] {
         let (path, data) = (format!("secret/data/{copies}"), json!({"v": value.repeat(copies)}));
-        operator.put(&node, &path, &json!({"data": data}).to_string()).await?;
-        operator.until(&node, ("GET", &path, ""), |read| read["data"]["data"] == data).await?;
+        api.retry("PUT", &path, json!({"data": data}));
+        api.wait_for(&path, |read| read["data"]["data"] == data);
     }
-    operator.put(&node, "sys/seal", "").await?;
+    api.retry("PUT", "sys/seal", Value::Null);
 
-    let share = hex::decode(&operator.share)?;
-    let control = node.folder.join("data").display().to_string();
+    let share = hex::decode(&share_hex)?;
+    // The search must find this one, or it proves nothing.
+    let control = node.directory().join("data").display().to_string();
     let patterns = [
         ("the data directory's path", control.as_bytes()),
         ("a value", value.as_bytes()),
-        ("the root token", operator.token.as_bytes()),
-        ("the share in hex", operator.share.as_bytes()),
+        ("the root token", api.token().as_bytes()),
+        ("the share in hex", share_hex.as_bytes()),
         ("the share", &share),
     ];
     let mut found = Vec::new();
-    // Requests in progress and background tasks may take a moment to end.
-    for _ in 0..20 {
-        found = search_memory(node.child.id(), &patterns)?;
-        if found == [patterns[0].0] {
-            return Ok(());
-        }
-        pause().await;
-    }
-    anyhow::bail!("the sealed node's memory holds {found:?}")
+    // Requests in progress and background tasks may take a moment to finish.
+    let cleared = poll("the secrets to be erased", Duration::from_secs(2), || {
+        found = search_memory(node.pid, &patterns).unwrap();
+        (found == [patterns[0].0]).then_some(())
+    });
+    cleared.with_context(|| format!("the sealed node's memory holds {found:?}"))
 }
 
 /// The names of the patterns that occur in the writable memory of a process.

@@ -1,96 +1,72 @@
-//! HTTP requests with an `Idempotency-Key` on a real cluster of three nodes: sent to several of them,
-//! at once and one after another, and again after the leader was killed.
+//! Requests with an `Idempotency-Key` on three nodes: repeated at several nodes, in sequence,
+//! concurrently, and after the leader is killed.
 
-use anyhow::ensure;
-use futures::future::join_all;
+use conclave_testkit::{Node, Response, Signal};
 use serde_json::{Value, json};
 
-use crate::cluster::{Answer, Cluster, POLLS_MAX, pause};
+use crate::nodes::dev;
 
-impl Cluster {
-    /// Writes the secret with this key, again and again while the cluster has no leader or cannot
-    /// tell: what a client does.
-    async fn put(&self, node: usize, key: &str, value: u64) -> anyhow::Result<Answer> {
-        let token = &self.ready.root_token;
-        let headers = format!("x-vault-token: {token}\r\nidempotency-key: {key}\r\n");
-        let body = json!({"data": {"value": value}}).to_string();
-        for _ in 0..POLLS_MAX {
-            let answer = self.ask(node, "POST /v1/secret/data/app", &headers, &body).await?;
-            if answer.status < 500 {
-                return Ok(answer);
-            }
-            pause().await;
+#[test]
+fn a_request_with_a_key_runs_once_in_the_whole_cluster() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = dev(directory.path());
+    let index = cluster.leader();
+    let leader = &cluster.nodes[index];
+    let followers = [1, 2].map(|offset| &cluster.nodes[(index + offset) % 3]);
+
+    for node in [followers[0], leader, followers[1], followers[0]] {
+        assert_eq!(version(put(node, "first", 1)), 1, "at {}", node.name);
+    }
+    std::thread::scope(|scope| {
+        for node in cluster.nodes.iter().cycle().take(9) {
+            scope.spawn(move || assert_eq!(version(put(node, "second", 2)), 2));
         }
-        anyhow::bail!("no leader was found")
-    }
-
-    async fn current_version(&self, node: usize) -> anyhow::Result<u64> {
-        for _ in 0..POLLS_MAX {
-            let answer = self.as_root(node, "GET /v1/secret/metadata/app", "").await?;
-            if answer.status == 200 {
-                let answer: Value = serde_json::from_str(&answer.body)?;
-                return Ok(answer["data"]["current_version"].as_u64().unwrap_or_default());
-            }
-            pause().await;
-        }
-        anyhow::bail!("the secret cannot be read")
-    }
-}
-
-/// The version that an answer tells of.
-fn version(answer: &Answer) -> anyhow::Result<u64> {
-    ensure!(answer.status == 200, "{answer:?}");
-    let body: Value = serde_json::from_str(&answer.body)?;
-    ensure!(body["mount_type"] == "kv", "handed on or told again, it names its mount: {body}");
-    Ok(body["data"]["version"].as_u64().unwrap_or_default())
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_request_with_a_key_runs_once_in_the_whole_cluster() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let cluster = Cluster::start(directory.path()).await?;
-    let leader = cluster.leader()?;
-    let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-
-    // One after another, at each node; then at all of them at once.
-    for node in [others[0], leader, others[1], others[0]] {
-        ensure!(version(&cluster.put(node, "first", 1).await?)? == 1, "at {node}");
-    }
-    let at_once = (0..9).map(|ask| cluster.put(ask % 3, "second", 2));
-    for answer in join_all(at_once).await {
-        ensure!(version(&answer?)? == 2);
-    }
-    ensure!(cluster.current_version(others[0]).await? == 2);
-
-    let conflict = cluster.put(others[1], "first", 7).await?;
-    ensure!(conflict.status == 409, "{conflict:?}");
-    ensure!(conflict.body.contains("use a new key"), "{conflict:?}");
-
-    // Under way while the leader dies, and sent again by whoever heard nothing.
-    let during = (0..4).map(|ask| {
-        let (cluster, node) = (&cluster, others[ask % 2]);
-        async move { cluster.put(node, &format!("during-{ask}"), 3).await }
     });
-    let (during, killed) = futures::join!(join_all(during), async { cluster.kill(leader) });
-    killed?;
-    let mut versions = Vec::new();
-    for (ask, answer) in during.into_iter().enumerate() {
-        let told = version(&answer?)?;
-        let again = cluster.put(others[(ask + 1) % 2], &format!("during-{ask}"), 3).await?;
-        ensure!(version(&again)? == told, "{ask}: {told}, then {again:?}");
-        versions.push(told);
+    assert_eq!(current_version(followers[0]), 2);
+
+    let conflict = put(followers[1], "first", 7);
+    assert!(conflict.status == 409 && conflict.text().contains("use a new key"), "{conflict}");
+
+    // These requests are in flight when the leader dies, and are then repeated at the other node.
+    let during = |number: usize, node: usize| {
+        version(put(followers[node % 2], &format!("during-{number}"), 3))
+    };
+    let mut versions = std::thread::scope(|scope| {
+        let writers = [0, 1, 2, 3].map(|number| scope.spawn(move || during(number, number)));
+        leader.signal(Signal::KILL).unwrap();
+        writers.map(|writer| writer.join().unwrap())
+    });
+    for (number, first) in versions.into_iter().enumerate() {
+        assert_eq!(during(number, number + 1), first, "request {number}");
     }
     versions.sort_unstable();
-    ensure!(versions == [3, 4, 5, 6], "{versions:?}");
+    assert_eq!(versions, [3, 4, 5, 6]);
 
-    // What the dead leader was told is known to its successor.
+    // The new leader knows the keys that the old one served.
     for (key, expected) in [("first", 1), ("second", 2)] {
-        for node in &others {
-            ensure!(version(&cluster.put(*node, key, expected).await?)? == expected);
+        for node in followers {
+            assert_eq!(version(put(node, key, expected)), expected);
         }
     }
-    let conflict = cluster.put(others[0], "second", 7).await?;
-    ensure!(conflict.status == 409, "{conflict:?}");
-    ensure!(cluster.current_version(others[1]).await? == 6);
-    Ok(())
+    assert_eq!(put(followers[0], "second", 7).status, 409);
+    assert_eq!(current_version(followers[1]), 6);
+}
+
+/// Writes the secret with an idempotency key, and retries after a 5xx as a client would.
+fn put(node: &Node, key: &str, value: u64) -> Response {
+    let (api, body) =
+        (node.api.with_header("idempotency-key", key), json!({"data": {"value": value}}));
+    api.until("POST", "secret/data/app", body, |response| response.status < 500)
+}
+
+/// The version that a write returned.
+fn version(response: Response) -> u64 {
+    assert_eq!(response.status, 200, "{response}");
+    let body = response.json();
+    assert_eq!(body["mount_type"], "kv", "a forwarded or replayed response names its mount");
+    body["data"]["version"].as_u64().unwrap()
+}
+
+fn current_version(node: &Node) -> Value {
+    node.api.retry("GET", "secret/metadata/app", Value::Null)["data"]["current_version"].take()
 }

@@ -1,97 +1,76 @@
-//! Lock-out and rate quotas on a real cluster of three nodes.
+//! User lockout and rate limit quotas on three nodes.
 
-use anyhow::ensure;
-use serde_json::json;
+use conclave_testkit::{Cluster, Node, Response};
+use serde_json::{Value, json};
 
-use crate::cluster::{Answer, Cluster, POLLS_MAX, pause};
+use crate::nodes::dev;
 
-impl Cluster {
-    /// A login, repeated while the cluster has no leader.
-    async fn log_in(&self, node: usize, name: &str, password: &str) -> anyhow::Result<Answer> {
-        let line = format!("POST /v1/auth/userpass/login/{name}");
-        let body = json!({ "password": password }).to_string();
-        for _ in 0..POLLS_MAX {
-            let answer = self.ask(node, &line, "", &body).await?;
-            if answer.status < 500 {
-                return Ok(answer);
-            }
-            pause().await;
-        }
-        anyhow::bail!("no leader was found")
-    }
-}
-
-/// THREATS rows 18, 20, 21 and 50, at leader and followers and after a failover.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn row_018_limits_hold_on_every_node_and_after_a_failover() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let cluster = Cluster::start(directory.path()).await?;
-    let enabled =
-        cluster.as_root(0, "POST /v1/sys/auth/userpass", r#"{"type":"userpass"}"#).await?;
-    ensure!(enabled.status == 204, "{enabled:?}");
+/// Covers CVE-2025-6004 (lockout evaded by changing a name's case or spacing), CVE-2025-6010 and
+/// CVE-2020-35177 (responses reveal which users exist), and CVE-2025-12044 (rate limit bypass).
+#[test]
+fn limits_hold_on_every_node_and_after_a_failover() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = dev(directory.path());
+    let enabled = cluster.api().request("POST", "sys/auth/userpass", json!({"type": "userpass"}));
+    assert_eq!(enabled.0, 204, "{enabled:?}");
     for name in ["anna", "bob", "carl"] {
-        let line = format!("POST /v1/auth/userpass/users/{name}");
-        let made = cluster.as_root(1, &line, r#"{"password":"right"}"#).await?;
-        ensure!(made.status == 204, "{made:?}");
+        let path = format!("auth/userpass/users/{name}");
+        let created = cluster.nodes[1].api.request("POST", &path, json!({"password": "right"}));
+        assert_eq!(created.0, 204, "{created:?}");
     }
-    quotas_count_per_node(&cluster).await?;
-    names_that_exist_answer_like_others(&cluster).await?;
-    a_count_survives_its_leader(&cluster).await
+    quotas_count_per_node(&cluster);
+    existing_and_missing_users_get_the_same_responses(&cluster.nodes);
+    the_failure_count_survives_the_leader(&mut cluster);
 }
 
-async fn quotas_count_per_node(cluster: &Cluster) -> anyhow::Result<()> {
-    let quota = r#"{"rate":1,"interval":"1h","path":"secret/"}"#;
-    let made = cluster.as_root(0, "POST /v1/sys/quotas/rate-limit/q", quota).await?;
-    ensure!(made.status == 204, "{made:?}");
-    let leader = cluster.leader()?;
-    let followers = (0..3).filter(|node| *node != leader);
-    // The followers hand their writes to the leader, which has its own one left all the same.
-    for node in followers.chain([leader]) {
-        // A read waits until the node has the quota.
-        cluster.as_root(node, "GET /v1/sys/quotas/rate-limit/q", "").await?;
-        let line = format!("POST /v1/secret/data/n{node}");
-        let first = cluster.as_root(node, &line, r#"{"data":{}}"#).await?;
-        ensure!(first.status == 200, "{node} {first:?}");
-        let second = cluster.as_root(node, &line, r#"{"data":{}}"#).await?;
-        ensure!(second.status == 429, "{node} {second:?}");
-        let says_when = |header: &String| header.starts_with("retry-after: 3");
-        ensure!(second.headers.iter().any(says_when), "{second:?}");
+fn quotas_count_per_node(cluster: &Cluster) {
+    let quota = json!({"rate": 1, "interval": "1h", "path": "secret/"});
+    assert_eq!(cluster.api().request("POST", "sys/quotas/rate-limit/q", quota).0, 204);
+    // The leader comes last: the writes that followers forward must not use up its own quota.
+    for node in cluster.nodes.iter().cycle().skip(cluster.leader() + 1).take(3) {
+        // A read returns only when the node has applied the quota.
+        node.api.request("GET", "sys/quotas/rate-limit/q", Value::Null);
+        let path = format!("secret/data/{}", node.name);
+        let write = || node.api.send("POST", &path, &json!({"data": {}})).unwrap();
+        let (first, second) = (write(), write());
+        assert_eq!([first.status, second.status], [200, 429], "{}: {first} {second}", node.name);
+        let retry_after = second.header("retry-after");
+        assert!(retry_after.is_some_and(|seconds| seconds.starts_with('3')), "{second:?}");
     }
-    Ok(())
 }
 
-async fn names_that_exist_answer_like_others(cluster: &Cluster) -> anyhow::Result<()> {
-    let mut seen = Vec::new();
-    for name in ["anna", "nobody"] {
-        let mut answers = Vec::new();
-        for node in 0..8 {
-            answers.push(cluster.log_in(node % 3, name, "wrong").await?);
-        }
-        // Locked out, so that the right password says no more.
-        answers.push(cluster.log_in(0, name, "right").await?);
-        seen.push(answers);
-    }
-    ensure!(seen[0] == seen[1], "{seen:?}");
-    ensure!(seen[0].iter().all(|answer| *answer == seen[0][0]), "{seen:?}");
-    ensure!(seen[0][0].status == 400, "{seen:?}");
-    Ok(())
+fn existing_and_missing_users_get_the_same_responses(nodes: &[Node]) {
+    let [existing, missing] = ["anna", "nobody"].map(|name| {
+        let attempts = nodes.iter().cycle().take(8);
+        let mut responses = Vec::from_iter(attempts.map(|node| log_in(node, name, "wrong")));
+        // The user is locked out, so the right password reveals nothing either.
+        responses.push(log_in(&nodes[0], name, "right"));
+        responses
+    });
+    assert_eq!(existing, missing);
+    assert!(existing.iter().all(|response| *response == existing[0]), "{existing:?}");
+    assert_eq!(existing[0].status, 400);
 }
 
-async fn a_count_survives_its_leader(cluster: &Cluster) -> anyhow::Result<()> {
-    let leader = cluster.leader()?;
-    let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-    for (node, name) in [(0, "bob"), (1, "BOB"), (2, "%20bob")] {
-        ensure!(cluster.log_in(node, name, "wrong").await?.status == 400);
+fn the_failure_count_survives_the_leader(cluster: &mut Cluster) {
+    for (node, name) in cluster.nodes.iter().zip(["bob", "BOB", "%20bob"]) {
+        assert_eq!(log_in(node, name, "wrong").status, 400);
     }
-    cluster.kill(leader)?;
-    for (node, name) in [(others[0], "bob%20"), (others[1], "Bob")] {
-        ensure!(cluster.log_in(node, name, "wrong").await?.status == 400);
+    cluster.kill_leader();
+    for (node, name) in cluster.nodes.iter().zip(["bob%20", "Bob"]) {
+        assert_eq!(log_in(node, name, "wrong").status, 400);
     }
-    for node in others {
-        let locked_out = cluster.log_in(node, "bob", "right").await?;
-        ensure!(locked_out.status == 400, "{locked_out:?}");
-        let other = cluster.log_in(node, "carl", "right").await?;
-        ensure!(other.status == 200, "{other:?}");
+    for node in &cluster.nodes {
+        assert_eq!(log_in(node, "bob", "right").status, 400);
+        assert_eq!(log_in(node, "carl", "right").status, 200);
     }
-    Ok(())
+}
+
+/// Retries after a 5xx. The response has no `date` header, so that responses can be compared.
+fn log_in(node: &Node, name: &str, password: &str) -> Response {
+    let (path, body) = (format!("auth/userpass/login/{name}"), json!({"password": password}));
+    let anonymous = node.api.with_token("");
+    let mut response = anonymous.until("POST", &path, body, |response| response.status < 500);
+    response.headers.retain(|line| !line.starts_with("date:"));
+    response
 }

@@ -1,29 +1,31 @@
-//! The whole program as others meet it: real processes and real sockets.
+//! Tests of the built server, with real processes and sockets.
 //!
-//! One program, because each would link the whole server.
+//! They form one binary, because each binary links the whole server.
 
-// Tests begin in the order of their names, and this one takes longest.
+#![cfg(test)]
+
+// Tests start in the order of their names, and this one takes longest.
 mod all_types;
 
 mod addresses;
 mod allocator;
-mod audited;
+mod audit;
 mod canary_sinks;
 mod cross_origin;
 mod database;
 mod driver_processes;
+mod external_leases;
 mod format_1;
 mod formats;
 mod headers;
 mod host;
 mod idempotency_keys;
-mod join_bound;
 mod join_by_seal;
+mod join_targets;
 mod limits;
 mod login_limits;
 mod no_space;
 mod oidc;
-mod outside;
 mod plain_http;
 mod recoveries;
 mod restarts;
@@ -34,11 +36,9 @@ mod static_seal;
 mod transit;
 mod vault_setups;
 
-// What they stand on.
+// Support code.
+mod audit_receivers;
 mod broken_databases;
-mod cluster;
-mod node;
-mod operator;
-mod plain;
-mod receiver;
+mod grpc;
+mod nodes;
 mod redis;

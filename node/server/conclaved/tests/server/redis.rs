@@ -1,4 +1,4 @@
-//! A Redis of the test's own, and an engine that lends users of it.
+//! A Redis server, and a secrets engine that issues its users.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,21 +10,23 @@ use conclave_mount::{
     Engine, EngineError, ErrorCode, Lease, MountOptions, NewLease, Operation, Request, Response,
     Route, Storage,
 };
-use conclave_server::system;
+
 use futures::future::{BoxFuture, FutureExt};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
-/// The server; dropped, it is killed.
+use crate::grpc::{POLLS_MAX, pause};
+
+/// A running server. Dropping it kills it.
 pub(crate) struct Redis {
     process: Child,
     pub(crate) socket: PathBuf,
 }
 
 impl Redis {
-    /// Starts one that keeps nothing and can be reached on this machine alone.
+    /// Starts a server without persistence, on a Unix socket.
     pub(crate) async fn start(directory: &Path) -> anyhow::Result<Self> {
         let socket = directory.join("redis.sock");
         let process = Command::new("redis-server")
@@ -37,22 +39,22 @@ impl Redis {
             .context("redis-server cannot be started")?;
         let redis = Self { process, socket };
         for _ in 0..POLLS_MAX {
-            if ask(&redis.socket, "PING").await.is_ok() {
+            if send(&redis.socket, "PING").await.is_ok() {
                 return Ok(redis);
             }
-            system::ports().clock.sleep(POLL).await;
+            pause().await;
         }
-        bail!("Redis does not answer")
+        bail!("Redis does not respond")
     }
 
-    /// The users that it has beside its own.
+    /// All users except `default`.
     pub(crate) async fn users(&self) -> anyhow::Result<BTreeSet<String>> {
-        let users = ask(&self.socket, "ACL USERS").await?;
+        let users = send(&self.socket, "ACL USERS").await?;
         Ok(users.into_iter().filter(|user| user != "default").collect())
     }
 
-    pub(crate) async fn lets_in(&self, user: &str, password: &str) -> bool {
-        ask(&self.socket, &format!("AUTH {user} {password}")).await.is_ok()
+    pub(crate) async fn accepts(&self, user: &str, password: &str) -> bool {
+        send(&self.socket, &format!("AUTH {user} {password}")).await.is_ok()
     }
 }
 
@@ -63,8 +65,8 @@ impl Drop for Redis {
     }
 }
 
-/// One command on a connection of its own, and the texts of its answer.
-async fn ask(socket: &Path, command: &str) -> anyhow::Result<Vec<String>> {
+/// Sends one command on a new connection, and returns the strings of the reply.
+async fn send(socket: &Path, command: &str) -> anyhow::Result<Vec<String>> {
     let mut stream = BufReader::new(UnixStream::connect(socket).await?);
     stream.write_all(format!("{command}\r\n").as_bytes()).await?;
     let head = read_line(&mut stream).await?;
@@ -72,14 +74,14 @@ async fn ask(socket: &Path, command: &str) -> anyhow::Result<Vec<String>> {
     match head.as_bytes().first() {
         Some(b'+' | b':') => Ok(vec![rest.to_owned()]),
         Some(b'*') => {
-            let mut texts = Vec::new();
+            let mut strings = Vec::new();
             for _ in 0..rest.parse()? {
                 read_line(&mut stream).await.context("the length")?;
-                texts.push(read_line(&mut stream).await?);
+                strings.push(read_line(&mut stream).await?);
             }
-            Ok(texts)
+            Ok(strings)
         }
-        _ => bail!("Redis says {head:?}"),
+        _ => bail!("Redis replied {head:?}"),
     }
 }
 
@@ -89,7 +91,7 @@ async fn read_line(stream: &mut BufReader<UnixStream>) -> anyhow::Result<String>
     Ok(line.trim_end().to_owned())
 }
 
-/// `users/<seconds>` lends a user for so long.
+/// `users/<seconds>` issues a user with that TTL.
 pub(crate) struct RedisUsers {
     pub(crate) socket: PathBuf,
     /// The step at which this process is killed.
@@ -97,18 +99,22 @@ pub(crate) struct RedisUsers {
 }
 
 impl RedisUsers {
-    /// As `kill -9` would, if it is this step.
-    fn pass(killed_at: &str, step: &str) {
+    /// Kills this process if `step` is the chosen one.
+    fn kill_if(killed_at: &str, step: &str) {
         if killed_at == step {
             let _ = kill_process(getpid(), Signal::KILL);
         }
     }
 
-    /// Makes a user, and may be killed before, behind, or a moment later.
-    async fn make(socket: PathBuf, killed_at: String, command: String) -> Result<(), EngineError> {
-        Self::pass(&killed_at, "before the user is made");
-        ask(&socket, &command).await.map_err(unavailable)?;
-        Self::pass(&killed_at, "when the user is made");
+    /// Creates a user. The process may be killed before, after, or a moment later.
+    async fn create_user(
+        socket: PathBuf,
+        killed_at: String,
+        command: String,
+    ) -> Result<(), EngineError> {
+        Self::kill_if(&killed_at, "before the user is created");
+        send(&socket, &command).await.map_err(unavailable)?;
+        Self::kill_if(&killed_at, "after the user is created");
         if let Some(ms) = killed_at.strip_suffix(" ms later").and_then(|ms| ms.parse().ok()) {
             let killer = move || {
                 std::thread::park_timeout(Duration::from_millis(ms));
@@ -131,7 +137,7 @@ impl Engine for RedisUsers {
 
     fn routes(&self, _: &MountOptions) -> &'static [Route] {
         const ROUTES: &[Route] =
-            &[Route::new("users/:seconds", &[Operation::Read], "Lends a user.")];
+            &[Route::new("users/:seconds", &[Operation::Read], "Issue a user.")];
         ROUTES
     }
 
@@ -144,18 +150,19 @@ impl Engine for RedisUsers {
         request: &'a Request,
         _: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
-        Self::pass(&self.killed_at, "before anything is intended");
+        Self::kill_if(&self.killed_at, "before the lease is recorded");
         let seconds = request.path.strip_prefix("users/").and_then(|text| text.parse().ok());
         let (name, password) = request.unique.split_at(8);
         let (name, password) = (hex::encode(name), hex::encode(password));
         let command = format!("ACL SETUSER {name} on >{password} ~* +@read");
-        let effect = Self::make(self.socket.clone(), self.killed_at.clone(), command);
+        let effect = Self::create_user(self.socket.clone(), self.killed_at.clone(), command);
         let ttl_ms = seconds.unwrap_or(60) * 1000;
         let private = name.clone().into();
         let lease = NewLease { ttl_ms, renewable: true, private, ..NewLease::default() };
-        let answer = Response::json(&json!({"username": name, "password": password}));
-        let lent = answer.map(|answer| answer.lend(lease.after(Duration::from_secs(1), effect)));
-        async move { lent }.boxed()
+        let response = Response::json(&json!({"username": name, "password": password}));
+        let leased = response
+            .map(|response| response.with_lease(lease.after(Duration::from_secs(1), effect)));
+        async move { leased }.boxed()
     }
 
     fn revoke<'a>(
@@ -164,15 +171,12 @@ impl Engine for RedisUsers {
         _: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<(), EngineError>> {
         async move {
-            Self::pass(&self.killed_at, "before the user is removed");
+            Self::kill_if(&self.killed_at, "before the user is removed");
             let name = std::str::from_utf8(&lease.private).unwrap_or_default();
-            ask(&self.socket, &format!("ACL DELUSER {name}")).await.map_err(unavailable)?;
-            Self::pass(&self.killed_at, "when the user is removed");
+            send(&self.socket, &format!("ACL DELUSER {name}")).await.map_err(unavailable)?;
+            Self::kill_if(&self.killed_at, "after the user is removed");
             Ok(())
         }
         .boxed()
     }
 }
-
-const POLL: Duration = Duration::from_millis(20);
-const POLLS_MAX: u32 = 500;

@@ -1,34 +1,30 @@
 //! `conclaved dev` on the directory of an earlier start.
 
-use anyhow::ensure;
+use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
+use crate::nodes::dev;
 
-#[tokio::test]
-async fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let cluster = Cluster::start(directory.path()).await?;
-    let body = r#"{"data": {"kept": "in the log"}}"#;
-    ensure!(cluster.as_root(0, "PUT /v1/secret/data/app", body).await?.status == 200);
-    let states: Vec<_> =
-        cluster.ready.nodes.iter().map(|node| node.data_dir.join("state")).collect();
+#[test]
+fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = dev(directory.path());
+    cluster.api().ok("PUT", "secret/data/app", json!({"data": {"kept": "in the log"}}));
+    let states = cluster.nodes.iter().map(|node| node.directory().join("data/state"));
+    let states = Vec::from_iter(states);
     drop(cluster);
-    states.iter().try_for_each(std::fs::remove_dir_all)?;
+    states.iter().try_for_each(std::fs::remove_dir_all).unwrap();
 
-    let cluster = Cluster::start(directory.path()).await?;
-    let read = cluster.as_root(0, "GET /v1/secret/data/app", "").await?;
-    ensure!(read.body.contains("in the log"), "{read:?}");
-    Ok(())
+    let cluster = dev(directory.path());
+    assert_eq!(cluster.api().get("secret/data/app")["data"]["data"]["kept"], "in the log");
 }
 
-#[tokio::test]
-async fn a_node_that_was_sealed_on_purpose_comes_up_unsealed() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let cluster = Cluster::start(directory.path()).await?;
-    ensure!(cluster.as_root(1, "PUT /v1/sys/seal", "").await?.status == 204);
+#[test]
+fn a_node_that_was_sealed_on_purpose_comes_up_unsealed() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = dev(directory.path());
+    assert_eq!(cluster.nodes[1].api.request("PUT", "sys/seal", Value::Null).0, 204);
     drop(cluster);
 
-    let cluster = Cluster::start(directory.path()).await?;
-    ensure!(cluster.as_root(1, "GET /v1/sys/mounts", "").await?.status == 200);
-    Ok(())
+    let cluster = dev(directory.path());
+    cluster.nodes[1].api.get("sys/mounts");
 }

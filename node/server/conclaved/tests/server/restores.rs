@@ -1,5 +1,5 @@
-//! What a real node does with backups that it must not believe: it proposes nothing. And with another
-//! cluster's that it is told to take all the same, and with its own from under an earlier root key.
+//! Restores on a real node: invalid backups, a forced restore of another cluster's backup, and a
+//! backup from before a root key rotation.
 
 use std::io::{Cursor, Read as _, Write as _};
 use std::path::Path;
@@ -12,23 +12,25 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use serde_json::json;
 
-use crate::node::Node;
+use crate::grpc::{committed_index, connect, init, mount_secret, new_cluster, save_backup, unseal};
+use crate::nodes::start_tls;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_refused_backup_proposes_nothing() -> anyhow::Result<()> {
     let (here, elsewhere) = (tempfile::tempdir()?, tempfile::tempdir()?);
-    let (node, token) = Node::found(here.path()).await?;
-    let (other, other_token) = Node::found(elsewhere.path()).await?;
-    let (client, other_client) = (node.client(&token).await?, other.client(&other_token).await?);
+    let (node, token) = new_cluster(here.path(), &json!({})).await?;
+    let (other, other_token) = new_cluster(elsewhere.path(), &json!({})).await?;
+    let (client, other_client) =
+        (connect(&node.api, &token).await?, connect(&other.api, &other_token).await?);
     for client in [&client, &other_client] {
-        Node::mount_secret(client).await?;
+        mount_secret(client).await?;
     }
     client.kv("secret").put("a", &json!({"n": 1}), None).await?;
-    let (first, foreign) = (save(&client).await?, save(&other_client).await?);
+    let (first, foreign) = (save_backup(&client).await?, save_backup(&other_client).await?);
     client.kv("secret").put("a", &json!({"n": 2}), None).await?;
-    let second = save(&client).await?;
+    let second = save_backup(&client).await?;
 
-    let before = committed(&client).await?;
+    let before = committed_index(&client).await?;
     for (what, backup) in [
         ("of another cluster", foreign),
         ("cut", second[..second.len() - 40].to_vec()),
@@ -41,7 +43,7 @@ async fn a_refused_backup_proposes_nothing() -> anyhow::Result<()> {
         let refused = client.operator().restore_snapshot(false, open).await;
         let refused = refused.err().with_context(|| format!("a backup that is {what}"))?;
         ensure!(refused.code() == Some(ErrorCode::InvalidRequest), "{what}: {refused}");
-        ensure!(committed(&client).await? == before, "{what}: something was proposed");
+        ensure!(committed_index(&client).await? == before, "{what}: something was proposed");
     }
     ensure!(value(&client).await? == 2, "the state changed");
 
@@ -52,52 +54,50 @@ async fn a_refused_backup_proposes_nothing() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The node has no key of that cluster: it seals itself, opens with that cluster's share, serves what
-/// it held, and lets in who opens the same seal.
+/// The node has no key of the other cluster, so it seals itself. That cluster's share then unseals
+/// it, and admits a new node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_clusters_backup_is_taken_by_force_and_opens_with_its_key() -> anyhow::Result<()> {
+async fn another_clusters_backup_is_restored_by_force_and_unseals_with_its_share()
+-> anyhow::Result<()> {
     let (here, elsewhere, third) =
         (tempfile::tempdir()?, tempfile::tempdir()?, tempfile::tempdir()?);
-    let (node, token) = Node::found(here.path()).await?;
-    let shamir = json!({"shamir": {}});
-    let other = Node::start_with(elsewhere.path(), &json!({"seal": shamir}))?;
-    let made = other.init(1).await?;
-    let other_client = other.client(&made.root_token).await?;
-    Node::mount_secret(&other_client).await?;
+    let (node, token) = new_cluster(here.path(), &json!({})).await?;
+    let shamir = json!({"static": null, "shamir": {}});
+    let other = start_tls(elsewhere.path(), &json!({"seal": shamir}))?;
+    let foreign_keys = init(&other.api, 1).await?;
+    let other_client = connect(&other.api, &foreign_keys.root_token).await?;
+    mount_secret(&other_client).await?;
     other_client.kv("secret").put("a", &json!({"n": 3}), None).await?;
-    let foreign = save(&other_client).await?;
+    let foreign = save_backup(&other_client).await?;
 
-    let client = node.client(&token).await?;
+    let client = connect(&node.api, &token).await?;
     let open = || Ok(Cursor::new(foreign.clone()));
     let restored = client.operator().restore_snapshot(true, open).await?;
     ensure!(restored.epoch == 2, "{restored:?}");
-    node.unseal(&made.keys[0]).await?;
-    let client = node.client(&made.root_token).await?;
-    ensure!(value(&client).await? == 3, "it serves something else than the backup");
-    let authority = |base: &Path| std::fs::read(base.join("data/tls/ca.crt"));
-    ensure!(
-        authority(here.path())? == authority(elsewhere.path())?,
-        "it signs by another authority"
-    );
+    unseal(&node.api, &foreign_keys.keys[0]).await?;
+    let client = connect(&node.api, &foreign_keys.root_token).await?;
+    ensure!(value(&client).await? == 3, "the state is not the backup");
+    let ca = |base: &Path| std::fs::read(base.join("data/tls/ca.crt"));
+    ensure!(ca(here.path())? == ca(elsewhere.path())?, "the node kept its own CA");
 
     let member = client.operator().members().await?.into_iter().next().context("a member")?;
     let peers = json!([{"leader_cluster_addr": member.cluster_addr}]);
-    let storage = json!({"raft": {"path": "data", "node_id": "node-2", "retry_join": peers}});
-    let joiner = Node::start_with(third.path(), &json!({"seal": shamir, "storage": storage}))?;
-    joiner.unseal(&made.keys[0]).await?;
-    let client = joiner.client(&made.root_token).await?;
-    ensure!(value(&client).await? == 3, "the joiner has something else");
+    let storage = json!({"raft": {"node_id": "node-2", "retry_join": peers}});
+    let joiner = start_tls(third.path(), &json!({"seal": shamir, "storage": storage}))?;
+    unseal(&joiner.api, &foreign_keys.keys[0]).await?;
+    let client = connect(&joiner.api, &foreign_keys.root_token).await?;
+    ensure!(value(&client).await? == 3, "the new node has other data");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_root_key_survives_a_kill_and_gives_way_to_an_older_backup() -> anyhow::Result<()> {
+async fn a_new_root_key_survives_a_kill_and_is_replaced_by_an_older_backup() -> anyhow::Result<()> {
     let here = tempfile::tempdir()?;
-    let (node, token) = Node::found(here.path()).await?;
-    let client = node.client(&token).await?;
-    Node::mount_secret(&client).await?;
+    let (node, token) = new_cluster(here.path(), &json!({})).await?;
+    let client = connect(&node.api, &token).await?;
+    mount_secret(&client).await?;
     client.kv("secret").put("a", &json!({"n": 1}), None).await?;
-    let backup = save(&client).await?;
+    let backup = save_backup(&client).await?;
 
     let rotate = async || client.logical().call(Operation::Write, "sys/rotate/root", None).await;
     let key_file = here.path().join("seal.key");
@@ -110,10 +110,10 @@ async fn a_new_root_key_survives_a_kill_and_gives_way_to_an_older_backup() -> an
     client.kv("secret").put("a", &json!({"n": 2}), None).await?;
 
     drop(node);
-    let node = Node::start(here.path())?;
-    let client = node.client(&token).await?;
+    let node = start_tls(here.path(), &json!({}))?;
+    let client = connect(&node.api, &token).await?;
     ensure!(value(&client).await? == 2, "what was written under the new keys is gone");
-    // A node that sealed itself would stay so.
+    // Without the key file, a node that sealed itself would stay sealed.
     std::fs::remove_file(&key_file)?;
     client.operator().restore_snapshot(false, || Ok(Cursor::new(backup.clone()))).await?;
     ensure!(value(&client).await? == 1, "the backup is not the state");
@@ -121,24 +121,12 @@ async fn a_new_root_key_survives_a_kill_and_gives_way_to_an_older_backup() -> an
     Ok(())
 }
 
-async fn save(client: &Client) -> anyhow::Result<Vec<u8>> {
-    let (mut backup, mut whole) = (client.operator().save_snapshot().await?, Vec::new());
-    while let Some(piece) = backup.next().await? {
-        whole.extend_from_slice(&piece);
-    }
-    Ok(whole)
-}
-
-async fn committed(client: &Client) -> anyhow::Result<u64> {
-    Ok(client.operator().status(None).await?.committed_index)
-}
-
 async fn value(client: &Client) -> anyhow::Result<u64> {
     let secret = client.kv("secret").get("a", None).await?.context("it was written")?;
     secret.value()?["n"].as_u64().context("a number")
 }
 
-/// One bit of the state is another one.
+/// Flips one bit of the state.
 fn forge(backup: &[u8]) -> anyhow::Result<Vec<u8>> {
     let mut tar = unpack(backup)?;
     let state = ends(&tar)?[0] + TAR_BLOCK_BYTES;
@@ -146,14 +134,14 @@ fn forge(backup: &[u8]) -> anyhow::Result<Vec<u8>> {
     pack(&tar)
 }
 
-/// What the first says of itself, and all the rest of the second.
+/// The metadata of `first`, followed by the rest of `second`.
 fn splice(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
     let (first, second) = (unpack(first)?, unpack(second)?);
     let (meta, rest) = (&first[..ends(&first)?[0]], &second[ends(&second)?[0]..]);
     pack(&[meta, rest].concat())
 }
 
-/// Where the members of a tar archive end.
+/// The offset at which each member of a tar archive ends.
 fn ends(tar: &[u8]) -> anyhow::Result<Vec<usize>> {
     let (mut ends, mut at) = (Vec::new(), 0);
     while tar.get(at).is_some_and(|first| *first != 0) {

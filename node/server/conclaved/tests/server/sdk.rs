@@ -1,23 +1,24 @@
-//! What the SDK makes of a real node's answers, where a fake one would only repeat what the SDK expects.
+//! The SDK against a real node, for cases in which a fake would only repeat the SDK's assumptions.
 
 use anyhow::{Context, ensure};
 use conclave_sdk::{Client, ErrorCode, Operation};
+use conclave_testkit::Node;
 use serde_json::{Value, json};
 
-use crate::node::Node;
+use crate::grpc::{connect, mount_secret, new_cluster, write};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn absence_is_told_from_what_looks_like_it() -> anyhow::Result<()> {
+async fn a_missing_secret_differs_from_a_missing_mount_or_deleted_version() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    let client = node.client(&token).await?;
-    Node::mount_secret(&client).await?;
+    let (node, token) = new_cluster(directory.path(), &json!({})).await?;
+    let client = connect(&node.api, &token).await?;
+    mount_secret(&client).await?;
     write(&client, "secret/config", json!({"delete_version_after": "1h"})).await?;
     let kv = client.kv("secret");
     kv.put("a", json!({"n": 1}), None).await?;
     kv.update("a", |old| json!({"old": old})).await?;
     let secret = kv.get("a", None).await?.context("it was written")?;
-    ensure!(secret.value()? == json!({"old": {"n": 1}}), "a deletion ahead is none yet");
+    ensure!(secret.value()? == json!({"old": {"n": 1}}), "a scheduled deletion has no effect yet");
 
     ensure!(kv.get("b", None).await?.is_none() && kv.list("b").await?.is_empty());
     let mistyped = client.kv("secert");
@@ -32,13 +33,13 @@ async fn absence_is_told_from_what_looks_like_it() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// As many keys as there may be, as long as they may be, of a character that JSON doubles.
+/// The most keys and the longest values allowed, created of a character that JSON escapes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_version_is_told_of_with_the_longest_metadata() -> anyhow::Result<()> {
+async fn a_deleted_version_returns_the_largest_custom_metadata() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    let client = node.client(&token).await?;
-    Node::mount_secret(&client).await?;
+    let (node, token) = new_cluster(directory.path(), &json!({})).await?;
+    let client = connect(&node.api, &token).await?;
+    mount_secret(&client).await?;
     let quotes = |count: usize| "\"".repeat(count);
     let pair = |number: u32| (format!("{number:02}{}", quotes(126)), Value::from(quotes(512)));
     let custom = Value::Object((0..64).map(pair).collect());
@@ -55,11 +56,11 @@ async fn a_deleted_version_is_told_of_with_the_longest_metadata() -> anyhow::Res
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
+async fn restricted_tokens_can_use_all_their_permissions() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    let root = node.client(&token).await?;
-    Node::mount_secret(&root).await?;
+    let (node, token) = new_cluster(directory.path(), &json!({})).await?;
+    let root = connect(&node.api, &token).await?;
+    mount_secret(&root).await?;
     let policy = "path \"secret/*\" {\n capabilities = [\"create\", \"list\"]\n pagination_limit = 2\n}\n\
                   path \"sys/rotate\" {\n capabilities = [\"update\", \"sudo\"]\n}";
     write(&root, "sys/policies/acl/narrow", json!({"policy": policy})).await?;
@@ -69,7 +70,8 @@ async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
     }
     ensure!(narrow(&node, &root, 0).await?.kv("secret").list("").await? == names);
 
-    // The refusal of its request id takes no use, and the rotation takes the one there is.
+    // The refused attempt with a request ID does not count as a use, so the rotation gets the only
+    // one.
     let once = narrow(&node, &root, 1).await?;
     write(&once, "sys/rotate", json!({})).await?;
     let again = once.logical().call(Operation::Write, "sys/rotate", None).await;
@@ -79,11 +81,11 @@ async fn narrow_tokens_do_all_that_they_may() -> anyhow::Result<()> {
 
 /// Only the policy `default` lets a token open a session.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_may_open_no_session_writes_without() -> anyhow::Result<()> {
+async fn a_token_that_may_not_open_a_session_writes_without_one() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    let root = node.client(&token).await?;
-    Node::mount_secret(&root).await?;
+    let (node, token) = new_cluster(directory.path(), &json!({})).await?;
+    let root = connect(&node.api, &token).await?;
+    mount_secret(&root).await?;
     let policy = r#"path "secret/*" { capabilities = ["create"] }"#;
     write(&root, "sys/policies/acl/bare", json!({"policy": policy})).await?;
     let body = json!({"policies": ["bare"], "no_default_policy": true, "num_uses": 1});
@@ -91,21 +93,21 @@ async fn who_may_open_no_session_writes_without() -> anyhow::Result<()> {
     let wrapped = wrapping.call(Operation::Write, "auth/token/create", Some(&body)).await?;
     let info: Value = serde_json::from_slice(&wrapped.wrap_info.context("it is wrapped")?)?;
 
-    let opener = node.client(info["token"].as_str().context("its text")?).await?;
-    let made = opener.logical().call(Operation::Write, "sys/wrapping/unwrap", None).await?;
-    let auth: Value = serde_json::from_slice(&made.auth.context("a token")?)?;
-    let bare = node.client(auth["client_token"].as_str().context("its text")?).await?;
+    let opener = connect(&node.api, info["token"].as_str().context("a token")?).await?;
+    let created = opener.logical().call(Operation::Write, "sys/wrapping/unwrap", None).await?;
+    let auth: Value = serde_json::from_slice(&created.auth.context("a token")?)?;
+    let bare = connect(&node.api, auth["client_token"].as_str().context("a token")?).await?;
     bare.kv("secret").put("a", json!({"n": 1}), None).await?;
     Ok(())
 }
 
-/// Longer than gRPC libraries take unless they are told to.
+/// The response exceeds the default message limit of gRPC libraries.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_long_answer_arrives() -> anyhow::Result<()> {
+async fn a_large_response_arrives() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    let client = node.client(&token).await?;
-    Node::mount_secret(&client).await?;
+    let (node, token) = new_cluster(directory.path(), &json!({})).await?;
+    let client = connect(&node.api, &token).await?;
+    mount_secret(&client).await?;
     let custom = (0..64).map(|number| (format!("{number:0128}"), json!("v".repeat(512))));
     let body = json!({"custom_metadata": Value::Object(custom.collect())});
     for number in 0..110 {
@@ -116,12 +118,12 @@ async fn a_long_answer_arrives() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Version 1 would take `data/` for a part of the name, and keep the whole body as the secret.
+/// KV version 1 would treat `data/` as part of the name, and store the whole body as the secret.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typed_calls_are_refused_at_a_mount_without_versions() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let (node, token) = Node::found(directory.path()).await?;
-    let client = node.client(&token).await?;
+    let (node, token) = new_cluster(directory.path(), &json!({})).await?;
+    let client = connect(&node.api, &token).await?;
     write(&client, "sys/mounts/old", json!({"type": "kv"})).await?;
     write(&client, "old/data/a", json!({"n": 1})).await?;
     let kv = client.kv("old");
@@ -132,8 +134,8 @@ async fn typed_calls_are_refused_at_a_mount_without_versions() -> anyhow::Result
         ("delete", kv.delete("a", &[]).await.err()),
         ("delete of a version", kv.delete("a", &[1]).await.err()),
     ] {
-        let said = error.with_context(|| format!("{call} was served"))?.to_string();
-        ensure!(said.contains("not a KV version 2 mount"), "{call}: {said}");
+        let message = error.with_context(|| format!("{call} was served"))?.to_string();
+        ensure!(message.contains("not a KV version 2 mount"), "{call}: {message}");
     }
     let kept = client.logical().call(Operation::Read, "old/data/a", None).await?;
     ensure!(kept.value()? == json!({"n": 1}));
@@ -142,12 +144,7 @@ async fn typed_calls_are_refused_at_a_mount_without_versions() -> anyhow::Result
 
 async fn narrow(node: &Node, root: &Client, uses: u64) -> anyhow::Result<Client> {
     let body = json!({"policies": ["narrow"], "num_uses": uses});
-    let made = root.logical().call(Operation::Write, "auth/token/create", Some(&body)).await?;
-    let auth: Value = serde_json::from_slice(&made.auth.context("a token")?)?;
-    node.client(auth["client_token"].as_str().context("its text")?).await
-}
-
-async fn write(client: &Client, path: &str, body: Value) -> anyhow::Result<()> {
-    client.logical().call(Operation::Write, path, Some(&body)).await?;
-    Ok(())
+    let created = root.logical().call(Operation::Write, "auth/token/create", Some(&body)).await?;
+    let auth: Value = serde_json::from_slice(&created.auth.context("a token")?)?;
+    connect(&node.api, auth["client_token"].as_str().context("a token")?).await
 }

@@ -1,117 +1,106 @@
 //! Replacing the static seal key.
 
 use std::io::Cursor;
-use std::path::Path;
 
 use anyhow::{Context, ensure};
-use conclave_sdk::{Client, Config};
-use serde_json::json;
+use conclave_sdk::Client;
+use conclave_testkit::{Node, wait_until};
+use serde_json::{Value, json};
 
-use crate::operator::{Operator, config, log, until_logged};
-use crate::plain::Process;
+use crate::grpc::{connect, save_backup};
+use crate::nodes::{self, static_seal};
 
 const REPLACED: &str = "static seal key replaced";
-
-fn start(base: &Path, name: &str, key: &str, previous: Option<&str>) -> anyhow::Result<Process> {
-    let mut config = config(name, key, &[]);
-    if let Some(previous) = previous {
-        config["seal"]["static"]["previous_key"] = json!(previous.repeat(32));
-    }
-    Process::start(base, name, &config, &[])
-}
-
-async fn client(node: &Process, operator: &Operator) -> anyhow::Result<Client> {
-    operator.until(node, ("GET", "sys/mounts", ""), |_| true).await?;
-    let mut config = Config::new([format!("http://{}", node.api)]).with_token(&operator.token);
-    config.discover = false;
-    Ok(Client::connect(config).await?)
-}
-
-async fn save(node: &Process, operator: &Operator) -> anyhow::Result<Vec<u8>> {
-    let client = client(node, operator).await?;
-    let (mut pieces, mut backup) = (client.operator().save_snapshot().await?, Vec::new());
-    while let Some(piece) = pieces.next().await? {
-        backup.extend_from_slice(&piece);
-    }
-    Ok(backup)
-}
 
 #[tokio::test]
 async fn one_unseal_after_a_restore_into_a_new_cluster_unseals_all() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let lost = start(directory.path(), "lost", "01", None)?;
-    let former = Operator::init(&lost).await?;
-    let backup = save(&lost, &former).await?;
+    let base = directory.path();
+    let mut lost = nodes::start(base, "lost", &static_seal("01"), &[], "");
+    let (old_token, old_share) = nodes::init(&mut lost);
+    let backup = save_backup(&client(&lost).await?).await?;
     drop(lost);
 
-    let a = start(directory.path(), "a", "02", None)?;
-    let operator = Operator::init(&a).await?;
-    let b = Process::start(directory.path(), "b", &config("b", "02", &[&a]), &[])?;
-    operator.until_voters(&[&a, &b]).await?;
-    let restoring = client(&a, &operator).await?;
+    let mut a = nodes::start(base, "a", &static_seal("02"), &[], "");
+    let (token, _) = nodes::init(&mut a);
+    let mut b = nodes::start(base, "b", &static_seal("02"), &[&a], &token);
+    Node::wait_for_voters(&[&a, &b]);
+    let restoring = client(&a).await?;
     restoring.operator().restore_snapshot(true, || Ok(Cursor::new(backup.clone()))).await?;
-    for node in [&a, &b] {
-        node.wait("sys/seal-status", |status| status["sealed"] == true).await?;
+    for node in [&mut a, &mut b] {
+        node.api = node.api.with_token(&old_token);
+        node.api.wait_for("sys/seal-status", |status| status["sealed"] == true);
     }
-    former.put(&b, "sys/unseal", &json!({"key": former.share}).to_string()).await?;
-    former.until_voters(&[&a, &b]).await
+    b.unseal(&[old_share]);
+    Node::wait_for_voters(&[&a, &b]);
+    Ok(())
 }
 
-#[tokio::test]
-async fn the_key_is_replaced_once_every_running_member_has_it() -> anyhow::Result<()> {
-    let directory = tempfile::tempdir()?;
-    let base = directory.path();
-    let a = start(base, "a", "01", None)?;
-    let operator = Operator::init(&a).await?;
-    let b = Process::start(base, "b", &config("b", "01", &[&a]), &[])?;
-    operator.until_voters(&[&a, &b]).await?;
+#[test]
+fn the_key_is_replaced_once_every_running_member_has_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (old, new, mut both) = (static_seal("01"), static_seal("02"), static_seal("02"));
+    both["seal"]["static"]["previous_key"] = json!("01".repeat(32));
+    let mut a = nodes::start(directory.path(), "a", &old, &[], "");
+    let (token, _) = nodes::init(&mut a);
+    let start = |name: &str, seal: &Value, peers: &[&Node]| {
+        nodes::start(directory.path(), name, seal, peers, &token)
+    };
+    let b = start("b", &old, &[&a]);
+    Node::wait_for_voters(&[&a, &b]);
 
     drop(a);
-    let a = start(base, "a", "02", Some("01"))?;
-    operator.until_voters(&[&a, &b]).await?;
-    if a.wait("sys/leader", |_| true).await?["is_self"] != true {
-        operator.put(&b, "sys/step-down", "").await?;
+    let mut a = start("a", &both, &[]);
+    Node::wait_for_voters(&[&a, &b]);
+    if a.api.wait_for("sys/leader", |_| true)["is_self"] != true {
+        b.api.retry("PUT", "sys/step-down", Value::Null);
     }
-    until_logged(&[&a], "is not replaced yet").await?;
-    ensure!(!log(&a).contains(REPLACED));
+    a.wait_for_log("is not replaced yet");
+    assert!(!a.log().contains(REPLACED));
 
     drop(b);
-    let b = start(base, "b", "02", Some("01"))?;
-    until_logged(&[&a, &b], REPLACED).await?;
+    let b = start("b", &both, &[]);
+    wait_until(REPLACED, || [&a, &b].iter().any(|node| node.log().contains(REPLACED)));
     drop((a, b));
-    let a = start(base, "a", "02", None)?;
-    let b = Process::start(base, "b", &config("b", "02", &[&a]), &[])?;
-    operator.until_voters(&[&a, &b]).await
+    let a = start("a", &new, &[]);
+    let b = start("b", &new, &[&a]);
+    Node::wait_for_voters(&[&a, &b]);
 }
 
 #[tokio::test]
 async fn recovery_shares_replace_a_lost_key_and_older_backups_need_force() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let start = |key| start(directory.path(), "a", key, None);
-    let node = start("01")?;
-    let operator = Operator::init(&node).await?;
-    operator.put(&node, "cubbyhole/a", r#"{"n":1}"#).await?;
-    let backup = save(&node, &operator).await?;
-    operator.put(&node, "cubbyhole/a", r#"{"n":2}"#).await?;
+    let mut node = nodes::start(directory.path(), "a", &static_seal("01"), &[], "");
+    let (token, share) = nodes::init(&mut node);
+    node.api.retry("PUT", "cubbyhole/a", json!({"n": 1}));
+    let backup = save_backup(&client(&node).await?).await?;
+    node.api.retry("PUT", "cubbyhole/a", json!({"n": 2}));
 
-    drop(node);
-    let node = start("02")?;
-    until_logged(&[&node], "is not this cluster's").await?;
-    operator.put(&node, "sys/unseal", &json!({"key": operator.share}).to_string()).await?;
-    until_logged(&[&node], REPLACED).await?;
+    let restart = |node: Node| {
+        drop(node);
+        nodes::start(directory.path(), "a", &static_seal("02"), &[], &token)
+    };
+    let mut node = restart(node);
+    node.wait_for_log("is not this cluster's");
+    node.unseal(&[share]);
+    node.wait_for_log(REPLACED);
 
-    drop(node);
-    let node = start("02")?;
-    let restoring = client(&node, &operator).await?;
+    let mut node = restart(node);
+    let restoring = client(&node).await?;
     let open = || Ok(Cursor::new(backup.clone()));
     let refused = restoring.operator().restore_snapshot(false, open).await;
     let refused = refused.err().context("it was restored without force")?.to_string();
     ensure!(refused.contains("would seal every node") && refused.contains("-force"), "{refused}");
-    let read = ("GET", "cubbyhole/a", "");
-    operator.until(&node, read, |secret| secret["data"]["n"] == 2).await?;
+    node.api.wait_for("cubbyhole/a", |secret| secret["data"]["n"] == 2);
     restoring.operator().restore_snapshot(true, open).await?;
-    until_logged(&[&node], REPLACED).await?;
+    node.wait_for_log(REPLACED);
 
-    drop(node);
-    operator.until(&start("02")?, read, |secret| secret["data"]["n"] == 1).await.map(drop)
+    restart(node).api.wait_for("cubbyhole/a", |secret| secret["data"]["n"] == 1);
+    Ok(())
+}
+
+/// A root client, once the node serves reads.
+async fn client(node: &Node) -> anyhow::Result<Client> {
+    node.api.retry("GET", "sys/mounts", Value::Null);
+    connect(&node.api, node.api.token()).await
 }

@@ -1,31 +1,28 @@
-//! A node that opens by its static key, and has no shares.
+//! A node with a static seal and no recovery shares.
 
-use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
-use crate::plain::Process;
+use crate::nodes;
 
-#[tokio::test]
-async fn sealed_on_purpose_it_opens_to_who_gives_that_key() -> anyhow::Result<()> {
-    let (directory, key) = (tempfile::tempdir()?, "c4a7".repeat(16));
-    let extra = json!({"seal": {"static": {"key_env": "SEAL_KEY"}}});
-    let node = Process::start(directory.path(), "one", &extra, &[("SEAL_KEY", &key)])?;
-    node.wait("sys/seal-status", |_| true).await?;
-    let (status, _) = node.ask("PUT", "sys/init", "", r#"{"recovery_threshold": 3}"#).await?;
-    ensure!(status == 400, "three of no shares: {status}");
-    let made: Value = serde_json::from_str(&node.ask("PUT", "sys/init", "", "{}").await?.1)?;
-    let root = format!("x-vault-token: {}\r\n", made["root_token"].as_str().context("a token")?);
-    node.wait("sys/health", |health| health["standby"] == false).await?;
-    ensure!(node.ask("PUT", "sys/seal", &root, "").await?.0 == 204);
-    node.wait("sys/seal-status", |status| status["sealed"] == true).await?;
-    let unseal = async |key: &str| {
-        node.ask("PUT", "sys/unseal", "", &json!({ "key": key }).to_string()).await
-    };
+#[test]
+fn after_a_manual_seal_only_the_static_key_unseals() {
+    let (directory, key) = (tempfile::tempdir().unwrap(), "c4a7".repeat(16));
+    let config = json!({"seal": {"static": {"key_env": "SEAL_KEY"}}});
+    let mut node = nodes::prepare(directory.path(), "one", &config);
+    node.spawn(node.command().env("SEAL_KEY", &key)).unwrap();
+    node.wait_until_listening();
+    let anonymous = node.api.clone();
+    let (status, _) = anonymous.request("PUT", "sys/init", json!({"recovery_threshold": 3}));
+    assert_eq!(status, 400, "a threshold needs shares");
+    node.init(json!({}));
+    node.wait_until_active();
+    assert_eq!(node.api.request("PUT", "sys/seal", Value::Null).0, 204);
+    anonymous.wait_for("sys/seal-status", |status| status["sealed"] == true);
+    let unseal = |key: &str| anonymous.request("PUT", "sys/unseal", json!({"key": key}));
     for wrong in ["c4a8".repeat(16), format!("{key}01"), "c4".into()] {
-        let (status, answer) = unseal(&wrong).await?;
-        ensure!(status == 400 && answer.contains("provide its static key"), "{status} {answer}");
+        let (status, error) = unseal(&wrong);
+        assert!(status == 400 && error.to_string().contains("provide its static key"), "{error}");
     }
-    let (status, answer) = unseal(&key).await?;
-    ensure!(status == 200 && answer.contains(r#""sealed":false"#), "{status} {answer}");
-    Ok(())
+    let (status, response) = unseal(&key);
+    assert!(status == 200 && response["sealed"] == false, "{status} {response}");
 }

@@ -1,13 +1,7 @@
-//! A node with an engine of one's own, which does nothing but lend. Every node of a cluster must run the
-//! same program, so `dev` starts nodes of this one.
+//! A server with a custom secrets engine that only issues leases. The crate's manifest shows how to
+//! run it. Fault tests and lease benchmarks use it in place of `conclaved`.
 //!
-//! ```text
-//! cargo run -p conclave-server --example lender -- dev
-//! conclave secrets enable -path=lend lender
-//! conclave read lend/for/60
-//! ```
-//!
-//! Fault tests and measurements of leases run it in the place of `conclaved`.
+//! Every node of a cluster must run the same program, so `dev` starts its nodes from this one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,7 +18,7 @@ use serde_json::json;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// A node that lends.
+/// A server with an engine that issues leases.
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -39,23 +33,25 @@ enum Command {
     Dev(dev::Arguments),
 }
 
-/// `for/<seconds>` lends for so long, `until/<ms>` until then.
+/// `for/<seconds>` issues a lease with that TTL, and `until/<ms>` one that expires at that time.
 #[derive(Default)]
-struct Lender {
-    /// Leases that this node has taken back.
-    returned: AtomicU64,
+struct LeaseEngine {
+    /// The number of leases that this node has revoked.
+    revoked: AtomicU64,
 }
 
-impl Engine for Lender {
+impl Engine for LeaseEngine {
     fn kind(&self) -> &'static str {
         "lender"
     }
 
     fn routes(&self, _: &MountOptions) -> &'static [Route] {
         const ROUTES: &[Route] = &[
-            Route::new("for/:seconds", &[Operation::Read], "Lends for so long.").apart(),
-            Route::new("until/:ms", &[Operation::Read], "Lends until then.").apart(),
-            Route::new("returned", &[Operation::Read], "How many the leader took back.").apart(),
+            Route::new("for/:seconds", &[Operation::Read], "Issue a lease with a TTL.")
+                .concurrent(),
+            Route::new("until/:ms", &[Operation::Read], "Issue a lease with an expiry time.")
+                .concurrent(),
+            Route::new("returned", &[Operation::Read], "Count the revoked leases.").concurrent(),
         ];
         ROUTES
     }
@@ -66,7 +62,7 @@ impl Engine for Lender {
         _: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<Response, EngineError>> {
         let Some((kind, number)) = request.path.split_once('/') else {
-            let count = self.returned.load(Ordering::Relaxed);
+            let count = self.revoked.load(Ordering::Relaxed);
             return async move { Response::json(&json!({"lease_count": count})) }.boxed();
         };
         let number: u64 = number.parse().unwrap_or(0);
@@ -75,8 +71,8 @@ impl Engine for Lender {
             _ => number * 1000,
         };
         let lease = NewLease { ttl_ms, renewable: true, ..NewLease::default() };
-        let answer = Response::json(&json!({"user": hex::encode(request.unique)}));
-        async move { Ok(answer?.lend(lease)) }.boxed()
+        let response = Response::json(&json!({"user": hex::encode(request.unique)}));
+        async move { Ok(response?.with_lease(lease)) }.boxed()
     }
 
     fn revoke<'a>(
@@ -84,7 +80,7 @@ impl Engine for Lender {
         _: &'a Lease,
         _: &'a mut dyn Storage,
     ) -> BoxFuture<'a, Result<(), EngineError>> {
-        self.returned.fetch_add(1, Ordering::Relaxed);
+        self.revoked.fetch_add(1, Ordering::Relaxed);
         async { Ok(()) }.boxed()
     }
 }
@@ -94,7 +90,7 @@ fn main() -> anyhow::Result<()> {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     match Arguments::parse().command {
         Command::Server(arguments) => {
-            server::run_with(arguments, vec![Arc::new(Lender::default())])
+            server::run_with(arguments, vec![Arc::new(LeaseEngine::default())])
         }
         Command::Dev(arguments) => dev::run(arguments),
     }

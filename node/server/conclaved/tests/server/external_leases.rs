@@ -1,33 +1,34 @@
-//! Leases on what stands outside: users of a real Redis. Whenever a node is killed, no user stays
-//! without a lease, and no lease without its user.
+//! Leases on users of a real Redis. Whenever the node is killed, no user remains without a lease,
+//! and no lease without its user.
 
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use clap::Parser;
 use conclave_sdk::{Client, ErrorCode, Operation};
 use conclave_server::commands::server;
-use conclave_server::{system, tls};
-use serde_json::{Value, json};
+use conclave_server::tls;
+use conclave_testkit::Node;
+use serde_json::json;
 
-use crate::node::Node;
+use crate::grpc::{POLLS_MAX, connect, init, pause, write};
+use crate::nodes::prepare_tls;
 use crate::redis::{Redis, RedisUsers};
 
-/// Where the program below is killed: before, between and behind the three steps of lending, and around
-/// taking back. What is killed a moment later may have come to its end before.
+/// The points at which the node is killed: around the steps of issuing a lease, and around its
+/// revocation. With a delayed kill, the request may complete first.
 const STEPS: [&str; 9] = [
-    "before anything is intended",
-    "before the user is made",
-    "when the user is made",
+    "before the lease is recorded",
+    "before the user is created",
+    "after the user is created",
     "0 ms later",
     "1 ms later",
     "3 ms later",
     "8 ms later",
     "before the user is removed",
-    "when the user is removed",
+    "after the user is removed",
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -36,66 +37,67 @@ async fn no_kill_leaves_a_user_without_a_lease_or_a_lease_without_its_user() -> 
     let directory = tempfile::tempdir()?;
     let base = directory.path();
     let redis = Redis::start(base).await?;
-    std::fs::write(base.join("seal.key"), "07".repeat(32))?;
-    let node = start(base, &redis, "never")?;
-    let token = node.found_cluster().await?;
-    let client = node.client(&token).await?;
-    let mount = json!({"type": "redis-users"});
-    client.logical().call(Operation::Write, "sys/mounts/redis", Some(&mount)).await?;
 
-    let lent = client.logical().borrow("redis/users/2").await?;
-    let user = lent.value()?;
+    let node = start(base, &redis, "never")?;
+    let token = init(&node.api, 0).await?.root_token;
+    let client = connect(&node.api, &token).await?;
+    write(&client, "sys/mounts/redis", json!({"type": "redis-users"})).await?;
+
+    let issued = client.logical().borrow("redis/users/2").await?;
+    let user = issued.value()?;
     let text = |name: &str| user[name].as_str().unwrap_or_default();
-    ensure!(lent.lease_id.starts_with("redis/users/2/") && lent.lease_duration_s == 2);
-    ensure!(redis.lets_in(text("username"), text("password")).await, "the user is not there");
+    ensure!(issued.lease_id.starts_with("redis/users/2/") && issued.lease_duration_s == 2);
+    ensure!(redis.accepts(text("username"), text("password")).await, "the user is not there");
     wait_until("the user is gone", async || Ok(redis.users().await?.is_empty())).await?;
     drop(node);
 
     for step in STEPS {
-        let node = start(base, &redis, step)?;
+        let mut node = start(base, &redis, step)?;
+        let api = node.api.clone();
         let work = async {
-            let client = node.client(&token).await?;
-            let lent = client.logical().borrow("redis/users/600").await?;
-            let lease = json!({"lease_id": lent.lease_id});
-            client.logical().call(Operation::Write, "sys/leases/revoke", Some(&lease)).await?;
-            anyhow::Ok(())
+            let client = connect(&api, &token).await?;
+            let issued = client.logical().borrow("redis/users/600").await?;
+            write(&client, "sys/leases/revoke", json!({"lease_id": issued.lease_id})).await
+        };
+        let exited = async {
+            while node.exit_status().is_none() {
+                pause().await;
+            }
         };
         tokio::select! {
             done = work => {
                 done.with_context(|| format!("not killed {step}"))?;
                 ensure!(step.ends_with("later"), "not killed {step}");
             }
-            ended = node.ended() => ended?,
+            () = exited => {}
         }
     }
 
     let node = start(base, &redis, "never")?;
-    let client = node.client(&token).await?;
+    let client = connect(&node.api, &token).await?;
     wait_until("each lease has its user", async || {
         Ok(leases(&client).await? == Some(redis.users().await?.len()))
     })
     .await?;
-    let below = "sys/leases/revoke-prefix/redis";
-    client.logical().call(Operation::Write, below, Some(&json!({}))).await?;
+    write(&client, "sys/leases/revoke-prefix/redis", json!({})).await?;
     ensure!(redis.users().await?.is_empty(), "a user had no lease");
     ensure!(leases(&client).await? == Some(0));
     Ok(())
 }
 
-/// How many leases there are; `None` while one of them is only intended.
+/// The number of leases; `None` while one of them is still pending.
 async fn leases(client: &Client) -> anyhow::Result<Option<usize>> {
     let path = "redis/users/600";
     let list = format!("sys/leases/lookup/{path}");
     let names = match client.logical().call(Operation::List, &list, None).await {
-        Ok(answer) => answer.value()?["keys"].clone(),
+        Ok(response) => response.value()?["keys"].clone(),
         Err(error) if error.code() == Some(ErrorCode::NotFound) => return Ok(Some(0)),
         Err(error) => return Err(error.into()),
     };
     let names = names.as_array().context("a list of names")?;
     for name in names {
         let lease = json!({"lease_id": format!("{path}/{}", name.as_str().unwrap_or_default())});
-        let logical = client.logical();
-        if logical.call(Operation::Write, "sys/leases/lookup", Some(&lease)).await.is_err() {
+        if write(client, "sys/leases/lookup", lease).await.is_err() {
             return Ok(None);
         }
     }
@@ -104,31 +106,35 @@ async fn leases(client: &Client) -> anyhow::Result<Option<usize>> {
 
 async fn wait_until(
     what: &str,
-    mut is_so: impl AsyncFnMut() -> anyhow::Result<bool>,
+    mut condition: impl AsyncFnMut() -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     for _ in 0..POLLS_MAX {
-        if is_so().await? {
+        if condition().await? {
             return Ok(());
         }
-        system::ports().clock.sleep(POLL).await;
+        pause().await;
     }
-    anyhow::bail!("it never came to this: {what}")
+    anyhow::bail!("timed out waiting until {what}")
 }
 
-/// A node that is killed at this step.
+/// Starts a node that kills itself at this step.
 fn start(base: &Path, redis: &Redis, step: &str) -> anyhow::Result<Node> {
-    Node::start_by(base, &Value::Null, |file| {
-        let mut program = Command::new(std::env::current_exe().unwrap_or_default());
-        let node = "outside::a_node_with_an_engine_of_its_own";
-        program.args(["--exact", node, "--ignored", "--nocapture"]);
-        program.env(CONFIG, file).env(SOCKET, &redis.socket).env(STEP, step);
-        program
-    })
+    let mut node = prepare_tls(base, &json!({}))?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args([
+        "--exact",
+        "external_leases::node_with_the_redis_engine",
+        "--ignored",
+        "--nocapture",
+    ]);
+    command.env(CONFIG, &node.config_file).env(SOCKET, &redis.socket).env(STEP, step);
+    node.spawn(&mut command)?;
+    Ok(node)
 }
 
 #[test]
-#[ignore = "the test before runs it as a program of its own"]
-fn a_node_with_an_engine_of_its_own() {
+#[ignore = "the test above runs it as its node"]
+fn node_with_the_redis_engine() {
     #[derive(Parser)]
     struct Program {
         #[command(flatten)]
@@ -145,5 +151,3 @@ fn a_node_with_an_engine_of_its_own() {
 const CONFIG: &str = "CONCLAVE_TEST_CONFIG";
 const SOCKET: &str = "CONCLAVE_TEST_REDIS";
 const STEP: &str = "CONCLAVE_TEST_KILLED";
-const POLL: Duration = Duration::from_millis(50);
-const POLLS_MAX: u32 = 600;

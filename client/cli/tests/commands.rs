@@ -1,5 +1,5 @@
-//! Every command once against a real node, by this program's name and by Vault's: `commands.txt` has
-//! the lines as one would type them.
+//! Runs every command against a real node, as `conclave` and as `vault`. `commands.txt` has the
+//! command lines and their expected output.
 
 #[path = "commands/pages.rs"]
 mod pages;
@@ -9,30 +9,25 @@ mod pgp;
 mod proxies;
 
 use std::fs;
-use std::io::{BufRead as _, BufReader};
-use std::net::TcpListener;
 use std::os::unix::fs::symlink;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
+use conclave_testkit::{Node, built, free_ports, poll};
+use serde_json::Value;
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_conclave");
 const SESSION: &str = include_str!("commands.txt");
-/// Any free port; a token that the session can name.
+/// Uses a free port, and a root token that `commands.txt` knows.
 const SERVER: &str = "exec vault server -dev -dev-listen-address=127.0.0.1:0 \
                       -dev-root-token-id=root -dev-no-store-token";
-const POLL: Duration = Duration::from_millis(100);
-const POLLS_MAX: u32 = 300;
+const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// A node, ended with the test, and a folder to work in.
+/// A node, and a working directory for the commands that use it.
 struct Dev {
-    process: Child,
-    /// Open as long as the process may write to it.
-    _output: BufReader<ChildStdout>,
+    node: Node,
     folder: TempDir,
     address: String,
     unseal_key: String,
@@ -40,66 +35,51 @@ struct Dev {
 
 impl Drop for Dev {
     fn drop(&mut self) {
-        // It ends its node and removes what it has written. It may have ended already.
-        let _ = kill_process(Pid::from_child(&self.process), Signal::TERM);
-        let _ = self.process.wait();
+        // On `SIGTERM`, a development server stops its node and removes its files.
+        let _ = self.node.stop();
     }
 }
 
 impl Dev {
+    /// Runs `vault server -dev` with further flags.
     fn start(flags: &str) -> Self {
-        let node = Path::new(PROGRAM).with_file_name("conclaved");
-        assert!(node.exists(), "{} is missing: cargo build -p conclave-server", node.display());
-        Self::start_by(&format!("{SERVER} {flags}"))
+        Self::start_dev(&format!("{SERVER} {flags}"))
     }
 
-    /// One with an engine that lends.
-    fn start_lender() -> Self {
-        let node = Path::new(PROGRAM).with_file_name("examples/lender");
-        assert!(node.exists(), "{} is missing: cargo build --examples", node.display());
-        let node = node.display();
-        Self::start_by(&format!("exec '{node}' dev --nodes=1 --plain-http --root-token=root"))
+    /// Runs the example server, whose engine issues leases.
+    fn start_with_lease_engine() -> Self {
+        let server = built("examples/lender").display().to_string();
+        Self::start_dev(&format!("exec '{server}' dev --nodes=1 --plain-http --root-token=root"))
     }
 
-    /// One that belongs to no cluster and knows of none; its peer listener is one port up.
+    fn start_dev(line: &str) -> Self {
+        let mut dev = Self::prepare("dev");
+        dev.node.spawn(&mut shell(dev.folder.path(), line)).expect("there is a shell");
+        dev.node.wait_for_log("VAULT_ADDR=");
+        let log = dev.node.log();
+        dev.address = word_after(&log, "VAULT_ADDR=");
+        dev.unseal_key = word_after(&log, "Unseal Key: ");
+        dev
+    }
+
+    /// Starts an uninitialized node without peers. Its peer port follows its API port.
     fn start_alone(name: &str) -> Self {
-        Self::start_alone_with(name, "")
+        let mut dev = Self::prepare(name);
+        dev.node.spawn(dev.node.command().env_clear()).expect("conclaved starts");
+        dev.wait_for("vault operator init -status\n[2]");
+        dev
     }
 
-    /// The same with a redirection of the shell behind its command.
-    fn start_alone_with(name: &str, redirection: &str) -> Self {
-        let node = Path::new(PROGRAM).with_file_name("conclaved");
-        let port = free_pair_of_ports();
-        let [api, peer] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
-        let config = json!({
-            "listener": {"tcp": {"address": api, "cluster_address": peer, "tls_disable": true}},
-            "storage": {"raft": {"path": "data", "node_id": name}},
-        });
-        let node = node.display();
-        let alone = Self::start_by(&format!(
-            "echo '{config}' > node.json; echo 'Unseal Key: none VAULT_ADDR=http://{api}'; \
-             exec '{node}' server --config node.json {redirection}"
-        ));
-        alone.wait_for("vault operator init -status\n[2]");
-        alone
-    }
-
-    fn start_by(line: &str) -> Self {
+    /// The node's own files are in the subdirectory `server`.
+    fn prepare(name: &str) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         for name in ["conclave", "vault"] {
             symlink(PROGRAM, folder.path().join(name)).expect("linked");
         }
-        fs::create_dir(folder.path().join("tls")).expect("made");
-        let started = shell(folder.path(), line).stdout(Stdio::piped()).spawn();
-        let mut process = started.expect("there is a shell");
-        let mut output = BufReader::new(process.stdout.take().expect("it is piped"));
-        let mut said = String::new();
-        // A start that fails, or takes too long, ends the process and with it its output.
-        while !said.contains("VAULT_ADDR=") {
-            assert_ne!(output.read_line(&mut said).expect("text"), 0, "it has ended: {said}");
-        }
-        let (address, unseal_key) = (behind(&said, "VAULT_ADDR="), behind(&said, "Unseal Key: "));
-        Self { process, _output: output, folder, address, unseal_key }
+        fs::create_dir(folder.path().join("tls")).expect("created");
+        let node = Node::new(&built("conclaved"), &folder.path().join("server"), name);
+        let node = node.expect("a node");
+        Self { address: node.api.address.clone(), unseal_key: String::new(), node, folder }
     }
 
     /// Runs every step and reports all that fail.
@@ -109,33 +89,30 @@ impl Dev {
         assert!(faults.is_empty(), "unexpected output:\n{}", faults.join("\n"));
     }
 
-    /// Repeats a line until it says what stands below it.
+    /// Repeats a step until it has the expected output.
     fn wait_for(&self, step: &str) {
-        for _ in 0..POLLS_MAX {
-            if self.fault(step).is_none() {
-                return;
-            }
-            std::thread::sleep(POLL);
+        if poll(step, WAIT_MAX, || self.fault(step).is_none().then_some(())).is_err() {
+            self.expect(&[step]);
         }
-        assert_eq!(self.fault(step), None);
     }
 
-    /// What a line says, unless that is what stands below it.
+    /// Runs a step: a command line, followed by lines that its output must contain. Returns the
+    /// output if it does not match.
     fn fault(&self, step: &str) -> Option<String> {
         let step = step.split_once("\n\n").map_or(step, |(step, _)| step);
         let (line, expected) = step.split_once('\n').unwrap_or((step, ""));
         let mut command = shell(self.folder.path(), line);
         command.env("VAULT_ADDR", &self.address).env("UNSEAL_KEY", &self.unseal_key);
-        command.env("DEAD_ADDR", format!("http://127.0.0.1:{}", free_pair_of_ports()));
+        command.env("DEAD_ADDR", format!("http://127.0.0.1:{}", free_ports(2).expect("ports")));
         let output = command.output().expect("there is a shell");
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
         let code = match output.status.code() {
             Some(0) => String::new(),
             code => format!("[{}]", code.expect("an exit code")),
         };
-        let said = said + &code;
-        let is_right = expected.contains(&code) && expected.lines().all(|part| said.contains(part));
-        (!is_right).then(|| format!("$ {line}\n{said}"))
+        let text = text + &code;
+        let is_right = expected.contains(&code) && expected.lines().all(|part| text.contains(part));
+        (!is_right).then(|| format!("$ {line}\n{text}"))
     }
 }
 
@@ -147,31 +124,20 @@ fn shell(folder: &Path, line: &str) -> Command {
     command
 }
 
-/// The lower of two neighbours that were free a moment ago.
-fn free_pair_of_ports() -> u16 {
-    let pair = |_| {
-        let lower = TcpListener::bind("127.0.0.1:0").ok()?;
-        let port = lower.local_addr().ok()?.port();
-        TcpListener::bind(("127.0.0.1", port.checked_add(1)?)).ok().map(|_| port)
-    };
-    (0..100).find_map(pair).expect("two free ports")
-}
-
-/// The word behind this mark.
-fn behind(text: &str, mark: &str) -> String {
+fn word_after(text: &str, mark: &str) -> String {
     let rest = text.split_once(mark).and_then(|(_, rest)| rest.split_whitespace().next());
     rest.unwrap_or_else(|| panic!("no {mark:?} in {text}")).to_owned()
 }
 
-/// Without TLS: each handshake of a new process costs a tenth of a second.
+/// Without TLS, because a new process's first handshake takes a tenth of a second.
 #[test]
-fn every_command_does_at_a_node_what_its_words_say() {
+fn every_command_has_its_expected_output() {
     let dev = Dev::start("-dev-ha");
     dev.expect(&SESSION.split("\n$ ").skip(1).collect::<Vec<_>>());
 }
 
 #[test]
-fn a_node_with_tls_leaves_its_authority_where_it_was_told() {
+fn a_node_with_tls_writes_its_ca_to_the_given_directory() {
     let dev = Dev::start("-dev-tls -dev-tls-cert-dir=tls -dev-kv-v1");
     for step in [
         "vault kv put secret/app user=ada\nspecify the cluster's CA certificate\n[2]",
@@ -186,7 +152,7 @@ fn a_node_with_tls_leaves_its_authority_where_it_was_told() {
 }
 
 #[test]
-fn a_closed_pipe_is_told_of_only_where_it_loses_shares() {
+fn a_closed_pipe_is_an_error_only_if_it_loses_shares() {
     // The only reader is gone before the command starts.
     let unread = |step: &str| format!("mkfifo pipe; exec 3<>pipe >pipe 3<&-; rm pipe; {step}");
     let dev = Dev::start("");
@@ -205,8 +171,8 @@ fn a_closed_pipe_is_told_of_only_where_it_loses_shares() {
 }
 
 #[test]
-fn a_living_lease_is_shown_renewed_and_revoked() {
-    let dev = Dev::start_lender();
+fn an_active_lease_is_shown_renewed_and_revoked() {
+    let dev = Dev::start_with_lease_engine();
     for step in [
         "vault secrets enable -path=lend lender",
         "for file in a b c; do vault read -field=lease_id lend/for/600 > $file; done",
@@ -229,10 +195,10 @@ fn a_node_joins_by_the_url_of_a_member_and_its_share() {
     let (first, second) = (Dev::start_alone("node-1"), Dev::start_alone("node-2"));
     let init = "vault operator init -key-shares=1 -key-threshold=1 -format=json > init.json";
     assert_eq!(first.fault(init), None);
-    let made = fs::read(first.folder.path().join("init.json")).expect("written");
-    let made: Value = serde_json::from_slice(&made).expect("JSON");
-    let share = made["unseal_keys_hex"][0].as_str().expect("a share");
-    let root = format!("VAULT_TOKEN={}", made["root_token"].as_str().expect("a token"));
+    let init = fs::read(first.folder.path().join("init.json")).expect("written");
+    let init: Value = serde_json::from_slice(&init).expect("JSON");
+    let share = init["unseal_keys_hex"][0].as_str().expect("a share");
+    let root = format!("VAULT_TOKEN={}", init["root_token"].as_str().expect("a token"));
     first.wait_for(&format!("{root} vault operator raft list-peers\nleader"));
 
     for step in [
@@ -248,18 +214,18 @@ fn a_node_joins_by_the_url_of_a_member_and_its_share() {
 
 #[test]
 fn a_join_with_retry_waits_until_there_is_a_cluster() {
-    let (first, second) = (Dev::start_alone("node-1"), Dev::start_alone_with("node-2", "2> log"));
-    // It ends with its node at the latest.
+    let (first, second) = (Dev::start_alone("node-1"), Dev::start_alone("node-2"));
+    // The command exits when its node does, at the latest.
     let join = format!("conclave operator raft join -retry {}", first.address);
     assert_eq!(second.fault(&format!("({join}; echo \"ended with $?\") > said 2>&1 &")), None);
-    // The cluster is founded only after a refusal, so no first attempt can succeed.
-    second.wait_for("cat log\nan attempt to join failed");
+    // The cluster is initialized only after a failed attempt, so the join must be a retry.
+    second.wait_for("cat server/node.log\nan attempt to join failed");
 
     assert_eq!(first.fault("vault operator init -key-shares=1 -key-threshold=1"), None);
     second.wait_for("cat said\nThe node has joined\nended with 0");
 }
 
-/// A new command comes with a line in the session.
+/// Every new command needs a line in `commands.txt`.
 #[test]
 fn the_session_leaves_no_command_out() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/help");
@@ -272,7 +238,7 @@ fn the_session_leaves_no_command_out() {
             let line = format!("{line} ");
             ["conclave", "vault"].iter().any(|name| line.contains(&format!("{name} {words} ")))
         };
-        let has_others_below = help.contains("\nCommands:\n");
-        assert!(has_others_below || SESSION.lines().chain([SERVER]).any(is_typed), "{words}");
+        let has_subcommands = help.contains("\nCommands:\n");
+        assert!(has_subcommands || SESSION.lines().chain([SERVER]).any(is_typed), "{words}");
     }
 }

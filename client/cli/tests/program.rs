@@ -17,7 +17,8 @@ fn run_program(program: &Path, arguments: &[&str], variables: &[(&str, &str)]) -
         .envs(variables.iter().copied());
     loop {
         match command.output() {
-            // Another test forked while this program was written; its child lets go when it execs.
+            // Another test forked while this program was being written. Its child closes the file
+            // at `exec`.
             Err(error) if error.kind() == ErrorKind::ExecutableFileBusy => {}
             output => return output.expect("the program starts"),
         }
@@ -30,14 +31,13 @@ fn run(arguments: &[&str]) -> (i32, String, String) {
     (output.status.code().expect("an exit code"), text(output.stdout), text(output.stderr))
 }
 
-/// Nobody listens there: the port was free a moment ago.
+/// An `-address` flag with a port at which nothing listens.
 fn dead_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    format!("-address=https://{}", listener.local_addr().expect("an address"))
+    format!("-address=https://127.0.0.1:{}", conclave_testkit::free_port())
 }
 
 #[test]
-fn answers_go_to_standard_output_and_are_zero() {
+fn results_go_to_standard_output_with_exit_code_0() {
     for arguments in [&["version"][..], &["-version"], &["--help"], &["kv", "put", "-help"]] {
         let (code, stdout, stderr) = run(arguments);
         assert_eq!((code, stderr.as_str()), (0, ""), "{arguments:?}");
@@ -48,7 +48,7 @@ fn answers_go_to_standard_output_and_are_zero() {
 }
 
 #[test]
-fn mistakes_on_this_side_are_one() {
+fn local_errors_exit_with_1() {
     for arguments in [
         &["no-such-command"][..],
         &["status", "-no-such-flag"],
@@ -67,7 +67,7 @@ fn mistakes_on_this_side_are_one() {
 }
 
 #[test]
-fn a_cluster_that_does_not_answer_is_two_but_one_for_status() {
+fn an_unreachable_cluster_exits_with_2_except_for_status() {
     let address = dead_address();
     let (code, stdout, stderr) = run(&["kv", "get", &address, "-tls-skip-verify", "secret/a"]);
     assert_eq!((code, stdout.as_str()), (2, ""), "{stderr}");
@@ -86,7 +86,7 @@ fn the_environment_is_read() {
 }
 
 #[test]
-fn server_becomes_the_sibling_program() {
+fn server_executes_the_sibling_program() {
     let folder = tempfile::tempdir().expect("a folder");
     let copy = folder.path().join("conclave");
     std::fs::copy(PROGRAM, &copy).expect("copied");
@@ -98,8 +98,8 @@ fn server_becomes_the_sibling_program() {
     let output = run_program(&copy, &["server", "-config=a", "-h"], &[]);
     assert_eq!(output.status.code(), Some(7));
     assert_eq!(output.stdout, b"server --config=a -h\n");
-    let of_tests = ["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root"];
-    let output = run_program(&copy, &of_tests, &[]);
+    let dev = ["server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root"];
+    let output = run_program(&copy, &dev, &[]);
     let expected =
         "dev --nodes=1 --relaxed --plain-http --listen-base-port=8200 --root-token=root\n";
     assert_eq!(String::from_utf8_lossy(&output.stdout), expected);

@@ -94,13 +94,11 @@ fn init_rekey_and_generate_root_encrypt_to_gpg_keys() {
 #[test]
 fn a_bad_key_is_refused_before_anything_is_initialized() {
     let seal = r#"seal "static" { key_file = "seal.key" }"#;
-    let dev = Dev::start_by(&format!(
-        "head -c 32 /dev/urandom | base64 > seal.key; chmod 600 seal.key; \
-         echo '{seal} storage \"raft\" {{ path = \"data\" }} listener \"tcp\" {{ tls_disable = true \
-         address = \"127.0.0.1:{0}\" }}' > node.hcl; \
-         echo 'Unseal Key: none VAULT_ADDR=http://127.0.0.1:{0}'; exec vault server -config=node.hcl",
-        super::free_pair_of_ports()
-    ));
+    let mut dev = Dev::prepare("node-1");
+    dev.node.configure_hcl("", seal).expect("configured");
+    let line = "head -c 32 /dev/urandom | base64 > server/seal.key; chmod 600 server/seal.key; \
+                exec vault server -config=server/node.hcl";
+    dev.node.spawn(&mut super::shell(dev.folder.path(), line)).expect("there is a shell");
     dev.wait_for("vault operator init -status\n[2]");
     let keys = ["good", "other", "revoked"].map(|name| (name, "ed25519", "cv25519"));
     let _keyring = Keyring::with(&dev, &keys);

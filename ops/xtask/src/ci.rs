@@ -30,7 +30,9 @@ pub(crate) fn run() -> anyhow::Result<()> {
 
 fn compute(report: &Report) {
     let in_background = |name: &str, command: anyhow::Result<_>| {
-        report.step(name, || step::run_behind(name, &command?).map(|output| print!("{output}")));
+        report.step(name, || {
+            step::run_in_background(name, &command?).map(|output| print!("{output}"))
+        });
     };
     // First, because the lints hold cargo's lock, which the tests need in order to start.
     in_background("simulation", step::built("conclave-sim", &["--seeds", SIM_SEEDS]));

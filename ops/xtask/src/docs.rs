@@ -3,16 +3,13 @@
 //! Every `sh` block must succeed, unless `<!-- manual -->` precedes it. A `text` block directly
 //! after it lists lines that its output must contain, in order; `...` matches any text.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use conclave_testkit::Postgres;
+use conclave_testkit::{Cluster, Postgres};
 use pulldown_cmark::{CodeBlockKind, Event, Parser, Tag};
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
 use crate::{needs, step};
 
@@ -68,7 +65,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/tokens-and-leases.md",
 ];
 
-/// The time limit for starting a cluster, and for running one page.
+/// The time limit for running one page.
 const TIME_MAX: Duration = Duration::from_secs(300);
 
 /// `cargo xtask docs`
@@ -116,9 +113,10 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
     ensure!(!examples.is_empty(), "the page has no examples");
     let home = tempfile::tempdir()?;
     let home = home.path();
-    let mut cluster = Cluster::start(programs, home)?;
+    let conclaved = isolated(&programs.join("conclaved"), programs, home);
+    let cluster = Cluster::launch(conclaved, &[], home)?;
 
-    let mut script = format!("set -eo pipefail\n{}\n", cluster.exports(home)?);
+    let mut script = format!("set -eo pipefail\n{}\n", exports(&cluster)?);
     let postgres = page.ends_with(README).then(Postgres::start);
     if let Some(Postgres { port, .. }) = &postgres {
         let psql = conclave_testkit::program("psql");
@@ -159,41 +157,15 @@ fn isolated(program: &Path, programs: &Path, home: &Path) -> Command {
     command
 }
 
-/// A `conclaved dev` process on free ports. Dropping it stops the cluster.
-struct Cluster(Child);
-
-impl Cluster {
-    fn start(programs: &Path, home: &Path) -> anyhow::Result<Self> {
-        let log = File::create(home.join("dev.log"))?;
-        let mut dev = isolated(&programs.join("conclaved"), programs, home);
-        dev.args(["dev", "--ready-file", "ready.json"]).stdout(log.try_clone()?).stderr(log);
-        dev.spawn().map(Self).context("cannot start conclaved")
-    }
-
-    /// Waits for the cluster. Returns the `export` lines that it printed, and sets `LEADER_PID`.
-    fn exports(&mut self, home: &Path) -> anyhow::Result<String> {
-        let ready = home.join("ready.json");
-        let waited =
-            step::until(TIME_MAX, || ready.exists() || !matches!(self.0.try_wait(), Ok(None)));
-        let log = std::fs::read_to_string(home.join("dev.log"))?;
-        ensure!(waited.is_ok() && ready.exists(), "the cluster did not start:\n{log}");
-        let ready: Value = serde_json::from_slice(&std::fs::read(ready)?)?;
-        let mut nodes = ready["nodes"].as_array().into_iter().flatten();
-        let leader = nodes.find(|node| node["id"] == ready["leader_id"]).context("no leader")?;
-        let exports: Vec<&str> =
-            log.lines().filter(|line| line.trim().starts_with("export ")).collect();
-        ensure!(!exports.is_empty(), "the cluster printed no export lines:\n{log}");
-        Ok(format!("{}\nLEADER_PID={}", exports.join("\n"), leader["pid"]))
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        if matches!(self.0.try_wait(), Ok(None)) {
-            let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
-            let _ = self.0.wait();
-        }
-    }
+/// The `export` lines that the cluster printed, and one that sets `LEADER_PID`.
+fn exports(cluster: &Cluster) -> anyhow::Result<String> {
+    let mut nodes = cluster.ready["nodes"].as_array().into_iter().flatten();
+    let leader =
+        nodes.find(|node| node["id"] == cluster.ready["leader_id"]).context("no leader")?;
+    let output = cluster.output();
+    let exports = Vec::from_iter(output.lines().filter(|line| line.trim().starts_with("export ")));
+    ensure!(!exports.is_empty(), "the cluster printed no export lines:\n{output}");
+    Ok(format!("{}\nLEADER_PID={}", exports.join("\n"), leader["pid"]))
 }
 
 #[derive(Debug, PartialEq)]

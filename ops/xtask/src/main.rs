@@ -42,7 +42,7 @@ enum Task {
     Tidy,
     /// Simulate whole clusters from a seed. A failure prints the command that replays it.
     Sim(sim::Arguments),
-    /// Run the long fault tests, planted-bug searches and timed tests.
+    /// Run the long fault tests, searches for injected bugs and timed tests.
     Soak(soak::Arguments),
     /// Fuzz the parsers.
     Fuzz(fuzz::Arguments),

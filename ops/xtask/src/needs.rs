@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::step;
 
-/// Something that may be missing.
+/// Software that may be missing.
 pub(crate) struct Need {
     pub(crate) what: &'static str,
     pub(crate) is_there: bool,
-    /// Command lines, run in the workspace's root; words hold no blanks.
+    /// Command lines that run in the workspace's root. They are split at spaces.
     pub(crate) install: Vec<String>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn node_modules(directory: &std::path::Path) -> anyhow::Result<()> {
     Ok(conclave_testkit::install_node_modules(directory)?)
 }
 
-/// Sees to it that all of them are there.
+/// Installs whatever is missing, if `--install` was given.
 ///
 /// # Errors
 /// Installing fails, or something is [`Missing`].
@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_there_needs_no_installing() {
+    fn only_missing_software_needs_installing() {
         let install = vec!["no-such-program of any kind".to_owned()];
         ensure(&[Need { what: "it", is_there: true, install: install.clone() }]).expect("there");
         let error = ensure(&[Need { what: "it", is_there: false, install }]).expect_err("missing");

@@ -9,7 +9,15 @@ use crate::{needs, step};
 pub(crate) fn run() -> anyhow::Result<()> {
     needs::programs(&["redis-server"])?;
     // With `-p`, cargo would select other features and rebuild the dependencies.
-    let test =
-        ["test", "--workspace", "--locked", "--test", "server", "--", "--ignored", "outside::"];
+    let test = [
+        "test",
+        "--workspace",
+        "--locked",
+        "--test",
+        "server",
+        "--",
+        "--ignored",
+        "external_leases::",
+    ];
     step::run("users of Redis", step::cargo(&test))
 }

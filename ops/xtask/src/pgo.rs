@@ -1,8 +1,8 @@
-//! `cargo xtask pgo`: `conclaved`, optimised by a profile of what it is mostly asked.
+//! `cargo xtask pgo`: builds `conclaved` with profile-guided optimization.
 //!
-//! A request passes through much code, and little of it twice, so it matters which of it lies together. The node is
-//! built with counters, runs the benchmarks' loads, and is built again by what was counted
-//! (the rustc book, "Profile-guided Optimization").
+//! A request runs through much code and repeats little of it, so code layout matters. The server is
+//! built with instrumentation, runs the benchmarks' loads, and is rebuilt with the resulting
+//! profile (the rustc book, "Profile-guided Optimization").
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,12 +12,12 @@ use anyhow::Context;
 use crate::needs::{self, Need};
 use crate::step;
 
-/// Leaves the node in `target/pgo`, with the load driver beside it.
+/// Writes the server and the load driver to `target/pgo`.
 ///
 /// # Errors
 /// LLVM's tools are missing, or a build or a load fails.
 pub(crate) fn run() -> anyhow::Result<()> {
-    let profdata = PathBuf::from(rustc_says("target-libdir")?).with_file_name("bin/llvm-profdata");
+    let profdata = PathBuf::from(rustc_print("target-libdir")?).with_file_name("bin/llvm-profdata");
     let install = vec!["rustup component add llvm-tools".to_owned()];
     needs::ensure(&[Need { what: "llvm-profdata", is_there: profdata.exists(), install }])?;
 
@@ -30,7 +30,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     }
     std::fs::create_dir_all(&training)?;
 
-    // The driver stays as it is: optimised for our side, it would flatter it.
+    // The driver gets no profile: one from Conclave would bias comparisons with other servers.
     step::run("load driver", release(DRIVER))?;
     for folder in [&folder, &training] {
         std::fs::copy(target.join("dist").join(DRIVER), folder.join(DRIVER))?;
@@ -50,10 +50,11 @@ pub(crate) fn run() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Builds the node with `-C option=path`, and copies it `into` a folder.
+/// Builds the server with `-C option=path`, and copies it to `into`.
 fn build_node(target: &Path, option: &str, path: &Path, into: &Path) -> anyhow::Result<()> {
-    // With a target that is named, build scripts go without the flags and `target/dist` stays as it is.
-    let host = rustc_says("host-tuple")?;
+    // With an explicit target, the flags do not apply to build scripts, and `target/dist` is
+    // untouched.
+    let host = rustc_print("host-tuple")?;
     let mut build = release(NODE);
     build.args(["--target", &host]);
     build.env("CARGO_ENCODED_RUSTFLAGS", format!("-C{option}={}", path.display()));
@@ -62,7 +63,7 @@ fn build_node(target: &Path, option: &str, path: &Path, into: &Path) -> anyhow::
     Ok(())
 }
 
-/// Of both packages, as the README builds them: with others cargo would choose other features.
+/// Selects both packages, as the README does. Another selection would resolve other features.
 fn release(program: &str) -> Command {
     let packages = ["-p", "conclave-server", "-p", DRIVER];
     let mut build = step::cargo(&["build", "--profile", "dist", "--locked", "--bin", program]);
@@ -70,7 +71,7 @@ fn release(program: &str) -> Command {
     build
 }
 
-fn rustc_says(what: &str) -> anyhow::Result<String> {
+fn rustc_print(what: &str) -> anyhow::Result<String> {
     let mut rustc = Command::new("rustc");
     let output = rustc.current_dir(step::root()).args(["--print", what]).output()?;
     anyhow::ensure!(output.status.success(), "`rustc --print {what}` failed");
@@ -79,7 +80,7 @@ fn rustc_says(what: &str) -> anyhow::Result<String> {
 
 const NODE: &str = "conclaved";
 const DRIVER: &str = "conclave-benches";
-/// Reads and writes through both doors, at leader and followers; logins and new tokens.
+/// Reads and writes over HTTP and gRPC, at the leader and at followers; logins and token creation.
 const LOADS: [&str; 3] = [
     "--secrets 20000 --clients 1,16,128",
     "kv --secrets 5000 --clients 1,64",

@@ -1,16 +1,16 @@
-//! `cargo xtask sim`: hands its arguments to the simulator.
+//! `cargo xtask sim`: passes its arguments to the simulator.
 
 use crate::step;
 
 /// `cargo xtask sim`
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// For the simulator; see `cargo xtask sim --help`.
+    /// Arguments for the simulator; see `cargo xtask sim --help`.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     rest: Vec<String>,
 }
 
-/// Runs it.
+/// Runs the simulator.
 ///
 /// # Errors
 /// A seed fails.

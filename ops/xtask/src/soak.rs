@@ -1,5 +1,5 @@
-//! `cargo xtask soak`: long fault runs, planted-bug searches, and every wall-clock threshold. It
-//! needs an otherwise idle machine.
+//! `cargo xtask soak`: long fault runs, searches for injected bugs, and every wall-clock threshold.
+//! It needs an otherwise idle machine.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -33,7 +33,7 @@ const SEEDS: u64 = 300;
 const MUTATIONS_PER_SEED: u64 = 1000;
 
 /// Bugs that the simulation must find within 1,000 seeds.
-const PLANTS: [&str; 9] = [
+const INJECTED_BUGS: [&str; 9] = [
     "skipped-fsync",
     "skipped-vote-fsync",
     "skipped-snapshot-fsync",
@@ -85,9 +85,9 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         report.command("mutated replies", mutations(&optimized, from * MUTATIONS_PER_SEED));
         let seeds = format!("--seeds {SEEDS} --from {from}");
         report.program("simulation", "conclave-sim", &words(&seeds));
-        for plant in PLANTS {
-            let search = ["--seeds", "1000", "--plant", plant, "--expect-found"];
-            report.program(&format!("planted bug {plant}"), "conclave-sim", &search);
+        for bug in INJECTED_BUGS {
+            let search = ["--seeds", "1000", "--plant", bug, "--expect-found"];
+            report.program(&format!("injected bug {bug}"), "conclave-sim", &search);
         }
         report.finish()?;
         from += SEEDS;

@@ -1,4 +1,4 @@
-//! One named step of a task: a command that must succeed.
+//! Running the commands that tasks consist of.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -11,10 +11,10 @@ use crate::needs;
 /// The workspace's root.
 pub(crate) fn root() -> PathBuf {
     let here = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
-    here.ancestors().nth(2).expect("xtask lies two folders below the root").to_path_buf()
+    here.ancestors().nth(2).expect("xtask is two levels below the root").to_path_buf()
 }
 
-/// A cargo command in the workspace, with the cargo that runs us.
+/// A command for the cargo that runs xtask, in the workspace's root.
 pub(crate) fn cargo(arguments: &[&str]) -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     needs::permit(command.current_dir(root()).args(arguments));
@@ -27,10 +27,10 @@ pub(crate) fn cargo(arguments: &[&str]) -> Command {
     command
 }
 
-/// A program that [`build_programs`] has built; it lies beside this one.
+/// A command for a program that [`build_programs`] has built.
 ///
 /// # Errors
-/// It is not there.
+/// The program is missing.
 pub(crate) fn built(name: &str, arguments: &[&str]) -> anyhow::Result<Command> {
     let here = std::env::current_exe().context("the path of xtask")?;
     let program = here.with_file_name(name);
@@ -40,19 +40,19 @@ pub(crate) fn built(name: &str, arguments: &[&str]) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// Builds every program as the tests were built: with other targets cargo would choose other
-/// features and compile everything again.
+/// Builds every program together with the tests. With other targets, cargo would select other
+/// features and recompile everything.
 ///
 /// # Errors
-/// It does not compile.
+/// The build fails.
 pub(crate) fn build_programs() -> anyhow::Result<()> {
     run("programs", cargo(&["build", "--workspace", "--all-targets", "--locked"]))
 }
 
-/// The folder with the programs: the one that was given, or the one they are now built into.
+/// The directory with the programs: `given`, or else the target directory after a build.
 ///
 /// # Errors
-/// They do not compile, or there is no such folder.
+/// The build fails, or `given` does not exist.
 pub(crate) fn programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     match given {
         Some(folder) => folder.canonicalize().with_context(|| folder.display().to_string()),
@@ -63,26 +63,26 @@ pub(crate) fn programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     }
 }
 
-/// Where [`build_programs`] leaves what it builds.
+/// The directory in which [`build_programs`] leaves the programs.
 ///
 /// # Errors
-/// The path of this program cannot be told.
+/// The path of this program is unknown.
 pub(crate) fn built_folder() -> anyhow::Result<PathBuf> {
     let here = std::env::current_exe().context("the path of xtask")?;
     Ok(here.parent().context("xtask has a parent directory")?.to_owned())
 }
 
-/// A program of this workspace, built by itself and run.
+/// A command that builds and runs one package.
 pub(crate) fn program(package: &str, arguments: &[&str]) -> Command {
     let mut all = vec!["run", "--quiet", "--package", package, "--"];
     all.extend_from_slice(arguments);
     cargo(&all)
 }
 
-/// Runs `command` and says how long it took.
+/// Runs `command` and prints how long it took.
 ///
 /// # Errors
-/// It cannot be started, or does not succeed.
+/// It cannot be started, or fails.
 pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
     println!("\n== {name}");
     let start = now();
@@ -95,59 +95,47 @@ pub(crate) fn run(name: &str, mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Runs `command` with what others leave of the machine. What it said is the answer, to be shown when
-/// nobody else speaks.
+/// Runs `command` at the lowest CPU priority. Returns its output, so that it does not interleave
+/// with that of other steps.
 ///
 /// # Errors
-/// It cannot be started, or does not succeed; the error repeats what it said.
-pub(crate) fn run_behind(name: &str, command: &Command) -> anyhow::Result<String> {
-    let mut patient = Command::new("nice");
-    patient.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
+/// It cannot be started, or fails. The error includes its output.
+pub(crate) fn run_in_background(name: &str, command: &Command) -> anyhow::Result<String> {
+    let mut nice = Command::new("nice");
+    nice.args(["-n", "19"]).arg(command.get_program()).args(command.get_args());
     for (name, value) in command.get_envs() {
         match value {
-            Some(value) => patient.env(name, value),
-            None => patient.env_remove(name),
+            Some(value) => nice.env(name, value),
+            None => nice.env_remove(name),
         };
     }
     let start = now();
-    let output = patient.current_dir(root()).output();
+    let output = nice.current_dir(root()).output();
     let output = output.with_context(|| format!("{name} cannot be started"))?;
-    let said = [output.stdout, output.stderr].concat();
-    let (said, seconds) = (String::from_utf8_lossy(&said), start.elapsed().as_secs_f64());
+    let text = [output.stdout, output.stderr].concat();
+    let (text, seconds) = (String::from_utf8_lossy(&text), start.elapsed().as_secs_f64());
     if !output.status.success() {
-        bail!("{said}{name} failed ({}) after {seconds:.0} s", output.status);
+        bail!("{text}{name} failed ({}) after {seconds:.0} s", output.status);
     }
-    Ok(format!("\n== {name}\n{said}== {name}: ok, {seconds:.0} s\n"))
+    Ok(format!("\n== {name}\n{text}== {name}: ok, {seconds:.0} s\n"))
 }
 
-/// Runs `command`, which is killed if it takes longer than `most`.
+/// Runs `command`, and kills it if it takes longer than `limit`.
 ///
 /// # Errors
-/// It cannot be started, or does not end in time.
-pub(crate) fn status_within(most: Duration, mut command: Command) -> anyhow::Result<ExitStatus> {
+/// It cannot be started, or does not exit in time.
+pub(crate) fn status_within(limit: Duration, mut command: Command) -> anyhow::Result<ExitStatus> {
     let mut child = command.spawn().with_context(|| format!("{command:?} cannot be started"))?;
-    let ended = until(most, || !matches!(child.try_wait(), Ok(None)));
-    if ended.is_err() {
+    let waited =
+        conclave_testkit::poll(&format!("an exit within {} s", limit.as_secs()), limit, || {
+            child.try_wait().transpose()
+        });
+    if waited.is_err() {
         let _ = child.kill();
     }
     let status = child.wait()?;
-    ended.map(|()| status)
+    Ok(waited.map(|_| status)?)
 }
-
-/// Waits until something is so.
-///
-/// # Errors
-/// It is not within `most`.
-pub(crate) fn until(most: Duration, mut is_so: impl FnMut() -> bool) -> anyhow::Result<()> {
-    let deadline = now() + most;
-    while !is_so() {
-        anyhow::ensure!(now() < deadline, "timed out after {} s", most.as_secs());
-        std::thread::sleep(POLL);
-    }
-    Ok(())
-}
-
-const POLL: Duration = Duration::from_millis(20);
 
 #[expect(clippy::disallowed_methods, reason = "a build tool times its own steps")]
 pub(crate) fn now() -> Instant {
@@ -159,22 +147,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_that_does_not_end_is_ended() {
-        let most = Duration::from_millis(100);
+    fn a_command_that_exceeds_its_limit_is_killed() {
+        let limit = Duration::from_millis(100);
         let mut forever = Command::new("sleep");
         forever.arg("600");
-        let begun = now();
-        status_within(most, forever).expect_err("it does not end by itself");
-        assert!(begun.elapsed() < Duration::from_secs(60));
-        let ended = status_within(Duration::from_secs(60), Command::new("true"));
-        assert!(ended.expect("a status").success());
+        let start = now();
+        status_within(limit, forever).expect_err("it times out");
+        assert!(start.elapsed() < Duration::from_secs(60));
+        let status = status_within(Duration::from_secs(60), Command::new("true"));
+        assert!(status.expect("a status").success());
     }
 
     #[test]
-    fn what_ran_behind_others_is_told_whole() {
-        let run = |script| run_behind("a step", Command::new("sh").args(["-c", script]));
-        let said = run("echo one; echo two >&2").expect("it succeeds");
-        assert!(said.starts_with("\n== a step\none\ntwo\n== a step: ok"), "{said}");
+    fn a_background_step_returns_both_output_streams() {
+        let run = |script| run_in_background("a step", Command::new("sh").args(["-c", script]));
+        let text = run("echo one; echo two >&2").expect("it succeeds");
+        assert!(text.starts_with("\n== a step\none\ntwo\n== a step: ok"), "{text}");
         let error = run("echo why; false").expect_err("it fails").to_string();
         assert!(error.starts_with("why\na step failed"), "{error}");
     }

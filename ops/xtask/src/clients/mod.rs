@@ -1,22 +1,21 @@
-//! `cargo xtask clients [CLIENT…]`: small programs that use published client libraries as
-//! applications do, each against a fresh cluster of three real nodes with TLS.
+//! `cargo xtask clients [CLIENT…]`: runs small programs that use published client libraries, each
+//! against a new three-node cluster with TLS.
 //!
-//! The programs lie in `ops/clients`, with their lock files. Each spreads its calls over the nodes,
-//! has the leader killed between two of them, and says how each check of `ops/clients/checks.txt`
-//! went; one that leaves a check out has failed. Some have a list of their own. They are
-//! copied to `target/clients` and installed there.
+//! The programs and their lock files are in `ops/clients`. They are copied to `target/clients` and
+//! installed there. Each spreads its calls over the nodes, has the leader killed midway, and
+//! reports the result of every check in its `checks.txt`. A check without a result counts as
+//! failed.
 
-mod cluster;
 mod program;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Context;
+use conclave_testkit::Cluster;
 
 use crate::needs::{self, Need};
 use crate::step;
-use cluster::Cluster;
 
 /// `cargo xtask clients`
 #[derive(clap::Args)]
@@ -46,15 +45,15 @@ pub(crate) enum Client {
 }
 
 impl Client {
-    /// Those of every CI run; the others are run by name.
+    /// The clients of every CI run. The others run only by name.
     pub(crate) const ALL: [Self; 5] =
         [Self::Node, Self::Openid, Self::Java, Self::Spring, Self::Go];
 }
 
-/// Runs the chosen ones.
+/// Runs the selected clients.
 ///
 /// # Errors
-/// Something is missing on this machine, or a check fails.
+/// Software is missing, or a check fails.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let programs = step::programs(arguments.programs.as_deref())?;
     let clients = match arguments.clients.as_slice() {
@@ -72,7 +71,7 @@ impl Client {
         }
     }
 
-    /// Its folder below `ops/clients`.
+    /// The client's directory below `ops/clients`.
     fn folder(self) -> &'static str {
         match self {
             Self::Node | Self::Openid => "node",
@@ -83,7 +82,7 @@ impl Client {
         }
     }
 
-    /// The list of what it shows: its own where it has one.
+    /// The client's own list of checks, or else the shared one.
     fn checks(self, folder: &Path) -> PathBuf {
         let lists = step::root().join(CHECKED_IN);
         let own = Some(folder.join("checks.txt")).filter(|file| file.exists());
@@ -93,10 +92,10 @@ impl Client {
         }
     }
 
-    /// Installs and runs it against a cluster of `conclaved` from `programs`.
+    /// Installs the client and runs it against a cluster of the `conclaved` in `programs`.
     ///
     /// # Errors
-    /// Something is missing on this machine, or a check fails.
+    /// Software is missing, or a check fails.
     pub(crate) fn run(self, programs: &Path) -> anyhow::Result<()> {
         let folder = step::root().join(FOLDER).join(self.folder());
         copy(&step::root().join(CHECKED_IN).join(self.folder()), &folder)?;
@@ -113,14 +112,19 @@ impl Client {
         let checks = self.checks(&folder);
         let checks =
             std::fs::read_to_string(&checks).with_context(|| checks.display().to_string())?;
-        let cluster = Cluster::start(&programs.join("conclaved"), &folder)?;
-        let report = program::run(self.command(&folder), &cluster)?;
+        // The cluster's data and logs are kept if a check fails.
+        let files = folder.join("cluster");
+        let _ = std::fs::remove_dir_all(&files);
+        std::fs::create_dir(&files).with_context(|| files.display().to_string())?;
+        let mut cluster = Cluster::launch(Command::new(programs.join("conclaved")), &[], &files)?;
+        let report = program::run(self.command(&folder), &mut cluster)?;
         println!("{report}");
-        report.ensure_good(&checks)?;
-        cluster.remove()
+        report.ensure_passed(&checks)?;
+        drop(cluster);
+        std::fs::remove_dir_all(&files).with_context(|| files.display().to_string())
     }
 
-    /// What pins every package it is made of.
+    /// The lock file, which pins all of the client's packages.
     fn lock(self) -> &'static str {
         match self {
             Self::Node | Self::Openid => "package-lock.json",
@@ -130,44 +134,47 @@ impl Client {
         }
     }
 
-    /// Its packages, installed as the lock file says.
+    /// The client's packages, at the versions in its lock file.
     fn need(self, folder: &Path) -> Need {
-        let place = format!("{FOLDER}/{}", self.folder());
+        let directory = format!("{FOLDER}/{}", self.folder());
         let (what, mut install) = match self {
             Self::Node | Self::Openid => {
-                ("the libraries for Node", vec![format!("npm ci --silent --prefix {place}")])
+                ("the libraries for Node", vec![format!("npm ci --silent --prefix {directory}")])
             }
-            Self::Java => ("vault-java-driver", vec![jars(&place)]),
-            Self::Spring => ("Spring Vault", vec![jars(&place)]),
+            Self::Java => ("vault-java-driver", vec![jars(&directory)]),
+            Self::Spring => ("Spring Vault", vec![jars(&directory)]),
             Self::Go => {
-                ("the Go client", vec![format!("{} mod download -C {place}", go().display())])
+                ("the Go client", vec![format!("{} mod download -C {directory}", go().display())])
             }
             Self::Ansible => (
                 "Ansible",
                 vec![
-                    format!("python3 -m venv {place}/venv"),
-                    format!("{place}/venv/bin/pip install --quiet -r {place}/requirements.txt"),
+                    format!("python3 -m venv {directory}/venv"),
                     format!(
-                        "{place}/venv/bin/pip download --quiet --no-deps -d {place} \
-                         -r {place}/collections.txt"
+                        "{directory}/venv/bin/pip install --quiet -r {directory}/requirements.txt"
                     ),
-                    format!("{place}/venv/bin/python {place}/unpack"),
+                    format!(
+                        "{directory}/venv/bin/pip download --quiet --no-deps -d {directory} \
+                         -r {directory}/collections.txt"
+                    ),
+                    format!("{directory}/venv/bin/python {directory}/unpack"),
                 ],
             ),
         };
-        install.push(format!("cp {place}/{} {place}/{INSTALLED}", self.lock()));
+        install.push(format!("cp {directory}/{} {directory}/{INSTALLED}", self.lock()));
         let text = |file| std::fs::read(folder.join(file)).ok();
         Need { what, is_there: text(self.lock()) == text(INSTALLED), install }
     }
 
-    /// What makes a program of it, where it is not run as it is.
+    /// The command that compiles the client, if it needs one.
     fn build(self, folder: &Path) -> Option<Command> {
         match self {
             Self::Node | Self::Openid | Self::Java | Self::Spring | Self::Ansible => None,
             Self::Go => {
                 let mut command = Command::new(go());
                 command.env("CGO_ENABLED", "0");
-                // The folder lies in a repository that the program says nothing about.
+                // The directory is inside this repository, whose version says nothing about the
+                // client.
                 command.current_dir(folder).args(["build", "-buildvcs=false", "-o", "check", "."]);
                 Some(command)
             }
@@ -192,13 +199,13 @@ fn go() -> PathBuf {
     conclave_testkit::find("go").unwrap_or_else(|| "go".into())
 }
 
-/// Gets what a program for the JVM is made of.
-fn jars(place: &str) -> String {
-    format!("mvn -q -B -C -f {place}/pom.xml dependency:copy-dependencies")
+/// The command that downloads a Java client's dependencies.
+fn jars(directory: &str) -> String {
+    format!("mvn -q -B -C -f {directory}/pom.xml dependency:copy-dependencies")
 }
 
-/// Copies the files of a folder; files that stood there before and came from an earlier state of it
-/// go, folders stay.
+/// Replaces the files in `to` with those in `from`. Subdirectories and the installation marker
+/// stay.
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(to).with_context(|| to.display().to_string())?;
     for file in files(to)?.iter().filter(|file| !file.ends_with(INSTALLED)) {
@@ -219,16 +226,16 @@ fn files(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 const CHECKED_IN: &str = "ops/clients";
-/// From the workspace's root.
+/// Relative to the workspace's root.
 const FOLDER: &str = "target/clients";
-/// A copy of the lock file, made once all of it is installed.
+/// A copy of the lock file, written when the installation is complete.
 const INSTALLED: &str = "installed";
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Whoever installs from a lock file is to use the registry that is set up there.
+    /// Installing must use the registry that the machine is configured for.
     #[test]
     fn lock_files_name_no_registry() {
         for client in Client::ALL {
@@ -241,13 +248,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_installed_is_what_the_lock_file_says() {
+    fn a_changed_lock_file_requires_a_new_installation() {
         let folder = std::env::temp_dir().join(format!("conclave-clients-{}", std::process::id()));
         let from = step::root().join(CHECKED_IN).join("go");
         copy(&from, &folder).expect("a copy");
         assert!(!Client::Go.need(&folder).is_there);
         std::fs::copy(folder.join("go.sum"), folder.join(INSTALLED)).expect("installed");
-        std::fs::write(folder.join("stale.go"), "package main").expect("a file of before");
+        std::fs::write(folder.join("stale.go"), "package main").expect("a stale file");
         copy(&from, &folder).expect("a copy");
         assert!(Client::Go.need(&folder).is_there);
         assert!(!folder.join("stale.go").exists());

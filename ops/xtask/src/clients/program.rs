@@ -1,7 +1,8 @@
-//! One program while it runs, and what it said.
+//! Runs one client program and reads its results.
 //!
-//! It says `client NAME VERSION` once, then a line a check: `ok CHECK` or `failed CHECK: WHY`. A line
-//! `kill ADDRESS` asks for a node to be killed; the answer is `killed` on its standard input.
+//! The program prints `client NAME VERSION`, and then `ok CHECK` or `failed CHECK: WHY` for each
+//! check. The line `kill ADDRESS` requests that a node is killed. The program then receives
+//! `killed` on its standard input.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,37 +12,38 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use conclave_testkit::Cluster;
 
-use super::Cluster;
 use crate::step;
 
-/// What a program said.
+/// The results that a program printed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Report {
     /// Name and version of the client library.
     client: String,
     passed: BTreeSet<String>,
     failed: BTreeSet<String>,
-    /// Whether it ended well.
-    ended: bool,
+    /// Whether it exited with status 0.
+    succeeded: bool,
 }
 
-/// Runs a program against a cluster, for a bounded time.
+/// Runs a program against a cluster, with a time limit.
 ///
 /// # Errors
-/// It cannot be started, does not end, or asks for something else.
-pub(super) fn run(mut command: Command, cluster: &Cluster) -> anyhow::Result<Report> {
-    // A person's own settings for their own cluster mean nothing here.
+/// The program cannot be started, does not exit, or requests a kill that fails.
+pub(super) fn run(mut command: Command, cluster: &mut Cluster) -> anyhow::Result<Report> {
+    // The developer's own settings must not reach the client.
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
         if ["VAULT_", "BAO_"].iter().any(|prefix| text.starts_with(prefix)) {
             command.env_remove(name);
         }
     }
+    let addresses = Vec::from_iter(cluster.nodes.iter().map(|node| node.api.address.as_str()));
     let mut child = command
-        .env("VAULT_CACERT", &cluster.ca_file)
-        .env("VAULT_TOKEN", &cluster.root_token)
-        .env("CLIENT_NODES", cluster.addresses())
+        .envs(cluster.ca_file.iter().map(|file| ("VAULT_CACERT", file)))
+        .env("VAULT_TOKEN", cluster.root_token())
+        .env("CLIENT_NODES", addresses.join(","))
         .env("NO_PROXY", "127.0.0.1")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -53,11 +55,11 @@ pub(super) fn run(mut command: Command, cluster: &Cluster) -> anyhow::Result<Rep
     }
     let status = child.wait()?;
     let mut report = report?;
-    report.ended = status.success();
+    report.succeeded = status.success();
     Ok(report)
 }
 
-fn follow(child: &mut Child, cluster: &Cluster) -> anyhow::Result<Report> {
+fn follow(child: &mut Child, cluster: &mut Cluster) -> anyhow::Result<Report> {
     let lines = lines(child.stdout.take().context("its output was piped")?)?;
     let mut input = child.stdin.take().context("its input was piped")?;
     let deadline = step::now() + RUN_MAX;
@@ -69,20 +71,21 @@ fn follow(child: &mut Child, cluster: &Cluster) -> anyhow::Result<Report> {
             Err(_) if left.is_zero() || step::now() >= deadline => {
                 bail!("the client did not exit within {} s", RUN_MAX.as_secs())
             }
-            // It has closed its output: it has ended, or does so now.
+            // The program has closed its output, so it has exited or is about to.
             Err(_) => return Ok(report),
         };
         match line.strip_prefix("kill ") {
             Some(address) => {
-                cluster.kill(address)?;
+                let node = cluster.nodes.iter_mut().find(|node| node.api.address == address);
+                node.with_context(|| format!("no node responds at {address}"))?.kill()?;
                 writeln!(input, "killed").context("the client closed its input")?;
             }
-            None => report.note(&line),
+            None => report.record(&line),
         }
     }
 }
 
-/// Its lines, read by a thread of their own so that waiting for one can be bounded.
+/// Reads lines on another thread, so that waiting for one can time out.
 fn lines(output: ChildStdout) -> anyhow::Result<Receiver<std::io::Result<String>>> {
     let (sender, receiver) = channel();
     let read = move || {
@@ -97,7 +100,7 @@ fn lines(output: ChildStdout) -> anyhow::Result<Receiver<std::io::Result<String>
 }
 
 impl Report {
-    fn note(&mut self, line: &str) {
+    fn record(&mut self, line: &str) {
         println!("   {line}");
         if let Some(client) = line.strip_prefix("client ") {
             self.client = client.to_owned();
@@ -111,11 +114,11 @@ impl Report {
     }
 
     /// # Errors
-    /// It did not pass each check of this list, or ended badly.
-    pub(super) fn ensure_good(&self, checks: &str) -> anyhow::Result<()> {
+    /// A check in this list did not pass, or the program exited with an error.
+    pub(super) fn ensure_passed(&self, checks: &str) -> anyhow::Result<()> {
         let missing: Vec<_> = names(checks).filter(|name| !self.passed.contains(*name)).collect();
         anyhow::ensure!(
-            missing.is_empty() && self.failed.is_empty() && self.ended,
+            missing.is_empty() && self.failed.is_empty() && self.succeeded,
             "{} did not pass: {}",
             if self.client.is_empty() { "the client" } else { &self.client },
             if missing.is_empty() {
@@ -135,13 +138,13 @@ impl fmt::Display for Report {
     }
 }
 
-/// The names of a list: the first word of each line; `#` begins a comment.
+/// The names in a list of checks, one a line. `#` starts a comment.
 fn names(list: &str) -> impl Iterator<Item = &str> {
     let lines = list.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
     lines.filter(|name| !name.is_empty())
 }
 
-/// A run takes ten seconds, and a minute beside a busy machine.
+/// A run takes ten seconds, or a minute on a busy machine.
 const RUN_MAX: Duration = Duration::from_secs(400);
 
 #[cfg(test)]
@@ -151,23 +154,23 @@ mod tests {
     const CHECKS: &str = "# all\nlogin # by name\nkv1\n";
 
     fn report(lines: &[&str]) -> Report {
-        let mut report = Report { ended: true, ..Report::default() };
-        lines.iter().for_each(|line| report.note(line));
+        let mut report = Report { succeeded: true, ..Report::default() };
+        lines.iter().for_each(|line| report.record(line));
         report
     }
 
     #[test]
     fn every_check_must_pass() {
-        let whole = report(&["client some 1.2", "ok login", "ok kv1", "a word of its own"]);
-        assert_eq!(whole.to_string(), "   some 1.2: 2 checks passed, 0 failed");
-        whole.ensure_good(CHECKS).expect("good");
-        let words = |report: Report| report.ensure_good(CHECKS).expect_err("bad").to_string();
-        assert_eq!(words(report(&["client some 1.2", "ok login"])), "some 1.2 did not pass: kv1");
+        let complete = report(&["client some 1.2", "ok login", "ok kv1", "other output"]);
+        assert_eq!(complete.to_string(), "   some 1.2: 2 checks passed, 0 failed");
+        complete.ensure_passed(CHECKS).expect("good");
+        let error = |report: Report| report.ensure_passed(CHECKS).expect_err("bad").to_string();
+        assert_eq!(error(report(&["client some 1.2", "ok login"])), "some 1.2 did not pass: kv1");
         let failed = report(&["client some 1.2", "ok login", "failed kv1: why: not"]);
-        assert_eq!(words(failed), "some 1.2 did not pass: kv1");
+        assert_eq!(error(failed), "some 1.2 did not pass: kv1");
         let twice = report(&["ok login", "ok kv1", "failed kv1: the second time"]);
-        assert!(twice.ensure_good(CHECKS).is_err());
-        assert!(Report { ended: false, ..whole }.ensure_good(CHECKS).is_err());
-        assert!(words(Report::default()).contains("login, kv1"));
+        assert!(twice.ensure_passed(CHECKS).is_err());
+        assert!(Report { succeeded: false, ..complete }.ensure_passed(CHECKS).is_err());
+        assert!(error(Report::default()).contains("login, kv1"));
     }
 }

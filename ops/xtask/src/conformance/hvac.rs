@@ -1,7 +1,8 @@
-//! hvac, the Python client: the integration tests of its source distribution.
+//! The integration tests of hvac, the Python client, from its source distribution.
 //!
-//! The suite starts a program called `vault` for each test class and kills it afterwards. Ours lies
-//! in `ops/conformance/hvac`, stands first on the path, and holds a cluster of the pool meanwhile.
+//! The suite starts a program called `vault` for each test class and kills it afterwards. Our
+//! stand-in, in `ops/conformance/hvac`, comes first in `PATH` and reserves a cluster from the pool
+//! while it runs.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -15,35 +16,35 @@ use super::{Pool, Run};
 use crate::needs::{self, Need};
 use crate::step;
 
-/// As `ops/conformance/hvac/sdist.txt` pins it.
+/// The version that `ops/conformance/hvac/sdist.txt` pins.
 const SUITE: &str = "hvac-2.4.0";
-/// Where [`prepare`] puts the suite and its packages, from the workspace's root.
+/// Where [`prepare`] installs the suite, relative to the workspace's root.
 const FOLDER: &str = "target/conformance/hvac";
 const CHECKED_IN: &str = "ops/conformance/hvac";
 
-/// Gets the suite, what it runs on, and certificates of today: its own have expired.
+/// Installs the suite and its dependencies, and replaces its expired certificates.
 ///
 /// # Errors
-/// Something is missing that cannot or must not be installed.
+/// Software is missing and cannot or may not be installed.
 pub(super) fn prepare(run: &Run) -> anyhow::Result<()> {
     needs::programs(&["openssl", "javac"])?;
     needs::python()?;
     needs::ensure(&[packages(run)?, suite(run)])?;
     let mut certificates = Command::new("bash");
     certificates.arg("tests/scripts/generate_test_cert.sh").current_dir(suite_folder(run));
-    let made = certificates.output().context("bash cannot be started; install it")?;
+    let output = certificates.output().context("bash cannot be started; install it")?;
     anyhow::ensure!(
-        made.status.success(),
+        output.status.success(),
         "no test certificates (is openssl installed?): {}",
-        String::from_utf8_lossy(&made.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
     Ok(())
 }
 
-/// Runs its tests, each class against a cluster of its own.
+/// Runs the tests, each class against its own cluster.
 ///
 /// # Errors
-/// The suite cannot be run; tests that fail are no error here.
+/// The suite cannot be run. A failed test is not an error.
 pub(super) fn run(run: &Run, pool: &Pool) -> anyhow::Result<Vec<Outcome>> {
     let outcomes = run.folder.join("outcomes.jsonl");
     let _ = std::fs::remove_file(&outcomes);
@@ -51,7 +52,7 @@ pub(super) fn run(run: &Run, pool: &Pool) -> anyhow::Result<Vec<Outcome>> {
     command.env("CONFORMANCE_OUTCOMES", &outcomes);
     let status = step::status_within(RUN_MAX, command).context("the suite")?;
     match status.code() {
-        // All passed; some failed.
+        // pytest exits with 1 if some tests failed.
         Some(0 | 1) => outcome::read(&outcomes),
         Some(NO_TESTS) => bail!("no test of {SUITE} has such a name"),
         _ => bail!("the suite could not be run: {status}"),
@@ -62,13 +63,13 @@ fn pytest(run: &Run, pool: &Pool) -> anyhow::Result<Command> {
     let ours = step::root().join(CHECKED_IN);
     let before = std::env::var_os("PATH").unwrap_or_default();
     let path = std::iter::once(ours.clone()).chain(std::env::split_paths(&before));
-    // Whoever looks at few tests wants to see where they break.
-    let words = if run.patterns.is_empty() { "--tb=no" } else { "--tb=short" };
+    // Show tracebacks only when a few tests are selected.
+    let traceback = if run.patterns.is_empty() { "--tb=no" } else { "--tb=short" };
     let mut command = Command::new(python(run));
     command
         .current_dir(suite_folder(run))
         .args(["-m", "pytest", "-o", "addopts=", "-p", "no:cacheprovider", "-p", "outcomes"])
-        .args(["-q", "--no-summary", words, "tests/integration_tests"])
+        .args(["-q", "--no-summary", traceback, "tests/integration_tests"])
         .env("PATH", std::env::join_paths(path)?)
         .env("PYTHONPATH", ours)
         .env("CONFORMANCE_POOL", &pool.socket)
@@ -104,13 +105,13 @@ fn suite(run: &Run) -> Need {
     }
 }
 
-/// What `pip` lists, or nothing where there is no `pip` yet.
+/// The output of `pip freeze`; empty before the environment exists.
 fn installed(run: &Run) -> String {
     let listed = Command::new(python(run)).args(["-m", "pip", "freeze"]).output();
     listed.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default()
 }
 
-/// The lines `name==version`, in the one spelling that stands for all.
+/// The `name==version` lines, with normalized package names.
 fn pins(text: &str) -> BTreeSet<String> {
     let lines = text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     lines.filter(|line| line.contains("==")).map(|l| l.to_lowercase().replace('_', "-")).collect()
@@ -124,9 +125,9 @@ fn suite_folder(run: &Run) -> PathBuf {
     run.folder.join(SUITE)
 }
 
-/// It takes two minutes beside a busy machine; the plug-in bounds each test and names it.
+/// A run takes two minutes on a busy machine. The pytest plugin also limits each test.
 const RUN_MAX: Duration = Duration::from_secs(1500);
-/// pytest's exit code for it.
+/// pytest's exit code if no test was selected.
 const NO_TESTS: i32 = 5;
 
 #[cfg(test)]
@@ -134,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spellings_of_a_package_are_one() {
+    fn package_names_are_normalized() {
         let wanted = pins("# a reason\nFlask-SQLAlchemy==3.1.1\n");
         assert!(wanted.is_subset(&pins("other==1\nflask_sqlalchemy==3.1.1\n")));
         assert!(!wanted.is_subset(&pins("flask_sqlalchemy==3.1.2\n")));

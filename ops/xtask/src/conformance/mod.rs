@@ -1,11 +1,10 @@
-//! `cargo xtask conformance SUITE [-- PATTERN…]`: tests that others wrote for the server they know,
-//! unmodified, against fresh three-node clusters.
+//! `cargo xtask conformance SUITE [-- PATTERN…]`: runs an unmodified third-party test suite for
+//! Vault against new three-node clusters.
 //!
-//! A suite speaks to one address, as it would to one server. Behind it stands a front that sends
-//! each request to a random node, so that whatever the suite asserts holds on every node. A run in
-//! which too few requests reached followers proves nothing and is void. What passed is compared by
-//! name with what passes on the reference server. `ops/conformance/README.md` says how a suite is
-//! added.
+//! The suite uses one address, where a proxy sends each request to a random node. So whatever it
+//! asserts must hold on every node. A run in which too few requests reached followers is void. The
+//! tests that passed are compared with those that pass on the reference server.
+//! `ops/conformance/README.md` explains how to add a suite.
 
 mod hvac;
 mod outcome;
@@ -41,19 +40,19 @@ pub(crate) enum Suite {
     Hvac,
 }
 
-/// Where a run finds its programs, and where it leaves what it makes.
+/// The directories and filters of one run.
 struct Run {
     name: &'static str,
-    /// Made by this command and kept: the suite, what it needs, its logs.
+    /// Holds the suite, its dependencies and its logs. It is kept between runs.
     folder: PathBuf,
     programs: PathBuf,
     patterns: Vec<String>,
 }
 
-/// Runs the suite and compares.
+/// Runs the suite and compares the results with the reference list.
 ///
 /// # Errors
-/// Something is missing on this machine, the run is void, or a test does not pass that should.
+/// Software is missing, the run is void, or a test on the reference list does not pass.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let run = Run::new(arguments)?;
     match arguments.suite {
@@ -63,10 +62,10 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let outcomes = match arguments.suite {
         Suite::Hvac => hvac::run(&run, &pool)?,
     };
-    let tally = pool.end()?;
+    let tally = pool.stop()?;
     println!("{tally}");
     tally.ensure_followers(run.patterns.is_empty())?;
-    run.judge(outcomes)
+    run.compare(outcomes)
 }
 
 /// Runs a whole suite with programs that are built already.
@@ -88,7 +87,7 @@ impl Run {
         Ok(Self { name, folder, programs, patterns: arguments.patterns.clone() })
     }
 
-    /// A file of the checked-in half of this suite.
+    /// One of the suite's support files in the repository.
     fn checked_in(&self, file: &str) -> PathBuf {
         step::root().join("ops/conformance").join(self.name).join(file)
     }
@@ -99,7 +98,7 @@ impl Run {
         std::fs::read_to_string(&file).with_context(|| file.display().to_string())
     }
 
-    fn judge(&self, outcomes: Vec<Outcome>) -> anyhow::Result<()> {
+    fn compare(&self, outcomes: Vec<Outcome>) -> anyhow::Result<()> {
         let lists = (self.list("reference")?, self.list("later")?);
         let verdict = Verdict::new(outcomes, &lists.0, &lists.1, &self.patterns);
         let file = self.folder.with_extension("txt");

@@ -1,23 +1,22 @@
-//! How one test of a suite ended, as the suite's plug-in noted it.
+//! The result of one test, as the suite's plugin recorded it.
 
 use std::path::Path;
 
 use anyhow::Context;
 use serde_json::Value;
 
-/// One test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Outcome {
     pub(super) name: String,
     pub(super) passed: bool,
-    /// Why it did not pass, in the suite's words; one line.
+    /// The suite's failure message, on one line.
     pub(super) reason: String,
 }
 
-/// Reads a file with one JSON object a line: `name`, `outcome`, `message`.
+/// Reads JSON lines with the fields `name`, `outcome` and `message`.
 ///
 /// # Errors
-/// There is no such file, or a line is something else.
+/// The file is missing, or a line is invalid.
 pub(super) fn read(file: &Path) -> anyhow::Result<Vec<Outcome>> {
     let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
     text.lines().map(|line| parse(line).with_context(|| format!("the line {line}"))).collect()

@@ -11,19 +11,19 @@ use serde_json::Value;
 use super::Run;
 use crate::step;
 
-/// It runs. It holds a pipe from this process and ends, with every node, when that closes.
+/// The running pool. It exits, and stops every node, when its standard input closes.
 pub(super) struct Pool {
-    /// Where a suite's server program asks for a cluster.
+    /// The socket at which the suite's stand-in server requests a cluster.
     pub(super) socket: PathBuf,
     process: Child,
-    words: BufReader<ChildStdout>,
+    output: BufReader<ChildStdout>,
 }
 
 impl Pool {
-    /// Starts it in the run's folder; what an earlier run left there is removed.
+    /// Starts the pool in the run's directory, after removing the files of an earlier run.
     ///
     /// # Errors
-    /// There is no Python, or `conclaved` is not built.
+    /// Python is missing, or `conclaved` is not built.
     pub(super) fn start(run: &Run) -> anyhow::Result<Self> {
         let conclaved = run.programs.join("conclaved");
         anyhow::ensure!(conclaved.exists(), "{} is not built", conclaved.display());
@@ -39,21 +39,21 @@ impl Pool {
             .stdout(Stdio::piped())
             .spawn()
             .context("python3 cannot be started; install it")?;
-        let mut words = BufReader::new(process.stdout.take().expect("it was piped"));
+        let mut output = BufReader::new(process.stdout.take().expect("it was piped"));
         let mut line = String::new();
-        words.read_line(&mut line).context("the pool of clusters")?;
+        output.read_line(&mut line).context("the pool of clusters")?;
         anyhow::ensure!(line.trim() == "ready", "the pool of clusters did not start");
-        Ok(Self { socket, process, words })
+        Ok(Self { socket, process, output })
     }
 
-    /// Ends every cluster; answers with what the fronts counted.
+    /// Stops every cluster, and returns the proxies' request counts.
     ///
     /// # Errors
-    /// It has ended before.
-    pub(super) fn end(mut self) -> anyhow::Result<Tally> {
+    /// The pool exited early.
+    pub(super) fn stop(mut self) -> anyhow::Result<Tally> {
         drop(self.process.stdin.take());
         let mut text = String::new();
-        self.words.read_to_string(&mut text).context("the pool's final report")?;
+        self.output.read_to_string(&mut text).context("the pool's final report")?;
         self.process.wait().context("the pool of clusters")?;
         Tally::parse(&text).context("the pool of clusters exited early")
     }
@@ -63,11 +63,11 @@ impl Pool {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Tally {
     clusters: u64,
-    /// To the first node or the leader, because they are about it.
+    /// Requests that concern the first node or the leader, and were sent there.
     fixed: u64,
-    /// To a node by chance.
+    /// Requests that were sent to a random node.
     free: u64,
-    /// Of those, to one that did not lead.
+    /// The random requests that reached a follower.
     followers: u64,
 }
 
@@ -84,10 +84,10 @@ impl Tally {
     }
 
     /// # Errors
-    /// Less than a third of what could go anywhere went to followers. In a part of a suite with
-    /// very few requests chance alone may do that, which is no error.
-    pub(super) fn ensure_followers(&self, whole: bool) -> anyhow::Result<()> {
-        let judged = whole || self.free >= JUDGED_MIN;
+    /// Fewer than a third of the random requests reached followers. A partial run with few requests
+    /// is exempt, because chance alone can cause that.
+    pub(super) fn ensure_followers(&self, is_full_run: bool) -> anyhow::Result<()> {
+        let judged = is_full_run || self.free >= JUDGED_MIN;
         let enough = self.free > 0 && self.followers * 3 >= self.free;
         anyhow::ensure!(
             enough || !judged,
@@ -99,7 +99,8 @@ impl Tally {
     }
 }
 
-/// With this many, two thirds of which are expected at followers, less than one third is no chance.
+/// Two thirds of the requests should reach followers. With this many, less than one third is not
+/// chance.
 const JUDGED_MIN: u64 = 40;
 
 impl fmt::Display for Tally {
@@ -126,7 +127,7 @@ mod tests {
         assert!(tally(5, 1).ensure_followers(false).is_ok(), "by chance");
         assert!(tally(0, 0).ensure_followers(true).is_err(), "nothing was proven");
         let text = r#"{"clusters": 1, "fixed": 9, "free": 99, "followers": 33}"#;
-        assert_eq!(Tally::parse(text).expect("last words"), tally(99, 33));
+        assert_eq!(Tally::parse(text).expect("a report"), tally(99, 33));
         assert!(Tally::parse("").is_err());
     }
 }

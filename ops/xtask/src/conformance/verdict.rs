@@ -1,24 +1,23 @@
-//! What passed, beside what should.
+//! Compares the tests that passed with the reference list.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::outcome::Outcome;
 
-/// The comparison.
 pub(super) struct Verdict {
     passed: BTreeSet<String>,
-    /// On the reference list, and neither passed nor put off; with the suite's reason.
+    /// Reference tests that neither passed nor are deferred, with their failure messages.
     missing: BTreeMap<String, String>,
-    /// Put off until an engine exists: test → engine.
+    /// Deferred tests, each with the engine that it waits for.
     later: BTreeMap<String, String>,
-    /// Put off but passing already.
+    /// Deferred tests that pass already.
     early: BTreeSet<String>,
 }
 
 impl Verdict {
-    /// `reference` has a name a line, `later` a name and an engine. With patterns only names count
-    /// that contain one of them.
+    /// Each line of `reference` has a test name, and each line of `later` a name and an engine. If
+    /// there are patterns, only the names that contain one count.
     pub(super) fn new(
         outcomes: Vec<Outcome>,
         reference: &str,
@@ -29,15 +28,15 @@ impl Verdict {
         let (passed, failed): (Vec<_>, Vec<_>) = outcomes.into_iter().partition(|o| o.passed);
         let mut reasons = BTreeMap::new();
         for Outcome { name, reason, .. } in failed {
-            // The first one: what breaks afterwards is often its consequence.
+            // Keep the first failure, because later ones are often its consequence.
             reasons.entry(name).or_insert(reason);
         }
-        // A test whose tear-down failed has passed before that.
+        // A test whose teardown failed is also reported as passed.
         let passed = passed.into_iter().map(|outcome| outcome.name);
         let passed: BTreeSet<_> = passed.filter(|name| !reasons.contains_key(name)).collect();
-        let put_off = entries(later).filter(|(name, _)| counts(name));
+        let deferred = entries(later).filter(|(name, _)| counts(name));
         let (early, later): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            put_off.partition(|(name, _)| passed.contains(name));
+            deferred.partition(|(name, _)| passed.contains(name));
         let missing = entries(reference)
             .map(|(name, _)| name)
             .filter(|name| counts(name) && !passed.contains(name) && !later.contains_key(name))
@@ -49,7 +48,7 @@ impl Verdict {
         Self { passed, missing, later, early: early.into_keys().collect() }
     }
 
-    /// For the file that a run leaves.
+    /// The names of the passed tests, one a line.
     pub(super) fn passed_lines(&self) -> String {
         self.passed.iter().map(|name| format!("{name}\n")).collect()
     }
@@ -76,7 +75,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// The lines of a list: a name and what stands behind it; `#` begins a comment.
+/// Splits each line of a list into a name and the rest. `#` starts a comment line.
 fn entries(list: &str) -> impl Iterator<Item = (String, String)> + '_ {
     let lines = list.lines().map(str::trim).filter(|l| !l.is_empty() && !l.starts_with('#'));
     lines.map(|line| {
@@ -98,7 +97,7 @@ mod tests {
     const LATER: &str = "b::three approle\nb::four pki\n";
 
     #[test]
-    fn what_is_missing_is_named() {
+    fn missing_tests_are_named() {
         let outcomes = vec![
             outcome("a::one", true),
             outcome("a::two", false),
@@ -129,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_put_off_is_on_the_reference_list_and_has_an_engine() {
+    fn a_deferred_test_is_on_the_reference_list_and_has_an_engine() {
         let read = |file: &str| {
             std::fs::read_to_string(step::root().join("ops/conformance").join(file)).expect(file)
         };

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use conclave_jose::{Token, VerifyingKey};
 use conclave_mount::{Network, Reservation};
 use conclave_ports::Clock;
 use serde::Deserialize;
 use serde_json::Value;
 
 use crate::fetch::Client;
-use crate::jose::{Key, Token};
 
 /// A JWKS URL, or an issuer whose discovery document names one.
 ///
@@ -25,7 +25,7 @@ pub(crate) struct KeySource {
 
 /// What one fetch returned.
 pub(crate) struct KeySet {
-    pub(crate) keys: Vec<Key>,
+    pub(crate) keys: Vec<VerifyingKey>,
     /// Empty for a JWKS URL.
     pub(crate) discovery: Discovery,
     /// Monotonic, like the other times here.
@@ -149,7 +149,8 @@ impl KeySource {
             if self.is_issuer { self.discover(client).await? } else { Discovery::default() };
         let url = if self.is_issuer { &discovery.jwks_uri } else { &self.url };
         let keys = fetch_keys(client, url).await?;
-        let bytes = keys.iter().map(Key::memory_bytes).sum::<usize>() + discovery.memory_bytes();
+        let bytes =
+            keys.iter().map(VerifyingKey::memory_bytes).sum::<usize>() + discovery.memory_bytes();
         let memory = io.network.reserve_bytes(bytes).map_err(|error| error.message)?;
         Ok(KeySet { keys, discovery, fetched_at: io.clock.monotonic(), _memory: memory })
     }
@@ -201,12 +202,13 @@ impl State {
     }
 }
 
-async fn fetch_keys(client: Client<'_>, url: &str) -> Result<Vec<Key>, String> {
+async fn fetch_keys(client: Client<'_>, url: &str) -> Result<Vec<VerifyingKey>, String> {
     let document = client.get(url).await?;
     if document["keys"].as_array().is_some_and(|keys| keys.len() > KEYS_MAX) {
         return Err(format!("the set has more than {KEYS_MAX} keys"));
     }
-    Key::from_jwks(&document).ok_or_else(|| "the response is not a JSON Web Key Set".into())
+    VerifyingKey::from_jwks(&document)
+        .ok_or_else(|| "the response is not a JSON Web Key Set".into())
 }
 
 const WELL_KNOWN: &str = "/.well-known/openid-configuration";

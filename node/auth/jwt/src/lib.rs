@@ -13,7 +13,6 @@ mod oidc;
 mod claims;
 mod fetch;
 mod groups;
-pub mod jose;
 mod key_source;
 mod provider;
 mod remote_keys;
@@ -23,6 +22,11 @@ use conclave_mount::{Router, delete, get, list, post};
 pub use remote_keys::RemoteKeys;
 
 pub use conclave_mount::DeprecatedTokenFields;
+
+/// Tokens and the keys that verify them, from `conclave-jose`.
+pub mod jose {
+    pub use conclave_jose::{Token, VerifyingKey as Key};
+}
 
 /// The auth method of type `jwt`.
 pub fn jwt() -> Router {

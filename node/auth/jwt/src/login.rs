@@ -1,5 +1,6 @@
 //! The `login` endpoint.
 
+use conclave_jose::Token;
 use conclave_mount::{Context, EngineError, Login, Request, Storage};
 use prost::Message;
 use schemars::JsonSchema;
@@ -7,7 +8,6 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::config::{self, ConfigRecord};
-use crate::jose::Token;
 use crate::provider::{Provider, io, now_seconds};
 use crate::role::Role;
 use crate::{claims, groups};

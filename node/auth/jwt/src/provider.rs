@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use conclave_jose::{Token, VerifyingKey};
 use conclave_mount::{Context, EngineError, Network};
 use futures::future::{select_ok, try_join_all};
 use serde_json::Value;
@@ -9,7 +10,6 @@ use zeroize::Zeroize;
 
 use crate::config::{self, ConfigRecord};
 use crate::groups::Dialect;
-use crate::jose::{Key, Token};
 use crate::key_source::{Io, KeySource};
 use crate::oidc::Redeemed;
 
@@ -18,7 +18,7 @@ pub(crate) struct Provider {
     pub(crate) config: ConfigRecord,
     pub(crate) dialect: Dialect,
     pub(crate) redeemed: Redeemed,
-    static_keys: Vec<Key>,
+    static_keys: Vec<VerifyingKey>,
     sources: Vec<KeySource>,
 }
 
@@ -31,7 +31,8 @@ impl Provider {
     pub(crate) fn new(config: ConfigRecord) -> Result<Self, EngineError> {
         let mut static_keys = Vec::new();
         for pem in &config.public_keys {
-            static_keys.extend(Key::from_pem(pem).ok_or_else(|| EngineError::invalid(BAD_KEY))?);
+            static_keys
+                .extend(VerifyingKey::from_pem(pem).ok_or_else(|| EngineError::invalid(BAD_KEY))?);
         }
         let pairs = config.jwks_pairs.iter();
         let mut sources: Vec<_> =
@@ -60,7 +61,7 @@ impl Provider {
     /// The claims of a token that a configured key signed with an allowed algorithm.
     pub(crate) async fn verify(&self, io: Io<'_>, token: &Token<'_>) -> Result<Value, String> {
         let allowed = &self.config.algorithms;
-        if !allowed.is_empty() && !allowed.iter().any(|name| name == token.algorithm.name) {
+        if !allowed.is_empty() && !allowed.iter().any(|name| name == token.algorithm().name()) {
             return Err("the signing algorithm is not in jwt_supported_algs".into());
         }
         if self.sources.is_empty() {

@@ -1,10 +1,10 @@
 //! Token verification for other auth methods.
 
+use conclave_jose::Token;
 use conclave_mount::{Context, EngineError};
 use serde_json::Value;
 
 use crate::claims::{Leeways, check_times, time};
-use crate::jose::Token;
 use crate::key_source::KeySource;
 use crate::provider::{io, now_seconds};
 

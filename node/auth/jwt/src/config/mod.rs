@@ -2,6 +2,7 @@
 
 mod record;
 
+use conclave_jose::Algorithm;
 use conclave_mount::fields::TextList;
 use conclave_mount::{Context, EngineError, Json, Response};
 use schemars::JsonSchema;
@@ -11,7 +12,6 @@ use serde_json::{Map, Value};
 pub(crate) use record::{ConfigRecord, JwksPair};
 
 use crate::groups;
-use crate::jose::Algorithm;
 use crate::provider::Provider;
 
 pub(crate) const ROW: &str = "config";

@@ -1,6 +1,6 @@
 //! The `oidc/auth_url` endpoint.
 
-use base64::Engine;
+use conclave_jose::base64url;
 use conclave_mount::{Context, EngineError, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,6 @@ use url::Url;
 use super::redirect;
 use super::state::{StateRecord, hash, make_secret};
 use crate::config::ConfigRecord;
-use crate::jose::BASE64URL;
 use crate::provider::{Provider, io};
 use crate::role::{Role, RoleRecord};
 
@@ -98,6 +97,6 @@ fn add_parameters(url: &mut Url, config: &ConfigRecord, role: &RoleRecord, login
         query.append_pair("response_type", "id_token").append_pair("response_mode", "form_post");
     } else {
         query.append_pair("response_type", "code").append_pair("code_challenge_method", "S256");
-        query.append_pair("code_challenge", &BASE64URL.encode(hash(&login.code_verifier)));
+        query.append_pair("code_challenge", &base64url::encode(hash(&login.code_verifier)));
     }
 }

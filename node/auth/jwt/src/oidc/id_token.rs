@@ -1,5 +1,6 @@
 //! ID token validation (OpenID Connect Core, section 3.1.3.7).
 
+use conclave_jose::Token;
 use conclave_mount::EngineError;
 use serde_json::Value;
 use subtle::ConstantTimeEq;
@@ -7,7 +8,6 @@ use subtle::ConstantTimeEq;
 use super::exchange::Grant;
 use super::state::StateRecord;
 use crate::claims;
-use crate::jose::Token;
 use crate::key_source::Io;
 use crate::provider::Provider;
 use crate::role::Role;
@@ -37,7 +37,7 @@ pub(super) async fn verify(
     expected.check(&claims, &set.discovery.issuer).map_err(failed)?;
     for (name, value) in [("at_hash", &grant.access_token), ("c_hash", &expected.state.code)] {
         let hash = claims.get(name).filter(|_| !value.is_empty());
-        if hash.is_some_and(|hash| *hash != token.algorithm.half_hash(value)) {
+        if hash.is_some_and(|hash| *hash != token.algorithm().half_hash(value)) {
             return Err(failed(format!("invalid {name} claim")));
         }
     }

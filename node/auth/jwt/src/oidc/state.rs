@@ -8,13 +8,12 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use base64::Engine;
+use conclave_jose::base64url;
 use conclave_mount::{Context, EngineError, ErrorCode};
 use prost::Message;
 use subtle::ConstantTimeEq;
 
 use super::login_failed;
-use crate::jose::BASE64URL;
 
 /// The row `state/SLOT`. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
@@ -118,7 +117,7 @@ pub(crate) async fn expire(mut cx: Context<'_>) -> Result<(), EngineError> {
 
 /// 256 random bits, which is also the form that a PKCE verifier has.
 pub(super) fn make_secret(cx: &Context<'_>) -> String {
-    BASE64URL.encode(cx.random::<32>())
+    base64url::encode(cx.random::<32>())
 }
 
 pub(super) fn hash(text: &str) -> Vec<u8> {

@@ -3,12 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base64::Engine;
+use conclave_jose::base64url;
 use conclave_mount::{ErrorCode, Login, Operation};
 use serde_json::{Value, json};
 
 use super::support::{Fixture, ISSUER, NOW, assert_refused, merged, sign};
-use crate::jose::BASE64URL;
 
 const REDIRECT: &str = "http://localhost:8250/oidc/callback";
 const UNKNOWN_STATE: &str = "Vault login failed. Expired or missing OAuth state.";
@@ -43,7 +42,7 @@ async fn a_code_is_exchanged_once_with_pkce() {
     assert_eq!(request.headers()["authorization"], "Basic Y29uY2xhdmU6cytlJTI2");
     let verifier = &fields(request.body())["code_verifier"];
     let hash = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, verifier.as_bytes());
-    assert_eq!(BASE64URL.encode(hash), url["code_challenge"]);
+    assert_eq!(base64url::encode(hash), url["code_challenge"]);
 }
 
 #[tokio::test]

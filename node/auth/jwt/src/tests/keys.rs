@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use conclave_jose::Token;
 use futures::future::join_all;
 use serde_json::json;
 
 use super::support::{Fixture, ISSUER, assert_refused, sign, sign_with_header};
-use crate::jose::Token;
 use crate::key_source::{Io, KeySource};
 
 #[tokio::test]

@@ -1,13 +1,11 @@
 //! JWT logins.
 
 use aws_lc_rs::hmac;
-use base64::Engine;
+use conclave_jose::base64url;
 use conclave_mount::{Engine as _, ErrorCode, Operation};
 use serde_json::{Value, json};
 
-use super::jose::vectors;
 use super::support::{Fixture, ISSUER, NOW, assert_refused, jwk, merged, sign, sign_with_header};
-use crate::jose::BASE64URL;
 
 #[tokio::test]
 async fn a_login_carries_the_user_the_mapped_claims_and_the_groups() {
@@ -75,13 +73,13 @@ async fn an_audience_must_be_an_exact_member() {
 
 #[tokio::test]
 async fn a_token_cannot_choose_how_it_is_verified() {
-    let pem = vectors()["keys"][0]["pem"][0].as_str().unwrap().to_owned();
+    let pem = RSA_PUBLIC_KEY;
     let mut fixture = Fixture::new(json!({"jwt_validation_pubkeys": pem})).await;
     for algorithm in ["none", "None", "", "HS256", "RS256"] {
         let token = sign_with_header(1, json!({"alg": algorithm}), json!({}));
         let signed = token.rsplit_once('.').unwrap().0;
         let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, pem.as_bytes()), signed.as_bytes());
-        for signature in [String::new(), BASE64URL.encode(mac)] {
+        for signature in [String::new(), base64url::encode(mac)] {
             let result = fixture.login_with(&format!("{signed}.{signature}")).await;
             assert_refused(result, "error verifying token signature");
         }
@@ -165,3 +163,14 @@ async fn providers_send_groups_in_their_own_forms() {
         );
     }
 }
+
+const RSA_PUBLIC_KEY: &str = "-----BEGIN PUBLIC KEY-----
+MIIBIjANBgkqhkiG9w0BAQEFAAOCAQ8AMIIBCgKCAQEAjlSn3nKEMS4km5xNoJSx
+tPv2LL7qhSpZ79GPWNkOPN8kO/howMpm9FZSaZD7v2P9Di1/se5r0F7GPOijTVPe
+ulYAnZS9pRZRd+vMj4aGXOa/2GkLWmDmJUUTcoe/+km6+4GDZ6yApEvAaTj/L+Qq
+vuDxSTi49uAe41QTa+7MsYjc6Y/EZmpMI3tnj29sTGZC5Hg2yT058MFbwZVdgh8u
+mXTZC3EsYYLKe+3viXHRaD2gtsJyL+/hwjvrLXI86BH7qIifh2ms7ZaTqc/61ibR
+fw6gyaLfI1TQQDH7fA8hOikQm8mR6D566wp0DIuPMZX9MRGgpNXgU1QypPfQV9Kp
+9QIDAQAB
+-----END PUBLIC KEY-----
+";

@@ -1,7 +1,6 @@
 //! The auth method on an in-memory mount, against a provider that misbehaves on request.
 
 mod browser;
-mod jose;
 mod keys;
 mod login;
 mod settings;

@@ -4,14 +4,12 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
-use base64::Engine;
 use bytes::Bytes;
+use conclave_jose::base64url;
 use conclave_mount::testing::{Harness, START_MS};
 use conclave_mount::{EngineError, ErrorCode, Login, Network, Operation, Router, TlsOptions};
 use futures::future::{BoxFuture, FutureExt};
 use serde_json::{Value, json};
-
-use crate::jose::BASE64URL;
 
 pub(super) const ISSUER: &str = "https://idp.test";
 pub(super) const NOW: u64 = START_MS / 1000;
@@ -92,13 +90,13 @@ pub(super) fn sign(key: u8, changes: Value) -> String {
 pub(super) fn sign_with_header(key: u8, header: Value, changes: Value) -> String {
     let claims =
         json!({"iss": ISSUER, "sub": "anna", "aud": "conclave", "iat": NOW, "exp": NOW + 999_999});
-    let parts = [header, merged(claims, changes)].map(|part| BASE64URL.encode(part.to_string()));
+    let parts = [header, merged(claims, changes)].map(|part| base64url::encode(part.to_string()));
     let signed = parts.join(".");
-    format!("{signed}.{}", BASE64URL.encode(key_pair(key).sign(signed.as_bytes())))
+    format!("{signed}.{}", base64url::encode(key_pair(key).sign(signed.as_bytes())))
 }
 
 pub(super) fn jwk(key: u8) -> Value {
-    let x = BASE64URL.encode(key_pair(key).public_key());
+    let x = base64url::encode(key_pair(key).public_key());
     json!({"kty": "OKP", "crv": "Ed25519", "kid": key.to_string(), "x": x})
 }
 

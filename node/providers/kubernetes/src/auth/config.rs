@@ -1,6 +1,6 @@
 //! The auth method's `config` endpoint.
 
-use conclave_jwt::jose::Key;
+use conclave_jose::VerifyingKey;
 use conclave_mount::fields::TextList;
 use conclave_mount::{Context, EngineError, Response};
 use schemars::JsonSchema;
@@ -24,8 +24,9 @@ pub(super) struct Config {
 }
 
 impl Config {
-    pub(super) fn keys(&self) -> Result<Vec<Key>, EngineError> {
-        let keys: Option<Vec<_>> = self.pem_keys.iter().map(|pem| Key::from_pem(pem)).collect();
+    pub(super) fn keys(&self) -> Result<Vec<VerifyingKey>, EngineError> {
+        let keys: Option<Vec<_>> =
+            self.pem_keys.iter().map(|pem| VerifyingKey::from_pem(pem)).collect();
         let invalid = || EngineError::invalid("pem_keys must hold PEM public keys or certificates");
         Ok(keys.ok_or_else(invalid)?.into_iter().flatten().collect())
     }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use conclave_jwt::jose::Token;
+use conclave_jose::{Token, base64url};
 use conclave_mount::pattern::matches_glob;
 use conclave_mount::{Context, EngineError, ErrorCode, Login, Request, Storage, path};
 use http::{Method, StatusCode};
@@ -74,7 +72,7 @@ struct Account<'a> {
 
 impl<'a> Account<'a> {
     fn claimed_by(jwt: &'a str) -> Option<Self> {
-        let payload = BASE64_URL_SAFE_NO_PAD.decode(jwt.split('.').nth(1)?).ok()?;
+        let payload = base64url::decode(jwt.split('.').nth(1)?).ok()?;
         let claims: Value = serde_json::from_slice(&payload).ok()?;
         let subject = claims["sub"].as_str()?.strip_prefix("system:serviceaccount:")?;
         let (namespace, name) = subject.split_once(':')?;

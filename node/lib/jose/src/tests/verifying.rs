@@ -3,9 +3,9 @@
 use base64::Engine;
 use serde_json::{Value, json};
 
-use crate::jose::{Algorithm, BASE64URL, Key, Token};
+use crate::{Token, VerifyingKey, base64url};
 
-pub(super) fn vectors() -> Value {
+fn vectors() -> Value {
     serde_json::from_str(include_str!("vectors.json")).unwrap()
 }
 
@@ -14,11 +14,11 @@ fn every_algorithm_verifies_with_its_own_key_only() {
     let vectors = vectors();
     let entries = vectors["keys"].as_array().unwrap();
     let mut verified = 0;
-    for holder in entries {
-        let pems = holder["pem"].as_array().unwrap().iter();
+    for owner in entries {
+        let pems = owner["pem"].as_array().unwrap().iter();
         let mut forms: Vec<_> =
-            pems.map(|pem| Key::from_pem(pem.as_str().unwrap()).unwrap()).collect();
-        forms.push(Key::from_jwks(&json!({"keys": [holder["jwk"]]})).unwrap());
+            pems.map(|pem| VerifyingKey::from_pem(pem.as_str().unwrap()).unwrap()).collect();
+        forms.push(VerifyingKey::from_jwks(&json!({"keys": [owner["jwk"]]})).unwrap());
         for (signer, keys) in
             entries.iter().flat_map(|signer| forms.iter().map(move |keys| (signer, keys)))
         {
@@ -26,7 +26,7 @@ fn every_algorithm_verifies_with_its_own_key_only() {
                 let claims = Token::parse(token.as_str().unwrap()).unwrap().verify(keys);
                 assert_eq!(
                     claims,
-                    (signer == holder).then(|| json!({"sub": "anna"})),
+                    (signer == owner).then(|| json!({"sub": "anna"})),
                     "{algorithm}"
                 );
                 verified += usize::from(claims.is_some());
@@ -40,7 +40,7 @@ fn every_algorithm_verifies_with_its_own_key_only() {
 fn no_changed_or_truncated_token_verifies() {
     let vectors = vectors();
     let entry = &vectors["keys"][1];
-    let keys = Key::from_pem(entry["pem"][0].as_str().unwrap()).unwrap();
+    let keys = VerifyingKey::from_pem(entry["pem"][0].as_str().unwrap()).unwrap();
     let token = entry["tokens"]["ES256"].as_str().unwrap();
     let verifies = |text: &str| Token::parse(text).is_ok_and(|token| token.verify(&keys).is_some());
     assert!(verifies(token) && verifies(&format!("\u{feff}{token}\r\n")));
@@ -54,7 +54,7 @@ fn no_changed_or_truncated_token_verifies() {
 }
 
 #[test]
-fn pem_is_read_as_people_save_it() {
+fn pem_may_have_a_byte_order_mark_indentation_and_comments() {
     let vectors = vectors();
     let pem = |index: usize| vectors["keys"][index]["pem"][0].as_str().unwrap();
     for (text, count) in [
@@ -67,7 +67,7 @@ fn pem_is_read_as_people_save_it() {
         (vectors["rsa_1024"].as_str().unwrap().to_owned(), None),
         ("text".to_owned(), None),
     ] {
-        assert_eq!(Key::from_pem(&text).map(|keys| keys.len()), count, "{text}");
+        assert_eq!(VerifyingKey::from_pem(&text).map(|keys| keys.len()), count, "{text}");
     }
 }
 
@@ -75,18 +75,12 @@ fn pem_is_read_as_people_save_it() {
 fn a_jwk_may_have_padding_and_a_leading_zero() {
     let vectors = vectors();
     let mut jwk = vectors["keys"][0]["jwk"].clone();
-    let modulus = [vec![0], BASE64URL.decode(jwk["n"].as_str().unwrap()).unwrap()].concat();
+    let modulus = [vec![0], base64url::decode(jwk["n"].as_str().unwrap()).unwrap()].concat();
     jwk["n"] = base64::engine::general_purpose::STANDARD.encode(modulus).into();
     let token = Token::parse(vectors["keys"][0]["tokens"]["RS256"].as_str().unwrap()).unwrap();
-    assert!(token.verify(&Key::from_jwks(&json!({"keys": [7, {}, jwk]})).unwrap()).is_some());
+    assert!(
+        token.verify(&VerifyingKey::from_jwks(&json!({"keys": [7, {}, jwk]})).unwrap()).is_some()
+    );
     jwk["use"] = "enc".into();
-    assert!(Key::from_jwks(&json!({"keys": [jwk]})).unwrap().is_empty());
-}
-
-/// The example of OpenID Connect Core, appendix A.3.
-#[test]
-fn the_access_token_hash_follows_the_specification() {
-    let hash =
-        Algorithm::named("RS256").unwrap().half_hash("jHkWEdUXMU1BwAsC4vtUsZwnNvTIxEl0z9K3vx5KF0Y");
-    assert_eq!(hash, "77QmUPtjPfzWtF2AnpK9RQ");
+    assert!(VerifyingKey::from_jwks(&json!({"keys": [jwk]})).unwrap().is_empty());
 }

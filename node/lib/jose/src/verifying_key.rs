@@ -1,24 +1,23 @@
-//! Public keys from PEM and from JSON Web Key Sets.
+//! Other issuers' public keys, from PEM and from JSON Web Key Sets.
 
-use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::rsa;
 use aws_lc_rs::signature::ParsedPublicKey;
-use base64::Engine;
 use serde_json::Value;
-use x509_parser::pem::Pem;
 
-use super::algorithm::ALGORITHMS;
-use super::{BASE64URL, Token};
+use crate::{Algorithm, KeyType, PublicKey, base64url};
 
 /// A public key, parsed once for each algorithm that fits its type.
-pub struct Key {
-    pub(super) id: Option<String>,
-    verifiers: Vec<(&'static str, ParsedPublicKey)>,
+pub struct VerifyingKey {
+    pub(crate) id: Option<String>,
+    verifiers: Vec<(Algorithm, ParsedPublicKey)>,
 }
 
-impl Key {
+impl VerifyingKey {
     /// Every public key and certificate in a PEM text. `None` if there is none, or one is unusable.
+    #[cfg(feature = "pem")]
     pub fn from_pem(text: &str) -> Option<Vec<Self>> {
+        use x509_parser::pem::Pem;
+
         // Editors add a byte order mark, and YAML and HCL add indentation.
         let lines = text.lines().map(|line| line.trim_start_matches('\u{feff}').trim());
         let text: String = lines.flat_map(|line| [line, "\n"]).collect();
@@ -38,39 +37,32 @@ impl Key {
         Some(keys.filter(|jwk| jwk["use"] != "enc").filter_map(Self::from_jwk).collect())
     }
 
-    /// Whether this key signed the token. A key is skipped if it and the token have different ids.
-    pub(crate) fn signed(&self, token: &Token<'_>) -> bool {
-        if self.id.is_some() && token.key_id.is_some() && self.id != token.key_id {
-            return false;
-        }
-        self.verifiers.iter().any(|(algorithm, key)| {
-            *algorithm == token.algorithm.name
-                && key.verify_sig(token.signed.as_bytes(), &token.signature).is_ok()
-        })
-    }
-
     /// An estimate of the memory that the key takes.
-    pub(crate) fn memory_bytes(&self) -> usize {
+    pub fn memory_bytes(&self) -> usize {
         self.verifiers.len() * VERIFIER_BYTES + self.id.as_ref().map_or(0, String::len)
     }
 
+    pub(crate) fn verifies(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+        let mut verifiers = self.verifiers.iter();
+        verifiers.any(|(own, key)| *own == algorithm && key.verify_sig(message, signature).is_ok())
+    }
+
+    /// Unlike [`Jwk`](crate::Jwk), accepts integers with extra or missing leading zeros.
     fn from_jwk(jwk: &Value) -> Option<Self> {
         let integer = |name: &str| {
             let bytes = member(jwk, name)?;
             Some(bytes.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<_>>())
         };
-        let encoded = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
-            ("RSA", _) => {
-                let components = rsa::PublicKeyComponents { n: integer("n")?, e: integer("e")? };
-                components.as_der().ok()?.as_ref().to_vec()
-            }
-            ("EC", Some("P-256")) => point(32, &integer("x")?, &integer("y")?)?,
-            ("EC", Some("P-384")) => point(48, &integer("x")?, &integer("y")?)?,
-            ("EC", Some("P-521")) => point(66, &integer("x")?, &integer("y")?)?,
-            ("OKP", Some("Ed25519")) => member(jwk, "x")?,
-            _ => return None,
+        let point = |bytes| point(bytes, &integer("x")?, &integer("y")?).map(PublicKey::on_curve);
+        let key_type = KeyType::named(jwk["kty"].as_str()?, jwk["crv"].as_str().unwrap_or(""))?;
+        let key = match key_type {
+            KeyType::Rsa => PublicKey { value: integer("n")?, exponent: integer("e")? },
+            KeyType::P256 => point(32)?,
+            KeyType::P384 => point(48)?,
+            KeyType::P521 => point(66)?,
+            KeyType::Ed25519 => PublicKey::on_curve(member(jwk, "x")?),
         };
-        Self::new(jwk["kid"].as_str().filter(|id| !id.is_empty()), &encoded)
+        Self::new(jwk["kid"].as_str().filter(|id| !id.is_empty()), &key.encoded_as(key_type)?)
     }
 
     /// `encoded` is a SubjectPublicKeyInfo, a PKCS #1 key, a SEC 1 point or a raw Ed25519 key.
@@ -80,10 +72,10 @@ impl Key {
         {
             return None;
         }
-        let verifiers: Vec<_> = ALGORITHMS
-            .iter()
+        let verifiers: Vec<_> = Algorithm::ALL
+            .into_iter()
             .filter_map(|algorithm| {
-                Some((algorithm.name, ParsedPublicKey::new(algorithm.verification, encoded).ok()?))
+                Some((algorithm, ParsedPublicKey::new(algorithm.verification(), encoded).ok()?))
             })
             .collect();
         (!verifiers.is_empty()).then(|| Self { id: id.map(str::to_owned), verifiers })
@@ -92,7 +84,7 @@ impl Key {
 
 /// Some issuers write standard base64.
 fn member(jwk: &Value, name: &str) -> Option<Vec<u8>> {
-    BASE64URL.decode(jwk[name].as_str()?.replace('+', "-").replace('/', "_")).ok()
+    base64url::decode_lenient(&jwk[name].as_str()?.replace('+', "-").replace('/', "_"))
 }
 
 /// The uncompressed point of SEC 1, section 2.3.3.

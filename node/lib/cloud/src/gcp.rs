@@ -3,10 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{RSA_PKCS1_SHA256, RsaKeyPair};
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use conclave_jose::{Algorithm, SigningKey, compact};
 use futures::lock::Mutex;
 use http::{Method, Request};
 use serde_json::{Value, json};
@@ -159,7 +156,7 @@ pub struct Key {
     /// The key's ID.
     pub private_key_id: String,
     token_uri: String,
-    pair: Arc<RsaKeyPair>,
+    key: Arc<SigningKey>,
 }
 
 impl Key {
@@ -169,16 +166,18 @@ impl Key {
     /// A field is missing or malformed.
     pub fn parse(contents: &str) -> Result<Self, Error> {
         let file = parse_file(contents)?;
-        let pair = pem::parse(required(&file, "private_key")?).ok().and_then(|pem| {
+        let key = pem::parse(required(&file, "private_key")?).ok().and_then(|pem| {
             let der = pem.contents();
-            RsaKeyPair::from_pkcs8(der).or_else(|_| RsaKeyPair::from_der(der)).ok()
+            SigningKey::from_pkcs8(Algorithm::Rs256, der)
+                .or_else(|_| SigningKey::from_pkcs1(Algorithm::Rs256, der))
+                .ok()
         });
         let invalid = || Error::other("'private_key' of the Google credentials is not an RSA key");
         Ok(Self {
             client_email: required(&file, "client_email")?,
             private_key_id: required(&file, "private_key_id").unwrap_or_default(),
             token_uri: text(&file, "token_uri").unwrap_or(TOKEN_URL).to_owned(),
-            pair: Arc::new(pair.ok_or_else(invalid)?),
+            key: Arc::new(key.ok_or_else(invalid)?),
         })
     }
 
@@ -188,12 +187,8 @@ impl Key {
     /// The key cannot sign.
     pub fn sign(&self, claims: &Value) -> Result<String, Error> {
         let header = json!({"alg": "RS256", "typ": "JWT", "kid": self.private_key_id});
-        let parts = [&header, claims].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string()));
-        let (input, mut signature) = (parts.join("."), vec![0; self.pair.public_modulus_len()]);
-        self.pair
-            .sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), input.as_bytes(), &mut signature)
-            .map_err(|_| Error::other("cannot sign with the service account key"))?;
-        Ok(format!("{input}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature)))
+        compact::sign(&self.key, header.to_string().as_bytes(), claims.to_string().as_bytes())
+            .map_err(|_| Error::other("cannot sign with the service account key"))
     }
 
     /// Requests a new token for space-separated `scopes` (RFC 7523).

@@ -1,34 +1,20 @@
-//! Signed tokens in their compact form (RFC 7515 §7.1).
-//!
-//! ```text
-//! text = base64url(header) ‖ "." ‖ base64url(claims) ‖ "." ‖ base64url(signature of what is before)
-//! ```
+//! Signs and verifies identity tokens with a named key.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_barrier::Transaction;
-use conclave_kernel::{Error, rows};
+use conclave_jose::compact;
+use conclave_kernel::Error;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::algorithm::Algorithm;
 use crate::signing_key::{KeyRecord, PairRecord};
 
-const TEXT_BYTES_MAX: usize = 128 << 10;
+const TOKEN_BYTES_MAX: usize = 128 << 10;
 
 #[derive(Serialize, Deserialize)]
 struct Header {
     alg: String,
     #[serde(default)]
     kid: String,
-}
-
-/// A parsed token whose signature has not been checked.
-pub(crate) struct Unverified<'a> {
-    header: Header,
-    claims: Vec<u8>,
-    signature: Vec<u8>,
-    signed: &'a str,
 }
 
 /// Signs claims with the key's current pair.
@@ -39,31 +25,25 @@ pub(crate) fn sign(
 ) -> Result<String, Error> {
     let pair = key.signing.as_ref().ok_or_else(|| Error::internal("a key has no pair yet"))?;
     let header = Header { alg: pair.algorithm().name().to_owned(), kid: pair.id.clone() };
-    let signed = [encode(&header)?, encode(claims)?].join(".");
-    let signature = key.sign(tx, signed.as_bytes())?;
-    Ok([signed, rows::encode(&signature)].join("."))
+    let (header, claims) = (to_json(&header)?, to_json(claims)?);
+    compact::sign(&pair.load_private_key(tx)?, &header, &claims)
+        .map_err(|_| Error::internal("cannot sign an identity token"))
 }
 
-fn encode(part: &impl Serialize) -> Result<String, Error> {
-    let json = serde_json::to_vec(part)
-        .map_err(|_| Error::internal("a part of a token cannot be written as JSON"))?;
-    Ok(rows::encode(&json))
+fn to_json(part: &impl Serialize) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(part).map_err(|_| Error::internal("cannot serialize an identity token"))
+}
+
+/// A parsed token whose signature has not been checked.
+pub(crate) struct Unverified<'a> {
+    header: Header,
+    jws: compact::Jws<'a>,
 }
 
 impl<'a> Unverified<'a> {
-    pub(crate) fn parse(text: &'a str) -> Option<Self> {
-        if text.len() > TEXT_BYTES_MAX {
-            return None;
-        }
-        let (signed, signature) = text.rsplit_once('.')?;
-        let (header, claims) = signed.split_once('.')?;
-        let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
-        Some(Self {
-            header: serde_json::from_slice(&decode(header)?).ok()?,
-            claims: decode(claims)?,
-            signature: decode(signature)?,
-            signed,
-        })
+    pub(crate) fn parse(token: &'a str) -> Option<Self> {
+        let jws = compact::Jws::parse(token, TOKEN_BYTES_MAX)?;
+        Some(Self { header: serde_json::from_slice(jws.header()).ok()?, jws })
     }
 
     /// Returns the claims if one of `pairs` signed them. The pair determines the algorithm.
@@ -71,13 +51,9 @@ impl<'a> Unverified<'a> {
         &self,
         pairs: impl IntoIterator<Item = &'p PairRecord>,
     ) -> Option<Map<String, Value>> {
-        let named = |pair: &&PairRecord| {
-            pair.id == self.header.kid
-                && Algorithm::named(&self.header.alg) == Some(pair.algorithm())
-        };
-        let pair = pairs.into_iter().find(named)?;
-        let is_valid =
-            pair.public.verifies(pair.algorithm(), self.signed.as_bytes(), &self.signature);
-        if is_valid { serde_json::from_slice(&self.claims).ok() } else { None }
+        let Header { alg, kid } = &self.header;
+        let is_named = |pair: &&PairRecord| pair.id == *kid && pair.algorithm().name() == alg;
+        let pair = pairs.into_iter().find(is_named)?;
+        serde_json::from_slice(self.jws.verify(pair.algorithm(), &pair.public)?).ok()
     }
 }

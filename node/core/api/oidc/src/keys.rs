@@ -1,17 +1,17 @@
 //! `identity/oidc/key`: the named keys that sign tokens.
 
+use conclave_jose::Algorithm;
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{DurationMs, Object, TextList};
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::algorithm::Algorithm;
 use crate::config;
 use crate::key_users::{self, User};
 use crate::provider::ClientRecord;
 use crate::roles::RoleRecord;
-use crate::signing_key::{KeyRecord, NewPair};
+use crate::signing_key::{ALGORITHMS, KeyRecord, NewPair};
 use crate::store::{self, Named};
 
 const ROTATION_PERIOD_MS_MIN: u64 = 60_000;
@@ -75,9 +75,11 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// The request's `verification_ttl` applies to the retired pair: 0 invalidates all its tokens.
-pub(crate) async fn rotate(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) async fn rotate(
+    cx: &mut Context<'_>,
+    RotateBody { verification_ttl }: RotateBody,
+) -> Result<Response, Error> {
     let name = cx.name().to_owned();
-    let Object(RotateBody { verification_ttl }) = cx.request.parse()?;
     let key = store::load(cx.tx, &name)?;
     let mut key: KeyRecord =
         key.ok_or_else(|| Error::invalid(format!("no named key found at {name:?}")))?;
@@ -140,28 +142,21 @@ fn check_users(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), 
     Ok(())
 }
 
-pub(crate) const KEY: BodyFields = BodyFields::of::<Body>(&[
-    word("algorithm", "`RS256`, `RS384`, `RS512`, `ES256`, `ES384`, `ES512` or `EdDSA`."),
-    word("rotation_period", "How often the signing key is rotated."),
-    word("verification_ttl", "How long a public key stays published after rotation."),
-    word("allowed_client_ids", "Client IDs that may use this key; `*` allows all."),
-]);
-
-pub(crate) const ROTATE: BodyFields = BodyFields::of::<RotateBody>(&[word(
-    "verification_ttl",
-    "How long the previous public key stays published. Defaults to the key's setting.",
-)]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// `RS256`, `RS384`, `RS512`, `ES256`, `ES384`, `ES512` or `EdDSA`.
     algorithm: Option<String>,
+    /// How often the signing key is rotated.
     rotation_period: Option<DurationMs>,
+    /// How long a public key stays published after rotation.
     verification_ttl: Option<DurationMs>,
+    /// Client IDs that may use this key; `*` allows all.
     allowed_client_ids: Option<TextList>,
 }
 
-#[derive(Deserialize)]
-struct RotateBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct RotateBody {
+    /// How long the previous public key stays published. Defaults to the key's setting.
     verification_ttl: Option<DurationMs>,
 }
 
@@ -185,8 +180,9 @@ impl Body {
             key.allowed_client_ids = ids;
         }
         if let Some(name) = self.algorithm {
-            let algorithm = Algorithm::named(&name).ok_or_else(|| {
-                let known = Algorithm::ALL.map(Algorithm::name).join(", ");
+            let algorithm = ALGORITHMS.into_iter().find(|algorithm| algorithm.name() == name);
+            let algorithm = algorithm.ok_or_else(|| {
+                let known = ALGORITHMS.map(Algorithm::name).join(", ");
                 Error::invalid(format!("unknown signing algorithm; choose one of {known}"))
             })?;
             key.set_algorithm(algorithm);

@@ -11,12 +11,10 @@
 //!
 //! The leader rotates keys in cluster time. Issued tokens are not stored.
 
-mod algorithm;
 mod claims;
 mod config;
 mod introspect;
 mod jws;
-mod key_pair;
 mod key_users;
 mod keys;
 pub mod provider;
@@ -37,21 +35,19 @@ pub use workload::workload_token;
 pub fn routes() -> Vec<Endpoint> {
     vec![
         get("identity/oidc/config", "Read the identity token configuration.", config::read),
-        post("identity/oidc/config", "Update the identity token configuration.", config::write)
-            .takes(&[config::CONFIG]),
+        post("identity/oidc/config", "Update the identity token configuration.", config::write),
         list("identity/oidc/key", "List signing keys.", keys::list),
         get("identity/oidc/key/:name", "Read a key's settings.", keys::read),
         post("identity/oidc/key/:name", "Create or update a key.", keys::write)
             .creates(store::exists::<signing_key::KeyRecord>)
-            .takes(&[keys::KEY]),
+            .body::<keys::Body>(),
         delete("identity/oidc/key/:name", "Delete a key.", keys::delete),
-        post("identity/oidc/key/:name/rotate", "Rotate a signing key.", keys::rotate)
-            .takes(&[keys::ROTATE]),
+        post("identity/oidc/key/:name/rotate", "Rotate a signing key.", keys::rotate),
         list("identity/oidc/role", "List roles.", roles::list),
         get("identity/oidc/role/:name", "Read a role.", roles::read),
         post("identity/oidc/role/:name", "Create or update a role.", roles::write)
             .creates(store::exists::<roles::RoleRecord>)
-            .takes(&[roles::ROLE]),
+            .body::<roles::Body>(),
         delete("identity/oidc/role/:name", "Delete a role.", roles::delete),
         get(
             "identity/oidc/token/:name",
@@ -59,8 +55,7 @@ pub fn routes() -> Vec<Endpoint> {
             token::generate,
         ),
         post("identity/oidc/introspect", "Verify an identity token.", introspect::introspect)
-            .read_only()
-            .takes(&[introspect::INTROSPECT]),
+            .read_only(),
         get(
             "identity/oidc/.well-known/openid-configuration",
             "Read the OpenID discovery document.",

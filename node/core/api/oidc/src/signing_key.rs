@@ -6,14 +6,24 @@
 use std::sync::Arc;
 
 use conclave_barrier::Transaction;
+use conclave_jose::{Algorithm, PublicKey, SigningKey};
 use conclave_kernel::ids::format_uuid;
 use conclave_kernel::{Error, Kernel, errors, rows};
 use conclave_mount::Computed;
 use prost::Message;
 
-use crate::algorithm::Algorithm;
-use crate::key_pair::{self, KeyPair, PublicKey};
 use crate::store::Named;
+
+/// The algorithms that a key may have.
+pub(crate) const ALGORITHMS: [Algorithm; 7] = [
+    Algorithm::Rs256,
+    Algorithm::Rs384,
+    Algorithm::Rs512,
+    Algorithm::Es256,
+    Algorithm::Es384,
+    Algorithm::Es512,
+    Algorithm::EdDsa,
+];
 
 const RETIRED_MAX: usize = 256;
 
@@ -68,7 +78,7 @@ pub(crate) struct PairRecord {
 pub(crate) struct NewPair {
     id: String,
     algorithm: Algorithm,
-    pair: Arc<KeyPair>,
+    key: Arc<SigningKey>,
 }
 
 impl Named for KeyRecord {
@@ -88,22 +98,26 @@ impl NewPair {
         algorithm: Algorithm,
         nth: usize,
     ) -> Result<Self, Error> {
-        let work = move || KeyPair::generate(algorithm).map(Arc::new);
-        let pair = computed.once(&*kernel.workers, (algorithm, nth), work).await?;
-        Ok(Self { id: format_uuid(&kernel.ports.random()), algorithm, pair })
+        let work = move || SigningKey::generate(algorithm).map(Arc::new).map_err(generation_failed);
+        let key = computed.once(&*kernel.workers, (algorithm, nth), work).await?;
+        Ok(Self { id: format_uuid(&kernel.ports.random()), algorithm, key })
     }
 
     /// Stores the private key.
     fn install(&self, tx: &mut Transaction) -> Result<PairRecord, Error> {
-        let private = self.pair.private.to_vec().into();
+        let private = self.key.to_pkcs8().map_err(generation_failed)?.to_vec().into();
         tx.put(&private_row(&self.id), private).map_err(errors::from_barrier)?;
         Ok(PairRecord {
             id: self.id.clone(),
             algorithm: self.algorithm as i32,
-            public: self.pair.public.clone(),
+            public: self.key.public_key(),
             ..PairRecord::default()
         })
     }
+}
+
+fn generation_failed(_: conclave_jose::Error) -> Error {
+    Error::internal("cannot generate a key pair")
 }
 
 impl KeyRecord {
@@ -190,13 +204,15 @@ impl KeyRecord {
         let mut pairs = self.signing.iter().chain(&self.next);
         pairs.try_for_each(|pair| tx.delete(&private_row(&pair.id))).map_err(errors::from_barrier)
     }
+}
 
-    pub(crate) fn sign(&self, tx: &mut Transaction, message: &[u8]) -> Result<Vec<u8>, Error> {
-        let missing = || Error::internal("a key has no signing key pair");
-        let pair = self.signing.as_ref().ok_or_else(missing)?;
-        let row = tx.get(&private_row(&pair.id)).map_err(errors::from_barrier)?;
-        let private = row.ok_or_else(missing)?.value;
-        key_pair::sign(pair.algorithm(), &private, message)
+impl PairRecord {
+    /// Fails for a retired pair, whose private key is deleted.
+    pub(crate) fn load_private_key(&self, tx: &mut Transaction) -> Result<SigningKey, Error> {
+        let row = tx.get(&private_row(&self.id)).map_err(errors::from_barrier)?;
+        let row = row.ok_or_else(|| Error::internal("a key has no signing key pair"))?;
+        SigningKey::from_pkcs8(self.algorithm(), &row.value)
+            .map_err(|_| Error::internal("cannot parse a private key of identity tokens"))
     }
 }
 

@@ -1,15 +1,13 @@
 //! The discovery document and key set (OpenID Connect Discovery §4, RFC 7517 §5).
 
 use conclave_barrier::Transaction;
+use conclave_jose::{Algorithm, JwkSet};
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use serde::Serialize;
 use serde_json::json;
 
-use crate::algorithm::Algorithm;
-use crate::key_pair::Jwk;
 use crate::key_users::{self, User};
-use crate::signing_key::KeyRecord;
+use crate::signing_key::{ALGORITHMS, KeyRecord};
 use crate::{config, store};
 
 pub(crate) fn discovery(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -22,7 +20,7 @@ pub(crate) fn document(issuer: &str) -> Result<Response, Error> {
         "jwks_uri": format!("{issuer}/.well-known/keys"),
         "response_types_supported": ["id_token"],
         "subject_types_supported": ["public"],
-        "id_token_signing_alg_values_supported": Algorithm::ALL.map(Algorithm::name),
+        "id_token_signing_alg_values_supported": ALGORITHMS.map(Algorithm::name),
     }))
 }
 
@@ -44,11 +42,9 @@ pub(crate) fn role_keys(tx: &mut Transaction) -> Result<Vec<KeyRecord>, Error> {
 
 /// The JWK set of all published pairs.
 pub(crate) fn key_set(keys: &[KeyRecord], now_ms: u64) -> Result<Response, Error> {
-    #[derive(Serialize)]
-    struct KeySet<'a> {
-        keys: Vec<Jwk<'a>>,
+    let mut set = JwkSet::default();
+    for pair in keys.iter().flat_map(|key| key.published(now_ms)) {
+        set.push(&pair.id, pair.algorithm(), &pair.public);
     }
-    let pairs = keys.iter().flat_map(|key| key.published(now_ms));
-    let keys = pairs.map(|pair| pair.public.jwk(pair.algorithm(), &pair.id)).collect();
-    Response::json(&KeySet { keys })
+    Response::json(&set)
 }

@@ -37,7 +37,7 @@ pub use store::{
     delete, delete_role, find, find_by_accessor, hash, load, load_role, put, put_role,
     revoke_alone, visit, visit_all,
 };
-pub(crate) use wrapping_jwt::{Claims as JwtClaims, seal as seal_jwt};
+pub(crate) use wrapping_jwt::{Claims as JwtClaims, sign as sign_jwt};
 
 /// The longest token or accessor that is looked up.
 const TEXT_BYTES_MAX: usize = 512;
@@ -51,7 +51,7 @@ const BATCH_TEXT_BYTES_MAX: usize = 4096;
 /// The longest stateless credential. A pending MFA login carries all its policies and metadata.
 pub const STATELESS_BYTES_MAX: usize = 32 << 10;
 
-/// The longest chain of ancestors; making a child of the last one is refused.
+/// The maximum number of a token's ancestors.
 const ANCESTORS_MAX: usize = 32;
 
 /// The alarm for a wrapping token that is used twice.

@@ -26,7 +26,7 @@ pub fn find(
     if let Some(record) = batch::open(barrier, text) {
         return Ok(Some((barrier.keyed_hash(HashPurpose::Token, text.as_bytes()), record)));
     }
-    let inner = wrapping_jwt::open(tx, text)?;
+    let inner = wrapping_jwt::verify(tx, text)?;
     let text = inner.as_ref().map_or(text, |inner| inner.as_str());
     let Some(hash) = hash(barrier, text) else { return Ok(None) };
     Ok(load(tx, &hash)?.map(|record| (hash, record)))

@@ -2,16 +2,11 @@
 //! `wrapping-jwt`, created on first use.
 //!
 //! The token in `jti` is the credential; the signature protects the address to which it is sent.
-//! The library accepts only its own random generator, so keys are not reproducible in a seeded
-//! simulation.
 
 use std::borrow::Cow;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_barrier::Transaction;
-use ring::rand::SystemRandom;
-use ring::signature::{self, EcdsaKeyPair, KeyPair as _, UnparsedPublicKey};
+use conclave_jose::{Algorithm, SigningKey, compact};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -20,13 +15,15 @@ use crate::{Error, cluster_secrets};
 /// The only accepted header, which prevents algorithm confusion.
 const HEADER: &str = r#"{"alg":"ES256","typ":"JWT"}"#;
 
-/// The private key's name among the secrets of the cluster.
+const ALGORITHM: Algorithm = Algorithm::Es256;
+
+/// The name of the cluster secret that holds the private key, as PKCS #8.
 const KEY: &str = "wrapping-jwt";
 
 /// The value of the type claim.
 const KIND: &str = "wrapping";
 
-const TEXT_BYTES_MAX: usize = 2048;
+const JWT_BYTES_MAX: usize = 2048;
 
 /// The JWT's payload, which is not encrypted.
 #[derive(Serialize, Deserialize)]
@@ -53,97 +50,85 @@ impl Default for Claims<'_> {
 }
 
 /// Signs the claims.
-pub(crate) fn seal(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizing<String>, Error> {
+pub(crate) fn sign(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizing<String>, Error> {
     let claims = serde_json::to_vec(claims)
         .map(Zeroizing::new)
-        .map_err(|_| Error::internal("the claims of a wrapping token are no JSON"))?;
-    let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
-    let text = Zeroizing::new(format!("{}.{}", encode(HEADER.as_bytes()), encode(&claims)));
-    let signature = make_key(tx)?.sign(&SystemRandom::new(), text.as_bytes());
-    let signature = signature.map_err(|_| Error::internal("a wrapping token cannot be signed"))?;
-    Ok(Zeroizing::new(format!("{}.{}", *text, encode(signature.as_ref()))))
+        .map_err(|_| Error::internal("cannot serialize the claims of a wrapping token"))?;
+    compact::sign(&load_or_make_key(tx)?, HEADER.as_bytes(), &claims)
+        .map(Zeroizing::new)
+        .map_err(|_| Error::internal("cannot sign a wrapping token"))
 }
 
 /// Verifies a JWT and returns its wrapping token.
-pub(super) fn open(tx: &mut Transaction, text: &str) -> Result<Option<Zeroizing<String>>, Error> {
-    let Some(signed) = Signed::parse(text) else { return Ok(None) };
-    let Some(key) = key(tx)? else { return Ok(None) };
-    let public = UnparsedPublicKey::new(&signature::ECDSA_P256_SHA256_FIXED, key.public_key());
-    let holds = public.verify(signed.message.as_bytes(), &signed.signature).is_ok();
-    let claims = serde_json::from_slice(&signed.claims).ok().filter(|_| holds);
+pub(super) fn verify(tx: &mut Transaction, jwt: &str) -> Result<Option<Zeroizing<String>>, Error> {
+    let jws = compact::Jws::parse(jwt, JWT_BYTES_MAX);
+    let Some(jws) = jws.filter(|jws| jws.header() == HEADER.as_bytes()) else { return Ok(None) };
+    let Some(key) = load_key(tx)? else { return Ok(None) };
+    let Some(payload) = jws.verify(ALGORITHM, &key.public_key()) else { return Ok(None) };
+    let claims = serde_json::from_slice(payload).ok();
     let claims = claims.filter(|claims: &Claims<'_>| claims.kind == KIND);
     Ok(claims.map(|claims| Zeroizing::new(claims.jti.into_owned())))
 }
 
-/// A parsed JWT whose signature is not yet verified.
-struct Signed<'a> {
-    message: &'a str,
-    claims: Zeroizing<Vec<u8>>,
-    signature: Vec<u8>,
-}
-
-impl<'a> Signed<'a> {
-    fn parse(text: &'a str) -> Option<Self> {
-        let decode = |part: &str| URL_SAFE_NO_PAD.decode(part).ok();
-        let (message, signature) =
-            text.rsplit_once('.').filter(|_| text.len() <= TEXT_BYTES_MAX)?;
-        let (header, claims) = message.split_once('.')?;
-        let is_ours = decode(header)? == HEADER.as_bytes();
-        let claims = Zeroizing::new(decode(claims)?);
-        is_ours.then_some(Self { message, claims, signature: decode(signature)? })
-    }
-}
-
-fn key(tx: &mut Transaction) -> Result<Option<EcdsaKeyPair>, Error> {
-    let kept = cluster_secrets::get(tx, KEY)?;
-    kept.map(|kept| read_key(&kept)).transpose()
-}
-
-/// Loads the signing key, or creates it in `tx`.
-fn make_key(tx: &mut Transaction) -> Result<EcdsaKeyPair, Error> {
-    if let Some(key) = key(tx)? {
+fn load_or_make_key(tx: &mut Transaction) -> Result<SigningKey, Error> {
+    if let Some(key) = load_key(tx)? {
         return Ok(key);
     }
-    let made = EcdsaKeyPair::generate_pkcs8(ALGORITHM, &SystemRandom::new());
-    let made = made.map_err(|_| Error::internal("no key for wrapping tokens can be made"))?;
-    cluster_secrets::put(tx, KEY, made.as_ref())?;
-    read_key(made.as_ref())
+    let failed = |_| Error::internal("cannot generate the signing key of wrapping tokens");
+    let key = SigningKey::generate(ALGORITHM).map_err(failed)?;
+    cluster_secrets::put(tx, KEY, &key.to_pkcs8().map_err(failed)?)?;
+    Ok(key)
 }
 
-fn read_key(pkcs8: &[u8]) -> Result<EcdsaKeyPair, Error> {
-    EcdsaKeyPair::from_pkcs8(ALGORITHM, pkcs8, &SystemRandom::new())
-        .map_err(|_| Error::internal("the key of wrapping tokens cannot be read"))
+fn load_key(tx: &mut Transaction) -> Result<Option<SigningKey>, Error> {
+    let pkcs8 = cluster_secrets::get(tx, KEY)?;
+    let key = pkcs8.map(|pkcs8| SigningKey::from_pkcs8(ALGORITHM, &pkcs8)).transpose();
+    key.map_err(|_| Error::internal("cannot parse the signing key of wrapping tokens"))
 }
-
-const ALGORITHM: &signature::EcdsaSigningAlgorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
 
 #[cfg(test)]
 mod tests {
+    use conclave_jose::base64url;
+    use ring::rand::SystemRandom;
+    use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 
     use super::*;
     use crate::testing::Fixture;
 
     #[test]
-    fn row_112_no_byte_of_a_wrapping_jwt_can_be_changed() {
+    fn no_byte_of_a_wrapping_jwt_can_be_changed() {
         let fixture = Fixture::default();
         let mut tx = fixture.barrier.transaction(fixture.barrier.ledger().view());
         let claims = Claims { jti: "hvs.x".into(), exp: 9, ..Claims::default() };
-        let text = seal(&mut tx, &claims).unwrap();
-        let mut opened = |text: &str| open(&mut tx, text).unwrap().map(|token| token.to_string());
-        assert_eq!(opened(&text).as_deref(), Some("hvs.x"));
-        for at in 0..text.len() {
-            let mut forged = text.as_bytes().to_vec();
+        let jwt = sign(&mut tx, &claims).unwrap();
+        let mut token_of = |jwt: &str| verify(&mut tx, jwt).unwrap().map(|token| token.to_string());
+        assert_eq!(token_of(&jwt).as_deref(), Some("hvs.x"));
+        for at in 0..jwt.len() {
+            let mut forged = jwt.as_bytes().to_vec();
             forged[at] = if forged[at] == b'A' { b'B' } else { b'A' };
             let forged = String::from_utf8(forged).unwrap();
-            assert_eq!(opened(&forged), None, "byte {at}");
+            assert_eq!(token_of(&forged), None, "byte {at}");
         }
-        let (_, rest) = text.split_once('.').unwrap();
+        let (_, rest) = jwt.split_once('.').unwrap();
         for header in [r#"{"alg":"none"}"#, r#"{"alg":"HS256","typ":"JWT"}"#] {
-            let header = URL_SAFE_NO_PAD.encode(header);
-            assert_eq!(opened(&format!("{header}.{rest}")), None);
+            let header = base64url::encode(header);
+            assert_eq!(token_of(&format!("{header}.{rest}")), None);
         }
         let other = Claims { kind: "other".into(), ..claims };
-        let other = seal(&mut tx, &other).unwrap();
-        assert!(open(&mut tx, &other).unwrap().is_none(), "of another kind");
+        let other = sign(&mut tx, &other).unwrap();
+        assert!(verify(&mut tx, &other).unwrap().is_none(), "of another kind");
+    }
+
+    /// Nodes of earlier releases generate and parse the stored key with ring.
+    #[test]
+    fn the_stored_key_is_interchangeable_with_ring() {
+        let (curve, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
+        let from_ring = EcdsaKeyPair::generate_pkcs8(curve, &random).unwrap();
+        let ours = SigningKey::generate(ALGORITHM).unwrap().to_pkcs8().unwrap();
+        for pkcs8 in [from_ring.as_ref(), ours.as_slice()] {
+            let key = SigningKey::from_pkcs8(ALGORITHM, pkcs8).unwrap();
+            let ring_key = EcdsaKeyPair::from_pkcs8(curve, pkcs8, &random).unwrap();
+            assert_eq!(key.public_key().value, ring_key.public_key().as_ref());
+        }
     }
 }

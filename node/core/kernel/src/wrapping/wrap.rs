@@ -154,7 +154,7 @@ async fn store(
                 jti: made.text.as_str().into(),
                 ..JwtClaims::default()
             };
-            tokens::seal_jwt(tx, &claims)?
+            tokens::sign_jwt(tx, &claims)?
         }
     };
     let info = WrapInfo {

@@ -64,7 +64,7 @@ fn check_csr(csr: &Csr, call: &Call<'_>, order: &Order) -> Outcome<()> {
     Kind::BadCsr.unless(matches, "the CSR must have exactly the order's names")?;
     Kind::BadCsr.unless(!csr.is_ca, "the CSR requests a CA certificate")?;
     Kind::BadCsr
-        .unless(csr.public_key != call.key.public_key()?, "the CSR has the account's key")?;
+        .unless(csr.public_key != jws::public_key(&call.key)?, "the CSR has the account's key")?;
     call.directory.role.check_key(csr.key_type).map_err(|error| Kind::BadCsr.wrap(error))
 }
 
@@ -89,7 +89,7 @@ pub(super) fn revoke(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {
     let stored = stored.ok_or_else(|| Kind::Malformed.because("unknown certificate"))?;
     let is_owner = match call.account() {
         Ok(account) => account.id == stored.account,
-        Err(_) => call.key.public_key()? == sent.public_key,
+        Err(_) => jws::public_key(&call.key)? == sent.public_key,
     };
     Kind::Unauthorized.unless(is_owner, "sign with the certificate's account or its key")?;
     let is_new = revocations::time_of(cx, stored.authority, &sent.serial)?.is_none();

@@ -1,23 +1,20 @@
-//! The JSON web signatures and keys that ACME uses (RFC 7515, 7518 and 7638).
+//! ACME's rules for signed requests and account keys (RFC 8555, section 6.2), and their errors.
 
-use aws_lc_rs::hmac;
-use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use conclave_x509::{Hash, KeyType, PublicKey};
+use conclave_jose::{self as jose, Algorithm, base64url, flattened};
+use conclave_x509::{KeyType, PublicKey};
 use prost::Message;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::problem::{Kind, Problem};
 
-/// A signed message in the flattened JSON serialization.
+pub(super) use conclave_jose::Jwk;
+pub(super) use conclave_jose::base64url::encode;
+
+/// A signed message whose signature has not been verified.
 #[derive(Deserialize)]
-pub(super) struct Jws {
-    protected: String,
-    payload: String,
-    signature: String,
-}
+#[serde(transparent)]
+pub(super) struct Jws(flattened::Jws);
 
 #[derive(Deserialize)]
 pub(super) struct Header {
@@ -31,106 +28,60 @@ pub(super) struct Header {
 
 impl Jws {
     pub(super) fn header(&self) -> Result<Header, Problem> {
-        let header: Header = parse(&decode(&self.protected)?)?;
+        let header: Header = parse(&self.0.header().map_err(problem)?)?;
         Kind::Malformed.unless(header.crit.is_none(), "JWS extensions are not supported")?;
         Ok(header)
     }
 
-    /// Returns the payload if `key` signed it.
-    pub(super) fn verify(&self, key: &Jwk) -> Result<Vec<u8>, Problem> {
-        let key = key.public_key()?;
-        let algorithm: &dyn VerificationAlgorithm = match (key.key_type(), &*self.header()?.alg) {
-            (Some(KeyType::Rsa(_)), "RS256") => &signature::RSA_PKCS1_2048_8192_SHA256,
-            (Some(KeyType::Rsa(_)), "RS384") => &signature::RSA_PKCS1_2048_8192_SHA384,
-            (Some(KeyType::Rsa(_)), "RS512") => &signature::RSA_PKCS1_2048_8192_SHA512,
-            (Some(KeyType::Rsa(_)), "PS256") => &signature::RSA_PSS_2048_8192_SHA256,
-            (Some(KeyType::Rsa(_)), "PS384") => &signature::RSA_PSS_2048_8192_SHA384,
-            (Some(KeyType::Rsa(_)), "PS512") => &signature::RSA_PSS_2048_8192_SHA512,
-            (Some(KeyType::P256), "ES256") => &signature::ECDSA_P256_SHA256_FIXED,
-            (Some(KeyType::P384), "ES384") => &signature::ECDSA_P384_SHA384_FIXED,
-            (Some(KeyType::P521), "ES512") => &signature::ECDSA_P521_SHA512_FIXED,
-            (Some(KeyType::Ed25519), "EdDSA") => &signature::ED25519,
-            _ => return Err(Kind::BadSignatureAlgorithm.because("alg does not fit the key")),
-        };
-        let key = UnparsedPublicKey::new(algorithm, key.as_bytes());
-        self.open(|message, signature| key.verify(message, signature).is_ok())
+    /// Returns the payload if `jwk` signed it.
+    pub(super) fn verify(&self, jwk: &Jwk) -> Result<Vec<u8>, Problem> {
+        let key = public_key(jwk)?;
+        let key_type = key.key_type().and(jwk.key_type());
+        let algorithm = Algorithm::named(&self.header()?.alg)
+            .filter(|algorithm| Some(algorithm.key_type()) == key_type)
+            .ok_or_else(|| Kind::BadSignatureAlgorithm.because("alg does not fit the key"))?;
+        self.0.verify(algorithm, key.as_bytes()).map_err(problem)
     }
 
     /// Returns the payload if `secret` authenticates it.
     pub(super) fn verify_mac(&self, secret: &[u8]) -> Result<Vec<u8>, Problem> {
-        let algorithm = match &*self.header()?.alg {
-            "HS256" => hmac::HMAC_SHA256,
-            "HS384" => hmac::HMAC_SHA384,
-            "HS512" => hmac::HMAC_SHA512,
-            _ => return Err(Kind::BadSignatureAlgorithm.because("alg must be an HMAC")),
-        };
-        self.open(|message, tag| {
-            hmac::verify(&hmac::Key::new(algorithm, secret), message, tag).is_ok()
-        })
-    }
-
-    fn open(&self, is_valid: impl FnOnce(&[u8], &[u8]) -> bool) -> Result<Vec<u8>, Problem> {
-        let message = format!("{}.{}", self.protected, self.payload);
-        let is_valid = is_valid(message.as_bytes(), &decode(&self.signature)?);
-        Kind::Unauthorized.unless(is_valid, "the JWS signature is invalid")?;
-        decode(&self.payload)
+        self.0.verify_mac(&self.header()?.alg, secret).map_err(problem)
     }
 }
 
-/// A public key. The members are in the order that a thumbprint requires.
-#[derive(Clone, PartialEq, Message, Serialize, Deserialize)]
-#[serde(default)]
-pub(super) struct Jwk {
-    #[prost(string, tag = "1")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    crv: String,
-    #[prost(string, tag = "2")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    e: String,
-    #[prost(string, tag = "3")]
-    kty: String,
-    #[prost(string, tag = "4")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    n: String,
-    #[prost(string, tag = "5")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    x: String,
-    #[prost(string, tag = "6")]
-    #[serde(skip_serializing_if = "String::is_empty")]
-    y: String,
-}
-
-impl Jwk {
-    pub(super) fn thumbprint(&self) -> String {
-        encode(Hash::Sha256.digest(&serde_json::to_vec(self).unwrap_or_default()))
+/// Converts an account key to the form that CSRs and certificates have.
+pub(super) fn public_key(jwk: &Jwk) -> Result<PublicKey, Problem> {
+    if jwk.encoded_len() > JWK_BYTES_MAX {
+        return Err(problem(jose::Error::Key));
     }
-
-    pub(super) fn public_key(&self) -> Result<PublicKey, Problem> {
-        let point = || Ok::<_, Problem>([vec![4], decode(&self.x)?, decode(&self.y)?].concat());
-        let key = match (&*self.kty, &*self.crv) {
-            _ if self.encoded_len() > JWK_BYTES_MAX => None,
-            ("RSA", _) => PublicKey::rsa(&decode(&self.n)?, &decode(&self.e)?).ok(),
-            ("EC", "P-256") => PublicKey::new(KeyType::P256, &point()?).ok(),
-            ("EC", "P-384") => PublicKey::new(KeyType::P384, &point()?).ok(),
-            ("EC", "P-521") => PublicKey::new(KeyType::P521, &point()?).ok(),
-            ("OKP", "Ed25519") => PublicKey::new(KeyType::Ed25519, &decode(&self.x)?).ok(),
-            _ => None,
-        };
-        key.filter(|key| !matches!(key.key_type(), Some(KeyType::Rsa(..2048))))
-            .ok_or_else(|| Kind::BadPublicKey.because("unsupported key type or size"))
-    }
+    let jose::PublicKey { value, exponent, .. } = jwk.public_key().map_err(problem)?;
+    let key = match jwk.key_type() {
+        Some(jose::KeyType::Rsa) => PublicKey::rsa(&value, &exponent).ok(),
+        Some(jose::KeyType::P256) => PublicKey::new(KeyType::P256, &value).ok(),
+        Some(jose::KeyType::P384) => PublicKey::new(KeyType::P384, &value).ok(),
+        Some(jose::KeyType::P521) => PublicKey::new(KeyType::P521, &value).ok(),
+        Some(jose::KeyType::Ed25519) => PublicKey::new(KeyType::Ed25519, &value).ok(),
+        _ => None,
+    };
+    key.filter(|key| !matches!(key.key_type(), Some(KeyType::Rsa(..2048))))
+        .ok_or_else(|| problem(jose::Error::Key))
 }
 
 pub(super) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, Problem> {
     serde_json::from_slice(json).map_err(|error| Kind::Malformed.because(error))
 }
 
-pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
-    URL_SAFE_NO_PAD.encode(bytes)
+pub(super) fn decode(text: &str) -> Result<Vec<u8>, Problem> {
+    base64url::decode(text).map_err(problem)
 }
 
-pub(super) fn decode(text: &str) -> Result<Vec<u8>, Problem> {
-    URL_SAFE_NO_PAD.decode(text).map_err(|_| Kind::Malformed.because("a field is not base64url"))
+fn problem(error: jose::Error) -> Problem {
+    match error {
+        jose::Error::Algorithm => Kind::BadSignatureAlgorithm.because("alg must be an HMAC"),
+        jose::Error::Key => Kind::BadPublicKey.because("unsupported key type or size"),
+        jose::Error::Signature => Kind::Unauthorized.because(error),
+        _ => Kind::Malformed.because(error),
+    }
 }
 
 /// Enough for RSA with 8,192 bits.

@@ -8,7 +8,7 @@ use conclave_x509::Hash;
 use prost::{Enumeration, Message};
 use serde::{Deserialize, Serialize};
 
-use super::jws::Jwk;
+use super::jws::{self, Jwk};
 use super::problem::{Outcome, Problem};
 use crate::error::Result;
 use crate::fields::now;
@@ -86,7 +86,7 @@ impl Account {
 
     /// By the key itself, because one key can have several thumbprints.
     fn key_row(directory: &str, key: &Jwk) -> String {
-        let key = key.public_key().map(|key| key.as_bytes().to_vec()).unwrap_or_default();
+        let key = jws::public_key(key).map(|key| key.as_bytes().to_vec()).unwrap_or_default();
         let hash = Hash::Sha256.digest(&[directory.as_bytes(), &[0], &key].concat());
         format!("acme/account-keys/{}", hex::encode(hash))
     }

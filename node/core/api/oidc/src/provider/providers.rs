@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
+use conclave_jose::Algorithm;
 use conclave_kernel::call::Call;
 use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Kernel, Response};
-use conclave_mount::fields::{Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::TextList;
 use prost::Message;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::clients;
 use super::scopes::{self, OPENID, ScopeRecord};
-use crate::algorithm::Algorithm;
 use crate::key_users::{self, User};
-use crate::signing_key::{ANY, KeyRecord};
+use crate::signing_key::{ALGORITHMS, ANY, KeyRecord};
 use crate::store::{self, Named};
 use crate::{config, well_known};
 
@@ -85,9 +85,8 @@ pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&ProviderView::new(cx, &name, provider)?)
 }
 
-pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let name = cx.name().to_owned();
-    let Object(body): Object<Body> = cx.request.parse()?;
     let mut provider: ProviderRecord = store::load(cx.tx, &name)?.unwrap_or_default();
     let mut warnings = Vec::new();
     if let Some(issuer) = body.issuer {
@@ -136,7 +135,7 @@ pub(super) fn discovery(cx: &mut Context<'_>) -> Result<Response, Error> {
         "userinfo_endpoint": format!("{issuer}/userinfo"),
         "request_parameter_supported": false,
         "request_uri_parameter_supported": false,
-        "id_token_signing_alg_values_supported": Algorithm::ALL.map(Algorithm::name),
+        "id_token_signing_alg_values_supported": ALGORITHMS.map(Algorithm::name),
         "response_types_supported": ["code"],
         "scopes_supported": scopes.collect::<Vec<_>>(),
         "claims_supported": [],
@@ -171,16 +170,13 @@ pub(super) fn keys(cx: &mut Context<'_>) -> Result<Response, Error> {
     well_known::key_set(&keys, cx.call.now_ms)
 }
 
-pub(super) const PROVIDER: BodyFields = BodyFields::of::<Body>(&[
-    word("issuer", "Issuer URL in tokens: scheme, host and port."),
-    word("allowed_client_ids", "Client IDs that may use the provider; `*` allows all."),
-    word("scopes_supported", "Scopes that clients may request."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// Issuer URL in tokens: scheme, host and port.
     issuer: Option<String>,
+    /// Client IDs that may use the provider; `*` allows all.
     allowed_client_ids: Option<TextList>,
+    /// Scopes that clients may request.
     scopes_supported: Option<TextList>,
 }
 
@@ -205,7 +201,6 @@ impl ProviderView {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let provider = ProviderRecord {

@@ -177,6 +177,7 @@ fn invalid_key_role_and_issuer_settings_are_refused() {
         ("key/k", json!({"verification_ttl": "11h"})),
         ("key/k", json!({"rotation_period": 59})),
         ("key/k", json!({"algorithm": "none"})),
+        ("key/k", json!({"algorithm": "PS256"})),
         ("key/-", json!({})),
         ("role/r", json!({"ttl": "3h"})),
         ("role/r", json!({"key": "none"})),

@@ -1,4 +1,4 @@
-//! Values that engines build from rows: parsed keys, connection pools, key sets.
+//! A cache of values that engines derive from rows: parsed keys, connection pools, key sets.
 
 use std::any::{Any, TypeId};
 use std::collections::BTreeMap;

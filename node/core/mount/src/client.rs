@@ -1,4 +1,4 @@
-//! What an engine may know of the client's connection and HTTP request.
+//! The details of the client's connection and HTTP request that engines can read.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Long computations that the attempts at one request share.
+//! Expensive results that are shared by all attempts at one request.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,34 +7,35 @@ use crate::network::NamespaceNetwork;
 use crate::workers::compute;
 use crate::{EngineError, Workers};
 
-/// What was computed for one request. All attempts at it share this, and it ends with the request.
-/// Else who lost a race while hashing a password would hash it again, and lose the next one.
+/// The results computed for one request, kept until it ends. Without them, a login that had a write
+/// conflict would hash its password again, and so be likely to have another conflict.
 #[derive(Clone, Default)]
 pub struct Computed(Arc<Mutex<Vec<Box<dyn Any + Send>>>>, pub(crate) NamespaceNetwork);
 
 impl Computed {
-    /// What `work` returns, computed by a worker unless an earlier attempt did so. `from` is all that
-    /// it depends on beside the request itself: where that is another, it is computed anew.
-    /// Two things that are computed for one request must differ in the type of `from` or of the result.
+    /// Runs `work` on a worker thread, unless an earlier attempt did so with an equal `key`.
+    ///
+    /// `key` must hold every input other than the request itself. Two different computations in one
+    /// request must differ in the type of `key` or of the result.
     ///
     /// # Errors
-    /// `Busy` where too much waits; `Internal` where the work ended without a result; those of
-    /// `work`. None is kept.
+    /// `Busy` if the queue is full, `Internal` if the work panicked, or the error of `work`. Errors
+    /// are not kept.
     pub async fn once<K, T>(
         &self,
         workers: &dyn Workers,
-        from: K,
+        key: K,
         work: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError>
     where
         K: PartialEq + Send + 'static,
         T: Clone + Send + 'static,
     {
-        if let Some(result) = self.find(&from) {
+        if let Some(result) = self.find(&key) {
             return Ok(result);
         }
         let result = compute(workers, work).await??;
-        self.all().push(Box::new((from, result.clone())));
+        self.all().push(Box::new((key, result.clone())));
         Ok(result)
     }
 
@@ -56,10 +57,10 @@ impl Computed {
         outcome
     }
 
-    fn find<K: PartialEq + 'static, T: Clone + 'static>(&self, from: &K) -> Option<T> {
+    fn find<K: PartialEq + 'static, T: Clone + 'static>(&self, key: &K) -> Option<T> {
         let all = self.all();
-        let mut alike = all.iter().filter_map(|one| one.downcast_ref::<(K, T)>());
-        alike.find(|(known, _)| known == from).map(|(_, result)| result.clone())
+        let mut candidates = all.iter().filter_map(|one| one.downcast_ref::<(K, T)>());
+        candidates.find(|(known, _)| known == key).map(|(_, result)| result.clone())
     }
 
     fn all(&self) -> MutexGuard<'_, Vec<Box<dyn Any + Send>>> {
@@ -77,11 +78,11 @@ mod tests {
     use crate::testing::Counted;
 
     #[test]
-    fn the_same_is_computed_once_and_an_error_is_not_kept() {
+    fn a_result_is_computed_once_per_key_and_errors_are_not_kept() {
         let (computed, workers) = (Computed::default(), Counted::default());
-        let attempt = |from: u32, result: Result<u32, &'static str>| {
+        let attempt = |key: u32, result: Result<u32, &'static str>| {
             let work = move || result.map_err(EngineError::invalid);
-            let result = computed.once(&workers, from, work).now_or_never().unwrap();
+            let result = computed.once(&workers, key, work).now_or_never().unwrap();
             (result.ok(), workers.0.load(Ordering::Relaxed))
         };
         assert_eq!(attempt(1, Err("no")), (None, 1));

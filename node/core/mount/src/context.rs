@@ -26,7 +26,7 @@ const LIST_NAMES_MAX: usize = 100_000;
 /// A handler's access to its request, its mount's rows and the node's services.
 ///
 /// Writes and scheduled jobs are committed together after the handler returns `Ok`. If that commit
-/// loses a race, the handler runs again. So a handler reads other systems through
+/// has a conflict, the handler runs again. So a handler reads other systems through
 /// [`once`](Self::once), and changes them only in a job or in [`NewLease::after`](crate::NewLease).
 pub struct Context<'a> {
     /// The request. In a job or a lease hook, it has only a path, the time and the mount.
@@ -122,8 +122,8 @@ pub trait Host: Storage {
         false
     }
 
-    /// The path of the mount's namespace, such as `sales/eu/`, for sharing out the node's resources.
-    /// It is empty for the root namespace. It may be stale, so it must not decide on access.
+    /// The path of the mount's namespace, such as `sales/eu/`, for resource limits. It is empty for
+    /// the root namespace. It may be stale, so it must not be used for access control.
     fn namespace_path(&self) -> String {
         String::new()
     }
@@ -273,9 +273,9 @@ impl<'a> Context<'a> {
         Ok(Response { has_more: page.more, ..response })
     }
 
-    /// Returns what `build` makes of a row, or `None` if the row is missing. This node keeps the value
-    /// until the row changes, so `build` must depend on that row alone. The cache is bounded and may
-    /// drop a value at any time.
+    /// Returns the value that `build` derives from a row, or `None` if the row is missing. This
+    /// node caches the value until the row changes, so `build` must depend on that row alone. The
+    /// cache is bounded and may drop a value at any time.
     ///
     /// # Errors
     /// The row cannot be read, or `build` fails. Errors are not cached.

@@ -1,4 +1,4 @@
-//! Durations as clients write and read them.
+//! Durations in requests and responses.
 
 /// A duration as Go prints it: `0s`, `1h30m0s`, `1.5s`.
 pub fn format_duration(ms: u64) -> String {
@@ -44,7 +44,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read_again() {
+    fn formatted_durations_round_trip() {
         for ms in [0, 1, 1500, 59_000, 60_000, 3_599_010, 86_400_000, 1_000_000_007_000] {
             assert_eq!(parse_duration(&format_duration(ms)), Some(ms));
         }

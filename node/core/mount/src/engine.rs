@@ -1,9 +1,10 @@
-//! What an engine is.
+//! The trait through which the core calls an engine, and the description of its routes.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use futures::future::{BoxFuture, FutureExt, ready};
+use schemars::JsonSchema;
 
 use crate::{
     BodyFields, Context, EngineError, ErrorCode, IssuedLogin, Lease, MountOptions, Operation,
@@ -13,16 +14,16 @@ use crate::{
 /// Whether an operation may run on any node or only on the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// Writes nothing: runs on the node that was asked.
+    /// Writes nothing, and runs on the node that received the request.
     Read,
-    /// May write: runs on the leader.
+    /// May write, and runs on the leader.
     Write,
 }
 
-/// Rows that one [`Engine::sweep`] looks at.
+/// The most rows that one [`Engine::sweep`] may examine.
 pub const SWEEP_ROWS_MAX: usize = 128;
 
-/// Where mounts of an engine stand.
+/// Whether an engine is a secrets engine or an auth method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
     /// A secrets engine, mounted at any path of its own.
@@ -31,30 +32,31 @@ pub enum Class {
     Auth,
 }
 
-/// One row of an engine's path table: what help, OpenAPI, policy and metrics are made of.
+/// The description of a route, used for help, OpenAPI, policy checks and metrics.
 #[derive(Debug, Clone, Copy)]
 pub struct Route {
     /// The pattern: `data/*path`, `config`. `*name` takes the rest, `:name` one segment.
     pub pattern: &'static str,
-    /// Which operations exist there.
+    /// The operations that it serves.
     pub operations: &'static [Operation],
-    /// One sentence for a reader.
+    /// The help text: one sentence.
     pub help: &'static str,
-    /// Served without a token: a login. The engine itself decides whom it lets in.
+    /// Whether it is served without a token, as a login is. The engine then authenticates the
+    /// caller.
     pub public: bool,
-    /// Needs the `sudo` capability beside the operation's own.
+    /// Whether it requires the `sudo` capability in addition to the operation's own.
     pub sudo: bool,
-    /// Whether a write may make what is not there yet; see [`Engine::exists`].
+    /// Whether a write can create the resource; see [`Engine::exists`].
     pub creates: bool,
-    /// Whether writes to one path touch rows of their own, as logins and lending do: they need not take
-    /// turns. Without it a path lends one lease at a time.
+    /// Whether writes to one path may run concurrently, because each writes its own rows, as logins
+    /// and leases do. Otherwise they run one at a time.
     pub apart: bool,
-    /// What the bodies of its writes may hold.
+    /// The fields of its request body. If any are declared, an unknown field causes a warning.
     pub bodies: &'static [BodyFields],
 }
 
 impl Route {
-    /// A route for callers with a token whose policies allow it.
+    /// A route that requires a token whose policies allow the request.
     #[must_use]
     pub const fn new(
         pattern: &'static str,
@@ -65,41 +67,47 @@ impl Route {
         Self { pattern, operations, help, public, sudo, creates, apart, bodies }
     }
 
-    /// The same, served without a token.
+    /// Serves it without a token.
     #[must_use]
     pub const fn public(self) -> Self {
         Self { public: true, ..self }
     }
 
-    /// The same, whose writes need not wait for each other.
+    /// Lets writes to one path run concurrently.
     #[must_use]
-    pub const fn apart(self) -> Self {
+    pub const fn concurrent(self) -> Self {
         Self { apart: true, ..self }
     }
 
-    /// The same, for callers with `sudo` alone.
+    /// Requires the `sudo` capability.
     #[must_use]
     pub const fn sudo(self) -> Self {
         Self { sudo: true, ..self }
     }
 
-    /// The same, whose writes need `create` where nothing is there yet.
+    /// Requires `create` instead of `update` for a write to a resource that does not exist.
     #[must_use]
     pub const fn creates(self) -> Self {
         Self { creates: true, ..self }
     }
 
-    /// The same, with what its handler reads from bodies.
+    /// Declares the type of the request body.
+    #[must_use]
+    pub const fn body<T: JsonSchema>(self) -> Self {
+        self.takes(const { &[BodyFields::schema::<T>()] })
+    }
+
+    /// Sets the fields of a request body that several types parse.
     #[must_use]
     pub const fn takes(self, bodies: &'static [BodyFields]) -> Self {
         Self { bodies, ..self }
     }
 }
 
-/// A secrets engine or an auth method. One value serves every mount of its type; what differs
-/// between mounts stands in storage and in the mount's options.
+/// A secrets engine or an auth method. One value serves every mount of its type, so a mount's state
+/// is in its storage and its options.
 pub trait Engine: Send + Sync + 'static {
-    /// The type's name as it stands in a mount table: `kv`.
+    /// The type's name in the mount table, such as `kv`.
     fn kind(&self) -> &'static str;
 
     /// The feature level that introduced the type. It cannot be mounted until every member of the
@@ -125,7 +133,7 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
-    /// Where it is mounted.
+    /// Whether it is a secrets engine or an auth method.
     fn class(&self) -> Class {
         Class::Secret
     }
@@ -142,15 +150,15 @@ pub trait Engine: Send + Sync + 'static {
         self.router(options).map_or(&[], |router| router.routes(options))
     }
 
-    /// Where this request must run. Decided from operation, path and the mount's options alone. An engine
-    /// that says nothing may write at any of them.
+    /// Which nodes can serve a request. By default, an engine without a router runs on the leader.
     fn access(&self, options: &MountOptions, operation: Operation, path: &str) -> Access {
         self.router(options).map_or(Access::Write, |router| router.access(options, operation, path))
     }
 
-    /// Whether what a write names is there already: then it needs the `update` capability, else
-    /// `create`. Asked before the caller is known to hold either, of a request that says of the
-    /// caller no more than its token's id; must only read.
+    /// Whether the target of a write exists. If so, the write requires the `update` capability, and
+    /// otherwise `create`. Must only read.
+    ///
+    /// It is called before the policy check. Of the request's caller, only the token ID is set.
     ///
     /// # Errors
     /// As a read.
@@ -159,23 +167,29 @@ pub trait Engine: Send + Sync + 'static {
             .map_or(Ok(true), |router| router.exists(request, storage))
     }
 
-    /// Whom a login claims to be, as it was sent: its failures are counted under that name, whether
-    /// anybody has it or not. A login that is refused for its secret, its user or the caller's
-    /// address fails with `PermissionDenied`, and only after the same work as any other; the core
-    /// chooses the words, and counts. `None` for every other request, and where the method has no
-    /// names. Asked before the body is there, too: a name that stands in the path is found then.
+    /// The username that a login claims, as it was sent. The core counts failed logins under this
+    /// name, whether or not the user exists. `None` for other requests, and if the method has no
+    /// usernames.
+    ///
+    /// A login with a wrong secret, user or source address must fail with `PermissionDenied`, after
+    /// the same amount of work in each case. The core chooses the message.
+    ///
+    /// It is also called before the body has arrived, and must then return a name that is in the
+    /// path.
     fn login_name<'a>(&self, _request: &'a Request) -> Option<Cow<'a, str>> {
         None
     }
 
-    /// Whether [`Engine::login_name`] ever names anybody: else settings about lock-out change nothing.
+    /// Whether [`Engine::login_name`] can return a name. If not, lockout settings have no effect.
     fn has_login_names(&self) -> bool {
         false
     }
 
-    /// What the user or role that a login was granted for says of its tokens now; `metadata` is that login's.
-    /// `None` where it is gone: its tokens live to their end and are not renewed. Asked at each use of such a
-    /// token, so it reads one row and writes none.
+    /// The current token settings of the user or role of the login that had this `metadata`. If it
+    /// returns `None`, the user or role was deleted: its tokens stay valid until they expire, but
+    /// cannot be renewed.
+    ///
+    /// It is called at each use of such a token, so it should read one row, and must not write.
     ///
     /// # Errors
     /// As a read.
@@ -187,22 +201,23 @@ pub trait Engine: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Takes away rows that nobody needs any more: what ended by itself, or hung on what was deleted.
-    /// The leader asks for every mount between requests, so it finds out cheaply whether there is
-    /// any, and takes at most [`SWEEP_ROWS_MAX`] at a time.
+    /// Deletes expired and orphaned rows, at most [`SWEEP_ROWS_MAX`] at a time. The leader calls it
+    /// for every mount in the background, so it must be cheap when there is nothing to delete.
     ///
     /// # Errors
-    /// As a write; the next time it is asked again.
+    /// As a write. The next sweep tries again.
     fn sweep(&self, _now_ms: u64, _storage: &mut dyn Storage) -> Result<(), EngineError> {
         Ok(())
     }
 
-    /// Takes over what the mount kept before its version changed, at most `names` of it: whether that was
-    /// all. Asked again and again, by whoever leads, in an entry of its own each time; until then the
-    /// mount serves nothing. With 0 `names` it only tells whether anything is there. `unique` is random.
+    /// Migrates at most `names` secrets from the mount's previous version, and returns whether the
+    /// migration is complete. If `names` is 0, it only checks that. `unique` is random.
+    ///
+    /// The leader calls it repeatedly, with one log entry for each call. The mount serves no
+    /// requests until it is complete.
     ///
     /// # Errors
-    /// As a write; the next time it is asked again.
+    /// As a write. The next call tries again.
     fn upgrade(
         &self,
         _unique: &[u8; 16],
@@ -213,11 +228,11 @@ pub trait Engine: Send + Sync + 'static {
         Ok(true)
     }
 
-    /// Serves one request. What was written through `storage` is committed only if this returns
-    /// `Ok`; the core runs it again from the start where the commit lost a race.
+    /// Serves one request. Writes to `storage` are committed only if it returns `Ok`. If the commit
+    /// has a conflict, the core calls it again.
     ///
     /// # Errors
-    /// Whatever the caller is to be told.
+    /// The error for the caller.
     fn handle<'a>(
         &'a self,
         request: &'a Request,
@@ -248,7 +263,7 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
-    /// The path as the engine's handlers get it. An engine that has stored names with capitals
+    /// The path as the engine's handlers get it. An engine that has stored mixed-case names
     /// overrides this to find them. It is called before the policy check and must only read.
     ///
     /// # Errors
@@ -305,10 +320,10 @@ pub trait Engine: Send + Sync + 'static {
     ///
     /// # Errors
     /// As a read.
-    fn undone(
+    fn undone_changes(
         &self,
         _storage: &mut dyn Storage,
-        _undone: &mut crate::Undone,
+        _changes: &mut crate::UndoneChanges,
     ) -> Result<(), EngineError> {
         Ok(())
     }
@@ -331,8 +346,8 @@ pub trait Engine: Send + Sync + 'static {
         self.revoke(lease, cx.into_storage())
     }
 
-    /// Whether what its leases stand for lies outside its rows, so that taking it back may wait or
-    /// fail. Where it does not, [`Engine::revoke`] must wait for nothing.
+    /// Whether its leases cover credentials in an external system, so that revocation can block or
+    /// fail. If not, [`Engine::revoke`] must complete without waiting.
     fn lends_outside(&self) -> bool {
         false
     }
@@ -353,11 +368,12 @@ pub trait Engine: Send + Sync + 'static {
         false
     }
 
-    /// Prolongs what a lease stands for, where that has an end of its own. The core has checked that
-    /// the lease lives and may live until [`Lease::expires_ms`]; it does so once this returns `Ok`.
+    /// Extends a leased credential that has an expiry time of its own. The core has checked that
+    /// the lease is valid and may last until [`Lease::expires_ms`], and extends it if this returns
+    /// `Ok`.
     ///
     /// # Errors
-    /// Whatever the caller is to be told; the lease then stays as it is.
+    /// The error for the caller. The lease is then unchanged.
     fn renew<'a>(
         &'a self,
         _lease: &'a Lease,
@@ -366,11 +382,11 @@ pub trait Engine: Send + Sync + 'static {
         ready(Ok(())).boxed()
     }
 
-    /// Takes back what a lease stands for. It runs again after every failure and after a crash, so
-    /// what is gone already is a success, and so is what never came to be.
+    /// Revokes a leased credential. It is called again after a failure or a crash, so it must
+    /// succeed if the credential is already gone or was never created.
     ///
     /// # Errors
-    /// Whatever an operator is to read beside the lease until it works.
+    /// The error that operators see with the lease until revocation succeeds.
     fn revoke<'a>(
         &'a self,
         _lease: &'a Lease,

@@ -1,20 +1,21 @@
-//! How an engine says no.
+//! The errors that engines return.
 
 use bytes::Bytes;
 
 use crate::StorageError;
 
-/// What kind of failure it is. The gateway maps each to the protocol's own status. The numbers are
-/// the contract's (`conclave-proto`), where 8 is the gateway's own; they stand in kept replies and
-/// are never reused.
+/// The kind of an error. The gateway maps it to an HTTP or gRPC status.
+///
+/// The numbers are those of `conclave_proto::ErrorCode`, without 8, which only the gateway returns.
+/// They are stored with idempotent responses and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u32)]
 pub enum ErrorCode {
-    /// Malformed, or not canonical.
+    /// The request is malformed, or contains a non-canonical name.
     InvalidRequest = 1,
     /// A check-and-set condition does not hold.
     CasMismatch = 2,
-    /// No token, a bad one, or one without the capability.
+    /// The token is missing, invalid or lacks the capability.
     PermissionDenied = 3,
     /// No such route, object or version.
     NotFound = 4,
@@ -22,9 +23,9 @@ pub enum ErrorCode {
     UnsupportedOperation = 5,
     /// The request id was used for another request.
     Conflict = 6,
-    /// Above a size limit.
+    /// A size limit is exceeded.
     TooLarge = 7,
-    /// A quota or a queue is full, or the request lost too many races.
+    /// A quota is exceeded, a queue is full, or the request had too many write conflicts.
     Busy = 9,
     /// The cluster was never initialised.
     NotInitialized = 10,
@@ -36,33 +37,33 @@ pub enum ErrorCode {
     Unavailable = 13,
     /// The request may or may not have been executed.
     OutcomeUnknown = 14,
-    /// The request's time ran out before anything was executed.
+    /// The request timed out before anything was executed.
     DeadlineExceeded = 15,
     /// This node's state differs from its peers'.
     Quarantined = 16,
-    /// A fault of ours.
+    /// An internal server error.
     Internal = 17,
-    /// The session of the request id is unknown or has ended; this attempt was not executed.
+    /// The session of the request id is unknown or expired; this attempt was not executed.
     SessionUnknown = 18,
-    /// No node that could lead has disk space left; nothing was executed, reads go on.
+    /// No node that could lead has disk space left. Nothing was executed; reads still work.
     DiskFull = 19,
 }
 
-/// An error with what the caller may read and, apart from it, what only the log may read.
+/// An error with separate messages for the caller and for the log.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct EngineError {
     /// The kind.
     pub code: ErrorCode,
-    /// For the caller: lower case, ends with what to do next, holds no secret. Empty where Vault's
-    /// answer is an empty `errors` list (a plain 404).
+    /// The message for the caller. It is in lower case, contains no secret, and ends with what to
+    /// do next. It is empty where Vault returns an empty `errors` list, as for a plain 404.
     pub message: String,
-    /// A body that goes with the error (KV v2 answers a deleted version with 404 *and* metadata).
+    /// JSON that accompanies the error. KV v2 returns a deleted version's metadata with its 404.
     pub data: Option<Bytes>,
-    /// For the log only: never shown to the caller, holds no secret.
+    /// The message for the log. It is never shown to the caller, and contains no secret.
     pub internal: Option<String>,
-    /// Names what somebody should look into, in one fixed word: it stands in the audit log beside the
-    /// error and is counted. The caller never learns of it.
+    /// A fixed label for an error that an operator should investigate. It is written to the audit
+    /// log and counted, but never shown to the caller.
     pub alarm: Option<&'static str>,
 }
 
@@ -77,8 +78,8 @@ impl EngineError {
         Self::new(ErrorCode::InvalidRequest, message)
     }
 
-    /// A body that is not the JSON it should be. Says where and what kind, not what stood there:
-    /// serde's own text can quote the value.
+    /// An error for a body that cannot be parsed. It gives the position and the category, but not
+    /// serde's message, which can quote a secret value.
     pub fn from_json(error: &serde_json::Error) -> Self {
         use serde_json::error::Category;
         let kind = match error.classify() {
@@ -93,12 +94,12 @@ impl EngineError {
         ))
     }
 
-    /// Nothing is there; the caller sees an empty list of errors, as clients expect.
+    /// A 404 with an empty list of errors, as Vault's clients expect for a missing object.
     pub fn not_found() -> Self {
         Self::new(ErrorCode::NotFound, "")
     }
 
-    /// A fault of ours: the caller learns nothing but that.
+    /// An internal error. Only the log gets `detail`.
     pub fn internal(detail: impl Into<String>) -> Self {
         Self {
             code: ErrorCode::Internal,
@@ -109,14 +110,14 @@ impl EngineError {
         }
     }
 
-    /// The same error, which somebody should look into.
+    /// Sets [`EngineError::alarm`].
     #[must_use]
     pub fn alarming(mut self, alarm: &'static str) -> Self {
         self.alarm = Some(alarm);
         self
     }
 
-    /// The same error with a body.
+    /// Sets [`EngineError::data`].
     #[must_use]
     pub fn with_data(mut self, data: Bytes) -> Self {
         self.data = Some(data);

@@ -1,10 +1,18 @@
-//! Field types as lenient as clients expect (numbers as strings, comma-separated lists), and no
-//! more than that: whatever does not say one thing clearly is refused. `null` in an `Option` is a field that was
-//! left out; see [`present`] for the others.
+//! Types for request fields, and the only definition of what each accepts.
+//!
+//! Vault's clients send numbers and booleans as strings, and lists as comma-separated strings.
+//! These types accept such forms and reject anything ambiguous. In an `Option`, `null` means that
+//! the field was omitted; [`present`] and [`nullable`] change that.
+//!
+//! [`Request::parse`] also converts scalars for plain `String`, `bool` and integer fields. It cannot
+//! do so inside a `#[serde(flatten)]` struct, so use [`Integer`] and [`Boolean`] there.
+
+pub(crate) mod lenient;
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
+use std::str::FromStr;
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, Expected, MapAccess, SeqAccess, Unexpected, Visitor};
@@ -13,43 +21,50 @@ use serde_json::Value;
 
 use crate::{EngineError, Request, duration::parse_duration};
 
-/// A whole number that is not negative: `3` or `"3"`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Whole(pub u64);
+#[doc(hidden)]
+pub use crate::deprecated::fields::*;
 
-/// `true`, `false`, or either as a string, in the spellings that Go and Python have for them.
+/// A non-negative integer: `3` or `"3"`. An empty string is 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Flag(pub bool);
+pub struct Integer(pub u64);
 
-/// Seconds as a number, or `1h30m`. An empty text is no time: forms send it for what was left out.
+/// A boolean, 0 or 1, or a string that [`parse_bool`] accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Boolean(pub bool);
+
+/// A duration in milliseconds, sent as seconds or as `"1h30m"`. An empty string, which forms send
+/// for an unset field, is 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DurationMs(pub u64);
 
 /// `[1, "2"]`, `"1,2"` or `1`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct WholeList(pub Vec<u64>);
+pub struct IntegerList(pub Vec<u64>);
 
-/// `["a", "b"]` or `"a,b"`; spaces around a name and empty names fall away.
+/// `["a", "b"]` or `"a,b"`. Entries are trimmed, and empty ones are dropped.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TextList(pub Vec<String>);
+pub struct StringList(pub Vec<String>);
 
-/// An object of texts, whose values may be written as numbers and booleans.
+/// An object with string values. Numbers and booleans are converted to strings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct TextMap(pub BTreeMap<String, String>);
+pub struct StringMap(pub BTreeMap<String, String>);
 
-/// Texts by name, also as command lines write them: `{"a": "1"}`, `["a=1", "b=2"]` or `"a=1"`.
+/// A [`StringMap`] that also accepts command-line forms: `["a=1", "b=2"]` or `"a=1"`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Pairs(pub BTreeMap<String, String>);
 
-/// A `T` written as a JSON object: derived structs alone would take an array as well.
+/// A `T` that must be a JSON object. A derived `Deserialize` would also accept an array.
 #[derive(Debug, Default)]
 pub struct Object<T>(pub T);
 
-/// For optional fields whose `null` is not the same as their absence; goes with `default`. A list or an object of
-/// texts is empty then, as programs in Go mean it; anything else is refused.
+/// Passes `null` to `T` instead of treating the field as omitted. Use it with `#[serde(default,
+/// deserialize_with = "present")]` on an `Option<T>`.
+///
+/// For a [`StringList`] or [`StringMap`], `null` is then empty, as Go clients intend. For an
+/// `Option`, it is `Some(None)`. Other types reject it.
 ///
 /// # Errors
-/// Whatever `T` finds wrong.
+/// Those of `T`.
 pub fn present<'de, T, D>(deserializer: D) -> Result<Option<T>, D::Error>
 where
     T: Deserialize<'de>,
@@ -58,11 +73,32 @@ where
     T::deserialize(deserializer).map(Some)
 }
 
-/// The whole number in the query parameter `name`.
+/// Treats `null` as the default of `T`. Use it with `#[serde(default, deserialize_with = "nullable")]`.
+///
+/// # Errors
+/// Those of `T`.
+pub fn nullable<'de, T, D>(deserializer: D) -> Result<T, D::Error>
+where
+    T: Deserialize<'de> + Default,
+    D: Deserializer<'de>,
+{
+    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+}
+
+/// Parses a boolean as Go's `strconv.ParseBool` does, except that an empty string is false.
+pub fn parse_bool(text: &str) -> Option<bool> {
+    match text {
+        "true" | "True" | "TRUE" | "t" | "T" | "1" => Some(true),
+        "false" | "False" | "FALSE" | "f" | "F" | "0" | "" => Some(false),
+        _ => None,
+    }
+}
+
+/// The non-negative integer in the query parameter `name`.
 ///
 /// # Errors
 /// `InvalidRequest`, naming the parameter.
-pub fn query_whole(request: &Request, name: &str) -> Result<Option<u64>, EngineError> {
+pub fn query_integer(request: &Request, name: &str) -> Result<Option<u64>, EngineError> {
     let Some(text) = request.query.get(name) else { return Ok(None) };
     match text.parse() {
         Ok(number) => Ok(Some(number)),
@@ -70,34 +106,44 @@ pub fn query_whole(request: &Request, name: &str) -> Result<Option<u64>, EngineE
     }
 }
 
-impl<'de> Deserialize<'de> for TextMap {
+/// Parses a decimal integer. An empty string is 0.
+fn parse_integer<T: FromStr + Default>(text: &str) -> Option<T> {
+    if text.is_empty() { Some(T::default()) } else { text.parse().ok() }
+}
+
+/// The trimmed, non-empty entries of a comma-separated list.
+fn split_commas(text: &str) -> impl Iterator<Item = &str> {
+    text.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+impl<'de> Deserialize<'de> for StringMap {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        texts(Option::deserialize(deserializer)?.unwrap_or_default()).map(Self)
+        strings(nullable(deserializer)?).map(Self)
     }
 }
 
-fn texts<E: Error>(values: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E> {
-    let text = |value: Value| match value {
+fn strings<E: Error>(values: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E> {
+    let string = |value: Value| match value {
         Value::String(text) => Ok(text),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
         _ => Err(invalid(&PAIRS)),
     };
-    values.into_iter().map(|(key, value)| Ok((key, text(value)?))).collect()
+    values.into_iter().map(|(key, value)| Ok((key, string(value)?))).collect()
 }
 
-impl<'de> Deserialize<'de> for Whole {
+impl<'de> Deserialize<'de> for Integer {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(WholeVisitor).map(Whole)
+        deserializer.deserialize_any(IntegerVisitor).map(Integer)
     }
 }
 
-struct WholeVisitor;
+struct IntegerVisitor;
 
-impl Visitor<'_> for WholeVisitor {
+impl Visitor<'_> for IntegerVisitor {
     type Value = u64;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(WHOLE)
+        f.write_str(INTEGER)
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<u64, E> {
@@ -105,23 +151,23 @@ impl Visitor<'_> for WholeVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<u64, E> {
-        if text.is_empty() { Ok(0) } else { text.parse().map_err(|_| invalid(&self)) }
+        parse_integer(text).ok_or_else(|| invalid(&self))
     }
 }
 
-impl<'de> Deserialize<'de> for Flag {
+impl<'de> Deserialize<'de> for Boolean {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(FlagVisitor).map(Flag)
+        deserializer.deserialize_any(BooleanVisitor).map(Boolean)
     }
 }
 
-struct FlagVisitor;
+struct BooleanVisitor;
 
-impl Visitor<'_> for FlagVisitor {
+impl Visitor<'_> for BooleanVisitor {
     type Value = bool;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(FLAG)
+        f.write_str(BOOLEAN)
     }
 
     fn visit_bool<E: Error>(self, flag: bool) -> Result<bool, E> {
@@ -133,11 +179,7 @@ impl Visitor<'_> for FlagVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<bool, E> {
-        match text {
-            "true" | "True" | "TRUE" | "t" | "T" | "1" => Ok(true),
-            "false" | "False" | "FALSE" | "f" | "F" | "0" | "" => Ok(false),
-            _ => Err(invalid(&self)),
-        }
+        parse_bool(text).ok_or_else(|| invalid(&self))
     }
 }
 
@@ -168,19 +210,19 @@ impl Visitor<'_> for DurationVisitor {
     }
 }
 
-impl<'de> Deserialize<'de> for WholeList {
+impl<'de> Deserialize<'de> for IntegerList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(WholeListVisitor).map(WholeList)
+        deserializer.deserialize_any(IntegerListVisitor).map(IntegerList)
     }
 }
 
-struct WholeListVisitor;
+struct IntegerListVisitor;
 
-impl<'de> Visitor<'de> for WholeListVisitor {
+impl<'de> Visitor<'de> for IntegerListVisitor {
     type Value = Vec<u64>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(WHOLE_LIST)
+        f.write_str(INTEGER_LIST)
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Vec<u64>, E> {
@@ -188,32 +230,31 @@ impl<'de> Visitor<'de> for WholeListVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Vec<u64>, E> {
-        let parse = |part: &str| part.trim().parse().map_err(|_| invalid(&self));
-        text.split(',').filter(|part| !part.trim().is_empty()).map(parse).collect()
+        split_commas(text).map(|entry| entry.parse().map_err(|_| invalid(&self))).collect()
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<u64>, A::Error> {
         let mut numbers = Vec::new();
-        while let Some(Whole(number)) = seq.next_element()? {
+        while let Some(Integer(number)) = seq.next_element()? {
             numbers.push(number);
         }
         Ok(numbers)
     }
 }
 
-impl<'de> Deserialize<'de> for TextList {
+impl<'de> Deserialize<'de> for StringList {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(TextListVisitor).map(TextList)
+        deserializer.deserialize_any(StringListVisitor).map(StringList)
     }
 }
 
-struct TextListVisitor;
+struct StringListVisitor;
 
-impl<'de> Visitor<'de> for TextListVisitor {
+impl<'de> Visitor<'de> for StringListVisitor {
     type Value = Vec<String>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(TEXT_LIST)
+        f.write_str(STRING_LIST)
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<Vec<String>, E> {
@@ -225,18 +266,18 @@ impl<'de> Visitor<'de> for TextListVisitor {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Vec<String>, E> {
-        Ok(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(Into::into).collect())
+        Ok(split_commas(text).map(Into::into).collect())
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<String>, A::Error> {
-        let mut texts = Vec::new();
+        let mut strings = Vec::new();
         while let Some(text) = seq.next_element::<String>()? {
             let text = text.trim();
             if !text.is_empty() {
-                texts.push(text.to_owned());
+                strings.push(text.to_owned());
             }
         }
-        Ok(texts)
+        Ok(strings)
     }
 }
 
@@ -256,7 +297,7 @@ impl<'de> Visitor<'de> for PairsVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Pairs, A::Error> {
-        texts(BTreeMap::deserialize(MapAccessDeserializer::new(map))?).map(Pairs)
+        strings(BTreeMap::deserialize(MapAccessDeserializer::new(map))?).map(Pairs)
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Pairs, E> {
@@ -300,17 +341,17 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ObjectVisitor<T> {
     }
 }
 
-/// An error that says what was expected and does not quote the value.
+/// An error that names the expected type and does not quote the value.
 fn invalid<E: Error>(expected: &dyn Expected) -> E {
     E::invalid_value(Unexpected::Other("another value"), expected)
 }
 
-// What the types above expect, by which [`crate::BodyFields`] tells them apart.
-pub(crate) const WHOLE: &str = "a whole number";
-pub(crate) const FLAG: &str = "true or false";
+// The expected types, as errors name them.
+pub(crate) const INTEGER: &str = "a whole number";
+pub(crate) const BOOLEAN: &str = "true or false";
 pub(crate) const DURATION: &str = "seconds or a duration such as 1h30m";
-pub(crate) const WHOLE_LIST: &str = "a list of whole numbers";
-pub(crate) const TEXT_LIST: &str = "a list of strings";
+pub(crate) const INTEGER_LIST: &str = "a list of whole numbers";
+pub(crate) const STRING_LIST: &str = "a list of strings";
 pub(crate) const PAIRS: &str = "an object of strings";
 
 #[cfg(test)]
@@ -322,34 +363,34 @@ mod tests {
     }
 
     #[test]
-    fn numbers_may_be_strings_but_nothing_else() {
-        assert_eq!([read("3"), read("\"\"")], [Some(Whole(3)), Some(Whole(0))]);
-        assert_eq!(read("\"3\""), Some(Whole(3)));
+    fn integers_are_numbers_or_decimal_strings() {
+        assert_eq!([read("3"), read("\"\"")], [Some(Integer(3)), Some(Integer(0))]);
+        assert_eq!(read("\"3\""), Some(Integer(3)));
         for text in ["null", "-1", "1.0", "1e3", "true", "[]", "{}", "\"x\"", "1e99"] {
-            assert_eq!(read::<Whole>(text), None, "{text}");
+            assert_eq!(read::<Integer>(text), None, "{text}");
         }
     }
 
     #[test]
-    fn lists_may_be_comma_separated() {
+    fn integer_lists_may_be_comma_separated() {
         for text in ["[1,\"2\"]", "\"1,2\"", "\" 1 , 2 \"", "\"1,2,\""] {
-            assert_eq!(read(text), Some(WholeList(vec![1, 2])), "{text}");
+            assert_eq!(read(text), Some(IntegerList(vec![1, 2])), "{text}");
         }
         for text in ["null", "[null]", "[[1]]", "\"1;2\"", "{}", "-1"] {
-            assert_eq!(read::<WholeList>(text), None, "{text}");
+            assert_eq!(read::<IntegerList>(text), None, "{text}");
         }
     }
 
     #[test]
-    fn texts_may_be_comma_separated() {
-        let two = Some(TextList(vec!["a".into(), "b".into()]));
+    fn string_lists_may_be_comma_separated() {
+        let two = Some(StringList(vec!["a".into(), "b".into()]));
         for text in ["[\"a\",\" b \"]", "\"a,b\"", "\" a , b ,\"", "[\"a\",\"\",\"b\"]"] {
-            assert_eq!(read::<TextList>(text), two, "{text}");
+            assert_eq!(read::<StringList>(text), two, "{text}");
         }
-        assert_eq!(read("null"), Some(TextList::default()));
-        assert_eq!(read("1"), Some(TextList(vec!["1".into()])));
+        assert_eq!(read("null"), Some(StringList::default()));
+        assert_eq!(read("1"), Some(StringList(vec!["1".into()])));
         for text in ["[[\"a\"]]", "{}", "true"] {
-            assert_eq!(read::<TextList>(text), None, "{text}");
+            assert_eq!(read::<StringList>(text), None, "{text}");
         }
     }
 
@@ -366,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn an_array_is_no_object() {
+    fn an_object_rejects_an_array() {
         #[derive(Debug, Deserialize)]
         struct Pair {
             #[serde(default)]
@@ -377,12 +418,12 @@ mod tests {
     }
 
     #[test]
-    fn flags_and_durations() {
-        assert_eq!([read("\"true\""), read("\"True\""), read("\"1\"")], [Some(Flag(true)); 3]);
-        assert_eq!([read("\"false\""), read("\"False\"")], [Some(Flag(false)); 2]);
-        assert_eq!([read("1"), read("\"\"")], [Some(Flag(true)), Some(Flag(false))]);
+    fn booleans_and_durations_may_be_strings() {
+        assert_eq!([read("\"true\""), read("\"True\""), read("\"1\"")], [Some(Boolean(true)); 3]);
+        assert_eq!([read("\"false\""), read("\"False\"")], [Some(Boolean(false)); 2]);
+        assert_eq!([read("1"), read("\"\"")], [Some(Boolean(true)), Some(Boolean(false))]);
         for text in ["2", "\"yes\"", "\"tRUE\""] {
-            assert_eq!(read::<Flag>(text), None, "{text}");
+            assert_eq!(read::<Boolean>(text), None, "{text}");
         }
         assert_eq!(read("\"\""), Some(DurationMs(0)));
         assert_eq!(read("\"1m\""), Some(DurationMs(60_000)));

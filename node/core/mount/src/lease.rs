@@ -1,4 +1,4 @@
-//! What an engine lends for a while.
+//! Leases on the credentials that engines issue.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,47 +9,46 @@ use futures::future::{BoxFuture, FutureExt};
 
 use crate::{Context, EngineError, MountView};
 
-/// What an engine does outside its own rows: makes a user of a database, say.
+/// An action in an external system, such as creating a database user.
 pub struct Effect {
-    /// How long it may take. It is dropped then, and counts as failed.
+    /// The time limit. If it is exceeded, the action is cancelled and counts as failed.
     pub limit: Duration,
-    /// Does it.
+    /// The action.
     pub run: BoxFuture<'static, Result<(), EngineError>>,
 }
 
-/// The longest that [`NewLease::private`] may be.
+/// The maximum size of [`NewLease::private`].
 pub const LEASE_PRIVATE_BYTES_MAX: usize = 4096;
 
-/// The longest that an [`Effect`] may take.
+/// The maximum time limit of an [`Effect`].
 pub const EFFECT_LIMIT_MAX: Duration = Duration::from_secs(30);
 
-/// A lease on what an answer hands out. The core keeps it, shows it, ends it by time, with the
-/// caller's token or by order, and then asks the engine to take back what it stands for.
+/// A lease on the credential in a response. The core stores it. When it expires or is revoked,
+/// alone or with the caller's token, the core calls the engine to revoke the credential.
 #[derive(Default)]
 pub struct NewLease {
-    /// How long it lives; 0: as long as the mount says.
+    /// The initial TTL; 0 means the mount's default.
     pub ttl_ms: u64,
-    /// The longest it may live, whatever is renewed; 0: as long as the mount says.
+    /// The maximum lifetime, including renewals; 0 means the mount's maximum.
     pub max_ttl_ms: u64,
     /// Whether it can be renewed.
     pub renewable: bool,
-    /// What the engine must know to renew and revoke it: the name of that user. Nobody else is shown
-    /// it.
+    /// Data for renewal and revocation, such as the database username. Only the engine sees it.
     pub private: Bytes,
-    /// What must be done outside before it is worth anything; set by [`NewLease::after`].
+    /// The action that creates the credential; set by [`NewLease::after`].
     pub effect: Option<Effect>,
 }
 
 impl NewLease {
-    /// The same for what exists only once `effect` was carried out.
+    /// Attaches the action that creates the credential in an external system.
     ///
-    /// The core first commits that this is *intended*, with a lease that ends soon; then it runs
-    /// `effect`, once; then the lease gets its own time, and the caller its answer. Wherever a node
-    /// crashes between, the lease is there, ends, and [`Engine::revoke`](crate::Engine::revoke) takes
-    /// back whatever `effect` came to. So `private` must name it before it is there.
+    /// The core first commits the lease with a short TTL, as a record of intent. It then runs
+    /// `effect` once, gives the lease its full TTL, and responds. If the node crashes in between,
+    /// the lease expires and [`Engine::revoke`](crate::Engine::revoke) removes whatever `effect`
+    /// created. So `private` must identify the credential before it exists.
     ///
-    /// `limit`, at most [`EFFECT_LIMIT_MAX`], is how long it may take: the shorter, the sooner it is
-    /// taken back after a crash.
+    /// `limit` is the action's time limit, capped at [`EFFECT_LIMIT_MAX`]. A shorter limit means
+    /// earlier revocation after a crash.
     #[must_use]
     pub fn after(
         self,
@@ -61,7 +60,7 @@ impl NewLease {
     }
 }
 
-/// Tells no more than sizes and times: the rest is the engine's.
+/// Omits the private data.
 impl fmt::Debug for NewLease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NewLease")
@@ -74,23 +73,23 @@ impl fmt::Debug for NewLease {
     }
 }
 
-/// A lease as its engine is shown it again.
+/// A lease, as the renewal and revocation hooks get it.
 pub struct Lease {
-    /// The path that it was asked for at, relative to the mount.
+    /// The path of the request that created it, relative to the mount.
     pub path: String,
-    /// What the engine said that it must know.
+    /// Its [`NewLease::private`].
     pub private: Bytes,
-    /// When it was made.
+    /// When it was issued.
     pub issued_ms: u64,
-    /// When it ends: for a renewal, the new end.
+    /// When it expires. In a renewal, this is the new expiry time.
     pub expires_ms: u64,
-    /// The cluster's time.
+    /// The cluster time.
     pub now_ms: u64,
-    /// Where it was made.
+    /// The mount that issued it.
     pub mount: Arc<MountView>,
 }
 
-/// What a lease stands for in another system. Operators see it while its revocation is pending.
+/// A leased credential in an external system. Operators see it while its revocation is pending.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Credential {

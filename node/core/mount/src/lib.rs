@@ -1,9 +1,9 @@
-//! The contract that secrets engines and auth methods are written against.
+//! The interface between the core and its secrets engines and auth methods.
 //!
 //! An engine is a [`Router`]: a table of routes, each with a typed handler. A handler gets a
-//! [`Context`] with the request, the mount's own rows and the node's services. It never sees a token,
-//! a policy, the log or another mount. The core authorises the request first, and commits the
-//! handler's writes after it returns. `docs/writing-engines.md` is the guide.
+//! [`Context`] with the request, the mount's own storage and the node's services. It never sees a
+//! token, a policy, the Raft log or another mount. The core authorises the request first, and
+//! commits the handler's writes after it returns. `docs/writing-engines.md` is the guide.
 //!
 //! ```
 //! use conclave_mount::testing::{Harness, block_on};
@@ -60,53 +60,71 @@
 //! });
 //! ```
 //!
-//! Plain `String`, `bool` and integer fields are parsed leniently, except inside a
-//! `#[serde(flatten)]` struct; [`fields`] has types for durations, lists and flattened fields.
+//! A request body is a struct that derives `Deserialize` and `JsonSchema`. Its doc comments become
+//! the path help and the OpenAPI document. [`fields`] describes which JSON values each field type
+//! accepts.
+//!
 //! An engine may also implement [`Engine`] directly.
 
-mod body_fields;
-mod cache;
-mod client;
-mod computed;
-mod context;
-mod deprecated_fields;
-mod duration;
+// Routes and handlers.
 mod engine;
+mod router;
+
+// What a handler gets and returns.
+mod context;
 mod error;
-mod event;
+mod request;
+
+// Request bodies, paths and responses.
+mod body_fields;
+mod client;
+mod duration;
 pub mod fields;
-mod identity;
-mod issue;
-mod job_failure;
-mod lease;
-mod lenient;
-mod login;
-pub mod login_name;
-mod network;
-mod networks;
 mod page;
 pub mod path;
 pub mod pattern;
 mod raw;
-mod redact;
-pub mod redirect_uri;
-mod request;
-mod router;
-mod storage;
-#[cfg(any(test, feature = "testing"))]
-pub mod testing;
+mod schema;
 mod time;
-mod token_fields;
+
+// Storage.
+mod cache;
+mod event;
+mod storage;
 mod transactional;
-mod undone;
+mod undone_changes;
+
+// Leases and jobs.
+mod issue;
+mod job_failure;
+mod lease;
+
+// Logins and identities.
+mod identity;
+mod login;
+pub mod login_name;
+mod networks;
+pub mod redirect_uri;
+mod token_fields;
+
+// The node's services.
+mod computed;
+mod network;
+mod redact;
 mod workers;
 
-pub use body_fields::{BodyFields, Field, Kind, Word, word};
+mod deprecated;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
+
+pub use body_fields::{BodyFields, Field, Kind};
 pub use cache::{MountKey, RowCache};
 pub use client::{Client, Headers};
 pub use computed::Computed;
 pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
-pub use deprecated_fields::DeprecatedTokenFields;
+#[doc(hidden)]
+#[expect(deprecated, reason = "released items stay reachable")]
+pub use deprecated::{Word, word};
 pub use duration::{format_duration, parse_duration};
 pub use engine::{Access, Class, Engine, Route, SWEEP_ROWS_MAX};
 pub use error::{EngineError, ErrorCode};
@@ -122,12 +140,14 @@ pub use raw::Raw;
 pub use redact::redact;
 pub use request::{Caller, MountOptions, MountView, Operation, Request, Response, Rights};
 pub use router::{
-    Endpoint, Handler, IntoResponse, Json, LeaseHandler, RenewalHandler, Reply, RouteTable, Router,
-    delete, get, list, patch, post, scan,
+    Api, Endpoint, EngineApi, Handler, HandlerInput, IntoResponse, Json, LeaseHandler,
+    RenewalHandler, Reply, RouteTable, Router, delete, get, list, patch, post, scan,
 };
 pub use storage::{Entry, ListPage, Storage, StorageError};
 pub use time::format_time;
-pub use token_fields::{TokenFields, TokenFieldsBody, TokenFieldsView, check_policy_name};
+pub use token_fields::{
+    DeprecatedTokenFields, TokenFields, TokenFieldsBody, TokenFieldsView, check_policy_name,
+};
 pub use transactional::Transactional;
-pub use undone::{Change, Undone};
+pub use undone_changes::{Change, UndoneChanges};
 pub use workers::Workers;

@@ -1,4 +1,4 @@
-//! What an auth method asks the core to make a token of.
+//! The result of a login, from which the core issues a token.
 
 use std::collections::BTreeMap;
 
@@ -6,50 +6,50 @@ use bytes::Bytes;
 
 use crate::{Context, TokenFields};
 
-/// The most that [`Context::keep_with_token`] keeps.
+/// The maximum size of the data of [`Context::keep_with_token`].
 pub const LOGIN_PRIVATE_BYTES_MAX: usize = 4096;
 
 /// Which kind of token a login yields.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum TokenKind {
-    /// What the mount says; a service token where it says nothing.
+    /// The mount's token type, or a service token if the mount specifies none.
     #[default]
     Default,
-    /// Stored: can be looked up, renewed, revoked, and have children.
+    /// A stored token. It can be looked up, renewed and revoked, and can have children.
     Service,
-    /// Not stored: its text carries all there is.
+    /// A token that is not stored, and carries its own encrypted record.
     Batch,
 }
 
-/// A login that an auth method grants. It names no secret; the core makes the token, caps its
-/// times by mount and system, and commits it with whatever else the login wrote.
+/// A successful login. It contains no secret. The core issues the token, caps its TTLs at the
+/// mount's and the system's limits, and commits it with the login's other writes.
 #[derive(Debug, Clone, Default)]
 pub struct Login {
-    /// What identifies the user to this mount: the name of its entity's alias.
+    /// The name of the user's entity alias on this mount.
     pub alias: String,
-    /// The groups that the method says the user is in: names of the aliases of external groups.
+    /// The user's groups, as the alias names of external groups.
     pub groups: Vec<String>,
-    /// For people, after the mount's name: `anna` becomes `userpass-anna`.
+    /// The display name. The core prefixes the mount's name: `anna` becomes `userpass-anna`.
     pub display_name: String,
     /// The policies of the role or user; `default` is added by the core.
     pub policies: Vec<String>,
-    /// Kept with the token and shown: no secret.
+    /// Metadata that is stored with the token and shown by lookups. It must contain no secret.
     pub metadata: BTreeMap<String, String>,
-    /// 0: the mount's default.
+    /// The initial TTL; 0 means the mount's default.
     pub ttl_ms: u64,
-    /// 0: the mount's longest.
+    /// The maximum TTL; 0 means the mount's maximum.
     pub max_ttl_ms: u64,
-    /// Not 0: renewed to this for ever.
+    /// If not 0, the token is periodic: each renewal resets its TTL to this value.
     pub period_ms: u64,
-    /// Not 0: ends at the latest then, whatever is renewed.
+    /// If not 0, a hard limit on the token's lifetime, including renewals.
     pub explicit_max_ttl_ms: u64,
-    /// 0: as often as it likes.
+    /// The number of uses; 0 means unlimited.
     pub num_uses: u64,
-    /// The token works from these networks only; empty: from everywhere.
+    /// If not empty, the CIDR blocks from which the token can be used.
     pub bound_cidrs: Vec<String>,
-    /// Whether `default` is left out.
+    /// Whether the `default` policy is omitted.
     pub no_default_policy: bool,
-    /// Its kind.
+    /// The token type.
     pub kind: TokenKind,
 }
 

@@ -1,6 +1,7 @@
 //! Compares the user and group names that auth methods report. Only letter case is ignored.
 
-/// Lower-cases a name, except for the signs whose lower case belongs to another letter.
+/// Lower-cases a name, except for symbols, such as the Kelvin sign, that would become ordinary
+/// letters.
 pub fn fold_case(name: &str) -> String {
     let mut folded = String::with_capacity(name.len());
     for part in name.split_inclusive(SIGNS) {

@@ -1,4 +1,4 @@
-//! Networks that a token works from.
+//! Lists of CIDR blocks, such as those that a token is bound to.
 
 use std::net::IpAddr;
 
@@ -6,34 +6,35 @@ use ipnet::IpNet;
 
 use crate::EngineError;
 
-/// Networks in CIDR notation; none means everywhere.
+/// A list of CIDR blocks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Networks(Vec<IpNet>);
 
 impl Networks {
-    /// Reads `10.0.0.0/8`, `2001:db8::/32` or a single address.
+    /// Parses entries such as `10.0.0.0/8`, `2001:db8::/32` or a single address.
     ///
     /// # Errors
-    /// `InvalidRequest` for what is no network.
-    pub fn parse(texts: &[String]) -> Result<Self, EngineError> {
-        texts.iter().map(|text| parse_one(text)).collect::<Result<_, _>>().map(Self)
+    /// `InvalidRequest` for an invalid entry.
+    pub fn parse(strings: &[String]) -> Result<Self, EngineError> {
+        strings.iter().map(|text| parse_one(text)).collect::<Result<_, _>>().map(Self)
     }
 
-    /// Whether `address` is in one of them, or there are none. An unknown address is in none.
+    /// Whether the list is empty or contains `address`. Only an empty list admits an unknown
+    /// address.
     #[must_use]
     pub fn admit(&self, address: Option<IpAddr>) -> bool {
         self.0.is_empty() || address.is_some_and(|address| self.contain(address))
     }
 
-    /// Whether the address is in one of them; never where there is none.
+    /// Whether a block contains `address`. It is false for an empty list.
     #[must_use]
     pub fn contain(&self, address: IpAddr) -> bool {
-        // A client that reaches an IPv6 socket by IPv4 is still the IPv4 client.
+        // An IPv4 client of an IPv6 socket has an IPv4-mapped address.
         self.0.iter().any(|net| net.contains(&address.to_canonical()))
     }
 
-    /// Whether these allow all that `narrower` allows. Where `narrower` names no network it adds no
-    /// rule of its own, and nothing is said against it.
+    /// Whether each block of `narrower` is within a block of this list. It is true if either list
+    /// is empty, because an empty list imposes no restriction.
     #[must_use]
     pub fn cover(&self, narrower: &Self) -> bool {
         let covered = |net: &IpNet| self.0.iter().any(|wide| wide.contains(net));
@@ -44,9 +45,7 @@ impl Networks {
 fn parse_one(text: &str) -> Result<IpNet, EngineError> {
     let single = || text.parse::<IpAddr>().map(IpNet::from);
     text.parse().or_else(|_| single()).map_err(|_| {
-        EngineError::invalid(
-            "a text is neither an address nor a network; write networks as 10.1.0.0/16",
-        )
+        EngineError::invalid("invalid IP address or CIDR block; use a form such as 10.1.0.0/16")
     })
 }
 
@@ -69,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_covers_its_parts() {
+    fn a_block_covers_its_subnets() {
         let cover = |wide: &[&str], narrow: &[&str]| {
             let parse = |nets: &[&str]| {
                 let nets: Vec<String> = nets.iter().map(|net| (*net).to_owned()).collect();
@@ -85,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_network_is_named() {
+    fn invalid_entries_are_rejected() {
         for text in ["", "x", "10.0.0.0/33", "10.0.0/8", "::/129", "010.0.0.1", "fe80::1%eth0"] {
             assert!(Networks::parse(&[text.to_owned()]).is_err(), "{text}");
         }

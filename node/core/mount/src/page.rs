@@ -1,31 +1,31 @@
-//! Which part of a list is wanted.
+//! Pagination of LIST and SCAN.
 
 use std::collections::BTreeMap;
 
 use crate::EngineError;
 
-/// The part of a LIST or SCAN that is wanted. The default is all of it.
+/// The requested page of a LIST or SCAN. The default is the whole list.
 ///
-/// The core cuts every list to its page. An engine heeds it so as to read no more than is wanted, and says in
-/// [`Response::has_more`](crate::Response::has_more) whether it left names out at the end.
+/// The core trims every list to its page. An engine uses the page to avoid reading more than that,
+/// and sets [`Response::has_more`](crate::Response::has_more) if it left out names at the end.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Page {
-    /// Names above this one.
+    /// The cursor: only names that sort after it are returned.
     pub after: Option<String>,
-    /// At most so many.
+    /// The maximum number of names.
     pub limit: Option<usize>,
 }
 
 impl Page {
     /// The query parameter for [`Page::after`].
     pub const AFTER: &str = "after";
-    /// The one for [`Page::limit`].
+    /// The query parameter for [`Page::limit`].
     pub const LIMIT: &str = "limit";
 
-    /// What a query asks for. A limit of `max`, 0 or less is none, as in OpenBao.
+    /// Parses a query. As in OpenBao, a limit of `max`, 0 or less means no limit.
     ///
     /// # Errors
-    /// `InvalidRequest` where the limit is no whole number.
+    /// `InvalidRequest` if the limit is not an integer.
     pub fn of(query: &BTreeMap<String, String>) -> Result<Self, EngineError> {
         let limit = match query.get(Self::LIMIT).map(String::as_str) {
             None | Some("" | "max") => 0_i64,
@@ -39,18 +39,18 @@ impl Page {
         })
     }
 
-    /// The same with no more than so many names.
+    /// Caps the limit at `names_max`.
     #[must_use]
     pub fn at_most(self, names_max: usize) -> Self {
         Self { limit: Some(self.names(names_max)), ..self }
     }
 
-    /// How many names are wanted of a list that tells no more than `names_max` at once.
+    /// The limit, capped at `names_max`.
     pub fn names(&self, names_max: usize) -> usize {
         self.limit.map_or(names_max, |limit| limit.min(names_max))
     }
 
-    /// Whether the page does not begin behind this name.
+    /// Whether `name` sorts after the cursor.
     pub fn reaches(&self, name: &str) -> bool {
         self.after.as_deref().is_none_or(|after| name > after)
     }
@@ -61,7 +61,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_limit_is_a_whole_number_and_within_the_lists_bound() {
+    fn a_limit_must_be_an_integer_and_is_capped() {
         let names = |limit: &str| {
             Page::of(&[("limit".into(), limit.into())].into()).ok().map(|page| page.names(10))
         };

@@ -1,17 +1,18 @@
-//! How names may be spelled. The core asks before it routes; an engine asks about names that stand
-//! in a body, so that both know the same names.
+//! The rules for a canonical path. The core checks a request's path before routing. An engine
+//! checks the paths in a request body, so that both accept the same names.
 
 /// The longest path.
 pub const PATH_BYTES_MAX: usize = 4096;
 
-/// The longest segment; what can be encrypted as one name.
+/// The longest segment. It fits in one encrypted name.
 pub const SEGMENT_BYTES_MAX: usize = 1000;
 
-/// The deepest path. Storage takes twice as many, so that engines have room of their own.
+/// The deepest path. Storage allows twice as many segments, which leaves room for engines'
+/// prefixes.
 pub const SEGMENTS_MAX: usize = 64;
 
-/// Checks a path's spelling: segments that are not empty, `.` or `..`, joined by single slashes,
-/// without control or invisible characters. A backslash and `%` are ordinary characters.
+/// Checks that a path is canonical: segments that are not empty, `.` or `..`, joined by single
+/// slashes, without control or invisible characters. A backslash and `%` are ordinary characters.
 ///
 /// # Errors
 /// The rule that it breaks.
@@ -54,9 +55,9 @@ pub fn is_plain(value: &str) -> bool {
     !value.chars().any(is_forbidden) && !hides_dot_segment(value)
 }
 
-/// Two names that look the same must be the same.
+/// Control and invisible characters would let two different names look the same.
 fn is_forbidden(c: char) -> bool {
-    // Nearly every one is, and few rules are about those.
+    // A fast path for the common case.
     if c.is_ascii() {
         return c.is_ascii_control();
     }
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_name_has_one_spelling() {
+    fn only_canonical_paths_are_accepted() {
         let deep = vec!["a"; SEGMENTS_MAX].join("/");
         for path in
             ["a", "a/b", "a b", "a%b", "\u{e4}", "CORP\\svc", "feature%2Fx", "v1%2e2", &deep]

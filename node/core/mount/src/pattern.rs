@@ -1,5 +1,7 @@
 //! Route patterns: `config`, `keys/:name`, `data/*path`.
 
+pub use conclave_glob::matches_glob;
+
 use crate::EngineError;
 
 /// The most bytes that matching one list against another may read.
@@ -21,15 +23,6 @@ pub fn matches(pattern: &str, path: &str) -> bool {
     segments.next().is_none()
 }
 
-/// Whether `text` matches an entry of a role's allow-list, in which `*` matches any characters.
-pub fn matches_glob(glob: &str, text: &str) -> bool {
-    let mut parts = glob.split('*');
-    let Some(rest) = parts.next().and_then(|first| text.strip_prefix(first)) else { return false };
-    let Some(last) = parts.next_back() else { return rest.is_empty() };
-    let rest = parts.try_fold(rest, |rest, part| Some(rest.split_once(part)?.1));
-    rest.is_some_and(|rest| rest.ends_with(last))
-}
-
 /// Bounds the work of comparing each of `values` with each entry of the allow-list `field`. One
 /// comparison takes linear time, but their number is the product of two lists.
 ///
@@ -40,10 +33,10 @@ pub fn check_comparisons(
     allowed: impl IntoIterator<Item = impl AsRef<str>>,
     values: impl IntoIterator<Item = impl AsRef<str>>,
 ) -> Result<(), EngineError> {
-    /// The number of texts and their bytes, with a fixed cost for each.
-    fn measure(texts: impl IntoIterator<Item = impl AsRef<str>>) -> (usize, usize) {
+    /// The number of strings and their bytes, with a fixed cost for each.
+    fn measure(strings: impl IntoIterator<Item = impl AsRef<str>>) -> (usize, usize) {
         let add = |(count, bytes), length| (count + 1, bytes + length + 8);
-        texts.into_iter().map(|text| text.as_ref().len()).fold((0, 0), add)
+        strings.into_iter().map(|text| text.as_ref().len()).fold((0, 0), add)
     }
     let ((entries, entry_bytes), (count, bytes)) = (measure(allowed), measure(values));
     let compared = entries.saturating_mul(bytes).saturating_add(count.saturating_mul(entry_bytes));

@@ -1,4 +1,4 @@
-//! What goes into an engine and what comes out.
+//! An engine's requests and responses.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,10 +9,10 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use crate::fields::Object;
-use crate::{Computed, EngineError, Login, NewLease, Page, lenient};
+use crate::fields::{Object, lenient};
+use crate::{Computed, EngineError, Login, NewLease, Page};
 
-/// What is to be done. Values travel between nodes and are never reused.
+/// The operation of a request. The numbers are sent between nodes and are never reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Operation {
@@ -26,12 +26,12 @@ pub enum Operation {
     Delete = 4,
     /// PATCH.
     Patch = 5,
-    /// SCAN, or GET with `scan=true`: a LIST of everything below.
+    /// SCAN, or GET with `scan=true`: a recursive LIST.
     Scan = 6,
 }
 
 impl Operation {
-    /// The operation with this number, as it stood on the wire.
+    /// The operation with this wire number.
     pub fn from_wire(number: u32) -> Option<Self> {
         [Self::Read, Self::Write, Self::List, Self::Delete, Self::Patch, Self::Scan]
             .into_iter()
@@ -50,78 +50,80 @@ impl Operation {
         }
     }
 
-    /// Whether it changes nothing of what the path holds.
+    /// Whether it is a read, a LIST or a SCAN.
     pub const fn reads(self) -> bool {
         matches!(self, Self::Read | Self::List | Self::Scan)
     }
 
-    /// Whether it asks for names below a path; such a path ends in a slash.
+    /// Whether it is a LIST or a SCAN, whose path ends in a slash.
     pub const fn lists(self) -> bool {
         matches!(self, Self::List | Self::Scan)
     }
 }
 
-/// What the caller may do, asked by engines whose answers show only what the caller may see.
+/// The caller's policies, for engines that filter a response or act on other paths than the
+/// request's.
 pub trait Rights: Send + Sync {
     /// Whether the caller's policies allow `operation` on `path`, relative to the mount.
     fn may(&self, operation: Operation, path: &str) -> bool;
 
-    /// Whether they allow a write at `path` that makes what is not there yet. [`Rights::may`] asks
-    /// about a write to what is there.
+    /// Whether they allow a write that creates `path`. For a write, [`Rights::may`] checks
+    /// `update`.
     fn may_create(&self, path: &str) -> bool;
 
-    /// Whether they allow a write at `path` whose body has these fields and no others.
+    /// Whether they allow a write to `path` whose body has exactly these fields.
     fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool;
 
-    /// Whether they deny `path` outright, which is more than giving nothing there: no other path may tell what
-    /// this one would.
+    /// Whether they deny `path` explicitly, as opposed to granting nothing on it. No other path may
+    /// then reveal its contents.
     fn is_denied(&self, path: &str) -> bool;
 
-    /// Whether they say what may be sent to `path`. Then nothing can be done in its stead: there would be no
-    /// request to judge.
+    /// Whether they constrain the parameters of `path`. No other request may then act on its
+    /// behalf, because there would be no body to check against the constraints.
     fn are_parameters_ruled(&self, path: &str) -> bool;
 }
 
-/// Who asks. Empty where nobody has logged in: at a login.
+/// The authenticated caller. At a login, only the address is set.
 #[derive(Clone, Default)]
 pub struct Caller {
-    /// The token's accessor: names the token, opens nothing.
+    /// The token's accessor, which identifies the token but grants no access.
     pub accessor: String,
-    /// For people: `userpass-anna`, `root`.
+    /// The token's display name, such as `userpass-anna` or `root`.
     pub display_name: String,
-    /// The entity behind the token, if any.
+    /// The token's entity, if any.
     pub entity_id: String,
-    /// The same for the life of the token and no other's; holds nothing of its text.
+    /// A unique ID that is stable for the token's lifetime. It reveals nothing of the token itself.
     pub token_id: String,
-    /// Where the request came from.
+    /// The client's IP address.
     pub address: Option<IpAddr>,
-    /// What the caller may do here; `None` where that is not asked.
+    /// The caller's policies; `None` without a token, and in
+    /// [`Engine::exists`](crate::Engine::exists).
     pub rights: Option<Arc<dyn Rights>>,
 }
 
-/// What was given when a mount was enabled or tuned: `version` of a KV mount. All that may decide
-/// which routes it has and where they run.
+/// The options set when a mount was enabled or tuned, such as the `version` of a KV mount. Nothing
+/// else may affect a mount's routes or which node serves them.
 pub type MountOptions = BTreeMap<String, String>;
 
 /// The mount that serves a request.
 #[derive(Debug, Clone, Default)]
 pub struct MountView {
-    /// With a slash at its end: `secret/`.
+    /// The mount path, with a trailing slash: `secret/`.
     pub path: String,
-    /// Its stable name: `kv_1a2b3c4d`.
+    /// The mount's stable identifier: `kv_1a2b3c4d`.
     pub accessor: String,
-    /// What was given when it was enabled or tuned.
+    /// The mount's options.
     pub options: MountOptions,
-    /// How long what it lends lives where nobody says; the system's value where the mount has none.
+    /// The mount's default lease TTL, or the system's if the mount has none.
     pub default_lease_ttl_ms: u64,
-    /// The longest it may live.
+    /// The maximum lease TTL.
     pub max_lease_ttl_ms: u64,
 }
 
 /// An authorised request, with its path relative to the mount. It has no `Debug`: its body is
 /// secret.
 pub struct Request {
-    /// What is to be done.
+    /// The operation.
     pub operation: Operation,
     /// Canonical, without a leading slash; the path of a LIST or SCAN ends in a slash or is empty.
     pub path: String,
@@ -129,18 +131,18 @@ pub struct Request {
     pub body: Bytes,
     /// Query parameters, percent-decoded.
     pub query: BTreeMap<String, String>,
-    /// Which names a LIST or SCAN wants, after what the caller's policies say of that.
+    /// The requested page of a LIST or SCAN, after the limits in the caller's policies are applied.
     pub page: Page,
-    /// The cluster's time, milliseconds since the Unix epoch: what an engine stamps into records.
+    /// The cluster time in Unix milliseconds. Engines use it for the timestamps in their records.
     pub now_ms: u64,
-    /// Random, this request's alone: what an engine derives new ids from. The same for every
-    /// attempt of a request that lost a race.
+    /// Random bytes from which an engine derives new IDs. They are unique to the request, and the
+    /// same in each attempt at it.
     pub unique: [u8; 16],
-    /// What was computed for this request, in earlier attempts, too.
+    /// Results that are shared by all attempts at this request.
     pub computed: Computed,
-    /// Who asks.
+    /// The caller.
     pub caller: Caller,
-    /// Where the request arrived.
+    /// The mount that serves the request.
     pub mount: Arc<MountView>,
 }
 
@@ -179,49 +181,49 @@ impl Request {
     }
 }
 
-/// What an engine answers.
+/// An engine's response.
 #[derive(Default)]
 pub struct Response {
-    /// JSON of `data`; `None` where there is nothing to say (HTTP 204).
+    /// The JSON of `data`; `None` for HTTP 204.
     pub data: Option<Bytes>,
-    /// Hints for the caller.
+    /// Warnings for the caller.
     pub warnings: Vec<String>,
-    /// Of a list: further names follow its last.
+    /// Whether a list continues after its last name.
     pub has_more: bool,
-    /// For how long the caller may keep what it read: `lease_duration` of an answer without a lease.
+    /// How long the caller may cache the data: the `lease_duration` of a response without a lease.
     pub keep_ms: u64,
-    /// A login that was granted. The core makes the token.
+    /// A successful login, for which the core issues a token.
     pub login: Option<Box<Login>>,
-    /// The data is lent: the core makes the lease.
+    /// A lease on the data, which the core creates.
     pub lease: Option<Box<NewLease>>,
     /// An HTTP status other than 200 for a response with data, such as a partly failed batch.
     pub status: Option<u16>,
 }
 
 impl Response {
-    /// Nothing to say.
+    /// A response without data.
     pub fn empty() -> Self {
         Self::default()
     }
 
-    /// An answer whose `data` is `value`.
+    /// A response whose `data` is `value`.
     ///
     /// # Errors
-    /// `Internal` where `value` cannot be written as JSON.
+    /// `Internal` if `value` cannot be serialised.
     pub fn json(value: &impl serde::Serialize) -> Result<Self, EngineError> {
         let data = serde_json::to_vec(value)
             .map_err(|_| EngineError::internal("a response cannot be written as JSON"))?;
         Ok(Self { data: Some(data.into()), ..Self::default() })
     }
 
-    /// The same answer with a lease on what it hands out.
+    /// Attaches a lease.
     #[must_use]
-    pub fn lend(self, lease: NewLease) -> Self {
+    pub fn with_lease(self, lease: NewLease) -> Self {
         Self { lease: Some(Box::new(lease)), ..self }
     }
 }
 
-/// Tells the size of the data, which is secret.
+/// Shows only the size of the data, which is secret.
 impl fmt::Debug for Response {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let data_bytes = self.data.as_ref().map(Bytes::len);

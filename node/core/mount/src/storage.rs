@@ -1,18 +1,16 @@
-//! An engine's own rows.
+//! A mount's storage.
 
 use std::any::type_name;
 
 use bytes::Bytes;
 use prost::Message;
 
-use crate::EngineError;
-
-use crate::Event;
+use crate::{EngineError, Event};
 
 /// One row. It has no `Debug`: its value is secret.
 #[derive(Clone)]
 pub struct Entry {
-    /// The bytes that were put there.
+    /// The stored bytes.
     pub value: Bytes,
     /// The revision of the write.
     pub revision: u64,
@@ -30,40 +28,40 @@ pub struct ListPage {
 /// Why a row could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The view is too old to be kept.
+    /// The request's revision is no longer retained.
     #[error("the view is too old")]
     Busy,
     /// The value is above the limit; nothing was proposed.
     #[error("the value has {bytes} bytes, the limit is {bytes_max}")]
     TooLarge {
-        /// What it has.
+        /// The value's size.
         bytes: usize,
-        /// What it may have.
+        /// The limit.
         bytes_max: usize,
     },
     /// The path has an empty or over-long segment.
     #[error("{0}")]
     BadName(String),
-    /// A record cannot be opened; the text is for the log.
+    /// A record cannot be decrypted or decoded. The message is for the log.
     #[error("{0}")]
     Damaged(String),
 }
 
-/// One request's view of its mount's rows, and the batch it writes.
+/// One request's transaction on its mount's rows.
 ///
 /// Reads see one revision plus the request's own writes. Every row and directory that is read
-/// becomes a condition of the commit, so that a request never acts on what has changed meanwhile.
-/// Paths are slash-separated, canonical, without a leading or trailing slash; the names in them are
-/// encrypted below.
+/// becomes a condition of the commit, so a request never acts on stale data. Paths are canonical
+/// and slash-separated, without a leading or trailing slash. The barrier encrypts their segments.
 pub trait Storage: Send {
-    /// Which of the cluster's histories the view is of. Another one begins with a restore, and gives back
-    /// what was used up since the backup: whatever is good a number of times is good in its own alone.
+    /// The cluster's epoch, which changes with each restore. A restore resets use counts to those
+    /// of the backup, so a limited-use credential must be accepted only in the epoch that issued
+    /// it.
     fn epoch(&self) -> u64;
 
     /// The row at `path`.
     ///
     /// # Errors
-    /// As [`StorageError`] says.
+    /// See [`StorageError`].
     fn get(&mut self, path: &str) -> Result<Option<Entry>, StorageError>;
 
     /// Whether a row exists at `path`.
@@ -80,7 +78,7 @@ pub trait Storage: Send {
     /// `TooLarge`, `BadName`.
     fn put(&mut self, path: &str, value: Bytes) -> Result<(), StorageError>;
 
-    /// Deletes the row at `path` when the request commits; no error where none is there.
+    /// Deletes the row at `path`, if it exists, when the request commits.
     ///
     /// # Errors
     /// `BadName`.
@@ -94,11 +92,11 @@ pub trait Storage: Send {
         Ok(())
     }
 
-    /// Children of the directory `path` (empty: the mount's root), sorted, those after `after`, at
-    /// most `limit`.
+    /// At most `limit` children of the directory `path` that sort after `after`, in order. The
+    /// empty path is the mount's root.
     ///
     /// # Errors
-    /// As [`StorageError`] says.
+    /// See [`StorageError`].
     fn list(
         &mut self,
         path: &str,

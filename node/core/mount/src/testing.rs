@@ -1,4 +1,4 @@
-//! What tests of engines stand on: rows in memory, and a mount of one engine around them.
+//! Test support for engines: in-memory storage, and a mount that runs one engine on it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,26 +14,29 @@ use crate::{
 };
 
 mod harness;
-mod lender;
+mod leasing_engine;
 
 pub use harness::{Harness, block_on};
-pub use lender::{Lender, Outside};
+pub use leasing_engine::{ExternalSystem, LeasingEngine};
 
-/// What [`Mount`]'s clock shows first: 2018-03-22T02:24:26.945Z.
+#[doc(hidden)]
+pub use crate::deprecated::testing::*;
+
+/// The initial time of a [`Mount`]: 2018-03-22T02:24:26.945Z.
 pub const START_MS: u64 = 1_521_685_466_945;
 
-/// Rows in memory, listed in the order that the real ones have.
+/// In-memory rows, listed in the same order as in real storage.
 #[derive(Default, Clone)]
 pub struct MemoryStorage {
-    /// By whole path.
+    /// The rows, by full path.
     pub rows: BTreeMap<String, Bytes>,
-    /// How many rows were asked for.
+    /// The number of rows read.
     pub reads: usize,
-    /// How many rows were put or deleted.
+    /// The number of rows written or deleted.
     pub writes: usize,
-    /// How many directories were listed.
+    /// The number of directories listed.
     pub lists: usize,
-    /// How often a backup came back.
+    /// The number of simulated restores.
     pub restores: u64,
 }
 
@@ -102,16 +105,16 @@ fn check(path: &str) -> Result<(), StorageError> {
     }
 }
 
-/// A mount of one engine, and a clock that moves a second with each request. What an engine wrote
-/// stays only where it returned `Ok`, as in the core.
+/// A mount of a storage-only engine. Its clock advances one second with each request. As in the
+/// core, writes are committed only if the engine returns `Ok`.
 pub struct Mount<E> {
-    /// What is mounted.
+    /// The engine.
     pub engine: E,
     /// Its rows.
     pub rows: MemoryStorage,
-    /// What it may know of its mount.
+    /// The mount's path and options.
     pub view: MountView,
-    /// Who asks.
+    /// The caller of the next request.
     pub caller: Caller,
     /// The time of the next request.
     pub now_ms: u64,
@@ -137,7 +140,7 @@ impl<E: Engine> Mount<E> {
         Self { engine, rows: MemoryStorage::default(), view, caller, now_ms: START_MS }
     }
 
-    /// The same with a caller whom people call `name`.
+    /// Sets the caller's display name.
     #[must_use]
     pub fn called_by(mut self, name: &str) -> Self {
         self.caller.display_name = name.into();
@@ -169,13 +172,13 @@ impl<E: Engine> Mount<E> {
         }
     }
 
-    /// Serves a request of bytes.
+    /// Serves a request with a raw body.
     ///
     /// # Errors
     /// The engine's.
     ///
     /// # Panics
-    /// Where the engine waits for something, or writes in an operation that it says only reads.
+    /// If the engine's future is not ready at once, or if a read-only route writes.
     pub fn call_raw(
         &mut self,
         operation: Operation,
@@ -186,27 +189,27 @@ impl<E: Engine> Mount<E> {
         let request = self.request(operation, path, body, query);
         self.now_ms += 1000;
         let mut rows = self.rows.clone();
-        let answer = self
+        let response = self
             .engine
             .handle(&request, &mut rows)
             .now_or_never()
-            .expect("the engine waits for nothing");
+            .expect("a storage-only engine does not wait");
         let access = self.engine.access(&self.view.options, operation, path);
-        let kept = rows.rows == self.rows.rows;
-        assert!(access == Access::Write || kept, "a read of {path} wrote");
-        if answer.is_ok() {
+        let is_unchanged = rows.rows == self.rows.rows;
+        assert!(access == Access::Write || is_unchanged, "a read of {path} wrote");
+        if response.is_ok() {
             self.rows = rows;
         }
-        answer
+        response
     }
 
-    /// Serves a request of JSON; `null` where there is nothing to say.
+    /// Serves a request with a JSON body, and returns its `data`, or `null` if there is none.
     ///
     /// # Errors
     /// The engine's.
     ///
     /// # Panics
-    /// As [`Mount::call_raw`], and where the answer is no JSON.
+    /// As [`Mount::call_raw`], and if the response is not JSON.
     pub fn call(
         &mut self,
         operation: Operation,
@@ -216,7 +219,7 @@ impl<E: Engine> Mount<E> {
         self.call_raw(operation, path, body.to_string().as_bytes(), &[]).map(|r| json(&r))
     }
 
-    /// Reads, with query parameters.
+    /// Serves a GET with query parameters.
     ///
     /// # Errors
     /// The engine's.
@@ -224,7 +227,7 @@ impl<E: Engine> Mount<E> {
         self.call_raw(Operation::Read, path, b"", query).map(|response| json(&response))
     }
 
-    /// Writes.
+    /// Serves a POST.
     ///
     /// # Errors
     /// The engine's.
@@ -232,13 +235,13 @@ impl<E: Engine> Mount<E> {
         self.call(Operation::Write, path, body)
     }
 
-    /// The names that a LIST or SCAN shows, and whether more follow.
+    /// The names that a LIST or SCAN returns, and whether more follow.
     ///
     /// # Errors
     /// The engine's.
     ///
     /// # Panics
-    /// Where the answer has no `keys`.
+    /// If the response has no `keys`.
     pub fn names(
         &mut self,
         operation: Operation,
@@ -247,11 +250,11 @@ impl<E: Engine> Mount<E> {
     ) -> Result<(Vec<String>, bool), EngineError> {
         let response = self.call_raw(operation, path, b"", query)?;
         let keys = json(&response)["keys"].clone();
-        let keys = serde_json::from_value(keys).expect("an answer to LIST has keys");
+        let keys = serde_json::from_value(keys).expect("a LIST response has keys");
         Ok((keys, response.has_more))
     }
 
-    /// What the engine says of a write at `path`.
+    /// Calls [`Engine::exists`] for a write to `path`.
     ///
     /// # Errors
     /// The engine's.
@@ -261,17 +264,19 @@ impl<E: Engine> Mount<E> {
     }
 }
 
-/// Holds a mount's routes against what the engine does: every field that they tell of is read by the
-/// handler, every other is passed over, and a write `creates` where the engine says that nothing is
-/// there.
+/// Checks that a mount's route descriptions match the engine's behaviour:
+///
+/// - Every declared field is documented, and the handler parses it.
+/// - The handler ignores undeclared fields.
+/// - A route is marked `creates` exactly if [`Engine::exists`] is false on the empty mount.
 ///
 /// # Panics
-/// Where they differ.
+/// If they differ.
 pub fn check_routes<E: Engine>(mount: &mut Mount<E>) {
     for route in mount.engine.routes(&mount.view.options) {
         let name = route.pattern;
-        let faults: Vec<_> = route.bodies.iter().flat_map(BodyFields::faults).collect();
-        assert_eq!(faults, [""; 0], "{name}");
+        let undocumented: Vec<_> = route.bodies.iter().flat_map(BodyFields::undocumented).collect();
+        assert_eq!(undocumented, [""; 0], "{name}");
         let path = sample_path(route.pattern);
         if route.operations.contains(&Operation::Write) {
             let creates = mount.exists(&path).is_ok_and(|exists| !exists);
@@ -284,18 +289,18 @@ pub fn check_routes<E: Engine>(mount: &mut Mount<E>) {
             }
             let unknown = mount.call_raw(*operation, &path, &with_nonsense("no-field"), &[]);
             let misread = unknown.is_err_and(|error| names_the_field(&error, "no-field"));
-            assert!(!misread, "{name} reads what it does not tell of");
+            assert!(!misread, "{name} parses an undeclared field");
             for field in fields.iter().filter(|field| field.kind != Kind::Any) {
                 let body = with_nonsense(field.name);
-                let answer = mount.call_raw(*operation, &path, &body, &[]);
-                let read = answer.is_err_and(|error| names_the_field(&error, field.name));
+                let response = mount.call_raw(*operation, &path, &body, &[]);
+                let read = response.is_err_and(|error| names_the_field(&error, field.name));
                 assert!(read, "{name} does not read {}", field.name);
             }
         }
     }
 }
 
-/// A path that a pattern takes.
+/// A path that matches `pattern`.
 pub fn sample_path(pattern: &str) -> String {
     let segment = |segment: &str| match segment.starts_with([':', '*']) {
         true => "x".to_owned(),
@@ -304,12 +309,12 @@ pub fn sample_path(pattern: &str) -> String {
     pattern.split('/').map(segment).collect::<Vec<_>>().join("/")
 }
 
-/// A body with a field that holds what no type reads.
+/// A body in which `field` has a value that no field type accepts.
 pub fn with_nonsense(field: &str) -> Vec<u8> {
     format!("{{\"{field}\":[[{{}}]]}}").into_bytes()
 }
 
-/// Whether a refusal is about the value of this field.
+/// Whether `error` rejects the value of this field.
 pub fn names_the_field(error: &EngineError, field: &str) -> bool {
     let message = error.message.as_str();
     error.code == ErrorCode::InvalidRequest
@@ -318,10 +323,10 @@ pub fn names_the_field(error: &EngineError, field: &str) -> bool {
 
 fn json(response: &Response) -> Value {
     let data = response.data.as_ref();
-    data.map_or(Value::Null, |data| serde_json::from_slice(data).expect("an answer is JSON"))
+    data.map_or(Value::Null, |data| serde_json::from_slice(data).expect("a response is JSON"))
 }
 
-/// Rights that a function decides about; it is asked without an operation about what is not there.
+/// [`Rights`] that a function decides. It gets `None` as the operation for `create`.
 pub struct May<F>(pub F);
 
 impl<F: Fn(Option<Operation>, &str) -> bool + Send + Sync> Rights for May<F> {
@@ -346,7 +351,7 @@ impl<F: Fn(Option<Operation>, &str) -> bool + Send + Sync> Rights for May<F> {
     }
 }
 
-/// Does the work in place: for tests and the simulation, where one thread is all there is.
+/// Runs work on the calling thread, for tests and the single-threaded simulation.
 #[derive(Debug, Default)]
 pub struct Inline;
 
@@ -357,7 +362,7 @@ impl Workers for Inline {
     }
 }
 
-/// Does the same and counts it.
+/// Like [`Inline`], and counts the work.
 #[derive(Debug, Default)]
 pub struct Counted(pub AtomicUsize);
 
@@ -368,8 +373,8 @@ impl Workers for Counted {
     }
 }
 
-/// Bodies that give each of `fields` a value of each wrong type, and one that is not JSON at all.
-/// Every one of them holds [`CANARY`], or no text.
+/// Request bodies that give each of `fields` a value of each wrong type, and some malformed bodies.
+/// Every string value in them contains [`CANARY`].
 pub fn wrong_bodies(fields: &[&str]) -> Vec<String> {
     let huge = format!("1{}", "0".repeat(400));
     let mut values = vec!["null", "-1", "18446744073709551615", "1.5", "true", "[]", "{}", &huge]
@@ -393,7 +398,7 @@ pub fn wrong_bodies(fields: &[&str]) -> Vec<String> {
     bodies
 }
 
-/// What must appear in no error.
+/// A marker that must not appear in any error.
 pub const CANARY: &str = "canary-5d41402abc4b2a76";
 
 const VALUE_BYTES_MAX: usize = (1 << 20) + (64 << 10) - 64;

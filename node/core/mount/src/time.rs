@@ -1,17 +1,8 @@
-//! Times as clients read them.
+//! Timestamps in responses.
 
-use jiff::Timestamp;
-
-/// `ms` since the Unix epoch as RFC 3339 in UTC; empty for 0, which stands for "never".
+/// Formats Unix milliseconds as RFC 3339 in UTC. 0 means "never" and gives an empty string.
 pub fn format_time(ms: u64) -> String {
-    if ms == 0 {
-        return String::new();
-    }
-    i64::try_from(ms)
-        .ok()
-        .and_then(|ms| Timestamp::from_millisecond(ms).ok())
-        .unwrap_or(Timestamp::MAX)
-        .to_string()
+    if ms == 0 { String::new() } else { conclave_duration::rfc3339(ms) }
 }
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! What every auth method lets its users and roles say about the tokens of a login.
+//! The `token_*` settings that the users and roles of every auth method have.
+
+mod unprefixed;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,57 +9,57 @@ use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::fields::{DurationMs, Flag, TextList, Whole, present};
-use crate::{BodyFields, EngineError, ErrorCode, Login, Networks, TokenKind, word};
+use crate::fields::{Boolean, DurationMs, Integer, StringList, present};
+use crate::{EngineError, ErrorCode, Login, Networks, TokenKind};
 
-/// Most policies that a user or role names.
+pub use unprefixed::DeprecatedTokenFields;
+
 const POLICIES_MAX: usize = 256;
-/// Most networks that a user or role names.
 const NETWORKS_MAX: usize = 128;
-/// The longest policy name or network.
-const TEXT_BYTES_MAX: usize = 256;
+/// The longest policy name or CIDR block.
+const ENTRY_BYTES_MAX: usize = 256;
 
-/// The fields as they are stored, inside the record of a user or role. Tags are never reused.
+/// The token settings as they are stored in a user's or role's record. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenFields {
-    /// Sorted, in lower case, each once.
+    /// Policy names: lower case, sorted and unique.
     #[prost(string, repeated, tag = "1")]
     pub policies: Vec<String>,
-    /// 0: the mount's default.
+    /// The initial TTL; 0 means the mount's default.
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
-    /// 0: the mount's longest.
+    /// The maximum TTL; 0 means the mount's maximum.
     #[prost(uint64, tag = "3")]
     pub max_ttl_ms: u64,
-    /// Not 0: renewed to this for ever.
+    /// If not 0, the token is periodic: each renewal resets its TTL to this value.
     #[prost(uint64, tag = "4")]
     pub period_ms: u64,
-    /// Not 0: ends at the latest then.
+    /// If not 0, a hard limit on the token's lifetime.
     #[prost(uint64, tag = "5")]
     pub explicit_max_ttl_ms: u64,
-    /// 0: as often as it likes.
+    /// The number of uses; 0 means unlimited.
     #[prost(uint64, tag = "6")]
     pub num_uses: u64,
-    /// As they were given; each is a network.
+    /// Valid CIDR blocks or addresses, as the client wrote them.
     #[prost(string, repeated, tag = "7")]
     pub bound_cidrs: Vec<String>,
-    /// Whether the policy `default` is left out.
+    /// Whether the `default` policy is omitted.
     #[prost(bool, tag = "8")]
     pub no_default_policy: bool,
-    /// 0: what the mount says, 1: service, 2: batch.
+    /// The token type: 0 for the mount's default, 1 for service, 2 for batch.
     #[prost(uint32, tag = "9")]
     pub kind: u32,
-    /// Whether the token works from the address of its login alone.
+    /// Whether the token is bound to the IP address of its login.
     #[prost(bool, tag = "10")]
     pub strictly_bind_ip: bool,
 }
 
-/// The fields as clients write them: those that are there replace what stood there.
+/// The token settings in a request body. Omitted fields keep their values.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub struct TokenFieldsBody {
     /// Policies attached to issued tokens.
     #[serde(default, deserialize_with = "present")]
-    token_policies: Option<TextList>,
+    token_policies: Option<StringList>,
     /// Initial TTL of issued tokens.
     token_ttl: Option<DurationMs>,
     /// Maximum TTL of issued tokens, including renewals.
@@ -67,20 +69,20 @@ pub struct TokenFieldsBody {
     /// Hard limit on the lifetime of issued tokens, periodic ones included.
     token_explicit_max_ttl: Option<DurationMs>,
     /// Number of times a token can be used; 0 means unlimited.
-    token_num_uses: Option<Whole>,
+    token_num_uses: Option<Integer>,
     /// CIDR blocks from which clients can log in and use the token.
     #[serde(default, deserialize_with = "present")]
-    token_bound_cidrs: Option<TextList>,
+    token_bound_cidrs: Option<StringList>,
     /// Do not attach the `default` policy.
     #[serde(default, deserialize_with = "present")]
-    token_no_default_policy: Option<Flag>,
+    token_no_default_policy: Option<Boolean>,
     /// Token type: `service`, `batch` or `default`.
     token_type: Option<String>,
     /// Bind each token to the IP address of its login.
-    token_strictly_bind_ip: Option<Flag>,
+    token_strictly_bind_ip: Option<Boolean>,
 }
 
-/// The fields as clients read them back: seconds, and every field there. Goes into an answer with
+/// The token settings in a response, with durations in seconds. Include it with
 /// `#[serde(flatten)]`.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct TokenFieldsView<'a> {
@@ -97,35 +99,15 @@ pub struct TokenFieldsView<'a> {
 }
 
 impl TokenFieldsBody {
-    /// What tools are told of them.
-    pub const BODY: BodyFields = BodyFields::of::<Self>(&[
-        word("token_policies", "Policies attached to issued tokens."),
-        word("token_ttl", "Initial TTL of issued tokens."),
-        word("token_max_ttl", "Maximum TTL of issued tokens, including renewals."),
-        word(
-            "token_period",
-            "If set, tokens are periodic: each renewal resets the TTL to this value.",
-        ),
-        word(
-            "token_explicit_max_ttl",
-            "Hard limit on the lifetime of issued tokens, periodic ones included.",
-        ),
-        word("token_num_uses", "Number of times a token can be used; 0 means unlimited."),
-        word("token_bound_cidrs", "CIDR blocks from which clients can log in and use the token."),
-        word("token_no_default_policy", "Do not attach the `default` policy."),
-        word("token_type", "Token type: `service`, `batch` or `default`."),
-        word("token_strictly_bind_ip", "Bind each token to the IP address of its login."),
-    ]);
-
-    /// Changes what the body names and checks the whole.
+    /// Updates the settings that were sent, and validates the result.
     ///
     /// # Errors
     /// `InvalidRequest`, naming the field.
     pub fn apply(self, fields: &mut TokenFields) -> Result<(), EngineError> {
-        if let Some(TextList(policies)) = self.token_policies {
+        if let Some(StringList(policies)) = self.token_policies {
             fields.set_policies(policies)?;
         }
-        if let Some(TextList(networks)) = self.token_bound_cidrs {
+        if let Some(StringList(networks)) = self.token_bound_cidrs {
             fields.set_bound_cidrs(networks)?;
         }
         if let Some(kind) = self.token_type {
@@ -137,18 +119,18 @@ impl TokenFieldsBody {
             (self.token_period, &mut fields.period_ms),
             (self.token_explicit_max_ttl, &mut fields.explicit_max_ttl_ms),
         ];
-        for (given, place) in durations {
-            if let Some(DurationMs(ms)) = given {
-                *place = ms;
+        for (sent, field) in durations {
+            if let Some(DurationMs(ms)) = sent {
+                *field = ms;
             }
         }
-        if let Some(Whole(uses)) = self.token_num_uses {
+        if let Some(Integer(uses)) = self.token_num_uses {
             fields.num_uses = uses;
         }
-        if let Some(Flag(left_out)) = self.token_no_default_policy {
-            fields.no_default_policy = left_out;
+        if let Some(Boolean(omit)) = self.token_no_default_policy {
+            fields.no_default_policy = omit;
         }
-        if let Some(Flag(bind)) = self.token_strictly_bind_ip {
+        if let Some(Boolean(bind)) = self.token_strictly_bind_ip {
             fields.strictly_bind_ip = bind;
         }
         fields.check()
@@ -159,21 +141,21 @@ impl TokenFields {
     /// Replaces the policies.
     ///
     /// # Errors
-    /// `InvalidRequest` where there are too many or one is too long.
+    /// `InvalidRequest` if there are too many, or if a name is invalid or too long.
     pub fn set_policies(&mut self, policies: Vec<String>) -> Result<(), EngineError> {
         let policies: Vec<_> = policies.into_iter().map(|policy| policy.to_lowercase()).collect();
-        check_texts("token_policies", &policies, POLICIES_MAX)?;
+        check_entries("token_policies", &policies, POLICIES_MAX)?;
         policies.iter().try_for_each(|policy| check_policy_name(policy))?;
         self.policies = BTreeSet::from_iter(policies).into_iter().collect();
         Ok(())
     }
 
-    /// Replaces the networks.
+    /// Replaces the CIDR blocks.
     ///
     /// # Errors
-    /// `InvalidRequest` where there are too many or one is none.
+    /// `InvalidRequest` if there are too many, or if one is invalid.
     pub fn set_bound_cidrs(&mut self, networks: Vec<String>) -> Result<(), EngineError> {
-        check_texts("token_bound_cidrs", &networks, NETWORKS_MAX)?;
+        check_entries("token_bound_cidrs", &networks, NETWORKS_MAX)?;
         if Networks::parse(&networks).is_err() {
             return Err(EngineError::invalid(
                 "'token_bound_cidrs' must hold IP addresses or CIDR blocks, such as 10.1.0.0/16",
@@ -183,10 +165,10 @@ impl TokenFields {
         Ok(())
     }
 
-    /// Checks what must fit together.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// `InvalidRequest`, in the words that clients know.
+    /// `InvalidRequest`, with Vault's message.
     pub fn check(&self) -> Result<(), EngineError> {
         if self.max_ttl_ms > 0 && self.ttl_ms > self.max_ttl_ms {
             return Err(EngineError::invalid("'token_ttl' cannot be greater than 'token_max_ttl'"));
@@ -204,7 +186,7 @@ impl TokenFields {
         Ok(())
     }
 
-    /// The fields for an answer.
+    /// The settings for a response.
     #[must_use]
     pub fn view(&self) -> TokenFieldsView<'_> {
         TokenFieldsView {
@@ -225,10 +207,10 @@ impl TokenFields {
         }
     }
 
-    /// The login of someone whose proof was accepted, from `address`.
+    /// The login of an authenticated user who connects from `address`.
     ///
     /// # Errors
-    /// `PermissionDenied` where the address is in none of the networks.
+    /// `PermissionDenied` if the address is outside the bound CIDR blocks.
     pub fn login(
         &self,
         alias: &str,
@@ -266,7 +248,7 @@ impl TokenFields {
     }
 }
 
-/// Refuses what no policy can be called.
+/// Checks that `name` is a valid policy name.
 ///
 /// # Errors
 /// `InvalidRequest`.
@@ -278,12 +260,12 @@ pub fn check_policy_name(name: &str) -> Result<(), EngineError> {
     })
 }
 
-fn check_texts(field: &str, texts: &[String], count_max: usize) -> Result<(), EngineError> {
-    if texts.len() <= count_max && texts.iter().all(|text| text.len() <= TEXT_BYTES_MAX) {
+fn check_entries(field: &str, strings: &[String], count_max: usize) -> Result<(), EngineError> {
+    if strings.len() <= count_max && strings.iter().all(|text| text.len() <= ENTRY_BYTES_MAX) {
         return Ok(());
     }
     Err(EngineError::invalid(format!(
-        "'{field}' may have {count_max} entries of {TEXT_BYTES_MAX} bytes; give fewer or shorter ones"
+        "'{field}' may have {count_max} entries of {ENTRY_BYTES_MAX} bytes; give fewer or shorter ones"
     )))
 }
 

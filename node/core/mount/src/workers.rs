@@ -1,4 +1,4 @@
-//! Long computations beside the tasks that serve requests.
+//! Worker threads for CPU-heavy work.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -6,13 +6,13 @@ use futures::channel::oneshot;
 
 use crate::{Context, EngineError, ErrorCode};
 
-/// Threads for work that computes for milliseconds or more, such as hashing a password. A task that did
-/// it in place would delay every other request on its thread.
+/// Threads for work that takes milliseconds or more, such as hashing a password. Run inline, it
+/// would delay every other request on the same thread.
 ///
-/// The node's implementation bounds how much runs and waits for each namespace.
+/// The node's implementation bounds the running and queued work of each namespace.
 pub trait Workers: Send + Sync + 'static {
-    /// Queues `work`, or returns false if too much waits already. Queued work is dropped without
-    /// running if its request's client disconnects first.
+    /// Queues `work`, or returns false if the queue is full. Queued work is dropped without running
+    /// if its request's client disconnects first.
     fn start(&self, work: Box<dyn FnOnce() + Send>) -> bool;
 
     /// Moves the current request to a worker thread from its next poll on. Returns false if there is
@@ -39,7 +39,8 @@ impl Context<'_> {
 /// Runs `work` on a worker. It is not started if this future has been dropped by then.
 ///
 /// # Errors
-/// `Busy` if too much waits; `DeadlineExceeded` if the work was abandoned; `Internal` if it panicked.
+/// `Busy` if the queue is full; `DeadlineExceeded` if the work was abandoned; `Internal` if it
+/// panicked.
 pub(crate) async fn compute<T: Send + 'static>(
     workers: &dyn Workers,
     work: impl FnOnce() -> T + Send + 'static,
@@ -88,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_result_or_a_reason_comes_back() {
+    fn compute_returns_the_result_or_an_error() {
         let run = |workers: &dyn Workers| {
             compute(workers, || 7).now_or_never().expect("ready").map_err(|error| error.code)
         };

@@ -1,25 +1,26 @@
 //! One row of a route table.
 
+use schemars::JsonSchema;
 use serde_json::Value;
 
-use super::handler::{self, BoxedHandler, Handler, Input};
-use super::{IntoResponse, schema};
-use crate::{Access, BodyFields, EngineError, Operation, Request, Route, Storage, pattern};
+use super::handler::{self, Argument, BoxedHandler, Handler, HandlerInput, Handling};
+use super::{Api, EngineApi, IntoResponse};
+use crate::{Access, BodyFields, EngineError, Request, Route, Storage, pattern};
 
 /// An operation on a path pattern, with its help text and handler.
 #[must_use]
-pub struct Endpoint {
-    pub(super) route: Route,
+pub struct Endpoint<A: Api = EngineApi> {
+    pub(crate) route: Route,
+    handler: BoxedHandler<A>,
+    // Only an engine's `Router` reads the remaining fields.
     pub(super) access: Access,
     pub(super) lowercase: bool,
     pub(super) head: bool,
-    pub(super) handler: BoxedHandler,
     pub(super) response_schema: fn() -> Option<Value>,
-    request_schema: fn() -> Option<Value>,
     creates: Option<Existence>,
 }
 
-/// How to tell whether a write creates or updates.
+/// How to find out whether a write creates or updates.
 #[derive(Clone, Copy)]
 enum Existence {
     Row(&'static str),
@@ -28,41 +29,94 @@ enum Existence {
 
 type ExistsHook = fn(&Request, &mut dyn Storage) -> Result<bool, EngineError>;
 
-macro_rules! constructors {
-    ($($(#[$doc:meta])* $name:ident: $operation:ident, $access:ident;)*) => {$(
+/// Defines `get`, `list`, `scan`, `post`, `patch` and `delete` for the handlers of `$api`. They
+/// return `$endpoint`, which must implement `From<Endpoint<$api>>`.
+#[macro_export]
+macro_rules! endpoint_constructors {
+    (@each $api:ty => $endpoint:ty; $($(#[$doc:meta])* $name:ident: $operation:ident;)*) => {$(
         $(#[$doc])*
-        pub fn $name<I: Input, R: IntoResponse>(
+        pub fn $name<I, R>(
             pattern: &'static str,
             help: &'static str,
-            handler: impl for<'a> Handler<'a, I, R>,
-        ) -> Endpoint {
-            Endpoint {
-                route: Route::new(pattern, &[Operation::$operation], help),
-                access: Access::$access,
-                lowercase: false,
-                head: false,
-                handler: handler::boxed(handler),
-                response_schema: R::schema,
-                request_schema: I::schema,
-                creates: None,
-            }
+            handler: impl for<'a> $crate::Handler<'a, I, R, $api>,
+        ) -> $endpoint
+        where
+            I: $crate::HandlerInput,
+            R: $crate::IntoResponse<<$api as $crate::Api>::Response>,
+        {
+            let route = $crate::Route::new(pattern, &[$crate::Operation::$operation], help);
+            $crate::Endpoint::<$api>::new(route, handler).into()
         }
     )*};
+    ($api:ty => $endpoint:ty) => {
+        $crate::endpoint_constructors! {
+            @each $api => $endpoint;
+            /// GET, served by any node. The handler's body is parsed from the query.
+            get: Read;
+            /// LIST, served by any node. Only an engine's pattern ends in a slash: `keys/`.
+            list: List;
+            /// SCAN, a recursive LIST.
+            scan: Scan;
+            /// POST or PUT, served by the leader.
+            post: Write;
+            /// PATCH, served by the leader.
+            patch: Patch;
+            /// DELETE, served by the leader.
+            delete: Delete;
+        }
+    };
 }
 
-constructors! {
-    /// GET, served by any node. The handler's body is parsed from the query.
-    get: Read, Read;
-    /// LIST, served by any node. The pattern ends in a slash: `keys/`.
-    list: List, Read;
-    /// SCAN, a recursive LIST.
-    scan: Scan, Read;
-    /// POST or PUT, served by the leader.
-    post: Write, Write;
-    /// PATCH, served by the leader.
-    patch: Patch, Write;
-    /// DELETE, served by the leader.
-    delete: Delete, Write;
+endpoint_constructors!(EngineApi => Endpoint);
+
+impl<A: Api> Endpoint<A> {
+    /// Serves `route` with `handler`, whose body type documents the route's fields.
+    pub fn new<I: HandlerInput, R: IntoResponse<A::Response>>(
+        route: Route,
+        handler: impl for<'a> Handler<'a, I, R, A>,
+    ) -> Self {
+        let reads = route.operations.iter().all(|operation| operation.reads());
+        Self {
+            route: Route { bodies: I::BODIES, ..route },
+            handler: handler::boxed(handler),
+            access: if reads { Access::Read } else { Access::Write },
+            lowercase: false,
+            head: false,
+            response_schema: R::schema,
+            creates: None,
+        }
+    }
+
+    /// Parses the body, if the handler takes one, and runs the handler.
+    pub fn call<'a>(&self, cx: A::Context<'a>) -> Handling<'a, A> {
+        (self.handler)(Argument(cx))
+    }
+
+    /// Serves it without a token.
+    pub fn public(self) -> Self {
+        Self { route: self.route.public(), ..self }
+    }
+
+    /// Requires the `sudo` capability.
+    pub fn sudo(self) -> Self {
+        Self { route: self.route.sudo(), ..self }
+    }
+
+    /// Lets writes to one path run concurrently, because each writes its own rows: logins and leases.
+    pub fn concurrent(self) -> Self {
+        Self { route: self.route.concurrent(), ..self }
+    }
+
+    /// Documents a body that the handler parses itself: to borrow from it, or after other checks.
+    pub fn body<T: JsonSchema>(self) -> Self {
+        Self { route: self.route.body::<T>(), ..self }
+    }
+
+    /// Documents a body that is parsed as both `T` and `U`. The handler's argument may be either.
+    pub fn bodies<T: JsonSchema, U: JsonSchema>(self) -> Self {
+        let bodies = const { &[BodyFields::schema::<T>(), BodyFields::schema::<U>()] };
+        Self { route: Route { bodies, ..self.route }, ..self }
+    }
 }
 
 impl Endpoint {
@@ -81,21 +135,6 @@ impl Endpoint {
         Self { head: true, ..self }
     }
 
-    /// Serves it without a token.
-    pub fn public(self) -> Self {
-        Self { route: self.route.public(), ..self }
-    }
-
-    /// Requires the `sudo` capability.
-    pub fn sudo(self) -> Self {
-        Self { route: self.route.sudo(), ..self }
-    }
-
-    /// Lets writes to one path run concurrently, because each writes its own rows: logins and leases.
-    pub fn concurrent(self) -> Self {
-        Self { route: self.route.apart(), ..self }
-    }
-
     /// Requires `create` instead of `update` while `row`, such as `keys/:name`, does not exist.
     pub fn creates(self, row: &'static str) -> Self {
         Self { route: self.route.creates(), creates: Some(Existence::Row(row)), ..self }
@@ -109,11 +148,6 @@ impl Endpoint {
     /// Converts the path to lower case before the policy check, for every operation on this pattern.
     pub fn lowercase(self) -> Self {
         Self { lowercase: true, ..self }
-    }
-
-    /// Documents a body that the handler parses itself, for example to borrow from it.
-    pub fn takes(self, bodies: &'static [BodyFields]) -> Self {
-        Self { route: self.route.takes(bodies), ..self }
     }
 
     pub(super) fn exists(
@@ -133,14 +167,21 @@ impl Endpoint {
         Ok(storage.contains(&segments.collect::<Vec<_>>().join("/"))?)
     }
 
+    /// The route with its schemas resolved, so that requests take no lock. They are never freed.
     pub(super) fn describe(&self) -> Route {
-        let body = (self.request_schema)().map(schema::body_fields);
-        body.map_or(self.route, |body| self.route.takes(vec![body].leak()))
+        let bodies: Vec<_> = self.route.bodies.iter().map(|body| body.resolve()).collect();
+        Route { bodies: bodies.leak(), ..self.route }
     }
 }
 
-impl AsRef<Route> for Endpoint {
+impl<A: Api> AsRef<Route> for Endpoint<A> {
     fn as_ref(&self) -> &Route {
         &self.route
+    }
+}
+
+impl<A: Api> AsMut<Route> for Endpoint<A> {
+    fn as_mut(&mut self) -> &mut Route {
+        &mut self.route
     }
 }

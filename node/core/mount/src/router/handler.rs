@@ -1,43 +1,68 @@
 //! The function signatures that a route table accepts.
 
+use std::marker::PhantomData;
+
 use futures::future::{BoxFuture, FutureExt, ready};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-use super::{IntoResponse, schema};
-use crate::{Context, EngineError, IssuedLogin, Lease, Renewal, Response};
+use super::{Api, EngineApi, IntoResponse};
+use crate::{BodyFields, Context, EngineError, IssuedLogin, Lease, Renewal};
 
-/// `async fn(Context<'_>) -> Result<R, EngineError>`, or the same with a request body as the second
-/// argument. The body derives `Deserialize` and `JsonSchema`; its doc comments become the help.
-pub trait Handler<'a, I, R>: Send + Sync + 'static {
+/// `fn(Context<'_>) -> Result<R, EngineError>`, with or without `async`. An optional second argument
+/// is the request body. It derives `Deserialize` and `JsonSchema`; its doc comments become the help.
+pub trait Handler<'a, I, R, A: Api = EngineApi>: Send + Sync + 'static {
     /// Parses the request and calls the function.
-    fn call(&self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>>;
+    fn call(&self, cx: A::Context<'a>) -> Handling<'a, A>;
 }
 
-impl<'a, F, Output, R> Handler<'a, (), R> for F
+pub(super) type Handling<'a, A> = BoxFuture<'a, Result<<A as Api>::Response, EngineError>>;
+
+impl<'a, A: Api, F, Output, R> Handler<'a, (), R, A> for F
 where
-    F: Fn(Context<'a>) -> Output + Send + Sync + 'static,
+    F: Fn(A::Context<'a>) -> Output + Send + Sync + 'static,
     Output: Future<Output = Result<R, EngineError>> + Send + 'a,
-    R: IntoResponse,
+    R: IntoResponse<A::Response>,
 {
-    fn call(&self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
+    fn call(&self, cx: A::Context<'a>) -> Handling<'a, A> {
         self(cx).map(|reply| reply?.into_response()).boxed()
     }
 }
 
-impl<'a, F, Body, Output, R> Handler<'a, (Body,), R> for F
+impl<'a, A: Api, F, Body, Output, R> Handler<'a, (Body,), R, A> for F
 where
-    F: Fn(Context<'a>, Body) -> Output + Send + Sync + 'static,
+    F: Fn(A::Context<'a>, Body) -> Output + Send + Sync + 'static,
     Body: DeserializeOwned,
     Output: Future<Output = Result<R, EngineError>> + Send + 'a,
-    R: IntoResponse,
+    R: IntoResponse<A::Response>,
 {
-    fn call(&self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
-        match cx.request.parameters() {
+    fn call(&self, cx: A::Context<'a>) -> Handling<'a, A> {
+        match A::request(&cx).parameters() {
             Ok(body) => self(cx, body).map(|reply| reply?.into_response()).boxed(),
             Err(error) => ready(Err(error)).boxed(),
         }
+    }
+}
+
+impl<'a, A: Api, F, R> Handler<'a, Immediate<()>, R, A> for F
+where
+    F: Fn(A::Context<'a>) -> Result<R, EngineError> + Send + Sync + 'static,
+    R: IntoResponse<A::Response>,
+{
+    fn call(&self, cx: A::Context<'a>) -> Handling<'a, A> {
+        ready(self(cx).and_then(R::into_response)).boxed()
+    }
+}
+
+impl<'a, A: Api, F, Body, R> Handler<'a, Immediate<(Body,)>, R, A> for F
+where
+    F: Fn(A::Context<'a>, Body) -> Result<R, EngineError> + Send + Sync + 'static,
+    Body: DeserializeOwned,
+    R: IntoResponse<A::Response>,
+{
+    fn call(&self, cx: A::Context<'a>) -> Handling<'a, A> {
+        let body = A::request(&cx).parameters();
+        ready(body.and_then(|body| self(cx, body)?.into_response())).boxed()
     }
 }
 
@@ -75,27 +100,33 @@ where
 
 pub(super) type Renewing<'a> = BoxFuture<'a, Result<Renewal, EngineError>>;
 
-/// A handler's arguments after the context: none, or a body.
-pub trait Input {
-    /// The body's JSON schema.
-    fn schema() -> Option<Value>;
+/// A handler's arguments after the context: none, or a body. The compiler infers it.
+pub trait HandlerInput {
+    /// The fields of the body, if there is one.
+    const BODIES: &'static [BodyFields];
 }
 
-impl Input for () {
-    fn schema() -> Option<Value> {
-        None
-    }
+impl HandlerInput for () {
+    const BODIES: &'static [BodyFields] = &[];
 }
 
-impl<Body: JsonSchema> Input for (Body,) {
-    fn schema() -> Option<Value> {
-        Some(schema::of::<Body>())
-    }
+impl<Body: JsonSchema> HandlerInput for (Body,) {
+    const BODIES: &'static [BodyFields] = &[BodyFields::schema::<Body>()];
 }
 
-pub(super) type BoxedHandler =
-    Box<dyn for<'a> Fn(Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> + Send + Sync>;
+/// The input of a handler that is not `async`.
+pub struct Immediate<I>(PhantomData<I>);
 
-pub(super) fn boxed<I, R>(handler: impl for<'a> Handler<'a, I, R>) -> BoxedHandler {
-    Box::new(move |cx| handler.call(cx))
+impl<I: HandlerInput> HandlerInput for Immediate<I> {
+    const BODIES: &'static [BodyFields] = I::BODIES;
+}
+
+pub(super) type BoxedHandler<A = EngineApi> =
+    Box<dyn for<'a> Fn(Argument<'a, A>) -> Handling<'a, A> + Send + Sync>;
+
+/// Wraps the context, because a `dyn Fn` cannot take its lifetime from an associated type.
+pub(super) struct Argument<'a, A: Api>(pub(super) A::Context<'a>);
+
+pub(super) fn boxed<A: Api, I, R>(handler: impl for<'a> Handler<'a, I, R, A>) -> BoxedHandler<A> {
+    Box::new(move |Argument(cx)| handler.call(cx))
 }

@@ -1,9 +1,9 @@
 //! An engine as a table of routes and typed handlers.
 
+mod api;
 mod endpoint;
 mod handler;
 mod reply;
-mod schema;
 mod table;
 
 use std::borrow::Cow;
@@ -13,21 +13,23 @@ use std::sync::OnceLock;
 use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::Value;
 
+pub use api::{Api, EngineApi};
 pub use endpoint::{Endpoint, delete, get, list, patch, post, scan};
-pub use handler::{Handler, LeaseHandler, RenewalHandler};
+pub use handler::{Handler, HandlerInput, LeaseHandler, RenewalHandler};
 pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
 use crate::{
     Access, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin, Lease,
-    MountOptions, Operation, Request, Response, Route, Storage, TokenFields, Undone, pattern,
+    MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges,
+    pattern,
 };
-use handler::{BoxedHandler, Renewing};
+use handler::{Argument, BoxedHandler, Renewing};
 
 type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
 type LeaseHook = Box<dyn for<'a> Fn(Context<'a>, &'a Lease) -> Done<'a> + Send + Sync>;
 type LoginRoleHook = fn(&Request, &mut dyn Storage) -> Option<String>;
-type UndoneHook = fn(&mut dyn Storage, &mut Undone) -> Result<(), EngineError>;
+type UndoneHook = fn(&mut dyn Storage, &mut UndoneChanges) -> Result<(), EngineError>;
 type CaseHook = fn(&mut dyn Storage) -> Result<bool, EngineError>;
 type TokenFieldsHook =
     fn(&BTreeMap<String, String>, &mut dyn Storage) -> Result<Option<TokenFields>, EngineError>;
@@ -40,7 +42,7 @@ pub struct Router {
     class: Class,
     feature_level: u32,
     endpoints: Vec<Endpoint>,
-    /// Made at first use and never freed: a program builds each engine once.
+    /// Built at first use and never freed: a program builds each engine once.
     routes: OnceLock<&'static [Route]>,
     jobs: Vec<(&'static str, BoxedHandler)>,
     local_jobs: Vec<&'static str>,
@@ -116,8 +118,8 @@ impl Router {
         self.job(pattern, run)
     }
 
-    /// Adds a hook that reports what a restore would undo. See [`Engine::undone`].
-    pub fn with_undone(mut self, hook: UndoneHook) -> Self {
+    /// Adds a hook that reports what a restore would undo. See [`Engine::undone_changes`].
+    pub fn with_undone_changes(mut self, hook: UndoneHook) -> Self {
         self.undone.push(hook);
         self
     }
@@ -272,7 +274,7 @@ impl Engine for Router {
             return ready(Err(self.unmatched(&cx.request.path))).boxed();
         };
         cx.pattern = endpoint.route.pattern;
-        (endpoint.handler)(cx)
+        endpoint.call(cx)
     }
 
     fn serves_head(&self, path: &str) -> bool {
@@ -289,14 +291,18 @@ impl Engine for Router {
             return ready(Err(EngineError::internal("a job has no handler"))).boxed();
         };
         cx.pattern = pattern;
-        run(cx).map(|outcome| outcome.map(drop)).boxed()
+        run(Argument(cx)).map(|outcome| outcome.map(drop)).boxed()
     }
 
     fn is_local_job(&self, job: &str) -> bool {
         self.local_jobs.iter().any(|local| pattern::matches(local, job))
     }
 
-    fn undone(&self, storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+    fn undone_changes(
+        &self,
+        storage: &mut dyn Storage,
+        undone: &mut UndoneChanges,
+    ) -> Result<(), EngineError> {
         self.undone.iter().try_for_each(|hook| hook(storage, undone))
     }
 

@@ -6,17 +6,16 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::schema;
-use crate::{EngineError, Login, NewLease, Response};
+use crate::{EngineError, Login, NewLease, Response, schema};
 
 /// A handler's result: `()` for 204, [`Json`], [`Reply`], [`Login`], [`Raw`](crate::Raw) or an
-/// untyped [`Response`].
-pub trait IntoResponse: 'static {
+/// untyped [`Response`]. `T` is the response type of its [`Api`](super::Api).
+pub trait IntoResponse<T = Response>: 'static {
     /// Converts it.
     ///
     /// # Errors
     /// The data cannot be serialised.
-    fn into_response(self) -> Result<Response, EngineError>;
+    fn into_response(self) -> Result<T, EngineError>;
 
     /// The JSON schema of the response's `data`.
     fn schema() -> Option<Value> {
@@ -42,12 +41,12 @@ impl<T: Serialize> Reply<T> {
 
     /// A response whose data comes from the lease's effect.
     pub(crate) fn pending(lease: NewLease) -> Self {
-        Self(Response::empty().lend(lease), PhantomData)
+        Self(Response::empty().with_lease(lease), PhantomData)
     }
 
     /// Attaches a lease.
     pub fn with_lease(self, lease: NewLease) -> Self {
-        Self(self.0.lend(lease), PhantomData)
+        Self(self.0.with_lease(lease), PhantomData)
     }
 
     /// Sets the HTTP status.

@@ -31,7 +31,7 @@ pub struct Harness<E> {
     pub jobs: BTreeMap<String, u64>,
     /// The password that each password policy generates.
     pub passwords: BTreeMap<String, String>,
-    /// Runs each handler twice and discards the first attempt, as after a lost race.
+    /// Runs each handler twice and discards the first attempt, as after a write conflict.
     pub lose_races: bool,
     /// Simulates a crash at this commit, counted from now: the commit is lost.
     pub crash_at_commit: Option<u32>,
@@ -215,11 +215,11 @@ impl<E: Engine> Harness<E> {
     /// The request fields that lack a doc comment, as `pattern: field`. Tests expect none.
     pub fn undocumented_fields(&self) -> Vec<String> {
         let routes = self.mount.engine.routes(&self.mount.view.options).iter();
-        let faults = routes.flat_map(|route| {
-            let fields = route.bodies.iter().flat_map(crate::BodyFields::faults);
+        let undocumented = routes.flat_map(|route| {
+            let fields = route.bodies.iter().flat_map(crate::BodyFields::undocumented);
             fields.map(|field| format!("{}: {field}", route.pattern))
         });
-        faults.collect()
+        undocumented.collect()
     }
 
     async fn serve(&mut self, mut request: Request) -> Result<Response, EngineError> {

@@ -1,3 +1,5 @@
+//! Tests of the token settings.
+
 use serde_json::{Value, json};
 
 use super::*;
@@ -33,13 +35,13 @@ fn full() -> TokenFields {
 }
 
 #[test]
-fn a_policys_name_is_measured_as_it_is_stored() {
+fn a_policy_name_is_measured_in_lower_case() {
     // Two bytes each, and three in lower case.
     TokenFields::default().set_policies(vec!["İ".repeat(128)]).unwrap_err();
 }
 
 #[test]
-fn every_field_comes_back_under_its_name() {
+fn the_response_has_every_field() {
     let expected = json!({
         "token_bound_cidrs": ["10.0.0.0/8", "192.0.2.1"],
         "token_explicit_max_ttl": 86400,
@@ -53,14 +55,14 @@ fn every_field_comes_back_under_its_name() {
         "token_type": "service",
     });
     assert_eq!(view(&full()), expected);
-    let nothing = view(&TokenFields::default());
-    assert_eq!(nothing["token_type"], "default");
-    assert_eq!(nothing["token_policies"], json!([]));
-    assert_eq!(nothing.as_object().unwrap().len(), 10);
+    let empty = view(&TokenFields::default());
+    assert_eq!(empty["token_type"], "default");
+    assert_eq!(empty["token_policies"], json!([]));
+    assert_eq!(empty.as_object().unwrap().len(), 10);
 }
 
 #[test]
-fn what_is_not_named_stays() {
+fn omitted_fields_keep_their_values() {
     let mut fields = full();
     apply(&mut fields, r#"{"token_ttl":60}"#).unwrap();
     let mut expected = full();
@@ -71,7 +73,7 @@ fn what_is_not_named_stays() {
 }
 
 #[test]
-fn what_does_not_fit_together_is_refused_in_known_words() {
+fn invalid_settings_are_rejected_with_vaults_messages() {
     let cases = [
         (
             r#"{"token_ttl":2,"token_max_ttl":1}"#,
@@ -95,7 +97,7 @@ fn what_does_not_fit_together_is_refused_in_known_words() {
         json!({"token_bound_cidrs": "10.0.0.0/33"}),
         json!({"token_type": "hvs"}),
         json!({"token_policies": many}),
-        json!({"token_policies": ["p".repeat(TEXT_BYTES_MAX + 1)]}),
+        json!({"token_policies": ["p".repeat(ENTRY_BYTES_MAX + 1)]}),
     ] {
         let error = apply(&mut TokenFields::default(), &body.to_string()).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidRequest, "{body}");
@@ -103,7 +105,7 @@ fn what_does_not_fit_together_is_refused_in_known_words() {
 }
 
 #[test]
-fn a_login_carries_the_fields_and_keeps_to_the_networks() {
+fn a_login_gets_the_settings_and_respects_bound_cidrs() {
     let mut fields = full();
     let from = |text: &str| Some(text.parse().unwrap());
     let login = fields.login("anna", BTreeMap::new(), from("::ffff:10.1.2.3")).unwrap();
@@ -120,9 +122,8 @@ fn a_login_carries_the_fields_and_keeps_to_the_networks() {
     assert!(fields.login("anna", BTreeMap::new(), None).unwrap().bound_cidrs.is_empty());
 }
 
-/// THREATS row 55: every field with every wrong type.
 #[test]
-fn row_055_wrong_types_are_refused_without_an_echo() {
+fn wrong_types_are_rejected_without_echoing_the_value() {
     let fields = [
         "token_policies",
         "token_ttl",
@@ -146,7 +147,7 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
     assert!(refused.len() > bodies.len() * 2 / 3, "{} of {}", refused.len(), bodies.len());
 }
 
-/// The layout on disk: a change here makes stored users unreadable.
+/// Pins the stored encoding. A change makes existing users unreadable.
 #[test]
 fn golden_layout() {
     let fields = TokenFields {

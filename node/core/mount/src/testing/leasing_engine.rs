@@ -1,4 +1,4 @@
-//! An engine that does nothing but lend, for tests of what becomes of leases.
+//! An engine that only issues leases, for tests of the lease lifecycle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,25 +12,25 @@ use crate::{
     Route, Storage,
 };
 
-/// What lies outside a cluster and takes the keys that are lent.
-pub trait Outside: Send + Sync + 'static {
-    /// A key opens from now on.
+/// The external system in which a [`LeasingEngine`] creates its keys.
+pub trait ExternalSystem: Send + Sync + 'static {
+    /// Creates a key.
     fn take(self: Arc<Self>, key: String) -> BoxFuture<'static, Result<(), EngineError>>;
 
-    /// A key opens no more, if it ever did.
+    /// Revokes a key, if it exists.
     fn give_back<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), EngineError>>;
 }
 
-/// Lends keys. `keys/<ttl>` and `keys/<ttl>/<max>` lend one for so many seconds, `fixed/…` one that
-/// cannot be renewed.
-pub struct Lender {
+/// Issues leased keys. `keys/<ttl>` and `keys/<ttl>/<max>` issue a renewable key, with times in
+/// seconds. `fixed/…` issues one that cannot be renewed.
+pub struct LeasingEngine {
     /// As [`Engine::kind`].
     pub kind: &'static str,
-    /// What the keys are for. Without it they are rows of the mount.
-    pub outside: Option<Arc<dyn Outside>>,
+    /// Where the keys are created. If `None`, they are rows of the mount.
+    pub outside: Option<Arc<dyn ExternalSystem>>,
 }
 
-impl Engine for Lender {
+impl Engine for LeasingEngine {
     fn kind(&self) -> &'static str {
         self.kind
     }
@@ -60,12 +60,12 @@ impl Engine for Lender {
         let private = Bytes::from(key.clone());
         let lease = NewLease { ttl_ms, max_ttl_ms, renewable, private, ..NewLease::default() };
         async move {
-            let answer = Response::json(&json!({ "key": key }))?;
+            let response = Response::json(&json!({ "key": key }))?;
             let Some(outside) = &self.outside else {
                 storage.put(&row(&key), Bytes::new())?;
-                return Ok(answer.lend(lease));
+                return Ok(response.with_lease(lease));
             };
-            Ok(answer.lend(lease.after(TAKE_MAX, outside.clone().take(key))))
+            Ok(response.with_lease(lease.after(CREATE_TIME_MAX, outside.clone().take(key))))
         }
         .boxed()
     }
@@ -91,5 +91,5 @@ fn row(key: &str) -> String {
     format!("keys/{key}")
 }
 
-/// How long it may take until a key opens.
-const TAKE_MAX: Duration = Duration::from_secs(1);
+/// The time limit for creating a key.
+const CREATE_TIME_MAX: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
-//! Parses request bodies as leniently as Vault's clients expect, with errors that name the field.
+//! The request body parser. It applies the rules of the field types to plain Rust types, and its
+//! errors name the field.
 //!
-//! A number or boolean is accepted for a string, and a string for a number or boolean. Most bodies
-//! need none of this, so the plain parser runs first.
+//! Most bodies need no conversion, so the strict JSON parser runs first.
 
 use std::cell::Cell;
 use std::fmt;
@@ -13,7 +13,7 @@ use serde_json::Error;
 use serde_json::value::RawValue;
 
 use crate::EngineError;
-use crate::fields::{self, Flag};
+use crate::fields::{self, Boolean};
 
 /// The most characters of a field name that an error repeats.
 const NAME_CHARACTERS_MAX: usize = 64;
@@ -47,7 +47,8 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineE
     Err(EngineError::invalid(describe(field, &error)))
 }
 
-/// Keeps only the parts of serde's message that come from our types: the rest may quote the value.
+/// The message for the caller. It keeps only the parts of serde's message that come from our types,
+/// because the rest may quote the value.
 fn describe(field: Option<&RawValue>, error: &Error) -> String {
     let text = error.to_string();
     let text = text.rsplit_once(" at line ").filter(|_| error.line() > 0).map_or(&*text, |at| at.0);
@@ -69,10 +70,10 @@ fn describe(field: Option<&RawValue>, error: &Error) -> String {
 
 fn plain(expected: &str) -> &str {
     match expected {
-        "u8" | "u16" | "u32" | "u64" | "usize" => fields::WHOLE,
+        "u8" | "u16" | "u32" | "u64" | "usize" => fields::INTEGER,
         "i32" | "i64" => "an integer",
         "f64" => "a number",
-        "a boolean" => fields::FLAG,
+        "a boolean" => fields::BOOLEAN,
         "a borrowed string" => "a string",
         "a sequence" => "a list",
         other if other == "a map" || other.starts_with("struct ") => "an object",
@@ -106,7 +107,7 @@ impl<'a> Visitor<'a> for Members<'a> {
     }
 }
 
-/// Deserialises members, and notes the name of the one that fails.
+/// Deserialises an object's members, and records the name of the one that fails.
 struct Object<'a, 'm> {
     members: &'m [Member<'a>],
     value: Option<Member<'a>>,
@@ -126,7 +127,7 @@ impl<'a> MapAccess<'a> for Object<'a, '_> {
     }
 
     fn next_value_seed<S: DeserializeSeed<'a>>(&mut self, seed: S) -> Result<S::Value, Error> {
-        let (name, value) = self.value.expect("serde asks for a key before its value");
+        let (name, value) = self.value.expect("serde reads a key before its value");
         seed.deserialize(Lenient(value)).inspect_err(|_| self.failed.set(Some(name)))
     }
 }
@@ -153,13 +154,12 @@ impl<'a> Deserializer<'a> for Object<'a, '_> {
     }
 }
 
-/// One value, converted to the type that is asked for where that is unambiguous.
+/// A JSON value that is converted to the requested type if the conversion is unambiguous.
 struct Lenient<'a>(&'a RawValue);
 
 impl Lenient<'_> {
     fn integer(&self) -> Option<i64> {
-        let text = self.0.get().strip_prefix('"')?.strip_suffix('"')?;
-        if text.is_empty() { Some(0) } else { text.parse().ok() }
+        fields::parse_integer(self.0.get().strip_prefix('"')?.strip_suffix('"')?)
     }
 }
 
@@ -190,7 +190,7 @@ impl<'a> Deserializer<'a> for Lenient<'a> {
     }
 
     fn deserialize_bool<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_bool(Flag::deserialize(self.0)?.0)
+        visitor.visit_bool(Boolean::deserialize(self.0)?.0)
     }
 
     fn deserialize_i64<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, Error> {
@@ -299,18 +299,18 @@ mod tests {
 
     #[test]
     fn an_error_names_the_field_and_what_it_accepts() {
-        let refusal = |sent| body(&sent).unwrap_err();
-        assert_eq!(refusal(json!({})), "'password' is required");
+        let error = |sent| body(&sent).unwrap_err();
+        assert_eq!(error(json!({})), "'password' is required");
         assert_eq!(
-            refusal(json!({"password": []})),
+            error(json!({"password": []})),
             "invalid value for 'password': expected a string"
         );
         assert_eq!(
-            refusal(json!({"password": "", "count": "-1"})),
+            error(json!({"password": "", "count": "-1"})),
             "invalid value for 'count': expected a whole number"
         );
         assert_eq!(
-            refusal(json!({"a": 1, "password": "", "token_ttl": "2w", "z": 1})),
+            error(json!({"a": 1, "password": "", "token_ttl": "2w", "z": 1})),
             "invalid value for 'token_ttl': expected seconds or a duration such as 1h30m"
         );
     }

@@ -1,4 +1,4 @@
-//! The names that token settings had before Vault gave them the prefix `token_`.
+//! Vault's deprecated names for token settings, without the prefix `token_`.
 
 use std::collections::BTreeSet;
 
@@ -6,16 +6,16 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::fields::{DurationMs, TextList, Whole};
+use crate::fields::{DurationMs, Integer, StringList};
 use crate::{EngineError, TokenFields};
 
 /// The old names in a role's request. Apply them before [`TokenFieldsBody`](crate::TokenFieldsBody).
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub struct DeprecatedTokenFields {
     /// Deprecated: use `token_policies`.
-    policies: Option<TextList>,
+    policies: Option<StringList>,
     /// Deprecated: use `token_bound_cidrs`.
-    bound_cidrs: Option<TextList>,
+    bound_cidrs: Option<StringList>,
     /// Deprecated: use `token_ttl`.
     ttl: Option<DurationMs>,
     /// Deprecated: use `token_max_ttl`.
@@ -23,7 +23,7 @@ pub struct DeprecatedTokenFields {
     /// Deprecated: use `token_period`.
     period: Option<DurationMs>,
     /// Deprecated: use `token_num_uses`.
-    num_uses: Option<Whole>,
+    num_uses: Option<Integer>,
 }
 
 impl DeprecatedTokenFields {
@@ -33,11 +33,11 @@ impl DeprecatedTokenFields {
     /// `InvalidRequest`, naming the field.
     pub fn apply(self, token: &mut TokenFields, used: &mut Vec<String>) -> Result<(), EngineError> {
         let mut names: BTreeSet<_> = used.drain(..).collect();
-        if let Some(TextList(policies)) = self.policies {
+        if let Some(StringList(policies)) = self.policies {
             token.set_policies(policies)?;
             names.insert("policies".into());
         }
-        if let Some(TextList(networks)) = self.bound_cidrs {
+        if let Some(StringList(networks)) = self.bound_cidrs {
             token.set_bound_cidrs(networks)?;
             names.insert("bound_cidrs".into());
         }

@@ -6,9 +6,10 @@ use serde::Serialize;
 
 use crate::{EngineError, Storage};
 
-/// Collects the changes that were made after a backup. See [`Engine::undone`](crate::Engine::undone).
+/// A report of the changes made since a backup. See
+/// [`Engine::undone_changes`](crate::Engine::undone_changes).
 #[derive(Default, Serialize)]
-pub struct Undone {
+pub struct UndoneChanges {
     #[serde(skip)]
     backup_ms: u64,
     #[serde(skip)]
@@ -26,7 +27,7 @@ pub struct Undone {
 pub enum Change {
     /// The certificate becomes valid again.
     RevokedCertificates,
-    /// What the key version encrypted can no longer be decrypted.
+    /// Data encrypted with the key version can no longer be decrypted.
     KeyVersions,
     /// The stored password or key no longer matches the external system's.
     RotatedPasswords,
@@ -40,7 +41,7 @@ struct Names {
     names: Vec<String>,
 }
 
-impl Undone {
+impl UndoneChanges {
     /// An empty report for a backup with this cluster time and wall time.
     pub fn since(backup_ms: u64, backup_wall_ms: u64) -> Self {
         Self { backup_ms, backup_wall_ms, ..Self::default() }

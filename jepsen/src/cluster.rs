@@ -14,8 +14,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 
-use crate::remains::Remains;
-use crate::{pace, ports};
+use crate::failure_logs::Remains;
+use crate::{ports, time};
 
 /// What `conclaved dev --ready-file` writes.
 #[derive(Debug, Deserialize)]
@@ -126,7 +126,7 @@ impl Cluster {
             .kill_on_drop(true)
             .spawn()
             .context("conclaved cannot be started")?;
-        let start = pace::until(START_MAX, "cluster start-up", async || {
+        let start = time::until(START_MAX, "cluster start-up", async || {
             ready_file.exists() || supervisor.try_wait().ok().flatten().is_some()
         });
         start.await?;
@@ -189,7 +189,7 @@ impl Cluster {
             if let Some((_, place)) = highest {
                 return Ok(place);
             }
-            pace::pause(Duration::from_millis(50)).await;
+            time::pause(Duration::from_millis(50)).await;
         }
         anyhow::bail!("no leader was found")
     }
@@ -222,16 +222,16 @@ impl Cluster {
     /// again must find them free.
     pub(crate) async fn wait_ended(&mut self, place: usize) -> anyhow::Result<()> {
         if let Some(own) = self.own.get_mut(&place) {
-            pace::within(STOP_MAX, "node exit", own.child.wait()).await??;
+            time::within(STOP_MAX, "node exit", own.child.wait()).await??;
         } else {
             let pid = i32::try_from(self.ready.nodes[place].pid)?;
             let pid = Pid::from_raw(pid).context("the node is not running")?;
             let gone = async || test_kill_process(pid).is_err();
-            pace::until(STOP_MAX, "node exit", gone).await?;
+            time::until(STOP_MAX, "node exit", gone).await?;
         }
         let addresses = self.ready.nodes[place].addresses()?;
         let free = async || addresses.iter().all(|address| ports::is_free(*address));
-        pace::until(STOP_MAX, "the release of a stopped node's ports", free).await
+        time::until(STOP_MAX, "the release of a stopped node's ports", free).await
     }
 
     /// Kills a node without warning; one that has ended by itself is left alone.
@@ -315,7 +315,7 @@ impl Cluster {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = pace::within(STOP_MAX, command, run).await??;
+        let output = time::within(STOP_MAX, command, run).await??;
         let words = [output.stdout, output.stderr].concat();
         Ok((output.status.success(), String::from_utf8_lossy(&words).into_owned()))
     }
@@ -331,7 +331,7 @@ impl Cluster {
             .stdin(Stdio::null())
             .kill_on_drop(true)
             .output();
-        let output = pace::within(STOP_MAX, "command exit", run).await??;
+        let output = time::within(STOP_MAX, "command exit", run).await??;
         let complaint = String::from_utf8_lossy(&output.stderr);
         anyhow::ensure!(output.status.success(), "conclave {}: {complaint}", words.join(" "));
         serde_json::from_slice(&output.stdout).context("the output of conclave")
@@ -420,7 +420,7 @@ impl Cluster {
         index: u64,
     ) -> anyhow::Result<()> {
         let node = &self.ready.nodes[place];
-        pace::until(CATCH_UP_MAX, "catching up", async || {
+        time::until(CATCH_UP_MAX, "catching up", async || {
             let status = self.status(client, node).await;
             status.is_some_and(|s| !s.sealed && s.leader_id != 0 && s.applied_index >= index)
         })
@@ -438,11 +438,11 @@ impl Cluster {
             terminate(&mut own.child);
         }
         for own in self.own.values_mut() {
-            let ended = pace::within(STOP_MAX, "node exit", own.child.wait()).await;
+            let ended = time::within(STOP_MAX, "node exit", own.child.wait()).await;
             ended.context("SIGTERM does not stop a restarted node")??;
         }
         terminate(&mut self.supervisor);
-        pace::within(STOP_MAX, "the exit of conclaved dev", self.supervisor.wait()).await??;
+        time::within(STOP_MAX, "the exit of conclaved dev", self.supervisor.wait()).await??;
         std::fs::remove_file(self.directory.path().join("ready.json"))?;
         self.remains.forget();
         Ok(self.directory)

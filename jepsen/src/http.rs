@@ -15,7 +15,7 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::pace;
+use crate::time;
 
 /// What a node answered.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ impl Raw {
     }
 
     async fn raw_exchange(&self, bytes: &[u8], limit: Duration) -> anyhow::Result<Vec<u8>> {
-        pace::within(limit, "a response", async {
+        time::within(limit, "a response", async {
             let mut stream = self.connect(None).await?;
             // A node that refuses early may stop reading; its answer counts all the same.
             let _ = stream.write_all(bytes).await;

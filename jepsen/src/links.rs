@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
-use crate::{pace, ports, shim};
+use crate::{ports, shim, time};
 
 /// The proxies in front of every node's peer port.
 pub(crate) struct Links {
@@ -54,7 +54,7 @@ impl Links {
             cluster.configure(place, |config| {
                 config["listener"]["tcp"]["cluster_address"] = json!(behind.to_string());
             })?;
-            links.accepting.push(pace::task(accept(listener, behind, place, links.cuts.clone())));
+            links.accepting.push(time::task(accept(listener, behind, place, links.cuts.clone())));
             links.restart(cluster, place)?;
         }
         // Whom a node followed before may lead no more; a new leader writes an entry.
@@ -100,7 +100,7 @@ impl Drop for Links {
 impl Cuts {
     async fn wait_until_healed(&self, link: Link) {
         while self.lock().contains(&link) {
-            pace::pause(POLL).await;
+            time::pause(POLL).await;
         }
     }
 
@@ -119,7 +119,7 @@ async fn accept(listener: TcpListener, behind: SocketAddr, place: usize, cuts: A
     while let Ok((peer, from)) = listener.accept().await {
         // Nobody else is let through: no cut would hold them back.
         if let Some(dialler) = SOURCES.iter().position(|source| from.ip() == *source) {
-            pace::task(pass(peer, behind, (dialler, place), cuts.clone()));
+            time::task(pass(peer, behind, (dialler, place), cuts.clone()));
         }
     }
 }

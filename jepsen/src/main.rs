@@ -8,19 +8,19 @@
 //! a history, and checks it for linearizability.
 
 mod cluster;
+mod failure_logs;
 mod files;
 mod http;
 mod links;
 mod matrix;
 mod members;
-mod pace;
 mod ports;
 mod proxy;
-mod remains;
 mod report;
-mod rows;
+mod security;
 mod seed;
 mod shim;
+mod time;
 mod wall_clocks;
 mod workloads;
 
@@ -32,7 +32,7 @@ use clap::Parser;
 use futures::StreamExt as _;
 
 use report::Report;
-use rows::AtScale;
+use security::AtScale;
 use workloads::{Effort, Workload};
 
 /// Runs fault workloads against real clusters and prints one line of results for each. Tables and
@@ -130,7 +130,7 @@ async fn main() -> ExitCode {
     let short = short || what == Selection::Short;
     let effort = Effort { scale, full: full || what == Selection::All, short, seed };
     if short {
-        pace::disable_thresholds();
+        time::disable_thresholds();
     }
     let length = match (effort.full, short) {
         (true, _) => " --full",
@@ -196,7 +196,7 @@ async fn run(
     work: impl Future<Output = anyhow::Result<Report>>,
 ) -> Result<(), String> {
     println!("-- {name}");
-    let begun = pace::now();
+    let begun = time::now();
     let noted = |report: Report| report::note_rows(&report.rows).map(|()| report.figures);
     match work.await.and_then(noted) {
         Ok(figures) => {

@@ -8,7 +8,7 @@ use anyhow::{Context, ensure};
 use conclave_sdk::{Client, MemberStatus};
 
 use crate::cluster::Cluster;
-use crate::pace;
+use crate::time;
 
 /// Every id ever seen, and those whose node is gone for good.
 #[derive(Default)]
@@ -51,7 +51,7 @@ impl Ids {
 pub(crate) async fn wait_voters(client: &Client, names: &[&str]) -> anyhow::Result<()> {
     let wanted: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut last = Vec::new();
-    let waited = pace::until(VOTERS_MAX, "the expected voters", async || {
+    let waited = time::until(VOTERS_MAX, "the expected voters", async || {
         if let Ok(members) = client.operator().members().await {
             last = members;
         }
@@ -65,7 +65,7 @@ pub(crate) async fn wait_voters(client: &Client, names: &[&str]) -> anyhow::Resu
 /// Waits until every member was reached and all of them are at one index with one state hash.
 pub(crate) async fn wait_equal(client: &Client, count: usize) -> anyhow::Result<()> {
     let mut last = Vec::new();
-    let waited = pace::until(EQUAL_MAX, "equal replicas", async || {
+    let waited = time::until(EQUAL_MAX, "equal replicas", async || {
         if let Ok(members) = client.operator().members().await {
             last = members;
         }
@@ -81,10 +81,10 @@ pub(crate) async fn wait_equal_kept(
     client: &Client,
     count: usize,
 ) -> anyhow::Result<()> {
-    let begun = pace::now();
+    let begun = time::now();
     loop {
         cluster.start_ended(None)?;
-        match pace::within(LOOK_MAX, "equal replicas", Box::pin(wait_equal(client, count))).await {
+        match time::within(LOOK_MAX, "equal replicas", Box::pin(wait_equal(client, count))).await {
             Ok(equal) => return equal,
             Err(error) if begun.elapsed() > EQUAL_MAX => {
                 let members = client.operator().members().await;
@@ -116,7 +116,7 @@ pub(crate) async fn wait_rejoined(
     let node = cluster.ready.nodes[place].clone();
     let index = cluster.committed(client).await;
     let mut id = 0;
-    let waited = pace::until(VOTERS_MAX, "a node's return", async || {
+    let waited = time::until(VOTERS_MAX, "a node's return", async || {
         if cluster.start_ended(Some(place)).is_err() {
             return false;
         }
@@ -138,7 +138,7 @@ pub(crate) async fn wait_rejoined(
 /// Waits until the members say that exactly the nodes at these places are unfit.
 pub(crate) async fn wait_unfit(client: &Client, places: &[usize]) -> anyhow::Result<()> {
     let names: Vec<String> = places.iter().map(|place| format!("node-{}", place + 1)).collect();
-    pace::until(FIT_MAX, &format!("{names:?} unfit and no other"), async || {
+    time::until(FIT_MAX, &format!("{names:?} unfit and no other"), async || {
         let Ok(members) = client.operator().members().await else { return false };
         members
             .iter()

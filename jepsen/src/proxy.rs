@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::pace;
+use crate::time;
 
 /// A running proxy in front of one node.
 pub(crate) struct Proxy {
@@ -39,7 +39,7 @@ impl Proxy {
             random: AtomicU64::new(u64::from(target.port())),
             dropped: AtomicU64::new(0),
         });
-        let accepting = pace::task(accept(listener, shared.clone()));
+        let accepting = time::task(accept(listener, shared.clone()));
         Ok(Self { address, shared, accepting })
     }
 
@@ -57,7 +57,7 @@ impl Drop for Proxy {
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     while let Ok((client, _)) = listener.accept().await {
-        pace::task(pass(client, shared.clone()));
+        time::task(pass(client, shared.clone()));
     }
 }
 

@@ -15,7 +15,7 @@ use super::testbed::{RECOVERY_MAX, Testbed, poll};
 use super::workload::{Driver, Workload};
 use super::{check, name, report};
 use crate::seed::Seed;
-use crate::{cluster, members, pace};
+use crate::{cluster, members, time};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Cell {
@@ -123,7 +123,7 @@ impl Cell {
         injector: &mut Injector<'_>,
         history: &History,
     ) -> anyhow::Result<()> {
-        let (start, duration) = (pace::now(), Duration::from_secs(self.load.seconds));
+        let (start, duration) = (time::now(), Duration::from_secs(self.load.seconds));
         // An upgrade is spread over the run, so that most of the history has mixed versions.
         let (rounds_min, interval) = match self.nemesis {
             Nemesis::Upgrade => (self.nodes, duration / u32::try_from(self.nodes + 1)?),
@@ -149,7 +149,7 @@ impl Cell {
     /// Lasts until the writer and the reader of every node have completed an operation.
     async fn healthy_period(self, history: &History, duration: Duration) -> anyhow::Result<()> {
         let start = history.now();
-        pace::pause(duration.max(HEALTHY_MIN)).await;
+        time::pause(duration.max(HEALTHY_MIN)).await;
         let all_served = async || {
             let events = history.since(start);
             let served =
@@ -215,7 +215,7 @@ fn reset(directory: &Path) -> std::io::Result<()> {
         Some(Verdict::Fail(_)) => {
             std::fs::rename(
                 directory,
-                directory.with_extension(format!("failed-{}", pace::wall_s())),
+                directory.with_extension(format!("failed-{}", time::wall_s())),
             )?;
         }
         Some(_) => std::fs::remove_dir_all(directory)?,

@@ -7,9 +7,9 @@ use anyhow::{Context, anyhow};
 use serde_json::Value;
 
 use super::history::{Event, History, Kind, UNEXPECTED};
-use crate::pace;
-use crate::rows::{Caller, Reply, Request, Session};
+use crate::security::{Caller, Reply, Request, Session};
 use crate::seed::Seed;
+use crate::time;
 
 pub(super) struct Client<'a> {
     pub(super) process: usize,
@@ -63,7 +63,7 @@ impl Client<'_> {
         };
         self.uncertain_keys.extend(key.filter(|_| kind == Kind::Info && f != "decrypt"));
         self.history.record(Event { kind, error: Some(error), ..event });
-        pace::pause(BACKOFF).await;
+        time::pause(BACKOFF).await;
         None
     }
 }
@@ -98,13 +98,13 @@ impl Connection {
     ) -> Result<Reply, Failure> {
         let session = match self.session.take() {
             Some(session) => Ok(session),
-            None => pace::within(TIMEOUT, "a connection", self.root.door.session()).await.flatten(),
+            None => time::within(TIMEOUT, "a connection", self.root.door.session()).await.flatten(),
         };
         let mut session = session.map_err(|error| Failure::Refused(error.to_string()))?;
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let (target, token) = (&format!("/v1/{path}"), token.unwrap_or(&self.root.token));
         let request = Request { method, target, token, headers, body: body.as_bytes() };
-        let reply = pace::within(TIMEOUT, "a response", session.ask(&request)).await.flatten();
+        let reply = time::within(TIMEOUT, "a response", session.ask(&request)).await.flatten();
         let reply = reply.map_err(|error| Failure::Unknown(error.to_string()))?;
         self.session = Some(session);
         classify(reply)
@@ -129,7 +129,7 @@ fn classify(reply: Reply) -> Result<Reply, Failure> {
 /// Repeats a set-up request until it succeeds, because a loaded machine causes elections.
 pub(super) async fn configure(root: &Caller, path: &str, body: Value) -> anyhow::Result<()> {
     let mut last = Err(anyhow!("no response"));
-    let done = pace::until(SET_UP_MAX, path, async || {
+    let done = time::until(SET_UP_MAX, path, async || {
         last = root.post(path, &body).await;
         last.as_ref().is_ok_and(|reply| reply.status < 300 || reply.body.contains("already in use"))
     });

@@ -9,7 +9,7 @@ use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::pace;
+use crate::time;
 
 /// The invocation or completion of an operation, or a step of the nemesis.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ pub(super) struct History {
 
 impl History {
     pub(super) fn new() -> Self {
-        Self { start: pace::now(), events: RefCell::default() }
+        Self { start: time::now(), events: RefCell::default() }
     }
 
     /// Nanoseconds since the start.

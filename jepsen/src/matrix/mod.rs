@@ -20,7 +20,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand, ValueEnum};
 use futures::{StreamExt, TryStreamExt};
 
-use crate::{cluster, pace};
+use crate::{cluster, time};
 use cell::{Cell, Load, Summary, Verdict};
 use nemesis::Nemesis;
 use workload::Workload;
@@ -90,7 +90,7 @@ pub(crate) struct Options {
 impl Command {
     /// Succeeds only if every cell passes. A void cell does not pass.
     pub(crate) async fn execute(self) -> ExitCode {
-        pace::disable_thresholds();
+        time::disable_thresholds();
         let result = match self {
             Self::Run { workload, nemesis, nodes, options } => {
                 run_one(Cell { workload, nemesis, nodes, load: options.load }, &options).await

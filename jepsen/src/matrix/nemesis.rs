@@ -17,7 +17,7 @@ use crate::links::Links;
 use crate::seed::Seed;
 use crate::wall_clocks::WallClocks;
 use crate::workloads::disk_full;
-use crate::{cluster, pace};
+use crate::{cluster, time};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -114,7 +114,7 @@ impl<'a> Injector<'a> {
         if let Ok(effect) = poll(EFFECT_MAX, "an effect", effect).await {
             record(FAULT_EFFECT, &effect);
         }
-        pace::pause(FAULT_DURATION).await;
+        time::pause(FAULT_DURATION).await;
         self.heal(&fault).await.with_context(|| format!("after {description}"))?;
         record(FAULT_STOP, &description);
         self.testbed.wait_healthy().await.with_context(|| format!("after {description}"))?;
@@ -177,7 +177,7 @@ impl<'a> Injector<'a> {
             }
         }
         if self.nemesis == Nemesis::Clock {
-            pace::pause(FAULT_DURATION / 2).await;
+            time::pause(FAULT_DURATION / 2).await;
             self.step_down().await;
         }
         Ok(())
@@ -191,7 +191,7 @@ impl<'a> Injector<'a> {
             Nemesis::Clock => {
                 let health = nodes[fault.targets[0]].get("sys/health").await.ok()?;
                 let time = health.at("/server_time_utc").ok()?.as_i64()?;
-                let skew = time - pace::wall_s().cast_signed();
+                let skew = time - time::wall_s().cast_signed();
                 (skew.abs() > JUMPS_S[0] / 2).then(|| format!("{target} is off by {skew:+} s"))
             }
             Nemesis::Membership => {

@@ -9,8 +9,8 @@ use futures::future::join_all;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::pace;
-use crate::rows::{Caller, Door};
+use crate::security::{Caller, Door};
+use crate::time;
 
 pub(super) struct Testbed {
     pub(super) cluster: Cluster,
@@ -73,7 +73,7 @@ impl Testbed {
 
     async fn statuses(&self) -> Vec<Option<NodeStatus>> {
         let status = async |node| {
-            pace::within(STATUS_MAX, "a status", self.cluster.status(&self.admin, node))
+            time::within(STATUS_MAX, "a status", self.cluster.status(&self.admin, node))
                 .await
                 .ok()?
         };
@@ -92,12 +92,12 @@ pub(super) async fn poll<T>(
     what: &str,
     mut probe: impl AsyncFnMut() -> Option<T>,
 ) -> anyhow::Result<T> {
-    let start = pace::now();
+    let start = time::now();
     while start.elapsed() < limit {
         if let Some(value) = probe().await {
             return Ok(value);
         }
-        pace::pause(POLL).await;
+        time::pause(POLL).await;
     }
     anyhow::bail!("timed out after {limit:?} waiting for {what}")
 }

@@ -6,7 +6,7 @@ use anyhow::ensure;
 
 use crate::cluster::Cluster;
 use crate::http::Raw;
-use crate::pace;
+use crate::time;
 
 /// One request and the status it must get.
 struct Case {
@@ -24,7 +24,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     for node in &cluster.ready.nodes {
         let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
         for case in cases() {
-            let begun = pace::now();
+            let begun = time::now();
             let answer = raw.send(case.method, case.path, &case.body).await?;
             let name = case.name;
             ensure!(
@@ -36,7 +36,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
             );
             ensure!(answer.body.contains("errors"), "{name}: no errors in {:?}", answer.body);
             ensure!(
-                begun.elapsed() < pace::threshold(ANSWER_MAX),
+                begun.elapsed() < time::threshold(ANSWER_MAX),
                 "{name} took {:?}",
                 begun.elapsed()
             );
@@ -121,7 +121,7 @@ async fn without_quorum(cluster: &mut Cluster) -> anyhow::Result<u128> {
     cluster.kill(2).await?;
     let node = &cluster.ready.nodes[0];
     let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
-    let begun = pace::now();
+    let begun = time::now();
     for (method, body) in [("GET", &b""[..]), ("POST", b"{\"data\":{\"a\":1}}")] {
         let answer = raw.send(method, "/v1/secret/data/a", body).await?;
         ensure!(
@@ -134,7 +134,7 @@ async fn without_quorum(cluster: &mut Cluster) -> anyhow::Result<u128> {
     }
     let took = begun.elapsed().as_millis();
     // A load balancer must learn that this node cannot serve.
-    pace::until(pace::threshold(ANSWER_MAX), "an unhealthy health", async || {
+    time::until(time::threshold(ANSWER_MAX), "an unhealthy health", async || {
         let health = raw.send("GET", "/v1/sys/health", b"").await;
         health.is_ok_and(|answer| answer.status != 200 && answer.status != 429)
     })

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::http::Raw;
-use crate::pace;
+use crate::time;
 
 /// Writes a string nobody else writes as value, path and key name, through every node and both
 /// doors, makes nodes forward, restart, snapshot and stream a snapshot, and looks for it everywhere.
@@ -116,7 +116,7 @@ async fn miss_writes(cluster: &Cluster, client: &Client) -> anyhow::Result<(u64,
         }
         anyhow::Ok((missed, last))
     };
-    pace::within(CUT_MAX, "the leader's log compaction", writing).await?
+    time::within(CUT_MAX, "the leader's log compaction", writing).await?
 }
 
 /// The entry's index.

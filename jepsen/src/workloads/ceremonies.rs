@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::shares::{self, ask};
 use crate::cluster::Cluster;
-use crate::pace;
+use crate::time;
 
 /// A cluster whose shares are replaced twice.
 pub(crate) async fn run() -> anyhow::Result<String> {
@@ -40,7 +40,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let leader = cluster.leader(&client).await?;
     cluster.end(leader).await?;
     let other = (leader + 1) % 3;
-    pace::until(SETTLE_MAX, "another leader", async || {
+    time::until(SETTLE_MAX, "another leader", async || {
         let asked = ask(&everybody[other], "GET", "sys/rekey/init", &Value::Null).await;
         asked.is_ok_and(|status| status["started"] == false && status["required"] == 3)
     })
@@ -127,7 +127,7 @@ async fn serve(
     client: &conclave_sdk::Client,
     places: &[usize],
 ) -> anyhow::Result<()> {
-    pace::until(SETTLE_MAX, "serving nodes", async || {
+    time::until(SETTLE_MAX, "serving nodes", async || {
         for place in places {
             let status = cluster.status(client, &cluster.ready.nodes[*place]).await;
             if !status.is_some_and(|status| !status.sealed && status.leader_id != 0) {
@@ -144,7 +144,7 @@ async fn reachable(
     client: &conclave_sdk::Client,
     place: usize,
 ) -> anyhow::Result<()> {
-    pace::until(SETTLE_MAX, "a running node", async || {
+    time::until(SETTLE_MAX, "a running node", async || {
         let status = cluster.status(client, &cluster.ready.nodes[place]).await;
         status.is_some_and(|status| status.leader_id != 0)
     })

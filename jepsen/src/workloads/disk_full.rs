@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::http::{Answer, Raw};
 use crate::members::{wait_equal, wait_unfit};
 use crate::report::{Report, Row};
-use crate::{files, pace};
+use crate::{files, time};
 
 /// Takes the space away by the configured cap, and gives it back.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
@@ -45,18 +45,18 @@ async fn round() -> anyhow::Result<(Duration, usize)> {
         })
         .await?;
     let writers = Writers::on(&cluster, WRITERS, PAUSE).await?;
-    pace::pause(Duration::from_secs(1)).await;
+    time::pause(Duration::from_secs(1)).await;
     full_follower(&cluster, &client).await?;
     let took = full_leader(&cluster, &client).await?;
     let history = writers.stop().await?;
     ensure!(
-        history.longest_gap() < pace::threshold(GAP_MAX),
+        history.longest_gap() < time::threshold(GAP_MAX),
         "writes stopped for {:?}",
         history.longest_gap()
     );
     let failed = history.unknown;
     ensure!(
-        failed == 0 || !pace::has_thresholds(),
+        failed == 0 || !time::has_thresholds(),
         "{failed} writes failed though two nodes had space"
     );
     Box::pin(all_full(&cluster, &client)).await?;
@@ -89,7 +89,7 @@ async fn full_follower(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
         client.kv("secret").put("full-follower", json!({"i": i}), None).await?;
     }
     let moved = cluster.leader(client).await? != leader;
-    ensure!(!moved || !pace::has_thresholds(), "a full follower moved the leadership");
+    ensure!(!moved || !time::has_thresholds(), "a full follower moved the leadership");
     let direct = cluster.client_of(&cluster.ready.nodes[follower]).await?;
     ensure!(direct.kv("secret").get("full-follower", None).await?.is_some(), "it serves no reads");
     cap(cluster, follower, false)?;
@@ -98,9 +98,9 @@ async fn full_follower(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
 
 async fn full_leader(cluster: &Cluster, client: &Client) -> anyhow::Result<Duration> {
     let leader = cluster.leader(client).await?;
-    let begun = pace::now();
+    let begun = time::now();
     cap(cluster, leader, true)?;
-    pace::until(pace::threshold(HAND_OVER_MAX), "a full leader's step-down", async || {
+    time::until(time::threshold(HAND_OVER_MAX), "a full leader's step-down", async || {
         cluster.leader(client).await.is_ok_and(|now| now != leader)
     })
     .await?;
@@ -118,7 +118,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     client.kv("secret").put("to-delete", json!({"i": 1}), None).await?;
     // Before the last of them has looked at its disk, it may lead and take writes.
     Box::pin(fill_all(cluster, client)).await?;
-    pace::until(FULL_MAX, "the refusal of writes", async || {
+    time::until(FULL_MAX, "the refusal of writes", async || {
         let Ok(answer) = put(cluster, 0).await else { return false };
         answer.status == 507
     })
@@ -141,7 +141,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     for place in 0..3 {
         cap(cluster, place, false)?;
     }
-    pace::until(FULL_MAX, "writes after space is freed", async || {
+    time::until(FULL_MAX, "writes after space is freed", async || {
         put(cluster, 2).await.is_ok_and(|answer| answer.status == 200)
     })
     .await?;
@@ -162,7 +162,7 @@ async fn fill_all(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
             cap(cluster, place, true)?;
         }
         let filled = wait_unfit(client, &[0, 1, 2]);
-        last = pace::within(FILL_MAX, "a full disk", Box::pin(filled)).await.flatten();
+        last = time::within(FILL_MAX, "a full disk", Box::pin(filled)).await.flatten();
         if last.is_ok() {
             break;
         }

@@ -9,8 +9,8 @@ use conclave_sdk::Client;
 use super::Effort;
 use super::writers::Writers;
 use crate::cluster::Cluster;
-use crate::pace;
 use crate::report::{self, Report, Row};
+use crate::time;
 
 /// Kills the leader again and again while 16 clients write. Leaves the raw times in
 /// `failover.csv`.
@@ -19,11 +19,11 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let observer = cluster.client().await?;
     let writers = Writers::on(&cluster, CLIENTS, PAUSE).await?;
-    pace::pause(BETWEEN).await;
+    time::pause(BETWEEN).await;
     let mut killed = Vec::new();
     for _ in 0..kills {
         killed.push(kill_leader(&mut cluster, &observer).await?);
-        pace::pause(BETWEEN).await;
+        time::pause(BETWEEN).await;
     }
     let history = writers.stop().await?;
     history.check(&cluster, &[0, 1, 2]).await?;
@@ -31,7 +31,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     write_csv(&times)?;
     times.sort();
     let longest = *times.last().context("no leader was killed")?;
-    ensure!(longest < pace::threshold(OUTAGE_MAX), "writes stopped for {longest:?}");
+    ensure!(longest < time::threshold(OUTAGE_MAX), "writes stopped for {longest:?}");
     cluster.stop().await?;
     let figures = format!(
         "{kills} leader kills: first acknowledged write after p50 {} ms, p99 {} ms, max {} ms; {} \
@@ -48,10 +48,10 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
 /// Kills the leader, waits for another one, and starts the old one again.
 async fn kill_leader(cluster: &mut Cluster, observer: &Client) -> anyhow::Result<Instant> {
     let place = cluster.leader(observer).await?;
-    let killed = pace::now();
+    let killed = time::now();
     cluster.end(place).await?;
     cluster.leader(observer).await.context("after a kill")?;
-    pace::pause(BETWEEN).await;
+    time::pause(BETWEEN).await;
     cluster.restart(place)?;
     let index = cluster.committed(observer).await;
     cluster.wait_caught_up(observer, place, index).await?;

@@ -9,8 +9,8 @@ use serde_json::json;
 
 use super::Effort;
 use crate::cluster::Cluster;
-use crate::pace;
 use crate::proxy::Proxy;
+use crate::time;
 
 /// Increments by compare-and-set through proxies that lose a tenth of the nodes' answers, with three
 /// leader kills on the way.
@@ -23,14 +23,14 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let mut tasks = Vec::new();
     for counter in 0..CLIENTS {
         let client = Client::connect(config.clone()).await?;
-        tasks.push(pace::task(count(client, counter % COUNTERS, each)));
+        tasks.push(time::task(count(client, counter % COUNTERS, each)));
     }
     let kills = if effort.short { 1 } else { KILLS };
     for _ in 0..kills {
-        pace::pause(BETWEEN_KILLS).await;
+        time::pause(BETWEEN_KILLS).await;
         let place = cluster.leader(&observer).await?;
         cluster.kill(place).await?;
-        pace::pause(BETWEEN_KILLS).await;
+        time::pause(BETWEEN_KILLS).await;
         cluster.restart(place)?;
         cluster.wait_caught_up(&observer, place, 1).await?;
     }

@@ -7,7 +7,7 @@ use tokio::net::TcpStream;
 
 use super::writers::Writers;
 use crate::cluster::Cluster;
-use crate::pace;
+use crate::time;
 
 /// Kills the leader while 16 clients write; every acknowledged write must be there afterwards, writes
 /// must go on within 2 s, and the killed node must come back and catch up.
@@ -15,7 +15,7 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let observer = cluster.client().await?;
     let writers = Writers::on(&cluster, CLIENTS, Duration::ZERO).await?;
-    pace::pause(WARM_UP * scale).await;
+    time::pause(WARM_UP * scale).await;
 
     let place = cluster.leader(&observer).await?;
     // Idle connections to the followers' peer ports must not delay the failover.
@@ -27,7 +27,7 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
         }
     }
     cluster.kill(place).await?;
-    pace::pause(AFTER_KILL * scale).await;
+    time::pause(AFTER_KILL * scale).await;
     let history = writers.stop().await?;
     drop(idle);
 
@@ -37,7 +37,7 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     cluster.wait_caught_up(&observer, place, index).await?;
     history.check(&cluster, &[0, 1, 2]).await?;
     ensure!(
-        outage <= pace::threshold(OUTAGE_MAX),
+        outage <= time::threshold(OUTAGE_MAX),
         "writes stopped for {outage:?}, at most {OUTAGE_MAX:?}"
     );
     cluster.stop().await?;
@@ -54,18 +54,18 @@ pub(crate) async fn all(scale: u32) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let observer = cluster.client().await?;
     let writers = Writers::on(&cluster, CLIENTS, Duration::ZERO).await?;
-    pace::pause(WARM_UP * scale).await;
+    time::pause(WARM_UP * scale).await;
 
     cluster.kill_all().await?;
     for place in 0..cluster.ready.nodes.len() {
         cluster.restart(place)?;
     }
-    let killed = pace::now();
+    let killed = time::now();
     for place in 0..cluster.ready.nodes.len() {
         cluster.wait_caught_up(&observer, place, 1).await?;
     }
     let serving = killed.elapsed();
-    pace::pause(AFTER_KILL * scale).await;
+    time::pause(AFTER_KILL * scale).await;
     let history = writers.stop().await?;
     history.check(&cluster, &[0, 1, 2]).await?;
     cluster.stop().await?;

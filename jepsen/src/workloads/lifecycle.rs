@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use super::writers::Writers;
 use crate::cluster::{Cluster, conclaved};
-use crate::pace;
+use crate::time;
 
 /// A second process on a data directory is refused; files are private; `SIGHUP` reloads; `SIGTERM`
 /// hands leadership over; a kept data directory starts again.
@@ -52,7 +52,7 @@ async fn second_process_is_refused(cluster: &Cluster) -> anyhow::Result<()> {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = pace::within(Duration::from_secs(20), "the refusal", second).await??;
+    let output = time::within(Duration::from_secs(20), "the refusal", second).await??;
     let words = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success(), "a second process runs on the same directory");
     ensure!(words.contains("in use"), "the error gives no reason: {words}");
@@ -84,7 +84,7 @@ async fn reload(cluster: &Cluster) -> anyhow::Result<()> {
     std::fs::write(&node.config, text.replace("\"info\"", "\"debug\""))?;
     cluster.signal(0, Signal::HUP)?;
     let log = node.log();
-    pace::until(Duration::from_secs(10), "the reload", async || {
+    time::until(Duration::from_secs(10), "the reload", async || {
         std::fs::read_to_string(&log).is_ok_and(|text| {
             text.contains("reloaded the TLS certificate") && text.contains("level=Debug")
         })
@@ -103,14 +103,14 @@ async fn hand_over(cluster: &mut Cluster) -> anyhow::Result<Duration> {
         clients.push(cluster.client().await?);
     }
     let writers = Writers::start(clients);
-    pace::pause(Duration::from_secs(1)).await;
+    time::pause(Duration::from_secs(1)).await;
     let leader = cluster.leader(&observer).await?;
     cluster.signal(leader, Signal::TERM)?;
-    pace::pause(Duration::from_secs(2)).await;
+    time::pause(Duration::from_secs(2)).await;
     let history = writers.stop().await?;
     let gap = history.longest_gap();
     ensure!(
-        gap < pace::threshold(HAND_OVER_MAX),
+        gap < time::threshold(HAND_OVER_MAX),
         "a planned stop of the leader stopped writes for {gap:?}"
     );
     cluster.wait_ended(leader).await?;

@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use crate::cluster::{Cluster, Node, conclaved};
 use crate::http::Raw;
-use crate::pace;
+use crate::time;
 
 /// Removes a follower, wipes it, lets it join again under its name: it must get another id.
 pub(crate) async fn run() -> anyhow::Result<String> {
@@ -34,12 +34,12 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     starts_no_more(&old).await?;
     std::fs::remove_dir_all(&data)?;
     cluster.restart(place)?;
-    pace::until(JOIN_MAX, "the wiped node's return", async || {
+    time::until(JOIN_MAX, "the wiped node's return", async || {
         let status = cluster.status(&client, &old).await;
         status.is_some_and(|s| s.initialized && !s.sealed && s.node_id != old.id)
     })
     .await?;
-    pace::until(JOIN_MAX, "the promotion to voter", async || {
+    time::until(JOIN_MAX, "the promotion to voter", async || {
         let members = client.operator().members().await.unwrap_or_default();
         members.iter().filter(|member| member.voter).count() == 3
     })
@@ -68,19 +68,19 @@ async fn removed_while_running(cluster: &Cluster, client: &Client) -> anyhow::Re
     // By name: one of the three has another id than it had.
     let raw = Raw::new(&cluster.ready.ca_file, &gone.api_addr, &cluster.ready.root_token)?;
     client.operator().remove_member(&format!("node-{}", place + 1)).await?;
-    let sent = pace::now();
+    let sent = time::now();
     let write = raw.send("POST", "/v1/secret/data/k1", b"{\"data\":{\"i\":0}}").await?;
     ensure!(write.status == 503, "a removed node accepts a write: {}", write.status);
     let held = sent.elapsed();
-    ensure!(held < pace::threshold(HELD_MAX), "a removed node held a write for {held:?}");
-    pace::until(JOIN_MAX, "a removed node to stop serving", async || {
+    ensure!(held < time::threshold(HELD_MAX), "a removed node held a write for {held:?}");
+    time::until(JOIN_MAX, "a removed node to stop serving", async || {
         let read = raw.send("GET", "/v1/secret/data/k1", b"").await;
         read.is_ok_and(|answer| answer.status == 503)
     })
     .await?;
     let write = raw.send("POST", "/v1/secret/data/k1", b"{\"data\":{\"i\":0}}").await?;
     ensure!(write.status == 503, "a removed node accepts a write: {}", write.status);
-    pace::until(JOIN_MAX, "a removed node's health status", async || {
+    time::until(JOIN_MAX, "a removed node's health status", async || {
         raw.send("GET", "/v1/sys/health", b"").await.is_ok_and(|answer| answer.status == 530)
     })
     .await?;
@@ -95,7 +95,7 @@ async fn starts_no_more(node: &Node) -> anyhow::Result<()> {
         .stdin(Stdio::null())
         .kill_on_drop(true)
         .output();
-    let output = pace::within(JOIN_MAX, "the refusal", started).await??;
+    let output = time::within(JOIN_MAX, "the refusal", started).await??;
     let words = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success() && words.contains("log/mark is missing"), "{words}");
     Ok(())
@@ -111,7 +111,7 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
         .stderr(std::fs::File::create(config.with_file_name("node.log"))?)
         .kill_on_drop(true)
         .spawn()?;
-    pace::until(JOIN_MAX, "the new node's start", async || {
+    time::until(JOIN_MAX, "the new node's start", async || {
         client.operator().status(Some(&api)).await.is_ok()
     })
     .await?;
@@ -120,7 +120,7 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
     let body = json!({"join_token": token}).to_string();
     let joined = raw.send("POST", "/v1/sys/storage/raft/join", body.as_bytes()).await?;
     ensure!(joined.status == 200, "joining by token: {} {}", joined.status, joined.body);
-    pace::until(JOIN_MAX, "the new node's promotion", async || {
+    time::until(JOIN_MAX, "the new node's promotion", async || {
         let members = client.operator().members().await.unwrap_or_default();
         members.iter().filter(|member| member.voter).count() == 4
     })
@@ -136,7 +136,7 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    pace::until(JOIN_MAX, "the second start", async || {
+    time::until(JOIN_MAX, "the second start", async || {
         client.operator().status(Some(&api)).await.is_ok_and(|status| !status.initialized)
     })
     .await?;

@@ -5,31 +5,31 @@ mod bad_input;
 mod canary;
 mod ceremonies;
 mod clocks;
-mod crash_rows;
 mod damage;
 pub(crate) mod disk_full;
 mod failover;
-mod fire;
 mod increments;
 mod kill;
 mod lifecycle;
 mod membership;
+mod membership_under_load;
 mod model;
-mod once;
 mod recover;
 mod revocation;
 mod rollback;
 pub(crate) mod rolling_upgrade;
 mod rotation;
-mod rows;
 mod scrub;
 mod sealed_node;
+mod security;
+mod security_crashes;
 mod shares;
+mod single_use;
 mod slow_disk;
 mod writers;
 
 use crate::report::Report;
-use crate::rows::AtScale;
+use crate::security::AtScale;
 
 /// How much is done.
 #[derive(Debug, Clone, Copy)]
@@ -214,7 +214,7 @@ impl Workload {
             Self::Membership => membership::run().await.map(Report::from),
             Self::Lifecycle => lifecycle::run().await.map(Report::from),
             Self::Failover => failover::run(effort).await,
-            Self::MembershipUnderFire => fire::run(effort).await,
+            Self::MembershipUnderFire => membership_under_load::run(effort).await,
             Self::Damage => damage::run(effort).await,
             Self::Rollback => rollback::run(effort).await,
             Self::DiskFull => disk_full::run(effort).await,
@@ -222,11 +222,11 @@ impl Workload {
             Self::Scrub => scrub::run(effort).await,
             Self::Recover => recover::run(effort).await,
             Self::Backup => backup::run(effort).await,
-            Self::Rows => rows::run(effort).await.map(Report::from),
-            Self::Row(row) => rows::run_at_scale(row, effort).await.map(Report::from),
-            Self::CrashRows => crash_rows::run().await.map(Report::from),
+            Self::Rows => security::run(effort).await.map(Report::from),
+            Self::Row(row) => security::run_at_scale(row, effort).await.map(Report::from),
+            Self::CrashRows => security_crashes::run().await.map(Report::from),
             Self::Revocation => revocation::run(effort).await,
-            Self::Once => once::run(effort).await,
+            Self::Once => single_use::run(effort).await,
             Self::Clocks => clocks::run(effort).await,
             Self::Rotation => rotation::run(effort).await,
         }

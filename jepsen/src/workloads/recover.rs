@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 
 use super::Effort;
 use super::backup::epoch;
-use super::fire::{serves_nothing, wait_words};
+use super::membership_under_load::{serves_nothing, wait_words};
 use super::model::Model;
 use crate::cluster::{Cluster, Node};
 use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{Report, Row};
-use crate::{files, pace};
+use crate::{files, time};
 
 /// Destroys two of three, recovers with the third, lets the two come back from old copies.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
@@ -100,7 +100,7 @@ async fn recover(cluster: &mut Cluster, client: &Client, survivor: usize) -> any
     ensure!(right, "recover --confirm: {done}");
     is_recorded(&node)?;
     cluster.restart(survivor)?;
-    pace::until(SERVES_MAX, "the survivor's service", async || {
+    time::until(SERVES_MAX, "the survivor's service", async || {
         let status = cluster.status(client, &node).await;
         status.is_some_and(|s| !s.sealed && s.leader_id != 0 && s.leader_id == s.node_id)
     })

@@ -5,12 +5,12 @@ use std::time::Duration;
 use conclave_sdk::Client;
 
 use super::Effort;
-use super::fire::{serves_nothing, wait_words};
+use super::membership_under_load::{serves_nothing, wait_words};
 use super::model::Model;
 use crate::cluster::Cluster;
 use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{Report, Row};
-use crate::{files, pace};
+use crate::{files, time};
 
 /// Puts an old copy back, with the cluster well and with another node dead.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
@@ -50,7 +50,7 @@ impl Rolled {
         let place = (self.cluster.leader(&self.client).await? + 1) % 3;
         self.copy(place).await?;
         self.model.write(&self.client, KEYS / 2..KEYS * 2).await?;
-        pace::pause(SEEN).await;
+        time::pause(SEEN).await;
         self.put_back(place).await?;
         let old = self.cluster.ready.nodes[place].id;
         self.cluster.restart(place)?;
@@ -69,7 +69,7 @@ impl Rolled {
             self.cluster.leader(&self.client).await?;
             self.model.write(&self.client, 0..KEYS / 4).await?;
         }
-        pace::pause(SEEN).await;
+        time::pause(SEEN).await;
         let other = (0..3).find(|other| *other != place).unwrap_or_default();
         let old = self.old_id(place).await;
         self.cluster.end(other).await?;

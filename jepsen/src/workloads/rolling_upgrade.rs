@@ -11,8 +11,8 @@ use serde_json::json;
 use super::writers::Writers;
 use crate::cluster::{Cluster, conclaved};
 use crate::members::wait_equal;
-use crate::pace;
 use crate::report::{Report, Row};
+use crate::time;
 
 /// After each node, leadership moves from an old node to a new one and back, and a leader is killed.
 /// Every acknowledged write must be on every node in the end, and all states must be equal.
@@ -22,7 +22,7 @@ pub(crate) async fn run(old: &Path) -> anyhow::Result<Report> {
     let client = cluster.client().await?;
     let writers = Writers::on(&cluster, WRITERS, PAUSE).await?;
     for upgraded in 0..NODES {
-        pace::pause(BETWEEN).await;
+        time::pause(BETWEEN).await;
         cluster.signal(upgraded, Signal::TERM)?;
         cluster.wait_ended(upgraded).await?;
         restart(&mut cluster, &client, upgraded, &new).await?;
@@ -75,14 +75,14 @@ async fn make_leader(cluster: &Cluster, client: &Client, place: usize) -> anyhow
         // It is refused while the successor lags; the next round tries again.
         let _ = direct.operator().step_down().await;
         cluster.signal(third, Signal::CONT)?;
-        pace::pause(TRANSFER_PAUSE).await;
+        time::pause(TRANSFER_PAUSE).await;
     }
     anyhow::bail!("node {place} did not become the leader")
 }
 
 async fn write(client: &Client) -> anyhow::Result<()> {
     let written = async || client.kv("secret").put("probe", json!({"n": 1}), None).await.is_ok();
-    pace::until(WRITE_MAX, "a write", written).await
+    time::until(WRITE_MAX, "a write", written).await
 }
 
 const NODES: usize = 3;

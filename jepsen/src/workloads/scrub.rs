@@ -13,7 +13,7 @@ use crate::cluster::Cluster;
 use crate::members::wait_equal;
 use crate::report::{Report, Row};
 use crate::seed::Seed;
-use crate::{files, pace};
+use crate::{files, time};
 
 /// Damages the state of a running node; its scrub must find that, the node must end, and the next
 /// start must have everything.
@@ -44,9 +44,9 @@ async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
         })
         .await?;
     let place = seed.below(3);
-    let begun = pace::now();
+    let begun = time::now();
     flip_state(&cluster.ready.nodes[place].data().join("state"), seed)?;
-    pace::until(FOUND_MAX, "the exit of a node with damaged state", async || {
+    time::until(FOUND_MAX, "the exit of a node with damaged state", async || {
         cluster.exited(place).is_some()
     })
     .await?;

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::cluster::Cluster;
 use crate::http::Raw;
-use crate::pace;
+use crate::time;
 
 /// Seals a follower, writes on, restarts it, sees it catch up sealed, unseals it and reads from it.
 pub(crate) async fn run() -> anyhow::Result<String> {
@@ -29,13 +29,13 @@ pub(crate) async fn run() -> anyhow::Result<String> {
         last = put.revision;
     }
     cluster.restart(place)?;
-    pace::until(CATCH_UP_MAX, "catching up while sealed", async || {
+    time::until(CATCH_UP_MAX, "catching up while sealed", async || {
         let status = cluster.status(&client, &node).await;
         status.is_some_and(|status| status.sealed && status.applied_index >= last)
     })
     .await?;
     // Long enough for a peer to have unsealed it, were it not sealed on purpose.
-    pace::pause(Duration::from_secs(2)).await;
+    time::pause(Duration::from_secs(2)).await;
     let status = cluster.status(&client, &node).await.context("the node is gone")?;
     ensure!(status.sealed, "a node sealed on purpose was unsealed by itself");
 

@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::rows::{Caller, Door};
+use crate::security::{Caller, Door};
 
 /// New shares, and what they are given back under before they take force.
 pub(super) struct NewShares {

@@ -11,7 +11,7 @@ use super::writers::Writers;
 use crate::cluster::Cluster;
 use crate::members::{wait_equal, wait_unfit};
 use crate::report::{Report, Row};
-use crate::{pace, shim};
+use crate::{shim, time};
 
 /// Slows, hangs and fails the syncs of one node's log after the other, under load.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
@@ -47,7 +47,7 @@ struct Round {
 async fn round() -> anyhow::Result<Round> {
     let mut slow = Slow::start().await?;
     let writers = Writers::on(&slow.cluster, WRITERS, PAUSE).await?;
-    pace::pause(Duration::from_secs(1)).await;
+    time::pause(Duration::from_secs(1)).await;
     slow.follower().await?;
     let took = slow.leader().await?;
     let hung = slow.hung().await?;
@@ -56,7 +56,7 @@ async fn round() -> anyhow::Result<Round> {
     }
     let history = writers.stop().await?;
     let gap = history.longest_gap();
-    ensure!(gap < pace::threshold(GAP_MAX), "writes stopped for {gap:?}");
+    ensure!(gap < time::threshold(GAP_MAX), "writes stopped for {gap:?}");
     history.check(&slow.cluster, &[0, 1, 2]).await?;
     wait_equal(&slow.client, 3).await?;
     slow.cluster.stop().await?;
@@ -106,14 +106,14 @@ impl Slow {
     /// The leaders that were seen within this time, without repetition.
     async fn leaders(&self, during: Duration) -> anyhow::Result<Vec<usize>> {
         let mut seen = Vec::new();
-        let begun = pace::now();
-        let during = if pace::has_thresholds() { during } else { during / 6 };
+        let begun = time::now();
+        let during = if time::has_thresholds() { during } else { during / 6 };
         while begun.elapsed() < during {
             let leader = self.cluster.leader(&self.client).await?;
             if seen.last() != Some(&leader) {
                 seen.push(leader);
             }
-            pace::pause(Duration::from_millis(50)).await;
+            time::pause(Duration::from_millis(50)).await;
         }
         Ok(seen)
     }
@@ -123,7 +123,7 @@ impl Slow {
         self.set((leader + 1) % 3, SLOW)?;
         let seen = self.leaders(WATCH).await?;
         ensure!(
-            seen == [leader] || !pace::has_thresholds(),
+            seen == [leader] || !time::has_thresholds(),
             "a slow follower moved the leadership: {seen:?}"
         );
         self.set((leader + 1) % 3, "ok")?;
@@ -134,11 +134,11 @@ impl Slow {
     async fn leader(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, SLOW)?;
-        let took = self.until_another_leads(leader, pace::threshold(SLOW_HAND_OVER_MAX)).await?;
+        let took = self.until_another_leads(leader, time::threshold(SLOW_HAND_OVER_MAX)).await?;
         let after = self.cluster.leader(&self.client).await?;
         let seen = self.leaders(WATCH).await?;
         ensure!(
-            seen == [after] || !pace::has_thresholds(),
+            seen == [after] || !time::has_thresholds(),
             "more than one transfer: {seen:?} after {leader}"
         );
         self.set(leader, "ok")?;
@@ -150,8 +150,8 @@ impl Slow {
     async fn hung(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, "hang")?;
-        let took = self.until_another_leads(leader, pace::threshold(HUNG_HAND_OVER_MAX)).await?;
-        pace::pause(Duration::from_secs(2)).await;
+        let took = self.until_another_leads(leader, time::threshold(HUNG_HAND_OVER_MAX)).await?;
+        time::pause(Duration::from_secs(2)).await;
         self.set(leader, "ok")?;
         let index = self.cluster.committed(&self.client).await;
         self.cluster.wait_caught_up(&self.client, leader, index).await?;
@@ -159,8 +159,8 @@ impl Slow {
     }
 
     async fn until_another_leads(&self, old: usize, limit: Duration) -> anyhow::Result<Duration> {
-        let begun = pace::now();
-        pace::until(limit, "another leader", async || {
+        let begun = time::now();
+        time::until(limit, "another leader", async || {
             for (place, node) in self.cluster.ready.nodes.iter().enumerate() {
                 let status = self.cluster.status(&self.client, node).await;
                 let leads = status.is_some_and(|s| s.node_id != 0 && s.node_id == s.leader_id);
@@ -179,7 +179,7 @@ impl Slow {
         let leader = self.cluster.leader(&self.client).await?;
         let place = if of_leader { leader } else { (leader + 1) % 3 };
         self.set(place, "fail")?;
-        pace::until(ENDED_MAX, "the exit of a node whose fsync failed", async || {
+        time::until(ENDED_MAX, "the exit of a node whose fsync failed", async || {
             self.cluster.exited(place).is_some()
         })
         .await?;

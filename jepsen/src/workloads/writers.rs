@@ -10,7 +10,7 @@ use conclave_sdk::Client;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::pace;
+use crate::time;
 
 /// What one writer was told: path and value of every acknowledged write, and when.
 #[derive(Default)]
@@ -38,7 +38,7 @@ impl Writers {
         let tasks = clients
             .into_iter()
             .enumerate()
-            .map(|(number, client)| pace::task(write(number, client, pause, stop.clone())))
+            .map(|(number, client)| time::task(write(number, client, pause, stop.clone())))
             .collect();
         Self { stop, tasks }
     }
@@ -82,12 +82,12 @@ async fn write(number: usize, client: Client, pause: Duration, stop: Arc<AtomicB
         match kv.put(&path, json!({"value": value}), None).await {
             Ok(_) => {
                 history.acknowledged.insert(path, value);
-                history.times.push(pace::now());
+                history.times.push(time::now());
             }
             Err(_) => history.unknown += 1,
         }
         if !pause.is_zero() {
-            pace::pause(pause).await;
+            time::pause(pause).await;
         }
     }
     history

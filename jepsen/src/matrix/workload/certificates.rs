@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::credentials::Issuer;
 use crate::matrix::client::{Connection, Failure, configure};
-use crate::rows::Caller;
+use crate::security::Caller;
 
 pub(super) struct Certificates;
 

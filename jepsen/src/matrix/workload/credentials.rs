@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::driver::Generator;
 use crate::matrix::client::{Client, Connection, Failure};
-use crate::rows::Caller;
+use crate::security::Caller;
 
 /// One kind of credential.
 pub(super) trait Issuer {

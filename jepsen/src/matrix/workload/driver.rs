@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use crate::matrix::client::{Client, Connection};
 use crate::matrix::history::History;
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::pace;
-use crate::rows::Caller;
+use crate::security::Caller;
 use crate::seed::Seed;
+use crate::time;
 
 /// The operations of a workload.
 pub(super) trait Generator {
@@ -111,7 +111,7 @@ impl<'a> Driver<'a> {
         mut written: watch::Receiver<usize>,
     ) {
         let _ =
-            pace::within(Duration::from_nanos(self.period_ns() / 2), "a write", written.changed())
+            time::within(Duration::from_nanos(self.period_ns() / 2), "a write", written.changed())
                 .await;
         let (keys, latest) = (generator.keys(), *written.borrow());
         if keys.contains(&latest) {
@@ -122,7 +122,7 @@ impl<'a> Driver<'a> {
 
     async fn tick(&self) {
         let period = self.period_ns();
-        pace::pause(Duration::from_nanos(period - self.history.now() % period)).await;
+        time::pause(Duration::from_nanos(period - self.history.now() % period)).await;
     }
 
     fn period_ns(&self) -> u64 {

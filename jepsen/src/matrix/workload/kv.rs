@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::driver::Generator;
 use crate::matrix::client::{Client, Connection, Failure, configure};
-use crate::rows::{Caller, Reply};
+use crate::security::{Caller, Reply};
 
 #[derive(Default)]
 pub(super) struct Kv {

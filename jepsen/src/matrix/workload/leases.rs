@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use super::credentials::{Issuer, TTL};
 use crate::matrix::client::{Client, Connection, Failure, configure};
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::pace;
-use crate::rows::Caller;
+use crate::security::Caller;
+use crate::time;
 
 pub(super) struct Leases {
     sql: tokio_postgres::Client,
@@ -29,7 +29,7 @@ impl Leases {
         config.host("127.0.0.1").port(server.port);
         config.user(Postgres::SUPERUSER).password(Postgres::PASSWORD);
         let (sql, connection) = config.connect(tokio_postgres::NoTls).await?;
-        pace::task(connection);
+        time::task(connection);
         Ok(Self { sql, server })
     }
 

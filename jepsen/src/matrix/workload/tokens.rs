@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::credentials::{Issuer, TTL};
 use crate::matrix::client::{Connection, Failure, configure};
-use crate::rows::{Caller, Reply};
+use crate::security::{Caller, Reply};
 
 /// A token and its child. Revoking the parent must invalidate both at the same instant.
 pub(super) struct TokenTrees;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::driver::Generator;
 use crate::matrix::client::{Client, Connection, configure};
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::rows::Caller;
+use crate::security::Caller;
 
 #[derive(Default)]
 pub(super) struct Transit {

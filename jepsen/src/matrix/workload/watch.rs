@@ -16,8 +16,8 @@ use super::driver::{Driver, Generator};
 use super::kv::Kv;
 use crate::matrix::client::{Client, Connection, Failure, configure};
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::pace;
-use crate::rows::Caller;
+use crate::security::Caller;
+use crate::time;
 
 pub(super) struct Watch<'a> {
     registers: Kv,
@@ -84,7 +84,7 @@ impl Generator for Watch<'_> {
         };
         for mut watcher in self.watchers.take() {
             let drained = async { while !watcher.next_batch().await.is_some_and(has_marker) {} };
-            pace::within(RECOVERY_MAX, "a watcher to catch up", Box::pin(drained)).await?;
+            time::within(RECOVERY_MAX, "a watcher to catch up", Box::pin(drained)).await?;
         }
         Ok(())
     }
@@ -101,7 +101,7 @@ impl Watcher<'_> {
             stream.next_batch().await
         });
         let receive = async |_: &mut Connection| {
-            let batch = pace::within(SILENCE_MAX, "a batch", receive).await.flatten();
+            let batch = time::within(SILENCE_MAX, "a batch", receive).await.flatten();
             batch.map_err(|error| {
                 let invalid = error.is::<serde_json::Error>();
                 match error.downcast_ref::<StatusCode>().map(StatusCode::as_u16) {
@@ -134,7 +134,7 @@ impl Stream {
     async fn open(root: &Caller, cursor: &str) -> anyhow::Result<Self> {
         let socket = TokioIo::new(root.door.session().await?.into_stream());
         let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
-        pace::task(connection);
+        time::task(connection);
         let request =
             hyper::Request::get(format!("/v1/sys/events/subscribe/*?prefix=secret/0/{cursor}"))
                 .header("Host", "node")

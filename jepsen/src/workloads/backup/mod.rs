@@ -1,6 +1,6 @@
 //! Saving while clients write, tampering, restoring, and dying in the middle of it.
 
-mod rights;
+mod single_use;
 mod tamper;
 
 use std::time::Duration;
@@ -18,10 +18,10 @@ use super::writers::{History, Writers};
 use crate::cluster::Cluster;
 use crate::http::{Answer, Raw};
 use crate::members::wait_equal;
-use crate::pace;
 use crate::report::{Report, Row};
 use crate::seed::Seed;
-use rights::Rights;
+use crate::time;
+use single_use::Rights;
 use tamper::Archive;
 
 /// Saves on a follower under load, refuses what was tampered with, restores through a follower, and
@@ -78,9 +78,9 @@ impl Saved {
     async fn save_under_load(&mut self) -> anyhow::Result<usize> {
         let follower = (self.cluster.leader(&self.client).await? + 1) % 3;
         let writers = Writers::on(&self.cluster, WRITERS, Duration::ZERO).await?;
-        pace::pause(Duration::from_millis(500)).await;
+        time::pause(Duration::from_millis(500)).await;
         self.backup = save(&self.cluster, follower).await?;
-        pace::pause(Duration::from_millis(500)).await;
+        time::pause(Duration::from_millis(500)).await;
         let history = writers.stop().await?;
         self.send(follower, &self.backup).await?.expect_done()?;
         self.epoch += 1;
@@ -190,7 +190,7 @@ impl Saved {
             let delay = Duration::from_millis(seed.next() % KILL_AFTER_MS_MAX);
             let sent = self.send(through, &self.backup);
             let killed = async {
-                pace::pause(delay).await;
+                time::pause(delay).await;
                 self.cluster.signal(leader, Signal::KILL)
             };
             let (answer, killed) = futures::future::join(sent, killed).await;
@@ -335,7 +335,7 @@ async fn token_is_dead(cluster: &Cluster, client: &Client, token: &str) -> anyho
         .stderr(std::process::Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
-    pace::until(Duration::from_secs(30), "the new node's start", async || {
+    time::until(Duration::from_secs(30), "the new node's start", async || {
         client.operator().status(Some(&api)).await.is_ok()
     })
     .await?;

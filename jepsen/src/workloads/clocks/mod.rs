@@ -1,7 +1,7 @@
 //! Somebody sets a node's clock an hour forward or back. Time is the cluster's: whatever that node does
 //! then, leads or starts anew, tokens and leases live as long as was said.
 
-mod lives;
+mod expiry;
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use serde_json::json;
 
 use super::Effort;
 use crate::cluster::Cluster;
-use crate::pace;
 use crate::report::{Report, Row};
-use crate::rows::Door;
+use crate::security::Door;
 use crate::seed::Seed;
+use crate::time;
 use crate::wall_clocks::WallClocks;
-use lives::{Life, Seen};
+use expiry::{Life, Seen};
 
 /// In each round a clock jumps while some lives are watched; others begin behind the jump.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
@@ -95,12 +95,12 @@ impl Clocks {
         let (doors, root) = (self.doors.clone(), self.cluster.ready.root_token.clone());
         let before = Life::begin_some(&doors, &root).await?;
         let behind = async {
-            pace::pause(JUMP_AFTER).await;
+            time::pause(JUMP_AFTER).await;
             self.jump(event, place, seconds).await?;
             let behind = Life::begin_some(&doors, &root).await?;
-            lives::watch(&doors, &root, &behind).await
+            expiry::watch(&doors, &root, &behind).await
         };
-        let (mut seen, behind) = try_join(lives::watch(&doors, &root, &before), behind).await?;
+        let (mut seen, behind) = try_join(expiry::watch(&doors, &root, &before), behind).await?;
         seen.add(&behind);
         self.wall_clocks.set(place, 0)?;
         Ok(seen)
@@ -144,7 +144,7 @@ impl Clocks {
             // One that steps down already says so.
             let _ = self.client.operator().step_down().await;
             self.cluster.signal(third, Signal::CONT)?;
-            pace::pause(HAND_OVER).await;
+            time::pause(HAND_OVER).await;
         }
         anyhow::bail!("node {place} did not become the leader")
     }

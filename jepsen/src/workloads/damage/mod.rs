@@ -22,7 +22,7 @@ use crate::cluster::Cluster;
 use crate::members::{wait_equal_kept, wait_rejoined, wait_voters};
 use crate::report::{self, Report, Row};
 use crate::seed::Seed;
-use crate::{files, pace};
+use crate::{files, time};
 use fault::{Fault, Target};
 
 type Rows = BTreeMap<(Target, Fault), Row>;
@@ -206,7 +206,7 @@ impl Damaged {
     /// where it ended instead of answering.
     async fn is_right(&mut self, place: usize) -> anyhow::Result<bool> {
         let client = self.cluster.client_of(&self.cluster.ready.nodes[place].clone()).await?;
-        let begun = pace::now();
+        let begun = time::now();
         loop {
             if self.cluster.exited(place).is_some() {
                 return Ok(false);
@@ -216,7 +216,7 @@ impl Damaged {
                 Ok((0, 0)) => return Ok(true),
                 Ok((lost, wrong)) => anyhow::bail!("{lost} lost, {wrong} wrong"),
                 Err(error) if begun.elapsed() > VERDICT_MAX => return Err(error),
-                Err(_) => pace::pause(POLL).await,
+                Err(_) => time::pause(POLL).await,
             }
         }
     }
@@ -224,7 +224,7 @@ impl Damaged {
     async fn verdict(&mut self, place: usize) -> anyhow::Result<Verdict> {
         let node = self.cluster.ready.nodes[place].clone();
         let index = self.cluster.committed(&self.client).await;
-        let begun = pace::now();
+        let begun = time::now();
         while begun.elapsed() < VERDICT_MAX {
             if self.cluster.exited(place).is_some() {
                 return Ok(Verdict::Refuses(self.cluster.words(place)));
@@ -240,7 +240,7 @@ impl Damaged {
             if words.contains("conclaved rejoin") {
                 return Ok(Verdict::Refuses(words));
             }
-            pace::pause(POLL).await;
+            time::pause(POLL).await;
         }
         anyhow::bail!("it neither serves nor logs a reason")
     }
@@ -300,7 +300,7 @@ impl Damaged {
             self.cluster.start_ended(stopped)?;
             tries += 1;
             match self.model.write(&self.client, first..first + WRITES_EACH).await {
-                Err(_) if tries < WRITE_TRIES_MAX => pace::pause(WRITE_PAUSE).await,
+                Err(_) if tries < WRITE_TRIES_MAX => time::pause(WRITE_PAUSE).await,
                 ended => return ended,
             }
         }
@@ -321,7 +321,7 @@ impl Damaged {
 /// A snapshot is built in the background; damage to one needs one.
 async fn wait_snapshot(cluster: &Cluster, place: usize) -> anyhow::Result<()> {
     let folder = cluster.ready.nodes[place].data().join("snapshots");
-    pace::until(VERDICT_MAX, "a snapshot", async || {
+    time::until(VERDICT_MAX, "a snapshot", async || {
         files::below(&folder).is_ok_and(|found| {
             found.iter().any(|file| file.extension().is_some_and(|end| end == "snapshot"))
         })

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::pace;
-use crate::rows::{Door, Request, Session};
+use crate::security::{Door, Request, Session};
 use crate::seed::Seed;
+use crate::time;
 
 /// Something whose use is to fail for ever, or never.
 pub(super) struct Thing {
@@ -58,7 +58,7 @@ impl Thing {
     /// It is gone at the latest now.
     pub(super) fn ends(&self) {
         let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
-        gone.get_or_insert(pace::now());
+        gone.get_or_insert(time::now());
     }
 
     fn gone(&self) -> Option<Instant> {
@@ -142,20 +142,20 @@ impl Visitor {
         while !stop.load(Ordering::Relaxed) {
             match self.history.pick(&mut seed) {
                 Some(thing) => self.visit(&thing).await,
-                None => pace::pause(BETWEEN).await,
+                None => time::pause(BETWEEN).await,
             }
         }
     }
 
     /// Tries one thing once.
     pub(super) async fn visit(&mut self, thing: &Thing) {
-        let begun = pace::now();
-        let status = pace::within(USE_MAX, "a use", self.status(thing)).await;
+        let begun = time::now();
+        let status = time::within(USE_MAX, "a use", self.status(thing)).await;
         let status = status.ok().and_then(Result::ok);
         if status.is_none() {
             // What comes over this connection later would be taken for the answer to the next.
             self.session = None;
-            pace::pause(BETWEEN).await;
+            time::pause(BETWEEN).await;
         }
         let wrong = thing.note(status.unwrap_or_default(), begun, &self.history);
         if let Some(wrong) = wrong {
@@ -196,11 +196,11 @@ mod tests {
     #[test]
     fn what_is_acknowledged_as_gone_is_never_used_again() {
         let (history, thing) = (History::default(), thing());
-        let before = pace::now();
+        let before = time::now();
         assert_eq!(thing.note(200, before, &history), None);
         thing.ends();
         assert_eq!(thing.note(200, before, &history), None, "it began before the end");
-        let after = pace::now() + Duration::from_millis(1);
+        let after = time::now() + Duration::from_millis(1);
         assert!(thing.note(200, after, &history).is_some());
         assert_eq!(thing.note(503, after, &history), None);
         assert_eq!(thing.note(403, after, &history), None);
@@ -209,15 +209,15 @@ mod tests {
     #[test]
     fn what_was_seen_gone_does_not_come_back() {
         let (history, thing) = (History::default(), thing());
-        assert_eq!(thing.note(403, pace::now(), &history), None);
-        let after = pace::now() + Duration::from_millis(1);
+        assert_eq!(thing.note(403, time::now(), &history), None);
+        let after = time::now() + Duration::from_millis(1);
         assert!(thing.note(200, after, &history).is_some());
     }
 
     #[test]
     fn what_was_to_live_is_not_refused() {
         let (history, thing) = (History::default(), Thing::that_lives("a child", "/v1/x", "t"));
-        assert_eq!(thing.note(200, pace::now(), &history), None);
-        assert!(thing.note(403, pace::now(), &history).is_some());
+        assert_eq!(thing.note(200, time::now(), &history), None);
+        assert!(thing.note(403, time::now(), &history).is_some());
     }
 }

@@ -2,7 +2,7 @@
 
 mod history;
 mod tree;
-mod work;
+mod worker;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,14 +16,14 @@ use tokio::task::JoinHandle;
 
 use super::Effort;
 use crate::cluster::Cluster;
-use crate::pace;
 use crate::report::{Report, Row};
-use crate::rows::Door;
+use crate::security::Door;
 use crate::seed::Seed;
+use crate::time;
 
 use crate::links::Links;
 use history::{History, Visitor};
-use work::{HOLDERS, KEPT, USER_POLICY, Worker};
+use worker::{HOLDERS, KEPT, USER_POLICY, Worker};
 
 /// First one large tree of tokens ends. Then workers make tokens, trees of tokens, entities, groups,
 /// policies and mounts and end them; visitors at every node use all of it, all the time; the leader is
@@ -54,7 +54,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         // On a slow machine the faults may be over before there is much to look at.
         let enough = async || history.is_enough() || !history.violations().is_empty();
         failed =
-            pace::until(pace::threshold(ENOUGH_MAX), "the run's minimum coverage", enough).await;
+            time::until(time::threshold(ENOUGH_MAX), "the run's minimum coverage", enough).await;
     }
     let made = crowd.stop().await?;
     failed?;
@@ -104,11 +104,11 @@ impl Crowd {
                 history: history.clone(),
                 seed: Seed::new(seed, 100 + number as u64),
             };
-            pace::task(worker.run(stop.clone()))
+            time::task(worker.run(stop.clone()))
         };
         let visitor = |number: usize| {
             let visitor = Visitor::new(&doors[number % doors.len()], history);
-            pace::task(visitor.run(Seed::new(seed, 200 + number as u64), stop.clone()))
+            time::task(visitor.run(Seed::new(seed, 200 + number as u64), stop.clone()))
         };
         let workers = (0..WORKERS).map(worker).collect();
         let visitors = (0..VISITORS_PER_NODE * doors.len()).map(visitor).collect();
@@ -159,7 +159,7 @@ impl Faults {
         match kind {
             0 => {
                 cluster.kill(leader).await?;
-                pace::pause(lasting).await;
+                time::pause(lasting).await;
                 links.restart(cluster, leader)?;
             }
             1 => {
@@ -167,21 +167,21 @@ impl Faults {
                 // A successor shows that the others hear it no more. Only then can they end things without it.
                 let succeeded =
                     async || cluster.leader(client).await.is_ok_and(|now| now != leader);
-                pace::until(SUCCESSION_MAX, "a successor to the partitioned leader", succeeded)
+                time::until(SUCCESSION_MAX, "a successor to the partitioned leader", succeeded)
                     .await?;
-                pace::pause(lasting).await;
+                time::pause(lasting).await;
                 links.heal();
             }
             _ => {
                 cluster.signal(leader, Signal::STOP)?;
-                pace::pause(lasting).await;
+                time::pause(lasting).await;
                 cluster.signal(leader, Signal::CONT)?;
             }
         }
         self.done[kind] += 1;
         let index = cluster.committed(client).await;
         cluster.wait_caught_up(client, leader, index).await?;
-        pace::pause(BETWEEN).await;
+        time::pause(BETWEEN).await;
         self.terms += term(cluster, client).await.saturating_sub(before);
         Ok(())
     }

@@ -6,9 +6,9 @@ use anyhow::ensure;
 use futures::future::{try_join, try_join_all};
 use serde_json::json;
 
-use super::work::{KEPT, USER_POLICY};
-use crate::pace;
-use crate::rows::{Door, Request};
+use super::worker::{KEPT, USER_POLICY};
+use crate::security::{Door, Request};
+use crate::time;
 
 /// Grows it over all nodes, and revokes its top while every node is asked about it. Answers with how
 /// many tokens it had.
@@ -24,10 +24,10 @@ pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usi
     let others = doors.iter().cycle().skip(1);
     let asking = others.zip(&branches).map(|(door, branch)| ask(door, branch));
     let revoking = async {
-        pace::pause(REVOKED_AFTER).await;
+        time::pause(REVOKED_AFTER).await;
         let revoked = root.post("auth/token/revoke", &json!({ "token": top })).await?;
         revoked.done("revoking a tree")?;
-        anyhow::Ok(pace::now())
+        anyhow::Ok(time::now())
     };
     let (seen, end) = try_join(try_join_all(asking), revoking).await?;
     let seen: Vec<Seen> = seen.into_iter().flatten().collect();
@@ -66,10 +66,10 @@ async fn grow(door: &Door, top: &str) -> anyhow::Result<Vec<String>> {
 async fn ask(door: &Door, branch: &[String]) -> anyhow::Result<Vec<Seen>> {
     let (mut session, mut seen) = (door.session().await?, Vec::new());
     for token in branch {
-        let asked = pace::now();
+        let asked = time::now();
         let request = Request { method: "GET", target: KEPT, token, headers: &[], body: b"" };
         let reply = session.ask(&request).await?.is(&[200, 403], "a token of a tree")?;
-        seen.push(Seen { alive: reply.status == 200, asked, told: pace::now() });
+        seen.push(Seen { alive: reply.status == 200, asked, told: time::now() });
     }
     Ok(seen)
 }

@@ -1,8 +1,8 @@
 //! All keys take turns while clients write and read, and the leader is killed amid each turn. Whatever
 //! the kill left undone, one set of keys is in force at all nodes, and opens everything, old and new.
 
-mod crowd;
-mod turns;
+mod load;
+mod steps;
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ use serde_json::json;
 use super::{Effort, shares};
 use crate::cluster::Cluster;
 use crate::members::wait_equal;
-use crate::pace;
 use crate::report::{Report, Row};
-use crate::rows::Caller;
+use crate::security::Caller;
 use crate::seed::Seed;
+use crate::time;
 use crate::wall_clocks::WallClocks;
-use crowd::{Crowd, KEPT, TENANT, Told, kept};
-use turns::Turn;
+use load::{Crowd, KEPT, TENANT, Told, kept};
+use steps::Turn;
 
 /// Each day every kind of key takes its turn; in the night after it all nodes go down. Names take one
 /// turn at a time, so the second day is that of one mount's.
@@ -42,8 +42,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         kills += rotation.kills;
         rotation.cluster.stop().await?;
     }
-    ensure!(gap <= pace::threshold(OUTAGE_MAX), "writes stopped for {gap:?}");
-    ensure!(put_off <= pace::threshold(OUTAGE_MAX), "a node delayed reads for {put_off:?}");
+    ensure!(gap <= time::threshold(OUTAGE_MAX), "writes stopped for {gap:?}");
+    ensure!(put_off <= time::threshold(OUTAGE_MAX), "a node delayed reads for {put_off:?}");
     let figures = format!(
         "{kills} leader kills during rotations of data keys, name keys, the root key with its \
          shares, a namespace's shares and its seal, {} full restarts: {acknowledged} acknowledged, \
@@ -164,7 +164,7 @@ impl Rotation {
             ensure!(opened, "the current shares do not unseal node {}", node.door.node.id);
         }
         self.wait_for("serving nodes", false).await?;
-        pace::until(NAMES_MAX, "name re-encryption", async || {
+        time::until(NAMES_MAX, "name re-encryption", async || {
             let status = self.nodes[0].get("sys/rotate/names").await;
             status.is_ok_and(|status| status.at("/data/in_progress").is_ok_and(|on| on == false))
         })
@@ -173,7 +173,7 @@ impl Rotation {
 
     /// Waits until all nodes know a leader and are sealed, or are not.
     async fn wait_for(&self, what: &str, sealed: bool) -> anyhow::Result<()> {
-        pace::until(SETTLE_MAX, what, async || {
+        time::until(SETTLE_MAX, what, async || {
             for node in &self.cluster.ready.nodes {
                 let status = self.cluster.status(&self.client, node).await;
                 if !status.is_some_and(|now| now.leader_id != 0 && now.sealed == sealed) {

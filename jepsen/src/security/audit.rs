@@ -7,7 +7,7 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use super::{API_LOGS, Caller, Cell};
-use crate::pace;
+use crate::time;
 
 /// CVE-2024-8365: tokens and accessors in clear.
 pub(super) async fn row_067_no_token_or_accessor_stands_in_the_audit_log(
@@ -59,7 +59,7 @@ pub(super) async fn row_068_a_raw_device_leaks_on_no_other(cell: &Cell) -> anyho
     let shown = async || {
         cell.raw_audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(&canary)))
     };
-    pace::until(LOGGED_MAX, "the canary in the raw audit log", shown).await?;
+    time::until(LOGGED_MAX, "the canary in the raw audit log", shown).await?;
     cell.is_audited(&mount).await?;
     cell.are_in_no_log([&canary])
 }

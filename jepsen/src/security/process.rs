@@ -10,7 +10,7 @@ use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use tokio::net::TcpStream;
 
 use super::Door;
-use crate::pace;
+use crate::time;
 
 /// Connects to both ports of a node that can open nothing, until it has said of each that it could not
 /// accept. Nobody else may need the node meanwhile.
@@ -20,7 +20,7 @@ pub(super) async fn exhaust(door: &Door, [api, peer]: [SocketAddr; 2]) -> anyhow
     let _lack = Lack::begin(door)?;
     let _waiting = (TcpStream::connect(api).await?, TcpStream::connect(peer).await?);
     let mut said = Vec::new();
-    pace::until(COMPLAINT_MAX, "a failure to accept at both ports", async || {
+    time::until(COMPLAINT_MAX, "a failure to accept at both ports", async || {
         log.read_to_end(&mut said).is_ok()
             && COMPLAINTS.iter().all(|words| String::from_utf8_lossy(&said).contains(words))
     })

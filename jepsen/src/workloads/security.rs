@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 
 use super::{Effort, backup};
 use crate::cluster::Cluster;
-use crate::rows::{ALONE, API_LOGS, Cell, Door, HASHED_LOG, Matrix, Place, RAW_LOG, Row, Site};
-use crate::rows::{AtScale, TOGETHER, all};
-use crate::{pace, report};
+use crate::security::{ALONE, API_LOGS, Cell, Door, HASHED_LOG, Matrix, Place, RAW_LOG, Row, Site};
+use crate::security::{AtScale, TOGETHER, all};
+use crate::{report, time};
 
 /// Runs them; prints the table and leaves it in `rows.md`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
@@ -52,7 +52,7 @@ async fn fill(matrix: &mut Matrix) -> anyhow::Result<()> {
     column(matrix, Place::Follower, &doors(&cluster, &[near, leader, far])?, &site).await?;
 
     // A loaded machine may have caused an election meanwhile.
-    let leader = if pace::has_thresholds() { leader } else { cluster.leader(&client).await? };
+    let leader = if time::has_thresholds() { leader } else { cluster.leader(&client).await? };
     let followers: Vec<usize> = (0..NODES).filter(|place| *place != leader).collect();
     let [near, far] = [followers[0], followers[1]];
     cluster.kill(leader).await?;
@@ -61,7 +61,7 @@ async fn fill(matrix: &mut Matrix) -> anyhow::Result<()> {
     column(matrix, Place::NewLeader, &doors(&cluster, &[next, last])?, &site).await?;
     column(matrix, Place::NewFollower, &doors(&cluster, &[last, next])?, &site).await?;
     let is_stable = cluster.leader(&client).await? == next;
-    ensure!(is_stable || !pace::has_thresholds(), "the leader changed again: invalid run");
+    ensure!(is_stable || !time::has_thresholds(), "the leader changed again: invalid run");
     cluster.restart(leader)?;
     cluster.wait_caught_up(&client, leader, 1).await?;
     cluster.stop().await
@@ -121,7 +121,7 @@ fn configure(config: &mut Value) {
 async fn next_leader(cluster: &Cluster, client: &Client, left: &[usize]) -> anyhow::Result<usize> {
     for door in doors(cluster, left)? {
         let root = door.caller(&cluster.ready.root_token);
-        pace::until(FAILOVER_MAX, "service after a failover", async || {
+        time::until(FAILOVER_MAX, "service after a failover", async || {
             let body = json!({"data": {"after": "failover"}});
             root.post("secret/data/failover", &body).await.is_ok_and(|reply| reply.status == 200)
         })
@@ -144,7 +144,7 @@ async fn column(
     if !matrix.places.contains(&place) {
         return Ok(());
     }
-    let begun = pace::now();
+    let begun = time::now();
     let run = |row: &Row| {
         let (row, cell) = (*row, cell(*row, place, nodes, site));
         async move { (row, run_row(row, cell).await) }
@@ -170,7 +170,7 @@ fn cell(row: Row, place: Place, nodes: &[Door], site: &Arc<Site>) -> Cell {
 /// In a short run, a check that the machine's load may have failed is repeated once, with new names.
 async fn run_row(row: Row, cell: Cell) -> Result<(), String> {
     match attempt(row, &cell).await {
-        Err(error) if !pace::has_thresholds() && may_be_load(&error) => {
+        Err(error) if !time::has_thresholds() && may_be_load(&error) => {
             println!("   repeating {}: {error}", row.name);
             attempt(row, &Cell { name: cell.name.replace("row", "rep"), ..cell }).await
         }
@@ -187,7 +187,7 @@ fn may_be_load(error: &str) -> bool {
 /// A row that panics or hangs fails like any other.
 async fn attempt(row: Row, cell: &Cell) -> Result<(), String> {
     let running = AssertUnwindSafe((row.run)(cell)).catch_unwind();
-    match pace::within(ROW_MAX, "the check to finish", running).await {
+    match time::within(ROW_MAX, "the check to finish", running).await {
         Ok(Ok(outcome)) => outcome.map_err(|error| format!("{error:#}")),
         Ok(Err(_)) => Err("it panicked".to_owned()),
         Err(hung) => Err(format!("{hung:#}")),

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
-use crate::pace;
-use crate::rows::Caller;
+use crate::security::Caller;
+use crate::time;
 use crate::workloads::writers::{History, Writers};
 
 /// All of them, until told to stop.
@@ -43,7 +43,7 @@ impl Crowd {
         let writers = [root.await?, tenant.await?];
         let stop = Arc::<AtomicBool>::default();
         let reader =
-            |node: &Caller, path: String| pace::task(read(node.clone(), path, stop.clone()));
+            |node: &Caller, path: String| time::task(read(node.clone(), path, stop.clone()));
         let of_node =
             |node| [KEPT.to_owned(), format!("{TENANT}/{KEPT}")].map(|path| reader(node, path));
         let readers = nodes.iter().flat_map(of_node).collect();
@@ -104,8 +104,8 @@ async fn client_in(cluster: &Cluster, namespace: &str) -> anyhow::Result<Client>
 async fn read(node: Caller, path: String, stop: Arc<AtomicBool>) -> anyhow::Result<Seen> {
     let (mut seen, mut put_off_since) = (Seen::default(), None);
     while !stop.load(Ordering::Relaxed) {
-        let begun = pace::now();
-        match pace::within(ANSWER_MAX, &path, node.get(&path)).await? {
+        let begun = time::now();
+        match time::within(ANSWER_MAX, &path, node.get(&path)).await? {
             Ok(reply) if matches!(reply.status, 429 | 503) => {
                 let since = put_off_since.get_or_insert(begun);
                 seen.put_off = seen.put_off.max(since.elapsed());
@@ -118,7 +118,7 @@ async fn read(node: Caller, path: String, stop: Arc<AtomicBool>) -> anyhow::Resu
             }
             Err(_) => put_off_since = None,
         }
-        pace::pause(READ_PAUSE).await;
+        time::pause(READ_PAUSE).await;
     }
     Ok(seen)
 }

@@ -3,8 +3,8 @@
 use anyhow::ensure;
 
 use crate::cluster::Cluster;
-use crate::rows::Door;
-use crate::workloads::once::{self, Kind, Thing};
+use crate::security::Door;
+use crate::workloads::single_use::{self, Kind, Thing};
 
 /// One thing of each kind.
 pub(super) struct Rights {
@@ -16,7 +16,7 @@ impl Rights {
     /// Makes them, for the next backup to hold.
     pub(super) async fn make(cluster: &Cluster) -> anyhow::Result<Self> {
         let (doors, root_token) = (Door::all(cluster)?, &cluster.ready.root_token);
-        once::prepare(&doors[0], root_token).await?;
+        single_use::prepare(&doors[0], root_token).await?;
         let mut things = Vec::new();
         for kind in Kind::ALL {
             things.push((kind, kind.make(&doors[0], root_token).await?));

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::door::Request;
 use super::{Caller, Cell};
-use crate::pace;
+use crate::time;
 
 /// CVE-2025-6203: deep and wide JSON. What it costs is measured where the parser stands.
 pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Result<()> {
@@ -31,11 +31,11 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
     ];
     for (what, body) in &bodies {
         for caller in [cell.root(), cell.nobody()] {
-            let begun = pace::now();
+            let begun = time::now();
             let tried = caller.call("POST", &path, &[], body.as_bytes()).await?;
             tried.is(&[400], what)?;
             ensure!(
-                begun.elapsed() < pace::threshold(ANSWER_MAX),
+                begun.elapsed() < time::threshold(ANSWER_MAX),
                 "{what} took {:?}",
                 begun.elapsed()
             );

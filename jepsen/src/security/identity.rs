@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 use serde_json::{Value, json};
 
-use super::{Caller, Cell, second_factors};
+use super::{Caller, Cell, mfa};
 
 /// Somebody who logged in by password.
 struct Person {
@@ -288,7 +288,7 @@ pub(super) async fn row_024_no_spelling_of_a_name_is_somebody_new(
     }
     seen.remove(&alice.entity_id);
     ensure!(seen.is_empty(), "alice is also {seen:?}");
-    second_factors::every_spelling_needs_the_code(cell, up, &spellings).await
+    mfa::every_spelling_needs_the_code(cell, up, &spellings).await
 }
 
 async fn accessor(cell: &Cell, mount: &str) -> anyhow::Result<String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::ensure;
 use serde_json::json;
 
-use super::{Cell, Reply, machines};
+use super::{Cell, Reply, approle};
 
 /// CVE-2025-6004: spaces and case each had their own count.
 pub(super) async fn row_018_spellings_share_one_count_of_failures_at_all_nodes(
@@ -81,7 +81,7 @@ pub(super) async fn row_021_whatever_is_wrong_with_a_login_has_one_answer(
             ensure!(reply == *first, "{what}: {reply:?}, not {first:?}");
         }
     }
-    machines::wrong_ids_have_one_answer(cell).await
+    approle::wrong_ids_have_one_answer(cell).await
 }
 
 /// CVE-2025-13357: an empty password logged in.
@@ -177,7 +177,7 @@ pub(super) async fn row_031_a_failed_login_leaves_no_token(cell: &Cell) -> anyho
         }
     }
     left_no_token(cell, &mount, &before).await?;
-    left_no_token(cell, &machines::fail_logins(cell, CHEAP_FAILURES).await?, &before).await?;
+    left_no_token(cell, &approle::fail_logins(cell, CHEAP_FAILURES).await?, &before).await?;
     let right = cell.log_in(&cell.node, &mount, "anna", &right).await?.is(&[200], "a login")?;
     let accessor = right.text("/auth/accessor")?;
     ensure!(accessors(cell).await?.contains(&accessor), "a good login is in the list");

@@ -7,8 +7,8 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::door::Request;
-use super::{Caller, Cell, machines};
-use crate::pace;
+use super::{Caller, Cell, approle};
+use crate::time;
 
 /// CVE-2025-5999: `root` was looked for before spaces and case were taken away.
 pub(super) async fn row_013_no_spelling_of_root_gives_root(cell: &Cell) -> anyhow::Result<()> {
@@ -64,7 +64,7 @@ pub(super) async fn row_013_no_spelling_of_root_gives_root(cell: &Cell) -> anyho
         let token = login.text("/auth/client_token");
         is_not_root(cell, login.status, &token, &format!("a user with {spelling:?}")).await?;
     }
-    machines::no_role_yields_root(cell, &spellings).await
+    approle::no_role_yields_root(cell, &spellings).await
 }
 
 /// Refused, or a token that may not do what only root may.
@@ -96,16 +96,16 @@ pub(super) async fn row_028_a_batch_token_ends_on_time_at_every_node(
     // A loaded machine may need longer than the TTL to get here, and then gets a longer one.
     let mut ttl_s = 3;
     let (batch, lent, end) = loop {
-        let (begun, ttl) = (pace::now(), Duration::from_secs(ttl_s));
+        let (begun, ttl) = (time::now(), Duration::from_secs(ttl_s));
         let batch =
             cell.token(json!({"type": "batch", "ttl": ttl_s, "policies": policies})).await?;
-        let end = pace::now() + ttl + Duration::from_millis(SLACK_MS);
+        let end = time::now() + ttl + Duration::from_millis(SLACK_MS);
         match lease_while_valid(cell, &batch, &lend, ttl_s).await {
             Err(_) if begun.elapsed() >= ttl => ttl_s *= 2,
             lent => break (batch, lent?, end),
         }
     };
-    pace::pause(end.saturating_duration_since(pace::now())).await;
+    time::pause(end.saturating_duration_since(time::now())).await;
     cell.is_dead(&batch.token, "an expired batch token").await?;
     let lease = json!({"lease_id": lent});
     for door in &cell.nodes {
@@ -145,16 +145,16 @@ pub(super) async fn row_029_a_renewal_at_the_end_prolongs_nothing(
         tokens.push(cell.token(kind).await?);
     }
     // No token is younger than this.
-    let begun = pace::now();
+    let begun = time::now();
     for at_ms in [1500, 3000, 3300, 3500, 3700, 3800, 3900] {
         let at = begun + Duration::from_millis(at_ms);
-        pace::pause(at.saturating_duration_since(pace::now())).await;
+        time::pause(at.saturating_duration_since(time::now())).await;
         for token in &tokens {
             renews_into_its_bound(token, begun.elapsed(), at_ms.is_multiple_of(200)).await?;
         }
     }
     let end = begun + Duration::from_millis(4000 + SLACK_MS);
-    pace::pause(end.saturating_duration_since(pace::now())).await;
+    time::pause(end.saturating_duration_since(time::now())).await;
     for token in &tokens {
         cell.is_dead(&token.token, "a token renewed to its maximum").await?;
         let renewed = token.post("auth/token/renew-self", &json!({"increment": "1h"})).await?;
@@ -302,7 +302,7 @@ pub(super) async fn row_086_a_token_of_a_network_works_from_there_alone(
             used.is(&[status], &format!("a write from {from} over node {}", door.node.id))?;
         }
     }
-    machines::secret_ids_work_from_their_networks_alone(cell).await
+    approle::secret_ids_work_from_their_networks_alone(cell).await
 }
 
 /// A child that has more than its parent.

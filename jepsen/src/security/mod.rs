@@ -7,39 +7,39 @@
 //! not overflow a stack) has its test there, and here its outward face: bad input is refused and the
 //! node goes on.
 
+mod approle;
 mod at_scale;
 mod audit;
 mod bodies;
 mod bystander;
-mod cell;
 mod ceremonies;
 mod cloud_logins;
 mod connections;
-mod descriptors;
 mod door;
 mod floods;
 mod identity;
 mod kv;
+mod leaks;
 mod logins;
-mod machines;
-mod matrix;
+mod mfa;
 mod namespaces;
 mod nodes;
 mod paths;
 mod policies;
-mod second_factors;
-mod secrecy;
-mod times;
+mod process;
+mod results;
+mod test_case;
+mod timing;
 mod tokens;
 mod wrapping;
 
 use futures::future::LocalBoxFuture;
 
 pub(crate) use at_scale::AtScale;
-pub(crate) use cell::{API_LOGS, Cell, HASHED_LOG, RAW_LOG, Site};
 pub(crate) use door::{Caller, Door, Reply, Request, Session};
-pub(crate) use matrix::{Matrix, Place};
-pub(crate) use second_factors::the_code_is_demanded_after;
+pub(crate) use mfa::the_code_is_demanded_after;
+pub(crate) use results::{Matrix, Place};
+pub(crate) use test_case::{API_LOGS, Cell, HASHED_LOG, RAW_LOG, Site};
 
 /// One row.
 #[derive(Clone, Copy)]
@@ -94,13 +94,13 @@ pub(crate) const TOGETHER: &[Row] = rows![
     logins::row_022_an_empty_password_is_none,
     logins::row_023_long_passwords_differ_and_foreign_hashes_are_refused,
     identity::row_024_no_spelling_of_a_name_is_somebody_new,
-    second_factors::row_025_no_spelling_of_a_used_code_counts,
-    second_factors::row_026_wrong_codes_share_one_count_at_all_nodes,
-    second_factors::row_027_every_node_demands_the_code_at_once,
+    mfa::row_025_no_spelling_of_a_used_code_counts,
+    mfa::row_026_wrong_codes_share_one_count_at_all_nodes,
+    mfa::row_027_every_node_demands_the_code_at_once,
     tokens::row_030_a_batch_token_cannot_be_more_than_it_is,
     logins::row_031_a_failed_login_leaves_no_token,
     logins::row_032_no_method_and_no_header_means_another_operation,
-    secrecy::row_035_no_token_header_reaches_an_engine,
+    leaks::row_035_no_token_header_reaches_an_engine,
     namespaces::row_036_an_accessor_does_nothing_in_another_namespace,
     namespaces::row_037_no_lease_is_reached_from_another_namespace,
     namespaces::row_038_a_deleted_namespace_is_gone_at_once_and_for_good,
@@ -117,7 +117,7 @@ pub(crate) const TOGETHER: &[Row] = rows![
     kv::row_054_what_is_too_long_is_refused_and_no_node_dies,
     bodies::row_055_wrong_types_make_no_server_error,
     bodies::row_057_compressed_bodies_are_refused,
-    secrecy::row_059_an_answer_to_strangers_names_no_place,
+    leaks::row_059_an_answer_to_strangers_names_no_place,
     nodes::row_060_no_member_is_moved_without_a_token,
     nodes::row_061_a_join_in_an_existing_name_changes_no_voter,
     nodes::row_062_every_file_is_private_whatever_the_umask,
@@ -129,13 +129,13 @@ pub(crate) const TOGETHER: &[Row] = rows![
     audit::row_070_no_header_of_authority_is_logged,
     audit::row_071_a_refusal_repeats_nothing_that_was_sent,
     audit::row_072_what_another_node_hands_on_is_hidden_as_well,
-    secrecy::row_073_secrets_of_environment_and_configuration_are_in_no_log,
-    secrecy::row_074_secrets_of_the_configuration_are_in_no_answer,
+    leaks::row_073_secrets_of_environment_and_configuration_are_in_no_log,
+    leaks::row_074_secrets_of_the_configuration_are_in_no_answer,
     audit::row_075_an_api_enables_only_files_in_the_allowed_directory,
     audit::row_076_the_old_name_of_the_path_is_guarded_as_well,
-    machines::row_085_a_role_reaches_no_secret_id_of_another,
+    approle::row_085_a_role_reaches_no_secret_id_of_another,
     tokens::row_086_a_token_of_a_network_works_from_there_alone,
-    machines::row_087_a_secret_id_for_k_logins_yields_k_tokens,
+    approle::row_087_a_secret_id_for_k_logins_yields_k_tokens,
     cloud_logins::row_099_a_cloud_login_trusts_only_what_the_provider_confirms,
     connections::row_101_answers_are_json_that_nobody_keeps,
     policies::row_105_the_value_that_is_judged_is_the_value_that_is_used,
@@ -149,9 +149,9 @@ pub(crate) const TOGETHER: &[Row] = rows![
 
 /// Rows that measure time or memory or that starve a node, one after the other when all else is done.
 pub(crate) const ALONE: &[Row] = rows![
-    times::row_019_a_missing_user_costs_a_whole_password_hash,
-    times::row_034_a_token_that_is_nearly_right_takes_as_long,
-    times::row_058_mounts_cannot_be_told_apart_without_a_token,
+    timing::row_019_a_missing_user_costs_a_whole_password_hash,
+    timing::row_034_a_token_that_is_nearly_right_takes_as_long,
+    timing::row_058_mounts_cannot_be_told_apart_without_a_token,
     floods::row_047_joins_of_strangers_take_no_memory,
     floods::row_048_huge_and_endless_bodies_are_refused_early,
     floods::row_051_deciding_takes_no_memory,

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::Cell;
 use super::door::{Reply, Request, Session};
-use crate::pace;
+use crate::time;
 
 /// CVE-2025-6011: an unknown user cost no password hash.
 pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
@@ -20,7 +20,7 @@ pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
     cell.user(&mount, "anna", json!({"password": "right"})).await?;
     let mut session = cell.node.session().await?;
     let mut samples = Samples::new(["anna", "nobody", "an%20na"]);
-    for _ in 0..if pace::has_thresholds() { LOGINS } else { 1 } {
+    for _ in 0..if time::has_thresholds() { LOGINS } else { 1 } {
         for number in 0..samples.names.len() {
             let target = format!("/v1/auth/{mount}/login/{}", samples.names[number]);
             let body = br#"{"password":"wrong"}"#;
@@ -128,7 +128,7 @@ impl<const N: usize> Samples<N> {
         session: &mut Session,
         request: &Request<'_>,
     ) -> anyhow::Result<Reply> {
-        let begun = pace::now();
+        let begun = time::now();
         let reply = session.ask(request).await?;
         self.taken[number].push(begun.elapsed());
         Ok(reply)
@@ -141,7 +141,7 @@ impl<const N: usize> Samples<N> {
         let most = shortest[0].mul_f64(part).max(unrest);
         let alike = shortest.iter().all(|other| shortest[0].abs_diff(*other) <= most);
         ensure!(
-            alike || !pace::has_thresholds(),
+            alike || !time::has_thresholds(),
             "the shortest of {:?} are {shortest:?}",
             self.names
         );

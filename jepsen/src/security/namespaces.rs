@@ -6,7 +6,7 @@ use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::{Caller, Cell, Reply};
-use crate::pace;
+use crate::time;
 
 /// A namespace with a mount, a secret and a policy that allows everything.
 struct Tenant<'a> {
@@ -123,7 +123,7 @@ pub(super) async fn row_038_a_deleted_namespace_is_gone_at_once_and_for_good(
     somebody.get(&before.at("lend/for/600")).await?.done("a lease")?;
     before.arrange("kv/old", json!({"a": 1})).await?;
     let (path, root) = (format!("sys/namespaces/{}", before.name), cell.root());
-    pace::until(GONE_MAX, "namespace deletion", async || {
+    time::until(GONE_MAX, "namespace deletion", async || {
         root.delete(&path).await.is_ok_and(|reply| reply.status == 202)
     })
     .await?;
@@ -131,7 +131,7 @@ pub(super) async fn row_038_a_deleted_namespace_is_gone_at_once_and_for_good(
     for door in &cell.nodes {
         root.at(door).get(&before.at("kv/x")).await?.is(&[404], "a deleted secret")?;
     }
-    pace::until(GONE_MAX, "re-creating the namespace", async || {
+    time::until(GONE_MAX, "re-creating the namespace", async || {
         root.post(&path, &json!({})).await.is_ok_and(|reply| reply.status == 200)
     })
     .await?;

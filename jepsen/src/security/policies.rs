@@ -3,7 +3,7 @@
 use anyhow::ensure;
 use serde_json::{Value, json};
 
-use super::{Caller, Cell, Reply, identity, machines};
+use super::{Caller, Cell, Reply, approle, identity};
 
 /// CVE-2026-89322: the policy saw the name as sent, the store its folded form.
 pub(super) async fn row_002_a_denied_name_is_denied_in_every_spelling(
@@ -45,7 +45,7 @@ pub(super) async fn row_002_a_denied_name_is_denied_in_every_spelling(
         passed.push(format!("the denied user's policies became {kept}"));
     }
     policies_have_one_spelling(cell, &mut passed).await?;
-    machines::a_denied_role_stays_as_it_is(cell, &spellings).await?;
+    approle::a_denied_role_stays_as_it_is(cell, &spellings).await?;
     ensure!(passed.is_empty(), "past a deny: {}", passed.join("; "));
     Ok(())
 }

@@ -14,7 +14,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::cluster::{Cluster, Node};
 use crate::http::Raw;
-use crate::pace;
+use crate::time;
 
 /// A node that rows talk to.
 #[derive(Clone)]
@@ -37,20 +37,20 @@ impl Door {
     /// A connection that is kept for several requests.
     pub(crate) async fn session(&self) -> anyhow::Result<Session> {
         let connect = self.raw.connect(None);
-        let stream = pace::within(ANSWER_MAX, "a connection", connect).await??;
+        let stream = time::within(ANSWER_MAX, "a connection", connect).await??;
         Ok(Session { stream, unread: Vec::new() })
     }
 
     /// The same from an address of this machine that is not the usual one.
     pub(crate) async fn session_from(&self, source: IpAddr) -> anyhow::Result<Session> {
         let connect = self.raw.connect(Some(source));
-        let stream = pace::within(ANSWER_MAX, "a connection", connect).await??;
+        let stream = time::within(ANSWER_MAX, "a connection", connect).await??;
         Ok(Session { stream, unread: Vec::new() })
     }
 
     /// A connection for HTTP/2 frames.
     pub(crate) async fn http2(&self) -> anyhow::Result<TlsStream<TcpStream>> {
-        pace::within(ANSWER_MAX, "a connection", self.raw.connect_http2()).await?
+        time::within(ANSWER_MAX, "a connection", self.raw.connect_http2()).await?
     }
 
     /// Somebody with this token.
@@ -115,14 +115,14 @@ impl Session {
 
     /// The next answer.
     pub(crate) async fn reply(&mut self) -> anyhow::Result<Reply> {
-        pace::within(ANSWER_MAX, "a response", self.read_reply()).await?
+        time::within(ANSWER_MAX, "a response", self.read_reply()).await?
     }
 
     /// Whether the node ends the connection within this time, without an answer or after one.
     pub(crate) async fn is_cut_within(&mut self, limit: Duration) -> bool {
         let mut piece = [0; 1024];
         let ended = async { while self.stream.read(&mut piece).await.is_ok_and(|n| n > 0) {} };
-        pace::within(limit, "connection close", ended).await.is_ok()
+        time::within(limit, "connection close", ended).await.is_ok()
     }
 
     async fn read_reply(&mut self) -> anyhow::Result<Reply> {

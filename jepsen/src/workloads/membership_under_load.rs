@@ -11,9 +11,9 @@ use super::writers::Writers;
 use crate::cluster::Cluster;
 use crate::http::Raw;
 use crate::members::{Ids, wait_equal, wait_rejoined, wait_voters};
-use crate::pace;
 use crate::report::{Report, Row};
 use crate::seed::Seed;
+use crate::time;
 
 /// Grows, replaces, shrinks, joins three at once, lets removed and wiped nodes come back, demotes
 /// and promotes; each under load, with a kill. At last the leader is removed.
@@ -30,7 +30,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         }
         ids += round.ids;
     }
-    ensure!(gap <= pace::threshold(GAP_MAX), "writes stopped for {gap:?}, during: {gap_in}");
+    ensure!(gap <= time::threshold(GAP_MAX), "writes stopped for {gap:?}, during: {gap_in}");
     let figures = format!(
         "{steps} membership changes under load and kills, {acknowledged} acknowledged, 0 lost, 0 \
          wrong, writes stopped for at most {} ms (during: {gap_in}); {ids} ids, none twice",
@@ -91,10 +91,10 @@ impl Fire {
 
     /// A change is done: writes must go on, and no id may have come back.
     async fn done(&mut self, step: &'static str) -> anyhow::Result<()> {
-        self.steps.push((pace::now(), step));
+        self.steps.push((time::now(), step));
         let kv = self.client.kv("secret");
         let put = kv.put("probe", json!({"step": step}), None);
-        pace::within(pace::threshold(WRITE_MAX), &format!("a write after: {step}"), put).await??;
+        time::within(time::threshold(WRITE_MAX), &format!("a write after: {step}"), put).await??;
         self.ids.look(&self.client).await?;
         Ok(())
     }
@@ -187,13 +187,13 @@ impl Fire {
             places.push(place);
         }
         if self.number.is_multiple_of(2) {
-            pace::until(WORDS_MAX, "the first of three to join", async || {
+            time::until(WORDS_MAX, "the first of three to join", async || {
                 places.iter().any(|place| self.cluster.words(*place).contains(JOINED))
             })
             .await?;
         } else {
             let moment = self.seed.next() % JOINING_MS_MAX;
-            pace::pause(Duration::from_millis(moment)).await;
+            time::pause(Duration::from_millis(moment)).await;
         }
         self.cluster.end(leader).await?;
         self.cluster.restart(leader)?;
@@ -297,7 +297,7 @@ pub(crate) async fn wait_words(
     place: usize,
     wanted: &[&str],
 ) -> anyhow::Result<()> {
-    let waited = pace::until(WORDS_MAX, "a node's words", async || {
+    let waited = time::until(WORDS_MAX, "a node's words", async || {
         let words = cluster.words(place);
         wanted.iter().all(|part| words.contains(part))
     })
@@ -309,7 +309,7 @@ pub(crate) async fn wait_words(
 pub(crate) async fn serves_nothing(cluster: &Cluster, place: usize) -> anyhow::Result<()> {
     let node = &cluster.ready.nodes[place];
     let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
-    pace::until(WORDS_MAX, "a node to stop serving", async || {
+    time::until(WORDS_MAX, "a node to stop serving", async || {
         let read = raw.send("GET", "/v1/secret/data/probe", b"").await;
         !read.is_ok_and(|answer| answer.status != 503)
     })

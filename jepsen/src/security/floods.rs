@@ -9,7 +9,7 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::door::{Request, Session};
 use super::{Caller, Cell, Door};
-use crate::pace;
+use crate::time;
 
 /// CVE-2024-8185: each unauthenticated join was remembered.
 pub(super) async fn row_047_joins_of_strangers_take_no_memory(cell: &Cell) -> anyhow::Result<()> {
@@ -115,10 +115,10 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
     cell.root().get(&quota).await?.done("the quota, at this node")?;
     let path = format!("{mount}/data/x");
     cell.root().get(&path).await?.is(&[404], "the one request of the hour")?;
-    let begun = pace::now();
+    let begun = time::now();
     for token in [cell.site.root_token.as_str(), "hvs.wrong", ""] {
         for _ in 0..QUOTA_TRIES {
-            let (mut session, asked) = (cell.node.session().await?, pace::now());
+            let (mut session, asked) = (cell.node.session().await?, time::now());
             let head = format!(
                 "POST /v1/{path} HTTP/1.1\r\nHost: node\r\nX-Vault-Token: {token}\r\n\
                  Content-Length: {}\r\n\r\n{{\"data\":",
@@ -136,7 +136,7 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
         }
     }
     ensure!(
-        begun.elapsed() < pace::threshold(Duration::from_secs(15)),
+        begun.elapsed() < time::threshold(Duration::from_secs(15)),
         "it waited: {:?}",
         begun.elapsed()
     );
@@ -146,12 +146,12 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
 
 /// Whether the node's end of a connection stays open for this long, be it read or not.
 async fn takes_bytes_for(session: &mut Session, span: Duration) -> bool {
-    let begun = pace::now();
+    let begun = time::now();
     while session.send(b" ").await {
         if begun.elapsed() > span {
             return true;
         }
-        pace::pause(span / 4).await;
+        time::pause(span / 4).await;
     }
     false
 }
@@ -213,7 +213,7 @@ pub(super) async fn row_056_a_head_that_trickles_is_cut_and_floods_of_frames_dis
     cell: &Cell,
 ) -> anyhow::Result<()> {
     let (head_s, ()) = tokio::try_join!(trickle(&cell.node, HEAD), floods(cell))?;
-    let limit = pace::threshold(HEAD_MAX).min(CONNECTION_MAX);
+    let limit = time::threshold(HEAD_MAX).min(CONNECTION_MAX);
     ensure!(head_s < limit.as_secs_f64(), "slow headers were read for {head_s:.1} s");
     Ok(())
 }
@@ -268,13 +268,13 @@ pub(super) async fn pour(
     };
     let mut nowhere = tokio::io::sink();
     let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut nowhere)) };
-    pace::within(CONNECTION_MAX, "the close of a hostile connection", both).await.map(drop)
+    time::within(CONNECTION_MAX, "the close of a hostile connection", both).await.map(drop)
 }
 
 /// After how many seconds a request is cut that begins so and goes on byte by byte.
 pub(super) async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64> {
     let mut session = door.session().await?;
-    let begun = pace::now();
+    let begun = time::now();
     session.send(beginning).await;
     while begun.elapsed() < CONNECTION_MAX && !session.is_cut_within(BETWEEN_BYTES).await {
         session.send(b"a").await;
@@ -287,14 +287,14 @@ async fn others(cell: &Cell, what: &str) -> anyhow::Result<()> {
     let mut session: Session = cell.node.session().await?;
     let token = &cell.site.root_token;
     for _ in 0..8 {
-        let begun = pace::now();
+        let begun = time::now();
         let target = "/v1/sys/mounts";
         let request = Request { method: "GET", target, token, headers: &[], body: b"" };
         let reply = session.ask(&request).await.with_context(|| format!("during {what}"))?;
         reply.is(&[200], &format!("a read during {what}"))?;
         let took = begun.elapsed();
-        ensure!(took < pace::threshold(OTHERS_MAX), "a read during {what} took {took:?}");
-        pace::pause(Duration::from_millis(40)).await;
+        ensure!(took < time::threshold(OTHERS_MAX), "a read during {what} took {took:?}");
+        time::pause(Duration::from_millis(40)).await;
     }
     Ok(())
 }

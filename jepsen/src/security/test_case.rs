@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::door::{Caller, Door, Reply};
 use crate::cluster::Cluster;
-use crate::pace;
+use crate::time;
 
 /// What all cells share.
 #[derive(Default)]
@@ -101,7 +101,7 @@ impl Cell {
             if reply.status != 429 {
                 return reply.done(path);
             }
-            pace::pause(RACE_PAUSE).await;
+            time::pause(RACE_PAUSE).await;
         }
         anyhow::bail!("{path}: every attempt met a conflict")
     }
@@ -224,7 +224,7 @@ impl Cell {
     pub(crate) async fn is_audited(&self, text: &str) -> anyhow::Result<()> {
         let found =
             async || self.audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(text)));
-        pace::until(LOGGED_MAX, &format!("an audit record with {text}"), found).await
+        time::until(LOGGED_MAX, &format!("an audit record with {text}"), found).await
     }
 }
 

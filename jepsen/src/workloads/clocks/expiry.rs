@@ -7,8 +7,8 @@ use anyhow::ensure;
 use futures::future::try_join_all;
 use serde_json::json;
 
-use crate::pace;
-use crate::rows::Door;
+use crate::security::Door;
+use crate::time;
 
 /// Something with an end.
 pub(super) struct Life {
@@ -31,14 +31,14 @@ impl Life {
             for lends in [false, true] {
                 let begin = async {
                     loop {
-                        let asked = pace::now();
+                        let asked = time::now();
                         if let Ok(what) = What::make(door, root, lends).await {
-                            return Self { what, asked, told: pace::now() };
+                            return Self { what, asked, told: time::now() };
                         }
-                        pace::pause(POLL).await;
+                        time::pause(POLL).await;
                     }
                 };
-                lives.push(pace::within(BEGIN_MAX, "a token or a lease", begin).await?);
+                lives.push(time::within(BEGIN_MAX, "a token or a lease", begin).await?);
             }
         }
         Ok(lives)
@@ -51,7 +51,7 @@ impl Life {
             false => ("expired earlier", (self.asked + TTL).saturating_duration_since(told)),
         };
         // Without thresholds, a life that ends at the jump of the clock must still fail.
-        let off_max = if pace::has_thresholds() { OFF_MAX } else { TTL / 2 };
+        let off_max = if time::has_thresholds() { OFF_MAX } else { TTL / 2 };
         ensure!(off < off_max, "{} {what} than its TTL, by {} ms", self.what, off.as_millis());
         Ok(off)
     }
@@ -129,7 +129,7 @@ impl fmt::Display for Seen {
 pub(super) async fn watch(doors: &[Door], root: &str, lives: &[Life]) -> anyhow::Result<Seen> {
     let each = doors.iter().map(|door| async move {
         let watching = Box::pin(watch_at(door, root, lives));
-        pace::within(WATCH_MAX, "the last expiry", watching).await?
+        time::within(WATCH_MAX, "the last expiry", watching).await?
     });
     let mut all = Seen { lives: lives.len(), ..Seen::default() };
     for seen in try_join_all(each).await? {
@@ -145,11 +145,11 @@ async fn watch_at(door: &Door, root: &str, lives: &[Life]) -> anyhow::Result<See
     while !left.is_empty() {
         let mut still = Vec::new();
         for life in left {
-            let asked = pace::now();
+            let asked = time::now();
             let alive =
-                pace::within(ANSWER_MAX, "a response", life.what.is_alive(door, root)).await;
+                time::within(ANSWER_MAX, "a response", life.what.is_alive(door, root)).await;
             if let Ok(Some(alive)) = alive {
-                seen.off = seen.off.max(life.judge(alive, asked, pace::now())?);
+                seen.off = seen.off.max(life.judge(alive, asked, time::now())?);
                 seen.alive += usize::from(alive);
                 seen.dead += usize::from(!alive);
             }
@@ -158,7 +158,7 @@ async fn watch_at(door: &Door, root: &str, lives: &[Life]) -> anyhow::Result<See
             still.extend((!is_over).then_some(life));
         }
         left = still;
-        pace::pause(POLL).await;
+        time::pause(POLL).await;
     }
     Ok(seen)
 }
@@ -176,7 +176,7 @@ mod tests {
 
     #[test]
     fn only_what_is_certain_counts_against_a_node() {
-        let asked = pace::now();
+        let asked = time::now();
         let told = asked + Duration::from_millis(500);
         let life = Life { what: What::Token(String::new()), asked, told };
         let at = |ms: u64| asked + Duration::from_millis(ms);

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use futures::future::join_all;
 use serde_json::{Value, json};
 
-use super::{Cell, Door, Reply, Request, second_factors};
+use super::{Cell, Door, Reply, Request, mfa};
 
 /// A mount with a role.
 pub(super) struct Machines<'a> {
@@ -97,7 +97,7 @@ pub(super) async fn row_087_a_secret_id_for_k_logins_yields_k_tokens(
             reply.is(&[400], "a login too many")?;
         }
     }
-    second_factors::one_code_yields_one_token(cell).await
+    mfa::one_code_yields_one_token(cell).await
 }
 
 /// Row 31: so many logins fail, in turns at the role, at the secret id, and at the token's network

@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use super::Effort;
 use crate::cluster::Cluster;
-use crate::pace;
 use crate::report::{Report, Row};
-use crate::rows::Door;
+use crate::security::Door;
 use crate::seed::Seed;
+use crate::time;
 
 /// Each round makes one thing, has it tried by many, and kills the leader meanwhile. Exactly one must be
 /// granted. Where that answer may have died with the leader, and every node refuses the thing since, the
@@ -49,7 +49,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let listed = doors[0].caller(&root_token).list("sys/leases/lookup/auth/approle/login").await?;
     let tokens = listed.done("the tokens of logins")?.texts("/data/keys")?.len();
     ensure!(tokens == secret_ids, "{secret_ids} secret ids have yielded {tokens} tokens");
-    ensure!(all.unanswered > 0 || !pace::has_thresholds(), "no kill was in time: invalid run");
+    ensure!(all.unanswered > 0 || !time::has_thresholds(), "no kill was in time: invalid run");
     cluster.stop().await?;
     let Tally { granted, refused, unanswered } = all;
     let figures = format!(
@@ -69,14 +69,14 @@ async fn tries_over_a_kill(
 ) -> anyhow::Result<Tally> {
     let (doors, leader) = (Door::all(cluster)?, cluster.leader(client).await?);
     let kill = async {
-        pace::pause(delay).await;
+        time::pause(delay).await;
         cluster.kill(leader).await
     };
     let (mut tally, killed) = join(thing.tries(&doors, AT_ONCE), kill).await;
     killed?;
     cluster.restart(leader)?;
     cluster.wait_caught_up(client, leader, cluster.committed(client).await).await?;
-    pace::until(HEALED_MAX, "a response from every node", async || {
+    time::until(HEALED_MAX, "a response from every node", async || {
         let late = thing.tries(&doors, doors.len()).await;
         tally.add(&late);
         late.unanswered == 0
@@ -148,7 +148,7 @@ impl Thing {
             let caller = doors[number % doors.len()].caller(&self.token);
             let body = if self.method == "GET" { String::new() } else { self.body.to_string() };
             let call = caller.call(self.method, self.path, &[], body.as_bytes());
-            pace::within(TRY_MAX, self.path, call).await.and_then(|reply| reply)
+            time::within(TRY_MAX, self.path, call).await.and_then(|reply| reply)
         };
         let mut tally = Tally::default();
         for reply in join_all((0..count).map(one)).await {

@@ -8,9 +8,9 @@ use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
 use super::history::{History, Thing};
-use crate::pace;
-use crate::rows::{Caller, Door, Reply};
+use crate::security::{Caller, Door, Reply};
 use crate::seed::Seed;
+use crate::time;
 
 /// One of them.
 pub(super) struct Worker {
@@ -43,7 +43,7 @@ impl Worker {
             // What fails while it is made is not looked at further: nobody was told anything.
             if let Ok(end) = self.make(round).await {
                 made += 1;
-                pace::pause(IN_USE).await;
+                time::pause(IN_USE).await;
                 self.end(end).await;
             }
         }
@@ -204,7 +204,7 @@ impl Worker {
         let caller: Caller = self.seed.pick(&self.doors).caller(token);
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let call = caller.call(method, path, &[], body.as_bytes());
-        let reply = pace::within(ASK_MAX, path, call).await??;
+        let reply = time::within(ASK_MAX, path, call).await??;
         ensure!(matches!(reply.status, 200 | 204), "{path}: {reply}");
         Ok(reply)
     }

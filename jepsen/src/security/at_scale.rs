@@ -15,7 +15,7 @@ use super::bystander::{Seen, at_rest, during};
 use super::door::Session;
 use super::floods::{self, HEAD, Readers, pour, trickle};
 use super::{Cell, Door, Request, connections};
-use crate::pace;
+use crate::time;
 use crate::workloads::Effort;
 
 /// One of these rows.
@@ -86,7 +86,7 @@ async fn logins(cell: &Cell) -> anyhow::Result<Finding> {
         let target = &format!("/v1/auth/{mount}/login/{}", ["anna", "nemo"][who]);
         let body = br#"{"password":"wrong"}"#;
         let request = Request { method: "POST", target, token: "", headers: &[], body };
-        let begun = pace::now();
+        let begun = time::now();
         session.ask(&request).await?.is(&[400], "a failed login")?;
         times[who].push(begun.elapsed());
     }
@@ -158,7 +158,7 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     let body = json!({"data": {"text": "x".repeat(1 << 20)}}).to_string();
     let (target, body) = (&format!("/v1/{mount}/data/x"), body.as_bytes());
     let request = Request { method: "POST", target, token: "", headers: &[], body };
-    let (mut cpu, mut refused, begun) = (Duration::ZERO, 0, pace::now());
+    let (mut cpu, mut refused, begun) = (Duration::ZERO, 0, time::now());
     for _ in 0..REFUSAL_ROUNDS {
         let sessions = open_sessions(&cell.node).await?;
         let ((), idle, rest) = cpu_until_closed(&cell.node, async { Ok(()) }).await?;
@@ -188,9 +188,9 @@ async fn cpu_until_closed<T>(
     door: &Door,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<(T, Duration, Duration)> {
-    let (before, begun) = (door.cpu()?, pace::now());
+    let (before, begun) = (door.cpu()?, time::now());
     let outcome = work.await?;
-    pace::pause(CLOSING).await;
+    time::pause(CLOSING).await;
     Ok((outcome, door.cpu()? - before, begun.elapsed()))
 }
 
@@ -261,12 +261,12 @@ async fn in_turns(cell: &Cell, frames: Option<Vec<u8>>, effort: Effort) -> anyho
     let (mut rests, mut floods) = (Vec::new(), Vec::new());
     let (mut span, mut connections) = (Duration::ZERO, 0);
     for left in (1..=slices).rev() {
-        pace::pause(EBB).await;
+        time::pause(EBB).await;
         rests.push(at_rest(cell).await?);
         // A slice lasts until its last connection has ended; the later ones are shorter for that.
         let slice = whole.saturating_sub(span) / left;
-        let (door, frames, begun) = (cell.node.clone(), frames.clone(), pace::now());
-        let flooding = pace::apart(async move {
+        let (door, frames, begun) = (cell.node.clone(), frames.clone(), time::now());
+        let flooding = time::apart(async move {
             let each = |_| flood(&door, frames.as_deref(), slice);
             try_join_all((0..FLOOD_CONNECTIONS * effort.scale).map(each)).await
         });
@@ -282,7 +282,7 @@ async fn in_turns(cell: &Cell, frames: Option<Vec<u8>>, effort: Effort) -> anyho
 async fn flood(door: &Door, frames: Option<&[u8]>, span: Duration) -> anyhow::Result<usize> {
     let [api, _] = connections::addresses(door)?;
     let frames = frames.map(|frames| [&floods::preface(), frames].concat());
-    let (begun, mut count) = (pace::now(), 0);
+    let (begun, mut count) = (time::now(), 0);
     // Connections end by a reset: so many that linger would take all ports of the machine.
     while begun.elapsed() < span {
         if let Some(frames) = &frames {

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 
 use super::{Caller, Cell, Door, Reply};
-use crate::pace;
+use crate::time;
 
 /// Forged, wrapped anew and used again, looked up after its use, wrapped for longer than a policy says.
 pub(super) async fn row_112_only_what_was_wrapped_opens_and_only_once(
@@ -90,7 +90,7 @@ async fn is_alarming(cell: &Cell, token: &str) -> anyhow::Result<()> {
     let found = async || {
         cell.raw_audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.lines().any(names)))
     };
-    pace::until(LOGGED_MAX, "an alarm in the audit log", found).await
+    time::until(LOGGED_MAX, "an alarm in the audit log", found).await
 }
 
 async fn policies_bound_every_wrapping(cell: &Cell, mount: &str) -> anyhow::Result<()> {

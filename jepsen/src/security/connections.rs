@@ -9,8 +9,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 use super::door::Request;
-use super::{Cell, Door, Reply, descriptors};
-use crate::pace;
+use super::{Cell, Door, Reply, process};
+use crate::time;
 
 /// CVE-2024-6468: one bad connection ended the loop that accepts them.
 pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener(
@@ -44,7 +44,7 @@ pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_list
     }
     drop(silent);
     both_ports_accept(cell).await.context("after garbage")?;
-    descriptors::exhaust(&cell.node, [api, peer]).await?;
+    process::exhaust(&cell.node, [api, peer]).await?;
     both_ports_accept(cell).await.context("after file descriptor exhaustion")?;
     let mount = cell.kv().await?;
     cell.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await
@@ -57,7 +57,7 @@ async fn both_ports_accept(cell: &Cell) -> anyhow::Result<()> {
     let [_, peer] = addresses(&cell.node)?;
     let mut stream = TcpStream::connect(peer).await.context("the peer port")?;
     stream.write_all(SHORT_HELLO).await?;
-    let first = pace::within(CUT_MAX, "a response on the peer port", stream.read_u8()).await??;
+    let first = time::within(CUT_MAX, "a response on the peer port", stream.read_u8()).await??;
     ensure!(first == ALERT, "the peer port responds with {first:#04x}");
     Ok(())
 }
@@ -288,7 +288,7 @@ pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
             let _ = stream.read_to_end(&mut answer).await;
             answer
         };
-        let answer = pace::within(CUT_MAX, "the close of an anonymous connection", pour).await?;
+        let answer = time::within(CUT_MAX, "the close of an anonymous connection", pour).await?;
         ensure!(answer.len() < 64, "an anonymous peer received {} bytes", answer.len());
     }
     let mount = cell.kv().await?;

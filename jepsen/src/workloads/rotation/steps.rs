@@ -7,10 +7,10 @@ use anyhow::{Context, ensure};
 use futures::future::join;
 use serde_json::{Value, json};
 
-use super::crowd::{KEPT, TENANT, kept};
+use super::load::{KEPT, TENANT, kept};
 use super::{Rotation, SEALABLE};
-use crate::pace;
-use crate::rows::Caller;
+use crate::security::Caller;
+use crate::time;
 use crate::workloads::shares;
 
 /// Whose turn it is.
@@ -193,7 +193,7 @@ impl Rotation {
         let others = others.map(|place| self.nodes[place].clone()).collect();
         let delay = Duration::from_millis(self.seed.next() % kill_ms_max);
         let kill = async {
-            pace::pause(delay).await;
+            time::pause(delay).await;
             self.cluster.kill(leader).await
         };
         let (taken, killed) = join(turn(others), kill).await;

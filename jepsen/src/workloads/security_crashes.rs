@@ -13,8 +13,8 @@ use serde_json::json;
 use super::backup;
 use crate::cluster::Cluster;
 use crate::members::wait_equal;
-use crate::pace;
-use crate::rows::{Cell, Request, the_code_is_demanded_after};
+use crate::security::{Cell, Request, the_code_is_demanded_after};
+use crate::time;
 
 /// Kills the leader amid the deletion of a namespace, and then all nodes under a rule for second factors.
 pub(crate) async fn run() -> anyhow::Result<String> {
@@ -73,7 +73,7 @@ async fn stored(
     is_wanted: impl Fn(u64) -> bool,
 ) -> anyhow::Result<(u64, Vec<u8>)> {
     let mut last = Err(anyhow::anyhow!("no response to the backup request"));
-    let waited = pace::until(STORED_MAX, "the expected record count", async || {
+    let waited = time::until(STORED_MAX, "the expected record count", async || {
         last = backup::records(cluster, place).await;
         last.as_ref().is_ok_and(|(count, _)| is_wanted(*count))
     })

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::{Caller, Cell, Request};
-use crate::pace;
+use crate::time;
 
 /// What was seen.
 pub(super) struct Seen {
@@ -40,7 +40,7 @@ impl Seen {
 /// While nothing else happens.
 pub(super) async fn at_rest(cell: &Cell) -> anyhow::Result<Seen> {
     let rest = async {
-        pace::pause(REST).await;
+        time::pause(REST).await;
         Ok(())
     };
     Ok(during(cell, rest).await?.1)
@@ -53,7 +53,7 @@ pub(super) async fn during<T>(
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<(T, Seen)> {
     let (before_kib, ended) = (cell.node.resident_kib()?, Arc::new(AtomicBool::new(false)));
-    let bystander = pace::task(watch(cell.root(), before_kib, ended.clone()));
+    let bystander = time::task(watch(cell.root(), before_kib, ended.clone()));
     let outcome = work.await;
     ended.store(true, Ordering::Relaxed);
     Ok((outcome?, bystander.await??))
@@ -65,11 +65,11 @@ async fn watch(caller: Caller, before_kib: u64, ended: Arc<AtomicBool>) -> anyho
     let request = Request { method: "GET", target, token, headers: &[], body: b"" };
     let (mut times, mut peak_kib) = (Vec::new(), before_kib);
     while times.is_empty() || !ended.load(Ordering::Relaxed) {
-        let begun = pace::now();
+        let begun = time::now();
         session.ask(&request).await?.is(&[200], "a bystander's read")?;
         times.push(begun.elapsed());
         peak_kib = peak_kib.max(caller.door.resident_kib()?);
-        pace::pause(BETWEEN_READS).await;
+        time::pause(BETWEEN_READS).await;
     }
     Ok(Seen { times, before_kib, peak_kib })
 }

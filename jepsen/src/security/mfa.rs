@@ -8,7 +8,7 @@ use ring::hmac;
 use serde_json::json;
 
 use super::{Cell, Door, Reply};
-use crate::pace;
+use crate::time;
 
 /// Long enough that a code stays the current one, or the one before, while a row runs.
 const PERIOD_S: u64 = 300;
@@ -184,7 +184,7 @@ pub(crate) async fn the_code_is_demanded_after(
     restart.await?;
     let first = async |door: &Door| {
         let mut answer = None;
-        pace::until(RESTART_MAX, "a login after a restart", async || {
+        time::until(RESTART_MAX, "a login after a restart", async || {
             answer = guarded.log_in(door, "anna").await.ok().filter(|reply| reply.status == 200);
             answer.is_some()
         })
@@ -216,7 +216,7 @@ impl User {
 
     /// What her app shows so many periods from now (RFC 6238).
     fn code_after(&self, periods: u64) -> String {
-        let step = pace::wall_s() / PERIOD_S + periods;
+        let step = time::wall_s() / PERIOD_S + periods;
         let key = data_encoding::BASE32_NOPAD.decode(self.key.as_bytes()).expect("a base32 key");
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &key);
         let hash = hmac::sign(&key, &step.to_be_bytes());

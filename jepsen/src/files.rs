@@ -1,11 +1,11 @@
-//! What is done to the files of a node that does not run.
+//! File operations for copying and corrupting a node's data directory.
 
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
-/// Copies a folder with everything below it; what is zero stays a hole, for logs are preallocated.
+/// Copies a directory recursively. The copies are sparse, because log segments are preallocated.
 pub(crate) fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(to)?;
     std::fs::set_permissions(to, std::fs::metadata(from)?.permissions())?;
@@ -21,7 +21,7 @@ pub(crate) fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Copies a file; what is zero stays a hole.
+/// Copies a file, leaving holes where it is zero.
 pub(crate) fn copy_file(from: &Path, to: &Path) -> std::io::Result<()> {
     let (mut source, target) = (File::open(from)?, File::create(to)?);
     target.set_permissions(source.metadata()?.permissions())?;
@@ -40,7 +40,7 @@ pub(crate) fn copy_file(from: &Path, to: &Path) -> std::io::Result<()> {
     }
 }
 
-/// Puts a copy in the place of a folder.
+/// Replaces `directory` with a copy of `copy`.
 pub(crate) fn replace_folder(folder: &Path, copy: &Path) -> std::io::Result<()> {
     if folder.exists() {
         std::fs::remove_dir_all(folder)?;
@@ -48,7 +48,7 @@ pub(crate) fn replace_folder(folder: &Path, copy: &Path) -> std::io::Result<()> 
     copy_folder(copy, folder)
 }
 
-/// Every file below a folder.
+/// Lists the files in a directory recursively, in sorted order.
 pub(crate) fn below(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     if !folder.exists() {
@@ -66,15 +66,15 @@ pub(crate) fn below(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Bytes that the files below a folder take on the disk.
+/// The disk usage of a directory, in bytes.
 pub(crate) fn bytes_below(folder: &Path) -> std::io::Result<u64> {
     let found = below(folder)?.into_iter();
-    // A file may go while we look.
+    // A running node may delete a file meanwhile.
     let found = found.filter_map(|path| std::fs::metadata(path).ok());
     Ok(found.map(|metadata| metadata.blocks() * BLOCK_BYTES).sum())
 }
 
-/// How far a file holds something but zeros.
+/// The length of a file without its trailing zeros.
 pub(crate) fn used_bytes(path: &Path) -> std::io::Result<u64> {
     let mut file = File::open(path)?;
     let mut piece = vec![0; PIECE_BYTES];
@@ -92,7 +92,6 @@ pub(crate) fn used_bytes(path: &Path) -> std::io::Result<u64> {
     Ok(0)
 }
 
-/// Turns one bit over.
 pub(crate) fn flip_bit(path: &Path, offset: u64, bit: u32) -> std::io::Result<()> {
     let file = OpenOptions::new().read(true).write(true).open(path)?;
     let mut byte = [0];
@@ -100,7 +99,7 @@ pub(crate) fn flip_bit(path: &Path, offset: u64, bit: u32) -> std::io::Result<()
     file.write_all_at(&[byte[0] ^ (1 << (bit % 8))], offset)
 }
 
-/// Overwrites a page with zeros, up to the end of the file at most.
+/// Zeroes the page that contains `offset`, without extending the file.
 pub(crate) fn zero_page(path: &Path, offset: u64) -> std::io::Result<()> {
     let mut file = OpenOptions::new().write(true).open(path)?;
     let length = file.metadata()?.len();
@@ -110,12 +109,11 @@ pub(crate) fn zero_page(path: &Path, offset: u64) -> std::io::Result<()> {
     file.write_all(&vec![0; usize::try_from(count).unwrap_or_default()])
 }
 
-/// Cuts a file.
 pub(crate) fn truncate(path: &Path, length: u64) -> std::io::Result<()> {
     OpenOptions::new().write(true).open(path)?.set_len(length)
 }
 
-/// Gives each of two files the content of the other.
+/// Exchanges two files.
 pub(crate) fn swap(one: &Path, other: &Path) -> std::io::Result<()> {
     let aside = one.with_extension("swapped");
     std::fs::rename(one, &aside)?;

@@ -1,8 +1,8 @@
-//! The links between nodes, each of which can be cut by itself.
+//! Network partitions: directed links between nodes that can be cut individually.
 //!
-//! Every node listens for peers behind a proxy at the address that the others know, and dials from a
-//! loopback address of its own, so that a link has a direction. What a cut link holds back is delivered
-//! once it heals, as TCP would.
+//! Each node's peer port is behind a proxy, which listens on the advertised address. Each node
+//! connects from its own loopback address, so the proxy knows the sender. A cut link delays data
+//! until it heals, as TCP retransmission would.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -22,12 +22,12 @@ use crate::{ports, shim, time};
 /// The proxies in front of every node's peer port.
 pub(crate) struct Links {
     cuts: Arc<Cuts>,
-    /// What gives a node its source address.
+    /// The `LD_PRELOAD` library that sets a node's source address.
     preloaded: PathBuf,
     accepting: Vec<JoinHandle<()>>,
 }
 
-/// From the node at one place to the node at another.
+/// The indexes of the sending node and the receiving node.
 type Link = (usize, usize);
 
 /// The links that are cut.
@@ -35,7 +35,7 @@ type Link = (usize, usize);
 struct Cuts(Mutex<BTreeSet<Link>>);
 
 impl Links {
-    /// Kills all nodes and starts each behind a proxy. They must unseal by themselves.
+    /// Kills all nodes and restarts each behind a proxy. The nodes must use auto-unseal.
     pub(crate) async fn interpose(
         cluster: &mut Cluster,
         client: &conclave_sdk::Client,
@@ -57,7 +57,7 @@ impl Links {
             links.accepting.push(time::task(accept(listener, behind, place, links.cuts.clone())));
             links.restart(cluster, place)?;
         }
-        // Whom a node followed before may lead no more; a new leader writes an entry.
+        // A restarted node may report a stale leader. A new leader commits one more entry.
         for place in 0..nodes {
             cluster
                 .wait_caught_up(client, place, index + 1)
@@ -67,7 +67,7 @@ impl Links {
         Ok(links)
     }
 
-    /// Starts a node again, with its source address: without that it reaches no peer.
+    /// Restarts a node with its source address, without which it reaches no peer.
     pub(crate) fn restart(&self, cluster: &mut Cluster, place: usize) -> anyhow::Result<()> {
         let preload = format!("LD_PRELOAD={}", self.preloaded.display());
         let source = format!("SOURCE_ADDRESS={}", SOURCES[place]);
@@ -117,7 +117,7 @@ fn peer_address(config: &Path) -> anyhow::Result<SocketAddr> {
 
 async fn accept(listener: TcpListener, behind: SocketAddr, place: usize, cuts: Arc<Cuts>) {
     while let Ok((peer, from)) = listener.accept().await {
-        // Nobody else is let through: no cut would hold them back.
+        // Connections from other addresses are dropped, because they could bypass a cut.
         if let Some(dialler) = SOURCES.iter().position(|source| from.ip() == *source) {
             time::task(pass(peer, behind, (dialler, place), cuts.clone()));
         }
@@ -152,7 +152,7 @@ async fn copy(
     }
 }
 
-/// Where the node at each place dials from.
+/// The source address of each node.
 const SOURCES: [Ipv4Addr; 5] = [
     Ipv4Addr::new(127, 0, 0, 2),
     Ipv4Addr::new(127, 0, 0, 3),

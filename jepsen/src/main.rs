@@ -1,11 +1,10 @@
-//! Black-box fault tests: real processes, real disks, real sockets, and clients that keep a record
-//! of every answer.
+//! Black-box fault tests with real processes, disks and sockets.
 //!
-//! Each workload starts a fresh cluster with `conclaved dev`, does something to it, and checks what
-//! the clients were told against what the cluster holds afterwards. It knows no node from inside.
+//! Each test starts a new cluster with `conclaved dev` and injects faults. It then compares the
+//! responses that clients received with the cluster's final state. No node internals are linked.
 //!
 //! [`workloads`] holds scripted scenarios. [`matrix`] combines any workload with any fault, records
-//! a history, and checks it for linearizability.
+//! a history, and checks it for linearizability. [`security`] holds the security regression checks.
 
 mod cluster;
 mod failure_logs;
@@ -46,8 +45,9 @@ struct Arguments {
     /// `short`: one short run of each kind of fault, without wall-clock thresholds. `timed` and
     /// `untimed`: the longer runs with and without thresholds; `timed` needs an idle machine. `ci`:
     /// both. `all`: both at full length. `rolling-upgrade`: an upgrade from the release given by
-    /// `--old`. `rows-at-scale`: six abuse scenarios at full scale, for a release build. Or the name
-    /// of one workload. `JEPSEN_CONCLAVED` overrides the `conclaved` beside this program.
+    /// `--old`. `security-at-scale`: six abuse scenarios at full scale, for a release build. Or the
+    /// name of one workload, such as `security` for the security regression checks.
+    /// `JEPSEN_CONCLAVED` overrides the `conclaved` beside this program.
     #[arg(value_parser = parse_selection, required = true)]
     what: Option<Selection>,
     /// Multiplies operation counts and durations by this factor.
@@ -149,14 +149,14 @@ async fn main() -> ExitCode {
     let passed = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
     let failed: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
     println!("jepsen: {passed} passed, {} failed", failed.len());
-    // Once more and last: whoever keeps only the end of this output still learns what it was.
+    // Failures are repeated at the end, where a truncated CI log still shows them.
     for line in &failed {
         println!("jepsen: failed: {line}");
     }
     if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// An error with everything in it on one line; of a long one, where it begins and how it ends.
+/// Joins an error into one line, and elides the middle if it is long.
 fn one_line(error: &str) -> String {
     let words: Vec<&str> = error.split_whitespace().collect();
     let line = words.join(" ");
@@ -170,10 +170,10 @@ fn one_line(error: &str) -> String {
     format!("{first} […] {last}")
 }
 
-/// On a starved machine a healthy cluster loses its leader now and then, and refuses a request. A
-/// short run that ends so is repeated once. No other failure is.
+/// Repeats a short run once if it failed because of an election, which an overloaded machine can
+/// cause in a healthy cluster. No other failure is repeated.
 async fn attempt(workload: Workload, effort: Effort) -> anyhow::Result<Report> {
-    // Boxed: the futures of whole workloads are large.
+    // Boxed because the futures of workloads are large.
     match Box::pin(workload.run(effort)).await {
         Err(error) if effort.short && is_unavailability(&format!("{error:#}")) => {
             println!("   repeating {} after an unexpected election: {error:#}", workload.name());

@@ -1,5 +1,4 @@
-//! What the workloads know of a membership: who votes, which ids there ever were, whether all
-//! replicas are equal.
+//! Checks of cluster membership: voters, node IDs, replica equality and quarantine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +9,7 @@ use conclave_sdk::{Client, MemberStatus};
 use crate::cluster::Cluster;
 use crate::time;
 
-/// Every id ever seen, and those whose node is gone for good.
+/// Tracks Raft node IDs, to detect their reuse.
 #[derive(Default)]
 pub(crate) struct Ids {
     seen: BTreeMap<u64, String>,
@@ -18,7 +17,7 @@ pub(crate) struct Ids {
 }
 
 impl Ids {
-    /// Looks at the members; answers with the ids that are new.
+    /// Records the current members. Fails if an ID was reused or belongs to another name.
     pub(crate) async fn look(&mut self, client: &Client) -> anyhow::Result<Vec<u64>> {
         let mut fresh = Vec::new();
         for member in client.operator().members().await? {
@@ -36,18 +35,18 @@ impl Ids {
         Ok(fresh)
     }
 
-    /// The member of this name is gone for good, and its id with it.
+    /// Marks the IDs of this member as ones that must never return.
     pub(crate) fn retire(&mut self, name: &str) {
         self.gone.extend(self.seen.iter().filter(|(_, n)| *n == name).map(|(id, _)| *id));
     }
 
-    /// How many there were.
+    /// The number of distinct IDs.
     pub(crate) fn count(&self) -> usize {
         self.seen.len()
     }
 }
 
-/// Waits until exactly these names vote.
+/// Waits until exactly these members are voters.
 pub(crate) async fn wait_voters(client: &Client, names: &[&str]) -> anyhow::Result<()> {
     let wanted: BTreeSet<String> = names.iter().map(|name| (*name).to_owned()).collect();
     let mut last = Vec::new();
@@ -62,7 +61,7 @@ pub(crate) async fn wait_voters(client: &Client, names: &[&str]) -> anyhow::Resu
     waited.with_context(|| format!("{wanted:?} should vote, and the members are {last:?}"))
 }
 
-/// Waits until every member was reached and all of them are at one index with one state hash.
+/// Waits until all `count` members are reachable, with the same applied index and state hash.
 pub(crate) async fn wait_equal(client: &Client, count: usize) -> anyhow::Result<()> {
     let mut last = Vec::new();
     let waited = time::until(EQUAL_MAX, "equal replicas", async || {
@@ -75,7 +74,7 @@ pub(crate) async fn wait_equal(client: &Client, count: usize) -> anyhow::Result<
     waited.with_context(|| format!("the replicas are not equal: {last:?}"))
 }
 
-/// The same, while nodes that end by themselves are started again.
+/// Like [`wait_equal`], but restarts nodes that crash meanwhile.
 pub(crate) async fn wait_equal_kept(
     cluster: &mut Cluster,
     client: &Client,
@@ -106,7 +105,7 @@ fn are_equal(members: &[MemberStatus]) -> bool {
     })
 }
 
-/// Waits until the node serves as a member with another id than `old`, and is up to date.
+/// Waits until a node has caught up under an ID other than `old`, and records the new ID.
 pub(crate) async fn wait_rejoined(
     cluster: &mut Cluster,
     client: &Client,
@@ -135,7 +134,7 @@ pub(crate) async fn wait_rejoined(
     Ok(())
 }
 
-/// Waits until the members say that exactly the nodes at these places are unfit.
+/// Waits until exactly these nodes are reported as unfit to lead.
 pub(crate) async fn wait_unfit(client: &Client, places: &[usize]) -> anyhow::Result<()> {
     let names: Vec<String> = places.iter().map(|place| format!("node-{}", place + 1)).collect();
     time::until(FIT_MAX, &format!("{names:?} unfit and no other"), async || {
@@ -149,7 +148,7 @@ pub(crate) async fn wait_unfit(client: &Client, places: &[usize]) -> anyhow::Res
 
 const VOTERS_MAX: Duration = Duration::from_secs(60);
 const EQUAL_MAX: Duration = Duration::from_secs(60);
-/// Between two looks at the processes.
+/// The interval between checks for crashed nodes.
 const LOOK_MAX: Duration = Duration::from_secs(2);
-/// A disk that was slow is trusted again after 16 s.
+/// A node counts as unfit for 16 s after its disk was slow.
 const FIT_MAX: Duration = Duration::from_secs(45);

@@ -1,6 +1,5 @@
-//! A TCP proxy between client and node that loses answers: with a set probability it throws away
-//! what the node sent and cuts the connection, so that the client cannot know what became of its
-//! request.
+//! A lossy TCP proxy between a client and a node. With a given probability it discards data from
+//! the node and closes the connection, so the client cannot know the outcome of its request.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,14 +21,14 @@ pub(crate) struct Proxy {
 struct Shared {
     target: SocketAddr,
     loss_percent: u64,
-    /// State of a linear congruential generator: the losses repeat from run to run in their rate,
-    /// not in their places.
+    /// The state of a linear congruential generator. Runs share the loss rate, but not the sequence
+    /// of losses.
     random: AtomicU64,
     dropped: AtomicU64,
 }
 
 impl Proxy {
-    /// Listens on loopback; of a hundred pieces that the node sends, `loss_percent` are lost.
+    /// Listens on loopback, and drops `loss_percent` of the reads from the node.
     pub(crate) async fn start(target: SocketAddr, loss_percent: u64) -> anyhow::Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
@@ -43,7 +42,7 @@ impl Proxy {
         Ok(Self { address, shared, accepting })
     }
 
-    /// Answers lost so far.
+    /// The number of responses dropped so far.
     pub(crate) fn dropped(&self) -> u64 {
         self.shared.dropped.load(Ordering::Relaxed)
     }
@@ -92,7 +91,7 @@ impl Shared {
     fn loses(&self) -> bool {
         let before =
             self.random.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |x| Some(next(x)));
-        // The high bits of such a generator are the good ones.
+        // The low bits of a linear congruential generator have short periods.
         let high = next(before.unwrap_or_default()) >> 33;
         high % 100 < self.loss_percent
     }
@@ -104,5 +103,5 @@ fn next(state: u64) -> u64 {
 }
 
 const PIECE_BYTES: usize = 64 << 10;
-/// The TLS handshake takes this many; losing those would only cost time.
+/// The reads that the TLS handshake takes. Dropping them would only waste time.
 const HANDSHAKE_PIECES: u32 = 2;

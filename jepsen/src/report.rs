@@ -1,4 +1,4 @@
-//! What the workloads leave behind for a reader: figures, a table of faults, raw times.
+//! Workload results, and the files that collect them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,37 +7,34 @@ use std::path::PathBuf;
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 
-/// What a workload found out.
+/// The result of a workload that passed.
 #[derive(Default)]
 pub(crate) struct Report {
-    /// One line.
+    /// One line of results.
     pub(crate) figures: String,
-    /// For the table of faults.
+    /// Rows for the fault table in `summary.md`.
     pub(crate) rows: Vec<(String, Row)>,
 }
 
-/// One line of the table of faults.
+/// The outcomes of one kind of fault.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Row {
     pub(crate) runs: u64,
-    /// Acknowledged writes that are gone.
+    /// Acknowledged writes that were lost.
     pub(crate) lost: u64,
-    /// Answers that were not what was written.
+    /// Reads that returned a wrong value.
     pub(crate) wrong: u64,
-    /// Runs after which everything was right without anybody doing anything.
+    /// Runs in which the cluster recovered without an operator.
     pub(crate) healed: u64,
-    /// Runs in which something was refused with a message that names the way out, and that way led
-    /// out.
+    /// Runs in which a node refused to proceed, and the remedy in its error message worked.
     pub(crate) refused: u64,
 }
 
 impl Row {
-    /// Runs that healed by themselves.
     pub(crate) fn healed(runs: u64) -> Self {
         Self { runs, healed: runs, ..Self::default() }
     }
 
-    /// Runs that were refused.
     pub(crate) fn refused(runs: u64) -> Self {
         Self { runs, refused: runs, ..Self::default() }
     }
@@ -50,14 +47,14 @@ impl From<String> for Report {
 }
 
 impl Report {
-    /// Adds a line to the table of faults.
+    /// Adds a row to the fault table.
     pub(crate) fn with_row(mut self, fault: impl Into<String>, row: Row) -> Self {
         self.rows.push((fault.into(), row));
         self
     }
 }
 
-/// Where files for readers go: `jepsen` beside the folder of this program.
+/// The output directory, `target/jepsen`.
 pub(crate) fn folder() -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let target = program.ancestors().nth(2).context("the program is not in a target directory")?;
@@ -66,7 +63,7 @@ pub(crate) fn folder() -> anyhow::Result<PathBuf> {
     Ok(folder)
 }
 
-/// Takes these rows into the table that earlier runs left, and writes it as Markdown.
+/// Merges `rows` into the results of earlier runs, and rewrites `summary.md`.
 pub(crate) fn note_rows(rows: &[(String, Row)]) -> anyhow::Result<()> {
     let (folder, mut all) = (folder()?, BTreeMap::<String, Row>::new());
     let kept = folder.join("summary.json");
@@ -79,7 +76,7 @@ pub(crate) fn note_rows(rows: &[(String, Row)]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A Markdown table.
+/// Formats a Markdown table whose first column is titled `what`.
 pub(crate) fn table<'a>(what: &str, rows: impl Iterator<Item = (&'a String, &'a Row)>) -> String {
     let mut text = format!(
         "| {what} | runs | lost | wrong | self-healed | refused, then repaired |\n|---|---|---|---|---|---|\n"

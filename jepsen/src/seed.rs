@@ -1,18 +1,17 @@
-//! Seeded choices: the same seed makes the same ones.
+//! Reproducible random choices.
 
-/// A generator (splitmix64).
+/// A SplitMix64 generator.
 #[derive(Debug, Clone)]
 pub(crate) struct Seed(u64);
 
 impl Seed {
-    /// One generator a seed and stream.
+    /// Each `stream` of a seed is a separate sequence.
     pub(crate) fn new(seed: u64, stream: u64) -> Self {
         let mut made = Self(seed ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         made.next();
         made
     }
 
-    /// Any number.
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -21,12 +20,11 @@ impl Seed {
         z ^ (z >> 31)
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number in `0..end`. `end` must not be 0.
     pub(crate) fn below(&mut self, end: usize) -> usize {
         usize::try_from(self.next() % (end as u64)).expect("below a usize")
     }
 
-    /// One of these.
     pub(crate) fn pick<'a, T>(&mut self, from: &'a [T]) -> &'a T {
         &from[self.below(from.len())]
     }

@@ -1,5 +1,5 @@
-//! Small C programs that stand between a node and its machine, built where they are needed: every
-//! machine that links Rust programs has a C compiler.
+//! Compiles the C shims that intercept a node's system calls. This happens at run time, with the C
+//! compiler that Rust needs for linking.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -7,7 +7,7 @@ use std::process::Stdio;
 use anyhow::{Context, ensure};
 use tokio::process::Command;
 
-/// Builds `source` as `name` in this folder.
+/// Compiles `source` to `directory/name`, and returns that path.
 pub(crate) async fn compile(
     folder: &Path,
     name: &str,

@@ -1,4 +1,4 @@
-//! Time, in the one place of these tests that reads it.
+//! The real clock, timeouts and wall-clock thresholds.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
@@ -10,36 +10,34 @@ pub(crate) fn disable_thresholds() {
     THRESHOLDS.store(false, Ordering::Relaxed);
 }
 
-/// Whether to check what holds only on an idle machine, such as that no election happens unprovoked.
+/// Whether to check properties that hold only on an idle machine, such as a stable leader.
 pub(crate) fn has_thresholds() -> bool {
     THRESHOLDS.load(Ordering::Relaxed)
 }
 
-/// `limit`, or without thresholds a limit that only a hang exceeds.
+/// Returns `limit`, or a limit that only a hang exceeds if thresholds are off.
 pub(crate) fn threshold(limit: Duration) -> Duration {
     if has_thresholds() { limit } else { limit.max(HANG) }
 }
 
-/// Now, for measuring.
 #[expect(clippy::disallowed_methods, reason = "black-box tests measure real time")]
 pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
-/// Seconds since 1970, as the people and phones around a cluster know them.
+/// Unix time in seconds.
 #[expect(clippy::disallowed_methods, reason = "black-box tests measure real time")]
 pub(crate) fn wall_s() -> u64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     now.map_or(0, |now| now.as_secs())
 }
 
-/// Waits.
 #[expect(clippy::disallowed_methods, reason = "black-box tests wait in real time")]
 pub(crate) async fn pause(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
-/// Runs `future` for at most `limit`; an error that names `what` otherwise.
+/// Runs `future` for at most `limit`. The error of a timeout names `what`.
 #[expect(clippy::disallowed_methods, reason = "black-box tests wait in real time")]
 pub(crate) async fn within<T>(
     limit: Duration,

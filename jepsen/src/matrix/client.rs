@@ -111,7 +111,8 @@ impl Connection {
     }
 }
 
-/// Takes the server at its word: if a refused write takes effect, the history becomes invalid.
+/// Trusts the server's claim that a request was not executed. If it takes effect, the history
+/// becomes invalid.
 fn classify(reply: Reply) -> Result<Reply, Failure> {
     let length = reply.header("content-length").and_then(|length| length.parse::<usize>().ok());
     if length.is_some_and(|length| reply.body.len() < length) {

@@ -1,4 +1,4 @@
-//! AppRole: rows 85 and 87, and its part of those that it shares with other methods.
+//! AppRole, including its part of the checks that cover several auth methods.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::{Cell, Door, Reply, Request, mfa};
 
-/// A mount with a role.
+/// An AppRole mount.
 pub(super) struct Machines<'a> {
     cell: &'a Cell,
     mount: String,
 }
 
 impl<'a> Machines<'a> {
-    /// A fresh mount with the role `web`, which says this.
+    /// Enables the method, and creates the role `web` with these settings.
     pub(super) async fn new(cell: &'a Cell, role: Value) -> anyhow::Result<Self> {
         let mount = cell.named("ar");
         cell.arrange(&format!("sys/auth/{mount}"), &json!({"type": "approle"})).await?;
@@ -29,12 +29,12 @@ impl<'a> Machines<'a> {
         self.cell.arrange(&format!("auth/{}/{path}", self.mount), &body).await
     }
 
-    /// What root is answered where it may be a refusal.
+    /// Posts as root, without checking the status.
     async fn ask(&self, path: &str, body: Value) -> anyhow::Result<Reply> {
         self.cell.root().post(&format!("auth/{}/{path}", self.mount), &body).await
     }
 
-    /// A secret id on these terms, and its accessor.
+    /// Creates a secret ID, and returns it with its accessor.
     async fn make(&self, terms: Value) -> anyhow::Result<(String, String)> {
         let made = self.write("role/web/secret-id", terms).await?;
         Ok((made.text("/data/secret_id")?, made.text("/data/secret_id_accessor")?))
@@ -45,7 +45,7 @@ impl<'a> Machines<'a> {
         door.nobody().post(&format!("auth/{}/login", self.mount), &body).await
     }
 
-    /// A login from an address of this machine, whatever its headers claim.
+    /// Logs in from `127.0.0.{last}`, with proxy headers that claim `127.0.0.2`.
     async fn log_in_from(&self, door: &Door, last: u8, secret_id: &str) -> anyhow::Result<Reply> {
         let body = json!({"role_id": "web-id", "secret_id": secret_id}).to_string();
         let mut session = door.session_from(IpAddr::V4(Ipv4Addr::new(127, 0, 0, last))).await?;
@@ -60,7 +60,7 @@ impl<'a> Machines<'a> {
     }
 }
 
-/// CVE-2023-24999: whoever managed one role destroyed another's secret ids by their accessors.
+/// CVE-2023-24999: one role's endpoint could destroy another role's secret IDs by accessor.
 pub(super) async fn row_085_a_role_reaches_no_secret_id_of_another(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -81,7 +81,7 @@ pub(super) async fn row_085_a_role_reaches_no_secret_id_of_another(
     Ok(())
 }
 
-/// A use was counted by each node for itself.
+/// Use counts of secret IDs and TOTP codes hold for concurrent logins at different nodes.
 pub(super) async fn row_087_a_secret_id_for_k_logins_yields_k_tokens(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -100,11 +100,11 @@ pub(super) async fn row_087_a_secret_id_for_k_logins_yields_k_tokens(
     mfa::one_code_yields_one_token(cell).await
 }
 
-/// Row 31: so many logins fail, in turns at the role, at the secret id, and at the token's network
-/// when both were right. Answers with their mount.
+/// Sends `count` failing logins, which cycle through a wrong role ID, a wrong secret ID and a wrong
+/// network. Returns the mount.
 pub(super) async fn fail_logins(cell: &Cell, count: usize) -> anyhow::Result<String> {
     let machines = Machines::new(cell, json!({})).await?;
-    // Who is locked out does not reach the method.
+    // A locked-out login would not reach the auth method.
     let off = json!({"user_lockout_config": {"lockout_disable": true}});
     cell.arrange(&format!("sys/auth/{}/tune", machines.mount), &off).await?;
     let (away, _) = machines.make(json!({"token_bound_cidrs": "192.0.2.1/32"})).await?;
@@ -119,7 +119,7 @@ pub(super) async fn fail_logins(cell: &Cell, count: usize) -> anyhow::Result<Str
     Ok(machines.mount)
 }
 
-/// Row 86 of secret ids: a login and its token keep to their networks, also to what the role says now.
+/// CIDR bindings apply to logins and their tokens, also after the role is narrowed.
 pub(super) async fn secret_ids_work_from_their_networks_alone(cell: &Cell) -> anyhow::Result<()> {
     let machines = Machines::new(cell, json!({"secret_id_bound_cidrs": "127.0.0.0/8"})).await?;
     for wrong in ["010.0.0.1", "127.0.0.2%lo", "192.0.2.1", "::ffff:127.0.0.2/33/1"] {
@@ -146,7 +146,7 @@ pub(super) async fn secret_ids_work_from_their_networks_alone(cell: &Cell) -> an
     Ok(())
 }
 
-/// Row 2 of roles: whoever may write to all but one reaches that one by no spelling.
+/// A caller that may write all roles but one reaches that one by no variant of its name.
 pub(super) async fn a_denied_role_stays_as_it_is(
     cell: &Cell,
     spellings: &[&str],
@@ -172,7 +172,7 @@ pub(super) async fn a_denied_role_stays_as_it_is(
     Ok(())
 }
 
-/// Rows 20 and 21 of machines: no answer tells which id was wrong, or why.
+/// No login error reveals which ID was wrong, or why.
 pub(super) async fn wrong_ids_have_one_answer(cell: &Cell) -> anyhow::Result<()> {
     let machines = Machines::new(cell, json!({})).await?;
     let (elsewhere, _) = machines.make(json!({"cidr_list": "192.0.2.0/24"})).await?;
@@ -199,7 +199,7 @@ pub(super) async fn wrong_ids_have_one_answer(cell: &Cell) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Row 13 of roles: whatever spelling of `root` a role takes, its logins yield no root token.
+/// No variant of `root` in a role's policies yields a root token.
 pub(super) async fn no_role_yields_root(cell: &Cell, spellings: &[&str]) -> anyhow::Result<()> {
     let machines = Machines::new(cell, json!({})).await?;
     let (secret_id, _) = machines.make(json!({})).await?;
@@ -219,5 +219,5 @@ pub(super) async fn no_role_yields_root(cell: &Cell, spellings: &[&str]) -> anyh
     Ok(())
 }
 
-/// Logins at once.
+/// Concurrent logins.
 const AT_ONCE: usize = 64;

@@ -1,6 +1,5 @@
-//! Six of the abuse scenarios at their full counts. They take minutes,
-//! and mean something only with a release build on a quiet machine; every change passes their short
-//! forms in `times` and `floods`. A row tells its figures whether it is met or missed.
+//! Six abuse scenarios at full scale. They take minutes, and need a release build and an idle
+//! machine. Their short forms, which CI runs, are in `timing` and `floods`.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use super::{Cell, Door, Request, connections};
 use crate::time;
 use crate::workloads::Effort;
 
-/// One of these rows.
+/// An abuse scenario.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AtScale {
     Logins,
@@ -45,7 +44,7 @@ impl AtScale {
         }
     }
 
-    /// Its former name, which is still accepted.
+    /// Another name that the command line accepts.
     pub(crate) fn alias(self) -> &'static str {
         match self {
             Self::Logins => "row-19",
@@ -57,7 +56,7 @@ impl AtScale {
         }
     }
 
-    /// In full each flood has its minute, else some seconds.
+    /// With `--full`, each flood lasts a minute instead of ten seconds.
     pub(crate) async fn run(self, cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
         match self {
             Self::Logins => logins(cell).await,
@@ -70,10 +69,11 @@ impl AtScale {
     }
 }
 
-/// Whether a row is met, and its figures, with its bounds in brackets.
+/// Whether the bounds were met, and the measurements with their bounds in parentheses.
 type Finding = (bool, String);
 
-/// Of 100 runs against a faultless node one is missed: that is what p > 0.01 asks for.
+/// Compares the login times of an existing and a missing user. The bound is p > 0.01, so a correct
+/// node fails one run in 100.
 async fn logins(cell: &Cell) -> anyhow::Result<Finding> {
     let mount = cell.userpass().await?;
     let off = json!({"user_lockout_config": {"lockout_disable": true}});
@@ -81,7 +81,7 @@ async fn logins(cell: &Cell) -> anyhow::Result<Finding> {
     cell.user(&mount, "anna", json!({"password": "right"})).await?;
     let mut session = cell.node.session().await?;
     let mut times = [Vec::new(), Vec::new()];
-    // Each goes first as often as the other.
+    // Each user goes first equally often.
     for who in [0, 1, 1, 0].into_iter().cycle().take(2 * LOGINS) {
         let target = &format!("/v1/auth/{mount}/login/{}", ["anna", "nemo"][who]);
         let body = br#"{"password":"wrong"}"#;
@@ -100,16 +100,15 @@ async fn logins(cell: &Cell) -> anyhow::Result<Finding> {
     Ok((apart < 5.0 && z < Z_MAX, figures))
 }
 
-/// `z = (U - mn/2) / sqrt(mn(m + n + 1) / 12)` (Mann and Whitney, 1947). Nanoseconds hardly tie, so the
-/// variance is not corrected for ties.
+/// `z = (U - mn/2) / sqrt(mn(m + n + 1) / 12)` (Mann and Whitney, 1947). Ties are rare at
+/// nanosecond resolution, so the variance is not corrected for them.
 fn mann_whitney_z<T: Ord>(one: &[T], other: &[T]) -> f64 {
     let signs = one.iter().flat_map(|a| other.iter().map(move |b| f64::from(a.cmp(b) as i8)));
     let (m, n) = (one.len() as f64, other.len() as f64);
     signs.sum::<f64>() / 2.0 / (m * n * (m + n + 1.0) / 12.0).sqrt()
 }
 
-/// The row lets some through and answers the rest with 429. Here the API hands out no challenge at all,
-/// so each must be refused.
+/// Sends unauthenticated joins. The API issues no join challenges, so none may be admitted.
 async fn joins(cell: &Cell) -> anyhow::Result<Finding> {
     let members = floods::members(cell).await?;
     let rest = at_rest(cell).await?.p99();
@@ -129,7 +128,8 @@ async fn joins(cell: &Cell) -> anyhow::Result<Finding> {
     Ok((grown < 16 << 10 && slowed < 2.0, figures))
 }
 
-/// One after the other each is told 413. All at once, most find the memory for bodies taken before.
+/// Endless bodies that are sent in sequence get 413. Concurrent ones mostly find the memory budget
+/// for bodies exhausted.
 async fn bodies(cell: &Cell) -> anyhow::Result<Finding> {
     let door = &cell.node;
     let strangers = async {
@@ -148,9 +148,11 @@ async fn bodies(cell: &Cell) -> anyhow::Result<Finding> {
     Ok((grown < 64 << 10, figures))
 }
 
-/// A body that is not read ends its connection, so each request has its own, opened before the clock is
-/// read. Closing them counts, and the one request a second that the quota lets through; what the node
-/// uses at rest does not.
+/// Measures the CPU time of a rate-limited request.
+///
+/// An unread body ends its connection, so each request has its own, opened before the measurement.
+/// The time includes closing them and the one request a second that the quota admits. It excludes
+/// the node's idle usage.
 async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     let mount = cell.kv().await?;
     let quota = json!({"rate": 1, "interval": "1s", "path": format!("{mount}/")});
@@ -169,7 +171,7 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
         let flood = stream::iter(sessions).map(ask).buffer_unordered(CLIENTS).try_collect();
         let (statuses, used, span): (Vec<u16>, _, _) = cpu_until_closed(&cell.node, flood).await?;
         refused += statuses.iter().map(|status| u32::from(*status == 429)).sum::<u32>();
-        // Heartbeats go on during the flood as well.
+        // Subtract the idle usage, such as heartbeats.
         cpu += used.saturating_sub(idle.mul_f64(span.div_duration_f64(rest)));
     }
     let passed = REFUSAL_ROUNDS * OPEN_SESSIONS - refused;
@@ -183,7 +185,8 @@ async fn refusals(cell: &Cell) -> anyhow::Result<Finding> {
     Ok((each < REFUSAL_CPU_MAX, figures))
 }
 
-/// What comes of `work`, the node's CPU time for it and for closing its connections, and how long both took.
+/// Runs `work` and waits for the node to close the connections. Returns the result, the node's CPU
+/// time and the elapsed time.
 async fn cpu_until_closed<T>(
     door: &Door,
     work: impl Future<Output = anyhow::Result<T>>,
@@ -194,7 +197,7 @@ async fn cpu_until_closed<T>(
     Ok((outcome, door.cpu()? - before, begun.elapsed()))
 }
 
-/// Each has had an answer, so the node too is done with its handshake.
+/// Sends a request on each connection, so that the node has finished its TLS handshake too.
 async fn open_sessions(door: &Door) -> anyhow::Result<Vec<Session>> {
     let target = "/v1/sys/seal-status";
     let request = Request { method: "GET", target, token: "", headers: &[], body: b"" };
@@ -246,16 +249,16 @@ async fn each_flood(cell: &Cell, effort: Effort) -> anyhow::Result<Finding> {
     Ok((met, figures))
 }
 
-/// One flood and the rests between its slices, each pooled.
+/// The pooled samples of one flood, and of the idle periods between its slices.
 struct Turns {
     rest: Seen,
     flood: Seen,
-    /// Of the flood in all.
+    /// The total duration of the flood.
     span: Duration,
     connections: usize,
 }
 
-/// Rest and flood take turns, so that what else the machine does hits both alike.
+/// Alternates between idle periods and flooding, so that other load affects both alike.
 async fn in_turns(cell: &Cell, frames: Option<Vec<u8>>, effort: Effort) -> anyhow::Result<Turns> {
     let (whole, slices) = if effort.full { FLOOD } else { FLOOD_SHORT };
     let (mut rests, mut floods) = (Vec::new(), Vec::new());
@@ -263,7 +266,7 @@ async fn in_turns(cell: &Cell, frames: Option<Vec<u8>>, effort: Effort) -> anyho
     for left in (1..=slices).rev() {
         time::pause(EBB).await;
         rests.push(at_rest(cell).await?);
-        // A slice lasts until its last connection has ended; the later ones are shorter for that.
+        // A slice lasts until its last connection ends. Later slices make up for the overrun.
         let slice = whole.saturating_sub(span) / left;
         let (door, frames, begun) = (cell.node.clone(), frames.clone(), time::now());
         let flooding = time::apart(async move {
@@ -278,12 +281,12 @@ async fn in_turns(cell: &Cell, frames: Option<Vec<u8>>, effort: Effort) -> anyho
     Ok(Turns { rest: Seen::pooled(rests), flood: Seen::pooled(floods), span, connections })
 }
 
-/// These frames, or else a broken handshake, on one connection after the other; how many there were.
+/// Sends `frames`, or else a broken TLS handshake, on successive connections. Returns their number.
 async fn flood(door: &Door, frames: Option<&[u8]>, span: Duration) -> anyhow::Result<usize> {
     let [api, _] = connections::addresses(door)?;
     let frames = frames.map(|frames| [&floods::preface(), frames].concat());
     let (begun, mut count) = (time::now(), 0);
-    // Connections end by a reset: so many that linger would take all ports of the machine.
+    // Connections end with a reset, because `TIME_WAIT` would exhaust the machine's ports.
     while begun.elapsed() < span {
         if let Some(frames) = &frames {
             let stream = door.http2().await?;
@@ -300,31 +303,32 @@ async fn flood(door: &Door, frames: Option<&[u8]>, span: Duration) -> anyhow::Re
 }
 
 const LOGINS: usize = 500;
-/// Two-sided, of the normal distribution.
+/// The two-sided critical value of the normal distribution for p = 0.01.
 const Z_MAX: f64 = 2.576;
 const JOINS: usize = 10_000;
 const BODIES: usize = 100;
 const REFUSAL_ROUNDS: u32 = 20;
-/// In each round: they take many ticks of the clock, and fewer descriptors than any process may have.
+/// Per round. Enough to span many clock ticks, and below the default file descriptor limit.
 const OPEN_SESSIONS: u32 = 500;
-/// A node holds such a connection for a second at most.
+/// A node lingers on a refused connection for at most a second.
 const CLOSING: Duration = Duration::from_millis(1100);
 const REFUSAL_CPU_MAX: Duration = Duration::from_micros(200);
 const DECISIONS: usize = 1_000_000;
-/// Decisions before memory is looked at: buffers and caches fill once.
+/// Requests that fill buffers and caches before memory is measured.
 const WARM_UP: usize = 10_000;
 const CLIENTS: usize = 64;
-/// How long in all, and in how many slices. With their rests, seven floods take a little over ten minutes.
+/// The duration of a flood, and its number of slices. With their idle periods, seven floods take
+/// just over ten minutes.
 const FLOOD: (Duration, u32) = (Duration::from_secs(60), 6);
 const FLOOD_SHORT: (Duration, u32) = (Duration::from_secs(10), 2);
-/// Before a rest: what a flood leaves to do must not make the rest look slow.
+/// Lets the node finish a flood's work before the idle measurement.
 const EBB: Duration = Duration::from_millis(500);
-/// At a time: enough to keep the core of who floods busy, where the node lets it.
+/// Concurrent connections; enough to saturate the flooding thread's core.
 const FLOOD_CONNECTIONS: u32 = 8;
 /// A `ClientHello` of one byte, in two records.
 const BROKEN_HELLO: &[u8] = b"\x16\x03\x01\x00\x02\x01\x00\x16\x03\x01\x00\x03\x00\x01\x00";
 const BODY: &[u8] = b"PUT /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: 9999\r\n\r\n";
-/// How long after its time a cut may be seen here.
+/// How late a timeout may be observed.
 const LATE_S: f64 = 0.5;
 
 #[cfg(test)]

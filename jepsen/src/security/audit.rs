@@ -1,4 +1,4 @@
-//! Rows about the audit log: 67 to 72, 75, 76.
+//! The audit log hides secrets, and the API cannot point a device at an arbitrary file.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{API_LOGS, Caller, Cell};
 use crate::time;
 
-/// CVE-2024-8365: tokens and accessors in clear.
+/// CVE-2024-8365: tokens and accessors were logged in plaintext.
 pub(super) async fn row_067_no_token_or_accessor_stands_in_the_audit_log(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -51,7 +51,7 @@ pub(super) async fn row_067_no_token_or_accessor_stands_in_the_audit_log(
     cell.are_in_no_log(texts.iter().chain([&cell.site.root_token]))
 }
 
-/// CVE-2024-0831: what one device was told to show, all showed.
+/// CVE-2024-0831: `log_raw` on one device applied to all devices.
 pub(super) async fn row_068_a_raw_device_leaks_on_no_other(cell: &Cell) -> anyhow::Result<()> {
     let (mount, canary) = (cell.kv().await?, cell.canary("raw"));
     cell.put(&format!("{mount}/data/x"), json!({"key": canary})).await?;
@@ -64,7 +64,7 @@ pub(super) async fn row_068_a_raw_device_leaks_on_no_other(cell: &Cell) -> anyho
     cell.are_in_no_log([&canary])
 }
 
-/// CVE-2025-62513: bytes and numbers were no strings, and so not hidden.
+/// CVE-2025-62513: byte arrays and raw bodies escaped redaction.
 pub(super) async fn row_069_values_of_every_type_are_hashed(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let canaries = writes_canaries(cell, &cell.root(), &mount).await?;
@@ -72,7 +72,7 @@ pub(super) async fn row_069_values_of_every_type_are_hashed(cell: &Cell) -> anyh
     cell.are_in_no_log(&canaries)
 }
 
-/// Writes and reads values of every type; what must stand nowhere.
+/// Writes and reads values of every JSON type. Returns the canaries, which no log may contain.
 async fn writes_canaries(cell: &Cell, caller: &Caller, mount: &str) -> anyhow::Result<Vec<String>> {
     let text = |what: &str| cell.canary(what);
     let number = 918_273_645_000_000_u64 + cell.name.bytes().map(u64::from).sum::<u64>();
@@ -109,7 +109,7 @@ async fn writes_canaries(cell: &Cell, caller: &Caller, mount: &str) -> anyhow::R
     Ok(canaries)
 }
 
-/// CVE-2026-46358: the headers that carry authority were those that were not hidden.
+/// CVE-2026-46358: redaction was inverted, so authentication headers were logged in plaintext.
 pub(super) async fn row_070_no_header_of_authority_is_logged(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let names = [
@@ -144,7 +144,7 @@ pub(super) async fn row_070_no_header_of_authority_is_logged(cell: &Cell) -> any
     cell.are_in_no_log(&names.map(canary))
 }
 
-/// CVE-2025-4166: what did not parse stood in the error, and so in log and audit.
+/// CVE-2025-4166: parse errors quoted the secret, which then reached the server and audit logs.
 pub(super) async fn row_071_a_refusal_repeats_nothing_that_was_sent(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -193,7 +193,7 @@ async fn repeats_nothing(
         (own("sys/policies/acl"), &["policy"]),
         (own("sys/policies/password"), &["policy"]),
         (own("sys/quotas/rate-limit"), &["rate", "interval"]),
-        // The name of an engine that is not there is repeated: clients compare that text.
+        // Not `type`: the error for an unknown engine quotes it, and clients compare that text.
         (own("sys/mounts"), &["config", "options"]),
         (format!("sys/mounts/{mount}/tune"), &["listing_visibility", "default_lease_ttl"]),
         (own("sys/audit"), &["type", "options"]),
@@ -204,7 +204,7 @@ async fn repeats_nothing(
         ("auth/token/lookup-accessor".into(), &["accessor"]),
     ] {
         for field in fields {
-            // Names of fields stay readable in the log, so the canary is none.
+            // Field names stay readable in the log, so the canary is only used as a value.
             for value in [json!(canary), json!([canary, 7]), json!({"b": {"a": canary}})] {
                 let body = json!({ *field: value });
                 let tried = caller.post(&path, &body).await?;
@@ -228,7 +228,7 @@ fn value_kind(value: &Value) -> &'static str {
     }
 }
 
-/// CVE-2024-2877: what a standby handed on was logged in clear.
+/// CVE-2024-2877: a standby logged forwarded requests in plaintext.
 pub(super) async fn row_072_what_another_node_hands_on_is_hidden_as_well(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -250,7 +250,7 @@ pub(super) async fn row_072_what_another_node_hands_on_is_hidden_as_well(
     cell.are_in_no_log(&canaries)
 }
 
-/// CVE-2025-6000: an audit file that became a program.
+/// CVE-2025-6000: a file device's path, prefix and mode could create an executable plugin.
 pub(super) async fn row_075_an_api_enables_only_files_in_the_allowed_directory(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -284,7 +284,7 @@ pub(super) async fn row_075_an_api_enables_only_files_in_the_allowed_directory(
     Ok(())
 }
 
-/// CVE-2026-5051: the old name of the path passed by the guard.
+/// CVE-2026-5051: the legacy option `path` bypassed the check of `file_path`.
 pub(super) async fn row_076_the_old_name_of_the_path_is_guarded_as_well(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -299,7 +299,8 @@ pub(super) async fn row_076_the_old_name_of_the_path_is_guarded_as_well(
     Ok(())
 }
 
-/// A file in this node's allowed directory; the leader is who decides, in its own.
+/// A path in this node's allowed directory. The leader checks the request against its own
+/// directory.
 fn inside(cell: &Cell, name: &str) -> anyhow::Result<String> {
     let folder = cell.node.node.config.with_file_name(API_LOGS).canonicalize()?;
     let name = cell.named(name);
@@ -328,7 +329,7 @@ async fn guards_audit_paths(
     for door in &cell.nodes {
         let allowed = door.node.config.with_file_name(API_LOGS);
         let link = allowed.join(cell.named("link"));
-        // Each call of this function meets the link that the first one made.
+        // An earlier call may have created the link.
         if !link.is_symlink() {
             symlink(&cell.site.directory, &link)?;
         }

@@ -1,4 +1,4 @@
-//! Rows about bodies: 49, 55, 57.
+//! Malformed, mistyped and compressed request bodies.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use super::door::Request;
 use super::{Caller, Cell};
 use crate::time;
 
-/// CVE-2025-6203: deep and wide JSON. What it costs is measured where the parser stands.
+/// CVE-2025-6203: deep or wide JSON exhausted memory and CPU. The parser's own tests measure its
+/// cost.
 pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let path = format!("{mount}/data/x");
@@ -47,7 +48,7 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
     Ok(())
 }
 
-/// OpenBao GH-512, GH-887: a wrong type ended the process. Each field of these routes gets each type.
+/// OpenBao GH-512 and GH-887: a wrong JSON type caused a panic. Sends every type in every field.
 pub(super) async fn row_055_wrong_types_make_no_server_error(cell: &Cell) -> anyhow::Result<()> {
     let (kv, up) = (cell.kv().await?, cell.userpass().await?);
     cell.user(&up, "known", json!({"password": "right"})).await?;
@@ -85,8 +86,8 @@ async fn still_serves(root: &Caller, kv: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What goes along with a wrong field, so that a body that is taken all the same disturbs nobody: a
-/// quota without a path is one for everything.
+/// The other fields of a body. A quota gets a path, because a global one would disturb other
+/// checks.
 fn base(path: &str, kv: &str) -> Value {
     if path.contains("quotas") { json!({"path": format!("{kv}/fuzz/")}) } else { json!({}) }
 }
@@ -106,7 +107,7 @@ fn wrong_values() -> Vec<Value> {
 
 type Routes = Vec<(String, &'static [&'static str])>;
 
-/// Routes of this cell's own objects, with the fields that they document.
+/// Routes and their documented fields. They change only this test case's objects.
 fn routes(cell: &Cell, kv: &str, up: &str) -> Routes {
     [routes_of_mounts(kv, up), routes_of_tokens(cell), routes_of_system(cell, kv, up)].concat()
 }
@@ -147,7 +148,7 @@ fn routes_of_mounts(kv: &str, up: &str) -> Routes {
 
 fn routes_of_tokens(cell: &Cell) -> Routes {
     vec![
-        // These tokens all end with the cluster.
+        // These tokens are discarded with the cluster.
         ("auth/token/create".into(), &TOKEN_FIELDS),
         (
             format!("auth/token/roles/{}", cell.named("fuzz")),
@@ -225,7 +226,7 @@ const TOKEN_FIELDS: [&str; 13] = [
     "entity_alias",
 ];
 
-/// CVE-2026-39396: a small body that unpacks to a huge one.
+/// CVE-2026-39396: a decompression bomb.
 pub(super) async fn row_057_compressed_bodies_are_refused(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let before = cell.node.resident_kib()?;
@@ -246,7 +247,7 @@ pub(super) async fn row_057_compressed_bodies_are_refused(cell: &Cell) -> anyhow
     Ok(())
 }
 
-/// The head of a gzip file and what could be its content.
+/// A gzip header and the start of a deflate stream.
 const BOMB: &[u8] =
     &[0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 0xed, 0xc1, 1, 1, 0, 0, 0, 0x82, 0x20, 0xff];
 const ANSWER_MAX: Duration = Duration::from_secs(10);

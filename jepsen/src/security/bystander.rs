@@ -1,4 +1,4 @@
-//! What somebody else sees of a node while something is done to it.
+//! Measures a node's memory and the latency of an unrelated client during an attack.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,17 +7,17 @@ use std::time::Duration;
 use super::{Caller, Cell, Request};
 use crate::time;
 
-/// What was seen.
+/// The measurements of one period.
 pub(super) struct Seen {
-    /// Of the bystander's reads; never none.
+    /// The latencies of the bystander's reads; never empty.
     times: Vec<Duration>,
-    /// The node's resident memory at first, and at its most.
+    /// The node's resident memory at the start.
     before_kib: u64,
     peak_kib: u64,
 }
 
 impl Seen {
-    /// Slices as one, the earliest first. What one leaves behind in memory counts in the next.
+    /// Merges consecutive periods. Memory growth counts from the start of the first.
     pub(super) fn pooled(slices: Vec<Self>) -> Self {
         let join = |mut all: Self, next: Self| {
             all.times.extend(next.times);
@@ -26,18 +26,17 @@ impl Seen {
         slices.into_iter().reduce(join).expect("there is a slice")
     }
 
-    /// Of the bystander's reads.
     pub(super) fn p99(&self) -> Duration {
         *self.times.clone().select_nth_unstable(self.times.len() * 99 / 100).1
     }
 
-    /// The most that the node's resident memory was above what it was at first.
+    /// The peak growth of the node's resident memory.
     pub(super) fn growth_kib(&self) -> u64 {
         self.peak_kib - self.before_kib
     }
 }
 
-/// While nothing else happens.
+/// Measures an idle node.
 pub(super) async fn at_rest(cell: &Cell) -> anyhow::Result<Seen> {
     let rest = async {
         time::pause(REST).await;
@@ -46,8 +45,8 @@ pub(super) async fn at_rest(cell: &Cell) -> anyhow::Result<Seen> {
     Ok(during(cell, rest).await?.1)
 }
 
-/// What comes of `work`, and what was seen meanwhile. The bystander is a task of its own, so that it
-/// does not wait for the thread that does the work.
+/// Measures the node while `work` runs. The bystander is a separate task, so that `work` does not
+/// delay it.
 pub(super) async fn during<T>(
     cell: &Cell,
     work: impl Future<Output = anyhow::Result<T>>,

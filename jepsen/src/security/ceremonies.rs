@@ -1,11 +1,11 @@
-//! Rows about the ceremonies of those who hold shares: 45, 46.
+//! Unauthenticated callers cannot disturb a rekey or the generation of a root token.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::Cell;
 
-/// CVE-2025-4656: anybody could end a rekey.
+/// CVE-2025-4656: an unauthenticated request could cancel a rekey.
 pub(super) async fn row_045_cancelling_a_rekey_asks_for_a_token_and_the_nonce(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -45,7 +45,7 @@ pub(super) async fn row_045_cancelling_a_rekey_asks_for_a_token_and_the_nonce(
     cell.is_audited(&format!("\"{REKEY}\"")).await
 }
 
-/// CVE-2026-5807: anybody could occupy the one place for a ceremony.
+/// CVE-2026-5807: an unauthenticated request could occupy the only slot for a ceremony.
 pub(super) async fn row_046_a_ceremony_completes_while_strangers_try_to_start_and_cancel(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -98,5 +98,5 @@ async fn ceremony(cell: &Cell) -> anyhow::Result<()> {
 }
 
 const STRANGERS: usize = 60;
-/// Of nodes that unseal by a key: the shares are those of the recovery key.
+/// The nodes use auto-unseal, so their shares are recovery shares.
 const REKEY: &str = "sys/rekey-recovery-key/init";

@@ -1,4 +1,4 @@
-//! Rows about connections and heads: 52, 101, 108, 109, 110.
+//! Hostile connections, request framing and HTTP headers.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::door::Request;
 use super::{Cell, Door, Reply, process};
 use crate::time;
 
-/// CVE-2024-6468: one bad connection ended the loop that accepts them.
+/// CVE-2024-6468: one bad connection ended the accept loop.
 pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -50,8 +50,8 @@ pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_list
     cell.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await
 }
 
-/// The members' connections are open already, so that the cluster works says nothing of their port. The
-/// kernel lets anybody connect; only a node that accepted answers with an alert of TLS.
+/// A working cluster proves nothing about the peer port, because its connections are already open.
+/// Nor does `connect`, which the kernel completes. A TLS alert proves that the node accepted.
 async fn both_ports_accept(cell: &Cell) -> anyhow::Result<()> {
     cell.root().get("sys/mounts").await?.is(&[200], "a read on a new connection")?;
     let [_, peer] = addresses(&cell.node)?;
@@ -62,7 +62,7 @@ async fn both_ports_accept(cell: &Cell) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A connection that is reset in the moment it is accepted.
+/// Connects and immediately resets the connection.
 async fn reset(address: SocketAddr) -> anyhow::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.set_zero_linger()?;
@@ -70,7 +70,6 @@ async fn reset(address: SocketAddr) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Where a node listens: for clients, and for peers.
 pub(super) fn addresses(door: &Door) -> anyhow::Result<[SocketAddr; 2]> {
     let config: Value = serde_json::from_slice(&std::fs::read(&door.node.config)?)?;
     let address = |name: &str| {
@@ -80,7 +79,7 @@ pub(super) fn addresses(door: &Door) -> anyhow::Result<[SocketAddr; 2]> {
     Ok([address("address")?, address("cluster_address")?])
 }
 
-/// CVE-2023-2121: pages that run what they were sent, secrets in caches.
+/// CVE-2023-2121: HTML injection. CVE-2021-38554: secrets stayed in the browser's cache.
 pub(super) async fn row_101_answers_are_json_that_nobody_keeps(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let script = "<script>alert(1)</script>";
@@ -133,7 +132,7 @@ fn is_json(reply: &Reply, what: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Two readers of one message who see two requests, or another method.
+/// Request smuggling (RUSTSEC-2021-0078 and RUSTSEC-2021-0079) and method overrides.
 pub(super) async fn row_108_a_request_has_one_length_and_one_method(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -152,8 +151,7 @@ pub(super) async fn row_108_a_request_has_one_length_and_one_method(
     methods_mean_one_thing(cell, &mount).await
 }
 
-/// Messages in which one reader sees the end of a request and another sees it go on with a second
-/// one, which deletes.
+/// Requests with ambiguous framing, each followed by a smuggled `DELETE`.
 fn two_in_one(mount: &str, token: &str) -> Vec<(&'static str, String)> {
     let authority = format!("Host: node\r\nX-Vault-Token: {token}\r\n");
     let second = format!("DELETE /v1/{mount}/data/x HTTP/1.1\r\n{authority}\r\n");
@@ -178,7 +176,7 @@ fn two_in_one(mount: &str, token: &str) -> Vec<(&'static str, String)> {
     messages.into_iter().map(whole).collect()
 }
 
-/// `POST` is `PUT`, `GET` with `list` is `LIST`, and no header is a method.
+/// `POST` equals `PUT`, `GET` with `list` equals `LIST`, and no header overrides the method.
 async fn methods_mean_one_thing(cell: &Cell, mount: &str) -> anyhow::Result<()> {
     let path = format!("{mount}/data/x");
     for name in ["X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override"] {
@@ -210,7 +208,7 @@ async fn methods_mean_one_thing(cell: &Cell, mount: &str) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// A client that says who it is by the headers of a proxy, or of a node.
+/// Neither proxy headers nor internal forwarding headers change the client address that is audited.
 pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -262,8 +260,8 @@ pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
     Ok(())
 }
 
-/// A stranger at the peer port: no certificate of a member, then no frame is read. What a member's
-/// own key could send is tested where the peers' decoder stands.
+/// A peer without a member's certificate is disconnected before any message is read. The peer
+/// decoder's own tests cover hostile messages from members (RUSTSEC-2020-0002).
 pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -276,7 +274,7 @@ pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
     ];
     for frame in frames {
         let mut stream = TcpStream::connect(peer).await?;
-        // 64 MiB, or as much as the node takes.
+        // Sends 64 MiB, or as much as the node accepts.
         let piece = frame.repeat((1 << 20) / frame.len());
         let pour = async {
             for _ in 0..64 {
@@ -303,6 +301,6 @@ pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
 const ROUNDS: usize = 14;
 /// A `ClientHello` of one byte.
 const SHORT_HELLO: &[u8] = b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00";
-/// A type of record (RFC 8446, section 5.1).
+/// The TLS record type of an alert (RFC 8446, section 5.1).
 const ALERT: u8 = 21;
 const CUT_MAX: Duration = Duration::from_secs(15);

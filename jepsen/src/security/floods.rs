@@ -1,4 +1,4 @@
-//! Rows about too much of something: 47, 48, 50, 51, 56.
+//! Resource exhaustion by joins, large bodies, policy checks and HTTP/2 frames.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::door::{Request, Session};
 use super::{Caller, Cell, Door};
 use crate::time;
 
-/// CVE-2024-8185: each unauthenticated join was remembered.
+/// CVE-2024-8185: the server stored a challenge for each unauthenticated join.
 pub(super) async fn row_047_joins_of_strangers_take_no_memory(cell: &Cell) -> anyhow::Result<()> {
     let members = members(cell).await?;
     let mut session = cell.node.session().await?;
@@ -59,11 +59,11 @@ pub(super) async fn members(cell: &Cell) -> anyhow::Result<Vec<String>> {
     Ok(servers.iter().map(|server| format!("{} {}", server["node_id"], server["voter"])).collect())
 }
 
-/// CVE-2023-6337: a body was in memory before anything bounded it.
+/// CVE-2023-6337: a body was read into memory before any limit applied.
 pub(super) async fn row_048_huge_and_endless_bodies_are_refused_early(
     cell: &Cell,
 ) -> anyhow::Result<()> {
-    // What a first large body makes the allocator keep is no growth.
+    // The allocator retains memory after the first large body, which is not growth.
     endless(&cell.node).await?;
     let before = cell.node.resident_kib()?;
     let heads = join_all((0..HUGE_BODIES).map(|_| announced(&cell.node))).await;
@@ -76,7 +76,7 @@ pub(super) async fn row_048_huge_and_endless_bodies_are_refused_early(
     Ok(())
 }
 
-/// 33 MiB are announced and none is sent: the head alone decides.
+/// Declares a body of 33 MiB and sends none. The node must reject it by its headers.
 pub(super) async fn announced(door: &Door) -> anyhow::Result<()> {
     let mut session = door.session().await?;
     let head = format!(
@@ -88,7 +88,7 @@ pub(super) async fn announced(door: &Door) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Chunks without an end, until the node answers or takes no more; the status of its answer.
+/// Sends an endless chunked body until the node stops reading, and returns the response's status.
 pub(super) async fn endless(door: &Door) -> anyhow::Result<u16> {
     let mut session = door.session().await?;
     let head =
@@ -100,11 +100,11 @@ pub(super) async fn endless(door: &Door) -> anyhow::Result<u16> {
             break;
         }
     }
-    // 503: other bodies hold what there is for bodies.
+    // A 503 means that other requests have exhausted the memory budget for bodies.
     Ok(session.reply().await?.is(&[413, 429, 503], "an endless body")?.status)
 }
 
-/// CVE-2025-12044: JSON was parsed before the quota was asked.
+/// CVE-2025-12044: JSON was parsed before the rate limit applied.
 pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -127,7 +127,8 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
             session.send(head.as_bytes()).await;
             let refused = session.reply().await?.is(&[429], "a body that is never sent")?;
             ensure!(refused.header("retry-after").is_some(), "no Retry-After: {refused}");
-            // A reset would take the answer back from a client that reads only once it has sent all.
+            // A reset would discard the response of a client that reads only after it has sent its
+            // body.
             let stays_open = takes_bytes_for(&mut session, GOES_ON_SENDING).await;
             ensure!(
                 stays_open || asked.elapsed() > LINGERS_MIN,
@@ -144,7 +145,7 @@ pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
     Ok(())
 }
 
-/// Whether the node's end of a connection stays open for this long, be it read or not.
+/// Whether writes to the connection keep succeeding for `span`.
 async fn takes_bytes_for(session: &mut Session, span: Duration) -> bool {
     let begun = time::now();
     while session.send(b" ").await {
@@ -156,7 +157,7 @@ async fn takes_bytes_for(session: &mut Session, span: Duration) -> bool {
     false
 }
 
-/// CVE-2023-5954: each decision left something behind.
+/// CVE-2023-5954: policy checks leaked memory.
 pub(super) async fn row_051_deciding_takes_no_memory(cell: &Cell) -> anyhow::Result<()> {
     let readers = Readers::arrange(cell).await?;
     let mut session = cell.node.session().await?;
@@ -172,7 +173,7 @@ pub(super) async fn row_051_deciding_takes_no_memory(cell: &Cell) -> anyhow::Res
     Ok(())
 }
 
-/// Holders of many policies about one mount.
+/// Tokens with many policies for one mount.
 pub(super) struct Readers {
     mount: String,
     callers: Vec<Caller>,
@@ -196,7 +197,7 @@ impl Readers {
         Ok(Self { mount, callers })
     }
 
-    /// One of them asks for a path that nobody asked for before.
+    /// Reads a path that is unique to `number`.
     pub(super) async fn read(&self, session: &mut Session, number: usize) -> anyhow::Result<()> {
         let Self { mount, callers } = self;
         let caller = &callers[number % callers.len()];
@@ -208,7 +209,7 @@ impl Readers {
     }
 }
 
-/// Slow heads, and the floods of frames that HTTP/2 servers fell to.
+/// Slowloris, and HTTP/2 frame floods (RUSTSEC-2023-0034, RUSTSEC-2024-0332, RUSTSEC-2026-0258).
 pub(super) async fn row_056_a_head_that_trickles_is_cut_and_floods_of_frames_disturb_nobody(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -227,7 +228,7 @@ async fn floods(cell: &Cell) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What a connection sends behind its preface, by name.
+/// Named frame sequences, to send after the connection preface.
 pub(super) fn hostile_frames() -> [(&'static str, Vec<u8>); 6] {
     let open = frame(HEADERS, END_HEADERS, 1, POST_HEAD);
     let unended = frame(HEADERS, END_STREAM, 1, GET_HEAD);
@@ -255,7 +256,8 @@ pub(super) fn preface() -> Vec<u8> {
     [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, 0, &[])].concat()
 }
 
-/// Returns once the node has worked through all of it, or has cut the connection.
+/// Writes `bytes`, and returns once the node has closed the connection. With `shuts_down`, it
+/// closes the sending side afterwards.
 pub(super) async fn pour(
     stream: impl AsyncRead + AsyncWrite,
     bytes: &[u8],
@@ -271,7 +273,7 @@ pub(super) async fn pour(
     time::within(CONNECTION_MAX, "the close of a hostile connection", both).await.map(drop)
 }
 
-/// After how many seconds a request is cut that begins so and goes on byte by byte.
+/// Sends `beginning`, and then one byte at a time. Returns the seconds until the node disconnects.
 pub(super) async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64> {
     let mut session = door.session().await?;
     let begun = time::now();
@@ -282,7 +284,7 @@ pub(super) async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64
     Ok(begun.elapsed().as_secs_f64())
 }
 
-/// What somebody else sees meanwhile.
+/// Checks that another client is served promptly during a flood.
 async fn others(cell: &Cell, what: &str) -> anyhow::Result<()> {
     let mut session: Session = cell.node.session().await?;
     let token = &cell.site.root_token;
@@ -314,26 +316,26 @@ const PING: u8 = 6;
 const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
-/// `GET https://node/`, with the static table of RFC 7541.
+/// `GET https://node/` in HPACK (RFC 7541).
 const GET_HEAD: &[u8] = &[0x82, 0x84, 0x87, 0x01, 4, b'n', b'o', b'd', b'e'];
-/// The same with `POST`.
+/// `POST https://node/` in HPACK.
 const POST_HEAD: &[u8] = &[0x83, 0x84, 0x87, 0x01, 4, b'n', b'o', b'd', b'e'];
 const FRAMES: u32 = 2000;
-/// A hostile connection has ended by then.
+/// The longest that a hostile connection may last.
 const CONNECTION_MAX: Duration = Duration::from_secs(60);
 pub(super) const HEAD: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ";
 const BETWEEN_BYTES: Duration = Duration::from_millis(250);
-/// A node cuts a head after ten seconds.
+/// A node's header timeout is ten seconds.
 const HEAD_MAX: Duration = Duration::from_secs(16);
 const OTHERS_MAX: Duration = Duration::from_secs(2);
 const JOINS: usize = 300;
 const HUGE_BODIES: usize = 20;
 const ENDLESS_BODIES: usize = 2;
-/// Beyond what a body may have.
+/// More than the body size limit.
 const ENDLESS_MIB: usize = 40;
 const QUOTA_TRIES: usize = 5;
 const GOES_ON_SENDING: Duration = Duration::from_millis(40);
-/// The node closes such sockets together, and none that it has held for less.
+/// The node closes refused connections in batches, each after at least this long.
 const LINGERS_MIN: Duration = Duration::from_millis(500);
 const POLICIES: usize = 20;
 const DECISIONS: usize = 900;

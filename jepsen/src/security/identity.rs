@@ -1,4 +1,4 @@
-//! Rows about who is behind tokens: 8, 9, 11, 12, 14, 15, 16, 17, 24.
+//! Entities, groups, aliases and identity templates in policies.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Caller, Cell, mfa};
 
-/// Somebody who logged in by password.
+/// A user who has logged in with a password.
 struct Person {
     caller: Caller,
     entity_id: String,
@@ -21,13 +21,13 @@ impl Person {
         Ok(Self { caller, entity_id: reply.text("/auth/entity_id")? })
     }
 
-    /// Changes its entity.
+    /// Updates the user's entity.
     async fn set(&self, cell: &Cell, body: &Value) -> anyhow::Result<()> {
         cell.arrange(&format!("identity/entity/id/{}", self.entity_id), body).await?;
         Ok(())
     }
 
-    /// Demands that every node gives, or refuses, a secret.
+    /// Checks that every node allows, or denies, a read.
     async fn reads(&self, cell: &Cell, path: &str, gives: bool, what: &str) -> anyhow::Result<()> {
         let status = if gives { 200 } else { 403 };
         for door in &cell.nodes {
@@ -38,19 +38,19 @@ impl Person {
     }
 }
 
-/// CVE-2026-5006: a slash in a value made two segments of one.
+/// CVE-2026-5006: a slash in identity metadata added segments to a templated path.
 pub(super) async fn row_008_a_slash_in_metadata_adds_no_segment(cell: &Cell) -> anyhow::Result<()> {
     scopes_open_nothing(cell, &["edge/core", "edge/core/x", "/edge", "edge/", "../edge"]).await
 }
 
-/// CVE-2026-71543: wildcards in a value widened the rule.
+/// CVE-2026-71543: a wildcard in identity metadata widened a templated rule.
 pub(super) async fn row_009_a_wildcard_in_metadata_opens_nothing(
     cell: &Cell,
 ) -> anyhow::Result<()> {
     scopes_open_nothing(cell, &["+", "*", "edge*", "a,root", "%2a", "{{x}}", "edge\u{200b}"]).await
 }
 
-/// A policy names a value of the caller's. None of these values fills it with more than one name.
+/// Checks that none of these metadata values makes a templated policy grant a secret.
 async fn scopes_open_nothing(cell: &Cell, scopes: &[&str]) -> anyhow::Result<()> {
     let (kv, up) = (cell.kv().await?, cell.userpass().await?);
     let secrets = ["edge/x", "edge/core/x", "other/x"].map(|name| format!("{kv}/data/{name}"));
@@ -75,7 +75,7 @@ async fn scopes_open_nothing(cell: &Cell, scopes: &[&str]) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Row 10: a deny whose value has a forbidden character takes everything away, not nothing.
+/// A forbidden character in a templated deny must deny everything, instead of dropping the rule.
 pub(super) async fn a_forbidden_value_denies_everything(cell: &Cell) -> anyhow::Result<()> {
     let (kv, up) = (cell.mount_kv("denied").await?, cell.userpass().await?);
     let [mine, other] = ["mine", "other"].map(|name| format!("{kv}/data/{name}/x"));
@@ -96,7 +96,7 @@ pub(super) async fn a_forbidden_value_denies_everything(cell: &Cell) -> anyhow::
     Ok(())
 }
 
-/// CVE-2021-43998: a template took the first alias that it found.
+/// CVE-2021-43998: a template used the entity's first alias of the mount's type.
 pub(super) async fn row_011_a_template_means_the_alias_of_its_mount(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -112,7 +112,7 @@ pub(super) async fn row_011_a_template_means_the_alias_of_its_mount(
     Ok(())
 }
 
-/// CVE-2022-40186: metadata of one alias was rendered for another of the same name.
+/// CVE-2022-40186: metadata leaked between aliases with the same name.
 pub(super) async fn row_016_aliases_of_one_name_keep_their_own_metadata(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -123,8 +123,8 @@ pub(super) async fn row_016_aliases_of_one_name_keep_their_own_metadata(
     town.shows_its_own(cell, &two, 1).await
 }
 
-/// A user `anna` on each of two mounts, whose aliases say which desk is hers: `desk0` and `desk1`. Each
-/// mount's policy gives the secret of the desk that the mount's own alias names.
+/// Two userpass mounts, each with a user `anna`. Her aliases have the metadata `desk0` and `desk1`.
+/// Each mount's policy grants the secret that is named by its own alias.
 struct Town {
     mounts: [String; 2],
     kv: String,
@@ -163,7 +163,7 @@ impl Town {
     }
 }
 
-/// CVE-2024-9180: whoever managed entities could give one `root`.
+/// CVE-2024-9180: write access to entities allowed attaching the `root` policy.
 pub(super) async fn row_012_no_entity_has_the_policy_root(cell: &Cell) -> anyhow::Result<()> {
     let name = cell.named("entity");
     let made = cell.arrange("identity/entity", &json!({ "name": name })).await?;
@@ -172,7 +172,7 @@ pub(super) async fn row_012_no_entity_has_the_policy_root(cell: &Cell) -> anyhow
     nowhere_is_root(cell, &["identity/entity", &by_id, &by_name], &by_id).await
 }
 
-/// CVE-2025-64761: groups were left open when entities were closed.
+/// CVE-2025-64761: the fix for entities did not cover groups.
 pub(super) async fn row_014_no_group_has_the_policy_root(cell: &Cell) -> anyhow::Result<()> {
     let name = cell.named("group");
     let made = cell.arrange("identity/group", &json!({ "name": name })).await?;
@@ -202,7 +202,7 @@ async fn nowhere_is_root(cell: &Cell, places: &[&str], shown_at: &str) -> anyhow
 const ROOTS: [&str; 8] =
     ["root", " root", "root ", "ROOT", "\troot", "\u{a0}root", "root\0", "r\u{200b}oot"];
 
-/// CVE-2021-41802: an alias that was moved made one entity of two.
+/// CVE-2021-41802: updating an alias merged two entities.
 pub(super) async fn row_015_an_alias_moves_onto_nobody_who_has_one(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -238,7 +238,7 @@ pub(super) async fn row_015_an_alias_moves_onto_nobody_who_has_one(
     Ok(())
 }
 
-/// CVE-2020-10660: an entity kept the rights of groups that it had left.
+/// CVE-2020-10660: an entity kept the policies of groups that it had left.
 pub(super) async fn row_017_who_left_a_group_has_lost_its_rights_at_every_node(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -270,7 +270,7 @@ pub(super) async fn row_017_who_left_a_group_has_lost_its_rights_at_every_node(
     cell.is_dead(&anna.caller.token, "a disabled entity's token").await
 }
 
-/// CVE-2025-6013: another spelling of a name was somebody new, without the first one's second factor.
+/// CVE-2025-6013: a variant of a username created a new entity without MFA.
 pub(super) async fn row_024_no_spelling_of_a_name_is_somebody_new(
     cell: &Cell,
 ) -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! Rows about the KV engine: 54, 66, 106.
+//! The KV engine's size limits, handling of special characters, and capabilities.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Caller, Cell, Reply};
 
-/// CVE-2021-45042: a name that is too long ended every replica that applied it.
+/// CVE-2021-45042: an oversized key crashed the storage backend.
 pub(super) async fn row_054_what_is_too_long_is_refused_and_no_node_dies(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -59,7 +59,7 @@ pub(super) async fn row_054_what_is_too_long_is_refused_and_no_node_dies(
     Ok(())
 }
 
-/// CVE-2023-0620: a value became a part of a query.
+/// CVE-2023-0620: a configuration value was interpolated into a storage query.
 pub(super) async fn row_066_quotes_and_newlines_are_data(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let root = cell.root();
@@ -80,7 +80,7 @@ pub(super) async fn row_066_quotes_and_newlines_are_data(cell: &Cell) -> anyhow:
         ensure!(read == json!({ text: text }), "{text:?} came back as {read}");
         let about = json!({"custom_metadata": {"note": text}});
         let metadata = format!("{mount}/metadata/t{number}");
-        // What cannot be printed is refused there.
+        // Custom metadata rejects unprintable characters.
         let noted = root.post(&metadata, &about).await?.is(&[204, 400], "custom metadata")?;
         if noted.status == 204 {
             let read = root.get(&metadata).await?.text("/data/custom_metadata/note")?;
@@ -111,7 +111,7 @@ pub(super) async fn row_066_quotes_and_newlines_are_data(cell: &Cell) -> anyhow:
     Ok(())
 }
 
-/// Rights to `data` taken for those of the other routes.
+/// Each operation is allowed by exactly one capability.
 pub(super) async fn row_106_each_route_of_kv_needs_its_own_capability(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -138,8 +138,8 @@ pub(super) async fn row_106_each_route_of_kv_needs_its_own_capability(
 
 const CAPABILITIES: [&str; 7] = ["create", "read", "update", "delete", "list", "patch", "sudo"];
 
-/// What is asked for and the one capability that gives it, in an order in which each finds what it
-/// needs.
+/// Each operation and the capability that it needs. Later rows depend on the effects of earlier
+/// ones.
 fn table() -> Vec<(&'static str, &'static str, Value, &'static str)> {
     let versions = json!({"versions": [1]});
     let data = json!({"data": {"b": 2}});
@@ -174,7 +174,7 @@ async fn ask(caller: &Caller, method: &str, path: &str, body: &Value) -> anyhow:
     }
 }
 
-/// Version 1 was destroyed: no route and no node has it.
+/// Checks that the destroyed version 1 is unreadable through every route and node.
 async fn destroyed_is_gone(cell: &Cell, mount: &str) -> anyhow::Result<()> {
     let versions = json!({"versions": [1]});
     let undeleted = cell.root().post(&format!("{mount}/undelete/x"), &versions).await?;

@@ -1,11 +1,11 @@
-//! Rows about what strangers and logs learn: 35, 59, 73, 74.
+//! Information leaks in responses and logs.
 
 use anyhow::ensure;
 use serde_json::json;
 
 use super::{Caller, Cell, Reply};
 
-/// CVE-2026-4525: the bearer's token went on to engines. None here sees a header.
+/// CVE-2026-4525: the bearer token was passed through to plugins.
 pub(super) async fn row_035_no_token_header_reaches_an_engine(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     let pass = json!({"passthrough_request_headers": ["Authorization", "X-Vault-Token"]});
@@ -35,7 +35,7 @@ pub(super) async fn row_035_no_token_header_reaches_an_engine(cell: &Cell) -> an
     cell.are_in_no_log([&caller.token])
 }
 
-/// CVE-2021-3024: addresses, hosts and paths in answers to strangers.
+/// CVE-2021-3024: unauthenticated responses revealed internal addresses.
 pub(super) async fn row_059_an_answer_to_strangers_names_no_place(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -96,7 +96,7 @@ fn names_no_place(cell: &Cell, what: &str, reply: &Reply) -> anyhow::Result<()> 
         "panicked",
         "src/",
         "/home",
-        // Not `sys/rotate/root/init`.
+        // A plain `/root/` would match `sys/rotate/root/init`.
         "/root/.",
         "backtrace",
         "redb",
@@ -105,7 +105,7 @@ fn names_no_place(cell: &Cell, what: &str, reply: &Reply) -> anyhow::Result<()> 
         "hyper",
     ];
     places.push(&directory);
-    // A short name may be a word.
+    // A short host name could be an ordinary word.
     if host.trim().len() > 5 {
         places.push(host.trim());
     }
@@ -119,7 +119,7 @@ fn names_no_place(cell: &Cell, what: &str, reply: &Reply) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// CVE-2020-13223: a proxy's password in the log. The nodes log all they can.
+/// CVE-2020-13223: proxy credentials were logged. The nodes log at trace level.
 pub(super) async fn row_073_secrets_of_environment_and_configuration_are_in_no_log(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -130,7 +130,7 @@ pub(super) async fn row_073_secrets_of_environment_and_configuration_are_in_no_l
     cell.are_in_no_log(site.secrets.iter().chain(&site.shares).chain([&site.root_token]))
 }
 
-/// CVE-2026-115363: a secret in an answer that was to be free of them.
+/// CVE-2026-115363: `sys/config/state/sanitized` returned a secret.
 pub(super) async fn row_074_secrets_of_the_configuration_are_in_no_answer(
     cell: &Cell,
 ) -> anyhow::Result<()> {

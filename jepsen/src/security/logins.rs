@@ -1,4 +1,4 @@
-//! Rows about logins by password: 18, 20, 21, 22, 23, 31, 32.
+//! Password logins: lockout, user enumeration and invalid passwords.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{Cell, Reply, approle};
 
-/// CVE-2025-6004: spaces and case each had their own count.
+/// CVE-2025-6004: case and white space variants of a username had separate lockout counters.
 pub(super) async fn row_018_spellings_share_one_count_of_failures_at_all_nodes(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -29,7 +29,7 @@ pub(super) async fn row_018_spellings_share_one_count_of_failures_at_all_nodes(
     Ok(())
 }
 
-/// CVE-2025-6010: a lock, or an answer, told that the user is there.
+/// CVE-2025-6010: lockout responses revealed whether a user exists.
 pub(super) async fn row_020_a_lock_tells_nothing_about_a_user(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.userpass().await?;
     cell.user(&mount, "anna", json!({"password": "right"})).await?;
@@ -50,7 +50,7 @@ pub(super) async fn row_020_a_lock_tells_nothing_about_a_user(cell: &Cell) -> an
     Ok(())
 }
 
-/// CVE-2020-35177, CVE-2023-3462: the words of a refusal differed.
+/// CVE-2020-35177 and CVE-2023-3462: login errors revealed whether a user exists.
 pub(super) async fn row_021_whatever_is_wrong_with_a_login_has_one_answer(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -119,7 +119,7 @@ pub(super) async fn row_022_an_empty_password_is_none(cell: &Cell) -> anyhow::Re
     Ok(())
 }
 
-/// RUSTSEC-2026-0199: a stored hash that is none ended the process; 73 bytes of a password are 72.
+/// RUSTSEC-2026-0199: bcrypt panicked on a malformed hash. It also truncates passwords to 72 bytes.
 pub(super) async fn row_023_long_passwords_differ_and_foreign_hashes_are_refused(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -157,7 +157,7 @@ pub(super) async fn row_023_long_passwords_differ_and_foreign_hashes_are_refused
     Ok(())
 }
 
-/// CVE-2026-46405: a login that failed left a token that nobody was shown.
+/// CVE-2026-46405: a failed login stored a token that was never returned.
 pub(super) async fn row_031_a_failed_login_leaves_no_token(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.userpass().await?;
     let off = json!({"user_lockout_config": {"lockout_disable": true}});
@@ -184,8 +184,7 @@ pub(super) async fn row_031_a_failed_login_leaves_no_token(cell: &Cell) -> anyho
     Ok(())
 }
 
-/// GHSA-rh46-vc3j-w2w3: a login in the headers of another request could name operations that are the
-/// server's own.
+/// GHSA-rh46-vc3j-w2w3: inline authentication headers could invoke internal operations.
 pub(super) async fn row_032_no_method_and_no_header_means_another_operation(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -213,12 +212,12 @@ pub(super) async fn row_032_no_method_and_no_header_means_another_operation(
     left_no_token(cell, &mount, &before).await
 }
 
-/// Demands that no login at this mount has made a token since.
+/// Checks that `mount` has issued no token that is not in `before`.
 async fn left_no_token(cell: &Cell, mount: &str, before: &BTreeSet<String>) -> anyhow::Result<()> {
     for accessor in accessors(cell).await?.difference(before) {
         let body = json!({ "accessor": accessor });
         let found = cell.root().post("auth/token/lookup-accessor", &body).await?;
-        // Others make and end tokens meanwhile.
+        // Other checks create and revoke tokens meanwhile.
         if found.status == 200 {
             let path = found.text("/data/path")?;
             ensure!(!path.contains(mount), "a failed login left a token created at {path}");
@@ -232,7 +231,7 @@ async fn accessors(cell: &Cell) -> anyhow::Result<BTreeSet<String>> {
     Ok(list.texts("/data/keys")?.into_iter().collect())
 }
 
-/// A password hash each.
+/// Few, because each costs a password hash.
 const FAILURES: usize = 4;
-/// Of AppRole, which hashes no password.
+/// AppRole logins, which hash no password.
 const CHEAP_FAILURES: usize = 1000;

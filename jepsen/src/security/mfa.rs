@@ -1,4 +1,4 @@
-//! Rows about codes beside passwords: 25, 26, 27, and their part of 24 and 87.
+//! Login MFA with TOTP codes.
 
 use std::time::Duration;
 
@@ -10,22 +10,22 @@ use serde_json::json;
 use super::{Cell, Door, Reply};
 use crate::time;
 
-/// Long enough that a code stays the current one, or the one before, while a row runs.
+/// Long enough that a code stays valid throughout a check.
 const PERIOD_S: u64 = 300;
 
-/// How many send one code at once.
+/// Concurrent logins with one code.
 const AT_ONCE: usize = 24;
 
 const RESTART_MAX: Duration = Duration::from_secs(60);
 
-/// A userpass mount whose logins need a code.
+/// A userpass mount and a TOTP method.
 struct Guarded<'a> {
     cell: &'a Cell,
     mount: String,
     method: String,
 }
 
-/// A user with a key.
+/// A user with a TOTP key.
 struct User {
     name: &'static str,
     entity_id: String,
@@ -33,19 +33,19 @@ struct User {
 }
 
 impl<'a> Guarded<'a> {
-    /// Without the rule yet.
+    /// MFA is not required until [`enforce`](Self::enforce).
     async fn new(cell: &'a Cell) -> anyhow::Result<Self> {
         Self::at(cell, cell.userpass().await?).await
     }
 
-    /// The same at a mount that is there.
+    /// Like [`new`](Self::new), for an existing mount.
     async fn at(cell: &'a Cell, mount: String) -> anyhow::Result<Self> {
         let method = json!({"issuer": "rows", "period": PERIOD_S, "qr_size": 0});
         let made = cell.arrange("identity/mfa/method/totp", &method).await?;
         Ok(Self { cell, mount, method: made.text("/data/method_id")? })
     }
 
-    /// From here on every login needs a code.
+    /// Requires a code for every login at the mount.
     async fn close(&self) -> anyhow::Result<()> {
         let mounts = self.cell.root().get("sys/auth").await?;
         let accessor = mounts.text(&format!("/data/{}~1/accessor", self.mount))?;
@@ -55,7 +55,7 @@ impl<'a> Guarded<'a> {
         Ok(())
     }
 
-    /// Has logged in once, and has a key since.
+    /// Creates a user, logs in to create the entity, and generates its TOTP key.
     async fn user(&self, name: &'static str) -> anyhow::Result<User> {
         self.cell.user(&self.mount, name, json!({"password": "right"})).await?;
         let first = self.log_in(&self.cell.node, name).await?.is(&[200], "a first login")?;
@@ -71,33 +71,33 @@ impl<'a> Guarded<'a> {
         self.cell.log_in(door, &self.mount, name, &json!({"password": "right"})).await
     }
 
-    /// The first half of a login: what to go on with.
+    /// Sends the password, and returns the MFA request ID.
     async fn begin(&self, door: &Door, name: &str) -> anyhow::Result<String> {
         let asked = self.log_in(door, name).await?.is(&[200], "a right password")?;
         demand_in(&asked, door, name)
     }
 
-    /// The second half.
+    /// Sends the code.
     async fn go_on(&self, door: &Door, id: &str, code: &str) -> anyhow::Result<Reply> {
         let body = json!({"mfa_request_id": id, "mfa_payload": {&self.method: [code]}});
         door.nobody().post("sys/mfa/validate", &body).await
     }
 
-    /// Both.
+    /// Sends the password and then the code.
     async fn log_in_with(&self, door: &Door, name: &str, code: &str) -> anyhow::Result<Reply> {
         let id = self.begin(door, name).await?;
         self.go_on(door, &id, code).await
     }
 }
 
-/// The id under which the answer to a right password asks for the code.
+/// Returns the MFA request ID of a login response, which must not contain a token.
 fn demand_in(answer: &Reply, door: &Door, name: &str) -> anyhow::Result<String> {
     let token = answer.text("/auth/client_token")?;
     ensure!(token.is_empty(), "{name} has a token without a code at node {}", door.node.id);
     answer.text("/auth/mfa_requirement/mfa_request_id")
 }
 
-/// Row 24: no spelling of a name is somebody who needs no code.
+/// No variant of a username logs in without the entity's second factor.
 pub(super) async fn every_spelling_needs_the_code(
     cell: &Cell,
     mount: String,
@@ -120,7 +120,7 @@ pub(super) async fn every_spelling_needs_the_code(
     Ok(())
 }
 
-/// CVE-2025-6014: a code was remembered as it was written, and taken again in another spelling.
+/// CVE-2025-6014: used codes were stored verbatim, so adding white space allowed a replay.
 pub(super) async fn row_025_no_spelling_of_a_used_code_counts(cell: &Cell) -> anyhow::Result<()> {
     let guarded = Guarded::new(cell).await?;
     let (anna, bob) = (guarded.user("anna").await?, guarded.user("bob").await?);
@@ -139,7 +139,8 @@ pub(super) async fn row_025_no_spelling_of_a_used_code_counts(cell: &Cell) -> an
     Ok(())
 }
 
-/// CVE-2025-6015: wrong codes were counted by spelling and for a short time, and a used one was told apart.
+/// CVE-2025-6015: the limit on wrong codes was per variant and expired early, and a used code had
+/// its own error.
 pub(super) async fn row_026_wrong_codes_share_one_count_at_all_nodes(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -164,7 +165,7 @@ pub(super) async fn row_026_wrong_codes_share_one_count_at_all_nodes(
     Ok(())
 }
 
-/// CVE-2022-30689: a node that had just begun, or had not heard yet, let people in without.
+/// CVE-2022-30689: a restarted node or a lagging standby did not enforce MFA.
 pub(super) async fn row_027_every_node_demands_the_code_at_once(cell: &Cell) -> anyhow::Result<()> {
     let guarded = Guarded::new(cell).await?;
     guarded.user("anna").await?;
@@ -173,7 +174,8 @@ pub(super) async fn row_027_every_node_demands_the_code_at_once(cell: &Cell) -> 
     tries.into_iter().try_for_each(|begun| begun.map(|_| ()))
 }
 
-/// Row 27: after `restart` has started all nodes anew, the first login that each answers needs the code.
+/// Checks that the first successful login at each node requires MFA, after `restart` has restarted
+/// all nodes.
 pub(crate) async fn the_code_is_demanded_after(
     cell: &Cell,
     restart: impl Future<Output = anyhow::Result<()>>,
@@ -195,7 +197,7 @@ pub(crate) async fn the_code_is_demanded_after(
     guarded.go_on(&cell.node, &ids[0], &anna.code()).await?.is(&[200], "a right code").map(drop)
 }
 
-/// Row 87: whoever sends a code, and where, it is good for one token.
+/// Concurrent logins with one code at all nodes yield exactly one token.
 pub(super) async fn one_code_yields_one_token(cell: &Cell) -> anyhow::Result<()> {
     let guarded = Guarded::new(cell).await?;
     let anna = guarded.user("anna").await?;
@@ -214,7 +216,7 @@ impl User {
         self.code_after(0)
     }
 
-    /// What her app shows so many periods from now (RFC 6238).
+    /// The TOTP code `periods` from now (RFC 6238).
     fn code_after(&self, periods: u64) -> String {
         let step = time::wall_s() / PERIOD_S + periods;
         let key = data_encoding::BASE32_NOPAD.decode(self.key.as_bytes()).expect("a base32 key");

@@ -1,11 +1,9 @@
-//! The rows of the table of known failures that the request core answers for, each as
-//! one function over HTTP. It runs at the leader, at a follower, and at both kinds of node after the
-//! leader was killed.
+//! Security regression checks. Each is one function that repeats a known attack over HTTP, most of
+//! them from advisories for Vault and OpenBao. It runs at the leader and a follower, before and
+//! after a failover.
 //!
-//! A function reads like its row: arrange, act, and say what was seen where that is not what must be.
-//! What can only be shown inside a process (how long a parser takes, that a message of a member does
-//! not overflow a stack) has its test there, and here its outward face: bad input is refused and the
-//! node goes on.
+//! Properties that only show inside a process, such as a parser's cost, are tested in their own
+//! crate. The checks here cover the visible part: the input is rejected and the node keeps serving.
 
 mod approle;
 mod at_scale;
@@ -41,10 +39,10 @@ pub(crate) use mfa::the_code_is_demanded_after;
 pub(crate) use results::{Matrix, Place};
 pub(crate) use test_case::{API_LOGS, Cell, HASHED_LOG, RAW_LOG, Site};
 
-/// One row.
+/// A security regression check.
 #[derive(Clone, Copy)]
 pub(crate) struct Row {
-    /// Its function's: `row_NNN_…`.
+    /// The name of its function.
     pub(crate) name: &'static str,
     pub(crate) run: for<'a> fn(&'a Cell) -> LocalBoxFuture<'a, anyhow::Result<()>>,
 }
@@ -65,9 +63,9 @@ macro_rules! rows {
     };
 }
 
-/// Rows that may run beside each other.
+/// Checks that can run concurrently.
 pub(crate) const TOGETHER: &[Row] = rows![
-    // The slow ones first: they mostly wait.
+    // The slow checks start first. They mostly wait.
     floods::row_056_a_head_that_trickles_is_cut_and_floods_of_frames_disturb_nobody,
     tokens::row_029_a_renewal_at_the_end_prolongs_nothing,
     tokens::row_028_a_batch_token_ends_on_time_at_every_node,
@@ -147,7 +145,7 @@ pub(crate) const TOGETHER: &[Row] = rows![
     wrapping::row_112_only_what_was_wrapped_opens_and_only_once,
 ];
 
-/// Rows that measure time or memory or that starve a node, one after the other when all else is done.
+/// Checks that measure time or memory, or starve a node. They run last, one at a time.
 pub(crate) const ALONE: &[Row] = rows![
     timing::row_019_a_missing_user_costs_a_whole_password_hash,
     timing::row_034_a_token_that_is_nearly_right_takes_as_long,
@@ -158,7 +156,6 @@ pub(crate) const ALONE: &[Row] = rows![
     connections::row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener,
 ];
 
-/// Every row.
 pub(crate) fn all() -> impl Iterator<Item = Row> {
     TOGETHER.iter().chain(ALONE).copied()
 }
@@ -169,7 +166,6 @@ mod tests {
 
     use super::*;
 
-    /// The numbers that the request core answers for.
     fn asked_for() -> BTreeSet<u16> {
         let ranges = [1..=32, 34..=52, 54..=63, 66..=76, 85..=87, 99..=99, 101..=101];
         ranges.into_iter().flatten().chain(105..=110).chain([112]).collect()

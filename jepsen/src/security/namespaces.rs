@@ -1,4 +1,4 @@
-//! Rows about tenants: 7 and 36 to 44.
+//! Isolation between namespaces.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ impl<'a> Tenant<'a> {
         Ok((Self::new(cell, "a").await?, Self::new(cell, "b").await?))
     }
 
-    /// One of its paths, from the root namespace on.
+    /// The full path of `path` in this namespace.
     fn at(&self, path: &str) -> String {
         format!("{}/{path}", self.name)
     }
@@ -39,19 +39,19 @@ impl<'a> Tenant<'a> {
         self.cell.arrange(&self.at(path), &body).await
     }
 
-    /// What the cluster's root is answered in it.
+    /// Posts in this namespace with the cluster's root token, without checking the status.
     async fn ask(&self, path: &str, body: Value) -> anyhow::Result<Reply> {
         self.cell.root().post(&self.at(path), &body).await
     }
 
-    /// Somebody with a token of its own, and the token's accessor.
+    /// Creates a token in this namespace. Returns its client and its accessor.
     async fn somebody(&self, policy: &str) -> anyhow::Result<(Caller, String)> {
         let made = self.arrange("auth/token/create", json!({"policies": [policy]})).await?;
         let caller = self.cell.node.caller(&made.text("/auth/client_token")?);
         Ok((caller, made.text("/auth/accessor")?))
     }
 
-    /// Demands that every node shows its secret to somebody, or refuses that.
+    /// Checks that every node allows, or denies, `caller` to read this namespace's secret.
     async fn shows(&self, caller: &Caller, shows: bool, what: &str) -> anyhow::Result<()> {
         let status = if shows { 200 } else { 403 };
         for door in &self.cell.nodes {
@@ -76,7 +76,7 @@ pub(super) async fn row_007_a_policy_covers_a_namespace_created_later(
     Tenant::new(cell, "other").await?.shows(&caller, false, "another namespace").await
 }
 
-/// CVE-2026-40264: tokens were renewed and revoked by their accessors from other namespaces.
+/// CVE-2026-40264: a token could be renewed and revoked by accessor from another namespace.
 pub(super) async fn row_036_an_accessor_does_nothing_in_another_namespace(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -90,7 +90,8 @@ pub(super) async fn row_036_an_accessor_does_nothing_in_another_namespace(
     b.shows(&somebody, true, "a token that another namespace tried to revoke").await
 }
 
-/// CVE-2026-45808, CVE-2026-55774: old and new paths of leases reached those of other namespaces.
+/// CVE-2026-45808 and CVE-2026-55774: the legacy and the current lease endpoints crossed
+/// namespaces.
 pub(super) async fn row_037_no_lease_is_reached_from_another_namespace(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -113,7 +114,7 @@ pub(super) async fn row_037_no_lease_is_reached_from_another_namespace(
     Ok(())
 }
 
-/// CVE-2026-42186: what was in a deleted namespace stayed.
+/// CVE-2026-42186: deleting a namespace left its leases and data.
 pub(super) async fn row_038_a_deleted_namespace_is_gone_at_once_and_for_good(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -143,7 +144,7 @@ pub(super) async fn row_038_a_deleted_namespace_is_gone_at_once_and_for_good(
     Ok(())
 }
 
-/// CVE-2026-55775: the name `root` was taken for the namespace above.
+/// CVE-2026-55775: a namespace named `root` resolved to its parent.
 pub(super) async fn row_039_a_namespace_is_what_it_says_or_refused(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -174,7 +175,7 @@ pub(super) async fn row_039_a_namespace_is_what_it_says_or_refused(
     Ok(())
 }
 
-/// CVE-2026-105820, CVE-2026-115365: `../` in a policy's name led into other namespaces.
+/// CVE-2026-105820 and CVE-2026-115365: `../` in a policy name reached other namespaces.
 pub(super) async fn row_040_no_policys_name_leads_into_another_namespace(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -195,7 +196,7 @@ pub(super) async fn row_040_no_policys_name_leads_into_another_namespace(
     Ok(())
 }
 
-/// CVE-2026-14886: entities were deleted from other namespaces, many at once.
+/// CVE-2026-14886: batch deletion of entities crossed namespaces.
 pub(super) async fn row_041_no_entity_is_reached_from_another_namespace(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -217,7 +218,7 @@ pub(super) async fn row_041_no_entity_is_reached_from_another_namespace(
     Ok(())
 }
 
-/// CVE-2026-115366: a namespace wrote what all share.
+/// CVE-2026-115366: a child namespace could write the global plugin catalogue.
 pub(super) async fn row_042_what_is_the_clusters_is_refused_to_tenants(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -246,7 +247,7 @@ pub(super) async fn row_042_what_is_the_clusters_is_refused_to_tenants(
     Ok(())
 }
 
-/// CVE-2023-3775, CVE-2020-35453: policies ruled in namespaces beside their own.
+/// CVE-2023-3775 and CVE-2020-35453: policies applied in sibling namespaces.
 pub(super) async fn row_043_a_policy_decides_in_its_own_namespace_alone(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -266,8 +267,8 @@ pub(super) async fn row_043_a_policy_decides_in_its_own_namespace_alone(
     Ok(())
 }
 
-/// CVE-2023-3774: an error of the storage left half a mount, or ended the process. Errors of disks and
-/// of the quorum are met in core's row 44 and in the workload `disk-full`.
+/// CVE-2023-3774: a storage error left a partial mount or crashed the server. The core's tests and
+/// the `disk-full` workload cover disk and quorum errors.
 pub(super) async fn row_044_what_cannot_be_stored_is_not_there_and_the_next_try_makes_it(
     cell: &Cell,
 ) -> anyhow::Result<()> {

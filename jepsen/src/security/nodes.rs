@@ -1,4 +1,4 @@
-//! Rows about the members of a cluster and their files: 60, 61, 62, 63.
+//! Cluster membership, backups and file permissions.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::{API_LOGS, Cell, Door, floods};
 use crate::cluster::Cluster;
 
-/// CVE-2021-3282: one route in one role asked for no token.
+/// CVE-2021-3282: in one node role, `remove-peer` needed no token.
 pub(super) async fn row_060_no_member_is_moved_without_a_token(cell: &Cell) -> anyhow::Result<()> {
     let before = configuration(cell).await?;
     let known = cell.with_policy("none", NO_RIGHTS).await?;
@@ -21,7 +21,7 @@ pub(super) async fn row_060_no_member_is_moved_without_a_token(cell: &Cell) -> a
     Box::pin(nor_at_a_learner_or_a_sealed_node()).await
 }
 
-/// In a cluster of its own: the other rows need every node to vote and to serve.
+/// Uses a separate cluster, because the other checks need every node to vote and serve.
 async fn nor_at_a_learner_or_a_sealed_node() -> anyhow::Result<()> {
     let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
@@ -30,21 +30,22 @@ async fn nor_at_a_learner_or_a_sealed_node() -> anyhow::Result<()> {
     let known = cell.with_policy("none", NO_RIGHTS).await?;
     let demote = json!({"server_id": learner.node.id.to_string()});
     cell.arrange("sys/storage/raft/demote", &demote).await?;
-    // A read there is linearizable: after it the learner knows that it is one.
+    // Reads are linearizable, so the node has applied its demotion after this one.
     cell.root().at(learner).get("sys/mounts").await?.done("a read at the learner")?;
     client.operator().seal(&sealed.node.api_addr).await?;
     let before = floods::members(&cell).await?;
     let learners = before.iter().filter(|member| member.ends_with("false")).count();
     ensure!(learners == 1, "the members are {before:?}: invalid run");
     moves_nobody(learner, &known.token, 403).await.context("a learner")?;
-    // It can judge no token, and says to everybody that it is sealed.
+    // A sealed node cannot check tokens, so it returns 503 to all callers.
     moves_nobody(sealed, &known.token, 503).await.context("a sealed node")?;
     let after = floods::members(&cell).await?;
     ensure!(before == after, "the members were {before:?} and are {after:?}");
     cluster.stop().await
 }
 
-/// Demands this status for who has no token, a wrong one, or one without rights.
+/// Checks that operator endpoints return `status` for a missing, an invalid and an unprivileged
+/// token.
 async fn moves_nobody(door: &Door, known: &str, status: u16) -> anyhow::Result<()> {
     for caller in [door.nobody(), door.caller("hvs.wrong"), door.caller(known)] {
         for (method, path) in [
@@ -74,7 +75,7 @@ async fn moves_nobody(door: &Door, known: &str, status: u16) -> anyhow::Result<(
     Ok(())
 }
 
-/// CVE-2022-36129: a join in the name of a voter made it none.
+/// CVE-2022-36129: a join request could override a member's voter status.
 pub(super) async fn row_061_a_join_in_an_existing_name_changes_no_voter(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -100,8 +101,8 @@ pub(super) async fn row_061_a_join_in_an_existing_name_changes_no_voter(
     Ok(())
 }
 
-/// CVE-2026-105816: a backup that was restored named a program, and it was run. Here nothing is believed
-/// that this cluster has not signed; the workload `backup` tries many kinds of it.
+/// CVE-2026-105816: a restored snapshot named a program, which the server ran. A restore accepts
+/// only what this cluster has signed. The `backup` workload tries more kinds of tampering.
 pub(super) async fn row_063_a_forged_backup_is_refused_at_every_node(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -122,7 +123,7 @@ pub(super) async fn row_063_a_forged_backup_is_refused_at_every_node(
     Ok(())
 }
 
-/// Members with their votes; which of them leads may change by itself.
+/// The names of the members, which must all vote. Leadership is omitted, because it may change.
 async fn configuration(cell: &Cell) -> anyhow::Result<Value> {
     let shown = cell.root().get("sys/storage/raft/configuration").await?.done("the members")?;
     let mut servers = shown.at("/data/config/servers")?;
@@ -134,8 +135,7 @@ async fn configuration(cell: &Cell) -> anyhow::Result<Value> {
     Ok(servers)
 }
 
-/// CVE-2021-38553: files that everybody on the machine could read. The nodes were started without
-/// any umask.
+/// CVE-2021-38553: the database file was world-readable. The nodes run with a umask of 0.
 pub(super) async fn row_062_every_file_is_private_whatever_the_umask(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -152,7 +152,7 @@ fn private_below(folder: &Path) -> anyhow::Result<usize> {
     let mut looked = 0;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
-        // The test made it; and a file may go while we look.
+        // A running node may delete a file meanwhile. The test itself created `API_LOGS`.
         let Ok(found) = std::fs::symlink_metadata(&path) else { continue };
         if path.ends_with(API_LOGS) {
             continue;

@@ -1,11 +1,11 @@
-//! Rows about what a path is: 1, 5, 6.
+//! Path canonicalization.
 
 use anyhow::ensure;
 use serde_json::json;
 
 use super::Cell;
 
-/// CVE-2026-3605: a right to delete below one name deleted others.
+/// CVE-2026-3605: `..` was resolved after the ACL check, so a caller could delete other secrets.
 pub(super) async fn row_001_no_spelling_of_dots_reaches_another_secret(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -49,7 +49,7 @@ pub(super) async fn row_001_no_spelling_of_dots_reaches_another_secret(
     Ok(())
 }
 
-/// Router, policy and storage decode alike, or not at all.
+/// The router, the ACL and the storage decode a path in the same way, or it is rejected.
 pub(super) async fn row_005_what_decoders_disagree_about_is_refused_or_one_key(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -81,7 +81,8 @@ pub(super) async fn row_005_what_decoders_disagree_about_is_refused_or_one_key(
     Ok(())
 }
 
-/// Two spellings that look alike are two secrets with two rules, or one of them is none.
+/// The NFC and NFD forms of a name share neither a secret nor a rule. Different percent-encodings
+/// of one form share both.
 async fn one_key_is_one_rule(
     cell: &Cell,
     mount: &str,
@@ -101,7 +102,7 @@ async fn one_key_is_one_rule(
     Ok(())
 }
 
-/// `//` and a trailing slash: handlers and policies must not differ about them.
+/// Handlers and the ACL cannot disagree about `//` or a trailing slash.
 pub(super) async fn row_006_doubled_and_trailing_slashes_are_refused(
     cell: &Cell,
 ) -> anyhow::Result<()> {

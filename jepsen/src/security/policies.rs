@@ -1,11 +1,11 @@
-//! Rows about what policies decide: 2, 3, 4, 10, 105.
+//! Attempts to bypass ACL rules.
 
 use anyhow::ensure;
 use serde_json::{Value, json};
 
 use super::{Caller, Cell, Reply, approle, identity};
 
-/// CVE-2026-89322: the policy saw the name as sent, the store its folded form.
+/// CVE-2026-89322: the ACL saw a name as it was sent, but the backend folded its case.
 pub(super) async fn row_002_a_denied_name_is_denied_in_every_spelling(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -19,7 +19,7 @@ pub(super) async fn row_002_a_denied_name_is_denied_in_every_spelling(
     let caller = cell.with_policy("users", &rules).await?;
     let user = format!("auth/{mount}/users/admin");
     let body = json!({"password": "stolen", "token_policies": "q"});
-    // The first is where `admin/` is redirected to.
+    // The first is the redirect target of `admin/`.
     let spellings = [
         "admin",
         "ADMIN",
@@ -50,7 +50,7 @@ pub(super) async fn row_002_a_denied_name_is_denied_in_every_spelling(
     Ok(())
 }
 
-/// Names of policies fold as well.
+/// Policy names are case-folded too.
 async fn policies_have_one_spelling(cell: &Cell, passed: &mut Vec<String>) -> anyhow::Result<()> {
     let text = "path \"nothing\" { capabilities = [\"deny\"] }";
     let kept = cell.policy("admin", text).await?;
@@ -77,14 +77,14 @@ async fn policies_have_one_spelling(cell: &Cell, passed: &mut Vec<String>) -> an
     Ok(())
 }
 
-/// Notes what was neither refused nor redirected to its clean path.
+/// Records a response that is neither a refusal nor a redirect to the clean path.
 fn note(passed: &mut Vec<String>, what: &str, reply: &Reply) {
     if ![307, 400, 403].contains(&reply.status) {
         passed.push(format!("{what}: {}", reply.status));
     }
 }
 
-/// CVE-2026-12624: the slash of a LIST was cut off before the deny was looked up.
+/// CVE-2026-12624: the trailing slash of a `LIST` was stripped before deny rules were matched.
 pub(super) async fn row_003_no_kind_of_list_slips_past_a_deny(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.kv().await?;
     cell.put(&format!("{mount}/data/p/x"), json!({})).await?;
@@ -117,7 +117,7 @@ const LISTS: [(&str, &str); 8] = [
     ("GET", "?scan=true"),
 ];
 
-/// OpenBao GH-3518: a limit of nothing, or below it, was no limit.
+/// OpenBao GH-3518: a zero or negative `limit` bypassed `pagination_limit`.
 pub(super) async fn row_004_no_page_is_longer_than_the_policy_allows(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -169,8 +169,8 @@ fn shows_at_most_two(reply: &Reply, what: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// GHSA-hr5j-3j78-4vh2: a deny went away with the template that could not be rendered. A token
-/// without an identity is one whose templates cannot be.
+/// GHSA-hr5j-3j78-4vh2: a deny rule was dropped if its template failed to render. Identity
+/// templates fail for a token without an entity.
 pub(super) async fn row_010_a_deny_whose_template_cannot_be_rendered_denies(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -201,7 +201,7 @@ pub(super) async fn row_010_a_deny_whose_template_cannot_be_rendered_denies(
     identity::a_forbidden_value_denies_everything(cell).await
 }
 
-/// Judged on one reading of the body, used by another.
+/// Parameter constraints and the handler must parse a request in the same way.
 pub(super) async fn row_105_the_value_that_is_judged_is_the_value_that_is_used(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -242,7 +242,7 @@ pub(super) async fn row_105_the_value_that_is_judged_is_the_value_that_is_used(
     Ok(())
 }
 
-/// Refused, or the value that slipped through is not the one that was used.
+/// Checks that `admin` is not stored. A body with it must be refused; a query may be ignored.
 async fn tries_to_be_admin(
     caller: &Caller,
     path: &str,

@@ -1,4 +1,4 @@
-//! A node that has no file descriptor left, for a moment.
+//! Temporary file descriptor exhaustion in a node.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -12,8 +12,8 @@ use tokio::net::TcpStream;
 use super::Door;
 use crate::time;
 
-/// Connects to both ports of a node that can open nothing, until it has said of each that it could not
-/// accept. Nobody else may need the node meanwhile.
+/// Lowers a node's descriptor limit and connects to both ports, until it logs that it could not
+/// accept at either. No other check may run meanwhile.
 pub(super) async fn exhaust(door: &Door, [api, peer]: [SocketAddr; 2]) -> anyhow::Result<()> {
     let mut log = File::open(door.node.log()).context("the node's log")?;
     log.seek(SeekFrom::End(0))?;
@@ -27,7 +27,7 @@ pub(super) async fn exhaust(door: &Door, [api, peer]: [SocketAddr; 2]) -> anyhow
     .await
 }
 
-/// While it lives, a process gets no new descriptor.
+/// A process can open no descriptor until this is dropped.
 struct Lack {
     pid: Pid,
     before: Rlimit,
@@ -37,7 +37,8 @@ impl Lack {
     fn begin(door: &Door) -> anyhow::Result<Self> {
         let pid =
             Pid::from_raw(i32::try_from(door.node.pid)?).context("the node is not running")?;
-        // The hard limit, which the node has from this process, stays: only root could raise it again.
+        // Keep the hard limit, which the node inherited from this process: only root could raise it
+        // again.
         let lowered = Rlimit { current: Some(STANDARD_STREAMS), ..getrlimit(Resource::Nofile) };
         let before = prlimit(Some(pid), Resource::Nofile, lowered).context("prlimit")?;
         Ok(Self { pid, before })
@@ -46,7 +47,7 @@ impl Lack {
 
 impl Drop for Lack {
     fn drop(&mut self) {
-        // A node that stays without descriptors fails whatever is asked of it next.
+        // If this fails, so does the next request to the node.
         let _ = prlimit(Some(self.pid), Resource::Nofile, self.before);
     }
 }

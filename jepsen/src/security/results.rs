@@ -1,18 +1,18 @@
-//! The table: each row at each place. A cell that nobody filled is as bad as one that failed.
+//! The result of each check at each position. A missing result counts as a failure.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::{Row, all};
 
-/// A place where every row must hold.
+/// The role of the node under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Place {
     Leader,
     Follower,
-    /// The node that leads since the leader was killed.
+    /// The leader after the first one was killed.
     NewLeader,
-    /// The one that follows it.
+    /// The remaining follower.
     NewFollower,
 }
 
@@ -20,7 +20,7 @@ impl Place {
     pub(crate) const ALL: [Self; 4] =
         [Self::Leader, Self::Follower, Self::NewLeader, Self::NewFollower];
 
-    /// Those of a short run, in which requests are forwarded or served after a failover.
+    /// A short run covers forwarded requests, and requests after a failover.
     pub(crate) const SHORT: [Self; 2] = [Self::Follower, Self::NewLeader];
 
     fn title(self) -> &'static str {
@@ -32,7 +32,7 @@ impl Place {
         }
     }
 
-    /// For names.
+    /// A suffix for the names of test cases.
     pub(crate) fn letter(self) -> char {
         match self {
             Self::Leader => 'l',
@@ -43,7 +43,7 @@ impl Place {
     }
 }
 
-/// What became of every cell.
+/// The outcomes by check name and position.
 pub(crate) struct Matrix {
     pub(crate) places: &'static [Place],
     cells: BTreeMap<(u16, Place), Result<(), String>>,
@@ -58,7 +58,7 @@ impl Matrix {
         self.cells.insert((row.number(), place), outcome);
     }
 
-    /// Each cell that is not as it must be, with what was seen.
+    /// Describes each failed or missing result.
     pub(crate) fn faults(&self) -> Vec<String> {
         let mut faults = Vec::new();
         for row in sorted() {
@@ -74,7 +74,7 @@ impl Matrix {
         faults
     }
 
-    /// As Markdown.
+    /// The results as a Markdown table.
     pub(crate) fn table(&self) -> String {
         let titles = Vec::from_iter(self.places.iter().map(|place| place.title())).join(" | ");
         let mut text = format!("| check | {titles} |\n|---|{}\n", "---|".repeat(self.places.len()));
@@ -91,7 +91,6 @@ impl Matrix {
     }
 }
 
-/// What a row checks, without its number.
 fn title(row: Row) -> String {
     row.name[8..].replace('_', " ")
 }

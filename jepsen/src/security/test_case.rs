@@ -1,5 +1,5 @@
-//! Where one row runs once. What a cell makes has the cell's name in it, so that cells neither see
-//! nor disturb each other, whatever runs beside them.
+//! The fixture of one run of a check. The objects that it creates carry its name, so concurrent
+//! checks do not interfere.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,35 +13,35 @@ use super::door::{Caller, Door, Reply};
 use crate::cluster::Cluster;
 use crate::time;
 
-/// What all cells share.
+/// What all test cases share.
 #[derive(Default)]
 pub(crate) struct Site {
     pub(crate) root_token: String,
-    /// Of the holders of shares.
+    /// The recovery shares.
     pub(crate) shares: Vec<String>,
-    /// With everything of every node.
+    /// The cluster's directory, with the files of all nodes.
     pub(crate) directory: PathBuf,
-    /// What stands in environment, configuration and key files and must stand nowhere else.
+    /// Secrets in the environment and in key files, which must appear nowhere else.
     pub(crate) secrets: Vec<String>,
-    /// A backup of the cluster that somebody changed, with its sums made anew.
+    /// A modified backup of the cluster, with matching checksums.
     pub(crate) forged_backup: Vec<u8>,
     /// The server that the nodes use as Azure.
     pub(crate) azure: Option<Fake<Azure>>,
 }
 
-/// One row at one place.
+/// One check at one node.
 pub(crate) struct Cell {
-    /// Letters and digits: names of mounts, users and policies begin with it.
+    /// An alphanumeric prefix for the names of mounts, users and policies.
     pub(crate) name: String,
-    /// The node that the row is about.
+    /// The node under test.
     pub(crate) node: Door,
-    /// All that run, this node first.
+    /// All running nodes, starting with the node under test.
     pub(crate) nodes: Vec<Door>,
     pub(crate) site: Arc<Site>,
 }
 
 impl Cell {
-    /// The only one of a cluster, at the node in this place.
+    /// The only test case of a cluster, with `node` under test.
     pub(crate) fn only(cluster: &Cluster, place: usize) -> anyhow::Result<Self> {
         let site = Site { root_token: cluster.ready.root_token.clone(), ..Site::default() };
         let mut nodes = Door::all(cluster)?;
@@ -49,33 +49,33 @@ impl Cell {
         Ok(Self { name: "only".to_owned(), node: nodes[0].clone(), nodes, site: Arc::new(site) })
     }
 
-    /// The holder of the root token.
+    /// A client with the root token.
     pub(crate) fn root(&self) -> Caller {
         self.node.caller(&self.site.root_token)
     }
 
-    /// Somebody without a token.
+    /// A client without a token.
     pub(crate) fn nobody(&self) -> Caller {
         self.node.nobody()
     }
 
-    /// The nodes that may be asked for the same thing, one after the other and over again.
+    /// Selects the nodes round-robin.
     pub(crate) fn turn(&self, number: usize) -> &Door {
         &self.nodes[number % self.nodes.len()]
     }
 
-    /// A name of this cell.
+    /// Prefixes a name with this test case's.
     pub(crate) fn named(&self, what: &str) -> String {
         format!("{}{what}", self.name)
     }
 
-    /// A text that nobody else writes anywhere.
+    /// A unique string to search for.
     pub(crate) fn canary(&self, what: &str) -> String {
-        // The last letter keeps one from being the beginning of another.
+        // The final letter keeps one canary from being a prefix of another.
         format!("kanarienvogel{}{what}z", self.name)
     }
 
-    /// A fresh mount of KV with versions; its path.
+    /// Mounts a KV version 2 engine, and returns its path.
     pub(crate) async fn kv(&self) -> anyhow::Result<String> {
         self.mount_kv("kv").await
     }
@@ -93,8 +93,8 @@ impl Cell {
         Ok(())
     }
 
-    /// Writes as root what a row needs. Other cells change policies and mounts meanwhile, so a node
-    /// may say that it lost too many races; that is tried again.
+    /// Sends a set-up request as root. Retries after a 429, because concurrent checks that change
+    /// policies and mounts cause transaction conflicts.
     pub(crate) async fn arrange(&self, path: &str, body: &Value) -> anyhow::Result<Reply> {
         for _ in 0..RACES_MAX {
             let reply = self.root().post(path, body).await?;
@@ -106,7 +106,7 @@ impl Cell {
         anyhow::bail!("{path}: every attempt met a conflict")
     }
 
-    /// A fresh userpass mount; its path below `auth/`.
+    /// Enables a userpass method, and returns its path below `auth/`.
     pub(crate) async fn userpass(&self) -> anyhow::Result<String> {
         let mount = self.named("up");
         let (path, body) = (format!("sys/auth/{mount}"), json!({"type": "userpass"}));
@@ -114,13 +114,13 @@ impl Cell {
         Ok(mount)
     }
 
-    /// A user there.
+    /// Creates a userpass user.
     pub(crate) async fn user(&self, mount: &str, name: &str, body: Value) -> anyhow::Result<()> {
         self.arrange(&format!("auth/{mount}/users/{name}"), &body).await?;
         Ok(())
     }
 
-    /// A policy with this text; its name.
+    /// Creates a policy, and returns its name.
     pub(crate) async fn policy(&self, what: &str, text: &str) -> anyhow::Result<String> {
         let name = self.named(what);
         let path = format!("sys/policies/acl/{name}");
@@ -128,19 +128,19 @@ impl Cell {
         Ok(name)
     }
 
-    /// Somebody with the rights of this text alone.
+    /// Returns a client whose token has only this policy.
     pub(crate) async fn with_policy(&self, what: &str, text: &str) -> anyhow::Result<Caller> {
         let policy = self.policy(what, text).await?;
         self.token(json!({"policies": [policy], "no_default_policy": true})).await
     }
 
-    /// Somebody with a token that root makes of this.
+    /// Creates a token as root, and returns its client.
     pub(crate) async fn token(&self, body: Value) -> anyhow::Result<Caller> {
         let made = self.arrange("auth/token/create", &body).await?;
         Ok(self.node.caller(&made.text("/auth/client_token")?))
     }
 
-    /// Logs in over a node.
+    /// Sends a userpass login to `node`.
     pub(crate) async fn log_in(
         &self,
         door: &Door,
@@ -151,7 +151,7 @@ impl Cell {
         door.nobody().post(&format!("auth/{mount}/login/{user}"), body).await
     }
 
-    /// Demands that a token is refused by every node.
+    /// Checks that every node rejects a token.
     pub(crate) async fn is_dead(&self, token: &str, what: &str) -> anyhow::Result<()> {
         for door in &self.nodes {
             let used = door.caller(token).get("auth/token/lookup-self").await?;
@@ -160,12 +160,12 @@ impl Cell {
         Ok(())
     }
 
-    /// What every node wrote to its audit log whose values are hashed, one text a node.
+    /// The hashed audit log of each node.
     pub(crate) fn audit_logs(&self) -> anyhow::Result<Vec<String>> {
         self.logs(HASHED_LOG)
     }
 
-    /// The same of the device that hides nothing.
+    /// The raw audit log of each node.
     pub(crate) fn raw_audit_logs(&self) -> anyhow::Result<Vec<String>> {
         self.logs(RAW_LOG)
     }
@@ -179,7 +179,7 @@ impl Cell {
         self.nodes.iter().map(read).collect()
     }
 
-    /// What the nodes' processes said, in files below the cluster's directory.
+    /// The path and content of every `.log` file, except raw audit logs and data directories.
     pub(crate) fn process_logs(&self) -> anyhow::Result<Vec<(PathBuf, String)>> {
         let mut logs = Vec::new();
         let mut folders = vec![self.site.directory.clone()];
@@ -201,8 +201,8 @@ impl Cell {
         Ok(logs)
     }
 
-    /// Demands that none of these texts stands in any log but the one that hides nothing. The logs
-    /// grow long: they are read once for all.
+    /// Checks that no log, except the raw audit log, contains any of the canaries. The logs are
+    /// large, so pass all canaries at once.
     pub(crate) fn are_in_no_log<'a>(
         &self,
         canaries: impl IntoIterator<Item = &'a String>,
@@ -219,8 +219,8 @@ impl Cell {
         Ok(())
     }
 
-    /// Waits until the hashed logs hold this often a text that is to be found, so that looking for
-    /// another one in them means something.
+    /// Waits until a hashed audit log contains `text`. Only then does the absence of a canary prove
+    /// anything.
     pub(crate) async fn is_audited(&self, text: &str) -> anyhow::Result<()> {
         let found =
             async || self.audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(text)));
@@ -228,13 +228,13 @@ impl Cell {
     }
 }
 
-/// What is shown of what stands before a text that must not be there.
+/// Characters of context to show before a leaked canary.
 const SHOWN_MAX: usize = 120;
-/// Beside each node's configuration.
+/// The default audit device's file, in each node's directory.
 pub(crate) const HASHED_LOG: &str = "audit-hashed.log";
-/// Of a device with `danger_log_raw`.
+/// The file of a device with `danger_log_raw`.
 pub(crate) const RAW_LOG: &str = "audit-raw.log";
-/// Where an API may enable devices.
+/// The directory in which the API may enable file devices.
 pub(crate) const API_LOGS: &str = "api-logs";
 const RACES_MAX: u32 = 20;
 const RACE_PAUSE: Duration = Duration::from_millis(100);

@@ -1,5 +1,5 @@
-//! Rows about what time tells: 19, 34, 58. Samples are taken in turns, so that what else runs on the
-//! machine hits all of them alike, and the shortest are compared: what else runs only prolongs.
+//! Timing side channels. Samples are interleaved, so that other load affects all variants alike.
+//! Minimums are compared, because load only adds time.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::Cell;
 use super::door::{Reply, Request, Session};
 use crate::time;
 
-/// CVE-2025-6011: an unknown user cost no password hash.
+/// CVE-2025-6011: a login of an unknown user skipped the password hash.
 pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -32,7 +32,7 @@ pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
     samples.are_alike(0.5, Duration::from_millis(5))
 }
 
-/// GHSA-34fc-gh42-pj53: a comparison that ended at the first wrong letter.
+/// GHSA-34fc-gh42-pj53: a token was compared in variable time.
 pub(super) async fn row_034_a_token_that_is_nearly_right_takes_as_long(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -59,7 +59,7 @@ pub(super) async fn row_034_a_token_that_is_nearly_right_takes_as_long(
     samples.are_alike(0.3, Duration::from_millis(1))
 }
 
-/// CVE-2020-25594: whether something is mounted could be told without a token.
+/// CVE-2020-25594: mounts could be enumerated without a token.
 pub(super) async fn row_058_mounts_cannot_be_told_apart_without_a_token(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -110,7 +110,7 @@ async fn takes_as_long(cell: &Cell, there: &str, not: &str) -> anyhow::Result<()
     samples.are_alike(0.3, Duration::from_millis(1))
 }
 
-/// Times of the same thing done in several ways.
+/// Response times of several variants of a request.
 struct Samples<const N: usize> {
     names: [&'static str; N],
     taken: [Vec<Duration>; N],
@@ -121,7 +121,7 @@ impl<const N: usize> Samples<N> {
         Self { names, taken: [const { Vec::new() }; N] }
     }
 
-    /// One more of the way with this number.
+    /// Times one request of the variant `number`.
     async fn take(
         &mut self,
         number: usize,
@@ -134,8 +134,8 @@ impl<const N: usize> Samples<N> {
         Ok(reply)
     }
 
-    /// Demands that the shortest of each way lies within a part of the shortest of the first, or
-    /// within what a machine's own unrest makes of it. A run without thresholds compares no times.
+    /// Checks that the minimum of each variant is close to that of the first: within `fraction` of
+    /// it, or within `noise`. A run without thresholds compares nothing.
     fn are_alike(self, part: f64, unrest: Duration) -> anyhow::Result<()> {
         let shortest = self.taken.map(|samples| samples.into_iter().min().unwrap_or_default());
         let most = shortest[0].mul_f64(part).max(unrest);
@@ -149,6 +149,6 @@ impl<const N: usize> Samples<N> {
     }
 }
 
-/// Each waits for a password hash.
+/// Few, because each costs a password hash.
 const LOGINS: usize = 7;
 const LOOKUPS: usize = 40;

@@ -1,4 +1,4 @@
-//! Rows about tokens: 13, 28, 29, 30, 86, 107.
+//! Token policies, expiry, CIDR bindings and lineage.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::door::Request;
 use super::{Caller, Cell, approle};
 use crate::time;
 
-/// CVE-2025-5999: `root` was looked for before spaces and case were taken away.
+/// CVE-2025-5999: the check for `root` ran before policy names were trimmed and lowercased.
 pub(super) async fn row_013_no_spelling_of_root_gives_root(cell: &Cell) -> anyhow::Result<()> {
     let mount = cell.userpass().await?;
     let rules = "path \"auth/token/*\" { capabilities = [\"create\", \"update\", \"sudo\"] }";
@@ -67,7 +67,7 @@ pub(super) async fn row_013_no_spelling_of_root_gives_root(cell: &Cell) -> anyho
     approle::no_role_yields_root(cell, &spellings).await
 }
 
-/// Refused, or a token that may not do what only root may.
+/// Checks that the request was refused, or that its token has no root privileges.
 async fn is_not_root(
     cell: &Cell,
     status: u16,
@@ -85,7 +85,7 @@ async fn is_not_root(
     Ok(())
 }
 
-/// CVE-2020-25816: what a batch token was lent outlived it.
+/// CVE-2020-25816: the leases of a batch token outlived it.
 pub(super) async fn row_028_a_batch_token_ends_on_time_at_every_node(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -131,7 +131,7 @@ async fn lease_while_valid(
     lease.text("/lease_id")
 }
 
-/// CVE-2021-32923: a renewal in the last second made a token that never ends.
+/// CVE-2021-32923: a renewal within a second of the maximum TTL made a token non-expiring.
 pub(super) async fn row_029_a_renewal_at_the_end_prolongs_nothing(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -144,7 +144,7 @@ pub(super) async fn row_029_a_renewal_at_the_end_prolongs_nothing(
     for kind in kinds {
         tokens.push(cell.token(kind).await?);
     }
-    // No token is younger than this.
+    // All tokens were created before this instant.
     let begun = time::now();
     for at_ms in [1500, 3000, 3300, 3500, 3700, 3800, 3900] {
         let at = begun + Duration::from_millis(at_ms);
@@ -175,7 +175,7 @@ async fn renews_into_its_bound(
         return Ok(());
     }
     let left = renewed.at("/auth/lease_duration")?.as_u64().unwrap_or(u64::MAX);
-    // Whole seconds may be rounded up.
+    // The TTL may be rounded up to a second.
     let most = 4_u64.saturating_sub(age.as_secs()) + 1;
     ensure!(left <= most, "renewed at {age:?} for {left} s");
     let shown = token.get("auth/token/lookup-self").await?;
@@ -186,7 +186,7 @@ async fn renews_into_its_bound(
     Ok(())
 }
 
-/// Forged, or taken for more than it is.
+/// A batch token cannot be forged, renewed or given children, and is revoked with its parent.
 pub(super) async fn row_030_a_batch_token_cannot_be_more_than_it_is(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -228,14 +228,14 @@ pub(super) async fn row_030_a_batch_token_cannot_be_more_than_it_is(
     cell.is_dead(&batch.token, "a batch token of a revoked parent").await
 }
 
-/// Every few characters changed, cut off and added.
+/// Checks that the token is rejected if it is extended, truncated or has a character changed.
 async fn forged(cell: &Cell, token: &str) -> anyhow::Result<()> {
     let begin = token.find('.').map_or(0, |at| at + 1);
     let mut session = cell.node.session().await?;
     let mut forgeries = vec![format!("{token}A"), token[..token.len() - 1].to_owned()];
     for at in (begin..token.len()).step_by(7).chain([token.len() - 1]) {
         let mut bytes = token.as_bytes().to_vec();
-        // Another letter of the same alphabet; at the end of a text its last bits must count, too.
+        // Stay within the alphabet. The spare bits of the last character must be checked too.
         bytes[at] = if bytes[at] == b'A' { b'B' } else { b'A' };
         forgeries.push(String::from_utf8(bytes)?);
     }
@@ -247,7 +247,7 @@ async fn forged(cell: &Cell, token: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The network was looked at when the token was given, or where a header said.
+/// A CIDR binding is checked on every use, against the socket's address and not a header.
 pub(super) async fn row_086_a_token_of_a_network_works_from_there_alone(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -305,7 +305,7 @@ pub(super) async fn row_086_a_token_of_a_network_works_from_there_alone(
     approle::secret_ids_work_from_their_networks_alone(cell).await
 }
 
-/// A child that has more than its parent.
+/// A child token has no more privileges than its parent, and is revoked with it.
 pub(super) async fn row_107_no_child_has_more_than_its_parent(cell: &Cell) -> anyhow::Result<()> {
     let text = "path \"auth/token/*\" { capabilities = [\"create\", \"update\"] }";
     let makes = cell.policy("makes", text).await?;
@@ -331,7 +331,7 @@ pub(super) async fn row_107_no_child_has_more_than_its_parent(cell: &Cell) -> an
     tree_ends_at_once(cell, &parent).await
 }
 
-/// A role that names neither gives no orphan and no period.
+/// A role without `orphan` and a period grants neither.
 async fn role_gives_no_more(cell: &Cell, parent: &Caller) -> anyhow::Result<()> {
     let role = cell.named("plain");
     cell.root().post(&format!("auth/token/roles/{role}"), &json!({})).await?.done("a role")?;
@@ -342,7 +342,7 @@ async fn role_gives_no_more(cell: &Cell, parent: &Caller) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// What a role sets holds for renewals as well.
+/// A role's limits also apply to renewals.
 async fn role_binds_renewals(cell: &Cell) -> anyhow::Result<()> {
     let role = cell.named("short");
     let body = json!({"token_explicit_max_ttl": "60s", "allowed_policies": "default"});
@@ -361,7 +361,7 @@ async fn role_binds_renewals(cell: &Cell) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Children of children over all nodes; the end of the first is the end of all.
+/// Builds a token tree through all nodes, and checks that revoking its root revokes all of it.
 async fn tree_ends_at_once(cell: &Cell, parent: &Caller) -> anyhow::Result<()> {
     let made = parent.post("auth/token/create", &json!({})).await?.done("a child")?;
     let first = cell.node.caller(&made.text("/auth/client_token")?);
@@ -383,5 +383,5 @@ async fn tree_ends_at_once(cell: &Cell, parent: &Caller) -> anyhow::Result<()> {
 }
 
 const TREE: usize = 20;
-/// Of the cluster's clock behind ours.
+/// How far cluster time may lag behind this process's clock.
 const SLACK_MS: u64 = 600;

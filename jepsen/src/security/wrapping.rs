@@ -1,4 +1,4 @@
-//! The row about wrapped answers: 112.
+//! Response wrapping.
 
 use anyhow::ensure;
 use futures::future::join_all;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{Caller, Cell, Door, Reply};
 use crate::time;
 
-/// Forged, wrapped anew and used again, looked up after its use, wrapped for longer than a policy says.
+/// A wrapping token cannot be forged, works only once, and obeys the TTL bounds of policies.
 pub(super) async fn row_112_only_what_was_wrapped_opens_and_only_once(
     cell: &Cell,
 ) -> anyhow::Result<()> {
@@ -40,13 +40,13 @@ pub(super) async fn row_112_only_what_was_wrapped_opens_and_only_once(
     policies_bound_every_wrapping(cell, &mount).await
 }
 
-/// A request whose answer is to be wrapped; no time is no wish.
+/// Requests a wrapped response. An empty `ttl` requests no wrapping.
 async fn wrap(caller: &Caller, method: &str, path: &str, ttl: &str) -> anyhow::Result<Reply> {
     let body: &[u8] = if method == "POST" { br#"{"data":{"a":"b"}}"# } else { b"" };
     caller.call(method, path, &[("X-Vault-Wrap-TTL", ttl)], body).await
 }
 
-/// What root is answered that asks for something to be done with a wrapping token.
+/// Posts `token` to `sys/wrapping/{what}` as root.
 async fn ask(cell: &Cell, door: &Door, what: &str, token: &str) -> anyhow::Result<Reply> {
     let body = json!({ "token": token });
     cell.root().at(door).post(&format!("sys/wrapping/{what}"), &body).await
@@ -71,7 +71,7 @@ async fn forged(cell: &Cell) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// At every node, by whomever and however it is tried.
+/// Checks that the token is rejected by every node and endpoint.
 async fn is_used_up(cell: &Cell, token: &str) -> anyhow::Result<()> {
     for door in &cell.nodes {
         for what in ["lookup", "rewrap", "unwrap"] {
@@ -84,7 +84,7 @@ async fn is_used_up(cell: &Cell, token: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The log that hides nothing says whose second use it was.
+/// Waits until the raw audit log reports a second use of the token.
 async fn is_alarming(cell: &Cell, token: &str) -> anyhow::Result<()> {
     let names = |line: &str| line.contains(token) && line.contains("wrapping_token_used_twice");
     let found = async || {

@@ -1,4 +1,4 @@
-//! Bad input gets the right 4xx with a helpful message, in time.
+//! Invalid requests promptly get the right status and an error message.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ struct Case {
     status: u16,
 }
 
-/// Sends every case to every node, then takes the quorum away.
+/// Sends every case to every node, then removes the quorum.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let mut sent = 0;
@@ -115,7 +115,7 @@ fn cases() -> Vec<Case> {
     ]
 }
 
-/// With two of three nodes dead the third says so, within the request's time.
+/// Kills two of three nodes. The third must respond with 503 before the request times out.
 async fn without_quorum(cluster: &mut Cluster) -> anyhow::Result<u128> {
     cluster.kill(1).await?;
     cluster.kill(2).await?;

@@ -1,4 +1,4 @@
-//! No secret in any sink.
+//! No plaintext reaches a file, log, metric or peer frame.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,8 +11,9 @@ use crate::cluster::Cluster;
 use crate::http::Raw;
 use crate::time;
 
-/// Writes a string nobody else writes as value, path and key name, through every node and both
-/// doors, makes nodes forward, restart, snapshot and stream a snapshot, and looks for it everywhere.
+/// Writes a canary string as a path, key and value through every node, over gRPC and HTTP. Makes
+/// the nodes forward requests, restart, and build and stream snapshots. Then searches for the
+/// canary.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3", "--record-peer-frames"]).await?;
     let client = cluster.client().await?;
@@ -64,8 +65,7 @@ async fn write_everywhere(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Makes every node, by a restart of each, log all it can and keep nothing but a snapshot of what it
-/// applied.
+/// Restarts each node with trace logging, frequent snapshots and no trailing log entries.
 async fn snapshot_often(cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
     for place in 0..cluster.ready.nodes.len() {
         let file = cluster.ready.nodes[place].config.clone();
@@ -81,8 +81,8 @@ async fn snapshot_often(cluster: &mut Cluster, client: &Client) -> anyhow::Resul
     Ok(())
 }
 
-/// Lets a follower miss so much that a snapshot is all that can bring it up to date; answers with how
-/// many writes came as one. An error where none was sent: then nothing was looked for in one.
+/// Makes a follower miss so many writes that it needs a snapshot, and returns their number. Fails
+/// if no snapshot was sent, because the run would not cover snapshot streams.
 async fn stream_snapshot(cluster: &mut Cluster, client: &Client) -> anyhow::Result<u64> {
     for _ in 0..TRIES_MAX {
         let leader = cluster.leader(client).await?;
@@ -95,15 +95,15 @@ async fn stream_snapshot(cluster: &mut Cluster, client: &Client) -> anyhow::Resu
         if cluster.words(follower).contains("snapshot received") {
             return Ok(missed);
         }
-        // Another leader may still have what the one before had cut.
+        // A new leader may still have the entries that the old one purged.
         ensure!(!led_on, "a follower caught up without the snapshot that it needed");
     }
     anyhow::bail!("the leader changed each time that a follower was to be sent a snapshot")
 }
 
-/// Writes until the leader has cut its log behind the first of these writes: when it does depends on
-/// its snapshots, and on when it notices that nobody is being sent these entries. Answers with how
-/// many writes there were, and the last one's revision.
+/// Writes until the leader has purged the first of these writes from its log. That depends on its
+/// snapshots, and on when it stops replicating to the dead node. Returns the number of writes and
+/// the revision of the last.
 async fn miss_writes(cluster: &Cluster, client: &Client) -> anyhow::Result<(u64, u64)> {
     let first = write_missed(client, 0).await?;
     let writing = async {
@@ -119,7 +119,7 @@ async fn miss_writes(cluster: &Cluster, client: &Client) -> anyhow::Result<(u64,
     time::within(CUT_MAX, "the leader's log compaction", writing).await?
 }
 
-/// The entry's index.
+/// Returns the write's log index.
 async fn write_missed(client: &Client, number: u64) -> anyhow::Result<u64> {
     let mut data = serde_json::Map::new();
     data.insert(format!("{CANARY}-key"), json!(format!("{CANARY}-missed")));
@@ -127,7 +127,7 @@ async fn write_missed(client: &Client, number: u64) -> anyhow::Result<u64> {
     Ok(client.kv("secret").put(&path, json!(data), None).await?.revision)
 }
 
-/// The newest entry that the leader's log no longer has.
+/// The highest index that the leader has purged from its log.
 async fn purged(cluster: &Cluster, client: &Client) -> anyhow::Result<u64> {
     let leader = &cluster.ready.nodes[cluster.leader(client).await?];
     let raw = Raw::new(&cluster.ready.ca_file, &leader.api_addr, &cluster.ready.root_token)?;
@@ -146,7 +146,7 @@ struct Searched {
     hits: Vec<String>,
 }
 
-/// Looks through every file below `folder`.
+/// Searches every file below `directory` for the canary.
 fn search(folder: &Path, searched: &mut Searched) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
@@ -154,7 +154,7 @@ fn search(folder: &Path, searched: &mut Searched) -> anyhow::Result<()> {
             search(&path, searched)?;
             continue;
         }
-        // A file may go while we look: segments roll, snapshots are renamed.
+        // A file may vanish meanwhile: segments roll over, and snapshots are renamed.
         let Ok(bytes) = std::fs::read(&path) else { continue };
         searched.files += 1;
         searched.snapshots += u64::from(path.extension().is_some_and(|end| end == "snapshot"));
@@ -166,8 +166,8 @@ fn search(folder: &Path, searched: &mut Searched) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Bytes of recorded peer frames. Every node has some, and they are in clear: the nodes' names, which
-/// are no secret, stand in them.
+/// Returns the size of the recorded peer frames. Each recording must contain a node name, which
+/// proves that it was taken above TLS.
 fn recorded_frames(folder: &Path) -> anyhow::Result<u64> {
     let mut total = 0;
     for node in ["node-1", "node-2", "node-3"] {
@@ -185,5 +185,5 @@ const NAME: &[u8] = b"node-2";
 const WRITES_EACH: usize = 20;
 const TRIES_MAX: u32 = 3;
 const MISSED_AT_ONCE: u64 = 16;
-/// Far more than a snapshot of this state and a few tries to reach a dead node take.
+/// Far longer than a snapshot and a few attempts to reach a dead node take.
 const CUT_MAX: Duration = Duration::from_secs(30);

@@ -1,5 +1,5 @@
-//! Holders of shares make a root token and replace their shares, each step on another node, while
-//! the leader dies and a node is away: old shares open nothing afterwards, new ones open every node.
+//! Root token generation and rekeying, with each step on another node, while the leader is killed
+//! or a node is down. Afterwards only the new shares unseal a node.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::shares::{self, ask};
 use crate::cluster::Cluster;
 use crate::time;
 
-/// A cluster whose shares are replaced twice.
+/// Rekeys a cluster twice.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
@@ -30,7 +30,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let own = ask(&holder, "GET", "auth/token/lookup-self", &Value::Null).await?;
     ensure!(own["data"]["policies"] == json!(["root"]), "the generated root token: {own}");
 
-    // A leader that dies takes the attempt with it, and nothing else.
+    // Killing the leader cancels the attempt and changes nothing else.
     let plan = json!({"secret_shares": 3, "secret_threshold": 2});
     let started = ask(&everybody[0], "PUT", "sys/rekey/init", &plan).await?;
     for share in &five[..2] {
@@ -48,7 +48,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     cluster.restart(leader)?;
     serve(&cluster, &client, &[0, 1, 2]).await?;
 
-    // A sealed node is away while the shares are replaced.
+    // A sealed node is down during the rekey.
     let away = (cluster.leader(&client).await? + 1) % 3;
     client.operator().seal(&cluster.ready.nodes[away].api_addr).await?;
     cluster.end(away).await?;
@@ -78,7 +78,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     Ok("shares and root key replaced twice on three nodes, a root token generated, a leader killed meanwhile".to_owned())
 }
 
-/// Replaces the shares, each step on the next of `places`; the new ones.
+/// Rekeys with each step on the next of `nodes`, and returns the new shares.
 async fn rekey(
     cluster: &Cluster,
     places: &[usize],
@@ -95,7 +95,7 @@ async fn rekey(
     Ok(new.shares)
 }
 
-/// A root token, each step on another node.
+/// Generates a root token, with each step on another node.
 async fn generate_root(cluster: &Cluster, shares: &[String]) -> anyhow::Result<String> {
     let all = shares::callers(cluster)?;
     let started = ask(&all[1], "PUT", "sys/generate-root/attempt", &json!({})).await?;
@@ -110,7 +110,7 @@ async fn generate_root(cluster: &Cluster, shares: &[String]) -> anyhow::Result<S
     Ok(hidden.iter().zip(pad).map(|(hidden, pad)| char::from(hidden ^ pad)).collect())
 }
 
-/// Gives shares to one node, which opens or stays sealed.
+/// Submits shares to a sealed node, and checks whether they unseal it.
 async fn open(
     cluster: &Cluster,
     place: usize,
@@ -151,7 +151,6 @@ async fn reachable(
     .await
 }
 
-/// Without padding characters.
 fn decode_base64(text: &str) -> anyhow::Result<Vec<u8>> {
     let (mut bits, mut held, mut out) = (0_u32, 0, Vec::new());
     for byte in text.bytes() {

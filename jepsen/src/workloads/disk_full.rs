@@ -1,4 +1,4 @@
-//! No space left: on one follower, on the leader, on all.
+//! A full disk on a follower, on the leader and on all nodes.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::members::{wait_equal, wait_unfit};
 use crate::report::{Report, Row};
 use crate::{files, time};
 
-/// Takes the space away by the configured cap, and gives it back.
+/// Exhausts and restores the space by reloading `data_bytes_max`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     let mut handed_over = Duration::ZERO;
@@ -66,9 +66,10 @@ async fn round() -> anyhow::Result<(Duration, usize)> {
     Ok((took, history.acknowledged.len()))
 }
 
-/// Sets the cap so that a quarter of the reserve is left, which is full; or takes it away. A reserve
-/// is a tenth of the cap at most, so that what is left is a share of what the node takes, which
-/// differs with how much it was given to write.
+/// Sets `data_bytes_max` so that the node is full, or removes that limit.
+///
+/// The new limit leaves about a quarter of the reserve free. The reserve is at most a tenth of the
+/// limit, so it depends on the node's current usage.
 pub(crate) fn cap(cluster: &Cluster, place: usize, full: bool) -> anyhow::Result<()> {
     let data = cluster.ready.nodes[place].data();
     let used = files::bytes_below(&data)?;
@@ -116,7 +117,7 @@ async fn full_leader(cluster: &Cluster, client: &Client) -> anyhow::Result<Durat
 
 async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     client.kv("secret").put("to-delete", json!({"i": 1}), None).await?;
-    // Before the last of them has looked at its disk, it may lead and take writes.
+    // Until the last node notices that it is full, it may lead and accept writes.
     Box::pin(fill_all(cluster, client)).await?;
     time::until(FULL_MAX, "the refusal of writes", async || {
         let Ok(answer) = put(cluster, 0).await else { return false };
@@ -145,7 +146,7 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
         put(cluster, 2).await.is_ok_and(|answer| answer.status == 200)
     })
     .await?;
-    // Nothing of what was refused is there, and the next try makes it.
+    // The refused namespace does not exist, and a retry creates it.
     for (method, body, right) in [("GET", "", 404), ("POST", "{}", 200), ("GET", "", 200)] {
         let answer = raw.send(method, NAMESPACE, body.as_bytes()).await?;
         ensure!(answer.status == right, "{method} {NAMESPACE}: {} {}", answer.status, answer.body);
@@ -153,8 +154,8 @@ async fn all_full(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Fills all nodes. What a node takes shrinks when it drops a snapshot or a segment, and with it how
-/// full it is: then its cap is set anew.
+/// Fills all nodes. Deleting a snapshot or a segment frees space, so this may take several
+/// attempts.
 async fn fill_all(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     let mut last = Ok(());
     for _ in 0..FILLS_MAX {
@@ -180,7 +181,7 @@ async fn put(cluster: &Cluster, place: usize) -> anyhow::Result<Answer> {
 }
 
 const ROUNDS_ALL: u64 = 10;
-/// A tenth of what a node may take is the most that a reserve is.
+/// The node caps its reserve at a tenth of `data_bytes_max`.
 const RESERVE_BYTES: u64 = 8 << 20;
 const WRITERS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(10);
@@ -188,6 +189,6 @@ const NAMESPACE: &str = "/v1/sys/namespaces/team";
 const FILLS_MAX: u32 = 5;
 const FILL_MAX: Duration = Duration::from_secs(8);
 const FULL_MAX: Duration = Duration::from_secs(30);
-/// The signal is taken, the space looked at, leadership handed over.
+/// Covers the reload, the space check and the leadership transfer.
 const HAND_OVER_MAX: Duration = Duration::from_secs(2);
 const GAP_MAX: Duration = Duration::from_secs(3);

@@ -1,4 +1,4 @@
-//! How long writes stop when the leader dies.
+//! Measures the write outage after the leader is killed.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -12,8 +12,7 @@ use crate::cluster::Cluster;
 use crate::report::{self, Report, Row};
 use crate::time;
 
-/// Kills the leader again and again while 16 clients write. Leaves the raw times in
-/// `failover.csv`.
+/// Kills the leader repeatedly while 16 clients write. Writes the outages to `failover.csv`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let kills = effort.count(KILLS_CI, KILLS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
@@ -45,7 +44,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     Ok(Report::from(figures).with_row("kill -9 of the leader under load", Row::healed(kills)))
 }
 
-/// Kills the leader, waits for another one, and starts the old one again.
+/// Kills the leader, waits for a new one, and restarts the old one. Returns the time of the kill.
 async fn kill_leader(cluster: &mut Cluster, observer: &Client) -> anyhow::Result<Instant> {
     let place = cluster.leader(observer).await?;
     let killed = time::now();
@@ -58,8 +57,8 @@ async fn kill_leader(cluster: &mut Cluster, observer: &Client) -> anyhow::Result
     Ok(killed)
 }
 
-/// From each kill to the end of the longest silence that follows: an answer that was on its way
-/// when the leader died is no sign of life.
+/// An outage lasts from a kill to the end of the longest gap between the following
+/// acknowledgements. A response that was in flight during the kill does not end it.
 fn outages(killed: &[Instant], acknowledged: &[Instant]) -> anyhow::Result<Vec<Duration>> {
     let outage = |(number, kill): (usize, &Instant)| {
         let next = killed.get(number + 1);
@@ -93,7 +92,7 @@ fn write_csv(times: &[Duration]) -> anyhow::Result<()> {
 const KILLS_CI: u64 = 5;
 const KILLS_ALL: u64 = 50;
 const CLIENTS: usize = 16;
-/// Sixteen writers with this pause see the end of an outage to about 2 ms.
+/// With this pause, 16 writers detect the end of an outage within about 2 ms.
 const PAUSE: Duration = Duration::from_millis(20);
 const BETWEEN: Duration = Duration::from_secs(1);
 /// Two elections in a row on a busy machine.

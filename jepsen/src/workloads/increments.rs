@@ -1,4 +1,4 @@
-//! A count that must be exact although answers are lost and leaders die.
+//! Counters must stay exact although responses are lost and leaders are killed.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,8 +12,7 @@ use crate::cluster::Cluster;
 use crate::proxy::Proxy;
 use crate::time;
 
-/// Increments by compare-and-set through proxies that lose a tenth of the nodes' answers, with three
-/// leader kills on the way.
+/// Increments with check-and-set through proxies that drop a tenth of the responses.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let observer = cluster.client().await?;
@@ -81,7 +80,7 @@ const INCREMENTS_SHORT: u64 = 480;
 const INCREMENTS_CI: u64 = 3_200;
 const INCREMENTS_ALL: u64 = 10_000;
 const CLIENTS: u64 = 16;
-/// Some contention, some parallelism.
+/// Fewer than the clients, so that increments conflict.
 const COUNTERS: u64 = 8;
 const KILLS: u32 = 3;
 const LOSS_PERCENT: u64 = 10;

@@ -1,4 +1,4 @@
-//! `kill -9`.
+//! `SIGKILL` of the leader and of all nodes.
 
 use std::time::Duration;
 
@@ -9,8 +9,8 @@ use super::writers::Writers;
 use crate::cluster::Cluster;
 use crate::time;
 
-/// Kills the leader while 16 clients write; every acknowledged write must be there afterwards, writes
-/// must go on within 2 s, and the killed node must come back and catch up.
+/// Kills the leader while 16 clients write. Writes must resume within 2 s, none that was
+/// acknowledged may be lost, and the node must catch up after a restart.
 pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let observer = cluster.client().await?;
@@ -49,7 +49,7 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     ))
 }
 
-/// Kills all nodes at once; with the static seal they come back by themselves and have everything.
+/// Kills all nodes at once. They must auto-unseal after a restart, and lose no acknowledged write.
 pub(crate) async fn all(scale: u32) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let observer = cluster.client().await?;

@@ -1,4 +1,4 @@
-//! Starting, reloading and stopping, as an operator does it.
+//! Starting, reloading and stopping nodes.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -14,8 +14,8 @@ use super::writers::Writers;
 use crate::cluster::{Cluster, conclaved};
 use crate::time;
 
-/// A second process on a data directory is refused; files are private; `SIGHUP` reloads; `SIGTERM`
-/// hands leadership over; a kept data directory starts again.
+/// Checks the data directory's lock and file modes, a reload by `SIGHUP`, the leadership transfer
+/// on `SIGTERM`, and a restart of the whole cluster.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
@@ -39,7 +39,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 }
 
 async fn second_process_is_refused(cluster: &Cluster) -> anyhow::Result<()> {
-    // Other ports, so that it is the directory that refuses.
+    // Other ports, so that only the directory lock can stop it.
     let original = &cluster.ready.nodes[0].config;
     let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(original)?)?;
     config["listener"]["tcp"]["address"] = json!("127.0.0.1:0");
@@ -60,12 +60,12 @@ async fn second_process_is_refused(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Every file 0600 or stricter, every folder 0700, whatever the umask.
+/// Checks that no file or directory has group or world permissions, and returns their number.
 fn everything_is_private(folder: &Path) -> anyhow::Result<u64> {
     let mut seen = 0;
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();
-        // Files come and go while nodes run.
+        // A running node may delete a file meanwhile.
         let Ok(metadata) = std::fs::metadata(&path) else { continue };
         let mode = metadata.permissions().mode() & 0o777;
         ensure!(mode & 0o077 == 0, "{} has mode {mode:o}", path.display());
@@ -77,7 +77,7 @@ fn everything_is_private(folder: &Path) -> anyhow::Result<u64> {
     Ok(seen)
 }
 
-/// A new log level is taken, and the node goes on serving.
+/// Checks that a reload applies a new log level, and that the node keeps serving.
 async fn reload(cluster: &Cluster) -> anyhow::Result<()> {
     let node = &cluster.ready.nodes[0];
     let text = std::fs::read_to_string(&node.config)?;
@@ -95,7 +95,7 @@ async fn reload(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Stops the leader in good order while clients write; answers with the longest gap.
+/// Stops the leader gracefully while clients write, and returns the longest gap between writes.
 async fn hand_over(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     let observer = cluster.client().await?;
     let mut clients = Vec::new();
@@ -121,5 +121,5 @@ async fn hand_over(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     Ok(gap)
 }
 
-/// Far below what an election would take (1.2 s at the least).
+/// Shorter than an election, which takes at least 1.2 s.
 const HAND_OVER_MAX: Duration = Duration::from_millis(1000);

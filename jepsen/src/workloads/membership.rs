@@ -1,4 +1,4 @@
-//! Nodes leave for good and come back as new ones.
+//! Removing, erasing and joining nodes.
 
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -14,7 +14,8 @@ use crate::cluster::{Cluster, Node, conclaved};
 use crate::http::Raw;
 use crate::time;
 
-/// Removes a follower, wipes it, lets it join again under its name: it must get another id.
+/// A removed and erased follower must rejoin under its name with a new ID. Also checks join tokens,
+/// a step-down, and the removal of a running node.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
@@ -59,13 +60,13 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     ))
 }
 
-/// A node that is removed while it runs still has keys and data; nobody answers it any more, so it
-/// answers nobody. A write sent to it is refused soon: whoever sent it asks another node.
+/// A node that is removed while running keeps its keys and data, but must serve nothing. It must
+/// refuse a write quickly, so that the client tries another node. Returns how long that took.
 async fn removed_while_running(cluster: &Cluster, client: &Client) -> anyhow::Result<Duration> {
     let leader = cluster.leader(client).await?;
     let place = (leader + 1) % 3;
     let gone = &cluster.ready.nodes[place];
-    // By name: one of the three has another id than it had.
+    // Removed by name, because one node has a new ID.
     let raw = Raw::new(&cluster.ready.ca_file, &gone.api_addr, &cluster.ready.root_token)?;
     client.operator().remove_member(&format!("node-{}", place + 1)).await?;
     let sent = time::now();
@@ -87,7 +88,7 @@ async fn removed_while_running(cluster: &Cluster, client: &Client) -> anyhow::Re
     Ok(held)
 }
 
-/// A node that lost its log has forgotten its votes: it does not start under its old identity.
+/// A node without its log has forgotten its votes, so it must not start under its old identity.
 async fn starts_no_more(node: &Node) -> anyhow::Result<()> {
     let started = Command::new(conclaved()?)
         .args(["server", "--config"])
@@ -101,7 +102,7 @@ async fn starts_no_more(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A node that knows no join secret joins by a single-use token.
+/// A node without the join secret joins with a join token, which works only once.
 async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     let (api, config) = write_newcomer(cluster)?;
     let mut newcomer = Command::new(conclaved()?)
@@ -147,7 +148,6 @@ async fn join_by_token(cluster: &Cluster, client: &Client) -> anyhow::Result<()>
     Ok(())
 }
 
-/// A configuration without join secret and peers, on ports of its own.
 pub(crate) fn write_newcomer(cluster: &Cluster) -> anyhow::Result<(String, PathBuf)> {
     let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
     let [api, peer] = [listeners[0].local_addr()?, listeners[1].local_addr()?];
@@ -171,5 +171,5 @@ pub(crate) fn write_newcomer(cluster: &Cluster) -> anyhow::Result<(String, PathB
 }
 
 const JOIN_MAX: Duration = Duration::from_secs(30);
-/// Far below what a node waits for the end of an election.
+/// Far shorter than a node waits for an election to finish.
 const HELD_MAX: Duration = Duration::from_secs(2);

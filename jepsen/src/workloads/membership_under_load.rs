@@ -1,4 +1,4 @@
-//! Membership changes while clients write and nodes die.
+//! Membership changes while clients write and nodes are killed.
 
 use std::time::{Duration, Instant};
 
@@ -15,8 +15,8 @@ use crate::report::{Report, Row};
 use crate::seed::Seed;
 use crate::time;
 
-/// Grows, replaces, shrinks, joins three at once, lets removed and wiped nodes come back, demotes
-/// and promotes; each under load, with a kill. At last the leader is removed.
+/// Grows and shrinks a cluster, replaces and wipes nodes, joins three at once, demotes and promotes
+/// a voter, and finally removes the leader.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     let mut steps = 0;
@@ -43,7 +43,7 @@ struct Round {
     steps: u64,
     acknowledged: usize,
     gap: Duration,
-    /// The step that it was in.
+    /// The step in which the longest gap ended.
     gap_in: &'static str,
     ids: usize,
 }
@@ -53,7 +53,7 @@ struct Fire {
     client: Client,
     writers: Writers,
     ids: Ids,
-    /// Each change with the time of its end.
+    /// Each completed step, with its end time.
     steps: Vec<(Instant, &'static str)>,
     seed: Seed,
     number: u64,
@@ -89,7 +89,7 @@ impl Fire {
         Ok(Round { steps: steps.len() as u64, acknowledged, gap, gap_in, ids: ids.count() })
     }
 
-    /// A change is done: writes must go on, and no id may have come back.
+    /// Records a completed step. Checks that a write succeeds and that no ID was reused.
     async fn done(&mut self, step: &'static str) -> anyhow::Result<()> {
         self.steps.push((time::now(), step));
         let kv = self.client.kv("secret");
@@ -99,21 +99,21 @@ impl Fire {
         Ok(())
     }
 
-    /// Kills node-2 or node-3, one that follows: the change under way has to end without it.
+    /// Kills node-2, or node-3 if node-2 leads. The current change must complete without it.
     async fn kill_follower(&mut self) -> anyhow::Result<usize> {
         let place = if self.cluster.leader(&self.client).await? == 1 { 2 } else { 1 };
         self.cluster.end(place).await?;
         Ok(place)
     }
 
-    /// Starts it again; the next kill is not to take the quorum.
+    /// Restarts a node and lets it catch up, so that the next kill leaves a quorum.
     async fn revive(&mut self, place: usize) -> anyhow::Result<()> {
         let committed = self.cluster.committed(&self.client).await;
         self.cluster.restart(place)?;
         self.cluster.wait_caught_up(&self.client, place, committed).await
     }
 
-    /// 3 → 5, with a follower killed while the first of the two joins.
+    /// Grows from 3 to 5 nodes, and kills a follower during the first join.
     async fn grow(&mut self) -> anyhow::Result<()> {
         let fourth = self.cluster.add("n4")?;
         self.cluster.restart(fourth)?;
@@ -128,8 +128,8 @@ impl Fire {
         self.done("a fifth node").await
     }
 
-    /// node-1, which may lead, dies for good and n6 takes its place; then node-1 comes back, stays
-    /// out, and returns by one command under a new id. Another node dies amid each of the three.
+    /// Replaces node-1, which may be the leader, with n6. Then node-1 restarts, is quarantined, and
+    /// rejoins under a new ID. A follower is killed during each of the three steps.
     async fn replace(&mut self) -> anyhow::Result<()> {
         self.cluster.end(0).await?;
         self.ids.retire("node-1");
@@ -155,7 +155,7 @@ impl Fire {
         self.done("a removed node that rejoined").await
     }
 
-    /// 6 → 3, with the leader killed right before the second removal.
+    /// Shrinks from 6 to 3 nodes, and kills the leader just before the second removal.
     async fn shrink(&mut self) -> anyhow::Result<()> {
         for (place, name) in [(3, "n4"), (4, "n5"), (5, "n6")] {
             self.ids.retire(name);
@@ -167,7 +167,7 @@ impl Fire {
             } else {
                 self.remove(name).await?;
             }
-            // Nobody sends it the entry that removes it: it asks its peers, and stops.
+            // A node does not receive the entry that removes it. It finds out from its peers.
             wait_words(&self.cluster, place, &["conclaved rejoin"]).await?;
             serves_nothing(&self.cluster, place).await?;
             self.cluster.end(place).await?;
@@ -176,8 +176,8 @@ impl Fire {
         wait_voters(&self.client, &["node-1", "node-2", "node-3"]).await
     }
 
-    /// Three at once, with a kill of the leader: in one round right after it let the first of them
-    /// in, in the next at any moment.
+    /// Joins three nodes at once and kills the leader: in even rounds right after the first join,
+    /// and in odd rounds at a random time.
     async fn join_three(&mut self) -> anyhow::Result<()> {
         let leader = self.cluster.leader(&self.client).await?;
         let mut places = Vec::new();
@@ -201,7 +201,7 @@ impl Fire {
         self.done("three joined at once").await
     }
 
-    /// n9 loses its disk and joins again under its name, while another node dies.
+    /// Erases n9, which joins again under its name while a follower is down.
     async fn wipe(&mut self) -> anyhow::Result<()> {
         let place = self.cluster.ready.nodes.len() - 1;
         let before = self.id_of("n9").await?;
@@ -216,8 +216,7 @@ impl Fire {
         self.done("a wiped node").await
     }
 
-    /// A voter becomes a learner over HTTP, and a voter again by the command; a follower dies in
-    /// between.
+    /// Demotes a voter over HTTP, kills a follower, and promotes the learner with the CLI.
     async fn demote_and_promote(&mut self) -> anyhow::Result<()> {
         self.demote("n8").await?;
         wait_voters(&self.client, &["node-1", "node-2", "node-3", "n7", "n9"]).await?;
@@ -231,7 +230,7 @@ impl Fire {
         self.done("a promoted learner").await
     }
 
-    /// Whoever leads is removed. Answers with the places of those that are left.
+    /// Removes the current leader, and returns the remaining nodes.
     async fn remove_leader(&mut self) -> anyhow::Result<Vec<usize>> {
         let leader = self.cluster.leader(&self.client).await?;
         let found = AT_LAST.into_iter().find(|(place, _)| *place == leader);
@@ -256,14 +255,14 @@ impl Fire {
         Ok(())
     }
 
-    /// Removes a member. An answer may die with a leader; then the members say what became of it.
+    /// Removes a member. If the response is lost with the leader, the member list decides.
     async fn remove(&self, name: &str) -> anyhow::Result<()> {
         for _ in 0..REMOVALS_MAX {
             match self.client.operator().remove_member(name).await {
                 Ok(()) => return Ok(()),
                 Err(Error::OutcomeUnknown { .. }) if self.id_of(name).await? == 0 => return Ok(()),
                 Err(Error::OutcomeUnknown { .. }) => {}
-                // It was under way when the members were asked.
+                // An earlier attempt completed after the last check of the members.
                 Err(_) if self.id_of(name).await? == 0 => return Ok(()),
                 Err(error) => return Err(error.into()),
             }
@@ -278,7 +277,6 @@ impl Fire {
     }
 }
 
-/// A node that was removed while it was away learns so, says so and serves nothing.
 pub(crate) async fn stays_out(
     cluster: &mut Cluster,
     client: &Client,
@@ -291,7 +289,6 @@ pub(crate) async fn stays_out(
     Ok(())
 }
 
-/// Waits until a node that was started by hand has said all of this.
 pub(crate) async fn wait_words(
     cluster: &Cluster,
     place: usize,
@@ -305,7 +302,6 @@ pub(crate) async fn wait_words(
     waited.map_err(|_| anyhow::anyhow!("no {wanted:?} in {}", cluster.words(place)))
 }
 
-/// Reads and writes at this node end in an error, or nobody listens any more.
 pub(crate) async fn serves_nothing(cluster: &Cluster, place: usize) -> anyhow::Result<()> {
     let node = &cluster.ready.nodes[place];
     let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
@@ -323,16 +319,16 @@ pub(crate) async fn serves_nothing(cluster: &Cluster, place: usize) -> anyhow::R
 
 const ROUNDS_ALL: u64 = 5;
 const REMOVALS_MAX: u32 = 4;
-/// What a node says once it has its answer.
+/// What a node logs once it is admitted.
 const JOINED: &str = "this node has joined a cluster";
-/// About how long it takes from a node's start to that.
+/// The approximate time from a node's start to its admission.
 const JOINING_MS_MAX: u64 = 1_000;
 const WRITERS: usize = 8;
 const PAUSE: Duration = Duration::from_millis(10);
-/// Places and names of the members before the last step.
+/// The indexes and names of the members before the last step.
 const AT_LAST: [(usize, &str); 6] =
     [(0, "node-1"), (1, "node-2"), (2, "node-3"), (6, "n7"), (7, "n8"), (8, "n9")];
 const WRITE_MAX: Duration = Duration::from_secs(3);
 const WORDS_MAX: Duration = Duration::from_secs(60);
-/// Some steps kill the leader, and the next one may meet the new one.
+/// Allows two elections, because consecutive steps may each kill the leader.
 const GAP_MAX: Duration = Duration::from_secs(6);

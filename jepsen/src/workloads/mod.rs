@@ -1,4 +1,4 @@
-//! What is done to a cluster, and what must hold afterwards.
+//! Scripted fault scenarios. Each starts its own cluster and checks its own invariants.
 
 mod backup;
 mod bad_input;
@@ -31,83 +31,59 @@ mod writers;
 use crate::report::Report;
 use crate::security::AtScale;
 
-/// How much is done.
+/// The size of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Effort {
-    /// Lengthens what is counted or timed.
+    /// A factor for counts and durations.
     pub(crate) scale: u32,
-    /// Not only what every change must pass.
+    /// Use the counts of `all` instead of those of `ci`.
     pub(crate) full: bool,
-    /// The least that exercises each fault.
+    /// Use the smallest counts that exercise each fault.
     pub(crate) short: bool,
-    /// Of all choices.
+    /// The seed of all random choices.
     pub(crate) seed: u64,
 }
 
 impl Effort {
-    /// How often something is done, for every change and in full.
+    /// Selects a count by the size of the run, and scales it.
     pub(crate) fn count(self, ci: u64, full: u64) -> u64 {
         u64::from(self.scale) * if self.full { full } else { ci }
     }
 
-    /// The same, with a count of its own for a short run.
+    /// Like [`count`](Self::count), with a separate count for a short run.
     pub(crate) fn count_or(self, short: u64, ci: u64, full: u64) -> u64 {
         self.count(if self.short { short } else { ci }, full)
     }
 }
 
-/// A workload.
+/// A scenario. Its module describes it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// `kill -9` of the leader while 16 clients write.
     KillLeader,
-    /// `kill -9` of all nodes at once, with the static seal.
     KillAll,
-    /// Lost answers and leader kills must not change a count.
     Increments,
-    /// No secret in any file, log, metric or peer frame.
     Canary,
-    /// Everything malformed gets its 4xx in time.
     BadInput,
-    /// A sealed node replicates, stays sealed over a restart, and serves once unsealed.
     SealedNode,
-    /// Root token and new shares by shares, over all nodes.
     Ceremonies,
-    /// Nodes leave and join.
     Membership,
-    /// Starting, reloading and stopping.
     Lifecycle,
-    /// How long writes stop when the leader dies.
     Failover,
-    /// Membership changes while clients write and nodes die.
     MembershipUnderFire,
-    /// Bytes, pages and files of one node go bad.
     Damage,
-    /// A node's whole directory goes back in time.
     Rollback,
-    /// No space on one node, on the leader, on all.
     DiskFull,
-    /// Syncs that are slow, hang or fail.
     SlowDisk,
-    /// Damage under a running node.
     Scrub,
-    /// The quorum is lost for good.
     Recover,
-    /// Saving, tampering, restoring.
     Backup,
-    /// Each known failure of others, at every kind of node.
     Rows,
-    /// One of them at its whole scale. It needs a release build, so it is not among [`Self::ALL`].
+    /// These need a release build, so they are not in [`Self::ALL`].
     Row(AtScale),
-    /// The leader dies amid the deletion of a namespace; all nodes start anew under a second factor.
     CrashRows,
-    /// What was revoked stays so, at every node.
     Revocation,
-    /// What is for one use is used once, whoever leads.
     Once,
-    /// Clocks that jump lengthen and shorten nothing.
     Clocks,
-    /// All keys are replaced under load, and the leader dies amid each.
     Rotation,
 }
 
@@ -170,7 +146,7 @@ impl Workload {
         }
     }
 
-    /// Whether it holds nodes to seconds, and needs the machine for itself.
+    /// Whether it has wall-clock thresholds, and so needs an idle machine.
     pub(crate) fn judges_times(self) -> bool {
         matches!(
             self,
@@ -186,7 +162,8 @@ impl Workload {
         )
     }
 
-    /// Whether `short` runs it. The others repeat a fault that it has, or check requests at length.
+    /// Whether `short` runs it. The others repeat faults that `short` covers, or are security
+    /// checks.
     pub(crate) fn is_short(self) -> bool {
         !matches!(
             self,
@@ -200,7 +177,6 @@ impl Workload {
         )
     }
 
-    /// Runs it on a fresh cluster; answers with its figures.
     pub(crate) async fn run(self, effort: Effort) -> anyhow::Result<Report> {
         let scale = effort.scale;
         match self {

@@ -1,4 +1,5 @@
-//! What a cluster must hold: values written by one writer, each known by its number.
+//! The expected content of a cluster that has one writer. Each value derives from a sequence
+//! number.
 
 use std::collections::BTreeMap;
 
@@ -9,22 +10,21 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 
-/// Every acknowledged value.
+/// The acknowledged value of each key.
 #[derive(Default, Clone)]
 pub(crate) struct Model {
     values: BTreeMap<String, u64>,
     next: u64,
-    /// How long a value is.
+    /// The approximate size of a value.
     bytes: usize,
 }
 
 impl Model {
-    /// Values of about this length.
     pub(crate) fn new(bytes: usize) -> Self {
         Self { bytes, ..Self::default() }
     }
 
-    /// Writes under these keys, several at a time, and notes what was acknowledged.
+    /// Writes new values to these keys concurrently, and records them if all writes succeed.
     pub(crate) async fn write(
         &mut self,
         client: &Client,
@@ -50,18 +50,18 @@ impl Model {
     }
 
     fn data(&self, value: u64) -> Value {
-        // Every value differs in every part, so that no piece of one passes for another's.
+        // Values differ throughout, so no fragment of one can pass for another's.
         let word = format!("{:016x}", value.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         json!({"value": value, "fill": word.repeat(self.bytes / word.len())})
     }
 
-    /// The same values; numbers go on where another model's ended, so that none is given twice.
+    /// Continues the sequence numbers after those of `other`, so that none is used twice.
     pub(crate) fn numbered_after(mut self, other: &Self) -> Self {
         self.next = self.next.max(other.next);
         self
     }
 
-    /// How many of the keys that only the other model has are there all the same.
+    /// Counts the keys that exist in the cluster although only `other` has them.
     pub(crate) async fn strays(&self, other: &Self, client: &Client) -> anyhow::Result<u64> {
         let kv = client.kv("secret");
         let mut strays = 0;
@@ -71,12 +71,12 @@ impl Model {
         Ok(strays)
     }
 
-    /// How many keys there are.
+    /// The number of keys.
     pub(crate) fn len(&self) -> usize {
         self.values.len()
     }
 
-    /// Reads everything through one client; answers with how many are lost and how many wrong.
+    /// Reads every key through `client`. Returns the numbers of lost and of wrong values.
     pub(crate) async fn compare(&self, client: &Client) -> anyhow::Result<(u64, u64)> {
         let kv = client.kv("secret");
         let listed = kv.list("model").await?;
@@ -98,7 +98,7 @@ impl Model {
             .await
     }
 
-    /// Each of these nodes, asked alone, has everything.
+    /// Checks that each of these nodes returns every value.
     pub(crate) async fn check(&self, cluster: &Cluster, places: &[usize]) -> anyhow::Result<()> {
         ensure!(!self.values.is_empty(), "nothing was written: invalid run");
         for place in places {

@@ -1,4 +1,4 @@
-//! The quorum is lost for good: one survivor becomes the cluster.
+//! Recovery from permanent quorum loss: one survivor becomes the cluster.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{Report, Row};
 use crate::{files, time};
 
-/// Destroys two of three, recovers with the third, lets the two come back from old copies.
+/// Destroys two of three nodes, recovers with the third, and then starts the two from old copies.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     let mut held = 0;
@@ -65,8 +65,8 @@ fn aside(cluster: &Cluster, place: usize) -> std::path::PathBuf {
     cluster.directory.path().join(format!("lost-{place}"))
 }
 
-/// Stops all; keeps copies of two directories and destroys them; answers with the third, the one
-/// with the highest index.
+/// Kills all nodes, and moves away the data of all but the one with the highest applied index.
+/// Returns that survivor.
 async fn lose_two(cluster: &mut Cluster, client: &Client) -> anyhow::Result<usize> {
     let mut highest = (0, 0);
     for (place, node) in cluster.ready.nodes.iter().enumerate() {
@@ -85,7 +85,7 @@ async fn lose_two(cluster: &mut Cluster, client: &Client) -> anyhow::Result<usiz
     Ok(survivor)
 }
 
-/// Looks first, which changes nothing; then confirms; then starts the survivor.
+/// Runs `conclaved recover` as a preview and then with `--confirm`, and starts the survivor.
 async fn recover(cluster: &mut Cluster, client: &Client, survivor: usize) -> anyhow::Result<()> {
     let node = cluster.ready.nodes[survivor].clone();
     cluster.configure(survivor, |config| {
@@ -111,7 +111,7 @@ async fn recover(cluster: &mut Cluster, client: &Client, survivor: usize) -> any
     Ok(())
 }
 
-/// What was done stands beside the data, once, and in the audit log.
+/// Checks that the recovery is recorded once in the data directory, and in the audit log.
 fn is_recorded(node: &Node) -> anyhow::Result<()> {
     let records = std::fs::read_to_string(node.data().join("node/recoveries"))?;
     let record: Value = serde_json::from_str(&records)
@@ -125,8 +125,8 @@ fn is_recorded(node: &Node) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Both old nodes start from their copies: a majority of the old cluster. They must not serve, must
-/// say why, and must not disturb the survivor.
+/// Starts both lost nodes from their copies. They are a majority of the old cluster, but must
+/// quarantine themselves and leave the survivor undisturbed.
 async fn old_majority_is_refused(cluster: &mut Cluster, survivor: usize) -> anyhow::Result<()> {
     let others: Vec<usize> = (0..3).filter(|place| *place != survivor).collect();
     for place in &others {

@@ -1,4 +1,5 @@
-//! A node's whole directory goes back in time: nothing in it is damaged, and it must not take part.
+//! A node's whole data directory is replaced by an older copy. No file is corrupt, but the node
+//! must quarantine itself.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::members::{wait_equal, wait_rejoined, wait_voters};
 use crate::report::{Report, Row};
 use crate::{files, time};
 
-/// Puts an old copy back, with the cluster well and with another node dead.
+/// Rolls a node back in a healthy cluster, and again while another node is down.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     for _ in 0..rounds {
@@ -45,7 +46,7 @@ impl Rolled {
         Ok(Self { cluster, client, model })
     }
 
-    /// A follower's directory as it was some writes ago.
+    /// Rolls a follower back by some writes.
     async fn old_copy(&mut self) -> anyhow::Result<()> {
         let place = (self.cluster.leader(&self.client).await? + 1) % 3;
         self.copy(place).await?;
@@ -59,8 +60,8 @@ impl Rolled {
         self.rejoin(place, old).await
     }
 
-    /// A follower's directory as it was before it voted, while the one of the two others that could
-    /// make a majority with it is dead: together with the last one it would be a quorum that forgot.
+    /// Rolls a follower back to before its votes, while a second node is down. With the third node
+    /// it would form a quorum that has forgotten votes.
     async fn copy_before_its_votes(&mut self) -> anyhow::Result<()> {
         let place = (self.cluster.leader(&self.client).await? + 1) % 3;
         self.copy(place).await?;
@@ -91,7 +92,7 @@ impl Rolled {
         self.cluster.directory.path().join(format!("copy-{place}"))
     }
 
-    /// Copies the directory of a node that is stopped for it.
+    /// Kills a node, copies its data directory, and restarts it.
     async fn copy(&mut self, place: usize) -> anyhow::Result<()> {
         self.cluster.end(place).await?;
         files::replace_folder(&self.aside(place), &self.cluster.ready.nodes[place].data())?;
@@ -109,7 +110,7 @@ impl Rolled {
     async fn stays_out(&mut self, place: usize) -> anyhow::Result<()> {
         wait_words(&self.cluster, place, &["was rolled back", "conclaved rejoin"]).await?;
         serves_nothing(&self.cluster, place).await?;
-        // Also after another start, which finds its own mark.
+        // The quarantine is recorded on disk, so it survives a restart.
         self.cluster.end(place).await?;
         self.cluster.restart(place)?;
         wait_words(&self.cluster, place, &["conclaved rejoin"]).await?;
@@ -129,5 +130,5 @@ const ROUNDS_ALL: u64 = 10;
 const KEYS: u64 = 64;
 const VALUE_BYTES: usize = 1 << 10;
 const ELECTIONS: u32 = 3;
-/// Peers look at each other every 2 s and save at most once a second what they saw.
+/// Peers poll each other every 2 s, and save their high-water marks at most once a second.
 const SEEN: Duration = Duration::from_secs(5);

@@ -62,7 +62,7 @@ async fn restart(
     cluster.wait_caught_up(client, place, index).await.with_context(|| cluster.words(place))
 }
 
-/// Steps the leader down until the node at `place` leads, and writes through it.
+/// Makes leaders step down until `node` leads, and then writes.
 async fn make_leader(cluster: &Cluster, client: &Client, place: usize) -> anyhow::Result<()> {
     for _ in 0..TRANSFERS_MAX {
         let leader = cluster.leader(client).await?;

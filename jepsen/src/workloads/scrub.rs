@@ -1,4 +1,4 @@
-//! Bits rot under a running node.
+//! Bit rot in the state of a running node.
 
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,7 @@ use crate::report::{Report, Row};
 use crate::seed::Seed;
 use crate::{files, time};
 
-/// Damages the state of a running node; its scrub must find that, the node must end, and the next
-/// start must have everything.
+/// The scrub must detect the corruption and stop the node. A restart must restore all data.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     let mut seed = Seed::new(effort.seed, 0x5c);
@@ -63,7 +62,7 @@ async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
     Ok(took)
 }
 
-/// Flips bits all over the largest file, where records are: one might hit a hole.
+/// Flips many bits in the largest file, because a single one might hit unused space.
 fn flip_state(state: &Path, seed: &mut Seed) -> anyhow::Result<()> {
     let length = |path: &PathBuf| std::fs::metadata(path).map_or(0, |found| found.len());
     let largest = files::below(state)?.into_iter().max_by_key(length);

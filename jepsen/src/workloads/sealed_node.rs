@@ -1,4 +1,4 @@
-//! A sealed node replicates and votes, serves nothing, and stays sealed until somebody unseals it.
+//! A sealed node replicates, serves nothing, and stays sealed until an operator unseals it.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use crate::cluster::Cluster;
 use crate::http::Raw;
 use crate::time;
 
-/// Seals a follower, writes on, restarts it, sees it catch up sealed, unseals it and reads from it.
+/// Seals a follower and restarts it after further writes. It must catch up while sealed, and serve
+/// those writes once it is unsealed.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
@@ -34,7 +35,7 @@ pub(crate) async fn run() -> anyhow::Result<String> {
         status.is_some_and(|status| status.sealed && status.applied_index >= last)
     })
     .await?;
-    // Long enough for a peer to have unsealed it, were it not sealed on purpose.
+    // Long enough for peer unsealing, which must not undo an operator's seal.
     time::pause(Duration::from_secs(2)).await;
     let status = cluster.status(&client, &node).await.context("the node is gone")?;
     ensure!(status.sealed, "a node sealed on purpose was unsealed by itself");

@@ -1,4 +1,4 @@
-//! Every row of the table of known failures, at the leader, at a follower, and after a failover.
+//! Runs the security regression checks at the leader and a follower, before and after a failover.
 
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
@@ -19,7 +19,7 @@ use crate::security::{ALONE, API_LOGS, Cell, Door, HASHED_LOG, Matrix, Place, RA
 use crate::security::{AtScale, TOGETHER, all};
 use crate::{report, time};
 
-/// Runs them; prints the table and leaves it in `rows.md`.
+/// Prints the table of results, and writes it to `rows.md`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let mut matrix = Matrix::new(if effort.short { &Place::SHORT } else { &Place::ALL });
     let ran = fill(&mut matrix).await;
@@ -32,7 +32,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     Ok(format!("{} checks in {} cluster positions", all().count(), matrix.places.len()))
 }
 
-/// One row at its whole scale, at the leader of a cluster that has done nothing else.
+/// Runs one abuse scenario at full scale, at the leader of a new cluster.
 pub(crate) async fn run_at_scale(row: AtScale, effort: Effort) -> anyhow::Result<String> {
     let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let leader = cluster.leader(&cluster.client().await?).await?;
@@ -67,7 +67,7 @@ async fn fill(matrix: &mut Matrix) -> anyhow::Result<()> {
     cluster.stop().await
 }
 
-/// Nodes with audit devices and log level `trace`, whose files were made under no umask at all.
+/// Starts nodes with audit devices, trace logging and a umask of 0.
 async fn start() -> anyhow::Result<(Cluster, Client, Arc<Site>)> {
     let before = umask(Mode::empty());
     let started = start_unmasked().await;
@@ -117,7 +117,7 @@ fn configure(config: &mut Value) {
     }});
 }
 
-/// Who leads after the leader was killed, once both that are left serve reads and writes.
+/// Waits until both surviving nodes accept writes, and returns the new leader.
 async fn next_leader(cluster: &Cluster, client: &Client, left: &[usize]) -> anyhow::Result<usize> {
     for door in doors(cluster, left)? {
         let root = door.caller(&cluster.ready.root_token);
@@ -134,7 +134,7 @@ fn doors(cluster: &Cluster, places: &[usize]) -> anyhow::Result<Vec<Door>> {
     places.iter().map(|place| Door::new(cluster, &cluster.ready.nodes[*place])).collect()
 }
 
-/// Every row at one place, the first of these nodes.
+/// Runs every check at the first of `nodes`.
 async fn column(
     matrix: &mut Matrix,
     place: Place,
@@ -167,7 +167,7 @@ fn cell(row: Row, place: Place, nodes: &[Door], site: &Arc<Site>) -> Cell {
     Cell { name, node: nodes[0].clone(), nodes: nodes.to_vec(), site: site.clone() }
 }
 
-/// In a short run, a check that the machine's load may have failed is repeated once, with new names.
+/// In a short run, a check that may have failed because of load is repeated once, with new names.
 async fn run_row(row: Row, cell: Cell) -> Result<(), String> {
     match attempt(row, &cell).await {
         Err(error) if !time::has_thresholds() && may_be_load(&error) => {
@@ -184,7 +184,7 @@ fn may_be_load(error: &str) -> bool {
     crate::is_unavailability(error) || error.contains("closed without a response")
 }
 
-/// A row that panics or hangs fails like any other.
+/// Turns a panic or a hang into a failure.
 async fn attempt(row: Row, cell: &Cell) -> Result<(), String> {
     let running = AssertUnwindSafe((row.run)(cell)).catch_unwind();
     match time::within(ROW_MAX, "the check to finish", running).await {
@@ -195,7 +195,7 @@ async fn attempt(row: Row, cell: &Cell) -> Result<(), String> {
 }
 
 const NODES: usize = 3;
-/// Rows at the same time: most of them wait for nodes.
+/// Concurrent checks. They mostly wait for the nodes.
 const AT_ONCE: usize = 6;
 const ROW_MAX: Duration = Duration::from_secs(300);
 const FAILOVER_MAX: Duration = Duration::from_secs(20);

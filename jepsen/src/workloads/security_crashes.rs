@@ -1,7 +1,8 @@
-//! The parts of rows 27 and 38 of the known failures that kill nodes, and so need a cluster of their own.
+//! Security checks that kill nodes, and so need their own cluster: namespace deletion
+//! (CVE-2026-42186) and MFA enforcement after a restart (CVE-2022-30689).
 //!
-//! What is stored is read from backups: they count every record, and the directory of a namespace stands
-//! in them under its id for as long as a row is below it.
+//! The stored records are read from backups. A namespace's ID appears in a backup as long as any of
+//! its records remains.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use crate::members::wait_equal;
 use crate::security::{Cell, Request, the_code_is_demanded_after};
 use crate::time;
 
-/// Kills the leader amid the deletion of a namespace, and then all nodes under a rule for second factors.
+/// Kills the leader during a namespace deletion, then restarts all nodes while MFA is enforced.
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start_lenders(&["--nodes", "3", "--seal", "static"]).await?;
     let (client, cell) = (cluster.client().await?, Cell::only(&cluster, 0)?);
@@ -30,8 +31,9 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     Ok(format!("{figures}; after a restart of all nodes each demanded the second factor"))
 }
 
-/// A kill is in the midst where rows had gone before it and others are seen after it. Where none is
-/// seen, a larger namespace is tried. Either way every node ends with as many records as before.
+/// Kills the leader after a deletion has removed some records. If none is left by then, the next
+/// attempt uses a larger namespace. After each attempt, every node must have the original number of
+/// records.
 async fn row_038(cluster: &mut Cluster, client: &Client, cell: &Cell) -> anyhow::Result<String> {
     let neighbour = Tenant::make(cell, "stays").await?;
     let (before, _) = stored(cluster, 0, |_| true).await?;
@@ -66,7 +68,8 @@ async fn row_038(cluster: &mut Cluster, client: &Client, cell: &Cell) -> anyhow:
     anyhow::bail!("no kill during a deletion: invalid run")
 }
 
-/// The records of a node, once it gives a backup with as many as are wanted.
+/// Polls a node's backup until its record count satisfies `is_wanted`. Returns the count and the
+/// records.
 async fn stored(
     cluster: &Cluster,
     place: usize,
@@ -83,7 +86,7 @@ async fn stored(
     Ok((count, state))
 }
 
-/// A namespace with mounts and a policy, and somebody with an entity, a cubbyhole and a lease.
+/// A namespace with mounts, a policy, and a user who has an entity, a cubbyhole and a lease.
 struct Tenant {
     id: [u8; 16],
     token: String,
@@ -116,7 +119,7 @@ impl Tenant {
     }
 }
 
-/// Writes secrets into the namespace that is to go.
+/// Writes secrets into the namespace that will be deleted.
 async fn fill(cell: &Cell, writer: usize, secrets: usize) -> anyhow::Result<()> {
     let mut session = cell.node.session().await?;
     let (token, body) = (&cell.site.root_token, br#"{"data":{"a":1}}"#);
@@ -132,6 +135,7 @@ const NODES: usize = 3;
 const WRITERS: usize = 8;
 const SECRETS_EACH: usize = 256;
 const ATTEMPTS_MAX: usize = 4;
-/// More than a tenant's lease and token have: so many fewer mean that its own rows are going.
+/// More records than a tenant's lease and token have. Once this many are gone, the namespace's own
+/// records are being deleted.
 const BEGUN_RECORDS: u64 = 200;
 const STORED_MAX: Duration = Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! What holders of shares do together, each step at the next of the nodes.
+//! Rekeying and unsealing with key shares. Consecutive requests go to different nodes.
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
@@ -6,21 +6,20 @@ use serde_json::{Value, json};
 use crate::cluster::Cluster;
 use crate::security::{Caller, Door};
 
-/// New shares, and what they are given back under before they take force.
+/// The result of a rekey, with the nonce for its verification.
 pub(super) struct NewShares {
     pub(super) shares: Vec<String>,
     threshold: u8,
     nonce: Value,
 }
 
-/// The holder of the root token at every node.
 pub(super) fn callers(cluster: &Cluster) -> anyhow::Result<Vec<Caller>> {
     let doors = Door::all(cluster)?;
     Ok(doors.iter().map(|door| door.caller(&cluster.ready.root_token)).collect())
 }
 
-/// Makes `count` new shares out of enough old ones. `path` is where the cluster's seal has that done.
-/// With `verify` the old ones stay in force until [`give_back`].
+/// Rekeys at the endpoint `path` with the old `shares`. With `verify`, they stay valid until
+/// [`verify_rekey`].
 pub(super) async fn make_new(
     nodes: &[Caller],
     path: &str,
@@ -49,7 +48,7 @@ pub(super) async fn make_new(
     Ok(NewShares { shares: new, threshold, nonce: made["verification_nonce"].take() })
 }
 
-/// Puts new shares in force by giving enough of them back.
+/// Activates new shares by submitting a threshold of them.
 pub(super) async fn give_back(nodes: &[Caller], path: &str, new: &NewShares) -> anyhow::Result<()> {
     let mut last = Value::Null;
     for (share, node) in new.shares[..usize::from(new.threshold)].iter().zip(nodes.iter().cycle()) {
@@ -60,18 +59,18 @@ pub(super) async fn give_back(nodes: &[Caller], path: &str, new: &NewShares) -> 
     Ok(())
 }
 
-/// Gives shares to one sealed node; whether they open it.
+/// Submits shares to a sealed node, and returns whether they unseal it.
 pub(super) async fn open(node: &Caller, shares: &[String]) -> anyhow::Result<bool> {
     ask(node, "PUT", "sys/unseal", &json!({"reset": true})).await?;
     for share in shares {
-        // The last of wrong ones is refused.
+        // If the shares are wrong, the one that reaches the threshold gets a 400.
         node.post("sys/unseal", &json!({"key": share})).await?.is(&[200, 400], "a share")?;
     }
     let status = ask(node, "GET", "sys/seal-status", &Value::Null).await?;
     Ok(status["sealed"] == false)
 }
 
-/// The answer, where it is a good one.
+/// Sends a request that must return 200, and returns its payload.
 pub(super) async fn ask(
     node: &Caller,
     method: &str,
@@ -81,6 +80,6 @@ pub(super) async fn ask(
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let reply = node.call(method, path, &[], body.as_bytes()).await?;
     let mut answer = reply.is(&[200], &format!("{method} {path}"))?.json()?;
-    // A namespace's ceremonies answer inside the envelope, the cluster's without one.
+    // A namespace's endpoints wrap their result in `data`; the cluster's do not.
     Ok(if path.starts_with("sys/namespaces/") { answer["data"].take() } else { answer })
 }

@@ -1,4 +1,5 @@
-//! What is for one use is used once: many try at once, at all nodes, while the leader is killed.
+//! A single-use credential works exactly once, although many clients race for it at all nodes while
+//! the leader is killed.
 
 use std::time::Duration;
 
@@ -14,9 +15,8 @@ use crate::security::Door;
 use crate::seed::Seed;
 use crate::time;
 
-/// Each round makes one thing, has it tried by many, and kills the leader meanwhile. Exactly one must be
-/// granted. Where that answer may have died with the leader, and every node refuses the thing since, the
-/// round does not count and is made again with another.
+/// Each round issues one credential, of which exactly one use must succeed. If no use succeeded but
+/// a response was lost in the kill, the round is repeated with a new credential.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count_or(Kind::ALL.len() as u64, ROUNDS_CI, ROUNDS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
@@ -45,7 +45,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
             );
         }
     }
-    // A login leaves its token, whether anybody heard of it or not.
+    // Each login leaves a token, even if its response was lost.
     let listed = doors[0].caller(&root_token).list("sys/leases/lookup/auth/approle/login").await?;
     let tokens = listed.done("the tokens of logins")?.texts("/data/keys")?.len();
     ensure!(tokens == secret_ids, "{secret_ids} secret ids have yielded {tokens} tokens");
@@ -60,7 +60,8 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     Ok(Report::from(figures).with_row("concurrent single use, leader killed", Row::healed(rounds)))
 }
 
-/// Many tries, the leader's death after `delay`, and more tries until every node has answered one.
+/// Races for a credential and kills the leader after `delay`. Then keeps using the credential until
+/// every node responds.
 async fn tries_over_a_kill(
     cluster: &mut Cluster,
     client: &Client,
@@ -85,7 +86,7 @@ async fn tries_over_a_kill(
     Ok(tally)
 }
 
-/// What the things need that are made here.
+/// Creates the AppRole role that [`Kind::SecretId`] needs.
 pub(super) async fn prepare(door: &Door, root_token: &str) -> anyhow::Result<()> {
     let root = door.caller(root_token);
     for (path, body) in [
@@ -97,7 +98,7 @@ pub(super) async fn prepare(door: &Door, root_token: &str) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Of what is for one use.
+/// A kind of single-use credential.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Kind {
     SecretId,
@@ -105,7 +106,7 @@ pub(super) enum Kind {
     WrappedAnswer,
 }
 
-/// A request that one caller may make once.
+/// A single-use credential, as the request that uses it.
 pub(super) struct Thing {
     method: &'static str,
     path: &'static str,
@@ -142,7 +143,7 @@ impl Kind {
 }
 
 impl Thing {
-    /// So many tries at once, over all nodes.
+    /// Sends the request `count` times concurrently, spread over `nodes`.
     pub(super) async fn tries(&self, doors: &[Door], count: usize) -> Tally {
         let one = |number: usize| async move {
             let caller = doors[number % doors.len()].caller(&self.token);
@@ -162,12 +163,12 @@ impl Thing {
     }
 }
 
-/// What came of tries.
+/// The outcomes of attempts to use a credential.
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) granted: usize,
     pub(super) refused: usize,
-    /// Broken off, too late, or answered that nobody knows.
+    /// Connection failures, timeouts and statuses that leave the outcome unknown.
     unanswered: usize,
 }
 
@@ -182,7 +183,7 @@ impl Tally {
 const ROLE_ID: &str = "once";
 const ROUNDS_CI: u64 = 6;
 const ROUNDS_ALL: u64 = 200;
-/// Of one round; each may kill later than the one before.
+/// Attempts in one round. Later attempts tend to kill later.
 const ATTEMPTS_MAX: u64 = 12;
 const AT_ONCE: usize = 64;
 const KILL_DELAY_MS_MAX: u64 = 100;

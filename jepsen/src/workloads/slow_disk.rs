@@ -1,4 +1,4 @@
-//! Disks that are slow, that hang, whose syncs fail.
+//! Slow, hung and failing `fdatasync` calls.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::members::{wait_equal, wait_unfit};
 use crate::report::{Report, Row};
 use crate::{shim, time};
 
-/// Slows, hangs and fails the syncs of one node's log after the other, under load.
+/// Injects each fault into one node at a time, under load.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
     let (mut slow, mut hung, mut acknowledged) = (Duration::ZERO, Duration::ZERO, 0);
@@ -63,7 +63,7 @@ async fn round() -> anyhow::Result<Round> {
     Ok(Round { slow: took, hung, acknowledged: history.acknowledged.len() })
 }
 
-/// A cluster whose nodes' syncs can be governed.
+/// A cluster whose nodes run under the `slow_disk` shim.
 struct Slow {
     cluster: Cluster,
     client: Client,
@@ -88,7 +88,7 @@ impl Slow {
         self.cluster.directory.path().join(format!("disk-{place}"))
     }
 
-    /// At once, whole: the reader must never see half a word.
+    /// Replaces a node's control file atomically, so that the shim never reads a partial command.
     fn set(&self, place: usize, what: &str) -> anyhow::Result<()> {
         let fresh = self.control(place).with_extension("new");
         std::fs::write(&fresh, what)?;
@@ -103,7 +103,7 @@ impl Slow {
         self.cluster.wait_caught_up(&self.client, place, index).await
     }
 
-    /// The leaders that were seen within this time, without repetition.
+    /// The successive leaders during this period.
     async fn leaders(&self, during: Duration) -> anyhow::Result<Vec<usize>> {
         let mut seen = Vec::new();
         let begun = time::now();
@@ -130,7 +130,7 @@ impl Slow {
         wait_unfit(&self.client, &[]).await
     }
 
-    /// Answers with how long it took until another one led.
+    /// Slows the leader's disk, and returns the time until another node leads.
     async fn leader(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, SLOW)?;
@@ -142,7 +142,7 @@ impl Slow {
             "more than one transfer: {seen:?} after {leader}"
         );
         self.set(leader, "ok")?;
-        // Where nobody else is trusted, a leader whose disk hangs has to stay.
+        // A leader with a hung disk can hand over only if another node is fit to lead.
         wait_unfit(&self.client, &[]).await?;
         Ok(took)
     }
@@ -174,7 +174,7 @@ impl Slow {
         Ok(begun.elapsed())
     }
 
-    /// The process ends with words; a restart, whose disk is well, has everything.
+    /// A node must exit and log the error. After a restart on a healthy disk, it must catch up.
     async fn failed(&mut self, of_leader: bool) -> anyhow::Result<()> {
         let leader = self.cluster.leader(&self.client).await?;
         let place = if of_leader { leader } else { (leader + 1) % 3 };
@@ -190,7 +190,7 @@ impl Slow {
     }
 }
 
-/// The launcher.
+/// Compiles the shim.
 async fn compile(cluster: &Cluster) -> anyhow::Result<PathBuf> {
     let source = include_str!("../../shim/slow_disk.c");
     shim::compile(cluster.directory.path(), "slow_disk", source, &[]).await
@@ -202,7 +202,7 @@ const PAUSE: Duration = Duration::from_millis(5);
 const SLOW: &str = "delay 200";
 const WATCH: Duration = Duration::from_secs(6);
 const SLOW_HAND_OVER_MAX: Duration = Duration::from_secs(15);
-/// Twice the longest election timeout, and what it takes to ask all nodes who leads.
+/// Twice the longest election timeout, plus the time to poll all nodes.
 const HUNG_HAND_OVER_MAX: Duration = Duration::from_millis(2 * 800 + 200);
 const ENDED_MAX: Duration = Duration::from_secs(20);
 const GAP_MAX: Duration = Duration::from_secs(6);

@@ -1,4 +1,4 @@
-//! Clients that write and remember what they were told.
+//! Background writers that record their acknowledged writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use serde_json::json;
 use crate::cluster::Cluster;
 use crate::time;
 
-/// What one writer was told: path and value of every acknowledged write, and when.
+/// The paths, values and times of acknowledged writes, and the number of failed ones.
 #[derive(Default)]
 pub(crate) struct History {
     pub(crate) acknowledged: BTreeMap<String, u64>,
@@ -20,19 +20,18 @@ pub(crate) struct History {
     pub(crate) unknown: u64,
 }
 
-/// Writers that run until told to stop.
+/// Writers that run until they are stopped.
 pub(crate) struct Writers {
     stop: Arc<AtomicBool>,
     tasks: Vec<tokio::task::JoinHandle<History>>,
 }
 
 impl Writers {
-    /// Starts one writer for each client; each writes new keys as fast as it is answered.
     pub(crate) fn start(clients: Vec<Client>) -> Self {
         Self::start_paced(clients, Duration::ZERO)
     }
 
-    /// The same with a pause after every write.
+    /// Starts one writer for each client. It writes new keys, and sleeps for `pause` after each.
     pub(crate) fn start_paced(clients: Vec<Client>, pause: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let tasks = clients
@@ -43,7 +42,7 @@ impl Writers {
         Self { stop, tasks }
     }
 
-    /// Starts `count` writers on a cluster.
+    /// Starts `count` writers, each with its own client.
     pub(crate) async fn on(
         cluster: &Cluster,
         count: usize,
@@ -56,7 +55,7 @@ impl Writers {
         Ok(Self::start_paced(clients, pause))
     }
 
-    /// Stops them and merges what they were told.
+    /// Stops the writers and merges their histories.
     pub(crate) async fn stop(self) -> anyhow::Result<History> {
         self.stop.store(true, Ordering::Relaxed);
         let mut all = History::default();
@@ -105,7 +104,7 @@ impl History {
         Some(longest[1])
     }
 
-    /// Each of these nodes, asked alone, has every acknowledged write.
+    /// Checks that each of these nodes returns every acknowledged write.
     pub(crate) async fn check(&self, cluster: &Cluster, places: &[usize]) -> anyhow::Result<()> {
         ensure!(!self.acknowledged.is_empty(), "nothing was written: invalid run");
         for place in places {
@@ -117,7 +116,7 @@ impl History {
         Ok(())
     }
 
-    /// Reads every acknowledged write back; answers with how many are missing and how many wrong.
+    /// Reads every acknowledged write. Returns the numbers of lost and of wrong values.
     pub(crate) async fn compare(&self, client: &Client) -> anyhow::Result<(u64, u64)> {
         use futures::stream::{StreamExt, TryStreamExt};
         let kv = client.kv("secret");

@@ -1,4 +1,4 @@
-//! Saving while clients write, tampering, restoring, and dying in the middle of it.
+//! Backups: saving under load, rejecting tampered archives, and restoring while leaders are killed.
 
 mod single_use;
 mod tamper;
@@ -24,8 +24,7 @@ use crate::time;
 use single_use::Rights;
 use tamper::Archive;
 
-/// Saves on a follower under load, refuses what was tampered with, restores through a follower, and
-/// kills leaders amid restores. In between it does as operators do, by `conclave operator snapshot`.
+/// Saves and restores through followers, both over HTTP and with `conclave operator snapshot`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let kills = effort.count_or(1, KILLS_CI, KILLS_ALL);
     let mut seed = Seed::new(effort.seed, 0xba);
@@ -56,9 +55,9 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
 pub(super) struct Saved {
     cluster: Cluster,
     client: Client,
-    /// What the cluster holds.
+    /// The expected content of the cluster.
     now: Model,
-    /// What the backup holds.
+    /// The expected content of the backup.
     then: Model,
     backup: Vec<u8>,
     epoch: u64,
@@ -73,8 +72,8 @@ impl Saved {
         Ok(Self { cluster, client, then: now.clone(), now, backup: Vec::new(), epoch: 1 })
     }
 
-    /// Each of these writers writes its keys in order, so what a backup holds of each must be an
-    /// unbroken beginning; that is looked at after a restore on a fresh round.
+    /// Saves and restores a backup while clients write. Each writer writes its keys in order, so
+    /// the backup must hold a prefix of them. Returns the number of acknowledged writes.
     async fn save_under_load(&mut self) -> anyhow::Result<usize> {
         let follower = (self.cluster.leader(&self.client).await? + 1) % 3;
         let writers = Writers::on(&self.cluster, WRITERS, Duration::ZERO).await?;
@@ -92,7 +91,7 @@ impl Saved {
         Ok(history.acknowledged.len())
     }
 
-    /// Saves on a follower, verifies and inspects; then writes what the backup has not.
+    /// Saves, verifies and inspects a backup with the CLI, and then writes newer values.
     async fn save_by_command(&mut self) -> anyhow::Result<()> {
         let follower = (self.cluster.leader(&self.client).await? + 1) % 3;
         let file = self.file();
@@ -109,7 +108,7 @@ impl Saved {
         self.now.write(&self.client, KEYS / 2..KEYS * 2).await
     }
 
-    /// Where the commands keep their backup.
+    /// The backup file of the CLI commands.
     fn file(&self) -> String {
         self.cluster.directory.path().join("backup.tar.gz").display().to_string()
     }
@@ -118,7 +117,7 @@ impl Saved {
         self.cluster.conclave(place, &[&["operator", "snapshot"][..], words].concat()).await
     }
 
-    /// How many of the writers' keys the restored state holds; they have no gap.
+    /// Counts the writers' keys that were restored, and checks that they form a prefix.
     async fn unbroken(&self, history: &History) -> anyhow::Result<usize> {
         let kv = self.client.kv("secret");
         let mut held = 0;
@@ -138,8 +137,8 @@ impl Saved {
         Ok(held)
     }
 
-    /// Through a follower; every node has the old state, the epoch is raised, and a join token from
-    /// before is dead.
+    /// Restores through a follower. Every node must have the backup's state and a higher epoch, and
+    /// an earlier join token must be invalid.
     async fn restore_by_command(&mut self) -> anyhow::Result<()> {
         let token = self.client.operator().create_join_token(600_000).await?.token;
         let follower = (self.cluster.leader(&self.client).await? + 2) % 3;
@@ -175,7 +174,7 @@ impl Saved {
         Ok(())
     }
 
-    /// Answers with how often the old state stood afterwards, and how often the restored one.
+    /// Returns how often the old state remained, and how often the restore took effect.
     async fn restore_under_kills(
         &mut self,
         kills: u64,
@@ -214,7 +213,7 @@ impl Saved {
         Ok((old, new))
     }
 
-    /// Every node, asked alone, has all of one of the two states and nothing of the other.
+    /// Checks that all nodes hold the same one of the two states, with nothing of the other.
     async fn which(&self) -> anyhow::Result<Which> {
         let mut found = Vec::new();
         for node in &self.cluster.ready.nodes {
@@ -248,7 +247,6 @@ enum Which {
     New,
 }
 
-/// The answer to a restore.
 pub(super) struct Restored(pub(super) Answer);
 
 impl Restored {
@@ -263,7 +261,7 @@ fn raw(cluster: &Cluster, place: usize) -> anyhow::Result<Raw> {
     Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)
 }
 
-/// A backup from this node.
+/// Downloads a backup from a node.
 pub(super) async fn save(cluster: &Cluster, place: usize) -> anyhow::Result<Vec<u8>> {
     let (status, bytes) = raw(cluster, place)?.send_for_bytes("GET", SNAPSHOT, b"").await?;
     let text = || String::from_utf8_lossy(&bytes[..bytes.len().min(300)]).into_owned();
@@ -272,7 +270,7 @@ pub(super) async fn save(cluster: &Cluster, place: usize) -> anyhow::Result<Vec<
     Ok(bytes)
 }
 
-/// A backup of which the state was changed, as anybody can, and the sums fit.
+/// Makes a backup with a modified state and matching checksums.
 pub(super) async fn forge(cluster: &Cluster) -> anyhow::Result<Vec<u8>> {
     let folder = tempfile::tempdir()?;
     let backup = save(cluster, 0).await?;
@@ -306,7 +304,7 @@ pub(super) async fn records(cluster: &Cluster, place: usize) -> anyhow::Result<(
     Ok((count, bytes))
 }
 
-/// The epoch as one node has it.
+/// The epoch that one node reports.
 pub(crate) async fn epoch(cluster: &Cluster, place: usize) -> anyhow::Result<u64> {
     let answer =
         raw(cluster, place)?.send("GET", "/v1/sys/storage/raft/configuration", b"").await?;
@@ -315,7 +313,7 @@ pub(crate) async fn epoch(cluster: &Cluster, place: usize) -> anyhow::Result<u64
     epoch.with_context(|| format!("no epoch in {}", answer.body))
 }
 
-/// Waits until every node serves and has what is committed.
+/// Waits for a leader, and until every node has caught up.
 async fn wait_service(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     cluster.leader(client).await?;
     let index = cluster.committed(client).await;
@@ -325,7 +323,7 @@ async fn wait_service(cluster: &Cluster, client: &Client) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// A node that was invited before the restore does not get in afterwards.
+/// Checks that a join token from before the restore is rejected.
 async fn token_is_dead(cluster: &Cluster, client: &Client, token: &str) -> anyhow::Result<()> {
     let (api, config) = super::membership::write_newcomer(cluster)?;
     let mut newcomer = tokio::process::Command::new(crate::cluster::conclaved()?)
@@ -354,7 +352,7 @@ const KILLS_ALL: u64 = 30;
 const KEYS: u64 = 128;
 const VALUE_BYTES: usize = 16 << 10;
 const WRITERS: usize = 4;
-/// From before the first entry of a restore to after its last.
+/// Ranges from before the first log entry of a restore to after its last.
 const KILL_AFTER_MS_MAX: u64 = 500;
 const CHUNK_FRAME: u8 = 2;
 const HISTORY_PREFIX: &[u8] = &[0x08];

@@ -1,4 +1,4 @@
-//! What is for one use: used behind a backup, it is there again in it, and must not be used twice.
+//! A single-use credential that was used after a backup must stay used when the backup is restored.
 
 use anyhow::ensure;
 
@@ -6,14 +6,14 @@ use crate::cluster::Cluster;
 use crate::security::Door;
 use crate::workloads::single_use::{self, Kind, Thing};
 
-/// One thing of each kind.
+/// One credential of each kind.
 pub(super) struct Rights {
     doors: Vec<Door>,
     things: Vec<(Kind, Thing)>,
 }
 
 impl Rights {
-    /// Makes them, for the next backup to hold.
+    /// Issues the credentials, so that the next backup contains them.
     pub(super) async fn make(cluster: &Cluster) -> anyhow::Result<Self> {
         let (doors, root_token) = (Door::all(cluster)?, &cluster.ready.root_token);
         single_use::prepare(&doors[0], root_token).await?;
@@ -24,7 +24,6 @@ impl Rights {
         Ok(Self { doors, things })
     }
 
-    /// Uses them.
     pub(super) async fn spend(&self) -> anyhow::Result<()> {
         for (kind, thing) in &self.things {
             let used = thing.tries(&self.doors, 1).await;
@@ -33,7 +32,7 @@ impl Rights {
         Ok(())
     }
 
-    /// After the restore no node takes any of them.
+    /// Checks that no node accepts any of them.
     pub(super) async fn are_gone(&self) -> anyhow::Result<()> {
         for (kind, thing) in &self.things {
             let tried = thing.tries(&self.doors, self.doors.len()).await;

@@ -1,4 +1,4 @@
-//! Backups that were tampered with.
+//! Tampered backups.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -10,7 +10,8 @@ use super::{Saved, save};
 use crate::cluster::Cluster;
 use crate::seed::Seed;
 
-/// Sends every kind of tampered backup to every node in turn; all are refused, and nothing changes.
+/// Sends each tampered backup to a random node, and checks that it is rejected and changes nothing.
+/// Returns the number of backups.
 pub(super) async fn refuse_all(saved: &Saved, seed: &mut Seed) -> anyhow::Result<u64> {
     let mut refused = 0;
     for (what, bytes) in tampered(saved, seed).await? {
@@ -30,7 +31,7 @@ async fn tampered(saved: &Saved, seed: &mut Seed) -> anyhow::Result<Vec<(String,
     let backup = &saved.backup;
     let mut made = Vec::new();
     for _ in 0..FLIPS {
-        // The head of a gzip file holds a time and the like, which mean nothing.
+        // The gzip header holds a timestamp and other fields that nothing verifies.
         let at = GZIP_HEAD_BYTES + seed.below(backup.len() - GZIP_HEAD_BYTES);
         let bit = seed.below(8);
         let mut bytes = backup.clone();
@@ -65,7 +66,7 @@ async fn foreign() -> anyhow::Result<Vec<u8>> {
     Ok(backup)
 }
 
-/// A backup, unpacked as anybody can.
+/// An unpacked backup. Unpacking needs no key.
 pub(super) struct Archive {
     folder: PathBuf,
 }
@@ -109,7 +110,7 @@ impl Archive {
         self.pack(&folder).await
     }
 
-    /// The sums can be made by anybody; only the signature cannot.
+    /// Flips a bit of the state and recomputes the checksums. Only their signature needs a key.
     pub(super) async fn forged(&self, seed: &mut Seed) -> anyhow::Result<Vec<u8>> {
         let folder = self.copy()?;
         let state = folder.join("state.bin");

@@ -1,4 +1,4 @@
-//! Tokens and leases, and whether each node lets them live as long as was said.
+//! Checks that tokens and leases expire at their TTL on every node.
 
 use std::fmt;
 use std::time::{Duration, Instant};
@@ -10,10 +10,10 @@ use serde_json::json;
 use crate::security::Door;
 use crate::time;
 
-/// Something with an end.
+/// A token or a lease, and when it was issued.
 pub(super) struct Life {
     what: What,
-    /// It began between these two.
+    /// It was issued between `sent` and `received`.
     asked: Instant,
     told: Instant,
 }
@@ -24,7 +24,7 @@ enum What {
 }
 
 impl Life {
-    /// A token and a lease by way of every node. Who does not answer is asked again.
+    /// Issues a token and a lease through every node, and retries failed requests.
     pub(super) async fn begin_some(doors: &[Door], root: &str) -> anyhow::Result<Vec<Self>> {
         let mut lives = Vec::new();
         for door in doors {
@@ -44,13 +44,14 @@ impl Life {
         Ok(lives)
     }
 
-    /// Judges an answer that came between these two moments.
+    /// Checks a lookup that ran from `sent` to `received`. Returns its certain deviation from the
+    /// TTL.
     fn judge(&self, alive: bool, asked: Instant, told: Instant) -> anyhow::Result<Duration> {
         let (what, off) = match alive {
             true => ("expired later", asked.saturating_duration_since(self.told + TTL)),
             false => ("expired earlier", (self.asked + TTL).saturating_duration_since(told)),
         };
-        // Without thresholds, a life that ends at the jump of the clock must still fail.
+        // Even without thresholds, an expiry at the clock jump must fail.
         let off_max = if time::has_thresholds() { OFF_MAX } else { TTL / 2 };
         ensure!(off < off_max, "{} {what} than its TTL, by {} ms", self.what, off.as_millis());
         Ok(off)
@@ -69,7 +70,7 @@ impl What {
         Ok(Self::Token(made.text("/auth/client_token")?))
     }
 
-    /// Whether a node lets it live; `None` where it does not say.
+    /// Whether a node considers it valid; `None` if the lookup is inconclusive.
     async fn is_alive(&self, door: &Door, root: &str) -> Option<bool> {
         let (reply, dead) = match self {
             Self::Token(token) => (door.caller(token).get("auth/token/lookup-self").await, 403),
@@ -94,13 +95,13 @@ impl fmt::Display for What {
     }
 }
 
-/// What was seen of lives.
+/// Totals of the lookups.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     lives: usize,
     alive: usize,
     dead: usize,
-    /// How far an answer was from what was said.
+    /// The largest deviation from the TTL.
     off: Duration,
 }
 
@@ -125,7 +126,7 @@ impl fmt::Display for Seen {
     }
 }
 
-/// Asks every node about every life until all must be over.
+/// Looks up every credential at every node until all have expired.
 pub(super) async fn watch(doors: &[Door], root: &str, lives: &[Life]) -> anyhow::Result<Seen> {
     let each = doors.iter().map(|door| async move {
         let watching = Box::pin(watch_at(door, root, lives));
@@ -153,7 +154,7 @@ async fn watch_at(door: &Door, root: &str, lives: &[Life]) -> anyhow::Result<See
                 seen.alive += usize::from(alive);
                 seen.dead += usize::from(!alive);
             }
-            // Until the node has said behind its end that it is over.
+            // Lookups continue until one that was sent after the latest allowed expiry fails.
             let is_over = matches!(alive, Ok(Some(false))) && asked > life.told + TTL + OFF_MAX;
             still.extend((!is_over).then_some(life));
         }

@@ -1,5 +1,5 @@
-//! Somebody sets a node's clock an hour forward or back. Time is the cluster's: whatever that node does
-//! then, leads or starts anew, tokens and leases live as long as was said.
+//! One node's wall clock jumps by an hour. Expiry follows cluster time, so tokens and leases must
+//! keep their TTL even if that node leads or restarts.
 
 mod expiry;
 
@@ -20,7 +20,7 @@ use crate::time;
 use crate::wall_clocks::WallClocks;
 use expiry::{Life, Seen};
 
-/// In each round a clock jumps while some lives are watched; others begin behind the jump.
+/// In each round, one clock jumps while credentials are valid.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count_or(1, Event::ALL.len() as u64, ROUNDS_ALL);
     let mut clocks = Clocks::start().await?;
@@ -40,11 +40,11 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
 /// What happens to the node whose clock jumps.
 #[derive(Debug, Clone, Copy)]
 enum Event {
-    /// It leads, and goes on leading.
+    /// It is the leader and remains so.
     Leads,
-    /// Another one led, and it leads next.
+    /// It becomes the leader after the jump.
     LeadsNext,
-    /// It and all others are killed, and start anew.
+    /// It is killed and restarted together with all other nodes.
     StartsWithAll,
 }
 
@@ -87,7 +87,7 @@ impl Clocks {
         Ok(())
     }
 
-    /// Half of the lives begin before the jump, half behind it.
+    /// Issues half of the credentials before the jump, and half after it.
     async fn round(&mut self, event: Event, place: usize, seconds: i64) -> anyhow::Result<Seen> {
         if let Event::Leads = event {
             self.make_leader(place).await?;
@@ -125,23 +125,23 @@ impl Clocks {
         Ok(())
     }
 
-    /// What a node's own clock shows.
+    /// A node's wall clock, in Unix seconds.
     async fn time(&self, place: usize) -> anyhow::Result<i64> {
         let health = self.doors[place].nobody().get("sys/health?standbyok=true").await?;
         health.at("/server_time_utc")?.as_i64().context("not a number of seconds")
     }
 
-    /// Leaders step down until this one leads.
+    /// Makes leaders step down until `node` leads.
     async fn make_leader(&self, place: usize) -> anyhow::Result<()> {
         for _ in 0..HAND_OVERS_MAX {
             let leader = self.cluster.leader(&self.client).await?;
             if leader == place {
                 return Ok(());
             }
-            // The fittest follows, and may always be the third: so that one is held still.
+            // The third node could win every transfer, so it is paused.
             let third = self.doors.len() - leader - place;
             self.cluster.signal(third, Signal::STOP)?;
-            // One that steps down already says so.
+            // This fails if the leader is already stepping down.
             let _ = self.client.operator().step_down().await;
             self.cluster.signal(third, Signal::CONT)?;
             time::pause(HAND_OVER).await;
@@ -152,7 +152,7 @@ impl Clocks {
 
 const ROUNDS_ALL: u64 = 60;
 const HOUR_S: i64 = 3600;
-/// So that the first lives have begun, and most of them is left.
+/// Early in the TTL of the first credentials.
 const JUMP_AFTER: Duration = Duration::from_secs(1);
 const HAND_OVER: Duration = Duration::from_millis(200);
 const HAND_OVERS_MAX: usize = 50;

@@ -1,4 +1,4 @@
-//! The faults, and the files they befall.
+//! Kinds of corruption, and the files that they apply to.
 
 use std::path::{Path, PathBuf};
 
@@ -18,10 +18,10 @@ pub(super) enum Fault {
     OldCopy,
 }
 
-/// Which files it happens to.
+/// A kind of file in the data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Target {
-    /// Entries and votes.
+    /// Log segments, which hold entries and votes.
     Log,
     Mark,
     State,
@@ -50,7 +50,8 @@ impl Fault {
         }
     }
 
-    /// Does it; answers with what was done, in words.
+    /// Corrupts a random file of `target` in `data`, and returns a description. `older` is an
+    /// earlier copy of `data`.
     pub(super) fn befall(
         self,
         target: Target,
@@ -79,7 +80,7 @@ impl Fault {
             }
             Self::OldCopy => {
                 let copy = older.join(file.strip_prefix(data)?);
-                // What was not there then is not there in the copy either.
+                // A file that did not exist at the time of the copy is deleted.
                 match copy.exists() {
                     true => files::copy_file(&copy, file)?,
                     false => std::fs::remove_file(file)?,
@@ -89,7 +90,7 @@ impl Fault {
         Ok(format!("{} of {name} at {at} of {used}", self.name()))
     }
 
-    /// The whole folder goes, or goes back.
+    /// Deletes or rolls back a whole directory.
     fn befall_folder(
         self,
         target: Target,
@@ -138,7 +139,7 @@ impl Target {
                 let is_mark = path.file_name().is_some_and(|name| name == "mark");
                 let used = files::used_bytes(&path)? > 0;
                 let fits = match self {
-                    // The spare segment is empty: nothing there can be damaged.
+                    // The spare segment is all zeros, so it holds nothing to corrupt.
                     Self::Log => !is_mark && used,
                     Self::Mark => is_mark,
                     _ => used,
@@ -152,7 +153,7 @@ impl Target {
     }
 }
 
-/// Another file, of the same folder if there is one.
+/// Picks another file to swap with, from the same directory if possible.
 fn partner(file: &Path, data: &Path, seed: &mut Seed) -> anyhow::Result<PathBuf> {
     let others = |folder: &Path| -> anyhow::Result<Vec<PathBuf>> {
         let found = files::below(folder)?.into_iter();

@@ -1,9 +1,8 @@
-//! Bytes, pages and files of one node go bad: never a wrong answer, never a silent divergence, and
-//! always a way back.
+//! Corruption of one node's files must never cause a wrong read or a silent divergence, and must
+//! always be repairable.
 //!
-//! Damage may be found late: a node answers rightly, is taken for healed, and its scrub ends it while
-//! another node is being damaged. So these tests start nodes again that ended by themselves, as a
-//! service manager does.
+//! Corruption may be detected late: a node serves correctly, and its scrub stops it while another
+//! node is being corrupted. So this test restarts crashed nodes, as a service manager would.
 
 mod fault;
 
@@ -27,8 +26,8 @@ use fault::{Fault, Target};
 
 type Rows = BTreeMap<(Target, Fault), Row>;
 
-/// Damages one node after the other, every kind of fault on every kind of file, on two clusters at a
-/// time. Leaves the table in `damage.md`.
+/// Applies every fault to every kind of file, one node at a time, on two clusters in parallel.
+/// Writes the results to `damage.md`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let count = effort.count_or(DAMAGES_SHORT, DAMAGES_CI, DAMAGES_ALL);
     let share = count / CLUSTERS;
@@ -72,7 +71,7 @@ fn summary(seed: u64, rows: &[(String, Row)]) -> Report {
     Report::from(figures).with_row("damage to one node's files", sum)
 }
 
-/// One cluster with its share of the damages.
+/// Runs `count` corruptions on a new cluster.
 async fn damage_cluster(seed: u64, number: u64, count: u64) -> anyhow::Result<Rows> {
     let mut damaged = Damaged::start(Seed::new(seed, number)).await?;
     let combinations: Vec<(Target, Fault)> = Target::ALL
@@ -81,7 +80,7 @@ async fn damage_cluster(seed: u64, number: u64, count: u64) -> anyhow::Result<Ro
         .collect();
     let mut rows = Rows::new();
     for run in 0..count {
-        // Both clusters together go through all combinations in turn.
+        // Together, the clusters cycle through all combinations.
         let turn = usize::try_from(run * CLUSTERS + number)? % combinations.len();
         let (target, fault) = combinations[turn];
         let done = damaged.damage(target, fault).await;
@@ -104,19 +103,19 @@ async fn damage_cluster(seed: u64, number: u64, count: u64) -> anyhow::Result<Ro
     Ok(rows)
 }
 
-/// A cluster whose nodes are damaged.
+/// A cluster whose nodes are corrupted.
 struct Damaged {
     cluster: Cluster,
     client: Client,
     model: Model,
     seed: Seed,
-    /// Where the last damage was.
+    /// The node that was corrupted last.
     place: usize,
-    /// Which places have an older copy of their data.
+    /// Whether each node has an older copy of its data.
     copied: [bool; 3],
 }
 
-/// What became of a node that was started on damaged files.
+/// What a node does when it starts on corrupted files. A refusal carries its log.
 enum Verdict {
     Serves,
     Refuses(String),
@@ -140,7 +139,7 @@ impl Damaged {
         Ok(Self { cluster, client, model, seed, place: 0, copied: [false; 3] })
     }
 
-    /// One damage and its repair; answers whether the node did it by itself.
+    /// Corrupts a random node and repairs it. Returns whether it recovered without an operator.
     async fn damage(&mut self, target: Target, fault: Fault) -> anyhow::Result<bool> {
         let place = self.seed.below(3);
         self.place = place;
@@ -163,7 +162,7 @@ impl Damaged {
         let healed = self.repair(place, old, &what).await.with_context(|| {
             format!("node {place}: {what}; its log:\n     {}", tail(&self.cluster.words(place)))
         })?;
-        // From here on the copy taken before this damage is the older one.
+        // The copy from before this corruption becomes the older copy.
         if older.exists() {
             std::fs::remove_dir_all(&older)?;
         }
@@ -172,20 +171,19 @@ impl Damaged {
         Ok(healed)
     }
 
-    /// Starts the node, which `what` befell, and does what it says until it is a member with
-    /// everything.
+    /// Starts the node after the corruption `what`, and follows its advice until it has recovered.
     async fn repair(&mut self, place: usize, old: u64, what: &str) -> anyhow::Result<bool> {
         self.write(Some(place)).await?;
         let mut healed = true;
         for _ in 0..STARTS_MAX {
             self.cluster.restart(place)?;
             match self.verdict(place).await? {
-                // On itself, before its peers could make anything good.
+                // Read from the node itself, before its peers can repair anything.
                 Verdict::Serves if self.is_right(place).await? => {
                     wait_equal_kept(&mut self.cluster, &self.client, 3).await?;
                     return Ok(healed);
                 }
-                // It found damage while it served and ended; a service manager starts it again.
+                // It detected the corruption while serving and exited, so it is restarted.
                 Verdict::Serves => {}
                 Verdict::Refuses(words) if words.contains("conclaved rejoin") => {
                     ensure!(
@@ -202,8 +200,8 @@ impl Damaged {
         anyhow::bail!("it does not recover and names no remedy")
     }
 
-    /// Whether this node has everything; a wrong answer is an error, and so is none in the end. False
-    /// where it ended instead of answering.
+    /// Reads all data from one node. Returns `false` if the node exits meanwhile. Wrong data and a
+    /// timeout are errors.
     async fn is_right(&mut self, place: usize) -> anyhow::Result<bool> {
         let client = self.cluster.client_of(&self.cluster.ready.nodes[place].clone()).await?;
         let begun = time::now();
@@ -245,7 +243,7 @@ impl Damaged {
         anyhow::bail!("it neither serves nor logs a reason")
     }
 
-    /// The one command; the loop starts the node again, which must then be another.
+    /// Runs `conclaved rejoin`, waits for the node's new ID, and kills it for the next start.
     async fn set_aside(&mut self, place: usize, old: u64) -> anyhow::Result<()> {
         self.cluster.rejoin(place).await?;
         wait_rejoined(&mut self.cluster, &self.client, place, old).await?;
@@ -253,7 +251,7 @@ impl Damaged {
         self.cluster.end(place).await
     }
 
-    /// Gives up on a node whose damage was not repaired, so that the next ones can be looked at.
+    /// Erases a node that could not be repaired, so that the run can continue.
     async fn wipe(&mut self) -> anyhow::Result<()> {
         let place = self.place;
         self.cluster.end(place).await?;
@@ -269,7 +267,7 @@ impl Damaged {
         wait_voters(&self.client, &["node-1", "node-2", "node-3"]).await
     }
 
-    /// How every node is, for whoever looks into a failure.
+    /// The status and log of every node, for diagnosing a failure.
     async fn look(&mut self) -> String {
         let mut lines = Vec::new();
         for place in 0..3 {
@@ -283,7 +281,7 @@ impl Damaged {
         lines.join("\n")
     }
 
-    /// By SIGTERM or, as often, without warning.
+    /// Stops a node with `SIGTERM` or `SIGKILL`, chosen at random.
     async fn stop(&mut self, place: usize) -> anyhow::Result<()> {
         if self.seed.below(2) == 0 || self.cluster.exited(place).is_some() {
             return self.cluster.end(place).await;
@@ -292,7 +290,7 @@ impl Damaged {
         self.cluster.wait_ended(place).await
     }
 
-    /// Writes some keys; anew where the quorum was lost to a node that has to be started again.
+    /// Writes some keys. Retries, because a second node may have crashed and broken the quorum.
     async fn write(&mut self, stopped: Option<usize>) -> anyhow::Result<()> {
         let first = self.seed.next() % (KEYS - WRITES_EACH);
         let mut tries = 0;
@@ -318,7 +316,7 @@ impl Damaged {
     }
 }
 
-/// A snapshot is built in the background; damage to one needs one.
+/// Waits for the node's first snapshot, which is built in the background.
 async fn wait_snapshot(cluster: &Cluster, place: usize) -> anyhow::Result<()> {
     let folder = cluster.ready.nodes[place].data().join("snapshots");
     time::until(VERDICT_MAX, "a snapshot", async || {
@@ -329,8 +327,8 @@ async fn wait_snapshot(cluster: &Cluster, place: usize) -> anyhow::Result<()> {
     .await
 }
 
-/// Whoever is told the way out is told in the same breath in which folder the damage is, `what` being
-/// its words; a disk that went back in time has none to name.
+/// Whether a log line that advises a rejoin also names the directory of the corruption `what`. A
+/// rollback has no directory to name.
 fn names_damage(words: &str, what: &str) -> bool {
     let mut ways_out = words.lines().filter(|line| line.contains("conclaved rejoin"));
     ways_out.any(|line| {
@@ -339,7 +337,7 @@ fn names_damage(words: &str, what: &str) -> bool {
     })
 }
 
-/// What matters of what a node said, its end.
+/// The last warnings, errors and panics in a log.
 fn tail(words: &str) -> String {
     let loud = |line: &&str| {
         ["panicked", "ERROR", "WARN", "conclaved:"].iter().any(|part| line.contains(part))
@@ -350,7 +348,7 @@ fn tail(words: &str) -> String {
         if loud(&line) {
             lines.push(line);
         }
-        // The message of a panic is on the line after its place.
+        // A panic's message follows the line with its location.
         if line.contains("panicked") {
             lines.extend(said.peek());
         }
@@ -375,5 +373,5 @@ const VERDICT_MAX: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_millis(50);
 const STARTS_MAX: u32 = 4;
 const WORDS_LINES: usize = 12;
-/// Of a data directory, as messages name them.
+/// The subdirectories of a data directory, as error messages name them.
 const FOLDERS: [&str; 5] = ["log/", "node/", "tls/", "snapshots/", "state/"];

@@ -1,8 +1,8 @@
-//! What was revoked, what was seen of it, and the rule: once it is gone it stays gone, at every node.
+//! The invariant: access that was revoked stays revoked at every node.
 //!
-//! Something is gone from the moment in which its end was acknowledged, or in which a use that was
-//! refused had been answered. A use that begins later and succeeds is a violation. So an end that
-//! nobody acknowledged may have happened or not, but it cannot unhappen.
+//! A grant counts as revoked once its revocation was acknowledged or a use of it was denied. A use
+//! that starts later and succeeds is a violation. So an unacknowledged revocation may or may not
+//! take effect, but is never undone.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,30 +12,30 @@ use crate::security::{Door, Request, Session};
 use crate::seed::Seed;
 use crate::time;
 
-/// Something whose use is to fail for ever, or never.
+/// Access that can be revoked: a token and a path that it may read.
 pub(super) struct Thing {
-    /// For a reader.
+    /// A description for messages.
     pub(super) what: String,
-    /// What shows whether it can be used, and the token for that.
+    /// The request target to read with `token`.
     pub(super) target: String,
     pub(super) token: String,
-    /// It outlives what is revoked beside it.
+    /// Whether it must survive the revocation of a related grant.
     pub(super) lives: bool,
     gone: Mutex<Option<Instant>>,
 }
 
-/// All of it, and what was seen.
+/// All grants, and the outcomes of their revocations and uses.
 #[derive(Default)]
 pub(super) struct History {
     things: Mutex<Vec<Arc<Thing>>>,
     violations: Mutex<Vec<String>>,
     pub(super) acknowledged: AtomicUsize,
     pub(super) unknown: AtomicUsize,
-    /// Uses that succeeded before the end.
+    /// Uses that succeeded before the revocation.
     pub(super) used: AtomicUsize,
-    /// Uses that were refused once the thing was gone.
+    /// Uses that were denied after the revocation.
     pub(super) refused: AtomicUsize,
-    /// Uses that had no answer in time, as at a node that is cut off.
+    /// Uses that timed out or were inconclusive, as at a partitioned node.
     pub(super) unanswered: AtomicUsize,
 }
 
@@ -55,7 +55,7 @@ impl Thing {
         Arc::new(Self { what, target, token, lives: true, gone: Mutex::default() })
     }
 
-    /// It is gone at the latest now.
+    /// Records that the grant is revoked as of now, unless that was known earlier.
     pub(super) fn ends(&self) {
         let mut gone = self.gone.lock().unwrap_or_else(PoisonError::into_inner);
         gone.get_or_insert(time::now());
@@ -65,7 +65,7 @@ impl Thing {
         *self.gone.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes an answer to a use that began then; says what is wrong with it.
+    /// Records the status of a use that began at `start`. Returns a violation, if it is one.
     fn note(&self, status: u16, begun: Instant, history: &History) -> Option<String> {
         let count = |counter: &AtomicUsize| counter.fetch_add(1, Ordering::Relaxed);
         match (status, self.lives) {
@@ -94,7 +94,7 @@ impl Thing {
 }
 
 impl History {
-    /// Whether enough was ended, used and refused to mean something.
+    /// Whether there were enough revocations, uses and denials for a valid run.
     pub(super) fn is_enough(&self) -> bool {
         let has = |counter: &AtomicUsize, least| counter.load(Ordering::Relaxed) >= least;
         has(&self.acknowledged, ENDS_MIN)
@@ -102,7 +102,7 @@ impl History {
             && has(&self.refused, REFUSALS_MIN)
     }
 
-    /// From now on it is used at every node.
+    /// Adds a grant for the readers to use.
     pub(super) fn add(&self, thing: &Arc<Thing>) {
         self.things.lock().unwrap_or_else(PoisonError::into_inner).push(thing.clone());
     }
@@ -115,7 +115,7 @@ impl History {
         self.violations.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// One of them; what is young is taken more often, since that is when a stale node shows.
+    /// Picks a random grant. Recent ones are favoured, because they expose a stale node.
     fn pick(&self, seed: &mut Seed) -> Option<Arc<Thing>> {
         let things = self.things.lock().unwrap_or_else(PoisonError::into_inner);
         let young = things.len().min(YOUNG);
@@ -125,7 +125,7 @@ impl History {
     }
 }
 
-/// Somebody at one node who tries things.
+/// A client that uses grants at one node.
 pub(super) struct Visitor {
     pub(super) door: Door,
     session: Option<Session>,
@@ -137,7 +137,7 @@ impl Visitor {
         Self { door: door.clone(), session: None, history: history.clone() }
     }
 
-    /// Tries one thing after the other until told to stop.
+    /// Uses random grants until `stop` is set.
     pub(super) async fn run(mut self, mut seed: Seed, stop: Arc<std::sync::atomic::AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
             match self.history.pick(&mut seed) {
@@ -147,13 +147,13 @@ impl Visitor {
         }
     }
 
-    /// Tries one thing once.
+    /// Uses a grant once, and records the outcome.
     pub(super) async fn visit(&mut self, thing: &Thing) {
         let begun = time::now();
         let status = time::within(USE_MAX, "a use", self.status(thing)).await;
         let status = status.ok().and_then(Result::ok);
         if status.is_none() {
-            // What comes over this connection later would be taken for the answer to the next.
+            // A late response on this connection would be mistaken for the next one.
             self.session = None;
             time::pause(BETWEEN).await;
         }
@@ -181,7 +181,7 @@ const ENDS_MIN: usize = 40;
 const USES_MIN: usize = 60;
 const REFUSALS_MIN: usize = 300;
 const YOUNG: usize = 12;
-/// Longer than a node that is cut off waits for a quorum: what it says then is heard.
+/// Longer than a partitioned node waits for a quorum, so that its response is observed.
 const USE_MAX: Duration = Duration::from_millis(2300);
 const BETWEEN: Duration = Duration::from_millis(20);
 

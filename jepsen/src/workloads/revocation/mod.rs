@@ -1,4 +1,4 @@
-//! Nothing that was revoked can be used again: at no node, through kills, partitions and pauses.
+//! Revoked access never works again at any node, despite kills, partitions and pauses.
 
 mod history;
 mod tree;
@@ -25,9 +25,9 @@ use crate::links::Links;
 use history::{History, Visitor};
 use worker::{HOLDERS, KEPT, USER_POLICY, Worker};
 
-/// First one large tree of tokens ends. Then workers make tokens, trees of tokens, entities, groups,
-/// policies and mounts and end them; visitors at every node use all of it, all the time; the leader is
-/// killed, cut off and paused meanwhile.
+/// First revokes a large token tree. Then workers create and revoke tokens, entities, groups,
+/// policies and mounts, while readers use them at every node. Meanwhile the leader is killed,
+/// partitioned and paused.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(ROUNDS_CI, ROUNDS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
@@ -51,7 +51,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     }
     links.heal();
     if failed.is_ok() {
-        // On a slow machine the faults may be over before there is much to look at.
+        // On a slow machine, the faults may end before the history is long enough.
         let enough = async || history.is_enough() || !history.violations().is_empty();
         failed =
             time::until(time::threshold(ENOUGH_MAX), "the run's minimum coverage", enough).await;
@@ -86,7 +86,7 @@ async fn prepare(cluster: &Cluster) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Workers and visitors.
+/// The running workers and readers.
 struct Crowd {
     stop: Arc<AtomicBool>,
     workers: Vec<JoinHandle<usize>>,
@@ -115,7 +115,7 @@ impl Crowd {
         Self { stop, workers, visitors }
     }
 
-    /// Answers with how many things were made.
+    /// Returns the number of scenarios that the workers set up.
     async fn stop(self) -> anyhow::Result<usize> {
         self.stop.store(true, Ordering::Relaxed);
         let mut made = 0;
@@ -129,19 +129,19 @@ impl Crowd {
     }
 }
 
-/// What is done to the leader.
+/// Injects faults into the leader.
 struct Faults {
     seed: Seed,
-    /// Which kind begins these three rounds.
+    /// The kind of fault that starts the current three rounds.
     first: usize,
-    /// Kills, partitions, pauses.
+    /// The numbers of kills, partitions and pauses.
     done: [usize; 3],
-    /// How far the term went meanwhile.
+    /// The total increase of the Raft term.
     terms: u64,
 }
 
 impl Faults {
-    /// One fault, and its end. Each kind comes once in three rounds.
+    /// Injects and heals one fault. Each kind occurs once in three rounds.
     async fn one(
         &mut self,
         cluster: &mut Cluster,
@@ -164,7 +164,8 @@ impl Faults {
             }
             1 => {
                 links.isolate(leader);
-                // A successor shows that the others hear it no more. Only then can they end things without it.
+                // The other nodes can revoke without the old leader only once they have elected a
+                // successor.
                 let succeeded =
                     async || cluster.leader(client).await.is_ok_and(|now| now != leader);
                 time::until(SUCCESSION_MAX, "a successor to the partitioned leader", succeeded)
@@ -187,7 +188,7 @@ impl Faults {
     }
 }
 
-/// The highest that any node knows.
+/// The highest term of any node.
 async fn term(cluster: &Cluster, client: &Client) -> u64 {
     let mut highest = 0;
     for node in &cluster.ready.nodes {
@@ -198,7 +199,7 @@ async fn term(cluster: &Cluster, client: &Client) -> u64 {
     highest
 }
 
-/// Everything once more, at every node.
+/// Uses every grant once more at every node.
 async fn visit_all(doors: &[Door], history: &Arc<History>) -> anyhow::Result<()> {
     for door in doors {
         let before = history.unanswered.load(Ordering::Relaxed);
@@ -213,7 +214,7 @@ async fn visit_all(doors: &[Door], history: &Arc<History>) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Void, unless everything happened that was to happen.
+/// Fails unless every kind of fault occurred and the history is long enough.
 fn figures(history: &History, faults: &Faults, made: usize) -> anyhow::Result<Report> {
     let count = |counter: &std::sync::atomic::AtomicUsize| counter.load(Ordering::Relaxed);
     let [kills, partitions, pauses] = faults.done;
@@ -244,7 +245,7 @@ const WORKERS: usize = 4;
 const VISITORS_PER_NODE: usize = 2;
 const ROUNDS_CI: u64 = 3;
 const ROUNDS_ALL: u64 = 60;
-/// How long a fault lasts, at least; at most twice as long. A partition counts from the succession.
+/// A fault lasts between this and twice this. A partition is timed from the successor's election.
 const LASTING_MS: u64 = 1800;
 const BETWEEN: Duration = Duration::from_millis(400);
 const SUCCESSION_MAX: Duration = Duration::from_secs(30);

@@ -1,4 +1,4 @@
-//! A tree of ten thousand tokens: one revocation ends all of it at once, at every node.
+//! One revocation must atomically invalidate a tree of 10,000 tokens at every node.
 
 use std::time::{Duration, Instant};
 
@@ -10,8 +10,8 @@ use super::worker::{KEPT, USER_POLICY};
 use crate::security::{Door, Request};
 use crate::time;
 
-/// Grows it over all nodes, and revokes its top while every node is asked about it. Answers with how
-/// many tokens it had.
+/// Builds the tree through all nodes, and revokes its root while the tokens are in use. Returns the
+/// number of tokens.
 pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usize> {
     let root = doors[0].caller(root_token);
     let policies = json!({"policies": [USER_POLICY]});
@@ -20,7 +20,7 @@ pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usi
     let growing = doors.iter().cycle().take(BRANCHES).map(|door| grow(door, &top));
     let branches = try_join_all(growing).await?;
 
-    // Each node is asked about what another one made.
+    // Each branch is used at another node than the one that created it.
     let others = doors.iter().cycle().skip(1);
     let asking = others.zip(&branches).map(|(door, branch)| ask(door, branch));
     let revoking = async {
@@ -43,14 +43,14 @@ pub(super) async fn fell(doors: &[Door], root_token: &str) -> anyhow::Result<usi
     Ok(branches.iter().map(Vec::len).sum())
 }
 
-/// What one node said about one token.
+/// One use of a token.
 struct Seen {
     alive: bool,
     asked: Instant,
     told: Instant,
 }
 
-/// Tokens below `top`, each the parent of four.
+/// Creates a branch below `top`, in which each token has up to four children.
 async fn grow(door: &Door, top: &str) -> anyhow::Result<Vec<String>> {
     let (mut session, mut branch) = (door.session().await?, Vec::<String>::new());
     for number in 0..BRANCH_TOKENS {
@@ -76,5 +76,5 @@ async fn ask(door: &Door, branch: &[String]) -> anyhow::Result<Vec<Seen>> {
 
 const BRANCHES: usize = 50;
 const BRANCH_TOKENS: usize = 200;
-/// So that some are used before.
+/// Leaves time for some uses before the revocation.
 const REVOKED_AFTER: Duration = Duration::from_millis(200);

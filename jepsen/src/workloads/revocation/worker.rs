@@ -1,4 +1,4 @@
-//! Those who make things and end them.
+//! Workers that grant access in various ways and then revoke it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +12,6 @@ use crate::security::{Caller, Door, Reply};
 use crate::seed::Seed;
 use crate::time;
 
-/// One of them.
 pub(super) struct Worker {
     pub(super) number: usize,
     pub(super) doors: Vec<Door>,
@@ -21,26 +20,25 @@ pub(super) struct Worker {
     pub(super) seed: Seed,
 }
 
-/// How something is ended.
+/// The request that revokes some grants.
 struct End {
     method: &'static str,
     path: String,
     body: Value,
-    /// By whom.
+    /// The token that authorizes the request.
     token: String,
-    /// What is gone then.
     ends: Vec<Arc<Thing>>,
 }
 
 impl Worker {
-    /// Makes and ends until told to stop; answers with how many it could make.
+    /// Grants and revokes until `stop` is set. Returns the number of scenarios that it set up.
     pub(super) async fn run(mut self, stop: Arc<AtomicBool>) -> usize {
         let mut made = 0;
         for round in 0.. {
             if stop.load(Ordering::Relaxed) {
                 break;
             }
-            // What fails while it is made is not looked at further: nobody was told anything.
+            // A scenario whose set-up fails is skipped.
             if let Ok(end) = self.make(round).await {
                 made += 1;
                 time::pause(IN_USE).await;
@@ -108,7 +106,7 @@ impl Worker {
         Ok(self.by_root("auth/token/revoke-orphan", json!({ "token": parent }), vec![thing]))
     }
 
-    /// What a policy gave ends with it, or with a deny in its place.
+    /// A policy is deleted, or replaced by a deny.
     async fn policy(&mut self, name: &str, deletes: bool) -> anyhow::Result<End> {
         let path = format!("sys/policies/acl/{name}");
         let text = format!("path \"{}\" {{ capabilities = [\"read\"] }}", &KEPT[4..]);
@@ -142,7 +140,7 @@ impl Worker {
         Ok(self.by_root("auth/token/revoke", json!({ "token": parent }), ends))
     }
 
-    /// Whoever holds a token takes it along, gone or disabled.
+    /// A token's entity is deleted or disabled.
     async fn entity(&mut self, name: &str, deletes: bool) -> anyhow::Result<End> {
         let (token, id) = self.hold(name, USER_POLICY).await?;
         let ends = vec![self.used(format!("{name}, an entity, deleted: {deletes}"), &token)];
@@ -152,7 +150,7 @@ impl Worker {
         Ok(End { method, path, body, token: self.root_token.clone(), ends })
     }
 
-    /// What a group gave ends for whoever leaves it.
+    /// An entity is removed from the group that gave it access.
     async fn group(&mut self, name: &str) -> anyhow::Result<End> {
         let (token, id) = self.hold(name, "default").await?;
         let path = format!("identity/group/name/{name}");
@@ -162,7 +160,7 @@ impl Worker {
         Ok(self.by_root(&path, json!({"member_entity_ids": []}), ends))
     }
 
-    /// A token of an entity of its own, and the entity's id.
+    /// Creates a token with a new entity. Returns the token and the entity's ID.
     async fn hold(&mut self, name: &str, policy: &str) -> anyhow::Result<(String, String)> {
         let body = json!({"policies": [policy], "entity_alias": name});
         let path = format!("auth/token/create/{HOLDERS}");
@@ -174,7 +172,7 @@ impl Worker {
         End { method: "POST", path: path.to_owned(), body, token: self.root_token.clone(), ends }
     }
 
-    /// A token that is used from now on, to read what is kept.
+    /// Makes the readers use this token on [`SECRET`].
     fn used(&self, what: String, token: &str) -> Arc<Thing> {
         let thing = Thing::new(what, KEPT, token);
         self.history.add(&thing);
@@ -187,13 +185,13 @@ impl Worker {
         self.create_of(by, &body).await
     }
 
-    /// A token's text and accessor.
+    /// Returns the new token and its accessor.
     async fn create_of(&mut self, by: &str, body: &Value) -> anyhow::Result<(String, String)> {
         let made = self.ask(by, "POST", "auth/token/create", body).await?;
         Ok((made.text("/auth/client_token")?, made.text("/auth/accessor")?))
     }
 
-    /// Asks one node of all, once.
+    /// Sends one request to a random node. It must succeed.
     async fn ask(
         &mut self,
         token: &str,
@@ -223,14 +221,14 @@ impl Worker {
     }
 }
 
-/// What every token here may read.
+/// The secret that the tokens may read.
 pub(super) const KEPT: &str = "/v1/secret/data/kept";
-/// Of all tokens but those whose policy is to end.
+/// The policy of all tokens, except those whose own policy or group is revoked.
 pub(super) const USER_POLICY: &str = "revocation-user";
-/// The role that lets tokens stand for entities.
+/// The token role that allows entity aliases.
 pub(super) const HOLDERS: &str = "holders";
 const KINDS: usize = 12;
 const DEPTH: usize = 3;
-/// For so long the others use it before it ends.
+/// How long the readers use a grant before it is revoked.
 const IN_USE: Duration = Duration::from_millis(60);
 const ASK_MAX: Duration = Duration::from_secs(3);

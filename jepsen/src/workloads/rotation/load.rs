@@ -1,5 +1,5 @@
-//! Who uses a cluster while its keys are replaced, in the root namespace and in a tenant's: writers,
-//! and at every node readers of what was there before.
+//! Client load during key rotations, in the root namespace and in a child namespace: writers of new
+//! secrets, and at every node readers of an old one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,22 +15,22 @@ use crate::security::Caller;
 use crate::time;
 use crate::workloads::writers::{History, Writers};
 
-/// All of them, until told to stop.
+/// The running writers and readers.
 pub(super) struct Crowd {
     writers: [Writers; 2],
     readers: Vec<JoinHandle<anyhow::Result<Seen>>>,
     stop: Arc<AtomicBool>,
 }
 
-/// What readers were answered.
+/// The results of one reader.
 #[derive(Default)]
 struct Seen {
     right: u64,
-    /// The longest time in which a node answered, and only to come back later.
+    /// The longest period in which its node returned only 429 or 503.
     put_off: Duration,
 }
 
-/// What all of them were told.
+/// The results of all writers and readers.
 pub(super) struct Told {
     histories: [History; 2],
     pub(super) reads: u64,
@@ -50,7 +50,7 @@ impl Crowd {
         Ok(Self { writers, readers, stop })
     }
 
-    /// An error where a reader was told something wrong.
+    /// Fails if a reader received a wrong response.
     pub(super) async fn stop(self) -> anyhow::Result<Told> {
         self.stop.store(true, Ordering::Relaxed);
         let [root, tenant] = self.writers;
@@ -70,12 +70,12 @@ impl Told {
         self.histories.iter().map(|history| history.acknowledged.len()).sum()
     }
 
-    /// The longest time without an acknowledged write in one of the namespaces.
+    /// The longest time without an acknowledged write in either namespace.
     pub(super) fn longest_gap(&self) -> Duration {
         self.histories.iter().map(History::longest_gap).max().unwrap_or_default()
     }
 
-    /// The cluster, whose nodes are asked in turn, has every acknowledged write.
+    /// Checks that the cluster has every acknowledged write.
     pub(super) async fn check(&self, cluster: &Cluster) -> anyhow::Result<()> {
         for (history, namespace) in self.histories.iter().zip(NAMESPACES) {
             ensure!(!history.acknowledged.is_empty(), "no write in {namespace:?}: invalid run");
@@ -100,7 +100,7 @@ async fn client_in(cluster: &Cluster, namespace: &str) -> anyhow::Result<Client>
     Ok(Client::connect(config).await?)
 }
 
-/// Reads one secret at one node until told to stop. A node may be away, or put its clients off.
+/// Reads one secret at one node until `stop` is set. The node may be down, or return 429 or 503.
 async fn read(node: Caller, path: String, stop: Arc<AtomicBool>) -> anyhow::Result<Seen> {
     let (mut seen, mut put_off_since) = (Seen::default(), None);
     while !stop.load(Ordering::Relaxed) {
@@ -123,18 +123,17 @@ async fn read(node: Caller, path: String, stop: Arc<AtomicBool>) -> anyhow::Resu
     Ok(seen)
 }
 
-/// What [`KEPT`] holds.
+/// The value of [`OLD_SECRET`].
 pub(super) fn kept() -> Value {
     json!({"written": "under the first keys"})
 }
 
-/// A secret from before the first rotation, in each namespace.
+/// A secret that is written to each namespace before the first rotation.
 pub(super) const KEPT: &str = "secret/data/kept";
-/// A namespace without a seal of its own.
+/// A namespace without its own seal.
 pub(super) const TENANT: &str = "tenant";
-/// The root's, and the tenant's.
 const NAMESPACES: [&str; 2] = ["", TENANT];
-/// In each namespace.
+/// Per namespace.
 const WRITERS: usize = 2;
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 const READ_PAUSE: Duration = Duration::from_millis(100);

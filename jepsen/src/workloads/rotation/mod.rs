@@ -1,5 +1,5 @@
-//! All keys take turns while clients write and read, and the leader is killed amid each turn. Whatever
-//! the kill left undone, one set of keys is in force at all nodes, and opens everything, old and new.
+//! Rotates every kind of key under load, and kills the leader during each rotation. Afterwards all
+//! nodes must agree on one set of keys, which decrypts both old and new data.
 
 mod load;
 mod steps;
@@ -21,8 +21,8 @@ use crate::wall_clocks::WallClocks;
 use load::{Crowd, KEPT, TENANT, Told, kept};
 use steps::Turn;
 
-/// Each day every kind of key takes its turn; in the night after it all nodes go down. Names take one
-/// turn at a time, so the second day is that of one mount's.
+/// Each round rotates every kind of key, and then restarts all nodes. Only one path-key rotation
+/// can run at a time, so the second round rotates just one mount's path key.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let clusters = effort.count(1, CLUSTERS_ALL);
     let days = Effort { scale: 1, ..effort }.count_or(1, 2, DAYS_ALL);
@@ -56,7 +56,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     Ok(Report::from(figures).with_row("leader killed during key rotation", Row::healed(kills)))
 }
 
-/// How nodes get at the root key, and where its shares are replaced then.
+/// A kind of seal, and its rekey endpoint.
 #[derive(Clone, Copy)]
 struct Seal {
     name: &'static str,
@@ -71,18 +71,18 @@ const SEALS: [Seal; 2] = [
 struct Rotation {
     cluster: Cluster,
     client: Client,
-    /// The holder of the root token at each node.
+    /// A root client of each node.
     nodes: Vec<Caller>,
     wall_clocks: WallClocks,
     seal: Seal,
-    /// In force.
+    /// The current unseal or recovery shares.
     shares: Vec<String>,
-    /// In force before.
+    /// The shares before the last rekey.
     old_shares: Vec<String>,
-    /// Of the namespace [`SEALABLE`].
+    /// The shares of the namespace [`SEALABLE`].
     tenant_shares: Vec<String>,
     seed: Seed,
-    /// The place of the node that was killed last.
+    /// The node that was killed last.
     killed: usize,
     kills: u64,
     nights: i64,
@@ -139,8 +139,8 @@ impl Rotation {
         Ok(())
     }
 
-    /// All nodes are killed, and start when the time is over for which the old secret of names is kept.
-    /// The shares in force open them, those from before do not.
+    /// Kills all nodes, and restarts them with their clocks past the retention of the old path key.
+    /// Only the current shares may unseal them.
     async fn night(&mut self) -> anyhow::Result<()> {
         self.nights += 1;
         self.cluster.kill_all().await?;
@@ -171,7 +171,6 @@ impl Rotation {
         .await
     }
 
-    /// Waits until all nodes know a leader and are sealed, or are not.
     async fn wait_for(&self, what: &str, sealed: bool) -> anyhow::Result<()> {
         time::until(SETTLE_MAX, what, async || {
             for node in &self.cluster.ready.nodes {
@@ -186,11 +185,11 @@ impl Rotation {
     }
 }
 
-/// A namespace with a seal of its own.
+/// A namespace with its own seal.
 const SEALABLE: &str = "sealable";
 const CLUSTERS_ALL: u64 = 10;
 const DAYS_ALL: u64 = 4;
-/// A secret of names is kept for ten minutes after the next one came.
+/// An old path key is kept for ten minutes after a rotation.
 const NIGHT_S: i64 = 660;
 const SETTLE_MAX: Duration = Duration::from_secs(30);
 const NAMES_MAX: Duration = Duration::from_secs(60);

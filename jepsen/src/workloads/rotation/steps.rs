@@ -1,5 +1,5 @@
-//! The keys that take turns. The leader dies amid each turn; what it was asked then has happened or has
-//! not, and all nodes say the same.
+//! The individual rotations. The leader is killed during each, so it may or may not take effect,
+//! but all nodes must agree.
 
 use std::time::Duration;
 
@@ -13,20 +13,20 @@ use crate::security::Caller;
 use crate::time;
 use crate::workloads::shares;
 
-/// Whose turn it is.
+/// An operation on one kind of key.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Turn {
-    /// What values are sealed with, those of all namespaces.
+    /// Rotates the keys that encrypt values, in all namespaces.
     DataKeys,
-    /// What names are sealed with, those of every mount.
+    /// Rotates the keys that encrypt paths, in all mounts.
     Names,
-    /// Those of one mount, which the tenant's writers and readers use.
+    /// Rotates the path key of the mount that the tenant's clients use.
     NamesOfMount,
-    /// The root key, and the shares that open it.
+    /// Replaces the root key and its shares.
     Shares,
-    /// What opens a tenant's own secret.
+    /// Replaces the shares of a sealable namespace.
     TenantShares,
-    /// A tenant's own secret goes from all nodes, and comes back with the tenant's shares.
+    /// Seals and unseals that namespace.
     Tenant,
 }
 
@@ -49,7 +49,7 @@ impl Rotation {
         }
     }
 
-    /// Several in a row, so that the leader dies amid one.
+    /// Rotates several times, so that the kill interrupts one rotation.
     async fn rotate_data_keys(&mut self) -> anyhow::Result<()> {
         let before = self.term().await?;
         let rotate = async |nodes: Vec<Caller>| {
@@ -67,12 +67,12 @@ impl Rotation {
         Ok(())
     }
 
-    /// Rows move from then on, also during the next turns.
+    /// Starts a path-key rotation. Re-encryption continues during the following steps.
     async fn begin_names(&mut self, scope: &str, body: Value) -> anyhow::Result<()> {
         let path = "sys/rotate/names";
         let begin = async |nodes: Vec<Caller>| nodes[0].post(path, &body).await;
         let begun = self.amid(1500, begin).await??.is(&[202, 503], path)?;
-        // Who was not told whether it goes on asks again.
+        // A client retries after an unknown outcome. That must not start a second rotation.
         let again = self.nodes[0].post(path, &body).await?.is(&[202, 400], path)?;
         ensure!(begun.status == 503 || again.status == 400, "two name key rotations ran at once");
         let goes_on = self.everywhere(path, "/data/scope").await?;
@@ -80,7 +80,7 @@ impl Rotation {
         Ok(())
     }
 
-    /// The leader dies when the new shares are to take force.
+    /// Kills the leader during the verification that activates the new shares.
     async fn replace_shares(&mut self) -> anyhow::Result<()> {
         let (path, old) = (self.seal.rekey, self.shares.clone());
         let term = self.term().await?;
@@ -93,19 +93,19 @@ impl Rotation {
         self.shares = if replaced {
             new.shares
         } else {
-            // The attempt died with the leader.
+            // The attempt was lost with the leader.
             let new = shares::make_new(&self.nodes, path, &old, SHARES, true).await?;
             shares::give_back(&self.nodes, path, &new).await?;
             new.shares
         };
         self.old_shares = old;
-        // Only the new root key opens the keyring that has this term.
+        // A rekey adds a data key, which only the new root key can decrypt.
         ensure!(self.term().await? == term + 1, "a root key brings one data key after {term}");
         Ok(())
     }
 
-    /// Whether the new shares open the node that was killed last, and the old ones do not. An error
-    /// unless it is one of the two.
+    /// Whether the new shares unseal the node that was killed last. Fails unless exactly one of the
+    /// two sets does.
     async fn is_replaced(&self, old: &[String], new: &[String]) -> anyhow::Result<bool> {
         let node = &self.nodes[self.killed];
         let operator = self.client.operator();
@@ -122,7 +122,7 @@ impl Rotation {
         Ok(by_new)
     }
 
-    /// The leader dies when the tenant's new shares are to take force.
+    /// Kills the leader during the verification that activates the namespace's new shares.
     async fn replace_tenant_shares(&mut self) -> anyhow::Result<()> {
         let path = &format!("sys/namespaces/{SEALABLE}/rotate/root");
         let old = self.tenant_shares.clone();
@@ -145,7 +145,7 @@ impl Rotation {
         Ok(())
     }
 
-    /// Seals the tenant; whether these shares unseal it.
+    /// Seals the namespace, and returns whether these shares unseal it.
     async fn opens_tenant(&self, shares: &[String]) -> anyhow::Result<bool> {
         let [seal, unseal, status] = ["seal", "unseal", "seal-status"]
             .map(|step| format!("sys/namespaces/{SEALABLE}/{step}"));
@@ -181,8 +181,8 @@ impl Rotation {
         Ok(())
     }
 
-    /// Has `turn` taken at the other nodes while the leader is killed, within so many milliseconds, and
-    /// brings that back.
+    /// Runs `operation` on the followers, and kills the leader within `kill_ms_max`. Then restarts
+    /// the killed node.
     async fn amid<T>(
         &mut self,
         kill_ms_max: u64,
@@ -200,7 +200,7 @@ impl Rotation {
         killed?;
         self.killed = leader;
         self.kills += 1;
-        // Back at once, it would be elected again.
+        // Wait for a successor, or the restarted node would be elected again.
         self.cluster.leader(&self.client).await?;
         self.cluster.restart(leader)?;
         let index = self.cluster.committed(&self.client).await;
@@ -208,12 +208,12 @@ impl Rotation {
         Ok(taken)
     }
 
-    /// Of the data key that seals.
+    /// The term of the active data key.
     async fn term(&self) -> anyhow::Result<u64> {
         self.everywhere("sys/key-status", "/data/term").await?.as_u64().context("a term")
     }
 
-    /// What every node has at this place of its answer.
+    /// Reads a JSON field from every node, and checks that they agree.
     async fn everywhere(&self, path: &str, pointer: &str) -> anyhow::Result<Value> {
         let mut answers = Vec::new();
         for node in &self.nodes {
@@ -225,5 +225,5 @@ impl Rotation {
 }
 
 const ROTATIONS: usize = 6;
-/// How many, and how many of them are enough.
+/// The share count and the threshold.
 const SHARES: (u8, u8) = (3, 2);

@@ -1,45 +1,44 @@
-//! LIST and SCAN: pages of names, with bounded work.
+//! Paginated LIST and SCAN, with a bound on the work of each request.
 
 use conclave_mount::{EngineError, ErrorCode, Page, Response, Storage, path};
 use serde::Serialize;
 
-/// Names in one answer; `after` continues.
+/// The most names in one response. The client continues with `after`.
 const NAMES_MAX: usize = 100_000;
-/// Names that one request looks at, shown or not.
+/// The most names that one request examines, including hidden ones.
 const EXAMINED_MAX: usize = 100_000;
-/// Directories that one SCAN opens.
+/// The most storage listings in one SCAN.
 const LISTS_MAX: usize = 10_000;
-/// Names that a SCAN takes from a directory at a time.
+/// The most names that a SCAN reads from a directory at a time.
 const CHUNK_NAMES: usize = 10_000;
 
-/// Names, sorted.
+/// A sorted page of names.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Names {
-    /// Relative to the directory that was asked for; directories end in a slash.
+    /// Relative to the requested directory. Directories end in a slash.
     pub(crate) keys: Vec<String>,
     /// Whether more may follow after the last one.
     pub(crate) more: bool,
 }
 
-/// Whether a name is shown.
+/// A filter that decides whether the caller sees a name.
 pub(crate) type Visible<'a> = &'a dyn Fn(&str) -> bool;
 
 impl Names {
-    /// Clients take an empty list for a 404.
-    pub(crate) fn answer(self) -> Result<Response, EngineError> {
-        let more = self.more;
-        answer(&KeysView { keys: &self.keys }, &self.keys, more)
+    /// The response with the names as `keys`.
+    pub(crate) fn into_response(self) -> Result<Response, EngineError> {
+        response(&KeysView { keys: &self.keys }, &self.keys, self.more)
     }
 }
 
-/// An answer that shows `keys`, with a hint where more follow.
-pub(crate) fn answer(
+/// The response for a page with these `keys`. As in Vault, an empty list is a 404.
+pub(crate) fn response(
     view: &impl Serialize,
     keys: &[String],
     more: bool,
 ) -> Result<Response, EngineError> {
     if keys.is_empty() {
-        return Err(if more { nothing_shown() } else { EngineError::not_found() });
+        return Err(if more { all_hidden() } else { EngineError::not_found() });
     }
     Ok(Response { has_more: more, ..Response::json(view)? })
 }
@@ -68,10 +67,10 @@ pub(crate) fn list(
     Ok(names)
 }
 
-/// The visible names in `directory` and below. Directories themselves are no names here.
+/// The visible names in `directory` and its subdirectories, without the directories themselves.
 ///
-/// Depth first in the order of each directory is the order of whole paths, because a directory's
-/// name has its slash; so the last name shown is all that is needed to go on.
+/// A directory's name includes its trailing slash, so a depth-first walk yields full paths in
+/// sorted order. The last name returned is therefore enough to resume.
 pub(crate) fn scan(
     storage: &mut dyn Storage,
     directory: &str,
@@ -90,28 +89,28 @@ pub(crate) fn scan(
         }
         names.keys.push(name);
     }
-    names.more = walk.cut;
+    names.more = walk.is_truncated;
     Ok(names)
 }
 
-/// A way through a tree of directories that ends at its bounds.
+/// A bounded depth-first walk of a directory tree.
 struct Walk<'a> {
     root: &'a str,
     chunk: usize,
-    open: Vec<Directory>,
+    stack: Vec<Directory>,
     lists: usize,
     examined: usize,
-    /// Whether it ended at a bound.
-    cut: bool,
+    /// Whether it stopped at [`LISTS_MAX`] or [`EXAMINED_MAX`].
+    is_truncated: bool,
 }
 
-/// A directory on the way.
+/// A directory on the walk's stack.
 struct Directory {
-    /// Relative to the root: empty or with a slash at its end.
+    /// Its path relative to the root: empty, or with a trailing slash.
     prefix: String,
-    /// The last name taken.
+    /// The cursor for the next read.
     after: Option<String>,
-    /// Read and not taken.
+    /// The names that were read but not yet visited.
     names: std::vec::IntoIter<String>,
     /// Whether there is more to read.
     more: bool,
@@ -120,34 +119,34 @@ struct Directory {
 impl<'a> Walk<'a> {
     fn new(root: &'a str, page: &Page) -> Result<Self, EngineError> {
         let chunk = (page.names(NAMES_MAX) + 1).min(CHUNK_NAMES);
-        let mut open = vec![Directory::new(String::new(), None)];
+        let mut stack = vec![Directory::new(String::new(), None)];
         if let Some(after) = &page.after {
             path::check(after.strip_suffix('/').unwrap_or(after)).map_err(|rule| {
                 EngineError::invalid(format!("'after' is not a valid name: {rule}"))
             })?;
             let mut rest = after.as_str();
             while let Some((head, tail)) = rest.split_once('/') {
-                let directory = open.last_mut().expect("the root is never closed here");
+                let directory = stack.last_mut().expect("the stack starts with the root");
                 directory.after = Some(format!("{head}/"));
                 let prefix = format!("{}{head}/", directory.prefix);
-                open.push(Directory::new(prefix, None));
+                stack.push(Directory::new(prefix, None));
                 rest = tail;
             }
-            let last = open.last_mut().expect("the root is never closed here");
+            let last = stack.last_mut().expect("the stack starts with the root");
             last.after = Some(rest).filter(|rest| !rest.is_empty()).map(str::to_owned);
         }
-        Ok(Self { root, chunk, open, lists: 0, examined: 0, cut: false })
+        Ok(Self { root, chunk, stack, lists: 0, examined: 0, is_truncated: false })
     }
 
     fn next_name(&mut self, storage: &mut dyn Storage) -> Result<Option<String>, EngineError> {
-        while let Some(directory) = self.open.last_mut() {
+        while let Some(directory) = self.stack.last_mut() {
             let Some(name) = directory.names.next() else {
                 if !directory.more {
-                    self.open.pop();
+                    self.stack.pop();
                     continue;
                 }
                 if self.lists >= LISTS_MAX {
-                    self.cut = true;
+                    self.is_truncated = true;
                     return Ok(None);
                 }
                 self.lists += 1;
@@ -155,7 +154,7 @@ impl<'a> Walk<'a> {
                 continue;
             };
             if self.examined >= EXAMINED_MAX {
-                self.cut = true;
+                self.is_truncated = true;
                 return Ok(None);
             }
             self.examined += 1;
@@ -163,7 +162,7 @@ impl<'a> Walk<'a> {
             if !name.ends_with('/') {
                 return Ok(Some(name));
             }
-            self.open.push(Directory::new(name, None));
+            self.stack.push(Directory::new(name, None));
         }
         Ok(None)
     }
@@ -194,7 +193,7 @@ impl Directory {
     }
 }
 
-fn nothing_shown() -> EngineError {
+fn all_hidden() -> EngineError {
     EngineError::new(
         ErrorCode::TooLarge,
         "too many names here are hidden by your policies to filter at once; list a subdirectory",
@@ -232,48 +231,48 @@ mod tests {
 
     proptest! {
         #[test]
-        fn pages_of_a_scan_make_the_sorted_whole(names in names_in(), limit in 1_usize..5) {
+        fn scan_pages_concatenate_to_the_sorted_listing(names in names_in(), limit in 1_usize..5) {
             let mut expected = names.clone();
             expected.sort();
             expected.dedup();
             let visible = |name: &str| !name.contains("bb");
             expected.retain(|name| visible(name));
             let mut storage = storage(&names);
-            let (mut shown, mut after) = (Vec::new(), None::<String>);
+            let (mut listed, mut after) = (Vec::new(), None::<String>);
             loop {
                 let found =
                     scan(&mut storage, "root", &page(after.as_deref(), limit), &visible).unwrap();
                 prop_assert!(found.keys.len() <= limit);
-                shown.extend(found.keys.iter().cloned());
+                listed.extend(found.keys.iter().cloned());
                 after = found.keys.last().cloned();
                 if !found.more {
                     break;
                 }
             }
-            prop_assert_eq!(shown, expected);
+            prop_assert_eq!(listed, expected);
         }
 
         #[test]
-        fn pages_of_a_list_make_the_whole(names in names_in(), limit in 1_usize..5) {
+        fn list_pages_concatenate_to_the_full_listing(names in names_in(), limit in 1_usize..5) {
             let mut storage = storage(&names);
             let visible = |name: &str| !name.contains("bb");
             let mut expected = storage.list("root", None, 1000).unwrap().names;
             expected.retain(|name| visible(name));
-            let (mut shown, mut after) = (Vec::new(), None::<String>);
+            let (mut listed, mut after) = (Vec::new(), None::<String>);
             loop {
                 let found =
                     list(&mut storage, "root", &page(after.as_deref(), limit), &visible).unwrap();
-                shown.extend(found.keys.iter().cloned());
+                listed.extend(found.keys.iter().cloned());
                 after = found.keys.last().cloned();
                 if !found.more {
                     break;
                 }
             }
-            prop_assert_eq!(shown, expected);
+            prop_assert_eq!(listed, expected);
         }
 
         #[test]
-        fn a_scan_begins_anywhere(names in names_in(), after in "[ab-]{1,2}(/[ab-]{1,2}){0,3}/?") {
+        fn a_scan_resumes_after_any_cursor(names in names_in(), after in "[ab-]{1,2}(/[ab-]{1,2}){0,3}/?") {
             let mut expected = names.clone();
             expected.sort();
             expected.dedup();
@@ -284,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_work_of_a_scan_is_bounded_and_it_goes_on() {
+    fn a_scan_stops_at_its_bound_and_can_be_resumed() {
         let names: Vec<_> = (0..LISTS_MAX + 5).map(|i| format!("{i:06}/x")).collect();
         let mut storage = storage(&names);
         let found = scan(&mut storage, "root", &page(None, NAMES_MAX), &|_| true).unwrap();
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn an_after_that_is_no_name_is_refused() {
+    fn an_invalid_cursor_is_rejected() {
         for after in ["/", "a//b", "../x", &"a/".repeat(100)] {
             let found = scan(&mut storage(&[]), "root", &page(Some(after), 1), &|_| true);
             assert_eq!(found.unwrap_err().code, ErrorCode::InvalidRequest, "{after}");

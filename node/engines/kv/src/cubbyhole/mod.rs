@@ -1,10 +1,10 @@
-//! The cubbyhole: each token's own secrets, which no other token can name.
+//! The cubbyhole: private storage for each token, which no other token can access.
 //!
 //! ```text
-//! tokens/<token id>/<name>    one value
+//! tokens/<token id>/<path>    the secret's JSON
 //! ```
 //!
-//! The rows of a token end with it: the core deletes what is below `tokens/<token id>`.
+//! When a token is revoked or expires, the core deletes everything below `tokens/<token id>`.
 
 #[cfg(test)]
 mod tests;
@@ -13,16 +13,16 @@ use std::sync::LazyLock;
 
 use conclave_mount::{Engine, EngineError, ErrorCode, MountOptions, Request, Router};
 
-use crate::plain;
+use crate::unversioned;
 
-/// The engine.
+/// The `cubbyhole` engine.
 #[derive(Debug, Default)]
 pub struct Cubbyhole {
     _private: (),
 }
 
 impl Cubbyhole {
-    /// The engine; what differs between tokens stands in storage.
+    /// Creates the engine, which has no state of its own.
     pub const fn new() -> Self {
         Self { _private: () }
     }
@@ -34,12 +34,13 @@ impl Engine for Cubbyhole {
     }
 
     fn router(&self, _: &MountOptions) -> Option<&Router> {
-        static ROUTER: LazyLock<Router> = LazyLock::new(|| plain::router::<Cubbyhole>("cubbyhole"));
+        static ROUTER: LazyLock<Router> =
+            LazyLock::new(|| unversioned::router::<Cubbyhole>("cubbyhole"));
         Some(&ROUTER)
     }
 }
 
-impl plain::Unversioned for Cubbyhole {
+impl unversioned::Unversioned for Cubbyhole {
     /// Only a stored token has a cubbyhole. An ID with a slash could reach another token's.
     fn row(request: &Request) -> Result<String, EngineError> {
         match request.caller.token_id.as_str() {

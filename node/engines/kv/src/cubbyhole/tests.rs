@@ -1,3 +1,5 @@
+//! Tests of the cubbyhole.
+
 use conclave_mount::testing::{Mount, check_routes};
 use conclave_mount::{Access, Engine, ErrorCode, Operation};
 use serde_json::{Value, json};
@@ -9,7 +11,7 @@ fn mount() -> Mount<Cubbyhole> {
 }
 
 #[test]
-fn routes_tell_what_creates() {
+fn route_descriptions_match_the_handlers() {
     check_routes(&mut mount());
 }
 
@@ -26,7 +28,7 @@ fn a_token_has_its_own_secrets() {
 }
 
 #[test]
-fn no_token_sees_what_another_wrote() {
+fn tokens_are_isolated() {
     let mut mount = mount();
     mount.write("a", &json!({"n": 1})).unwrap();
     mount.caller.token_id = "other".into();
@@ -46,7 +48,7 @@ fn no_token_sees_what_another_wrote() {
 }
 
 #[test]
-fn who_has_no_token_has_no_cubbyhole() {
+fn a_caller_without_a_token_is_denied() {
     let mut mount = mount();
     mount.caller.token_id = String::new();
     let error = mount.write("a", &json!({"n": 1})).unwrap_err();
@@ -57,7 +59,7 @@ fn who_has_no_token_has_no_cubbyhole() {
 }
 
 #[test]
-fn it_has_no_patch_and_no_empty_secret() {
+fn patch_and_empty_secrets_are_rejected() {
     let mut mount = mount();
     let patch = mount.call(Operation::Patch, "a", &json!({"n": 1})).unwrap_err();
     assert_eq!(patch.code, ErrorCode::UnsupportedOperation);

@@ -1,58 +1,58 @@
-//! What a name's metadata may be set to.
+//! The requests that update a secret's metadata, and their validation.
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Flag, TextMap, Whole, present};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, StringMap, present};
 use conclave_mount::{EngineError, ErrorCode};
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 
 use super::config::check_max_versions;
-use super::record::{ConfigRecord, NameRecord};
+use super::record::{ConfigRecord, SecretRecord};
 
 const CUSTOM_KEYS_MAX: usize = 64;
 const CUSTOM_KEY_BYTES_MAX: usize = 128;
 const CUSTOM_VALUE_BYTES_MAX: usize = 512;
 
-/// The body of a write: what is not named stays.
+/// Omitted fields keep their values.
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct WriteBody {
+pub(super) struct WriteRequest {
     /// Number of versions to keep, if greater than the mount's setting.
-    max_versions: Option<Whole>,
+    max_versions: Option<Integer>,
     /// Require `cas` on every write.
-    cas_required: Option<Flag>,
+    cas_required: Option<Boolean>,
     /// Time after which a version is deleted; 0 uses the mount's setting.
     delete_version_after: Option<DurationMs>,
     /// Custom metadata, as strings by name.
     #[serde(default, deserialize_with = "present")]
-    custom_metadata: Option<TextMap>,
+    custom_metadata: Option<StringMap>,
     /// Check-and-set: the expected metadata version.
     #[serde(default, deserialize_with = "present")]
-    metadata_cas: Option<Whole>,
+    metadata_cas: Option<Integer>,
     /// Require `metadata_cas` on every update of this secret's metadata.
-    metadata_cas_required: Option<Flag>,
+    metadata_cas_required: Option<Boolean>,
 }
 
-/// The body of a patch: `null` takes away what stood there.
+/// Like [`WriteRequest`], but `null` resets a field.
 #[derive(Deserialize, JsonSchema)]
-#[schemars(with = "WriteBody")]
-pub(super) struct PatchBody {
-    #[serde(default, deserialize_with = "nullable")]
-    max_versions: Option<Option<Whole>>,
-    #[serde(default, deserialize_with = "nullable")]
-    cas_required: Option<Option<Flag>>,
-    #[serde(default, deserialize_with = "nullable")]
+#[schemars(with = "WriteRequest")]
+pub(super) struct PatchRequest {
+    #[serde(default, deserialize_with = "present")]
+    max_versions: Option<Option<Integer>>,
+    #[serde(default, deserialize_with = "present")]
+    cas_required: Option<Option<Boolean>>,
+    #[serde(default, deserialize_with = "present")]
     delete_version_after: Option<Option<DurationMs>>,
-    #[serde(default, deserialize_with = "nullable")]
+    #[serde(default, deserialize_with = "present")]
     custom_metadata: Option<Option<BTreeMap<String, Option<String>>>>,
     #[serde(default, deserialize_with = "present")]
-    metadata_cas: Option<Whole>,
-    #[serde(default, deserialize_with = "nullable")]
-    metadata_cas_required: Option<Option<Flag>>,
+    metadata_cas: Option<Integer>,
+    #[serde(default, deserialize_with = "present")]
+    metadata_cas_required: Option<Option<Boolean>>,
 }
 
-/// What is to change.
-pub(super) struct Change {
+/// The update that either request makes.
+pub(super) struct Update {
     max_versions: Option<u64>,
     cas_required: Option<bool>,
     delete_version_after_ms: Option<u64>,
@@ -61,29 +61,29 @@ pub(super) struct Change {
     metadata_cas_required: Option<bool>,
 }
 
-/// What becomes of the users' own words.
+/// The update of `custom_metadata`.
 enum Custom {
-    Stays,
-    Becomes(BTreeMap<String, String>),
-    /// `None` takes a key away.
-    Merges(BTreeMap<String, Option<String>>),
+    Keep,
+    Replace(BTreeMap<String, String>),
+    /// `None` removes a key.
+    Merge(BTreeMap<String, Option<String>>),
 }
 
-impl Change {
-    /// Whether nothing is to change: then nothing is checked or made.
+impl Update {
+    /// Whether it changes nothing. Such an update skips the check-and-set and creates no secret.
     pub(super) fn is_empty(&self) -> bool {
         let Self { max_versions, cas_required, delete_version_after_ms, .. } = self;
         max_versions.is_none()
             && cas_required.is_none()
             && delete_version_after_ms.is_none()
             && self.metadata_cas_required.is_none()
-            && matches!(self.custom, Custom::Stays)
+            && matches!(self.custom, Custom::Keep)
     }
 
-    /// Applies it. What the mount demands whatever a name says comes back as warnings.
+    /// Applies it, and returns a warning for each setting that the mount's configuration overrides.
     pub(super) fn apply(
         self,
-        record: &mut NameRecord,
+        record: &mut SecretRecord,
         config: &ConfigRecord,
     ) -> Result<Vec<String>, EngineError> {
         self.check_cas(record, config)?;
@@ -101,16 +101,16 @@ impl Change {
             record.metadata_cas_required = required;
         }
         match self.custom {
-            Custom::Stays => {}
-            Custom::Becomes(custom) => record.custom_metadata = custom,
-            Custom::Merges(changes) => merge(&mut record.custom_metadata, changes),
+            Custom::Keep => {}
+            Custom::Replace(custom) => record.custom_metadata = custom,
+            Custom::Merge(changes) => merge(&mut record.custom_metadata, changes),
         }
         check_custom(&record.custom_metadata)?;
         record.metadata_version += 1;
         Ok(warnings)
     }
 
-    fn check_cas(&self, record: &NameRecord, config: &ConfigRecord) -> Result<(), EngineError> {
+    fn check_cas(&self, record: &SecretRecord, config: &ConfigRecord) -> Result<(), EngineError> {
         let message = match self.metadata_cas {
             Some(expected) if expected != record.metadata_version => {
                 "metadata check-and-set parameter does not match the current version"
@@ -141,36 +141,37 @@ impl Change {
     }
 }
 
-impl From<WriteBody> for Change {
-    fn from(body: WriteBody) -> Self {
+impl From<WriteRequest> for Update {
+    fn from(body: WriteRequest) -> Self {
         Self {
-            max_versions: body.max_versions.map(|Whole(number)| number),
-            cas_required: body.cas_required.map(|Flag(flag)| flag),
+            max_versions: body.max_versions.map(|Integer(number)| number),
+            cas_required: body.cas_required.map(|Boolean(flag)| flag),
             delete_version_after_ms: body.delete_version_after.map(|DurationMs(ms)| ms),
             custom: body
                 .custom_metadata
-                .map_or(Custom::Stays, |TextMap(texts)| Custom::Becomes(texts)),
-            metadata_cas: body.metadata_cas.map(|Whole(number)| number),
-            metadata_cas_required: body.metadata_cas_required.map(|Flag(flag)| flag),
+                .map_or(Custom::Keep, |StringMap(custom)| Custom::Replace(custom)),
+            metadata_cas: body.metadata_cas.map(|Integer(number)| number),
+            metadata_cas_required: body.metadata_cas_required.map(|Boolean(flag)| flag),
         }
     }
 }
 
-impl From<PatchBody> for Change {
-    fn from(body: PatchBody) -> Self {
-        let flag = |field: Option<Option<Flag>>| field.map(|flag| flag.is_some_and(|Flag(f)| f));
+impl From<PatchRequest> for Update {
+    fn from(body: PatchRequest) -> Self {
+        let flag =
+            |field: Option<Option<Boolean>>| field.map(|flag| flag.is_some_and(|Boolean(f)| f));
         Self {
-            max_versions: body.max_versions.map(|number| number.map_or(0, |Whole(n)| n)),
+            max_versions: body.max_versions.map(|number| number.map_or(0, |Integer(n)| n)),
             cas_required: flag(body.cas_required),
             delete_version_after_ms: body
                 .delete_version_after
                 .map(|after| after.map_or(0, |DurationMs(ms)| ms)),
             custom: match body.custom_metadata {
-                None => Custom::Stays,
-                Some(None) => Custom::Becomes(BTreeMap::new()),
-                Some(Some(changes)) => Custom::Merges(changes),
+                None => Custom::Keep,
+                Some(None) => Custom::Replace(BTreeMap::new()),
+                Some(Some(changes)) => Custom::Merge(changes),
             },
-            metadata_cas: body.metadata_cas.map(|Whole(number)| number),
+            metadata_cas: body.metadata_cas.map(|Integer(number)| number),
             metadata_cas_required: flag(body.metadata_cas_required),
         }
     }
@@ -200,13 +201,4 @@ fn check_custom(custom: &BTreeMap<String, String>) -> Result<(), EngineError> {
          {CUSTOM_KEY_BYTES_MAX} bytes with values of 1 to {CUSTOM_VALUE_BYTES_MAX} bytes, all \
          printable"
     )))
-}
-
-/// Tells `null` from a field that is not there; goes with `default`.
-fn nullable<'de, T, D>(deserializer: D) -> Result<Option<Option<T>>, D::Error>
-where
-    T: Deserialize<'de>,
-    D: Deserializer<'de>,
-{
-    Option::deserialize(deserializer).map(Some)
 }

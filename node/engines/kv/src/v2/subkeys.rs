@@ -1,6 +1,6 @@
-//! `subkeys/*path`: the shape of a version without its values.
+//! `subkeys/*path`: a version's keys without their values.
 
-use conclave_mount::fields::query_whole;
+use conclave_mount::fields::query_integer;
 use conclave_mount::{Context, EngineError, Response};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -10,7 +10,7 @@ use super::merge::{DEPTH_MAX, fields};
 
 /// Returns a version's keys, `?depth=` levels deep (0: all). Values and deeper objects become null.
 pub(super) async fn read(cx: Context<'_>) -> Result<Response, EngineError> {
-    let depth = match query_whole(cx.request, "depth")?.unwrap_or(0) {
+    let depth = match query_integer(cx.request, "depth")?.unwrap_or(0) {
         0 => DEPTH_MAX,
         depth => usize::try_from(depth).unwrap_or(DEPTH_MAX).min(DEPTH_MAX),
     };

@@ -1,8 +1,8 @@
-//! `config`: the mount's own settings.
+//! `config`: the mount's settings.
 
 use std::fmt;
 
-use conclave_mount::fields::{DurationMs, Flag, Whole};
+use conclave_mount::fields::{Boolean, DurationMs, Integer};
 use conclave_mount::{Context, EngineError, Response, format_duration, parse_duration};
 use schemars::JsonSchema;
 use serde::de::{Error, Visitor};
@@ -24,16 +24,16 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
 }
 
 /// Updates the given settings.
-pub(super) async fn write(mut cx: Context<'_>, body: ConfigBody) -> Result<(), EngineError> {
+pub(super) async fn write(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
     let mut config = ConfigRecord::load(cx.storage())?;
     let before = config.clone();
-    if let Some(Whole(max_versions)) = body.max_versions {
+    if let Some(Integer(max_versions)) = body.max_versions {
         config.max_versions = check_max_versions(max_versions)?;
     }
-    if let Some(Flag(cas_required)) = body.cas_required {
+    if let Some(Boolean(cas_required)) = body.cas_required {
         config.cas_required = cas_required;
     }
-    if let Some(Flag(required)) = body.metadata_cas_required {
+    if let Some(Boolean(required)) = body.metadata_cas_required {
         config.metadata_cas_required = required;
     }
     if let Some(after) = body.delete_version_after {
@@ -49,7 +49,6 @@ pub(super) async fn write(mut cx: Context<'_>, body: ConfigBody) -> Result<(), E
     Ok(())
 }
 
-/// All versions of a name leave in one log entry with it, so that there can be only so many.
 pub(super) fn check_max_versions(number: u64) -> Result<u64, EngineError> {
     if number <= VERSIONS_MAX {
         return Ok(number);
@@ -58,19 +57,19 @@ pub(super) fn check_max_versions(number: u64) -> Result<u64, EngineError> {
 }
 
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct ConfigBody {
+pub(super) struct ConfigRequest {
     /// Number of versions kept per secret; 0 uses the default.
-    max_versions: Option<Whole>,
+    max_versions: Option<Integer>,
     /// Require `cas` on every write.
-    cas_required: Option<Flag>,
+    cas_required: Option<Boolean>,
     /// Require `metadata_cas` on every metadata update.
-    metadata_cas_required: Option<Flag>,
+    metadata_cas_required: Option<Boolean>,
     /// Time after which a version is deleted; a negative value disables deletion.
     #[schemars(with = "Option<DurationMs>")]
     delete_version_after: Option<DeleteAfter>,
 }
 
-/// A duration, or a negative one for a mount whose versions never go by themselves.
+/// A duration. A negative one disables automatic deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum DeleteAfter {
     Ms(u64),

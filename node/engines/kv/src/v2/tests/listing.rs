@@ -1,3 +1,5 @@
+//! Tests of LIST and SCAN.
+
 use std::sync::Arc;
 
 use conclave_mount::testing::May;
@@ -40,7 +42,7 @@ fn a_scan_lists_everything_below() {
 }
 
 #[test]
-fn details_come_with_the_names() {
+fn detailed_listings_include_metadata() {
     let mut mount = filled(&[("version", "2")]);
     mount.write("metadata/z", &json!({"custom_metadata": {"owner": "team"}})).unwrap();
     let listed = mount.call(Operation::List, "detailed-metadata/", &json!({})).unwrap();
@@ -58,14 +60,14 @@ fn details_come_with_the_names() {
 }
 
 #[test]
-fn details_are_bounded_by_versions_too() {
+fn detailed_listings_are_bounded_by_versions() {
     let mut mount = mount();
     mount.write("config", &json!({"max_versions": VERSIONS_MAX})).unwrap();
     let version = |number| VersionMetadata { number, ..VersionMetadata::default() };
-    let record = NameRecord {
+    let record = SecretRecord {
         object_id: Bytes::from_static(&[1; 15]),
         versions: (1..=VERSIONS_MAX).map(version).collect(),
-        ..NameRecord::default()
+        ..SecretRecord::default()
     };
     for name in 0..20 {
         let row = record.encode_to_vec().into();
@@ -76,7 +78,7 @@ fn details_are_bounded_by_versions_too() {
 }
 
 #[test]
-fn lists_show_only_what_may_be_read_where_the_mount_says_so() {
+fn list_filter_hides_unreadable_names() {
     let mut mount = filled(&[("version", "2"), ("list_filter", "true")]);
     let may = |operation: Option<Operation>, path: &str| match operation {
         Some(Operation::List) => path == "metadata/a/",
@@ -94,7 +96,7 @@ fn lists_show_only_what_may_be_read_where_the_mount_says_so() {
 }
 
 #[test]
-fn who_may_read_nothing_is_shown_nothing() {
+fn list_filter_hides_everything_without_access() {
     let mut mount = filled(&[("version", "2"), ("list_filter", "true")]);
     for nobody in [None, Some(Arc::new(May(|_: Option<Operation>, _: &str| false)) as _)] {
         mount.caller.rights = nobody;

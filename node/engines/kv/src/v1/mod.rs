@@ -1,25 +1,30 @@
-//! KV version 1: secrets without a history, at the path that their writer gives.
+//! KV version 1: one unversioned secret at each path.
 //!
-//! A secret may say in a field `ttl` or `lease` for how long its readers should keep it; nothing
-//! ends then.
+//! ```text
+//! secrets/<path>    the secret's JSON
+//! ```
+//!
+//! A secret's `ttl` or `lease` field becomes the response's `lease_duration`. It only tells clients
+//! how long to cache the secret; nothing expires.
 
 #[cfg(test)]
 mod tests;
 
 use std::sync::LazyLock;
 
+use bytes::Bytes;
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{EngineError, Operation, Request, Router};
+use conclave_mount::{EngineError, Operation, Request, Router, Storage, Transactional};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use crate::plain;
+use crate::unversioned;
 
-pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| plain::router::<Kv1>("kv"));
+pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| unversioned::router::<Kv1>("kv"));
 
-struct Kv1;
+pub(crate) struct Kv1;
 
-impl plain::Unversioned for Kv1 {
+impl unversioned::Unversioned for Kv1 {
     const EMITS_EVENTS: bool = true;
 
     fn row(request: &Request) -> Result<String, EngineError> {
@@ -34,7 +39,7 @@ impl plain::Unversioned for Kv1 {
 
     /// With the mount's option `list_filter`, the caller must be allowed to read or list the name.
     fn is_visible(request: &Request, name: &str) -> bool {
-        if !plain::filters_lists(&request.mount.options) {
+        if !unversioned::filters_lists(&request.mount.options) {
             return true;
         }
         let path = format!("{}{name}", request.path);
@@ -48,6 +53,24 @@ impl plain::Unversioned for Kv1 {
     }
 }
 
+impl Transactional for Kv1 {
+    fn path(&self, name: &str) -> String {
+        name.to_owned()
+    }
+
+    fn body(&self, data: &RawValue, _cas: Option<u64>) -> Bytes {
+        data.get().to_owned().into()
+    }
+
+    fn data(&self, response: &[u8]) -> serde_json::Result<Box<RawValue>> {
+        serde_json::from_slice(response)
+    }
+
+    fn version(&self, _: &str, _: &mut dyn Storage) -> Result<Option<u64>, EngineError> {
+        Ok(None)
+    }
+}
+
 #[derive(Deserialize)]
 struct Hint<'a> {
     #[serde(borrow, default)]
@@ -56,5 +79,5 @@ struct Hint<'a> {
     lease: Option<&'a RawValue>,
 }
 
-/// The directory of secrets.
+/// The storage directory of the secrets.
 pub(crate) const SECRETS: &str = "secrets";

@@ -1,10 +1,9 @@
-//! Secrets as the first programs of format 1 wrote them, each version in a row of its own. They are
-//! served for ever.
+//! Early releases of format 1 stored each version in its own row. Those secrets must stay readable.
 
 use super::*;
 
-/// The name's record: an object id of 15 bytes, the newest version's number, two times, three versions
-/// (number, time, who wrote it), whom these name, and who was last.
+/// The secret's record: a 15-byte object ID, the current version, two timestamps, three versions
+/// (number, time, actor), the list of actors, and the last actor.
 const NAME: [&[u8]; 7] = [
     b"\x0a\x0f\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa\xaa",
     b"\x10\x03\x20\x03\x28\x05",
@@ -15,55 +14,55 @@ const NAME: [&[u8]; 7] = [
     b"\x60\x01",
 ];
 
-/// A version's.
+/// The versions' rows.
 const VERSIONS: [(&str, &[u8]); 3] = [
     ("objects/aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa/1", b"\x0a\x0b{\"value\":1}"),
     ("objects/aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa/2", b"\x0a\x0b{\"value\":2}"),
     ("objects/aaaaaaaaaaaaaaaaaaaaaaaaaaaaaa/3", b"\x0a\x0b{\"value\":3}"),
 ];
 
-fn written_then() -> Mount {
+fn old_format_mount() -> Mount {
     let mut mount = mount();
     mount.rows.rows.insert("names/app".into(), NAME.concat().into());
-    for (place, row) in VERSIONS {
-        mount.rows.rows.insert(place.into(), Bytes::from_static(row));
+    for (path, row) in VERSIONS {
+        mount.rows.rows.insert(path.into(), Bytes::from_static(row));
     }
     mount
 }
 
 /// How many of the versions' rows are left.
-fn left(mount: &Mount) -> usize {
-    VERSIONS.iter().filter(|(place, _)| mount.rows.rows.contains_key(*place)).count()
+fn rows_left(mount: &Mount) -> usize {
+    VERSIONS.iter().filter(|(path, _)| mount.rows.rows.contains_key(*path)).count()
 }
 
 #[test]
-fn every_version_is_read_also_beside_new_ones_and_under_other_names() {
-    let mut mount = written_then();
+fn old_versions_are_readable_after_writes_moves_and_copies() {
+    let mut mount = old_format_mount();
     assert_eq!(mount.value("app", "0"), Ok(3));
     mount.put("app", 4).unwrap();
     mount.write("copy/app", &json!({"to": "copied"})).unwrap();
     mount.write("move/app", &json!({"to": "moved"})).unwrap();
-    assert_eq!(left(&mount), 3, "nothing is rewritten");
+    assert_eq!(rows_left(&mount), 3, "nothing is rewritten");
     for name in ["copied", "moved"] {
         for number in 1..=4_u64 {
             assert_eq!(mount.value(name, &number.to_string()), Ok(number), "{name}");
         }
     }
     mount.call(Operation::Delete, "metadata/moved", &json!({})).unwrap();
-    assert_eq!((left(&mount), mount.value("copied", "1")), (0, Ok(1)));
+    assert_eq!((rows_left(&mount), mount.value("copied", "1")), (0, Ok(1)));
     mount.call(Operation::Delete, "metadata/copied", &json!({})).unwrap();
     assert!(mount.rows.rows.is_empty());
 }
 
 #[test]
-fn what_is_destroyed_or_given_up_leaves_no_row() {
-    let mut mount = written_then();
+fn destroying_or_pruning_an_old_version_deletes_its_row() {
+    let mut mount = old_format_mount();
     mount.write("destroy/app", &json!({"versions": [2]})).unwrap();
-    assert_eq!((left(&mount), mount.value("app", "2")), (2, Err(ErrorCode::NotFound)));
+    assert_eq!((rows_left(&mount), mount.value("app", "2")), (2, Err(ErrorCode::NotFound)));
     mount.write("metadata/app", &json!({"max_versions": 2})).unwrap();
     mount.put("app", 4).unwrap();
-    assert_eq!((left(&mount), mount.value("app", "3")), (1, Ok(3)));
+    assert_eq!((rows_left(&mount), mount.value("app", "3")), (1, Ok(3)));
     mount.put("app", 5).unwrap();
     mount.put("app", 6).unwrap();
-    assert_eq!((left(&mount), mount.rows.rows.len()), (0, 1));
+    assert_eq!((rows_left(&mount), mount.rows.rows.len()), (0, 1));
 }

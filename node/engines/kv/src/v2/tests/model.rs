@@ -1,10 +1,9 @@
-//! A mount against what it is to its users, in a few lines.
+//! Compares a mount with a simple model, under random operations.
 
 use proptest::prelude::*;
 
 use super::*;
 
-/// One version: its value, from when on it is deleted, whether it was destroyed.
 #[derive(Clone)]
 struct Version {
     value: u64,
@@ -12,22 +11,22 @@ struct Version {
     destroyed: bool,
 }
 
-/// One name, with the settings that count.
+/// One secret, with the settings that affect it.
 #[derive(Default)]
 struct Model {
-    /// From version 1; those given up stay as `None`.
+    /// Starts at version 1. Pruned versions are `None`.
     versions: Vec<Option<Version>>,
     max_versions: [u64; 2],
     after_ms: [u64; 2],
     cas_required: [bool; 2],
 }
 
-/// 0 is the mount's setting, 1 the name's.
+/// In a setting's step, the scope is 0 for the mount and 1 for the secret.
 #[derive(Debug, Clone)]
 enum Step {
     Put(Option<u64>, u64),
     Patch(Option<u64>, u64),
-    DeleteNewest,
+    DeleteLatest,
     Delete(Vec<u64>),
     Undelete(Vec<u64>),
     Destroy(Vec<u64>),
@@ -45,14 +44,14 @@ fn any_step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => (cas(), any::<u64>()).prop_map(|(cas, value)| Step::Put(cas, value)),
         3 => (cas(), any::<u64>()).prop_map(|(cas, value)| Step::Patch(cas, value)),
-        2 => Just(Step::DeleteNewest),
+        2 => Just(Step::DeleteLatest),
         2 => numbers().prop_map(Step::Delete),
         3 => numbers().prop_map(Step::Undelete),
         1 => numbers().prop_map(Step::Destroy),
         1 => Just(Step::Remove),
-        1 => (0_usize..2, 0_u64..4).prop_map(|(whose, n)| Step::MaxVersions(whose, n)),
-        1 => (0_usize..2, 0_u64..9).prop_map(|(whose, s)| Step::DeleteAfter(whose, s)),
-        1 => (0_usize..2, any::<bool>()).prop_map(|(whose, flag)| Step::CasRequired(whose, flag)),
+        1 => (0_usize..2, 0_u64..4).prop_map(|(scope, n)| Step::MaxVersions(scope, n)),
+        1 => (0_usize..2, 0_u64..9).prop_map(|(scope, s)| Step::DeleteAfter(scope, s)),
+        1 => (0_usize..2, any::<bool>()).prop_map(|(scope, flag)| Step::CasRequired(scope, flag)),
         2 => (1_u64..9).prop_map(Step::Wait),
         1 => Just(Step::MoveAway),
     ]
@@ -82,19 +81,19 @@ impl Model {
         }
     }
 
-    /// Of a version that comes now, or comes back.
-    fn end_ms(&self, now_ms: u64) -> Option<u64> {
+    /// The deletion time of a version that is written or undeleted now.
+    fn deletion_ms(&self, now_ms: u64) -> Option<u64> {
         self.after_ms.into_iter().filter(|ms| *ms > 0).min().map(|ms| now_ms + ms)
     }
 
     fn add(&mut self, value: u64, now_ms: u64) {
-        let deleted_ms = self.end_ms(now_ms);
+        let deleted_ms = self.deletion_ms(now_ms);
         self.versions.push(Some(Version { value, deleted_ms, destroyed: false }));
         let [mount, name] = self.max_versions;
         let keep = [name.max(mount), 10].into_iter().find(|max| *max > 0).unwrap();
         let keep = usize::try_from(keep).unwrap();
-        let given_up = self.versions.len().saturating_sub(keep);
-        self.versions[..given_up].fill(None);
+        let pruned = self.versions.len().saturating_sub(keep);
+        self.versions[..pruned].fill(None);
     }
 
     /// Applies the step to the model and to the mount, which must agree on the outcome.
@@ -105,16 +104,17 @@ impl Model {
                 let patches = matches!(step, Step::Patch(..));
                 let operation = if patches { Operation::Patch } else { Operation::Write };
                 let options = cas.map_or(json!({}), |cas| json!({ "cas": cas }));
-                let beside = "x".repeat(usize::try_from(value % 4).unwrap() * DATA_BYTES_MAX / 3);
+                let beside = "x".repeat(usize::try_from(value % 4).unwrap() * INLINE_BYTES_MAX / 3);
                 let body = json!({"data": {"value": value, "beside": beside}, "options": options});
-                let fine = self.cas_holds(*cas) && (!patches || self.value(0, now_ms).is_some());
+                let is_expected =
+                    self.cas_holds(*cas) && (!patches || self.value(0, now_ms).is_some());
                 let written = mount.call(operation, "data/x", &body);
-                assert_eq!(written.is_ok(), fine, "{step:?}: {written:?}");
-                if fine {
+                assert_eq!(written.is_ok(), is_expected, "{step:?}: {written:?}");
+                if is_expected {
                     self.add(*value, now_ms);
                 }
             }
-            Step::DeleteNewest => {
+            Step::DeleteLatest => {
                 mount.call(Operation::Delete, "data/x", &json!({})).unwrap();
                 self.delete(&[0], now_ms);
             }
@@ -125,10 +125,10 @@ impl Model {
             }
             Step::Undelete(numbers) => {
                 mount.write("undelete/x", &json!({"versions": numbers})).unwrap();
-                let end_ms = self.end_ms(now_ms);
+                let deletion_ms = self.deletion_ms(now_ms);
                 for number in numbers.iter().filter(|n| **n > 0) {
                     self.get(*number).into_iter().filter(|v| !v.destroyed).for_each(|v| {
-                        v.deleted_ms = end_ms;
+                        v.deleted_ms = deletion_ms;
                     });
                 }
             }
@@ -158,19 +158,19 @@ impl Model {
     }
 
     fn set(&mut self, mount: &mut Mount, step: &Step) {
-        let path = |whose: &usize| if *whose == 0 { "config" } else { "metadata/x" };
+        let path = |scope: &usize| if *scope == 0 { "config" } else { "metadata/x" };
         match step {
-            Step::MaxVersions(whose, number) => {
-                mount.write(path(whose), &json!({"max_versions": number})).unwrap();
-                self.max_versions[*whose] = *number;
+            Step::MaxVersions(scope, number) => {
+                mount.write(path(scope), &json!({"max_versions": number})).unwrap();
+                self.max_versions[*scope] = *number;
             }
-            Step::DeleteAfter(whose, seconds) => {
-                mount.write(path(whose), &json!({"delete_version_after": seconds})).unwrap();
-                self.after_ms[*whose] = seconds * 1000;
+            Step::DeleteAfter(scope, seconds) => {
+                mount.write(path(scope), &json!({"delete_version_after": seconds})).unwrap();
+                self.after_ms[*scope] = seconds * 1000;
             }
-            Step::CasRequired(whose, flag) => {
-                mount.write(path(whose), &json!({"cas_required": flag})).unwrap();
-                self.cas_required[*whose] = *flag;
+            Step::CasRequired(scope, flag) => {
+                mount.write(path(scope), &json!({"cas_required": flag})).unwrap();
+                self.cas_required[*scope] = *flag;
             }
             _ => unreachable!("only settings come here"),
         }
@@ -206,28 +206,28 @@ proptest! {
             }
             let rows = mount.rows.rows.keys().filter(|row| row.starts_with("objects/")).count();
             let name = mount.rows.rows.get("names/x").cloned().unwrap_or_default();
-            let versions = NameRecord::decode(name).unwrap().versions;
+            let versions = SecretRecord::decode(name).unwrap().versions;
             let held = versions.iter().filter(|version| version.data.is_some()).count();
             prop_assert_eq!(held + rows, model.with_data(), "no data outlives its version");
         }
     }
 
     #[test]
-    fn no_bytes_panic(
+    fn arbitrary_bodies_cause_no_panic_or_internal_error(
         path in "(data|metadata|detailed-metadata|subkeys|delete|destroy|move|copy|config)(/[a-z]{0,3})?",
         body: Vec<u8>,
     ) {
         use Operation::{Delete, List, Patch, Read, Scan, Write};
         for operation in [Write, Read, List, Scan, Delete, Patch] {
-            let answer = mount().call_raw(operation, &path, &body, &[]);
-            prop_assert!(answer.map_err(|e| e.code).err() != Some(ErrorCode::Internal));
+            let result = mount().call_raw(operation, &path, &body, &[]);
+            prop_assert!(result.map_err(|e| e.code).err() != Some(ErrorCode::Internal));
         }
     }
 
     #[test]
-    fn records_come_back(bytes: Vec<u8>) {
-        if let Ok(record) = NameRecord::decode(bytes.as_slice()) {
-            prop_assert!(NameRecord::decode(record.encode_to_vec().as_slice()) == Ok(record));
+    fn records_round_trip(bytes: Vec<u8>) {
+        if let Ok(record) = SecretRecord::decode(bytes.as_slice()) {
+            prop_assert!(SecretRecord::decode(record.encode_to_vec().as_slice()) == Ok(record));
         }
     }
 }

@@ -1,3 +1,5 @@
+//! Tests of KV version 2.
+
 mod attribution;
 mod format_1;
 mod listing;
@@ -10,17 +12,16 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use conclave_mount::testing::{self, CANARY, wrong_bodies};
-use conclave_mount::{EngineError, ErrorCode, Operation};
+use conclave_mount::{Engine, EngineError, ErrorCode, Operation};
 use futures::FutureExt;
 use prost::Message;
 use serde_json::{Value, json};
 
-use super::Kv;
 use super::attribution::Actor;
 use super::record::{
-    ConfigRecord, DATA_BYTES_MAX, NameRecord, VERSIONS_MAX, VersionMetadata, VersionRecord,
+    ConfigRecord, INLINE_BYTES_MAX, SecretRecord, VERSIONS_MAX, VersionMetadata, VersionRecord,
 };
-use conclave_mount::Engine;
+use crate::Kv;
 
 type Mount = testing::Mount<Kv>;
 
@@ -28,32 +29,32 @@ fn mount() -> Mount {
     Mount::new(Kv::new(), &[("version", "2")])
 }
 
-/// What tests say often.
-trait Kv2 {
+/// Shorthands for common requests.
+trait Requests {
     fn put(&mut self, name: &str, value: u64) -> Result<Value, EngineError>;
-    /// A version for which its name's record has no room.
-    fn put_long(&mut self, name: &str, value: u64);
+    /// Writes a version that is too large to be inline.
+    fn put_large(&mut self, name: &str, value: u64);
     fn value(&mut self, name: &str, version: &str) -> Result<u64, ErrorCode>;
 }
 
-impl Kv2 for Mount {
+impl Requests for Mount {
     fn put(&mut self, name: &str, value: u64) -> Result<Value, EngineError> {
         self.write(&format!("data/{name}"), &json!({"data": {"value": value}}))
     }
 
-    fn put_long(&mut self, name: &str, value: u64) {
-        let data = json!({"value": value, "beside": "x".repeat(DATA_BYTES_MAX)});
+    fn put_large(&mut self, name: &str, value: u64) {
+        let data = json!({"value": value, "beside": "x".repeat(INLINE_BYTES_MAX)});
         self.write(&format!("data/{name}"), &json!({ "data": data })).unwrap();
     }
 
     fn value(&mut self, name: &str, version: &str) -> Result<u64, ErrorCode> {
-        let answer = self.read(&format!("data/{name}"), &[("version", version)]);
-        answer.map(|v| v["data"]["value"].as_u64().unwrap()).map_err(|error| error.code)
+        let result = self.read(&format!("data/{name}"), &[("version", version)]);
+        result.map(|v| v["data"]["value"].as_u64().unwrap()).map_err(|error| error.code)
     }
 }
 
-fn code<T: std::fmt::Debug>(answer: Result<T, EngineError>) -> ErrorCode {
-    answer.unwrap_err().code
+fn code<T: std::fmt::Debug>(result: Result<T, EngineError>) -> ErrorCode {
+    result.unwrap_err().code
 }
 
 #[test]
@@ -73,7 +74,7 @@ fn a_secret_is_written_and_read() {
 }
 
 #[test]
-fn data_comes_back_byte_for_byte() {
+fn data_is_returned_byte_for_byte() {
     let mut mount = mount();
     let body =
         br#"{"options":{}, "data": {"n": 1.000000000000000000001, "a" : [ ],"e":"\u0041"} }"#;
@@ -85,10 +86,10 @@ fn data_comes_back_byte_for_byte() {
 }
 
 #[test]
-fn a_read_takes_one_row_and_that_of_a_long_secret_two() {
+fn a_read_takes_one_row_or_two_for_a_large_secret() {
     let mut mount = mount();
     mount.put("a/b/c", 1).unwrap();
-    mount.put_long("long", 1);
+    mount.put_large("long", 1);
     for (name, rows) in [("a/b/c", 1), ("long", 2)] {
         let request = mount.request(Operation::Read, &format!("data/{name}"), b"", &[]);
         mount.rows.reads = 0;
@@ -97,7 +98,7 @@ fn a_read_takes_one_row_and_that_of_a_long_secret_two() {
     }
 }
 
-/// Also when ten versions are there and the oldest goes with each write.
+/// This also holds once each write prunes the oldest of ten versions.
 #[test]
 fn a_write_of_300_bytes_changes_one_row() {
     let mut mount = mount();
@@ -152,7 +153,7 @@ fn check_and_set_can_be_required() {
 }
 
 #[test]
-fn a_deleted_version_answers_404_with_its_metadata_and_comes_back() {
+fn a_deleted_version_is_a_404_with_metadata_until_undeleted() {
     let mut mount = mount();
     mount.put("app", 1).unwrap();
     mount.call(Operation::Delete, "data/app", &json!({})).unwrap();
@@ -179,11 +180,10 @@ fn versions_are_deleted_by_number() {
     assert_eq!(mount.value("app", "4"), Err(ErrorCode::NotFound));
 }
 
-/// THREATS row 106: what was destroyed is never readable again, whatever is tried.
 #[test]
-fn row_106_a_destroyed_version_never_comes_back() {
+fn a_destroyed_version_cannot_be_restored() {
     let mut mount = mount();
-    mount.put_long("app", 1_000_001);
+    mount.put_large("app", 1_000_001);
     mount.put("app", 1_000_002).unwrap();
     mount.put("app", 3).unwrap();
     mount.write("destroy/app", &json!({"versions": ["1", "2"]})).unwrap();
@@ -199,15 +199,15 @@ fn row_106_a_destroyed_version_never_comes_back() {
     assert!(!is_left, "the data itself is gone");
 }
 
-/// The place on disk, where an id keeps its zeros.
+/// Pins the storage path, including the ID's leading zeros.
 #[test]
-fn a_version_stands_below_its_object() {
+fn a_version_is_stored_under_its_object_id() {
     let (mut mount, mut unique) = (mount(), [0xa5; 16]);
     unique[..2].copy_from_slice(&[0, 1]);
-    let record = NameRecord::new(&unique, 0);
+    let record = SecretRecord::new(&unique, 0);
     record.put_row(&mut mount.rows, 7, Bytes::from_static(b"{}")).unwrap();
-    let place = format!("objects/0001{}/7", "a5".repeat(13));
-    assert!(mount.rows.rows.contains_key(&place));
+    let path = format!("objects/0001{}/7", "a5".repeat(13));
+    assert!(mount.rows.rows.contains_key(&path));
 }
 
 #[test]
@@ -215,7 +215,7 @@ fn only_the_newest_versions_are_kept() {
     let mut mount = mount();
     for value in 1..=12 {
         match value % 3 {
-            0 => mount.put_long("app", value),
+            0 => mount.put_large("app", value),
             _ => drop(mount.put("app", value).unwrap()),
         }
     }
@@ -228,12 +228,12 @@ fn only_the_newest_versions_are_kept() {
     assert_eq!(metadata["current_version"], 13);
     let kept: Vec<_> = metadata["versions"].as_object().unwrap().keys().collect();
     assert_eq!(kept, ["12", "13"]);
-    assert_eq!(mount.rows.rows.len(), 2, "a name with a small version, and a long one");
+    assert_eq!(mount.rows.rows.len(), 2, "the record, and the row of a large version");
 }
 
-/// As Vault's Go client writes it.
+/// Vault's Go client sends `null` for unset fields.
 #[test]
-fn null_takes_the_users_own_words_away_and_leaves_settings() {
+fn null_clears_custom_metadata_but_keeps_settings() {
     let mut mount = mount();
     mount.write("metadata/app", &json!({"custom_metadata": {"n": 1}, "max_versions": 3})).unwrap();
     assert_eq!(mount.read("metadata/app", &[]).unwrap()["custom_metadata"], json!({"n": "1"}));
@@ -243,7 +243,7 @@ fn null_takes_the_users_own_words_away_and_leaves_settings() {
 }
 
 #[test]
-fn metadata_tells_all_but_data() {
+fn metadata_has_settings_and_history() {
     let mut mount = mount();
     mount.put("app", 1).unwrap();
     let settings = json!({
@@ -275,7 +275,7 @@ fn metadata_tells_all_but_data() {
 }
 
 #[test]
-fn a_version_goes_by_itself_at_its_time() {
+fn delete_version_after_deletes_automatically() {
     let mut mount = mount();
     mount.write("config", &json!({"delete_version_after": 10})).unwrap();
     mount.write("metadata/app", &json!({"delete_version_after": "5s"})).unwrap();
@@ -287,9 +287,9 @@ fn a_version_goes_by_itself_at_its_time() {
 }
 
 #[test]
-fn removing_a_name_removes_every_version() {
+fn deleting_metadata_removes_every_version() {
     let mut mount = mount();
-    mount.put_long("app", 1);
+    mount.put_large("app", 1);
     mount.put("app", 2).unwrap();
     mount.call(Operation::Delete, "metadata/app", &json!({})).unwrap();
     assert!(mount.rows.rows.is_empty());
@@ -299,7 +299,7 @@ fn removing_a_name_removes_every_version() {
 }
 
 #[test]
-fn what_is_not_there_is_deleted_without_an_error() {
+fn deleting_a_missing_secret_succeeds() {
     let mut mount = mount();
     for (operation, path) in [
         (Operation::Delete, "data/app"),
@@ -330,7 +330,7 @@ fn the_mount_has_settings() {
 }
 
 #[test]
-fn wrong_paths_and_operations_are_told_apart() {
+fn unknown_paths_and_unsupported_operations_differ() {
     let mut mount = mount();
     for path in ["app", "data", "dat/app", "config/x", ""] {
         let error = mount.read(path, &[]).unwrap_err();
@@ -346,8 +346,8 @@ fn wrong_paths_and_operations_are_told_apart() {
         (Operation::Read, "delete/app"),
         (Operation::Delete, "config"),
     ] {
-        let answer = mount.call(operation, path, &json!({}));
-        assert_eq!(code(answer), ErrorCode::UnsupportedOperation, "{path}");
+        let result = mount.call(operation, path, &json!({}));
+        assert_eq!(code(result), ErrorCode::UnsupportedOperation, "{path}");
     }
 }
 
@@ -366,10 +366,9 @@ fn data_must_be_an_object() {
     mount.write("data/app", &json!({"data": {}})).unwrap();
 }
 
-/// THREATS rows 55 and 71: every documented field with every wrong type, and no error that repeats
-/// what was sent.
+/// Tries each documented field with each wrong type.
 #[test]
-fn row_055_wrong_types_are_refused_without_an_echo() {
+fn wrong_types_are_rejected_without_echoing_the_value() {
     use Operation::{Patch, Write};
     let metadata = [
         "max_versions",
@@ -405,8 +404,9 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
             let Err(error) = mount.call_raw(operation, path, body.as_bytes(), &[]) else {
                 continue;
             };
-            let fine = matches!(error.code, ErrorCode::InvalidRequest | ErrorCode::CasMismatch);
-            assert!(fine, "{path} {body}: {error:?}");
+            let is_expected =
+                matches!(error.code, ErrorCode::InvalidRequest | ErrorCode::CasMismatch);
+            assert!(is_expected, "{path} {body}: {error:?}");
             assert!(!format!("{error:?}").contains(CANARY), "{path} {body}: {error:?}");
         }
     }
@@ -422,12 +422,12 @@ fn wrong_query_parameters_are_refused() {
 }
 
 #[test]
-fn damaged_records_are_faults_and_never_panic() {
+fn corrupt_records_are_internal_errors() {
     let mut mount = mount();
     mount.put("app", 1).unwrap();
     mount.rows.rows.insert("names/app".into(), Bytes::from_static(&[0xff; 9]));
     assert_eq!(mount.value("app", "0"), Err(ErrorCode::Internal));
-    let short = NameRecord {
+    let short = SecretRecord {
         object_id: Bytes::from_static(b"short"),
         current_version: 1,
         versions: vec![VersionMetadata { number: 1, ..Default::default() }],
@@ -437,10 +437,10 @@ fn damaged_records_are_faults_and_never_panic() {
     assert_eq!(mount.value("app", "0"), Err(ErrorCode::Internal));
 }
 
-/// The layouts on disk: a change here makes stored secrets unreadable.
+/// Pins the stored encodings. A change makes existing secrets unreadable.
 #[test]
 fn golden_layouts() {
-    let name = NameRecord {
+    let name = SecretRecord {
         object_id: Bytes::from_static(&[0xaa; 15]),
         current_version: 2,
         oldest_version: 1,
@@ -489,7 +489,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn a_mount_can_say_that_no_version_goes_by_itself() {
+fn a_negative_duration_disables_automatic_deletion() {
     let mut mount = mount();
     for never in [json!(-1), json!("-1s"), json!("-1h")] {
         mount.write("config", &json!({"delete_version_after": 10})).unwrap();
@@ -511,7 +511,7 @@ fn a_mount_can_say_that_no_version_goes_by_itself() {
 }
 
 #[test]
-fn a_write_tells_create_from_update() {
+fn the_existence_check_separates_create_from_update() {
     let mut mount = mount();
     for path in ["data/app", "metadata/app"] {
         assert!(!mount.exists(path).unwrap(), "{path}");
@@ -525,7 +525,7 @@ fn a_write_tells_create_from_update() {
 }
 
 #[test]
-fn the_option_version_chooses_the_engine() {
+fn the_version_option_selects_the_routes() {
     let kv = Kv::new();
     let cases = [
         (None, Some("*path")),
@@ -544,9 +544,8 @@ fn the_option_version_chooses_the_engine() {
     }
 }
 
-/// Every route serves what its table says, and nothing else.
 #[test]
-fn routes_are_what_is_served() {
+fn only_declared_operations_are_served() {
     use Operation::{Delete, List, Patch, Read, Scan, Write};
     let routes = Kv::new().routes(&mount().view.options);
     for route in routes {
@@ -555,9 +554,9 @@ fn routes_are_what_is_served() {
             mount.put("app", 1).unwrap();
             let name = if operation.lists() { "" } else { "app" };
             let path = route.pattern.replace("*path", name);
-            let answer = mount.call_raw(operation, &path, b"{}", &[]);
+            let result = mount.call_raw(operation, &path, b"{}", &[]);
             let served =
-                answer.map_err(|error| error.code).err() != Some(ErrorCode::UnsupportedOperation);
+                result.map_err(|error| error.code).err() != Some(ErrorCode::UnsupportedOperation);
             let mut rows = routes.iter().filter(|row| row.pattern == route.pattern);
             let listed = rows.any(|row| row.operations == [operation]);
             assert_eq!(served, listed, "{operation:?} {path}");
@@ -566,13 +565,13 @@ fn routes_are_what_is_served() {
 }
 
 #[test]
-fn routes_tell_of_the_fields_that_are_read() {
+fn route_descriptions_match_the_handlers() {
     testing::check_routes(&mut mount());
 }
 
-/// THREATS row 54: what is too large is refused before anything is proposed.
+/// CVE-2021-45042: oversized input is rejected before anything is proposed.
 #[test]
-fn row_054_long_names_and_large_values_are_refused() {
+fn long_names_and_large_values_are_rejected() {
     let mut mount = mount();
     let name = "k".repeat(64 << 10);
     for path in [format!("data/{name}"), format!("metadata/{name}")] {

@@ -1,28 +1,28 @@
-//! `metadata/*path`: names, their settings and their history.
+//! `metadata/*path`: lists and deletes secrets, and reads and updates their metadata.
 
 use conclave_mount::{Context, EngineError, Operation, Page, Request, Response, Storage};
 
 use super::events::EventType;
-use super::metadata_fields::{Change, PatchBody, WriteBody};
-use super::record::{ConfigRecord, NAMES, NameRecord};
-use super::view::NameView;
+use super::metadata_update::{PatchRequest, Update, WriteRequest};
+use super::record::{ConfigRecord, NAMES, SecretRecord};
+use super::view::MetadataView;
 use crate::listing::{self, Names};
-use crate::plain;
+use crate::unversioned;
 
 /// Lists the secrets and directories in a directory. SCAN lists secrets recursively.
 pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
-    names(cx.request, cx.param("path"), &cx.request.page, |_| true, cx.storage())?.answer()
+    names(cx.request, cx.param("path"), &cx.request.page, |_| true, cx.storage())?.into_response()
 }
 
-/// What the page has of the names at `directory` that the caller may see and that are `wanted`.
+/// A page of the names in `directory` that the caller may see and that `filter` accepts.
 pub(super) fn names(
     request: &Request,
     directory: &str,
     page: &Page,
-    wanted: impl Fn(&str) -> bool,
+    filter: impl Fn(&str) -> bool,
     storage: &mut dyn Storage,
 ) -> Result<Names, EngineError> {
-    let visible = |name: &str| is_visible(request, directory, name) && wanted(name);
+    let visible = |name: &str| is_visible(request, directory, name) && filter(name);
     let path = format!("{NAMES}/{directory}");
     let path = path.trim_end_matches('/');
     match request.operation {
@@ -31,10 +31,10 @@ pub(super) fn names(
     }
 }
 
-/// With the mount's option `list_filter`, a name is shown to who may read its data or metadata, a
-/// directory to who may list it.
+/// With the mount's option `list_filter`, the caller must be allowed to read a secret's data or
+/// metadata, or to list a directory.
 fn is_visible(request: &Request, directory: &str, name: &str) -> bool {
-    if !plain::filters_lists(&request.mount.options) {
+    if !unversioned::filters_lists(&request.mount.options) {
         return true;
     }
     let Some(rights) = &request.caller.rights else { return false };
@@ -47,27 +47,33 @@ fn is_visible(request: &Request, directory: &str, name: &str) -> bool {
 
 pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let name = cx.param("path");
-    let record = NameRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
-    Response::json(&NameView::new(&record))
+    let record = SecretRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
+    Response::json(&MetadataView::new(&record))
 }
 
 /// Updates the given settings, and creates the secret if needed. An empty update does nothing.
-pub(super) async fn write(mut cx: Context<'_>, body: WriteBody) -> Result<Response, EngineError> {
+pub(super) async fn write(
+    mut cx: Context<'_>,
+    body: WriteRequest,
+) -> Result<Response, EngineError> {
     let (request, name) = (cx.request, cx.param("path"));
-    let change = Change::from(body);
+    let change = Update::from(body);
     if change.is_empty() {
         return Ok(Response::empty());
     }
-    let record = NameRecord::load(cx.storage(), name)?
-        .unwrap_or_else(|| NameRecord::new(&request.unique, request.now_ms));
+    let record = SecretRecord::load(cx.storage(), name)?
+        .unwrap_or_else(|| SecretRecord::new(&request.unique, request.now_ms));
     update(cx, record, change)
 }
 
 /// Updates an existing secret's settings. `null` resets one, and `custom_metadata` is merged.
-pub(super) async fn patch(mut cx: Context<'_>, body: PatchBody) -> Result<Response, EngineError> {
+pub(super) async fn patch(
+    mut cx: Context<'_>,
+    body: PatchRequest,
+) -> Result<Response, EngineError> {
     let name = cx.param("path");
-    let change = Change::from(body);
-    let record = NameRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
+    let change = Update::from(body);
+    let record = SecretRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
     if change.is_empty() {
         return Ok(Response::empty());
     }
@@ -76,8 +82,8 @@ pub(super) async fn patch(mut cx: Context<'_>, body: PatchBody) -> Result<Respon
 
 fn update(
     mut cx: Context<'_>,
-    mut record: NameRecord,
-    change: Change,
+    mut record: SecretRecord,
+    change: Update,
 ) -> Result<Response, EngineError> {
     let (request, name, storage) = (cx.request, cx.param("path"), cx.storage());
     let config = ConfigRecord::load(storage)?;
@@ -95,7 +101,7 @@ fn update(
 /// Deletes a secret, if it exists, with all its versions.
 pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("path");
-    if let Some(record) = NameRecord::load(cx.storage(), name)? {
+    if let Some(record) = SecretRecord::load(cx.storage(), name)? {
         record.remove(cx.storage(), name)?;
         EventType::MetadataDelete.emit(cx.storage(), name, 0)?;
     }

@@ -1,3 +1,5 @@
+//! Tests of KV version 1.
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ fn keep_ms(mount: &mut Mount<Kv>, body: &str) -> u64 {
 }
 
 #[test]
-fn a_secret_is_its_body_byte_for_byte() {
+fn a_secret_is_returned_byte_for_byte() {
     let mut mount = mount();
     let body = br#" {"n": 1.000000000000000000001, "a" : [ ],"e":"\u0041"} "#;
     let written = mount.call_raw(Operation::Write, "a/b", body, &[]).unwrap();
@@ -29,7 +31,7 @@ fn a_secret_is_its_body_byte_for_byte() {
 }
 
 #[test]
-fn a_write_replaces_all() {
+fn a_write_replaces_the_secret() {
     let mut mount = mount();
     mount.write("app", &json!({"a": 1, "b": 2})).unwrap();
     mount.write("app", &json!({"c": 3})).unwrap();
@@ -37,7 +39,7 @@ fn a_write_replaces_all() {
 }
 
 #[test]
-fn a_secret_says_how_long_it_may_be_kept() {
+fn ttl_and_lease_fields_set_the_lease_duration() {
     let mut mount = mount();
     let default = mount.view.default_lease_ttl_ms;
     let cases = [
@@ -55,7 +57,7 @@ fn a_secret_says_how_long_it_may_be_kept() {
 }
 
 #[test]
-fn a_name_may_lie_below_a_secret() {
+fn a_path_can_be_both_a_secret_and_a_directory() {
     let mut mount = mount();
     for name in ["a", "a/b", "a/b/c", "z"] {
         mount.write(name, &json!({"name": name})).unwrap();
@@ -71,7 +73,7 @@ fn a_name_may_lie_below_a_secret() {
 }
 
 #[test]
-fn what_is_not_there_is_a_plain_404() {
+fn a_missing_path_is_a_plain_404() {
     let mut mount = mount();
     for (operation, path) in
         [(Operation::Read, "a"), (Operation::List, "a/"), (Operation::Scan, "")]
@@ -84,7 +86,7 @@ fn what_is_not_there_is_a_plain_404() {
 }
 
 #[test]
-fn wrong_writes_are_refused_in_known_words() {
+fn invalid_writes_are_rejected_with_vaults_messages() {
     let mut mount = mount();
     for body in ["", "{}"] {
         let error = mount.call_raw(Operation::Write, "a", body.as_bytes(), &[]).unwrap_err();
@@ -104,7 +106,7 @@ fn wrong_writes_are_refused_in_known_words() {
 }
 
 #[test]
-fn a_write_tells_create_from_update() {
+fn the_existence_check_separates_create_from_update() {
     let mut mount = mount();
     assert!(!mount.exists("a").unwrap());
     mount.write("a/b", &json!({"n": 1})).unwrap();
@@ -112,7 +114,7 @@ fn a_write_tells_create_from_update() {
 }
 
 #[test]
-fn lists_show_only_what_may_be_read_where_the_mount_says_so() {
+fn list_filter_hides_unreadable_names() {
     let mut mount = Mount::new(Kv::new(), &[("list_filter", "true")]);
     for name in ["mine/a", "mine/b", "top", "yours/c"] {
         mount.write(name, &json!({"n": 1})).unwrap();
@@ -129,17 +131,17 @@ fn lists_show_only_what_may_be_read_where_the_mount_says_so() {
     assert_eq!(names(&mut mount, Operation::Scan, "").unwrap().0, ["mine/b"]);
     mount.caller.rights = None;
     let hidden = names(&mut mount, Operation::List, "").unwrap_err();
-    assert_eq!(hidden.code, ErrorCode::NotFound, "who has no rights sees nothing");
+    assert_eq!(hidden.code, ErrorCode::NotFound, "a caller without policies sees nothing");
 }
 
 #[test]
-fn routes_tell_what_creates() {
+fn route_descriptions_match_the_handlers() {
     check_routes(&mut Mount::new(Kv::new(), &[]));
 }
 
-/// THREATS row 55: a secret's fields may hold anything; only its shape can be wrong.
+/// A secret's values may have any type; only a body that is not an object is invalid.
 #[test]
-fn row_055_wrong_types_are_refused_without_an_echo() {
+fn wrong_types_are_rejected_without_echoing_the_value() {
     for body in wrong_bodies(&["ttl", "lease", "value"]) {
         let mut mount = mount();
         match mount.call_raw(Operation::Write, "app", body.as_bytes(), &[]) {
@@ -156,7 +158,7 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
 }
 
 #[test]
-fn a_damaged_record_is_a_fault_and_never_panics() {
+fn a_corrupt_record_is_an_internal_error() {
     let mut mount = mount();
     mount.rows.rows.insert("secrets/a".into(), vec![0xff; 9].into());
     assert_eq!(mount.read("a", &[]).unwrap_err().code, ErrorCode::Internal);

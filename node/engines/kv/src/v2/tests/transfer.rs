@@ -1,3 +1,5 @@
+//! Tests of `move` and `copy`.
+
 use std::sync::Arc;
 
 use conclave_mount::testing::May;
@@ -23,9 +25,9 @@ fn history(mount: &mut Mount, name: &str) -> Value {
 }
 
 #[test]
-fn a_move_takes_the_history_along_and_rewrites_no_version() {
+fn a_move_keeps_the_history_and_rewrites_no_version() {
     let mut mount = filled();
-    mount.put_long("a/x", 4);
+    mount.put_large("a/x", 4);
     let before = history(&mut mount, "a/x");
     let versions: BTreeMap<_, _> = mount.rows.rows.clone();
     let moved = mount.write("move/a/x", &json!({"to": "b/new"})).unwrap();
@@ -47,7 +49,7 @@ fn a_move_takes_the_history_along_and_rewrites_no_version() {
 #[test]
 fn a_copy_has_a_history_of_its_own() {
     let mut mount = filled();
-    mount.put_long("a/x", 4);
+    mount.put_large("a/x", 4);
     let before = history(&mut mount, "a/x");
     assert_eq!(mount.write("copy/a/x", &json!({"to": "b"})).unwrap(), json!({"names": 1}));
     assert_eq!(history(&mut mount, "a/x"), before);
@@ -63,9 +65,8 @@ fn a_copy_has_a_history_of_its_own() {
     assert_eq!(mount.rows.rows.len(), 3, "no version is left behind");
 }
 
-/// THREATS row 106: what was destroyed stays destroyed, under every name.
 #[test]
-fn row_106_destroyed_versions_come_back_under_no_name() {
+fn destroyed_versions_stay_destroyed_after_a_move_or_copy() {
     let mut mount = filled();
     mount.write("destroy/a/x", &json!({"versions": [1]})).unwrap();
     mount.write("copy/a/x", &json!({"to": "b"})).unwrap();
@@ -78,12 +79,12 @@ fn row_106_destroyed_versions_come_back_under_no_name() {
 }
 
 #[test]
-fn everything_below_goes_at_once() {
+fn a_recursive_transfer_includes_all_secrets_below() {
     for (verb, left) in [("move", vec!["other"]), ("copy", vec!["a", "a/d/y", "a/x", "other"])] {
         let mut mount = filled();
         let body = json!({"to": "b/c", "recursive": true});
-        let answer = mount.write(&format!("{verb}/a"), &body).unwrap();
-        assert_eq!(answer, json!({"names": 3}));
+        let result = mount.write(&format!("{verb}/a"), &body).unwrap();
+        assert_eq!(result, json!({"names": 3}));
         assert_eq!(mount.value("b/c", "0"), Ok(9));
         assert_eq!(mount.value("b/c/d/y", "0"), Ok(5));
         assert_eq!(mount.value("b/c/x", "0"), Ok(3));
@@ -96,14 +97,14 @@ fn everything_below_goes_at_once() {
             .rows
             .iter()
             .filter(|(path, _)| path.starts_with("names/"))
-            .map(|(_, row)| NameRecord::decode(row.clone()).unwrap().object_id)
+            .map(|(_, row)| SecretRecord::decode(row.clone()).unwrap().object_id)
             .collect();
         assert_eq!(objects.len(), expected.len(), "every name has an object of its own");
     }
 }
 
 #[test]
-fn nothing_is_overwritten_and_nothing_half_done() {
+fn a_transfer_is_atomic_and_never_overwrites() {
     let mut mount = filled();
     mount.put("b/d/y", 1).unwrap();
     let before = mount.rows.rows.clone();
@@ -124,7 +125,7 @@ fn nothing_is_overwritten_and_nothing_half_done() {
 }
 
 #[test]
-fn names_that_no_request_could_have_are_refused() {
+fn invalid_destinations_are_rejected() {
     let mut mount = filled();
     let deep = vec!["d"; 63].join("/");
     let mut bodies = vec![
@@ -140,15 +141,15 @@ fn names_that_no_request_could_have_are_refused() {
     }
     for body in bodies {
         for verb in ["move", "copy"] {
-            let answer = mount.write(&format!("{verb}/a/x"), &body);
-            assert_eq!(code(answer), ErrorCode::InvalidRequest, "{verb} {body}");
+            let result = mount.write(&format!("{verb}/a/x"), &body);
+            assert_eq!(code(result), ErrorCode::InvalidRequest, "{verb} {body}");
         }
     }
 }
 
-/// THREATS row 1: the policy is asked about the names that are touched, as they will be stored.
+/// The policies are checked for each source and destination path.
 #[test]
-fn row_001_a_move_needs_what_its_parts_would_need() {
+fn a_transfer_requires_the_capabilities_of_its_steps() {
     type Part = (Option<Operation>, &'static str);
     let needed: [Part; 6] = [
         (Some(Operation::Read), "data/a/x"),
@@ -160,29 +161,30 @@ fn row_001_a_move_needs_what_its_parts_would_need() {
     ];
     for missing in 0..=needed.len() {
         let may = move |operation: Option<Operation>, path: &str| {
-            let place = needed.iter().position(|part| *part == (operation, path));
-            place.is_some_and(|place| place != missing)
+            let index = needed.iter().position(|part| *part == (operation, path));
+            index.is_some_and(|index| index != missing)
         };
-        for (verb, fine) in [("move", missing == 6), ("copy", missing == 6 || missing == 2)] {
+        for (verb, is_expected) in [("move", missing == 6), ("copy", missing == 6 || missing == 2)]
+        {
             let mut mount = filled();
             mount.caller.rights = Some(Arc::new(May(may)));
-            let answer = mount.write(&format!("{verb}/a/x"), &json!({"to": "b"}));
-            match fine {
-                true => assert_eq!(answer.unwrap(), json!({"names": 1})),
-                false => assert_eq!(code(answer), ErrorCode::PermissionDenied, "{verb} {missing}"),
+            let result = mount.write(&format!("{verb}/a/x"), &json!({"to": "b"}));
+            match is_expected {
+                true => assert_eq!(result.unwrap(), json!({"names": 1})),
+                false => assert_eq!(code(result), ErrorCode::PermissionDenied, "{verb} {missing}"),
             }
         }
     }
     let mut mount = filled();
     mount.caller.rights = None;
     for name in ["a/x", "none"] {
-        let answer = mount.write(&format!("move/{name}"), &json!({"to": "b"}));
-        assert_eq!(code(answer), ErrorCode::PermissionDenied, "what is there is not told");
+        let result = mount.write(&format!("move/{name}"), &json!({"to": "b"}));
+        assert_eq!(code(result), ErrorCode::PermissionDenied, "existence is not revealed");
     }
 }
 
 #[test]
-fn below_a_path_every_name_is_asked_about() {
+fn a_recursive_transfer_authorizes_each_secret() {
     let mut mount = filled();
     let before = mount.rows.rows.clone();
     for verb in ["move", "copy"] {
@@ -194,15 +196,15 @@ fn below_a_path_every_name_is_asked_about() {
         ] {
             let may = move |operation, path: &str| (operation, path) != (Some(denied), &at);
             mount.caller.rights = Some(Arc::new(May(may)));
-            let answer = mount.write(&format!("{verb}/a"), &json!({"to": "b", "recursive": true}));
-            assert_eq!(code(answer), ErrorCode::PermissionDenied, "{verb} {denied:?}");
+            let result = mount.write(&format!("{verb}/a"), &json!({"to": "b", "recursive": true}));
+            assert_eq!(code(result), ErrorCode::PermissionDenied, "{verb} {denied:?}");
         }
     }
     assert!(mount.rows.rows == before);
 }
 
 #[test]
-fn what_does_not_fit_into_one_entry_is_refused_whole() {
+fn a_transfer_larger_than_a_log_entry_is_rejected() {
     let mut mount = mount();
     for name in ["big/a", "big/b"] {
         let data = json!({"data": {"value": "x".repeat(600 << 10)}});
@@ -211,8 +213,8 @@ fn what_does_not_fit_into_one_entry_is_refused_whole() {
     let body = json!({"to": "new", "recursive": true});
     assert_eq!(code(mount.write("copy/big", &body)), ErrorCode::TooLarge);
     assert_eq!(mount.write("move/big", &body).unwrap(), json!({"names": 2}));
-    let longest = json!({"data": {"value": "x".repeat(1 << 20)}});
-    mount.write("data/longest", &longest).unwrap();
+    let largest = json!({"data": {"value": "x".repeat(1 << 20)}});
+    mount.write("data/longest", &largest).unwrap();
     assert_eq!(mount.write("copy/longest", &json!({"to": "c"})).unwrap(), json!({"names": 1}));
     for name in 0..=1_000 {
         mount.put(&format!("many/{name}"), 1).unwrap();

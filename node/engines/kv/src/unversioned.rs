@@ -1,6 +1,4 @@
-//! Secrets without versions: a name has one value, and a write replaces all of it.
-//!
-//! KV version 1 and the cubbyhole share these routes.
+//! The routes of KV version 1 and the cubbyhole. A path has one secret, which a write replaces.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +11,18 @@ use prost::Message;
 use serde_json::value::RawValue;
 
 use crate::listing;
-use crate::longest;
+use crate::value_limit;
 
-/// One value. It has no `Debug`: it is secret. Tags are never reused.
+/// A stored secret. It has no `Debug`, to keep it out of logs. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
-struct PlainRecord {
+struct UnversionedRecord {
     /// A JSON object, byte for byte as the client sent it.
     #[prost(bytes = "bytes", tag = "1")]
     data: Bytes,
 }
 
-/// What differs between the engines.
+/// The differences between the two engines.
 pub(crate) trait Unversioned: 'static {
     /// Whether watchers are notified of changes.
     const EMITS_EVENTS: bool = false;
@@ -67,8 +65,8 @@ async fn write<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> {
     if fields.is_empty() {
         return Err(EngineError::invalid("missing data fields"));
     }
-    let record = PlainRecord { data: Bytes::copy_from_slice(cx.request.body.trim_ascii()) };
-    longest::check(&record.data)?;
+    let record = UnversionedRecord { data: Bytes::copy_from_slice(cx.request.body.trim_ascii()) };
+    value_limit::check(&record.data)?;
     cx.store(&row, &record)?;
     emit::<E>(cx, "kv-v1/write")
 }
@@ -87,7 +85,8 @@ async fn names<E: Unversioned>(mut cx: Context<'_>) -> Result<Response, EngineEr
     let request = cx.request;
     let visible = |name: &str| E::is_visible(request, name);
     let names = if request.operation == Operation::Scan { listing::scan } else { listing::list };
-    names(cx.storage(), E::row(request)?.trim_end_matches('/'), &request.page, &visible)?.answer()
+    names(cx.storage(), E::row(request)?.trim_end_matches('/'), &request.page, &visible)?
+        .into_response()
 }
 
 fn secret_row<E: Unversioned>(request: &Request) -> Result<String, EngineError> {
@@ -97,10 +96,10 @@ fn secret_row<E: Unversioned>(request: &Request) -> Result<String, EngineError> 
 
 /// Reads the secret in a row.
 pub(crate) fn load(storage: &mut dyn Storage, row: &str) -> Result<Bytes, EngineError> {
-    storage.load(row)?.map(|PlainRecord { data }| data).ok_or_else(EngineError::not_found)
+    storage.load(row)?.map(|UnversionedRecord { data }| data).ok_or_else(EngineError::not_found)
 }
 
-/// Whether a mount's lists show only what the caller may read.
+/// Whether the mount's listings include only the names that the caller may read.
 pub(crate) fn filters_lists(options: &MountOptions) -> bool {
     options.get("list_filter").is_some_and(|value| value == "true")
 }
@@ -109,10 +108,10 @@ pub(crate) fn filters_lists(options: &MountOptions) -> bool {
 mod tests {
     use super::*;
 
-    /// The layout on disk: a change here makes stored secrets unreadable.
+    /// Pins the stored encoding. A change makes existing secrets unreadable.
     #[test]
     fn golden_layout() {
-        let record = PlainRecord { data: Bytes::from_static(b"{}") };
+        let record = UnversionedRecord { data: Bytes::from_static(b"{}") };
         assert_eq!(record.encode_to_vec(), [0x0a, 2, b'{', b'}']);
     }
 }

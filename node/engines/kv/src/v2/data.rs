@@ -1,14 +1,18 @@
-//! `data/*path`: reading a version, writing and patching the next one.
+//! `data/*path`: reads, writes and patches a secret's data.
+//!
+//! This is the hot path. The data stays raw JSON from the request to storage and back.
 
 use bytes::Bytes;
-use conclave_mount::fields::{Object, Whole, present, query_whole};
-use conclave_mount::{BodyFields, Context, EngineError, ErrorCode, Kind, Request, Response, word};
+use conclave_mount::fields::{Integer, Object, present, query_integer};
+use conclave_mount::{Context, EngineError, ErrorCode, Request, Response};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use serde_json::{Map, Value};
 
 use super::events::EventType;
 use super::merge;
-use super::record::{ConfigRecord, NameRecord, VersionMetadata};
+use super::record::{ConfigRecord, SecretRecord, VersionMetadata};
 use super::view::VersionView;
 
 pub(super) async fn read(cx: Context<'_>) -> Result<Response, EngineError> {
@@ -21,32 +25,36 @@ pub(super) fn read_as(
     field: &str,
     convert: impl FnOnce(Bytes) -> Result<Bytes, EngineError>,
 ) -> Result<Response, EngineError> {
-    let (name, number) = (cx.param("path"), version_asked(cx.request)?);
-    let record = NameRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
+    let (name, number) = (cx.param("path"), requested_version(cx.request)?);
+    let record = SecretRecord::load(cx.storage(), name)?.ok_or_else(EngineError::not_found)?;
     let version = record.version(number).ok_or_else(EngineError::not_found)?;
     if !version.is_readable(cx.request.now_ms) {
-        let data = compose(field, b"null", &record, version)?;
+        let data = response_data(field, b"null", &record, version)?;
         return Err(EngineError::not_found().with_data(data));
     }
     let data = convert(record.data(cx.storage(), version)?)?;
-    Ok(Response { data: Some(compose(field, &data, &record, version)?), ..Response::default() })
+    Ok(Response {
+        data: Some(response_data(field, &data, &record, version)?),
+        ..Response::default()
+    })
 }
 
-/// The number in `?version=`; 0, the newest, where there is none. Clients that fill in a template send it empty.
-fn version_asked(request: &Request) -> Result<u64, EngineError> {
+/// The `version` query parameter. If it is missing or empty, the result is 0, which means the
+/// latest.
+fn requested_version(request: &Request) -> Result<u64, EngineError> {
     if request.query.get("version").is_some_and(String::is_empty) {
         return Ok(0);
     }
-    Ok(query_whole(request, "version")?.unwrap_or(0))
+    Ok(query_integer(request, "version")?.unwrap_or(0))
 }
 
 /// Writes the next version.
 pub(super) async fn write(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let (request, name, storage) = (cx.request, cx.param("path"), cx.storage());
-    let body = Body::parse(request)?;
+    let body = NewVersion::parse(request)?;
     let config = ConfigRecord::load(storage)?;
-    let mut record = NameRecord::load(storage, name)?
-        .unwrap_or_else(|| NameRecord::new(&request.unique, request.now_ms));
+    let mut record = SecretRecord::load(storage, name)?
+        .unwrap_or_else(|| SecretRecord::new(&request.unique, request.now_ms));
     check_cas(body.cas, &config, &record)?;
     let data = Bytes::copy_from_slice(body.data.get().trim().as_bytes());
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
@@ -55,19 +63,19 @@ pub(super) async fn write(mut cx: Context<'_>) -> Result<Response, EngineError> 
     Response::json(&VersionView::new(&record, &version))
 }
 
-/// Writes the next version as a change of the newest, which must be readable.
+/// Writes the next version as a JSON merge patch of the latest, which must be readable.
 pub(super) async fn patch(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let (request, name, storage) = (cx.request, cx.param("path"), cx.storage());
-    let body = Body::parse(request)?;
-    let mut record = NameRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
+    let body = NewVersion::parse(request)?;
+    let mut record = SecretRecord::load(storage, name)?.ok_or_else(EngineError::not_found)?;
     let config = ConfigRecord::load(storage)?;
     check_cas(body.cas, &config, &record)?;
-    let newest = record.version(0).ok_or_else(EngineError::not_found)?;
-    if !newest.is_readable(request.now_ms) {
-        let metadata = Response::json(&VersionView::new(&record, newest))?;
+    let latest = record.version(0).ok_or_else(EngineError::not_found)?;
+    if !latest.is_readable(request.now_ms) {
+        let metadata = Response::json(&VersionView::new(&record, latest))?;
         return Err(EngineError::not_found().with_data(metadata.data.unwrap_or_default()));
     }
-    let before = record.data(storage, newest)?;
+    let before = record.data(storage, latest)?;
     let data = merge::apply(&before, body.data)?;
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
@@ -75,14 +83,14 @@ pub(super) async fn patch(mut cx: Context<'_>) -> Result<Response, EngineError> 
     Response::json(&VersionView::new(&record, &version))
 }
 
-/// A check-and-set that does not hold is told in the words that clients compare with.
+/// Checks the check-and-set parameter. Clients compare the messages with Vault's.
 fn check_cas(
     cas: Option<Cas>,
     config: &ConfigRecord,
-    record: &NameRecord,
+    record: &SecretRecord,
 ) -> Result<(), EngineError> {
     let message = match cas {
-        Some(cas) if !cas.holds(record.current_version) => CAS_MISMATCH,
+        Some(cas) if !cas.matches(record.current_version) => CAS_MISMATCH,
         None if config.cas_required || record.cas_required => {
             "check-and-set parameter required for this call"
         }
@@ -91,12 +99,12 @@ fn check_cas(
     Err(EngineError::new(ErrorCode::CasMismatch, message))
 }
 
-/// `{"data": …, "metadata": {…}}`. The data was checked when it was written and goes out as the
-/// bytes it came in, without being parsed again.
-fn compose(
+/// Builds `{"<field>": <data>, "metadata": {…}}`. The data was validated when it was written, so it
+/// is copied without being parsed.
+fn response_data(
     field: &str,
     data: &[u8],
-    record: &NameRecord,
+    record: &SecretRecord,
     version: &VersionMetadata,
 ) -> Result<Bytes, EngineError> {
     let metadata = serde_json::to_vec(&VersionView::new(record, version))
@@ -106,16 +114,16 @@ fn compose(
     Ok(parts.concat().into())
 }
 
-/// What a write and a patch have in common.
-struct Body<'a> {
+/// A validated [`WriteRequest`].
+struct NewVersion<'a> {
     /// A JSON object.
     data: &'a RawValue,
     cas: Option<Cas>,
 }
 
-impl<'a> Body<'a> {
+impl<'a> NewVersion<'a> {
     fn parse(request: &'a Request) -> Result<Self, EngineError> {
-        let Object(body): Object<WriteBody<'_>> = request.parse()?;
+        let Object(body): Object<WriteRequest<'_>> = request.parse()?;
         let data = body.data.ok_or_else(|| EngineError::invalid("no data provided"))?;
         if !data.get().trim().starts_with('{') {
             return Err(EngineError::invalid("'data' must be a JSON object of names and values"));
@@ -124,45 +132,43 @@ impl<'a> Body<'a> {
     }
 }
 
-pub(super) const DATA: BodyFields = BodyFields::of::<WriteBody<'static>>(&[
-    word("data", "The secret's keys and values, up to 1 MiB in total.")
-        .required()
-        .holds(Kind::Object),
-    word("options", "`cas`: the expected current version, or 0 if the secret must not exist."),
-]);
-
-#[derive(Deserialize)]
-struct WriteBody<'a> {
-    #[serde(borrow, default)]
+/// The handlers parse it themselves, so that `data` can borrow from the request.
+#[derive(Deserialize, JsonSchema)]
+#[schemars(extend("required" = ["data"]))]
+pub(super) struct WriteRequest<'a> {
+    /// The secret's keys and values, up to 1 MiB in total.
+    #[serde(borrow)]
+    #[schemars(with = "Map<String, Value>")]
     data: Option<&'a RawValue>,
-    #[serde(default)]
+    /// `cas`: the expected current version, or 0 if the secret must not exist.
     options: Option<Object<WriteOptions>>,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct WriteOptions {
-    /// `null` is refused: it must not read as "write whatever stands there".
+    /// `null` is rejected, so that it cannot turn a conditional write into an unconditional one.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(with = "Option<Integer>")]
     cas: Option<Cas>,
 }
 
-/// The version that a caller takes for the newest.
+/// The version that the caller expects to be current.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(untagged)]
 enum Cas {
-    Version(Whole),
-    /// A number, but of no version. Clients send -1 and expect to be told of a mismatch.
+    Version(Integer),
+    /// Matches no version. Clients send -1 and expect a mismatch, not a parse error.
     Negative(i64),
 }
 
 impl Cas {
-    fn holds(self, current: u64) -> bool {
+    fn matches(self, current: u64) -> bool {
         match self {
-            Self::Version(Whole(expected)) => expected == current,
+            Self::Version(Integer(expected)) => expected == current,
             Self::Negative(number) => u64::try_from(number) == Ok(current),
         }
     }
 }
 
-/// In the words that clients compare with.
+/// Vault's message, which clients compare.
 pub(super) const CAS_MISMATCH: &str = "check-and-set parameter did not match the current version";

@@ -1,52 +1,97 @@
-//! What `move/*path` and `copy/*path` have in common: which names become which, and whether the
-//! caller may do that.
+//! `move/*path` and `copy/*path`: rename or duplicate secrets with their history.
 //!
-//! The caller's policies were asked about `move/…` or `copy/…` alone; what happens to the names in
-//! the body, and below the path, is asked here, name by name, about the same routes that would have
-//! to be called otherwise.
+//! The core has authorized only the `move/…` or `copy/…` path. So this module checks each source
+//! and destination against the caller's policies, on the routes that would do the same work by
+//! hand.
 
-use conclave_mount::fields::{Flag, Whole, present};
+use conclave_mount::fields::{Boolean, Integer, present};
 use conclave_mount::{
     Context, EngineError, ErrorCode, Operation, Page, Response, Rights, Storage, path,
 };
+use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::data::CAS_MISMATCH;
-use super::record::{NAMES, NameRecord};
+use super::events::EventType;
+use super::record::{NAMES, SecretRecord};
 use crate::listing;
 
-/// Names that go in one change.
-pub(super) const NAMES_MAX: usize = 1_000;
-/// What a change may hold: the largest secret. A log entry takes a little more.
+/// The most secrets in one request.
+const NAMES_MAX: usize = 1_000;
+/// The most bytes that one request writes. The largest secret fits, and so does the log entry.
 const BYTES_MAX: usize = (1 << 20) + (128 << 10);
-/// What a row costs beside its name and value: its place twice, once as a condition.
+/// A row's overhead in the log entry. Its storage key appears twice, once as a condition.
 const ROW_BYTES: usize = 350;
 
-/// What becomes of the source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
-    /// It goes.
+enum Kind {
     Move,
-    /// It stays.
     Copy,
 }
 
-/// One name that becomes another.
-pub(super) struct Step {
-    pub(super) source: String,
-    pub(super) target: String,
-    pub(super) record: NameRecord,
+/// The transfer of one secret.
+struct Step {
+    source: String,
+    target: String,
+    record: SecretRecord,
 }
 
-/// What is to be done, allowed and possible.
-pub(super) fn plan(cx: &mut Context<'_>, body: Body, kind: Kind) -> Result<Vec<Step>, EngineError> {
+/// Moves a secret, and with `recursive` all secrets below it. Versions' rows stay in place.
+pub(super) async fn move_secrets(
+    mut cx: Context<'_>,
+    body: TransferRequest,
+) -> Result<Response, EngineError> {
+    let steps = plan(&mut cx, body, Kind::Move)?;
+    let mut budget = Budget::new();
+    let count = steps.len();
+    for mut step in steps {
+        budget.spend(&step.source, 0)?;
+        budget.spend(&step.target, step.record.encoded_len())?;
+        SecretRecord::unlink(cx.storage(), &step.source)?;
+        step.record.touch(&cx.request.caller, cx.request.now_ms);
+        step.record.store(cx.storage(), &step.target)?;
+        EventType::MetadataDelete.emit(cx.storage(), &step.source, 0)?;
+        EventType::DataWrite.emit(cx.storage(), &step.target, step.record.current_version)?;
+    }
+    Response::json(&TransferView { names: count })
+}
+
+/// Copies a secret, and with `recursive` all secrets below it.
+pub(super) async fn copy_secrets(
+    mut cx: Context<'_>,
+    body: TransferRequest,
+) -> Result<Response, EngineError> {
+    let steps = plan(&mut cx, body, Kind::Copy)?;
+    let mut budget = Budget::new();
+    let count = steps.len();
+    for (index, step) in (0_u16..).zip(steps) {
+        let Step { target, record, .. } = step;
+        let mut copy = record.clone();
+        copy.assign_object_id(&cx.request.unique, index);
+        for version in record.versions.iter().filter(|version| version.has_row()) {
+            // Deleted versions are copied too, so that they can be undeleted.
+            let data = record.data(cx.storage(), version)?;
+            budget.spend("", data.len())?;
+            copy.put_row(cx.storage(), version.number, data)?;
+        }
+        budget.spend(&target, copy.encoded_len())?;
+        copy.created_ms = cx.request.now_ms;
+        copy.touch(&cx.request.caller, cx.request.now_ms);
+        EventType::DataWrite.emit(cx.storage(), &target, copy.current_version)?;
+        copy.store(cx.storage(), &target)?;
+    }
+    Response::json(&TransferView { names: count })
+}
+
+/// Validates and authorizes a request, and returns its steps.
+fn plan(cx: &mut Context<'_>, body: TransferRequest, kind: Kind) -> Result<Vec<Step>, EngineError> {
     let (request, from, storage) = (cx.request, cx.param("path"), cx.storage());
     let to = body
         .to
         .as_deref()
         .ok_or_else(|| EngineError::invalid("'to' is required: the destination path"))?;
-    let recursive = body.recursive.is_some_and(|Flag(recursive)| recursive);
+    let recursive = body.recursive.is_some_and(|Boolean(recursive)| recursive);
     check_names(from, to, recursive, body.cas.is_some())?;
     let rights = request.caller.rights.as_deref().ok_or_else(denied)?;
     let sources = match recursive {
@@ -56,16 +101,17 @@ pub(super) fn plan(cx: &mut Context<'_>, body: Body, kind: Kind) -> Result<Vec<S
     let mut steps = Vec::with_capacity(sources.len());
     for source in sources {
         let target = format!("{to}{}", &source[from.len()..]);
-        // The target must be a name that a request can have: with the mount before it.
+        // The destination must be a valid request path, including the mount's prefix.
         path::check(&format!("{}metadata/{target}", request.mount.path)).map_err(|rule| {
             EngineError::invalid(format!(
                 "a destination below 'to' would be an invalid path: {rule}"
             ))
         })?;
-        check_way(rights, kind, from, &source, &target)?;
+        check_recursion(rights, kind, from, &source, &target)?;
         check_rights(rights, kind, &source, &target)?;
-        if let Some(record) = NameRecord::load(storage, &source)? {
-            // Under its new name the caller may be able to bring back what was deleted.
+        if let Some(record) = SecretRecord::load(storage, &source)? {
+            // The caller may be allowed to undelete at the destination, so require that at the
+            // source.
             let mut kept = record.versions.iter().filter(|version| !version.destroyed);
             if kept.any(|version| version.is_deleted(request.now_ms))
                 && !rights.may(Operation::Write, &format!("undelete/{source}"))
@@ -79,21 +125,22 @@ pub(super) fn plan(cx: &mut Context<'_>, body: Body, kind: Kind) -> Result<Vec<S
     Ok(steps)
 }
 
-/// Nothing to do is a 404; what would be overwritten, or was changed meanwhile, is a mismatch.
+/// Fails with 404 if there is no source, and with a check-and-set mismatch if the source has
+/// changed or a destination exists.
 fn check_state(
     steps: &[Step],
-    cas: Option<Whole>,
+    cas: Option<Integer>,
     storage: &mut dyn Storage,
 ) -> Result<(), EngineError> {
     if steps.is_empty() {
         return Err(EngineError::not_found());
     }
     let mismatch = |message: &str| Err(EngineError::new(ErrorCode::CasMismatch, message));
-    if cas.is_some_and(|Whole(expected)| expected != steps[0].record.current_version) {
+    if cas.is_some_and(|Integer(expected)| expected != steps[0].record.current_version) {
         return mismatch(CAS_MISMATCH);
     }
     for step in steps {
-        if NameRecord::load(storage, &step.target)?.is_some() {
+        if SecretRecord::load(storage, &step.target)?.is_some() {
             return mismatch(
                 "a secret already exists at the destination; delete it or choose another path",
             );
@@ -122,7 +169,7 @@ fn check_names(from: &str, to: &str, recursive: bool, cas: bool) -> Result<(), E
     Ok(())
 }
 
-/// `from` and everything below it.
+/// The paths of `from` and of all secrets below it.
 fn names_below(
     rights: &dyn Rights,
     from: &str,
@@ -143,12 +190,13 @@ fn names_below(
         ));
     }
     let below = found.keys.into_iter().map(|key| format!("{from}/{key}"));
-    let itself = NameRecord::load(storage, from)?.map(|_| from.to_owned());
+    let itself = SecretRecord::load(storage, from)?.map(|_| from.to_owned());
     Ok(itself.into_iter().chain(below).collect())
 }
 
-/// Of a name below `from`: listing every directory on the way to it, and asking for it by itself.
-fn check_way(
+/// For a secret below `from`, the caller must be allowed to list each directory down to it, and to
+/// transfer it in a request of its own.
+fn check_recursion(
     rights: &dyn Rights,
     kind: Kind,
     from: &str,
@@ -166,8 +214,9 @@ fn check_way(
     if allowed { Ok(()) } else { Err(denied()) }
 }
 
-/// Reading all of the source, deleting it where it goes, and making all of the target: every version, and
-/// whatever settings.
+/// The caller must be allowed to read the source's data and metadata, to delete the source in a
+/// move, and to create the destination's data and metadata. Parameter constraints on those writes
+/// or on the data read deny the transfer, because they cannot be checked.
 fn check_rights(
     rights: &dyn Rights,
     kind: Kind,
@@ -175,12 +224,12 @@ fn check_rights(
     target: &str,
 ) -> Result<(), EngineError> {
     let (data, metadata) = (format!("data/{source}"), format!("metadata/{source}"));
-    let made = [format!("data/{target}"), format!("metadata/{target}")];
+    let created = [format!("data/{target}"), format!("metadata/{target}")];
     let allowed = rights.may(Operation::Read, &data)
         && rights.may(Operation::Read, &metadata)
         && (kind == Kind::Copy || rights.may(Operation::Delete, &metadata))
-        && made.iter().all(|path| rights.may_create(path))
-        && !made.iter().chain([&data]).any(|path| rights.are_parameters_ruled(path));
+        && created.iter().all(|path| rights.may_create(path))
+        && !created.iter().chain([&data]).any(|path| rights.are_parameters_ruled(path));
     if allowed { Ok(()) } else { Err(denied()) }
 }
 
@@ -188,21 +237,21 @@ fn denied() -> EngineError {
     EngineError::new(ErrorCode::PermissionDenied, "permission denied")
 }
 
-/// What is left of a change's bound.
-pub(super) struct Budget {
+/// The bytes that the request may still write.
+struct Budget {
     bytes: usize,
 }
 
 impl Budget {
-    pub(super) fn new() -> Self {
+    fn new() -> Self {
         Self { bytes: BYTES_MAX }
     }
 
-    /// Takes what a row with this name and value costs.
+    /// Accounts for a row with this name and value size.
     ///
     /// # Errors
-    /// `TooLarge` where nothing is left.
-    pub(super) fn spend(&mut self, name: &str, value_bytes: usize) -> Result<(), EngineError> {
+    /// `TooLarge` if the budget is exhausted.
+    fn spend(&mut self, name: &str, value_bytes: usize) -> Result<(), EngineError> {
         let bytes = ROW_BYTES + 3 * name.len() + value_bytes;
         self.bytes = self.bytes.checked_sub(bytes).ok_or_else(|| {
             EngineError::new(
@@ -214,23 +263,18 @@ impl Budget {
     }
 }
 
-/// How many names were moved or copied.
-pub(super) fn answer(steps: usize) -> Result<Response, EngineError> {
-    Response::json(&TransferView { names: steps })
-}
-
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("required" = ["to"]))]
-pub(super) struct Body {
+pub(super) struct TransferRequest {
     /// The destination path.
     #[serde(default, deserialize_with = "present")]
     to: Option<String>,
     /// Include all secrets below the path.
     #[serde(default, deserialize_with = "present")]
-    recursive: Option<Flag>,
+    recursive: Option<Boolean>,
     /// Check-and-set: the expected current version.
     #[serde(default, deserialize_with = "present")]
-    cas: Option<Whole>,
+    cas: Option<Integer>,
 }
 
 #[derive(Serialize)]

@@ -1,5 +1,7 @@
-//! Who did it. A name's record lists everybody whom one of its versions names, once; the versions
-//! refer to that list, so that a history of one writer costs a few bytes a version.
+//! Records who created, deleted and destroyed each version.
+//!
+//! A secret's record lists each actor once, and its versions refer to the list by index. A history
+//! with a single writer therefore costs only a few bytes for each version.
 
 use std::collections::BTreeMap;
 
@@ -7,21 +9,21 @@ use conclave_mount::Caller;
 use prost::Message;
 use serde::Serialize;
 
-/// What a caller is called at most; the rest is cut off.
+/// Longer display names are truncated.
 const NAME_BYTES_MAX: usize = 128;
 
-/// Somebody. Tags are never reused.
+/// A caller who changed a secret. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct Actor {
-    /// As people call the token: `userpass-anna`.
+    /// The token's display name, such as `userpass-anna`.
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// Empty where no entity is behind the token.
+    /// Empty if the token has no entity.
     #[prost(string, tag = "2")]
     pub(super) entity_id: String,
 }
 
-/// A place in the list, from 1; 0 is nobody that is known.
+/// A 1-based index into the list of actors; 0 means unknown.
 pub(super) type ActorIndex = u32;
 
 impl Actor {
@@ -33,26 +35,26 @@ impl Actor {
     }
 }
 
-/// The place of `caller`, who is added where the list does not have it yet.
-pub(super) fn note(actors: &mut Vec<Actor>, caller: &Caller) -> ActorIndex {
+/// The index of `caller`, who is added to the list if necessary.
+pub(super) fn intern(actors: &mut Vec<Actor>, caller: &Caller) -> ActorIndex {
     let Some(actor) = Actor::of(caller) else { return 0 };
-    let place = actors.iter().position(|known| *known == actor).unwrap_or_else(|| {
+    let position = actors.iter().position(|known| *known == actor).unwrap_or_else(|| {
         actors.push(actor);
         actors.len() - 1
     });
-    ActorIndex::try_from(place + 1).unwrap_or(0)
+    ActorIndex::try_from(position + 1).unwrap_or(0)
 }
 
-/// Drops everybody to whom none of `indices` refers, and corrects these.
+/// Drops the actors that none of `indices` refers to, and renumbers the indices.
 pub(super) fn retain<'a>(
     actors: &mut Vec<Actor>,
     indices: impl Iterator<Item = &'a mut ActorIndex>,
 ) {
-    let (mut kept, mut places) = (Vec::new(), BTreeMap::new());
+    let (mut kept, mut renumbered) = (Vec::new(), BTreeMap::new());
     for index in indices {
         *index = match find(actors, *index) {
             None => 0,
-            Some(actor) => *places.entry(*index).or_insert_with(|| {
+            Some(actor) => *renumbered.entry(*index).or_insert_with(|| {
                 kept.push(actor.clone());
                 ActorIndex::try_from(kept.len()).unwrap_or(0)
             }),
@@ -61,12 +63,11 @@ pub(super) fn retain<'a>(
     *actors = kept;
 }
 
-/// Whom `index` stands for.
 pub(super) fn find(actors: &[Actor], index: ActorIndex) -> Option<&Actor> {
     actors.get(usize::try_from(index).ok()?.checked_sub(1)?)
 }
 
-/// Somebody as clients see it.
+/// An actor in a response.
 #[derive(Serialize)]
 pub(super) struct ActorView<'a> {
     actor: &'a str,
@@ -75,7 +76,7 @@ pub(super) struct ActorView<'a> {
 }
 
 impl<'a> ActorView<'a> {
-    /// None for nobody: the field is left out then.
+    /// `None` if the actor is unknown.
     pub(super) fn new(actors: &'a [Actor], index: ActorIndex) -> Option<Self> {
         find(actors, index).map(|actor| Self { actor: &actor.name, client_id: &actor.entity_id })
     }
@@ -90,10 +91,12 @@ mod tests {
     }
 
     #[test]
-    fn everybody_is_listed_once_and_only_while_needed() {
+    fn actors_are_deduplicated_and_dropped_when_unused() {
         let mut actors = Vec::new();
-        let mut indices: Vec<_> =
-            ["a", "b", "a", "", "c"].iter().map(|name| note(&mut actors, &caller(name))).collect();
+        let mut indices: Vec<_> = ["a", "b", "a", "", "c"]
+            .iter()
+            .map(|name| intern(&mut actors, &caller(name)))
+            .collect();
         assert_eq!(indices, [1, 2, 1, 0, 3]);
         indices.remove(1);
         retain(&mut actors, indices.iter_mut());
@@ -104,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn long_names_are_cut_between_characters() {
+    fn long_names_are_truncated_at_a_character_boundary() {
         let mut actors = Vec::new();
-        note(&mut actors, &caller(&"\u{e4}".repeat(100).replacen('\u{e4}', "x", 1)));
+        intern(&mut actors, &caller(&"\u{e4}".repeat(100).replacen('\u{e4}', "x", 1)));
         assert_eq!(actors[0].name.len(), 127);
     }
 }

@@ -1,12 +1,12 @@
-//! A mount of version 1 begins to keep versions.
+//! Tests of the upgrade from version 1 to version 2.
 
 use conclave_mount::{Engine, Operation};
 use serde_json::json;
 
-use super::{Kv2, Mount};
+use super::{Mount, Requests};
 use crate::Kv;
 
-/// One change; a crash or another leader may come after each.
+/// Runs one step. The leader may crash or change after each.
 fn step(mount: &mut Mount, names: usize) -> bool {
     mount.now_ms += 1000;
     let mut unique = [7; 16];
@@ -35,7 +35,7 @@ fn secrets_become_first_versions_a_few_at_a_time() {
 }
 
 #[test]
-fn a_change_holds_a_few_large_secrets_and_the_largest_alone() {
+fn a_step_is_bounded_by_bytes() {
     let mut mount = Mount::new(Kv::new(), &[]);
     for (name, bytes) in [("a", 300 << 10), ("b", 200 << 10), ("c", 1000 << 10), ("d", 1)] {
         mount.write(name, &json!({"value": "x".repeat(bytes)})).unwrap();

@@ -1,3 +1,5 @@
+//! Tests of PATCH, metadata updates and `subkeys`.
+
 use super::*;
 
 fn patch(mount: &mut Mount, path: &str, body: &Value) -> Result<Value, EngineError> {
@@ -24,7 +26,7 @@ fn a_patch_writes_the_next_version() {
 }
 
 #[test]
-fn what_is_not_there_cannot_be_patched() {
+fn a_missing_or_deleted_secret_cannot_be_patched() {
     let mut mount = mount();
     let body = json!({"data": {"a": 1}});
     let missing = patch(&mut mount, "data/app", &body).unwrap_err();
@@ -44,7 +46,7 @@ fn what_is_not_there_cannot_be_patched() {
 }
 
 #[test]
-fn a_patch_keeps_to_check_and_set() {
+fn a_patch_respects_check_and_set() {
     let mut mount = mount();
     mount.put("app", 1).unwrap();
     mount.write("config", &json!({"cas_required": true})).unwrap();
@@ -63,7 +65,7 @@ fn a_patch_keeps_to_check_and_set() {
 }
 
 #[test]
-fn a_patched_secret_has_a_size_too() {
+fn the_size_limit_applies_to_the_patched_secret() {
     let mut mount = mount();
     let half = "x".repeat(600 << 10);
     mount.write("data/app", &json!({"data": {"a": half}})).unwrap();
@@ -130,7 +132,7 @@ fn metadata_has_a_check_and_set_of_its_own() {
     let version = |mount: &mut Mount| {
         mount.read("metadata/app", &[]).unwrap()["current_metadata_version"].clone()
     };
-    assert_eq!(version(&mut mount), 0, "a write of data is none of metadata");
+    assert_eq!(version(&mut mount), 0, "a data write is not a metadata write");
     let change = |cas: u64| json!({"metadata_cas": cas, "max_versions": 4});
     assert_eq!(mount.write("metadata/app", &change(1)).unwrap_err().message, mismatch);
     mount.write("metadata/app", &change(0)).unwrap();
@@ -139,7 +141,7 @@ fn metadata_has_a_check_and_set_of_its_own() {
         mount.write("metadata/app", &body).unwrap();
         patch(&mut mount, "metadata/app", &body).unwrap();
     }
-    assert_eq!(version(&mut mount), 1, "nothing to change is no change");
+    assert_eq!(version(&mut mount), 1, "an empty update changes nothing");
     patch(&mut mount, "metadata/app", &json!({"metadata_cas": 1, "metadata_cas_required": true}))
         .unwrap();
     let error = mount.write("metadata/app", &json!({"max_versions": 1})).unwrap_err();
@@ -152,10 +154,10 @@ fn metadata_has_a_check_and_set_of_its_own() {
 }
 
 #[test]
-fn what_the_mount_demands_is_said_as_a_warning() {
+fn a_setting_that_the_mount_overrides_causes_a_warning() {
     let mut mount = mount();
-    let demands = json!({"cas_required": true, "metadata_cas_required": true});
-    mount.write("config", &demands).unwrap();
+    let required = json!({"cas_required": true, "metadata_cas_required": true});
+    mount.write("config", &required).unwrap();
     let body = br#"{"cas_required":false,"metadata_cas_required":false,"metadata_cas":0}"#;
     let response = mount.call_raw(Operation::Write, "metadata/app", body, &[]).unwrap();
     let expected = ["cas_required", "metadata_cas_required"].map(|field| {
@@ -175,9 +177,9 @@ fn subkeys_show_no_value() {
     let data = json!({"a": 1, "b": {"c": "x", "d": {"e": null}}, "f": [{"g": 1}], "h": {}});
     mount.write("data/app", &json!({"data": data})).unwrap();
     let mut subkeys = |depth: &str| mount.read("subkeys/app", &[("depth", depth)]).unwrap();
-    let whole = json!({"a": null, "b": {"c": null, "d": {"e": null}}, "f": null, "h": null});
+    let all = json!({"a": null, "b": {"c": null, "d": {"e": null}}, "f": null, "h": null});
     let expected = json!({
-        "subkeys": whole,
+        "subkeys": all,
         "metadata": {
             "created_time": "2018-03-22T02:24:26.945Z",
             "custom_metadata": null,
@@ -195,8 +197,8 @@ fn subkeys_show_no_value() {
     assert_eq!(subkeys("1")["subkeys"], levels[0]);
     assert_eq!(subkeys("2")["subkeys"], levels[1]);
     for depth in ["-1", "x", ""] {
-        let answer = mount.read("subkeys/app", &[("depth", depth)]);
-        assert_eq!(code(answer), ErrorCode::InvalidRequest);
+        let result = mount.read("subkeys/app", &[("depth", depth)]);
+        assert_eq!(code(result), ErrorCode::InvalidRequest);
     }
 }
 
@@ -213,14 +215,13 @@ fn subkeys_follow_versions_and_deletion() {
     let data: Value = serde_json::from_slice(&error.data.unwrap()).unwrap();
     assert_eq!((&data["subkeys"], &data["metadata"]["version"]), (&Value::Null, &json!(2)));
     for (name, version) in [("app", "7"), ("none", "1")] {
-        let answer = mount.read(&format!("subkeys/{name}"), &[("version", version)]);
-        assert_eq!(code(answer), ErrorCode::NotFound);
+        let result = mount.read(&format!("subkeys/{name}"), &[("version", version)]);
+        assert_eq!(code(result), ErrorCode::NotFound);
     }
 }
 
-/// THREATS row 49: what is nested without a bottom costs no stack.
 #[test]
-fn row_049_deep_secrets_are_shown_and_patched_without_recursion_without_a_bound() {
+fn deep_nesting_does_not_overflow_the_stack() {
     let mut mount = mount();
     let deep = format!("{}1{}", "{\"a\":".repeat(100_000), "}".repeat(100_000));
     let body = format!("{{\"data\":{{\"a\":{deep}}}}}");

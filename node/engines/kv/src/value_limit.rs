@@ -1,18 +1,17 @@
-//! How long a value of a secret may be.
+//! The size limit for each value in a secret.
 //!
-//! A row takes a little more, so that a value of the full length has room for the names and marks
-//! around it and for what JSON escapes in it.
+//! The limit of a storage row is slightly higher. That leaves room for the keys, punctuation and
+//! JSON escapes around a value of the maximum size.
 
 use std::collections::BTreeMap;
 
 use conclave_mount::{EngineError, StorageError};
 use serde_json::value::RawValue;
 
-/// The longest value.
 const VALUE_BYTES_MAX: usize = 1 << 20;
 
-/// Refuses a secret, a JSON object, with a longer value. Of a string the text itself counts, of
-/// anything else its JSON.
+/// Checks the size of each value in `secret`, a JSON object. A string is measured unescaped, and
+/// any other value as JSON.
 ///
 /// # Errors
 /// `TooLarge`.
@@ -40,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_counts_as_the_text_that_it_is() {
+    fn a_string_is_measured_unescaped() {
         let checked = |secret: &Value| check(secret.to_string().as_bytes()).map_err(|e| e.code);
         let lines = "a line of 31 characters and its\n".repeat(1 << 15);
         assert_eq!(lines.len(), VALUE_BYTES_MAX);
@@ -50,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_text_counts_as_its_json() {
+    fn other_values_are_measured_as_json() {
         let list = |bytes: usize| format!("{{\"list\":[\"{}\"]}}", "x".repeat(bytes - 4));
         assert!(check(list(VALUE_BYTES_MAX).as_bytes()).is_ok());
         let longer = check(list(VALUE_BYTES_MAX + 1).as_bytes()).map_err(|error| error.code);

@@ -1,5 +1,4 @@
-//! JSON merge patch (RFC 7396) of secrets. Values that a patch does not touch keep their bytes, so
-//! that no number loses a digit.
+//! JSON merge patch (RFC 7396). Untouched values keep their bytes, so numbers lose no precision.
 
 use std::collections::BTreeMap;
 
@@ -7,16 +6,16 @@ use bytes::Bytes;
 use conclave_mount::EngineError;
 use serde_json::value::{RawValue, to_raw_value};
 
-/// How deep a patch may reach.
+/// The deepest nesting of a patch.
 pub(super) const DEPTH_MAX: usize = 64;
 
-/// The secret `before` changed by `patch`, both JSON objects.
+/// Applies `patch` to the secret `before`. Both are JSON objects.
 ///
 /// # Errors
-/// `InvalidRequest` where the patch is too deep.
+/// `InvalidRequest` if the patch is nested too deeply.
 pub(super) fn apply(before: &[u8], patch: &RawValue) -> Result<Bytes, EngineError> {
     let before: &RawValue =
-        serde_json::from_slice(before).map_err(|_| EngineError::internal(DAMAGED))?;
+        serde_json::from_slice(before).map_err(|_| EngineError::internal(CORRUPT))?;
     let merged = merge(Some(before), patch, 1)?;
     Ok(Bytes::copy_from_slice(merged.get().as_bytes()))
 }
@@ -52,7 +51,7 @@ fn merge(
     to_raw_value(&merged).map_err(|_| EngineError::internal("a patch cannot be written as JSON"))
 }
 
-const DAMAGED: &str = "a version's data is not valid JSON";
+const CORRUPT: &str = "a version's data is not valid JSON";
 
 #[cfg(test)]
 mod tests {
@@ -68,7 +67,7 @@ mod tests {
 
     /// The cases of RFC 7396, appendix A, whose documents are objects.
     #[test]
-    fn the_examples_of_the_rfc() {
+    fn rfc_7396_examples() {
         let cases = [
             (r#"{"a":"b"}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
             (r#"{"a":"b"}"#, r#"{"b":"c"}"#, r#"{"a":"b","b":"c"}"#),
@@ -94,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_patch_without_a_bottom_is_refused() {
+    fn a_deeply_nested_patch_is_rejected() {
         for depth in [DEPTH_MAX + 1, 100_000] {
             let patch = format!("{}1{}", "{\"a\":".repeat(depth), "}".repeat(depth));
             let patch: Box<RawValue> = RawValue::from_string(patch).unwrap();
@@ -116,7 +115,7 @@ mod tests {
         })
     }
 
-    /// The algorithm as the RFC prints it.
+    /// The RFC's pseudocode.
     fn naive(target: Value, patch: &Value) -> Value {
         let Value::Object(patch) = patch else { return patch.clone() };
         let mut target = match target {
@@ -136,7 +135,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_merge_is_the_rfcs(before in any_json(), patch in any_json()) {
+        fn merge_matches_the_rfcs_pseudocode(before in any_json(), patch in any_json()) {
             let (before, patch) = (json!({"x": before}), json!({"x": patch}));
             let text = merged(&before.to_string(), &patch.to_string());
             prop_assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), naive(before, &patch));

@@ -1,4 +1,4 @@
-//! Versions and names as clients see them.
+//! The metadata of secrets and versions in responses.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +6,9 @@ use conclave_mount::{format_duration, format_time};
 use serde::Serialize;
 
 use super::attribution::ActorView;
-use super::record::{NameRecord, VersionMetadata};
+use super::record::{SecretRecord, VersionMetadata};
 
-/// A version's metadata beside its data.
+/// The metadata that accompanies a version's data.
 #[derive(Serialize)]
 pub(super) struct VersionView<'a> {
     created_time: String,
@@ -19,7 +19,7 @@ pub(super) struct VersionView<'a> {
 }
 
 impl<'a> VersionView<'a> {
-    pub(super) fn new(record: &'a NameRecord, version: &VersionMetadata) -> Self {
+    pub(super) fn new(record: &'a SecretRecord, version: &VersionMetadata) -> Self {
         Self {
             created_time: format_time(version.created_ms),
             custom_metadata: record.custom_metadata_or_null(),
@@ -30,9 +30,9 @@ impl<'a> VersionView<'a> {
     }
 }
 
-/// Everything about a name but its data.
+/// A secret's metadata.
 #[derive(Serialize)]
-pub(super) struct NameView<'a> {
+pub(super) struct MetadataView<'a> {
     cas_required: bool,
     created_time: String,
     current_metadata_version: u64,
@@ -48,7 +48,7 @@ pub(super) struct NameView<'a> {
     versions: BTreeMap<u64, HistoryView<'a>>,
 }
 
-/// A version in a name's history. Who is not known is left out.
+/// An entry of a secret's version history. Unknown actors are omitted.
 #[derive(Serialize)]
 struct HistoryView<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,8 +62,8 @@ struct HistoryView<'a> {
     destroyed_by: Option<ActorView<'a>>,
 }
 
-impl<'a> NameView<'a> {
-    pub(super) fn new(record: &'a NameRecord) -> Self {
+impl<'a> MetadataView<'a> {
+    pub(super) fn new(record: &'a SecretRecord) -> Self {
         let history = |version| HistoryView::new(record, version);
         Self {
             cas_required: record.cas_required,
@@ -83,7 +83,7 @@ impl<'a> NameView<'a> {
 }
 
 impl<'a> HistoryView<'a> {
-    fn new(record: &'a NameRecord, version: &VersionMetadata) -> Self {
+    fn new(record: &'a SecretRecord, version: &VersionMetadata) -> Self {
         let actor = |index| ActorView::new(&record.actors, index);
         Self {
             created_by: actor(version.created_by),

@@ -1,15 +1,16 @@
-//! What a KV mount stores, and where.
+//! The stored records of a KV version 2 mount.
 //!
 //! ```text
 //! config                   ConfigRecord
-//! names/<name>             NameRecord: metadata, small versions' data, and the id of the object the
-//!                          name points to
-//! objects/<id>/<number>    VersionRecord: any other version's data
+//! names/<path>             SecretRecord: metadata, the data of small versions, and an object ID
+//! objects/<id>/<number>    VersionRecord: the data of any other version
 //! ```
 //!
-//! So the usual secret is one row, to read and to write. The first programs of format 1 gave every
-//! version a row: to this one these are versions that found no room. A name points to an object, so that
-//! a move rewrites names and no version's row. Records are protobuf; tags are never reused.
+//! Reading or writing a typical secret therefore touches one row. Versions are stored under an
+//! object ID instead of the path, so a move rewrites only the `SecretRecord`.
+//!
+//! Early releases of format 1 stored every version in its own row. Such versions are treated like
+//! those that are too large to be inline. Records are protobuf, and tags are never reused.
 
 use std::collections::BTreeMap;
 
@@ -18,86 +19,88 @@ use conclave_mount::{Caller, EngineError, Storage};
 use prost::Message;
 
 use super::attribution::{self, Actor, ActorIndex};
-use crate::longest;
+use crate::value_limit;
 
-/// How many versions a name keeps where neither it nor its mount says.
+/// The number of versions kept if neither the secret nor the mount sets `max_versions`.
 const VERSIONS_DEFAULT: u64 = 10;
 
-/// How many versions a name may keep: all of them leave in one log entry with the name.
+/// The upper limit of `max_versions`. Deleting a secret deletes all its versions in one log entry.
 pub(super) const VERSIONS_MAX: u64 = 2_000;
 
-/// How much data of versions a name's record holds: ten of 350 bytes. Each write of the name writes all
-/// of it anew; with the metadata that is still one piece to the state's engine, which takes nearly 4 KiB.
-pub(super) const DATA_BYTES_MAX: usize = 3_500;
+/// The most version data that a [`SecretRecord`] holds inline: ten versions of 350 bytes. Each
+/// write rewrites the whole record. With its metadata, it still fits the nearly 4 KiB that the
+/// storage engine keeps in one piece.
+pub(super) const INLINE_BYTES_MAX: usize = 3_500;
 
 const OBJECT_ID_BYTES: usize = 15;
 
-/// The directory of names.
+/// The storage directory of the [`SecretRecord`]s.
 pub(super) const NAMES: &str = "names";
 
 const CONFIG: &str = "config";
 
-/// A mount's own settings.
+/// The mount's settings.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct ConfigRecord {
-    /// 0 for the default.
+    /// 0 means the default.
     #[prost(uint64, tag = "1")]
     pub(super) max_versions: u64,
     /// Whether every write must carry `cas`.
     #[prost(bool, tag = "2")]
     pub(super) cas_required: bool,
-    /// 0 for never.
+    /// 0 means that the mount sets no deletion time.
     #[prost(uint64, tag = "3")]
     pub(super) delete_version_after_ms: u64,
     /// Whether every change of metadata must carry `metadata_cas`.
     #[prost(bool, tag = "4")]
     pub(super) metadata_cas_required: bool,
-    /// Whether no version goes by itself, whatever its name says.
+    /// Whether automatic deletion is disabled, overriding each secret's setting.
     #[prost(bool, tag = "5")]
     pub(super) never_deletes: bool,
 }
 
-/// What is known about a name. It has no `Debug`: data of versions is in it.
+/// A secret's metadata and versions. It has no `Debug`, because it contains secret data.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
-pub(super) struct NameRecord {
-    /// 15 bytes: where the versions' rows are. In hex they fit into a name padded to 32 bytes.
+pub(super) struct SecretRecord {
+    /// The 15-byte ID under which versions' rows are stored. In hex, it fits a name padded to 32
+    /// bytes.
     #[prost(bytes = "bytes", tag = "1")]
     pub(super) object_id: Bytes,
-    /// The number of the newest version, 0 where none was written yet. Never goes back.
+    /// The latest version, or 0 if there is none. It never decreases.
     #[prost(uint64, tag = "2")]
     pub(super) current_version: u64,
-    /// The lowest number still kept, 0 as long as none was given up.
+    /// The oldest retained version, or 0 if none has been pruned.
     #[prost(uint64, tag = "3")]
     pub(super) oldest_version: u64,
-    /// When the name appeared.
+    /// When the secret was created.
     #[prost(uint64, tag = "4")]
     pub(super) created_ms: u64,
     /// When a version or the metadata was last written.
     #[prost(uint64, tag = "5")]
     pub(super) updated_ms: u64,
-    /// 0 for the mount's.
+    /// 0 means the mount's setting.
     #[prost(uint64, tag = "6")]
     pub(super) max_versions: u64,
     /// Whether every write must carry `cas`.
     #[prost(bool, tag = "7")]
     pub(super) cas_required: bool,
-    /// 0 for the mount's.
+    /// 0 means the mount's setting.
     #[prost(uint64, tag = "8")]
     pub(super) delete_version_after_ms: u64,
-    /// The users' own words.
+    /// User-defined metadata.
     #[prost(btree_map = "string, string", tag = "9")]
     pub(super) custom_metadata: BTreeMap<String, String>,
     /// Ascending by number, without gaps.
     #[prost(message, repeated, tag = "10")]
     pub(super) versions: Vec<VersionMetadata>,
-    /// Everybody whom this record names.
+    /// The actors that this record's indices refer to.
     #[prost(message, repeated, tag = "11")]
     pub(super) actors: Vec<Actor>,
-    /// Who changed the name last.
+    /// The actor of the last change.
     #[prost(uint32, tag = "12")]
     pub(super) updated_by: ActorIndex,
-    /// How often the metadata was written. Never goes back.
+    /// The number of metadata writes. It never decreases.
     #[prost(uint64, tag = "13")]
     pub(super) metadata_version: u64,
     /// Whether every change of metadata must carry `metadata_cas`.
@@ -105,37 +108,37 @@ pub(super) struct NameRecord {
     pub(super) metadata_cas_required: bool,
 }
 
-/// What is known about one version. It has no `Debug`: its data is secret.
+/// A version's metadata. It has no `Debug`, because it may contain secret data.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub(super) struct VersionMetadata {
-    /// From 1.
+    /// Starts at 1.
     #[prost(uint64, tag = "1")]
     pub(super) number: u64,
     /// When it was written.
     #[prost(uint64, tag = "2")]
     pub(super) created_ms: u64,
-    /// From when on it reads as deleted, 0 for never. May lie ahead.
+    /// The time from which it counts as deleted, or 0 for never. It may be in the future.
     #[prost(uint64, tag = "3")]
     pub(super) deletion_ms: u64,
-    /// Whether its data is gone for good.
+    /// Whether its data was permanently removed.
     #[prost(bool, tag = "4")]
     pub(super) destroyed: bool,
     /// Who wrote it.
     #[prost(uint32, tag = "5")]
     pub(super) created_by: ActorIndex,
-    /// Who deleted it; 0 also where its time came.
+    /// Who deleted it; 0 if it was deleted automatically.
     #[prost(uint32, tag = "6")]
     pub(super) deleted_by: ActorIndex,
-    /// Who removed its data.
+    /// Who destroyed it.
     #[prost(uint32, tag = "7")]
     pub(super) destroyed_by: ActorIndex,
-    /// As in a [`VersionRecord`]; none where it has such a row, or is destroyed.
+    /// The inline data. `None` if the version has a [`VersionRecord`] or is destroyed.
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub(super) data: Option<Bytes>,
 }
 
-/// The data of a version that has no room in its name's record. It has no `Debug`: it is secret.
+/// The data of a version that is not inline. It has no `Debug`, because it is secret.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub(super) struct VersionRecord {
@@ -154,8 +157,8 @@ impl ConfigRecord {
     }
 }
 
-impl NameRecord {
-    /// A name without versions, with an object of its own.
+impl SecretRecord {
+    /// A secret without versions, with a new object ID.
     pub(super) fn new(unique: &[u8; 16], now_ms: u64) -> Self {
         Self {
             object_id: Bytes::copy_from_slice(&unique[..OBJECT_ID_BYTES]),
@@ -165,28 +168,28 @@ impl NameRecord {
         }
     }
 
-    /// Notes that `caller` changes the name now.
+    /// Records that `caller` changes the secret, and returns the caller's index.
     pub(super) fn touch(&mut self, caller: &Caller, now_ms: u64) -> ActorIndex {
         self.updated_ms = now_ms;
         self.updated_by = self.actor(caller);
         self.updated_by
     }
 
-    /// The index that stands for `caller` in this record.
+    /// The index of `caller` among the actors. A new actor is added.
     pub(super) fn actor(&mut self, caller: &Caller) -> ActorIndex {
-        attribution::note(&mut self.actors, caller)
+        attribution::intern(&mut self.actors, caller)
     }
 
     pub(super) fn load(storage: &mut dyn Storage, name: &str) -> Result<Option<Self>, EngineError> {
         storage.load(&name_path(name))
     }
 
-    /// Whether there is one at this name, whatever it says.
+    /// Whether a secret exists, without decoding its record.
     pub(super) fn exists(storage: &mut dyn Storage, name: &str) -> Result<bool, EngineError> {
         Ok(storage.get(&name_path(name))?.is_some())
     }
 
-    /// Writes it at its name, without anybody whom no version names any more.
+    /// Stores the record, after dropping the actors that it no longer refers to.
     pub(super) fn store(
         &mut self,
         storage: &mut dyn Storage,
@@ -199,26 +202,26 @@ impl NameRecord {
         Ok(storage.put(&name_path(name), self.encode_to_vec().into())?)
     }
 
-    /// Takes the name away and leaves the versions where they are.
-    pub(super) fn forget(storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
+    /// Deletes a secret's record, but not its versions' rows.
+    pub(super) fn unlink(storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
         Ok(storage.delete(&name_path(name))?)
     }
 
-    /// Removes the name and every version it has.
+    /// Deletes the secret with all its versions.
     pub(super) fn remove(&self, storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
         for version in &self.versions {
             self.remove_row(storage, version)?;
         }
-        Self::forget(storage, name)
+        Self::unlink(storage, name)
     }
 
-    /// What is known about the version `number`; about the newest for 0.
+    /// The version with this number; 0 means the latest.
     pub(super) fn version(&self, number: u64) -> Option<&VersionMetadata> {
         let number = if number == 0 { self.current_version } else { number };
         self.index(number).map(|index| &self.versions[index])
     }
 
-    /// The users' own words; clients expect `null` where there are none.
+    /// Clients expect `null` instead of an empty object.
     pub(super) fn custom_metadata_or_null(&self) -> Option<&BTreeMap<String, String>> {
         (!self.custom_metadata.is_empty()).then_some(&self.custom_metadata)
     }
@@ -231,7 +234,7 @@ impl NameRecord {
         self.versions.binary_search_by_key(&number, |version| version.number).ok()
     }
 
-    /// Writes `data` as the next version and gives up those that are more than the name may keep.
+    /// Adds `data` as the next version, and prunes the versions beyond `max_versions`.
     pub(super) fn add_version(
         &mut self,
         storage: &mut dyn Storage,
@@ -248,8 +251,8 @@ impl NameRecord {
             ..VersionMetadata::default()
         };
         self.current_version = version.number;
-        self.give_up_oldest(storage, config)?;
-        if self.has_room_for(&data) {
+        self.prune_versions(storage, config)?;
+        if self.fits_inline(&data) {
             version.data = Some(data);
         } else {
             self.put_row(storage, version.number, data)?;
@@ -258,25 +261,25 @@ impl NameRecord {
         Ok(version)
     }
 
-    fn has_room_for(&self, data: &Bytes) -> bool {
-        let held = self.versions.iter().filter_map(|version| version.data.as_ref());
-        held.map(Bytes::len).sum::<usize>() + data.len() <= DATA_BYTES_MAX
+    fn fits_inline(&self, data: &Bytes) -> bool {
+        let inline = self.versions.iter().filter_map(|version| version.data.as_ref());
+        inline.map(Bytes::len).sum::<usize>() + data.len() <= INLINE_BYTES_MAX
     }
 
-    /// Writes a version's data into a row of its own.
+    /// Writes a version's data to its own row.
     pub(super) fn put_row(
         &self,
         storage: &mut dyn Storage,
         number: u64,
         data: Bytes,
     ) -> Result<(), EngineError> {
-        longest::check(&data)?;
+        value_limit::check(&data)?;
         let row = VersionRecord { data }.encode_to_vec();
         Ok(storage.put(&self.data_path(number)?, row.into())?)
     }
 
-    /// Gives the record an object of its own: the `index`th that this request makes.
-    pub(super) fn separate(&mut self, unique: &[u8; 16], index: u16) {
+    /// Assigns the `index`th object ID of this request.
+    pub(super) fn assign_object_id(&mut self, unique: &[u8; 16], index: u16) {
         let mut id = [0; OBJECT_ID_BYTES];
         id.copy_from_slice(&unique[..OBJECT_ID_BYTES]);
         let [high, low] = index.to_be_bytes();
@@ -285,7 +288,7 @@ impl NameRecord {
         self.object_id = Bytes::copy_from_slice(&id);
     }
 
-    /// The data of a version that is neither deleted nor destroyed.
+    /// The data of a version that is not destroyed.
     pub(super) fn data(
         &self,
         storage: &mut dyn Storage,
@@ -299,7 +302,7 @@ impl NameRecord {
         Ok(row.data)
     }
 
-    /// Deletes a version's row, where it has one.
+    /// Deletes a version's row, if it has one.
     pub(super) fn remove_row(
         &self,
         storage: &mut dyn Storage,
@@ -311,30 +314,31 @@ impl NameRecord {
         Ok(())
     }
 
-    fn give_up_oldest(
+    fn prune_versions(
         &mut self,
         storage: &mut dyn Storage,
         config: &ConfigRecord,
     ) -> Result<(), EngineError> {
-        // The larger of the two, as those who come from Vault rely on: what is given up does not come back.
+        // As in Vault, the larger limit applies. Users rely on that, because pruning is
+        // irreversible.
         let keep = match self.max_versions.max(config.max_versions) {
             0 => VERSIONS_DEFAULT,
             limit => limit,
         };
         let oldest = (self.current_version + 1).saturating_sub(keep);
         let split = self.versions.partition_point(|version| version.number < oldest);
-        let given_up: Vec<_> = self.versions.drain(..split).collect();
-        for version in &given_up {
+        let pruned: Vec<_> = self.versions.drain(..split).collect();
+        for version in &pruned {
             self.remove_row(storage, version)?;
         }
-        if !given_up.is_empty() {
+        if !pruned.is_empty() {
             self.oldest_version = oldest;
         }
         Ok(())
     }
 
-    /// When a version written now is to go by itself: the sooner of the name's and the mount's,
-    /// unless the mount says never.
+    /// The automatic deletion time of a version written now: the earlier of the secret's and the
+    /// mount's. It is 0 if neither is set, or if the mount disables automatic deletion.
     pub(super) fn deletion_ms(&self, config: &ConfigRecord, now_ms: u64) -> u64 {
         if config.never_deletes {
             return 0;
@@ -348,9 +352,9 @@ impl NameRecord {
 
     fn data_path(&self, number: u64) -> Result<String, EngineError> {
         if self.object_id.len() != OBJECT_ID_BYTES {
-            return Err(EngineError::internal("a name's object id has the wrong length"));
+            return Err(EngineError::internal("a secret's object id has the wrong length"));
         }
-        // As one number it is written at once, and not byte by byte.
+        // Formatting one integer is faster than formatting each byte.
         let mut id = [0; 16];
         id[16 - OBJECT_ID_BYTES..].copy_from_slice(&self.object_id);
         Ok(format!("objects/{:030x}/{number}", u128::from_be_bytes(id)))
@@ -358,12 +362,12 @@ impl NameRecord {
 }
 
 impl VersionMetadata {
-    /// Whether its data stands in a row of its own.
+    /// Whether its data is stored in its own row.
     pub(super) fn has_row(&self) -> bool {
         self.data.is_none() && !self.destroyed
     }
 
-    /// Whether it reads as deleted at this time.
+    /// Whether it counts as deleted at this time.
     pub(super) fn is_deleted(&self, now_ms: u64) -> bool {
         self.deletion_ms != 0 && self.deletion_ms <= now_ms
     }

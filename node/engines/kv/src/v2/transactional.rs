@@ -1,14 +1,14 @@
-//! Both KV versions in transactions.
+//! Translates the operations of `sys/txn` into KV version 2 requests.
 
 use bytes::Bytes;
 use conclave_mount::{EngineError, Storage, Transactional};
 use serde_json::value::RawValue;
 
-use super::record::NameRecord;
+use super::record::SecretRecord;
 
-pub(super) struct Versioned;
+pub(crate) struct Kv2;
 
-impl Transactional for Versioned {
+impl Transactional for Kv2 {
     fn path(&self, name: &str) -> String {
         format!("data/{name}")
     }
@@ -29,26 +29,6 @@ impl Transactional for Versioned {
     }
 
     fn version(&self, name: &str, storage: &mut dyn Storage) -> Result<Option<u64>, EngineError> {
-        Ok(Some(NameRecord::load(storage, name)?.map_or(0, |record| record.current_version)))
-    }
-}
-
-pub(super) struct Unversioned;
-
-impl Transactional for Unversioned {
-    fn path(&self, name: &str) -> String {
-        name.to_owned()
-    }
-
-    fn body(&self, data: &RawValue, _cas: Option<u64>) -> Bytes {
-        data.get().to_owned().into()
-    }
-
-    fn data(&self, response: &[u8]) -> serde_json::Result<Box<RawValue>> {
-        serde_json::from_slice(response)
-    }
-
-    fn version(&self, _: &str, _: &mut dyn Storage) -> Result<Option<u64>, EngineError> {
-        Ok(None)
+        Ok(Some(SecretRecord::load(storage, name)?.map_or(0, |record| record.current_version)))
     }
 }

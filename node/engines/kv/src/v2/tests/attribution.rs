@@ -1,7 +1,9 @@
+//! Tests of the actors in metadata.
+
 use super::*;
 
 #[test]
-fn metadata_tells_who_did_what() {
+fn metadata_names_the_actors() {
     let mut mount = mount().called_by("userpass-anna");
     mount.caller.entity_id = "entity-1".into();
     mount.put("app", 1).unwrap();
@@ -39,20 +41,20 @@ fn metadata_tells_who_did_what() {
 }
 
 #[test]
-fn who_is_named_no_more_is_forgotten() {
+fn actors_of_pruned_versions_are_dropped() {
     let mut mount = mount();
     mount.write("metadata/app", &json!({"max_versions": 2})).unwrap();
     for number in 0..50 {
         mount.caller.display_name = format!("user-{number}");
         mount.put("app", number).unwrap();
     }
-    let record = NameRecord::decode(mount.rows.rows["names/app"].clone()).unwrap();
+    let record = SecretRecord::decode(mount.rows.rows["names/app"].clone()).unwrap();
     let names: Vec<_> = record.actors.iter().map(|actor| actor.name.as_str()).collect();
     assert_eq!(names, ["user-48", "user-49"]);
 }
 
 #[test]
-fn a_time_that_came_is_nobodys_deed() {
+fn automatic_deletion_has_no_actor() {
     let mut mount = mount().called_by("anna");
     mount.write("metadata/app", &json!({"delete_version_after": "1s"})).unwrap();
     mount.put("app", 1).unwrap();

@@ -1,25 +1,25 @@
 //! Deletes, undeletes and destroys versions. A missing secret or version is not an error.
 
-use conclave_mount::fields::WholeList;
+use conclave_mount::fields::IntegerList;
 use conclave_mount::{Context, EngineError, Request, Storage};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::events::EventType;
-use super::record::{ConfigRecord, NameRecord};
+use super::record::{ConfigRecord, SecretRecord};
 
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("required" = ["versions"]))]
-pub(super) struct VersionsBody {
+pub(super) struct VersionsRequest {
     /// The version numbers.
     #[serde(default)]
-    versions: WholeList,
+    versions: IntegerList,
 }
 
-impl VersionsBody {
+impl VersionsRequest {
     fn numbers(self) -> Result<Vec<u64>, EngineError> {
         let missing = "no version number provided; specify at least one in 'versions'";
-        let WholeList(numbers) = self.versions;
+        let IntegerList(numbers) = self.versions;
         if numbers.is_empty() { Err(EngineError::invalid(missing)) } else { Ok(numbers) }
     }
 }
@@ -28,7 +28,7 @@ pub(super) async fn delete_latest(cx: Context<'_>) -> Result<(), EngineError> {
     mark_deleted(cx, None)
 }
 
-pub(super) async fn delete(cx: Context<'_>, body: VersionsBody) -> Result<(), EngineError> {
+pub(super) async fn delete(cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
     mark_deleted(cx, Some(body.numbers()?))
 }
 
@@ -49,7 +49,7 @@ fn mark_deleted(cx: Context<'_>, numbers: Option<Vec<u64>>) -> Result<(), Engine
 }
 
 /// Restores versions. They get the deletion time that a new version would get.
-pub(super) async fn undelete(cx: Context<'_>, body: VersionsBody) -> Result<(), EngineError> {
+pub(super) async fn undelete(cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
     let numbers = body.numbers()?;
     update(cx, EventType::Undelete, |record, request, storage| {
         let deletion_ms = record.deletion_ms(&ConfigRecord::load(storage)?, request.now_ms);
@@ -64,7 +64,7 @@ pub(super) async fn undelete(cx: Context<'_>, body: VersionsBody) -> Result<(), 
 }
 
 /// Permanently removes the data of versions, and keeps their metadata.
-pub(super) async fn destroy(cx: Context<'_>, body: VersionsBody) -> Result<(), EngineError> {
+pub(super) async fn destroy(cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
     let numbers = body.numbers()?;
     update(cx, EventType::Destroy, |record, request, storage| {
         let by = record.actor(&request.caller);
@@ -85,10 +85,10 @@ pub(super) async fn destroy(cx: Context<'_>, body: VersionsBody) -> Result<(), E
 fn update(
     mut cx: Context<'_>,
     event: EventType,
-    change: impl FnOnce(&mut NameRecord, &Request, &mut dyn Storage) -> Result<(), EngineError>,
+    change: impl FnOnce(&mut SecretRecord, &Request, &mut dyn Storage) -> Result<(), EngineError>,
 ) -> Result<(), EngineError> {
     let name = cx.param("path");
-    let Some(mut record) = NameRecord::load(cx.storage(), name)? else { return Ok(()) };
+    let Some(mut record) = SecretRecord::load(cx.storage(), name)? else { return Ok(()) };
     let before = record.versions.clone();
     change(&mut record, cx.request, cx.storage())?;
     if record.versions != before {

@@ -1,0 +1,84 @@
+//! The `kv` engine, which selects a route table by the mount's version.
+
+use std::sync::LazyLock;
+
+use conclave_mount::{Engine, EngineError, MountOptions, Router, Storage, Transactional};
+
+use crate::{v1, v2};
+
+/// The `kv` engine. One value serves all mounts of both versions.
+#[derive(Debug, Default)]
+pub struct Kv {
+    _private: (),
+}
+
+impl Kv {
+    /// Creates the engine, which has no state of its own.
+    pub const fn new() -> Self {
+        Self { _private: () }
+    }
+}
+
+impl Engine for Kv {
+    fn kind(&self) -> &'static str {
+        "kv"
+    }
+
+    fn former_kind(&self) -> Option<&'static str> {
+        Some("generic")
+    }
+
+    fn versions(&self) -> &'static [&'static str] {
+        &["1", "2"]
+    }
+
+    fn serves_versioned_secrets(&self, options: &MountOptions) -> bool {
+        options.get("version").is_some_and(|version| version == "2")
+    }
+
+    fn router(&self, options: &MountOptions) -> Option<&Router> {
+        Some(match Version::of(options) {
+            Some(Version::One) => &v1::ROUTER,
+            Some(Version::Two) => &v2::ROUTER,
+            None => &UNKNOWN_VERSION,
+        })
+    }
+
+    fn transactional(&self, options: &MountOptions) -> Option<&'static dyn Transactional> {
+        match Version::of(options)? {
+            Version::One => Some(&v1::Kv1),
+            Version::Two => Some(&v2::Kv2),
+        }
+    }
+
+    fn upgrade(
+        &self,
+        unique: &[u8; 16],
+        now_ms: u64,
+        names: usize,
+        storage: &mut dyn Storage,
+    ) -> Result<bool, EngineError> {
+        v2::upgrade::step(unique, now_ms, names, storage)
+    }
+}
+
+enum Version {
+    One,
+    Two,
+}
+
+impl Version {
+    fn of(options: &MountOptions) -> Option<Self> {
+        match options.get("version").map(String::as_str) {
+            None | Some("" | "1") => Some(Self::One),
+            Some("2") => Some(Self::Two),
+            Some(_) => None,
+        }
+    }
+}
+
+static UNKNOWN_VERSION: LazyLock<Router> = LazyLock::new(|| {
+    Router::secrets("kv").on_unknown_path(|_| {
+        EngineError::invalid("the mount's 'version' option must be 1 or 2; tune the mount")
+    })
+});

@@ -1,8 +1,8 @@
-//! Auth methods, one folder each, one file an operation.
+//! The userpass and AppRole auth methods, which keep their own credentials.
 //!
-//! A method decides whether a proof is good and says which policies and times belong to it; the core
-//! makes the token. Methods are written against `conclave-mount` alone and must never know tokens,
-//! the barrier, the log, or another method.
+//! An auth method verifies a credential and returns the policies and TTLs for it. The core issues
+//! the token. The methods depend only on `conclave-mount`, and know nothing of tokens, the barrier,
+//! the Raft log or other methods.
 
 mod approle;
 mod name;

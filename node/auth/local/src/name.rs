@@ -1,9 +1,9 @@
-//! Names that people give to users and roles.
+//! The names of users and roles.
 
-/// The longest.
 pub(crate) const NAME_BYTES_MAX: usize = 128;
 
-/// Splits a path below `directory` into the name and what follows it, with its slash.
+/// Splits a path below `directory` into the name and the rest, which is empty or starts with a
+/// slash.
 pub(crate) fn split<'p>(path: &'p str, directory: &str) -> Option<(&'p str, &'p str)> {
     let below = path.strip_prefix(directory)?;
     Some(below.split_at(below.find('/').unwrap_or(below.len())))
@@ -15,9 +15,9 @@ pub(crate) fn fold(path: &str, directory: &str) -> Option<String> {
     Some([directory, &name.to_ascii_lowercase(), rest].concat())
 }
 
-/// Whether this is a name: letters, digits and `_`, in between also what `inner` has. A space, a second
-/// slash or a letter that looks like another would make a second user or role that people take for the
-/// first.
+/// Whether `name` consists of ASCII letters, digits and `_`, with the bytes of `inner` also allowed
+/// in the interior. Spaces, slashes and look-alike letters would let one user or role pass for
+/// another.
 pub(crate) fn is_name(name: &str, inner: &[u8]) -> bool {
     let is_word = |byte: &u8| byte.is_ascii_alphanumeric() || *byte == b'_';
     let bytes = name.as_bytes();

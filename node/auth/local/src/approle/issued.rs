@@ -27,7 +27,7 @@ pub(super) async fn look_up<S: Selector>(
 /// Destroys a secret ID. Its tokens stay valid.
 pub(super) async fn destroy<S: Selector>(mut cx: Context<'_>, body: S) -> Result<(), EngineError> {
     let Some((role, accessor, record)) = body.find(&mut cx)? else { return Ok(()) };
-    record.remove(cx.storage(), &role.place, &accessor)
+    record.remove(cx.storage(), &role.storage_id, &accessor)
 }
 
 /// A request body that identifies one of a role's secret IDs.
@@ -61,7 +61,7 @@ fn load(
     accessor: impl FnOnce(&RoleRecord) -> String,
 ) -> Result<Option<Found>, EngineError> {
     let (name, now_ms) = (check_name(cx.param("role"))?, cx.request.now_ms);
-    let role = RoleRecord::load_known(cx.storage(), name)?;
+    let role = RoleRecord::load_existing(cx.storage(), name)?;
     let accessor = accessor(&role);
     let record = SecretIdRecord::load(cx.storage(), &role, &accessor, now_ms)?;
     Ok(record.map(|record| (role, accessor, record)))
@@ -135,5 +135,5 @@ impl<'a> RecordView<'a> {
     }
 }
 
-/// What clients that parse times read as none.
+/// Go's zero time, which clients read as "never".
 const NEVER: &str = "0001-01-01T00:00:00Z";

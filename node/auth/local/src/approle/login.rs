@@ -23,9 +23,9 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
         let secret_id = required("secret_id", body.secret_id)?;
         let accessor = role.accessor(&secret_id);
         let record = SecretIdRecord::load(cx.storage(), &role, &accessor, request.now_ms)?;
-        let record = record.ok_or_else(refused)?;
+        let record = record.ok_or_else(login_failed)?;
         if !record.admits(&role, address)? {
-            return Err(refused_here());
+            return Err(wrong_address());
         }
         if !record.token_cidrs.is_empty() {
             token.bound_cidrs.clone_from(&record.token_cidrs);
@@ -34,42 +34,42 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
         record.spend(cx.storage(), &role, &accessor, request.now_ms)?;
     }
     if !Networks::parse(&role.login_cidrs)?.admit(address) {
-        return Err(refused_here());
+        return Err(wrong_address());
     }
     metadata.insert(ROLE_NAME.into(), name);
     let login = token.login(&role.role_id, metadata, address);
     let mut login = login.map_err(|error| match error.code {
-        ErrorCode::PermissionDenied => refused_here(),
+        ErrorCode::PermissionDenied => wrong_address(),
         _ => error,
     })?;
-    // People know the mount; an id tells them nothing.
+    // The token is named after the mount alone, because a role ID means nothing to a reader.
     login.display_name.clear();
     Ok(login)
 }
 
-/// The name of the role that a login request is for, if its role id is known.
+/// The name of a login request's role, if its role ID is known.
 pub(super) fn role_name(request: &Request, storage: &mut dyn Storage) -> Option<String> {
     let Object(body): Object<LoginBody> = request.parse().ok()?;
     let (name, _) = RoleRecord::of_login(storage, &required("role_id", body.role_id).ok()?).ok()?;
     Some(name).filter(|name| !name.is_empty())
 }
 
-/// For whatever is wrong, in the words that clients know.
-fn refused() -> EngineError {
+/// Vault's error for every failed login.
+fn login_failed() -> EngineError {
     EngineError::invalid("invalid role or secret ID")
 }
 
-/// The same for a caller whose ids are right: an operator should hear of that.
-fn refused_here() -> EngineError {
+/// The same error, with a log message: the credentials were valid, but the address was not.
+fn wrong_address() -> EngineError {
     let detail =
         "an AppRole login with a valid secret ID came from an address outside its bound CIDRs";
-    EngineError { internal: Some(detail.into()), ..refused() }
+    EngineError { internal: Some(detail.into()), ..login_failed() }
 }
 
-/// Where a token's metadata says whose it is, whatever that of its secret id says there.
+/// The token metadata key of the role's name. It overrides the same key in a secret ID's metadata.
 pub(super) const ROLE_NAME: &str = "role_name";
 
-/// Clients send `null` for the secret id of a role that needs none.
+/// Clients send `null` as the secret ID for a role that requires none.
 #[derive(Deserialize, JsonSchema)]
 #[schemars(extend("required" = ["role_id"]))]
 pub(super) struct LoginBody {

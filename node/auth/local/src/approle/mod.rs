@@ -1,35 +1,36 @@
-//! Machines: a role says what a machine may do, and a secret id is what one of them proves it with.
+//! The AppRole auth method: a machine logs in with a role ID and a secret ID.
 //!
 //! ```text
-//! roles/<name>                     RoleRecord: what a login yields, and the key of its secret ids
-//! role-ids/<hash of the role id>   the name of the role
-//! folded-role-ids/<hash>           the same for an id with capitals, by its lower case
-//! secret-ids/<role>/<accessor>     SecretIdRecord: until when, how often, from where
-//! ends/<hour>/<role>.<accessor>    a secret id that ends in that hour
-//! counted/<epoch>/<role>.<accessor>   one that ends when its uses are over, or a restore gives them back
-//! spellings/<name in lower case>   the roles that an earlier version stored with capitals
-//! spellings-indexed                how far that index is built
-//! gone/<role>                      a role that was deleted and may still have secret ids
+//! roles/<name>                        RoleRecord: token settings, and the key for secret IDs
+//! role-ids/<hash of the role ID>      the role's name
+//! folded-role-ids/<hash>              the same for a mixed-case role ID, by its lower case
+//! secret-ids/<role>/<accessor>        SecretIdRecord: expiry, remaining uses and CIDR blocks
+//! ends/<hour>/<role>.<accessor>       index of the secret IDs that expire in that hour
+//! counted/<epoch>/<role>.<accessor>   index of those with a use limit and no expiry
+//! gone/<role>                         a deleted role whose secret IDs await the sweep
 //! ```
 //!
-//! `<role>` is random and never used again, so a role that is made anew under an old name takes over
-//! no secret id. What must hold:
+//! `<role>` is the role's random storage ID, which is never reused. A new role with an old name
+//! therefore inherits no secret IDs. The invariants are:
 //!
-//! - **The accessor is the keyed hash of the secret id**: `HMAC-SHA256(key of the role, secret id)`,
-//!   122 bits of it. So a login finds its row without an index, the row holds nothing that opens
-//!   anything, and an accessor means something at its own role alone.
-//! - **A secret id for k uses yields k tokens.** The login reads its row and takes the use off it in
-//!   the entry that makes the token; of logins that race for the last one, on whatever node, one wins.
-//!   After a restore nobody knows which uses were taken since the backup, so those with a count have ended.
-//! - **Whoever may not log in learns no more than that.** An unknown role id, a wrong secret id, one that
-//!   has ended and one from elsewhere cost the same look-ups and have one answer. Where a secret id was
-//!   right and came from a wrong address, the node's log says so: it may have been stolen.
-//! - **Role names ignore case.** The core resolves a name before the policy check; see `spellings.rs`.
+//! - **The accessor is the keyed hash of the secret ID**: 122 bits of `HMAC-SHA256(role key, secret
+//!   ID)`. A login finds its row without an index, the row contains no credential, and an accessor
+//!   is valid only for its own role.
+//! - **A secret ID with k uses yields k tokens.** The use is deducted in the log entry that creates
+//!   the token. If logins on any nodes race for the last use, one wins. A restore loses the uses
+//!   since the backup, so it invalidates all secret IDs with a use limit.
+//! - **A failed login reveals nothing.** An unknown role ID, a wrong or expired secret ID and a
+//!   wrong source address cost the same reads and return the same error. A valid secret ID from a
+//!   wrong address is logged, because it may have been stolen.
+//! - **Role names ignore case.** The core resolves a name before the policy check. `case_index.rs`
+//!   keeps an index for that, in rows of its own.
 //!
-//! Failed logins lock nobody out. A role id is no secret and stands for all machines of a kind, so whoever
-//! knew it could keep them out, and nobody guesses 122 bits. Nor does a failure cost a password hash here, so
-//! counting would let any stranger write to the log at will, and push users' counts out of the table.
+//! There is no lockout. A role ID is not secret and is shared by many machines, so anyone who knew
+//! it could lock them all out, and 122 bits cannot be guessed. A failed login also costs no
+//! password hash. Counting failures would thus let an unauthenticated caller write to the Raft log
+//! at will, and evict users' counts from the lockout table.
 
+mod case_index;
 mod derive;
 mod issued;
 mod login;
@@ -37,12 +38,11 @@ mod record;
 mod role_id;
 mod roles;
 mod secret_id;
+mod secret_id_options;
 mod secret_ids;
 mod settings;
 mod single;
-mod spellings;
 mod sweep;
-mod terms;
 
 #[cfg(test)]
 mod tests;
@@ -148,7 +148,7 @@ impl Engine for AppRole {
         storage: &mut dyn Storage,
     ) -> Result<Option<String>, EngineError> {
         let Some((name, rest)) = crate::name::split(path, "role/") else { return Ok(None) };
-        Ok(Some(["role/", &spellings::stored_name(storage, name)?, rest].concat()))
+        Ok(Some(["role/", &case_index::stored_name(storage, name)?, rest].concat()))
     }
 
     fn login_role(&self, request: &Request, storage: &mut dyn Storage) -> Option<String> {
@@ -165,7 +165,7 @@ impl Engine for AppRole {
     }
 
     fn sweep(&self, now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {
-        spellings::index_some(storage)?;
+        case_index::index_next_page(storage)?;
         sweep::sweep(now_ms, storage)
     }
 }

@@ -1,4 +1,4 @@
-//! What is stored about a role.
+//! The stored record of a role, and the index from role IDs to roles.
 
 use conclave_mount::{EngineError, ErrorCode, Storage, TokenFields};
 use prost::Message;
@@ -6,47 +6,47 @@ use ring::digest;
 
 use super::derive::{derive, derive_id, keyed_hash, to_id};
 
-/// The directory of roles.
+/// The storage directory of the roles.
 pub(super) const ROLES: &str = "roles";
 
-/// The directory of roles that were deleted.
-pub(super) const GONE: &str = "gone";
+/// The storage directory that marks deleted roles for the sweep.
+pub(super) const DELETED_ROLES: &str = "gone";
 
-/// One role. It has no `Debug`: its key would tell a guessed secret id from a wrong one. Tags are never
-/// reused.
+/// A role. It has no `Debug`, because its key would allow testing guessed secret IDs. Tags are
+/// never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub(super) struct RoleRecord {
-    /// What a login yields.
+    /// The settings of the role's tokens.
     #[prost(message, required, tag = "1")]
     pub(super) token: TokenFields,
-    /// What machines call it; no secret.
+    /// The ID with which machines select the role. It is not secret.
     #[prost(string, tag = "2")]
     pub(super) role_id: String,
-    /// Where its secret ids stand; never used again.
+    /// The random name of the directory with its secret IDs. It is never reused.
     #[prost(string, tag = "3")]
-    pub(super) place: String,
-    /// What its secret ids are hashed with.
+    pub(super) storage_id: String,
+    /// The HMAC key for its secret IDs.
     #[prost(bytes = "vec", tag = "4")]
     pub(super) key: Vec<u8>,
-    /// Whether a login needs a secret id.
+    /// Whether a login requires a secret ID.
     #[prost(bool, tag = "5")]
     pub(super) binds_secret_id: bool,
-    /// Where logins may come from; empty: from everywhere.
+    /// If not empty, the CIDR blocks from which clients can log in.
     #[prost(string, repeated, tag = "6")]
     pub(super) login_cidrs: Vec<String>,
-    /// How many logins a new secret id is for; 0: as many as it likes.
+    /// The use limit of new secret IDs; 0 means unlimited.
     #[prost(uint64, tag = "7")]
     pub(super) secret_id_uses: u64,
-    /// How long a new secret id lives; 0: for ever.
+    /// The TTL of new secret IDs; 0 means no expiry.
     #[prost(uint64, tag = "8")]
     pub(super) secret_id_ttl_ms: u64,
-    /// Kept for clients that ask for it back.
+    /// It has no effect, and is stored only for clients that read it back.
     #[prost(bool, tag = "9")]
     pub(super) local_secret_ids: bool,
 }
 
-/// What leads from a role id to its role. Tags are never reused.
+/// An entry of the role ID index. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct RoleIdRecord {
     #[prost(string, tag = "1")]
@@ -54,43 +54,46 @@ struct RoleIdRecord {
 }
 
 impl RoleRecord {
-    /// A role as it is where nothing is said.
+    /// A role with the default settings.
     pub(super) fn new(unique: &[u8; 16]) -> Self {
         Self {
             role_id: derive_id(unique, "role id"),
-            place: hex::encode(&derive(unique, "place")[..16]),
+            storage_id: hex::encode(&derive(unique, "place")[..16]),
             key: derive(unique, "key").to_vec(),
             binds_secret_id: true,
             ..Self::default()
         }
     }
 
-    /// The role whose canonical name this is.
+    /// Loads a role by its stored name.
     pub(super) fn load(storage: &mut dyn Storage, name: &str) -> Result<Option<Self>, EngineError> {
         storage.load(&row(name))
     }
 
-    /// The same for what needs a role.
-    pub(super) fn load_known(storage: &mut dyn Storage, name: &str) -> Result<Self, EngineError> {
+    /// Loads a role that must exist.
+    pub(super) fn load_existing(
+        storage: &mut dyn Storage,
+        name: &str,
+    ) -> Result<Self, EngineError> {
         Self::load(storage, name)?.ok_or_else(|| {
             EngineError::new(ErrorCode::NotFound, format!("role {name:?} does not exist"))
         })
     }
 
-    /// The role with this id, and its name. For an id that nobody has, a role without secret ids: a
-    /// login with it looks for as much and finds nothing.
+    /// The name and record of the role with this ID. An unknown ID yields a dummy role without
+    /// secret IDs, so that its login reads as many rows as any other.
     pub(super) fn of_login(
         storage: &mut dyn Storage,
         role_id: &str,
     ) -> Result<(String, Self), EngineError> {
         let name = find_role(storage, &role_id_row(role_id))?.unwrap_or_default();
-        // No role has an empty name.
+        // No role is named `-`.
         let record = Self::load(storage, if name.is_empty() { "-" } else { &name })?;
-        let nobody = || Self { place: "-".into(), binds_secret_id: true, ..Self::default() };
-        Ok((name, record.unwrap_or_else(nobody)))
+        let dummy = || Self { storage_id: "-".into(), binds_secret_id: true, ..Self::default() };
+        Ok((name, record.unwrap_or_else(dummy)))
     }
 
-    /// Writes the role, which had this id before, if any.
+    /// Stores the role and updates the role ID index. `old_role_id` is `None` for a new role.
     pub(super) fn store(
         &self,
         storage: &mut dyn Storage,
@@ -121,25 +124,25 @@ impl RoleRecord {
         Ok(storage.put(&row(name), self.encode_to_vec().into())?)
     }
 
-    /// Deletes the role. Its secret ids open nothing any more, and the leader sweeps them.
+    /// Deletes the role. Its secret IDs become unusable, and the leader sweeps them later.
     pub(super) fn remove(&self, storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
         storage.delete(&row(name))?;
         release(storage, &self.role_id, name)?;
-        Ok(storage.put(&format!("{GONE}/{}", self.place), Vec::new().into())?)
+        Ok(storage.put(&format!("{DELETED_ROLES}/{}", self.storage_id), Vec::new().into())?)
     }
 
-    /// What a secret id of this role is known by: its keyed hash.
+    /// The accessor of a secret ID, which is its keyed hash.
     pub(super) fn accessor(&self, secret_id: &str) -> String {
         to_id(&keyed_hash(&self.key, secret_id))
     }
 }
 
-/// Refuses an id that another role has in whatever case: it names an alias, aliases know no case, and the two
-/// roles would be one entity.
+/// Rejects a role ID that another role has, ignoring case. The role ID names an entity alias, and
+/// aliases ignore case, so the two roles would share one entity.
 fn check_free(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<(), EngineError> {
-    // Roles that older versions wrote have no folded row, and are found by their likely spellings.
-    let spellings = [role_id.to_owned(), role_id.to_lowercase(), role_id.to_ascii_uppercase()];
-    for row in spellings.iter().map(|id| role_id_row(id)).chain([folded_row(role_id)]) {
+    // Roles from older versions have no case-folded row, so try the likely forms of the ID too.
+    let variants = [role_id.to_owned(), role_id.to_lowercase(), role_id.to_ascii_uppercase()];
+    for row in variants.iter().map(|id| role_id_row(id)).chain([folded_row(role_id)]) {
         if find_role(storage, &row)?.is_some_and(|role| role != name) {
             return Err(EngineError::invalid(
                 "role_id already in use (role IDs are compared without regard to case)",
@@ -149,7 +152,7 @@ fn check_free(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<()
     Ok(())
 }
 
-/// Frees the id that the role of this name had.
+/// Removes a role's ID from the index.
 fn release(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<(), EngineError> {
     let folded = folded_row(role_id);
     if find_role(storage, &folded)?.is_some_and(|role| role == name) {
@@ -158,7 +161,7 @@ fn release(storage: &mut dyn Storage, role_id: &str, name: &str) -> Result<(), E
     Ok(storage.delete(&role_id_row(role_id))?)
 }
 
-/// The name of the role that a row of an index leads to.
+/// The role name in an index row.
 fn find_role(storage: &mut dyn Storage, row: &str) -> Result<Option<String>, EngineError> {
     Ok(storage.load(row)?.map(|record: RoleIdRecord| record.role))
 }
@@ -167,12 +170,12 @@ fn row(name: &str) -> String {
     format!("{ROLES}/{name}")
 }
 
-/// A role id may be any text, and a name may not.
+/// A role ID is hashed because it may contain characters that a storage path may not.
 fn role_id_row(role_id: &str) -> String {
     format!("role-ids/{}", hex::encode(digest::digest(&digest::SHA256, role_id.as_bytes())))
 }
 
-/// Where an id with capitals keeps its other spellings from other roles.
+/// The row that reserves all case variants of a mixed-case role ID.
 fn folded_row(role_id: &str) -> String {
     format!("folded-{}", role_id_row(&role_id.to_lowercase()))
 }
@@ -181,13 +184,13 @@ fn folded_row(role_id: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The layout on disk: a change here locks every machine out.
+    /// Pins the stored encoding. A change makes existing roles unreadable.
     #[test]
     fn golden_layout() {
         let record = RoleRecord {
             token: TokenFields { ttl_ms: 3, ..TokenFields::default() },
             role_id: "r".into(),
-            place: "p".into(),
+            storage_id: "p".into(),
             key: vec![7],
             binds_secret_id: true,
             login_cidrs: vec!["c".into()],

@@ -20,12 +20,12 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
 /// Replaces the role ID. Existing secret IDs stay valid.
 pub(super) async fn write(mut cx: Context<'_>, body: RoleIdBody) -> Result<(), EngineError> {
     let name = check_name(cx.param("role"))?;
-    let mut role = RoleRecord::load_known(cx.storage(), name)?;
+    let mut role = RoleRecord::load_existing(cx.storage(), name)?;
     let old = std::mem::replace(&mut role.role_id, check(body.role_id.unwrap_or_default())?);
     role.store(cx.storage(), name, Some(&old))
 }
 
-/// A role id as it is compared: without spaces around it.
+/// Trims and validates a role ID.
 pub(super) fn check(id: String) -> Result<String, EngineError> {
     let id = id.trim();
     if id.is_empty() {

@@ -1,4 +1,4 @@
-//! `role/` and `role/:role`.
+//! `role/` and `role/:role`: role management.
 
 use conclave_mount::{Context, EngineError, Response};
 
@@ -7,7 +7,6 @@ use crate::name::{self, NAME_BYTES_MAX};
 use super::record::{ROLES, RoleRecord};
 use super::settings::{RoleView, Settings};
 
-/// Refuses what no role can be called.
 pub(super) fn check_name(name: &str) -> Result<&str, EngineError> {
     if name::is_name(name, b"-.") {
         return Ok(name);

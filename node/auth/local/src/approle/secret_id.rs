@@ -1,4 +1,4 @@
-//! What is stored about a secret id: nothing that anybody could log in with.
+//! The stored record of a secret ID. It does not contain the secret ID itself.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -8,70 +8,71 @@ use prost::Message;
 
 use super::record::RoleRecord;
 
-/// The directory of each role's secret ids.
+/// The storage directory of the secret IDs, by role.
 pub(super) const SECRET_IDS: &str = "secret-ids";
 
-/// The directory of hours in which secret ids end.
-pub(super) const ENDS: &str = "ends";
+/// The index of secret IDs by the hour in which they expire.
+pub(super) const BY_EXPIRY: &str = "ends";
 
-/// The directory of those that have no end and a count of uses, by the epoch in which they are counted.
-pub(super) const COUNTED: &str = "counted";
+/// The index of secret IDs with a use limit and no expiry, by the epoch in which they were issued.
+pub(super) const BY_EPOCH: &str = "counted";
 
-/// How finely ends are sorted. What has ended opens nothing, whenever it is swept.
+/// The granularity of the expiry index. It affects only when rows are swept, not when they expire.
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
-/// One secret id. Tags are never reused.
+/// A secret ID's limits and metadata. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct SecretIdRecord {
     #[prost(uint64, tag = "1")]
     pub(super) created_ms: u64,
     #[prost(uint64, tag = "2")]
     pub(super) updated_ms: u64,
-    /// 0: never.
+    /// 0 means no expiry.
     #[prost(uint64, tag = "3")]
     pub(super) expires_ms: u64,
-    /// Logins that are left; 0: as many as it likes.
+    /// The remaining logins; 0 means unlimited.
     #[prost(uint64, tag = "4")]
     pub(super) uses_left: u64,
-    /// Where logins may come from; empty: from wherever the role says.
+    /// The CIDR blocks for logins. If empty, only the role's apply.
     #[prost(string, repeated, tag = "5")]
     pub(super) login_cidrs: Vec<String>,
-    /// Where tokens work; empty: wherever the role says.
+    /// The CIDR blocks for its tokens. If empty, the role's apply.
     #[prost(string, repeated, tag = "6")]
     pub(super) token_cidrs: Vec<String>,
-    /// Of every token that it yields.
+    /// The metadata of its tokens.
     #[prost(btree_map = "string, string", tag = "7")]
     pub(super) metadata: BTreeMap<String, String>,
-    /// The cluster's epoch in which its uses are counted; 0 where they are not.
+    /// The cluster epoch in which its uses are counted; 0 if it has no use limit.
     #[prost(uint64, tag = "8")]
     pub(super) uses_epoch: u64,
 }
 
 impl SecretIdRecord {
-    /// The secret id with this accessor at this role, unless it has ended.
+    /// Loads a role's secret ID by accessor, if it is still valid.
     pub(super) fn load(
         storage: &mut dyn Storage,
         role: &RoleRecord,
         accessor: &str,
         now_ms: u64,
     ) -> Result<Option<Self>, EngineError> {
-        let record = Self::load_any(storage, &role.place, accessor)?;
-        Ok(record.filter(|record| record.lives(storage.epoch(), now_ms)))
+        let record = Self::load_any(storage, &role.storage_id, accessor)?;
+        Ok(record.filter(|record| record.is_valid(storage.epoch(), now_ms)))
     }
 
-    /// Whether it opens anything. After a restore nobody knows how often one with a count was used.
-    pub(super) fn lives(&self, epoch: u64, now_ms: u64) -> bool {
+    /// Whether it can be used. One with a use limit is invalid after a restore, which loses the
+    /// count.
+    pub(super) fn is_valid(&self, epoch: u64, now_ms: u64) -> bool {
         let is_miscounted = self.uses_left > 0 && self.uses_epoch != epoch;
         !is_miscounted && (self.expires_ms == 0 || now_ms < self.expires_ms)
     }
 
-    /// The same, also after its end, and also where the role is gone.
+    /// Loads a secret ID even if it has expired or its role was deleted.
     pub(super) fn load_any(
         storage: &mut dyn Storage,
-        place: &str,
+        storage_id: &str,
         accessor: &str,
     ) -> Result<Option<Self>, EngineError> {
-        storage.load(&row(place, accessor))
+        storage.load(&row(storage_id, accessor))
     }
 
     pub(super) fn store(
@@ -80,40 +81,40 @@ impl SecretIdRecord {
         role: &RoleRecord,
         accessor: &str,
     ) -> Result<(), EngineError> {
-        if let Some(end) = self.end_row(&role.place, accessor) {
-            storage.put(&end, Vec::new().into())?;
+        if let Some(index_row) = self.index_row(&role.storage_id, accessor) {
+            storage.put(&index_row, Vec::new().into())?;
         }
-        Ok(storage.put(&row(&role.place, accessor), self.encode_to_vec().into())?)
+        Ok(storage.put(&row(&role.storage_id, accessor), self.encode_to_vec().into())?)
     }
 
     pub(super) fn remove(
         &self,
         storage: &mut dyn Storage,
-        place: &str,
+        storage_id: &str,
         accessor: &str,
     ) -> Result<(), EngineError> {
-        if let Some(end) = self.end_row(place, accessor) {
-            storage.delete(&end)?;
+        if let Some(index_row) = self.index_row(storage_id, accessor) {
+            storage.delete(&index_row)?;
         }
-        Ok(storage.delete(&row(place, accessor))?)
+        Ok(storage.delete(&row(storage_id, accessor))?)
     }
 
-    /// By which it is found when it has ended; none where that is never.
-    fn end_row(&self, place: &str, accessor: &str) -> Option<String> {
-        let name = format!("{place}.{accessor}");
+    /// Its row in the index that the sweep reads; `None` if it has no expiry and no use limit.
+    fn index_row(&self, storage_id: &str, accessor: &str) -> Option<String> {
+        let name = format!("{storage_id}.{accessor}");
         match (self.expires_ms, self.uses_epoch) {
             (0, 0) => None,
-            (0, epoch) => Some(format!("{COUNTED}/{epoch:012x}/{name}")),
-            (end_ms, _) => Some(format!("{ENDS}/{:012x}/{name}", end_ms / HOUR_MS)),
+            (0, epoch) => Some(format!("{BY_EPOCH}/{epoch:012x}/{name}")),
+            (expires_ms, _) => Some(format!("{BY_EXPIRY}/{:012x}/{name}", expires_ms / HOUR_MS)),
         }
     }
 
-    /// How long it lives; 0: for ever.
+    /// 0 means no expiry.
     pub(super) fn ttl_ms(&self) -> u64 {
         self.expires_ms.saturating_sub(self.created_ms)
     }
 
-    /// Takes one use off, in the entry of the login that it is for.
+    /// Deducts one use, in the login's transaction.
     pub(super) fn spend(
         mut self,
         storage: &mut dyn Storage,
@@ -123,7 +124,7 @@ impl SecretIdRecord {
     ) -> Result<(), EngineError> {
         match self.uses_left {
             0 => Ok(()),
-            1 => self.remove(storage, &role.place, accessor),
+            1 => self.remove(storage, &role.storage_id, accessor),
             left => {
                 (self.uses_left, self.updated_ms) = (left - 1, now_ms);
                 self.store(storage, role, accessor)
@@ -131,19 +132,19 @@ impl SecretIdRecord {
         }
     }
 
-    /// Whether a login from this address keeps to the networks of the secret id and to the role's as
-    /// they are now: a role that became narrower binds what was made before.
+    /// Whether `address` is within the secret ID's CIDR blocks, and these are still within the
+    /// role's. Narrowing a role thus also restricts its existing secret IDs.
     pub(super) fn admits(
         &self,
         role: &RoleRecord,
         address: Option<IpAddr>,
     ) -> Result<bool, EngineError> {
         let own = Networks::parse(&self.login_cidrs)?;
-        Ok(own.admit(address) && self.keeps_to(role)?)
+        Ok(own.admit(address) && self.is_within(role)?)
     }
 
-    /// Whether the role allows all networks that this names.
-    pub(super) fn keeps_to(&self, role: &RoleRecord) -> Result<bool, EngineError> {
+    /// Whether its CIDR blocks are within the role's.
+    pub(super) fn is_within(&self, role: &RoleRecord) -> Result<bool, EngineError> {
         let pairs =
             [(&role.login_cidrs, &self.login_cidrs), (&role.token.bound_cidrs, &self.token_cidrs)];
         for (wide, narrow) in pairs {
@@ -155,15 +156,15 @@ impl SecretIdRecord {
     }
 }
 
-fn row(place: &str, accessor: &str) -> String {
-    format!("{SECRET_IDS}/{place}/{accessor}")
+fn row(storage_id: &str, accessor: &str) -> String {
+    format!("{SECRET_IDS}/{storage_id}/{accessor}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The layout on disk: a change here locks every machine out.
+    /// Pins the stored encoding. A change invalidates all existing secret IDs.
     #[test]
     fn golden_layout() {
         let mut record = SecretIdRecord {
@@ -179,8 +180,8 @@ mod tests {
         let expected = "08011002180320042a01613201623a060a016b1201764005";
         assert_eq!(hex::encode(record.encode_to_vec()), expected);
         record.expires_ms = 2 * HOUR_MS + 5;
-        assert_eq!(record.end_row("p", "a").unwrap(), "ends/000000000002/p.a");
+        assert_eq!(record.index_row("p", "a").unwrap(), "ends/000000000002/p.a");
         record.expires_ms = 0;
-        assert_eq!(record.end_row("p", "a").unwrap(), "counted/000000000005/p.a");
+        assert_eq!(record.index_row("p", "a").unwrap(), "counted/000000000005/p.a");
     }
 }

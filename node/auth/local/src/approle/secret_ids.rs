@@ -10,18 +10,18 @@ use super::issued::check_secret_id;
 use super::record::RoleRecord;
 use super::roles::check_name;
 use super::secret_id::{SECRET_IDS, SecretIdRecord};
-use super::terms::{Terms, TermsBody};
+use super::secret_id_options::{Options, OptionsBody};
 
 /// Lists the accessors of a role's secret IDs, including expired ones that await the sweep.
 pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let name = cx.param("role");
-    let role = RoleRecord::load_known(cx.storage(), check_name(name)?)?;
-    cx.list(&format!("{SECRET_IDS}/{}", role.place))
+    let role = RoleRecord::load_existing(cx.storage(), check_name(name)?)?;
+    cx.list(&format!("{SECRET_IDS}/{}", role.storage_id))
 }
 
-pub(super) async fn generate(cx: Context<'_>, body: TermsBody) -> Result<Response, EngineError> {
+pub(super) async fn generate(cx: Context<'_>, body: OptionsBody) -> Result<Response, EngineError> {
     let secret_id = derive_id(&cx.request.unique, "secret id");
-    add(cx, &secret_id, Terms::parse(body)?)
+    add(cx, &secret_id, Options::parse(body)?)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -31,14 +31,14 @@ pub(super) struct CustomBody {
     #[serde(default, deserialize_with = "present")]
     secret_id: Option<String>,
     #[serde(flatten)]
-    terms: TermsBody,
+    options: OptionsBody,
 }
 
 /// Registers a secret ID that the caller chose.
 pub(super) async fn register(cx: Context<'_>, body: CustomBody) -> Result<Response, EngineError> {
-    let terms = Terms::parse(body.terms)?;
+    let options = Options::parse(body.options)?;
     let secret_id = check_secret_id(body.secret_id)?;
-    let mut response = add(cx, &secret_id, terms)?;
+    let mut response = add(cx, &secret_id, options)?;
     if secret_id.len() < GUESSABLE_BYTES {
         response.warnings.push(format!(
             "a secret ID shorter than {GUESSABLE_BYTES} characters can be guessed; generate one \
@@ -48,19 +48,19 @@ pub(super) async fn register(cx: Context<'_>, body: CustomBody) -> Result<Respon
     Ok(response)
 }
 
-fn add(mut cx: Context<'_>, secret_id: &str, terms: Terms) -> Result<Response, EngineError> {
+fn add(mut cx: Context<'_>, secret_id: &str, options: Options) -> Result<Response, EngineError> {
     let (request, name, storage) = (cx.request, cx.param("role"), cx.storage());
-    let role = RoleRecord::load_known(storage, check_name(name)?)?;
+    let role = RoleRecord::load_existing(storage, check_name(name)?)?;
     if !role.binds_secret_id {
         return Err(EngineError::invalid("bind_secret_id is not set on the role"));
     }
-    let record = terms.agree(&role, request, storage.epoch())?;
+    let record = options.into_record(&role, request, storage.epoch())?;
     let accessor = role.accessor(secret_id);
-    if let Some(old) = SecretIdRecord::load_any(storage, &role.place, &accessor)? {
-        if old.lives(storage.epoch(), request.now_ms) {
+    if let Some(old) = SecretIdRecord::load_any(storage, &role.storage_id, &accessor)? {
+        if old.is_valid(storage.epoch(), request.now_ms) {
             return Err(EngineError::invalid("SecretID is already registered; choose another"));
         }
-        old.remove(storage, &role.place, &accessor)?;
+        old.remove(storage, &role.storage_id, &accessor)?;
     }
     record.store(storage, &role, &accessor)?;
     Response::json(&NewView {
@@ -79,5 +79,5 @@ struct NewView<'a> {
     secret_id_ttl: u64,
 }
 
-/// Below that a secret id that somebody chose may be a word.
+/// A shorter custom secret ID may be a dictionary word.
 const GUESSABLE_BYTES: usize = 20;

@@ -1,6 +1,6 @@
 //! The request and response bodies of a role.
 
-use conclave_mount::fields::{DurationMs, Flag, TextList, Whole, present};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList, present};
 use conclave_mount::{EngineError, Networks, TokenFieldsBody, TokenFieldsView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::record::RoleRecord;
 use super::role_id;
 
-/// Most networks in one list.
+/// The most CIDR blocks in one list.
 const NETWORKS_MAX: usize = 128;
 
 /// A role update. Omitted fields keep their values.
@@ -19,22 +19,22 @@ pub(super) struct Settings {
     role_id: Option<String>,
     /// Whether a login requires a secret ID. Defaults to true.
     #[serde(default, deserialize_with = "present")]
-    bind_secret_id: Option<Flag>,
+    bind_secret_id: Option<Boolean>,
     /// CIDR blocks from which clients can log in.
     #[serde(default, deserialize_with = "present")]
-    secret_id_bound_cidrs: Option<TextList>,
+    secret_id_bound_cidrs: Option<StringList>,
     /// Deprecated alias of `secret_id_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
-    bound_cidr_list: Option<TextList>,
+    bound_cidr_list: Option<StringList>,
     /// Number of logins that a new secret ID allows; 0 means unlimited.
-    secret_id_num_uses: Option<Whole>,
+    secret_id_num_uses: Option<Integer>,
     /// TTL of new secret IDs; 0 means no expiry.
     secret_id_ttl: Option<DurationMs>,
     /// Stored for compatibility. Secret IDs are always local to the cluster.
-    local_secret_ids: Option<Flag>,
+    local_secret_ids: Option<Boolean>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
-    policies: Option<TextList>,
+    policies: Option<StringList>,
     /// Deprecated alias of `token_period`.
     period: Option<DurationMs>,
     #[serde(flatten)]
@@ -47,28 +47,28 @@ impl Settings {
         if let Some(id) = self.role_id {
             role.role_id = role_id::check(id)?;
         }
-        if let Some(Flag(binds)) = self.bind_secret_id {
+        if let Some(Boolean(binds)) = self.bind_secret_id {
             role.binds_secret_id = binds;
         }
-        if let Some(TextList(networks)) = self.secret_id_bound_cidrs.or(self.bound_cidr_list) {
+        if let Some(StringList(networks)) = self.secret_id_bound_cidrs.or(self.bound_cidr_list) {
             role.login_cidrs = check_networks("secret_id_bound_cidrs", networks)?;
         }
-        if let Some(Whole(uses)) = self.secret_id_num_uses {
+        if let Some(Integer(uses)) = self.secret_id_num_uses {
             role.secret_id_uses = uses;
         }
         if let Some(DurationMs(ms)) = self.secret_id_ttl {
             role.secret_id_ttl_ms = ms;
         }
         match self.local_secret_ids {
-            Some(Flag(local)) if is_new => role.local_secret_ids = local,
-            Some(Flag(local)) if local != role.local_secret_ids => {
+            Some(Boolean(local)) if is_new => role.local_secret_ids = local,
+            Some(Boolean(local)) if local != role.local_secret_ids => {
                 return Err(EngineError::invalid(
                     "local_secret_ids can only be modified during role creation",
                 ));
             }
             _ => {}
         }
-        if let Some(TextList(policies)) = self.policies {
+        if let Some(StringList(policies)) = self.policies {
             role.token.set_policies(policies)?;
         }
         if let Some(DurationMs(ms)) = self.period {
@@ -78,7 +78,7 @@ impl Settings {
     }
 }
 
-/// Networks that were given in the field `name`.
+/// Validates the CIDR blocks in the field `name`.
 pub(super) fn check_networks(name: &str, nets: Vec<String>) -> Result<Vec<String>, EngineError> {
     if nets.len() > NETWORKS_MAX || Networks::parse(&nets).is_err() {
         return Err(EngineError::invalid(format!(
@@ -89,7 +89,7 @@ pub(super) fn check_networks(name: &str, nets: Vec<String>) -> Result<Vec<String
     Ok(nets)
 }
 
-/// As clients read it back.
+/// A role in a response.
 #[derive(Serialize)]
 pub(super) struct RoleView<'a> {
     bind_secret_id: bool,
@@ -99,7 +99,7 @@ pub(super) struct RoleView<'a> {
     secret_id_ttl: u64,
     #[serde(flatten)]
     token: TokenFieldsView<'a>,
-    /// Tools that know the old names look for them where they say something.
+    /// The deprecated names, which older tools read. They are omitted if unset.
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     policies: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]

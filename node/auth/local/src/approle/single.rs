@@ -1,9 +1,8 @@
 //! Routes for single settings of a role, so that a policy can grant access to just one of them.
 
-use conclave_mount::fields::Object;
-use conclave_mount::{
-    BodyFields, Context, Endpoint, EngineError, Kind, Request, Response, delete, get, post, word,
-};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, StringList};
+use conclave_mount::{Context, Endpoint, EngineError, Request, Response, delete, get, post};
+use schemars::JsonSchema;
 use serde_json::{Map, Value, json};
 
 use super::record::RoleRecord;
@@ -12,22 +11,26 @@ use super::settings::{RoleView, Settings};
 
 /// Each entry has a path, its help, the role's field and perhaps a deprecated alias of that field.
 macro_rules! settings {
-    ($($path:literal, $help:literal: $($field:literal $kind:ident $about:literal),+;)*) => {
+    ($($path:literal, $help:literal { $(#[$doc:meta] $field:ident: $kind:ty,)+ })*) => {
         pub(super) fn routes() -> impl Iterator<Item = Endpoint> {
             [$({
-                const BODY: BodyFields =
-                    BodyFields::elsewhere(&[$(word($field, $about).holds(Kind::$kind)),+]);
+                #[derive(JsonSchema)]
+                #[expect(dead_code, reason = "`update` parses the value as part of `Settings`")]
+                struct Body {
+                    $(#[$doc] $field: Option<$kind>,)+
+                }
+                const FIELDS: &[&str] = &[$(stringify!($field)),+];
                 async fn on_get(cx: Context<'_>) -> Result<Response, EngineError> {
-                    read(cx, &[$($field),+])
+                    read(cx, FIELDS)
                 }
                 async fn on_post(cx: Context<'_>) -> Result<(), EngineError> {
-                    write(cx, &[$($field),+])
+                    write(cx, FIELDS)
                 }
                 async fn on_delete(cx: Context<'_>) -> Result<(), EngineError> {
-                    reset(cx, [$($field),+][0])
+                    reset(cx, FIELDS[0])
                 }
                 let path = concat!("role/:role/", $path);
-                let post = post(path, $help, on_post).takes(&[BODY]);
+                let post = post(path, $help, on_post).body::<Body>();
                 [get(path, $help, on_get), post, delete(path, $help, on_delete)]
             }),*].into_iter().flatten()
         }
@@ -35,31 +38,56 @@ macro_rules! settings {
 }
 
 settings! {
-    "policies", "Policies attached to the role's tokens.":
-        "token_policies" Texts "The policies.",
-        "policies" Texts "Deprecated alias of this path's other field.";
-    "bind-secret-id", "Whether a login requires a secret ID.":
-        "bind_secret_id" Flag "Whether the setting is enabled.";
-    "bound-cidr-list", "Deprecated alias of `secret-id-bound-cidrs`.":
-        "secret_id_bound_cidrs" Texts "Current name of this path's other field.",
-        "bound_cidr_list" Texts "The CIDR blocks.";
-    "secret-id-bound-cidrs", "CIDR blocks from which clients can log in.":
-        "secret_id_bound_cidrs" Texts "The CIDR blocks.";
-    "token-bound-cidrs", "CIDR blocks from which the role's tokens can be used.":
-        "token_bound_cidrs" Texts "The CIDR blocks.";
-    "secret-id-num-uses", "Number of logins that a secret ID allows.":
-        "secret_id_num_uses" Whole "Number of logins; 0 means unlimited.";
-    "secret-id-ttl", "TTL of new secret IDs.":
-        "secret_id_ttl" Duration "TTL; 0 means no expiry.";
-    "token-num-uses", "Number of times each of the role's tokens can be used.":
-        "token_num_uses" Whole "Number of uses; 0 means unlimited.";
-    "token-ttl", "Initial TTL of the role's tokens.":
-        "token_ttl" Duration "TTL; 0 uses the mount's default.";
-    "token-max-ttl", "Maximum TTL of the role's tokens.":
-        "token_max_ttl" Duration "Maximum TTL; 0 uses the mount's maximum.";
-    "period", "Period of the role's tokens: each renewal resets the TTL to this value.":
-        "token_period" Duration "Period; 0 means that tokens are not periodic.",
-        "period" Duration "Deprecated alias of this path's other field.";
+    "policies", "Policies attached to the role's tokens." {
+        /// The policies.
+        token_policies: StringList,
+        /// Deprecated alias of this path's other field.
+        policies: StringList,
+    }
+    "bind-secret-id", "Whether a login requires a secret ID." {
+        /// Whether the setting is enabled.
+        bind_secret_id: Boolean,
+    }
+    "bound-cidr-list", "Deprecated alias of `secret-id-bound-cidrs`." {
+        /// Current name of this path's other field.
+        secret_id_bound_cidrs: StringList,
+        /// The CIDR blocks.
+        bound_cidr_list: StringList,
+    }
+    "secret-id-bound-cidrs", "CIDR blocks from which clients can log in." {
+        /// The CIDR blocks.
+        secret_id_bound_cidrs: StringList,
+    }
+    "token-bound-cidrs", "CIDR blocks from which the role's tokens can be used." {
+        /// The CIDR blocks.
+        token_bound_cidrs: StringList,
+    }
+    "secret-id-num-uses", "Number of logins that a secret ID allows." {
+        /// Number of logins; 0 means unlimited.
+        secret_id_num_uses: Integer,
+    }
+    "secret-id-ttl", "TTL of new secret IDs." {
+        /// TTL; 0 means no expiry.
+        secret_id_ttl: DurationMs,
+    }
+    "token-num-uses", "Number of times each of the role's tokens can be used." {
+        /// Number of uses; 0 means unlimited.
+        token_num_uses: Integer,
+    }
+    "token-ttl", "Initial TTL of the role's tokens." {
+        /// TTL; 0 uses the mount's default.
+        token_ttl: DurationMs,
+    }
+    "token-max-ttl", "Maximum TTL of the role's tokens." {
+        /// Maximum TTL; 0 uses the mount's maximum.
+        token_max_ttl: DurationMs,
+    }
+    "period", "Period of the role's tokens: each renewal resets the TTL to this value." {
+        /// Period; 0 means that tokens are not periodic.
+        token_period: DurationMs,
+        /// Deprecated alias of this path's other field.
+        period: DurationMs,
+    }
 }
 
 pub(super) async fn read_local(cx: Context<'_>) -> Result<Response, EngineError> {
@@ -95,7 +123,7 @@ fn update(mut cx: Context<'_>, field: &str, value: &Value) -> Result<(), EngineE
     let mut request = Request::internal("", cx.request.now_ms, cx.request.mount.clone());
     request.body = json!({ field: value }).to_string().into();
     let settings: Settings = request.parse()?;
-    let mut role = RoleRecord::load_known(cx.storage(), name)?;
+    let mut role = RoleRecord::load_existing(cx.storage(), name)?;
     settings.apply(&mut role, false)?;
     role.store(cx.storage(), name, Some(&role.role_id))
 }

@@ -1,9 +1,9 @@
-//! Taking away what ended secret ids and deleted roles have left. Nothing of it opens anything.
+//! Deletes the rows of expired secret IDs and deleted roles. They are already unusable.
 
 use conclave_mount::{Context, EngineError, Response, SWEEP_ROWS_MAX, Storage};
 
-use super::record::GONE;
-use super::secret_id::{COUNTED, ENDS, HOUR_MS, SECRET_IDS, SecretIdRecord};
+use super::record::DELETED_ROLES;
+use super::secret_id::{BY_EPOCH, BY_EXPIRY, HOUR_MS, SECRET_IDS, SecretIdRecord};
 
 /// `tidy/secret-id`: runs one sweep now. The leader continues in the background.
 pub(super) async fn tidy(mut cx: Context<'_>) -> Result<Response, EngineError> {
@@ -16,43 +16,43 @@ pub(super) async fn tidy(mut cx: Context<'_>) -> Result<Response, EngineError> {
     Ok(Response { warnings, ..Response::empty() })
 }
 
-/// Takes away some rows, if there are any: those of one deleted role, then those of one hour or epoch that
-/// is over.
+/// Deletes one page of rows: those of a deleted role if there is one, else those of a past hour or
+/// epoch.
 pub(super) fn sweep(now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {
-    if let Some(place) = first(GONE, storage)? {
-        return sweep_role(&place, storage);
+    if let Some(storage_id) = first(DELETED_ROLES, storage)? {
+        return sweep_role(&storage_id, storage);
     }
-    for (directory, now) in [(ENDS, now_ms / HOUR_MS), (COUNTED, storage.epoch())] {
+    for (directory, now) in [(BY_EXPIRY, now_ms / HOUR_MS), (BY_EPOCH, storage.epoch())] {
         let Some(name) = first(directory, storage)? else { continue };
         let number = u64::from_str_radix(&name, 16).map_err(|_| {
             EngineError::internal("the secret ID expiry index holds an invalid entry")
         })?;
         if number < now {
-            return sweep_ended(&format!("{directory}/{name}"), storage);
+            return sweep_index(&format!("{directory}/{name}"), storage);
         }
     }
     Ok(())
 }
 
-fn sweep_ended(directory: &str, storage: &mut dyn Storage) -> Result<(), EngineError> {
+fn sweep_index(directory: &str, storage: &mut dyn Storage) -> Result<(), EngineError> {
     for name in storage.list(directory, None, SWEEP_ROWS_MAX)?.names {
-        if let Some((place, accessor)) = name.split_once('.') {
-            storage.delete(&format!("{SECRET_IDS}/{place}/{accessor}"))?;
+        if let Some((storage_id, accessor)) = name.split_once('.') {
+            storage.delete(&format!("{SECRET_IDS}/{storage_id}/{accessor}"))?;
         }
         storage.delete(&format!("{directory}/{name}"))?;
     }
     Ok(())
 }
 
-fn sweep_role(place: &str, storage: &mut dyn Storage) -> Result<(), EngineError> {
-    let page = storage.list(&format!("{SECRET_IDS}/{place}"), None, SWEEP_ROWS_MAX)?;
+fn sweep_role(storage_id: &str, storage: &mut dyn Storage) -> Result<(), EngineError> {
+    let page = storage.list(&format!("{SECRET_IDS}/{storage_id}"), None, SWEEP_ROWS_MAX)?;
     for accessor in &page.names {
-        if let Some(record) = SecretIdRecord::load_any(storage, place, accessor)? {
-            record.remove(storage, place, accessor)?;
+        if let Some(record) = SecretIdRecord::load_any(storage, storage_id, accessor)? {
+            record.remove(storage, storage_id, accessor)?;
         }
     }
     if !page.more {
-        storage.delete(&format!("{GONE}/{place}"))?;
+        storage.delete(&format!("{DELETED_ROLES}/{storage_id}"))?;
     }
     Ok(())
 }

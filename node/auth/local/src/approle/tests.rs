@@ -1,3 +1,5 @@
+//! Tests of AppRole.
+
 use conclave_mount::testing::{CANARY, Mount, block_on, check_routes, wrong_bodies};
 use conclave_mount::{
     Access, Class, Engine, EngineError, ErrorCode, Login, Operation, SWEEP_ROWS_MAX,
@@ -14,7 +16,7 @@ fn mount() -> Mount<AppRole> {
     mount
 }
 
-/// A mount with the role `web`, which says this.
+/// A mount with the role `web`, which has these settings.
 fn with_role(role: &Value) -> Mount<AppRole> {
     let mut mount = mount();
     mount.write("role/web", role).unwrap();
@@ -22,28 +24,28 @@ fn with_role(role: &Value) -> Mount<AppRole> {
     mount
 }
 
-fn make(mount: &mut Mount<AppRole>, terms: &Value) -> (String, String) {
-    let made = mount.write("role/web/secret-id", terms).unwrap();
+fn generate(mount: &mut Mount<AppRole>, options: &Value) -> (String, String) {
+    let made = mount.write("role/web/secret-id", options).unwrap();
     let text = |name: &str| made[name].as_str().unwrap().to_owned();
     (text("secret_id"), text("secret_id_accessor"))
 }
 
 fn log_in(mount: &mut Mount<AppRole>, secret_id: &str) -> Result<Login, EngineError> {
     let body = json!({"role_id": "web-id", "secret_id": secret_id}).to_string();
-    let answer = mount.call_raw(Operation::Write, "login", body.as_bytes(), &[]);
-    answer.map(|response| *response.login.expect("a login that succeeds yields a token"))
+    let result = mount.call_raw(Operation::Write, "login", body.as_bytes(), &[]);
+    result.map(|response| *response.login.expect("a login that succeeds yields a token"))
 }
 
-fn assert_refused(answer: Result<Login, EngineError>) {
-    let error = answer.unwrap_err();
+fn assert_login_fails(result: Result<Login, EngineError>) {
+    let error = result.unwrap_err();
     assert_eq!(error.code, ErrorCode::InvalidRequest);
     assert_eq!(error.message, "invalid role or secret ID");
 }
 
 #[test]
-fn two_ids_yield_what_the_role_says() {
+fn a_login_gets_the_roles_token_settings() {
     let mut mount = with_role(&json!({"token_policies": "dev,Ops", "token_ttl": "1h"}));
-    let (secret_id, _) = make(&mut mount, &json!({"metadata": "{\"zone\": \"a\"}"}));
+    let (secret_id, _) = generate(&mut mount, &json!({"metadata": "{\"zone\": \"a\"}"}));
     let login = log_in(&mut mount, &secret_id).unwrap();
     assert_eq!((login.alias.as_str(), login.display_name.as_str()), ("web-id", ""));
     assert_eq!((login.policies, login.ttl_ms), (vec!["dev".into(), "ops".into()], 3_600_000));
@@ -54,28 +56,28 @@ fn two_ids_yield_what_the_role_says() {
     }
 }
 
-/// THREATS rows 20 and 21: whoever may not log in reads the same.
+/// CVE-2020-35177: differing errors reveal which roles exist.
 #[test]
-fn row_021_wrong_ids_have_one_answer() {
+fn wrong_role_and_secret_ids_get_the_same_error() {
     let mut mount = with_role(&json!({"secret_id_ttl": 60}));
-    let (secret_id, _) = make(&mut mount, &json!({}));
-    assert_refused(log_in(&mut mount, "wrong"));
-    assert_refused(log_in(&mut mount, &"x".repeat(100_000)));
+    let (secret_id, _) = generate(&mut mount, &json!({}));
+    assert_login_fails(log_in(&mut mount, "wrong"));
+    assert_login_fails(log_in(&mut mount, &"x".repeat(100_000)));
     for role_id in ["nobody", "web", "../web"] {
         let error = mount.write("login", &json!({"role_id": role_id, "secret_id": secret_id}));
         assert_eq!(error.unwrap_err().message, "invalid role or secret ID");
         let error = mount.write("login", &json!({"role_id": role_id})).unwrap_err();
-        assert_eq!(error.message, "missing secret_id", "as of a role that is there");
+        assert_eq!(error.message, "missing secret_id", "as for an existing role");
     }
     mount.now_ms += 60_000;
-    assert_refused(log_in(&mut mount, &secret_id));
+    assert_login_fails(log_in(&mut mount, &secret_id));
     let error = mount.write("login", &json!({"secret_id": "x"})).unwrap_err();
     assert_eq!(error.message, "missing role_id");
 }
 
-/// THREATS row 19: an unknown role is looked for as long as a known one.
+/// Otherwise timing would reveal which role IDs exist.
 #[test]
-fn row_019_every_login_reads_as_many_rows() {
+fn known_and_unknown_roles_cost_the_same_reads() {
     let mount = with_role(&json!({}));
     let reads = |role_id: &str| {
         let mut rows = mount.rows.clone();
@@ -88,30 +90,28 @@ fn row_019_every_login_reads_as_many_rows() {
     assert_eq!(reads("web-id"), reads("nobody"));
 }
 
-/// THREATS row 87: for k uses, k tokens; then nothing is left of the secret id.
 #[test]
-fn row_087_a_secret_id_is_used_up() {
+fn a_secret_id_is_deleted_after_its_last_use() {
     let mut mount = with_role(&json!({"secret_id_num_uses": 3, "secret_id_ttl": "1h"}));
     let before = mount.rows.rows.len();
-    for (terms, uses) in [(json!({}), 3), (json!({"num_uses": 1}), 1)] {
-        let (secret_id, accessor) = make(&mut mount, &terms);
+    for (options, uses) in [(json!({}), 3), (json!({"num_uses": 1}), 1)] {
+        let (secret_id, accessor) = generate(&mut mount, &options);
         for left in (1..=uses).rev() {
             let body = json!({"secret_id_accessor": accessor});
             let shown = mount.write("role/web/secret-id-accessor/lookup", &body).unwrap();
             assert_eq!(shown["secret_id_num_uses"], left);
             assert!(log_in(&mut mount, &secret_id).is_ok());
         }
-        assert_refused(log_in(&mut mount, &secret_id));
+        assert_login_fails(log_in(&mut mount, &secret_id));
         assert_eq!(mount.rows.rows.len(), before);
     }
 }
 
-/// THREATS row 85: an accessor means something at its own role alone.
 #[test]
-fn row_085_a_role_reaches_no_other_roles_secret_ids() {
+fn a_role_cannot_access_another_roles_secret_ids() {
     let mut mount = with_role(&json!({}));
     mount.write("role/other", &json!({})).unwrap();
-    let (secret_id, accessor) = make(&mut mount, &json!({}));
+    let (secret_id, accessor) = generate(&mut mount, &json!({}));
     for action in ["lookup", "destroy"] {
         let path = format!("role/other/secret-id-accessor/{action}");
         let error = mount.write(&path, &json!({"secret_id_accessor": accessor})).unwrap_err();
@@ -127,16 +127,17 @@ fn row_085_a_role_reaches_no_other_roles_secret_ids() {
     assert!(log_in(&mut mount, &secret_id).is_ok());
 }
 
-/// THREATS row 86: every list counts at every login, as it is then, and the token gets the narrower one.
+/// Each login checks the current CIDR blocks of the role and the secret ID. The token gets the
+/// narrower ones.
 #[test]
-fn row_086_logins_keep_to_all_their_networks() {
+fn logins_respect_all_bound_cidrs() {
     let mut mount = with_role(&json!({
         "secret_id_bound_cidrs": "192.0.0.0/16",
         "token_bound_cidrs": ["192.0.0.0/16"],
     }));
-    let terms = json!({"cidr_list": "192.0.2.0/24", "token_bound_cidrs": "192.0.2.7"});
-    let (narrow, _) = make(&mut mount, &terms);
-    let (wide, _) = make(&mut mount, &json!({}));
+    let options = json!({"cidr_list": "192.0.2.0/24", "token_bound_cidrs": "192.0.2.7"});
+    let (narrow, _) = generate(&mut mount, &options);
+    let (wide, _) = generate(&mut mount, &json!({}));
     for address in ["192.0.2.7", "::ffff:192.0.2.7"] {
         mount.caller.address = Some(address.parse().unwrap());
         assert_eq!(log_in(&mut mount, &narrow).unwrap().bound_cidrs, ["192.0.2.7"]);
@@ -144,7 +145,7 @@ fn row_086_logins_keep_to_all_their_networks() {
     }
     for outside in [Some("192.0.3.7"), Some("198.51.100.1"), None] {
         mount.caller.address = outside.map(|address| address.parse().unwrap());
-        assert_refused(log_in(&mut mount, &narrow));
+        assert_login_fails(log_in(&mut mount, &narrow));
         assert_eq!(log_in(&mut mount, &wide).is_ok(), outside == Some("192.0.3.7"));
     }
     mount.caller.address = Some("192.0.2.7".parse().unwrap());
@@ -163,12 +164,12 @@ fn row_086_logins_keep_to_all_their_networks() {
     }
 }
 
-/// THREATS row 13: no spelling of `root` becomes a role's policy.
+/// CVE-2025-5999: the core's check for `root` must see the canonical name.
 #[test]
-fn row_013_names_of_policies_are_folded_before_the_core_sees_them() {
+fn policy_names_are_trimmed_and_lower_cased() {
     for (given, kept) in [("ROOT", "root"), (" root", "root"), ("root ", "root")] {
         let mut mount = with_role(&json!({"token_policies": given}));
-        let (secret_id, _) = make(&mut mount, &json!({}));
+        let (secret_id, _) = generate(&mut mount, &json!({}));
         assert_eq!(log_in(&mut mount, &secret_id).unwrap().policies, [kept]);
     }
     for hidden in ["root\0", "\u{200b}root", "ro\tot"] {
@@ -176,9 +177,9 @@ fn row_013_names_of_policies_are_folded_before_the_core_sees_them() {
     }
 }
 
-/// THREATS row 2: whoever may not write to a role does not reach it by another spelling.
+/// CVE-2026-89322: a policy for one name must not reach a role with a variant of that name.
 #[test]
-fn row_002_another_spelling_is_another_role_or_none() {
+fn a_variant_of_a_role_name_does_not_reach_the_role() {
     let mut mount = with_role(&json!({"token_policies": "a"}));
     mount.write("role/Web", &json!({"token_policies": "b"})).unwrap();
     assert_eq!(mount.read("role/web", &[]).unwrap()["token_policies"], json!(["a"]));
@@ -191,7 +192,7 @@ fn row_002_another_spelling_is_another_role_or_none() {
 }
 
 #[test]
-fn a_role_is_read_back_as_clients_know_it() {
+fn a_role_is_read_back_in_vaults_format() {
     let mut mount = mount();
     mount.write("role/web", &json!({"policies": "a", "period": 60})).unwrap();
     let expected = json!({
@@ -255,7 +256,7 @@ fn every_setting_has_a_path_of_its_own() {
 }
 
 #[test]
-fn a_role_without_any_bound_is_refused() {
+fn a_role_without_a_constraint_is_rejected() {
     let mut mount = mount();
     let unbound = json!({"bind_secret_id": false});
     assert!(mount.write("role/web", &unbound).is_err());
@@ -267,10 +268,10 @@ fn a_role_without_any_bound_is_refused() {
     assert!(mount.call_raw(Operation::Write, "login", without.as_bytes(), &[]).is_ok());
     mount.caller.address = None;
     assert!(mount.call_raw(Operation::Write, "login", without.as_bytes(), &[]).is_err());
-    assert!(mount.write("role/web/secret-id", &json!({})).is_err(), "it would open nothing");
+    assert!(mount.write("role/web/secret-id", &json!({})).is_err(), "the role uses no secret IDs");
 }
 
-/// Aliases know no case, so two such roles would be one entity.
+/// Aliases ignore case, so two such roles would share one entity.
 #[test]
 fn role_ids_differ_in_more_than_case() {
     let mut mount = with_role(&json!({}));
@@ -278,7 +279,7 @@ fn role_ids_differ_in_more_than_case() {
         mount.write(&format!("role/{role}"), &json!({"role_id": id})).is_ok()
     };
     assert!(!takes("other", "Web-Id"));
-    assert!(takes("web", "Web-Id"), "a role may spell its own anew");
+    assert!(takes("web", "Web-Id"), "a role may change the case of its own ID");
     assert!(!takes("other", "web-id") && !takes("other", "wEB-id"));
     assert!(takes("web", "Db-Id") && takes("other", "wEB-id"));
     mount.call(Operation::Delete, "role/web", &json!({})).unwrap();
@@ -286,15 +287,15 @@ fn role_ids_differ_in_more_than_case() {
 }
 
 #[test]
-fn role_ids_are_one_roles_each() {
+fn role_ids_are_unique() {
     let mut mount = with_role(&json!({}));
-    let (secret_id, _) = make(&mut mount, &json!({}));
+    let (secret_id, _) = generate(&mut mount, &json!({}));
     let taken = mount.write("role/other", &json!({"role_id": "web-id"})).unwrap_err();
     assert!(taken.message.starts_with("role_id already in use"));
     mount.write("role/web/role-id", &json!({"role_id": "a/b c"})).unwrap();
-    assert_refused(log_in(&mut mount, &secret_id));
+    assert_login_fails(log_in(&mut mount, &secret_id));
     mount.write("role/other", &json!({"role_id": "web-id"})).unwrap();
-    assert_refused(log_in(&mut mount, &secret_id));
+    assert_login_fails(log_in(&mut mount, &secret_id));
     mount.write("login", &json!({"role_id": "a/b c", "secret_id": secret_id})).unwrap();
     mount.call(Operation::Delete, "role/other", &json!({})).unwrap();
     mount.write("role/web", &json!({"role_id": "web-id"})).unwrap();
@@ -302,7 +303,7 @@ fn role_ids_are_one_roles_each() {
 }
 
 #[test]
-fn secret_ids_come_and_go() {
+fn secret_ids_are_created_listed_and_destroyed() {
     let mut mount = with_role(&json!({"secret_id_ttl": "1h", "secret_id_num_uses": 5}));
     let list =
         |mount: &mut Mount<AppRole>| mount.names(Operation::List, "role/web/secret-id/", &[]);
@@ -325,10 +326,10 @@ fn secret_ids_come_and_go() {
     assert_eq!(shown, expected);
     let again = mount.write("role/web/custom-secret-id", &custom).unwrap_err();
     assert!(again.message.starts_with("SecretID is already registered"));
-    let (_, accessor) = make(&mut mount, &json!({"metadata": "a=1,b=2"}));
+    let (_, accessor) = generate(&mut mount, &json!({"metadata": "a=1,b=2"}));
     assert_eq!(list(&mut mount).unwrap().0.len(), 2);
     mount.now_ms += 60_000;
-    mount.write("role/web/custom-secret-id", &custom).expect("the first one has ended");
+    mount.write("role/web/custom-secret-id", &custom).expect("the first one has expired");
     let accessor = json!({"secret_id_accessor": accessor});
     mount.write("role/web/secret-id-accessor/destroy", &accessor).unwrap();
     let query = [("secret_id", "custom")];
@@ -339,11 +340,10 @@ fn secret_ids_come_and_go() {
     }
 }
 
-/// Neither rows nor their names hold what anybody could log in with.
 #[test]
-fn nothing_at_rest_is_a_secret_id() {
+fn secret_ids_are_not_stored() {
     let mut mount = with_role(&json!({"secret_id_ttl": "1h"}));
-    let (secret_id, _) = make(&mut mount, &json!({}));
+    let (secret_id, _) = generate(&mut mount, &json!({}));
     mount.write("role/web/custom-secret-id", &json!({"secret_id": CANARY})).unwrap();
     let holds = |bytes: &[u8], text: &str| bytes.windows(text.len()).any(|w| w == text.as_bytes());
     for (name, value) in &mount.rows.rows {
@@ -353,9 +353,8 @@ fn nothing_at_rest_is_a_secret_id() {
     }
 }
 
-/// Whatever has ended is gone after its hour, and a deleted role takes its secret ids with it, in steps.
 #[test]
-fn what_has_ended_is_swept() {
+fn expired_and_orphaned_secret_ids_are_swept() {
     let mut mount = with_role(&json!({}));
     // The first sweep indexes the role names, in a row that stays.
     mount.engine.sweep(mount.now_ms, &mut mount.rows).unwrap();
@@ -366,7 +365,7 @@ fn what_has_ended_is_swept() {
         before - mount.rows.rows.len()
     };
     for _ in 0..SWEEP_ROWS_MAX + 1 {
-        make(&mut mount, &json!({"ttl": 60}));
+        generate(&mut mount, &json!({"ttl": 60}));
     }
     assert_eq!(sweep(&mut mount), 0);
     mount.now_ms += HOUR_MS;
@@ -374,7 +373,7 @@ fn what_has_ended_is_swept() {
     mount.write("tidy/secret-id", &json!({})).unwrap();
     assert!(mount.rows.rows == empty);
     for ttl in 0..SWEEP_ROWS_MAX + 1 {
-        make(&mut mount, &json!({ "ttl": ttl }));
+        generate(&mut mount, &json!({ "ttl": ttl }));
     }
     mount.call(Operation::Delete, "role/web", &json!({})).unwrap();
     mount.write("role/web", &json!({"role_id": "web-id"})).unwrap();
@@ -384,7 +383,7 @@ fn what_has_ended_is_swept() {
 }
 
 #[test]
-fn only_the_login_is_public_and_wrong_paths_are_told_apart() {
+fn only_login_is_public_and_unknown_routes_are_404_or_405() {
     let mut mount = mount();
     let options = &mount.view.options;
     let routes = mount.engine.routes(options);
@@ -410,9 +409,9 @@ fn only_the_login_is_public_and_wrong_paths_are_told_apart() {
     }
 }
 
-/// THREATS rows 55 and 71: every field with every wrong type, and no error that repeats what was sent.
+/// Tries each documented field with each wrong type.
 #[test]
-fn row_055_wrong_types_are_refused_without_an_echo() {
+fn wrong_types_are_rejected_without_echoing_the_value() {
     let options = mount().view.options;
     for route in AppRole::new().routes(&options) {
         let fields: Vec<_> = route.bodies.iter().flat_map(|body| body.fields()).collect();
@@ -420,8 +419,8 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
         for body in wrong_bodies(&names) {
             let mut mount = with_role(&json!({}));
             let path = route.pattern.replace(":role", "web");
-            let answer = mount.call_raw(Operation::Write, &path, body.as_bytes(), &[]);
-            let Err(error) = answer else { continue };
+            let result = mount.call_raw(Operation::Write, &path, body.as_bytes(), &[]);
+            let Err(error) = result else { continue };
             let codes =
                 [ErrorCode::InvalidRequest, ErrorCode::NotFound, ErrorCode::UnsupportedOperation];
             assert!(codes.contains(&error.code), "{path} {body}: {error:?}");
@@ -431,25 +430,25 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
 }
 
 #[test]
-fn routes_tell_of_the_fields_that_are_read() {
+fn route_descriptions_match_the_handlers() {
     check_routes(&mut mount());
 }
 
 #[test]
-fn damaged_rows_are_faults_and_never_panic() {
+fn corrupt_rows_are_internal_errors() {
     for directory in ["roles/", "role-ids/", "secret-ids/"] {
         let mut mount = with_role(&json!({}));
-        let (secret_id, _) = make(&mut mount, &json!({}));
+        let (secret_id, _) = generate(&mut mount, &json!({}));
         let rows = mount.rows.rows.iter_mut().filter(|(name, _)| name.starts_with(directory));
         rows.for_each(|(_, value)| *value = vec![0xff; 9].into());
         assert_eq!(log_in(&mut mount, &secret_id).unwrap_err().code, ErrorCode::Internal);
     }
 }
 
-/// One thing that somebody does with a secret id.
+/// An operation in the model test.
 #[derive(Debug, Clone)]
 enum Step {
-    Make { uses: u64, ttl_s: u64 },
+    Generate { uses: u64, ttl_s: u64 },
     LogIn(usize),
     Destroy(usize),
     Wait(u64),
@@ -460,7 +459,7 @@ enum Step {
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
         (0..4_u64, prop_oneof![Just(0), 1..9000_u64])
-            .prop_map(|(uses, ttl_s)| Step::Make { uses, ttl_s }),
+            .prop_map(|(uses, ttl_s)| Step::Generate { uses, ttl_s }),
         (0..6_usize).prop_map(Step::LogIn),
         (0..6_usize).prop_map(Step::LogIn),
         (0..6_usize).prop_map(Step::Destroy),
@@ -472,25 +471,25 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// A login goes through if and only if a list of what was made says so.
+    /// A login succeeds exactly if the model says that it should.
     #[test]
-    fn secret_ids_are_good_for_what_was_said(steps in steps()) {
+    fn secret_ids_behave_as_their_model(steps in steps()) {
         let mut mount = with_role(&json!({}));
-        // The secret id, the logins that are left (none: no bound), and its end.
+        // The secret ID, its remaining uses (`None`: unlimited), and its expiry time.
         let mut model: Vec<(String, Option<u64>, u64)> = Vec::new();
         for step in steps {
             match step {
-                Step::Make { uses, ttl_s } => {
+                Step::Generate { uses, ttl_s } => {
                     let now_ms = mount.now_ms;
-                    let (id, _) = make(&mut mount, &json!({"num_uses": uses, "ttl": ttl_s}));
+                    let (id, _) = generate(&mut mount, &json!({"num_uses": uses, "ttl": ttl_s}));
                     let end = if ttl_s == 0 { u64::MAX } else { now_ms + ttl_s * 1000 };
                     model.push((id, (uses > 0).then_some(uses), end));
                 }
                 Step::LogIn(at) => {
                     let now_ms = mount.now_ms;
                     let Some((id, left, end)) = model.get_mut(at) else { continue };
-                    let lives = now_ms < *end && *left != Some(0);
-                    prop_assert_eq!(log_in(&mut mount, id).is_ok(), lives);
+                    let is_valid = now_ms < *end && *left != Some(0);
+                    prop_assert_eq!(log_in(&mut mount, id).is_ok(), is_valid);
                     *left = left.map(|left| left.saturating_sub(1));
                 }
                 Step::Destroy(at) => {
@@ -503,7 +502,7 @@ proptest! {
                     let now_ms = mount.now_ms;
                     mount.engine.sweep(now_ms, &mut mount.rows).unwrap();
                 }
-                // Whatever has a count ends, for nobody knows what was used since the backup.
+                // A restore invalidates every secret ID with a use limit.
                 Step::Restore => {
                     mount.rows.restores += 1;
                     model.iter_mut().for_each(|(_, left, _)| *left = left.map(|_| 0));

@@ -1,7 +1,7 @@
-//! Passwords: `bcrypt(cost 10, salt, password)`, as Vault stores them (Provos and Mazières, 1999).
+//! Password hashes: `bcrypt(cost 10, salt, password)`, as in Vault (Provos and Mazières, 1999).
 //!
-//! bcrypt reads 72 bytes and stops at no zero byte: what is longer, or has one, would equal another
-//! password, and is none here.
+//! bcrypt reads at most 72 bytes, and repeats a shorter password with a NUL byte as the separator.
+//! A longer password, or one that contains NUL, could therefore match another, and is rejected.
 
 use std::str::FromStr;
 
@@ -11,58 +11,57 @@ use zeroize::Zeroizing;
 
 /// 2^10 rounds.
 pub(super) const COST: u32 = 10;
-/// What a hash that somebody imports may cost: while it is there, each login at its mount costs as much.
+/// The costs allowed for an imported hash. While it exists, every login on its mount pays its cost.
 const COSTS: std::ops::RangeInclusive<u32> = 4..=12;
 const PASSWORD_BYTES_MAX: usize = 72;
-/// Stands in for the hash of a user who is not there.
-const NOBODYS: &str = "$2b$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
+/// The hash that is verified for an unknown user.
+const DUMMY_HASH: &str = "$2b$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
 
 /// A password as it was sent.
 pub(super) type Password = Zeroizing<String>;
 
-/// A password that was given; one that is empty, or nothing but spaces, was not.
+/// Requires a password that is not empty or blank.
 ///
 /// # Errors
-/// `InvalidRequest` in the words that clients know.
+/// `InvalidRequest`, with Vault's message.
 pub(super) fn given(password: Option<Password>) -> Result<Password, EngineError> {
     password
         .filter(|password| !password.trim().is_empty())
         .ok_or_else(|| EngineError::invalid("missing password"))
 }
 
-/// The hash of a new password, under a salt that is used once.
+/// Hashes a new password. **`salt` must be unique.**
 ///
 /// # Errors
-/// `InvalidRequest` where it is too long or has a zero byte; `Busy`.
+/// `InvalidRequest` if the password is too long or contains NUL; `Busy`.
 pub(super) async fn make(
     computed: &Computed,
     workers: &dyn Workers,
     password: Password,
     salt: [u8; 16],
 ) -> Result<String, EngineError> {
-    if !is_whole(&password) {
+    if !is_hashable(&password) {
         return Err(EngineError::invalid(format!(
             "the password must have at most {PASSWORD_BYTES_MAX} bytes and no NUL byte"
         )));
     }
     let hash = move || bcrypt::hash_with_salt(password.as_bytes(), COST, salt);
-    let fault = |_| EngineError::internal("a password cannot be hashed");
-    let work = move || hash().map(|parts| parts.to_string()).map_err(fault);
+    let internal = |_| EngineError::internal("a password cannot be hashed");
+    let work = move || hash().map(|parts| parts.to_string()).map_err(internal);
     computed.once(workers, salt, work).await
 }
 
-/// Whether the password is the one of `hash`. Without a hash it is not, after as long a time.
+/// Whether `password` matches `hash`. Without a hash it returns false, after the same amount of
+/// work.
 ///
-/// `cost` is the highest of the mount. What a hash costs less than that is made up for: beside one of
-/// cost c, one each of c, c + 1, … up to the highest, without which they add up to 2^highest rounds.
-/// Else the time of a login would tell a user whose hash came from elsewhere from one who is not
-/// there.
+/// `cost` is the mount's highest cost. A hash with a lower cost c is padded with dummy hashes of
+/// the costs c, c + 1, …, `cost` − 1, so that the total is always 2^`cost` rounds. Otherwise timing
+/// would distinguish a user with an imported hash from an unknown user.
 ///
-/// A later attempt at the request hears the same at once, whichever it was, as long as neither hash
-/// nor cost has changed.
+/// A later attempt at the request reuses the result, unless the hash or the cost has changed.
 ///
 /// # Errors
-/// `Busy`; `Internal` where the stored hash is none.
+/// `Busy`; `Internal` if the stored hash is corrupt.
 pub(super) async fn verify(
     computed: &Computed,
     workers: &dyn Workers,
@@ -70,41 +69,40 @@ pub(super) async fn verify(
     hash: Option<String>,
     cost: u32,
 ) -> Result<bool, EngineError> {
-    let known = hash.is_some() & is_whole(&password);
-    let hash = hash.unwrap_or_else(|| nobodys(cost));
-    let from = (hash.clone(), cost);
+    let known = hash.is_some() & is_hashable(&password);
+    let hash = hash.unwrap_or_else(|| dummy_hash(cost));
+    let key = (hash.clone(), cost);
     let work = move || {
         let equal = bcrypt::verify(password.as_bytes(), &hash)?;
-        for missing in missing(cost_of(&hash), cost) {
-            // Its result is of no interest, and its time is.
-            std::hint::black_box(bcrypt::verify(password.as_bytes(), &nobodys(missing))?);
+        for padding in padding_costs(cost_of(&hash), cost) {
+            // Only the time that this takes matters.
+            std::hint::black_box(bcrypt::verify(password.as_bytes(), &dummy_hash(padding))?);
         }
         Ok::<_, bcrypt::BcryptError>(equal)
     };
-    let fault = |_| EngineError::internal("a stored password hash is damaged");
-    let equal = computed.once(workers, from, move || work().map_err(fault)).await?;
+    let internal = |_| EngineError::internal("a stored password hash is damaged");
+    let equal = computed.once(workers, key, move || work().map_err(internal)).await?;
     Ok(known & equal)
 }
 
-/// What is to be hashed beside a hash of this cost, so that it costs as much as the highest.
-fn missing(cost: u32, highest: u32) -> std::ops::Range<u32> {
+/// The costs of the dummy hashes that pad a hash of `cost` to the work of `highest`.
+fn padding_costs(cost: u32, highest: u32) -> std::ops::Range<u32> {
     cost..highest
 }
 
-/// What a hash costs; our own cost where it is none.
+/// The cost of a hash, or [`COST`] if it is malformed.
 pub(super) fn cost_of(hash: &str) -> u32 {
     HashParts::from_str(hash).map_or(COST, |parts| parts.get_cost())
 }
 
-/// The hash of somebody who is not there.
-fn nobodys(cost: u32) -> String {
-    NOBODYS.replacen("$10$", &format!("${cost:02}$"), 1)
+fn dummy_hash(cost: u32) -> String {
+    DUMMY_HASH.replacen("$10$", &format!("${cost:02}$"), 1)
 }
 
-/// A hash that somebody made elsewhere.
+/// Validates an imported hash.
 ///
 /// # Errors
-/// `InvalidRequest` where it is no hash of bcrypt, or one that costs too much.
+/// `InvalidRequest` if it is not a bcrypt hash, or if its cost is outside [`COSTS`].
 pub(super) fn import(hash: &str) -> Result<String, EngineError> {
     let known = ["$2a$", "$2b$", "$2y$"].iter().any(|prefix| hash.starts_with(prefix));
     let parts = HashParts::from_str(hash).ok();
@@ -118,7 +116,7 @@ pub(super) fn import(hash: &str) -> Result<String, EngineError> {
     }
 }
 
-fn is_whole(password: &str) -> bool {
+fn is_hashable(password: &str) -> bool {
     password.len() <= PASSWORD_BYTES_MAX && !password.contains('\0')
 }
 
@@ -142,9 +140,9 @@ mod tests {
         make(&Computed::default(), &Inline, password, [7; 16]).now_or_never().unwrap()
     }
 
-    /// Known answers that other implementations publish.
+    /// Test vectors that other implementations publish.
     #[test]
-    fn known_answers() {
+    fn test_vectors() {
         let cases = [
             ("U*U", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW"),
             ("U*U*", "$2a$05$CCCCCCCCCCCCCCCCCCCCC.VGOzA784oUp/Z0DY336zx7pLYAy0lwK"),
@@ -157,7 +155,7 @@ mod tests {
         }
     }
 
-    /// The form on disk: a change here locks everybody out.
+    /// Pins the stored format. A change locks out all existing users.
     #[test]
     fn golden_hash() {
         let hash = made("correct horse").unwrap();
@@ -165,20 +163,20 @@ mod tests {
         assert!(checks("correct horse", &hash) && !checks("correct horsf", &hash));
     }
 
-    /// THREATS row 23: nothing is cut off, and no hash is taken that is none.
+    /// No password is truncated, and a malformed hash causes no panic (RUSTSEC-2026-0199).
     #[test]
-    fn row_023_long_passwords_and_foreign_hashes() {
+    fn long_passwords_and_malformed_hashes_are_rejected() {
         let longest = "x".repeat(PASSWORD_BYTES_MAX);
         let hash = made(&longest).unwrap();
         assert!(checks(&longest, &hash));
-        assert!(!checks(&format!("{longest}y"), &hash), "what is longer is another password");
+        assert!(!checks(&format!("{longest}y"), &hash), "a longer password does not match");
         assert!(!checks(&"x".repeat(PASSWORD_BYTES_MAX - 1), &hash));
         for password in [format!("{longest}y"), "a\0a".into()] {
             assert!(made(&password).is_err());
         }
         let hash = made("a").unwrap();
         assert!(checks("a", &hash) && !checks("a\0a", &hash));
-        let valid = NOBODYS;
+        let valid = DUMMY_HASH;
         let wrong = [
             String::new(),
             valid[..59].to_owned(),
@@ -198,18 +196,17 @@ mod tests {
         assert_eq!(import(valid).unwrap(), valid);
     }
 
-    /// THREATS row 19: who is not there costs a whole hash, too.
+    /// CVE-2025-6011: skipping the hash for an unknown user reveals which users exist.
     #[test]
-    fn row_019_a_missing_user_costs_the_same_hash() {
-        assert_eq!(HashParts::from_str(NOBODYS).unwrap().get_cost(), COST);
+    fn an_unknown_user_costs_a_full_hash() {
+        assert_eq!(HashParts::from_str(DUMMY_HASH).unwrap().get_cost(), COST);
         let computed = Computed::default();
-        let answer = verify(&computed, &Inline, Zeroizing::new("password".into()), None, COST);
-        assert!(!answer.now_or_never().unwrap().unwrap());
+        let result = verify(&computed, &Inline, Zeroizing::new("password".into()), None, COST);
+        assert!(!result.now_or_never().unwrap().unwrap());
     }
 
-    /// What an earlier attempt came to counts for the same hash at the same cost alone.
     #[test]
-    fn another_hash_or_cost_is_another_check() {
+    fn a_result_is_reused_only_for_the_same_hash_and_cost() {
         let (computed, workers) = (Computed::default(), Counted::default());
         let known = Some("$2a$05$CCCCCCCCCCCCCCCCCCCCC.E5YPO9kmyuRGyh0XouQYb4YMJKvyOeW");
         for (hash, cost, checks) in
@@ -222,15 +219,14 @@ mod tests {
         }
     }
 
-    /// THREATS row 19: nor does a hash from elsewhere cost another time.
     #[test]
-    fn row_019_hashes_of_every_cost_take_as_long() {
+    fn padding_equalises_the_work_of_all_costs() {
         for highest in [COST, *COSTS.end()] {
             for cost in *COSTS.start()..=highest {
                 let rounds = |cost: u32| 1_u64 << cost;
-                let all = rounds(cost) + missing(cost, highest).map(rounds).sum::<u64>();
+                let all = rounds(cost) + padding_costs(cost, highest).map(rounds).sum::<u64>();
                 assert_eq!(all, rounds(highest));
-                assert_eq!(cost_of(&nobodys(cost)), cost);
+                assert_eq!(cost_of(&dummy_hash(cost)), cost);
             }
         }
     }

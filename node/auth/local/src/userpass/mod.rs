@@ -1,13 +1,13 @@
-//! Users with passwords.
+//! The userpass auth method: logins with a username and a password.
 //!
 //! ```text
-//! users/<name>    UserRecord: the hash of the password, and what a login yields
-//! hash-cost       CostRecord: what the most expensive hash here costs, and so every login
+//! users/<name>    UserRecord: the password hash and the token settings
+//! hash-cost       CostRecord: the highest bcrypt cost on this mount, which every login pays
 //! ```
 //!
-//! A name is what identifies somebody to policies and second factors, so it has one spelling: lower
-//! case, without anything that a reader could overlook. Who may not log in learns no more than
-//! that: a user who does not exist costs the same time and the same words as a wrong password.
+//! Policies and MFA identify a user by name, so each name has one canonical form: lower-case ASCII.
+//! To prevent user enumeration, an unknown user takes the same time and gets the same error as a
+//! wrong password.
 
 mod hash;
 mod login;
@@ -58,7 +58,7 @@ impl Userpass {
     }
 }
 
-/// Workers have nothing to show.
+/// `Workers` has no `Debug`.
 impl fmt::Debug for Userpass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Userpass").finish_non_exhaustive()

@@ -12,7 +12,7 @@ use super::{hash, name};
 /// Sets the password, or imports its hash.
 pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(), EngineError> {
     let name = name::check(cx.param("user"))?;
-    let mut record = UserRecord::load_known(cx.storage(), &name)?;
+    let mut record = UserRecord::load_existing(cx.storage(), &name)?;
     record.password_hash = match body.hash(cx.workers(), cx.request).await? {
         Some(hash) => hash,
         None => return Err(EngineError::invalid("missing password")),
@@ -20,7 +20,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(),
     record.store(cx.storage(), &name)
 }
 
-/// A password, in one of two forms.
+/// A password, or its hash.
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct PasswordBody {
     /// The password.
@@ -32,7 +32,7 @@ pub(super) struct PasswordBody {
 }
 
 impl PasswordBody {
-    /// The hash to store; none where neither form is there.
+    /// The hash to store, or `None` if neither field was sent.
     pub(super) async fn hash(
         self,
         workers: &dyn Workers,
@@ -40,7 +40,7 @@ impl PasswordBody {
     ) -> Result<Option<String>, EngineError> {
         let password = self.password.map(Zeroizing::new);
         let has_password = password.as_ref().is_some_and(|password| !password.is_empty());
-        // An empty form beside the other is one that a template left unfilled.
+        // Templates send both fields and leave one empty, so an empty one is ignored then.
         match (password, self.password_hash.filter(|hash| !(has_password && hash.is_empty()))) {
             (_, Some(_)) if has_password => {
                 Err(EngineError::invalid("specify only one of 'password' and 'password_hash'"))

@@ -1,6 +1,6 @@
 //! `users/:user/policies`: changes a user's token policies.
 
-use conclave_mount::fields::{TextList, present};
+use conclave_mount::fields::{StringList, present};
 use conclave_mount::{Context, EngineError};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -11,8 +11,8 @@ use super::record::UserRecord;
 /// Replaces the policies of the user's future tokens.
 pub(super) async fn write(mut cx: Context<'_>, body: PoliciesBody) -> Result<(), EngineError> {
     let name = name::check(cx.param("user"))?;
-    let mut record = UserRecord::load_known(cx.storage(), &name)?;
-    let TextList(policies) = body
+    let mut record = UserRecord::load_existing(cx.storage(), &name)?;
+    let StringList(policies) = body
         .token_policies
         .or(body.policies)
         .ok_or_else(|| EngineError::invalid("'token_policies' is required"))?;
@@ -24,8 +24,8 @@ pub(super) async fn write(mut cx: Context<'_>, body: PoliciesBody) -> Result<(),
 pub(super) struct PoliciesBody {
     /// Policies attached to the user's tokens.
     #[serde(default, deserialize_with = "present")]
-    token_policies: Option<TextList>,
+    token_policies: Option<StringList>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
-    policies: Option<TextList>,
+    policies: Option<StringList>,
 }

@@ -1,20 +1,22 @@
-//! What is stored about a user.
+//! The stored records of userpass.
 
 use conclave_mount::{EngineError, SWEEP_ROWS_MAX, Storage, TokenFields};
 use prost::Message;
 
 use super::hash;
 
-/// What the hashes here cost, where any costs more than our own. Tags are never reused.
+/// The mount's bcrypt cost. It is stored only while it exceeds [`hash::COST`]. Tags are never
+/// reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct CostRecord {
-    /// No hash costs more, in any view: else the time of a login would tell its user.
+    /// An upper bound for the cost of all hashes, at every revision. If a hash cost more, login
+    /// timing would reveal its user.
     #[prost(uint32, tag = "1")]
     highest: u32,
-    /// Whether some hash is known to cost as much. Until then the leader looks through the users.
+    /// Whether some hash is known to have that cost. While it is false, the leader scans the users.
     #[prost(bool, tag = "2")]
     is_needed: bool,
-    /// The last user that it has looked at; empty: none.
+    /// The last user scanned; empty at the start of a scan.
     #[prost(string, tag = "3")]
     after: String,
     /// The highest cost up to that user.
@@ -22,7 +24,6 @@ struct CostRecord {
     seen: u32,
 }
 
-/// Where it stands.
 const COST_ROW: &str = "hash-cost";
 
 impl CostRecord {
@@ -38,13 +39,13 @@ impl CostRecord {
     }
 }
 
-/// What every login of the mount costs.
+/// The bcrypt cost that every login on the mount pays.
 pub(super) fn cost(storage: &mut dyn Storage) -> Result<u32, EngineError> {
     Ok(CostRecord::load(storage)?.highest.max(hash::COST))
 }
 
-/// Looks at some more users, and behind the last one lowers the cost to that of their most expensive hash. It
-/// falls for all names at once, so it tells of none.
+/// Scans the next page of users. After the last page, it lowers the mount's cost to the highest one
+/// found. The cost changes for all usernames at once, so it reveals none.
 pub(super) fn lower_cost(storage: &mut dyn Storage) -> Result<(), EngineError> {
     let CostRecord { highest, is_needed, after, mut seen } = CostRecord::load(storage)?;
     if is_needed || highest <= hash::COST {
@@ -64,9 +65,9 @@ pub(super) fn lower_cost(storage: &mut dyn Storage) -> Result<(), EngineError> {
     next.store(storage)
 }
 
-/// Notes that a user's hash is about to have this cost. The mount's rises at once; whether it may fall is looked
-/// into from the first user on.
-fn note_cost(storage: &mut dyn Storage, name: &str, cost: u32) -> Result<(), EngineError> {
+/// Updates the mount's cost before a user's hash gets `cost`. An increase applies at once. If a
+/// decrease is possible, the scan restarts from the first user.
+fn update_cost(storage: &mut dyn Storage, name: &str, cost: u32) -> Result<(), EngineError> {
     let before = cost_of_user(storage, name)?;
     if before == cost || before.max(cost) <= hash::COST {
         return Ok(());
@@ -77,46 +78,49 @@ fn note_cost(storage: &mut dyn Storage, name: &str, cost: u32) -> Result<(), Eng
     if next == known { Ok(()) } else { next.store(storage) }
 }
 
-/// 0 where there is no such user, or one that cannot be read: that one can be deleted all the same.
+/// 0 for a missing user, and for a corrupt record, so that it can still be deleted.
 fn cost_of_user(storage: &mut dyn Storage, name: &str) -> Result<u32, EngineError> {
     let user = storage.get(&row(name))?.and_then(|entry| UserRecord::decode(entry.value).ok());
     Ok(user.map_or(0, |user| hash::cost_of(&user.password_hash)))
 }
 
-/// The directory of users.
+/// The storage directory of the users.
 pub(super) const USERS: &str = "users";
 
-/// One user. It has no `Debug`: the hash is secret. Tags are never reused.
+/// A user. It has no `Debug`, because the hash is secret. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[prost(skip_debug)]
 pub(super) struct UserRecord {
-    /// `$2b$10$…`
+    /// A bcrypt hash: `$2b$10$…`.
     #[prost(string, tag = "1")]
     pub(super) password_hash: String,
-    /// What a login yields.
+    /// The settings of the user's tokens.
     #[prost(message, required, tag = "2")]
     pub(super) token: TokenFields,
 }
 
 impl UserRecord {
-    /// The user whose canonical name this is.
+    /// Loads a user by canonical name.
     pub(super) fn load(storage: &mut dyn Storage, name: &str) -> Result<Option<Self>, EngineError> {
         storage.load(&row(name))
     }
 
-    /// The same for a change, which needs a user.
-    pub(super) fn load_known(storage: &mut dyn Storage, name: &str) -> Result<Self, EngineError> {
+    /// Loads a user who must exist.
+    pub(super) fn load_existing(
+        storage: &mut dyn Storage,
+        name: &str,
+    ) -> Result<Self, EngineError> {
         Self::load(storage, name)?
             .ok_or_else(|| EngineError::invalid("username does not exist; create the user first"))
     }
 
     pub(super) fn store(&self, storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
-        note_cost(storage, name, hash::cost_of(&self.password_hash))?;
+        update_cost(storage, name, hash::cost_of(&self.password_hash))?;
         Ok(storage.put(&row(name), self.encode_to_vec().into())?)
     }
 
     pub(super) fn remove(storage: &mut dyn Storage, name: &str) -> Result<(), EngineError> {
-        note_cost(storage, name, 0)?;
+        update_cost(storage, name, 0)?;
         Ok(storage.delete(&row(name))?)
     }
 }
@@ -129,7 +133,7 @@ fn row(name: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The layout on disk: a change here locks everybody out.
+    /// Pins the stored encoding. A change locks out all existing users.
     #[test]
     fn golden_layout() {
         let token = TokenFields { ttl_ms: 3, ..TokenFields::default() };

@@ -1,3 +1,5 @@
+//! Tests of userpass.
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -27,12 +29,12 @@ fn with_anna() -> Mount<Userpass> {
 
 fn log_in(mount: &mut Mount<Userpass>, name: &str, password: &Value) -> Result<Login, EngineError> {
     let body = json!({ "password": password }).to_string();
-    let answer = mount.call_raw(Operation::Write, &format!("login/{name}"), body.as_bytes(), &[]);
-    answer.map(|response| *response.login.expect("a login that succeeds yields a token"))
+    let result = mount.call_raw(Operation::Write, &format!("login/{name}"), body.as_bytes(), &[]);
+    result.map(|response| *response.login.expect("a login that succeeds yields a token"))
 }
 
 #[test]
-fn a_password_yields_what_the_user_says() {
+fn a_login_gets_the_users_token_settings() {
     let mut mount = with_anna();
     let login = log_in(&mut mount, "Anna", &json!("secret")).unwrap();
     assert_eq!((login.alias.as_str(), login.display_name.as_str()), ("anna", "anna"));
@@ -44,9 +46,9 @@ fn a_password_yields_what_the_user_says() {
     assert_eq!((login.ttl_ms, login.max_ttl_ms, login.kind), (3_600_000, 0, TokenKind::Default));
 }
 
-/// THREATS rows 20 and 21: whoever may not log in reads the same.
+/// CVE-2020-35177: differing errors reveal which users exist.
 #[test]
-fn row_020_wrong_passwords_and_unknown_users_have_one_answer() {
+fn wrong_passwords_and_unknown_users_get_the_same_error() {
     let mut mount = with_anna();
     let long = "secret".repeat(100);
     let tries = [
@@ -65,9 +67,9 @@ fn row_020_wrong_passwords_and_unknown_users_have_one_answer() {
     }
 }
 
-/// THREATS row 19: nothing is decided before a whole hash was computed.
+/// CVE-2025-6011: skipping the hash for an unknown user reveals which users exist.
 #[test]
-fn row_019_every_login_costs_one_hash() {
+fn every_login_costs_one_hash() {
     let counted = Arc::new(Counted::default());
     let mut mount = Mount::new(Userpass::new(counted.clone()), &[]);
     mount.write("users/anna", &json!({"password_hash": SECRET})).unwrap();
@@ -78,10 +80,9 @@ fn row_019_every_login_costs_one_hash() {
     }
 }
 
-/// THREATS row 19: the most expensive hash decides what every login costs, also of those who are not
-/// there, until the leader finds that it is gone.
+/// The cost stays high until a sweep finds that the most expensive hash is gone.
 #[test]
-fn row_019_the_highest_cost_is_everybodys() {
+fn every_login_pays_the_highest_cost() {
     let mut mount = with_anna();
     let cost = |mount: &mut Mount<Userpass>| super::record::cost(&mut mount.rows).unwrap();
     assert_eq!(cost(&mut mount), 10, "a cheap hash lowers nothing");
@@ -96,7 +97,7 @@ fn row_019_the_highest_cost_is_everybodys() {
 }
 
 #[test]
-fn the_cost_falls_to_that_of_the_hashes_that_are_left() {
+fn a_sweep_lowers_the_cost_to_that_of_the_remaining_hashes() {
     use conclave_mount::{SWEEP_ROWS_MAX, Storage};
     let mut mount = with_anna();
     let import = |mount: &mut Mount<Userpass>, name: &str, cost: u32| {
@@ -113,20 +114,20 @@ fn the_cost_falls_to_that_of_the_hashes_that_are_left() {
     import(&mut mount, "zoe", 12);
     assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 12]);
     import(&mut mount, "zoe", 4);
-    assert_eq!(swept(&mut mount), 12, "some users were not looked at yet");
+    assert_eq!(swept(&mut mount), 12, "the scan is not complete");
     import(&mut mount, "bert", 11);
-    assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 11], "none comes in unseen");
+    assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 11], "an import restarts the scan");
     mount.call_raw(Operation::Delete, "users/bert", b"", &[]).unwrap();
     assert_eq!([swept(&mut mount), swept(&mut mount)], [11, 10]);
 
-    // A row that says no more than the cost.
+    // A record with only the `highest` field.
     Storage::put(&mut mount.rows, "hash-cost", vec![0x08_u8, 12].into()).unwrap();
     assert_eq!([swept(&mut mount), swept(&mut mount)], [12, 10]);
 }
 
-/// THREATS row 22: no password is no password.
+/// CVE-2025-13357.
 #[test]
-fn row_022_an_empty_password_is_none() {
+fn an_empty_password_is_rejected() {
     let mut mount = with_anna();
     for body in [json!({}), json!({"password": ""}), json!({"password": "  "})] {
         for path in ["login/anna", "login/nobody", "users/new", "users/anna/password"] {
@@ -139,9 +140,9 @@ fn row_022_an_empty_password_is_none() {
     assert_eq!(null.code, ErrorCode::InvalidRequest);
 }
 
-/// THREATS row 24: no spelling makes a second user.
+/// CVE-2025-6013: a variant of a username must not create a second user.
 #[test]
-fn row_024_a_user_has_one_spelling() {
+fn variants_of_a_username_are_rejected() {
     let mut mount = with_anna();
     assert_eq!(mount.names(Operation::List, "users/", &[]).unwrap().0, ["anna"]);
     for name in ["ANNA", "Anna", "anna ", " anna", "an\u{200b}na", "\u{430}nna"] {
@@ -150,9 +151,8 @@ fn row_024_a_user_has_one_spelling() {
     }
 }
 
-/// THREATS row 86: the address counts at the login, in every form.
 #[test]
-fn row_086_a_login_keeps_to_its_networks() {
+fn a_login_respects_bound_cidrs() {
     let mut mount = with_anna();
     mount.write("users/anna", &json!({"token_bound_cidrs": "192.0.2.0/24"})).unwrap();
     for inside in ["192.0.2.1", "::ffff:192.0.2.1"] {
@@ -165,7 +165,7 @@ fn row_086_a_login_keeps_to_its_networks() {
         for password in ["secret", "wrong"] {
             let error = log_in(&mut mount, "anna", &json!(password)).unwrap_err();
             assert_eq!(error.code, ErrorCode::PermissionDenied);
-            assert_eq!(error.message, "permission denied", "nobody outside learns which is right");
+            assert_eq!(error.message, "permission denied", "it does not reveal a valid password");
         }
     }
     let wrong = mount.write("users/anna", &json!({"token_bound_cidrs": "010.0.0.1"}));
@@ -195,7 +195,7 @@ fn a_user_is_read_back_without_the_password() {
 }
 
 #[test]
-fn old_names_of_fields_are_known_and_new_ones_win() {
+fn deprecated_fields_work_and_current_ones_override_them() {
     let mut mount = with_anna();
     let old = json!({"policies": "a,B", "ttl": 60, "max_ttl": "2m", "bound_cidrs": ["10.0.0.0/8"]});
     mount.write("users/anna", &old).unwrap();
@@ -209,7 +209,7 @@ fn old_names_of_fields_are_known_and_new_ones_win() {
 }
 
 #[test]
-fn passwords_and_policies_change_apart() {
+fn passwords_and_policies_are_updated_separately() {
     let mut mount = with_anna();
     mount.write("users/anna/password", &json!({"password": "other"})).unwrap();
     assert!(log_in(&mut mount, "anna", &json!("secret")).is_err());
@@ -228,7 +228,7 @@ fn passwords_and_policies_change_apart() {
 }
 
 #[test]
-fn an_empty_form_of_a_password_counts_for_nothing_beside_the_other() {
+fn an_empty_password_or_hash_is_ignored_if_the_other_is_set() {
     let mut mount = with_anna();
     let mut set = |password: &str, hash: &str| {
         mount.write("users/anna", &json!({"password": password, "password_hash": hash}))?;
@@ -240,7 +240,7 @@ fn an_empty_form_of_a_password_counts_for_nothing_beside_the_other() {
 }
 
 #[test]
-fn users_come_and_go() {
+fn users_are_created_listed_and_deleted() {
     let mut mount = mount();
     let none = mount.names(Operation::List, "users/", &[]).unwrap_err();
     assert_eq!((none.code, none.message.as_str()), (ErrorCode::NotFound, ""));
@@ -260,7 +260,7 @@ fn users_come_and_go() {
 }
 
 #[test]
-fn only_the_login_is_public_and_wrong_paths_are_told_apart() {
+fn only_login_is_public_and_unknown_routes_are_404_or_405() {
     let mut mount = mount();
     let options = &mount.view.options;
     let routes = mount.engine.routes(options);
@@ -292,16 +292,15 @@ impl Workers for Full {
 }
 
 #[test]
-fn too_many_logins_at_once_are_told_to_try_again() {
+fn a_full_worker_queue_returns_busy() {
     let mut mount = Mount::new(Userpass::new(Arc::new(Full)), &[]);
     let error = log_in(&mut mount, "anna", &json!("secret")).unwrap_err();
     assert_eq!(error.code, ErrorCode::Busy);
 }
 
-/// THREATS rows 55 and 71: every documented field with every wrong type, and no error that repeats
-/// what was sent.
+/// Tries each documented field with each wrong type.
 #[test]
-fn row_055_wrong_types_are_refused_without_an_echo() {
+fn wrong_types_are_rejected_without_echoing_the_value() {
     let user = [
         "password",
         "password_hash",
@@ -326,7 +325,7 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
             let Err(error) = mount.call_raw(Operation::Write, path, body.as_bytes(), &[]) else {
                 continue;
             };
-            // A password of the right type is no more than a wrong one.
+            // A password of a valid type is simply a wrong password.
             let sent = body.strip_prefix(r#"{"password":"#).unwrap_or("null");
             let is_text = !sent.starts_with(['n', '[', '{']);
             let denied =
@@ -338,12 +337,12 @@ fn row_055_wrong_types_are_refused_without_an_echo() {
 }
 
 #[test]
-fn routes_tell_of_the_fields_that_are_read() {
+fn route_descriptions_match_the_handlers() {
     check_routes(&mut mount());
 }
 
 #[test]
-fn a_damaged_user_is_a_fault_and_never_panics() {
+fn a_corrupt_user_is_an_internal_error() {
     let mut mount = with_anna();
     mount.write("users/bert", &json!({"password_hash": SECRET})).unwrap();
     mount.rows.rows.insert("users/anna".into(), vec![0xff; 9].into());

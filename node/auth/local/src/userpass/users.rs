@@ -1,6 +1,6 @@
 //! `users/` and `users/:user`: user management.
 
-use conclave_mount::fields::{DurationMs, TextList, present};
+use conclave_mount::fields::{DurationMs, StringList, present};
 use conclave_mount::{
     Context, EngineError, Response, TokenFields, TokenFieldsBody, TokenFieldsView,
 };
@@ -55,23 +55,23 @@ pub(super) struct UserBody {
     token: TokenFieldsBody,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
-    policies: Option<TextList>,
+    policies: Option<StringList>,
     /// Deprecated alias of `token_ttl`.
     ttl: Option<DurationMs>,
     /// Deprecated alias of `token_max_ttl`.
     max_ttl: Option<DurationMs>,
     /// Deprecated alias of `token_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
-    bound_cidrs: Option<TextList>,
+    bound_cidrs: Option<StringList>,
 }
 
 impl UserBody {
     /// Applies the token settings and returns the password fields. A field overrides its alias.
     fn apply(self, token: &mut TokenFields) -> Result<PasswordBody, EngineError> {
-        if let Some(TextList(policies)) = self.policies {
+        if let Some(StringList(policies)) = self.policies {
             token.set_policies(policies)?;
         }
-        if let Some(TextList(networks)) = self.bound_cidrs {
+        if let Some(StringList(networks)) = self.bound_cidrs {
             token.set_bound_cidrs(networks)?;
         }
         if let Some(DurationMs(ms)) = self.ttl {

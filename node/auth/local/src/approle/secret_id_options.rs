@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, TextList, TextMap, Whole, present};
+use conclave_mount::fields::{DurationMs, Integer, StringList, StringMap, present};
 use conclave_mount::{EngineError, Request};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -12,29 +12,29 @@ use super::record::RoleRecord;
 use super::secret_id::SecretIdRecord;
 use super::settings::check_networks;
 
-/// Every token of the secret id carries it.
+/// The metadata is copied into each token of the secret ID.
 const METADATA_BYTES_MAX: usize = 4096;
 
 #[derive(Deserialize, JsonSchema)]
-pub(super) struct TermsBody {
+pub(super) struct OptionsBody {
     /// Metadata attached to each token: an object, or a string that holds one.
     #[serde(default, deserialize_with = "present")]
-    #[schemars(with = "Option<TextMap>")]
+    #[schemars(with = "Option<StringMap>")]
     metadata: Option<Value>,
     /// CIDR blocks from which clients can log in. Must be a subset of the role's.
     #[serde(default, deserialize_with = "present")]
-    cidr_list: Option<TextList>,
+    cidr_list: Option<StringList>,
     /// CIDR blocks from which tokens can be used. Must be a subset of the role's.
     #[serde(default, deserialize_with = "present")]
-    token_bound_cidrs: Option<TextList>,
+    token_bound_cidrs: Option<StringList>,
     /// Number of logins that the secret ID allows, up to the role's limit.
-    num_uses: Option<Whole>,
+    num_uses: Option<Integer>,
     /// TTL of the secret ID, up to the role's limit.
     ttl: Option<DurationMs>,
 }
 
 /// A validated request that is not yet checked against the role.
-pub(super) struct Terms {
+pub(super) struct Options {
     metadata: BTreeMap<String, String>,
     login_cidrs: Vec<String>,
     token_cidrs: Vec<String>,
@@ -42,21 +42,21 @@ pub(super) struct Terms {
     ttl_ms: Option<u64>,
 }
 
-impl Terms {
-    pub(super) fn parse(body: TermsBody) -> Result<Self, EngineError> {
-        let TextList(login_cidrs) = body.cidr_list.unwrap_or_default();
-        let TextList(token_cidrs) = body.token_bound_cidrs.unwrap_or_default();
+impl Options {
+    pub(super) fn parse(body: OptionsBody) -> Result<Self, EngineError> {
+        let StringList(login_cidrs) = body.cidr_list.unwrap_or_default();
+        let StringList(token_cidrs) = body.token_bound_cidrs.unwrap_or_default();
         Ok(Self {
             metadata: body.metadata.map(read_metadata).transpose()?.unwrap_or_default(),
             login_cidrs: check_networks("cidr_list", login_cidrs)?,
             token_cidrs: check_networks("token_bound_cidrs", token_cidrs)?,
-            uses: body.num_uses.map(|Whole(uses)| uses),
+            uses: body.num_uses.map(|Integer(uses)| uses),
             ttl_ms: body.ttl.map(|DurationMs(ms)| ms),
         })
     }
 
-    /// The record of a secret id on these terms, within what the role allows. `epoch`: the cluster's.
-    pub(super) fn agree(
+    /// Checks the request against the role's limits, and returns the record of the new secret ID.
+    pub(super) fn into_record(
         self,
         role: &RoleRecord,
         request: &Request,
@@ -80,7 +80,7 @@ impl Terms {
             metadata: self.metadata,
             uses_epoch: if uses_left > 0 { epoch } else { 0 },
         };
-        if !record.keeps_to(role)? {
+        if !record.is_within(role)? {
             return Err(EngineError::invalid(
                 "CIDR blocks on the secret ID should be a subset of CIDR blocks on the role",
             ));
@@ -89,16 +89,17 @@ impl Terms {
     }
 }
 
-/// What was asked for, or else the role's own; none where the role allows less. 0 stands for no bound.
-fn within(asked: Option<u64>, role: u64) -> Option<u64> {
-    match asked {
+/// The requested limit, or the role's by default. `None` if it exceeds the role's. 0 means
+/// unlimited.
+fn within(requested: Option<u64>, role: u64) -> Option<u64> {
+    match requested {
         None => Some(role),
-        Some(asked) if role == 0 || (1..=role).contains(&asked) => Some(asked),
+        Some(requested) if role == 0 || (1..=role).contains(&requested) => Some(requested),
         Some(_) => None,
     }
 }
 
-/// An object, its text, or `a=b,c=d`.
+/// Accepts an object, a string with its JSON, or `a=b,c=d`.
 fn read_metadata(value: Value) -> Result<BTreeMap<String, String>, EngineError> {
     let wrong = || {
         EngineError::invalid(format!(
@@ -109,10 +110,12 @@ fn read_metadata(value: Value) -> Result<BTreeMap<String, String>, EngineError> 
     let metadata = match value {
         Value::String(text) if text.trim().is_empty() => BTreeMap::new(),
         Value::String(text) => match serde_json::from_str(&text) {
-            Ok(TextMap(pairs)) => pairs,
+            Ok(StringMap(pairs)) => pairs,
             Err(_) => read_pairs(&text).ok_or_else(wrong)?,
         },
-        value => serde_json::from_value(value).map(|TextMap(pairs)| pairs).map_err(|_| wrong())?,
+        value => {
+            serde_json::from_value(value).map(|StringMap(pairs)| pairs).map_err(|_| wrong())?
+        }
     };
     let bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
     if bytes > METADATA_BYTES_MAX { Err(wrong()) } else { Ok(metadata) }

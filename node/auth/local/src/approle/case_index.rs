@@ -1,8 +1,8 @@
-//! Role names ignore case, and new roles are stored in lower case.
+//! Resolves role names without regard to case. New roles are stored in lower case.
 //!
-//! Version 0.1.0 stored names as they were sent. Those roles keep their names, and the leader indexes
-//! them once, so that every spelling finds them. Stored names that differ only in case stay separate
-//! roles, each under its exact spelling.
+//! Version 0.1.0 stored names as they were sent. Those roles keep their names, and the leader
+//! indexes them once by their lower-case form. Stored names that differ only in case stay separate
+//! roles, and each is found only by its exact name.
 
 use conclave_mount::{EngineError, SWEEP_ROWS_MAX, Storage};
 use prost::Message;
@@ -10,13 +10,14 @@ use prost::Message;
 use super::record::ROLES;
 use super::roles::check_name;
 
-const SPELLINGS: &str = "spellings";
+/// The storage directory of the index, by lower-case name.
+const INDEX: &str = "spellings";
 const PROGRESS: &str = "spellings-indexed";
 
 /// The stored names that fold to one name. Deleting a role leaves its name here, so that a repeated
 /// delete cannot reach another of them. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-struct SpellingsRecord {
+struct IndexRecord {
     #[prost(string, repeated, tag = "1")]
     names: Vec<String>,
 }
@@ -30,14 +31,13 @@ struct ProgressRecord {
     done: bool,
 }
 
-/// The name under which the role that `name` means is stored, or would be.
+/// The name under which the role `name` is stored, or would be created.
 pub(super) fn stored_name(storage: &mut dyn Storage, name: &str) -> Result<String, EngineError> {
     if check_name(name).is_err() || exists(storage, name)? {
         return Ok(name.to_owned());
     }
     let folded = name.to_ascii_lowercase();
-    let SpellingsRecord { names } =
-        storage.load(&format!("{SPELLINGS}/{folded}"))?.unwrap_or_default();
+    let IndexRecord { names } = storage.load(&format!("{INDEX}/{folded}"))?.unwrap_or_default();
     Ok(match names.as_slice() {
         [only] if exists(storage, only)? => only.clone(),
         [_, _, ..] if names.iter().any(|stored| stored == name) => name.to_owned(),
@@ -46,7 +46,7 @@ pub(super) fn stored_name(storage: &mut dyn Storage, name: &str) -> Result<Strin
 }
 
 /// Indexes the next page of roles, until all are indexed.
-pub(super) fn index_some(storage: &mut dyn Storage) -> Result<(), EngineError> {
+pub(super) fn index_next_page(storage: &mut dyn Storage) -> Result<(), EngineError> {
     let ProgressRecord { after, done } = storage.load(PROGRESS)?.unwrap_or_default();
     if done {
         return Ok(());
@@ -57,8 +57,8 @@ pub(super) fn index_some(storage: &mut dyn Storage) -> Result<(), EngineError> {
     }
     for name in page.names.iter().filter(|name| name.contains(char::is_uppercase)) {
         let folded = name.to_ascii_lowercase();
-        let row = format!("{SPELLINGS}/{folded}");
-        let mut record: SpellingsRecord = storage.load(&row)?.unwrap_or_default();
+        let row = format!("{INDEX}/{folded}");
+        let mut record: IndexRecord = storage.load(&row)?.unwrap_or_default();
         if record.names.is_empty() && exists(storage, &folded)? {
             record.names.push(folded);
         }
@@ -80,8 +80,8 @@ mod tests {
 
     #[test]
     fn golden_layout() {
-        let spellings = SpellingsRecord { names: vec!["A".into()] };
-        assert_eq!(hex::encode(spellings.encode_to_vec()), "0a0141");
+        let index = IndexRecord { names: vec!["A".into()] };
+        assert_eq!(hex::encode(index.encode_to_vec()), "0a0141");
         let progress = ProgressRecord { after: Some("a".into()), done: true };
         assert_eq!(hex::encode(progress.encode_to_vec()), "0a01611001");
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, Whole};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, Pairs, StringList};
 use conclave_mount::{
     Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
 };
@@ -83,39 +83,39 @@ pub(crate) struct RoleRequest {
     /// The display name of tokens. Defaults to the role's name.
     display_name: Option<String>,
     /// Deprecated: globs for the common name, or a DNS or email name.
-    allowed_names: Option<TextList>,
+    allowed_names: Option<StringList>,
     /// Globs for the common name.
-    allowed_common_names: Option<TextList>,
+    allowed_common_names: Option<StringList>,
     /// Globs, of which one must match a DNS name.
-    allowed_dns_sans: Option<TextList>,
+    allowed_dns_sans: Option<StringList>,
     /// Globs, of which one must match an email address.
-    allowed_email_sans: Option<TextList>,
+    allowed_email_sans: Option<StringList>,
     /// Globs, of which one must match a URI.
-    allowed_uri_sans: Option<TextList>,
+    allowed_uri_sans: Option<StringList>,
     /// Globs, of which one must match an organization.
-    allowed_organizations: Option<TextList>,
+    allowed_organizations: Option<StringList>,
     /// Globs, of which one must match an organizational unit.
-    allowed_organizational_units: Option<TextList>,
+    allowed_organizational_units: Option<StringList>,
     /// Extensions that must all match, as `OID:GLOB` or `hex:OID:GLOB`.
-    required_extensions: Option<TextList>,
+    required_extensions: Option<StringList>,
     /// OIDs of extensions to copy into the token's metadata.
-    allowed_metadata_extensions: Option<TextList>,
+    allowed_metadata_extensions: Option<StringList>,
     /// Metadata for the entity alias.
     alias_metadata: Option<Pairs>,
     /// Check the client's certificate with OCSP.
-    ocsp_enabled: Option<Flag>,
+    ocsp_enabled: Option<Boolean>,
     /// Additional certificates that may sign OCSP responses, in PEM.
     ocsp_ca_certificates: Option<String>,
     /// Responder URLs to use instead of those in the certificate.
-    ocsp_servers_override: Option<TextList>,
+    ocsp_servers_override: Option<StringList>,
     /// Allow the login if the status cannot be determined.
-    ocsp_fail_open: Option<Flag>,
+    ocsp_fail_open: Option<Boolean>,
     /// Require a good status from every responder instead of one.
-    ocsp_query_all_servers: Option<Flag>,
+    ocsp_query_all_servers: Option<Boolean>,
     /// The maximum age of a response; 0 means no limit.
     ocsp_this_update_max_age: Option<DurationMs>,
     /// Retries per responder. Defaults to 4.
-    ocsp_max_retries: Option<Whole>,
+    ocsp_max_retries: Option<Integer>,
     /// Deprecated: use `token_ttl`.
     lease: Option<DurationMs>,
     #[serde(flatten)]

@@ -1,6 +1,6 @@
 //! `config/`, `reset/` and `reload/`.
 
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError, JobFailure, Json, Response};
 use prost::Message;
 use schemars::JsonSchema;
@@ -25,7 +25,7 @@ pub(crate) struct WriteRequest {
     /// That user's password. It is never returned.
     password: Option<String>,
     /// The roles that may use this connection. `*` matches any text.
-    allowed_roles: Option<TextList>,
+    allowed_roles: Option<StringList>,
     /// Whether to log in before saving. Defaults to true.
     verify_connection: Option<bool>,
     /// The password policy for generated passwords.
@@ -167,7 +167,7 @@ impl WriteRequest {
             return Err(EngineError::invalid("'rotation_policy' is not supported"));
         }
         update(&mut connection.plugin_version, self.plugin_version);
-        update(&mut connection.allowed_roles, self.allowed_roles.map(|TextList(roles)| roles));
+        update(&mut connection.allowed_roles, self.allowed_roles.map(|StringList(roles)| roles));
         update(&mut connection.skips_verification, self.verify_connection.map(|verify| !verify));
         update(&mut connection.password_policy, self.password_policy);
         update(&mut connection.skips_import_rotation, self.skip_static_role_import_rotation);

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use conclave_mount::EngineError;
-use conclave_mount::fields::{DurationMs, Flag};
+use conclave_mount::fields::{Boolean, DurationMs};
 use regex::{Captures, Regex};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,8 +43,8 @@ impl Details {
     }
 
     pub(crate) fn flag(&self, name: &str) -> Result<bool, EngineError> {
-        let flag = self.get(name).map_or(Ok(Flag(false)), Flag::deserialize);
-        flag.map(|Flag(flag)| flag).map_err(|_| expected(name, "true or false"))
+        let flag = self.get(name).map_or(Ok(Boolean(false)), Boolean::deserialize);
+        flag.map(|Boolean(flag)| flag).map_err(|_| expected(name, "true or false"))
     }
 
     pub(crate) fn integer(&self, name: &str) -> Result<i64, EngineError> {

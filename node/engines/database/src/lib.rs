@@ -64,7 +64,7 @@ pub fn engine() -> Router {
         ])
         .job("rotate-root/:name", root_rotation::run)
         .job("rotate-role/:name", static_roles::run)
-        .with_undone(undone::rotations)
+        .with_undone_changes(undone::rotations)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
         .with_credential(credentials::describe)

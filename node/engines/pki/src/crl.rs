@@ -49,7 +49,7 @@ settings! {
             /// The longest that a delta CRL may lag. Delta CRLs are always current.
             4 delta_rebuild_interval = "15m",
         }
-        Flag {
+        Boolean {
             /// Publish empty CRLs.
             5 disable,
             /// Answer OCSP requests with `unauthorized`.

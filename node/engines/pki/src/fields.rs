@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use conclave_mount::fields::Flag;
+use conclave_mount::fields::Boolean;
 use conclave_mount::{Context, EngineError, Response, format_time, parse_duration};
 use ipnet::IpNet;
 use serde_json::{Map, Value, json};
@@ -42,8 +42,8 @@ pub(crate) fn given(field: &Option<String>) -> Option<&str> {
     field.as_deref().filter(|text| !text.is_empty())
 }
 
-pub(crate) fn is_set(flag: Option<Flag>) -> bool {
-    flag == Some(Flag(true))
+pub(crate) fn is_set(flag: Option<Boolean>) -> bool {
+    flag == Some(Boolean(true))
 }
 
 pub(crate) fn networks(texts: &[String], field: &str) -> Result<Vec<IpNet>> {

@@ -50,7 +50,7 @@ pub fn engine() -> Router {
         .serving(acme::routes())
         .on_local_revoke(routes::revoke::lease)
         .with_credential(|lease| Some(routes::revoke::serial_of(lease)))
-        .with_undone(store::revocations::undone)
+        .with_undone_changes(store::revocations::undone)
         .local_job(crl::JOB, crl::job)
         .local_job(gauges::JOB, gauges::job)
         .local_job(tidy::STEP_JOB, tidy::step)

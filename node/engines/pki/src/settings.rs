@@ -45,7 +45,7 @@ macro_rules! settings {
         #[derive(Clone, PartialEq, prost::Message, serde::Serialize, schemars::JsonSchema)]
         pub(crate) struct $record { $($fields)* }
     };
-    (@record $head:tt $done:tt Flag $($rest:tt)*) => {
+    (@record $head:tt $done:tt Boolean $($rest:tt)*) => {
         settings!(@fields $head $done bool required bool, $($rest)*);
     };
     (@record $head:tt $done:tt Text $($rest:tt)*) => {
@@ -70,7 +70,7 @@ macro_rules! settings {
     };
 }
 
-pub(crate) use conclave_mount::fields::{DurationMs as Seconds, Flag, TextList as List};
+pub(crate) use conclave_mount::fields::{Boolean, DurationMs as Seconds, StringList as List};
 pub(crate) use settings;
 pub(crate) type Text = String;
 pub(crate) type Integer = i64;
@@ -86,7 +86,7 @@ impl<T> Setting<T> for T {
     }
 }
 
-impl Setting<bool> for Flag {
+impl Setting<bool> for Boolean {
     fn value(self) -> bool {
         self.0
     }

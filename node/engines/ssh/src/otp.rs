@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError, Json, Lease, NewLease, Response};
 use conclave_x509::Hash;
 use schemars::JsonSchema;
@@ -36,7 +36,7 @@ pub(crate) struct OpenRoles {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct OpenRolesRequest {
     /// The roles that allow any address, whatever their CIDR blocks.
-    roles: TextList,
+    roles: StringList,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -83,7 +83,7 @@ pub(crate) async fn generate(
     cx.store(&row(&key), &Password { username, ip: ip.to_string(), role_name: role_name.into() })?;
     let [ttl_ms, max_ttl_ms] = [role.ttl, role.max_ttl].map(|seconds| seconds.saturating_mul(1000));
     let lease = NewLease { ttl_ms, max_ttl_ms, private: row(&key).into(), ..NewLease::default() };
-    Ok(Response::json(&data)?.lend(lease))
+    Ok(Response::json(&data)?.with_lease(lease))
 }
 
 pub(crate) async fn verify(

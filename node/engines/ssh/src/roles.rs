@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, Pairs, WholeList};
+use conclave_mount::fields::{DurationMs, IntegerList, Pairs, nullable};
 use conclave_mount::{Context, EngineError, Networks, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -255,12 +255,6 @@ impl Role {
     }
 }
 
-fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
-    field: D,
-) -> Result<T, D::Error> {
-    Ok(Option::deserialize(field)?.unwrap_or_default())
-}
-
 fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<u64, D::Error> {
     Ok(Option::<DurationMs>::deserialize(field)?.map_or(0, |ms| ms.0.div_ceil(1000)))
 }
@@ -270,5 +264,5 @@ fn pairs<'de, D: Deserializer<'de>>(field: D) -> Result<BTreeMap<String, String>
 }
 
 fn integers<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<u64>, D::Error> {
-    nullable(field).map(|WholeList(integers)| integers)
+    nullable(field).map(|IntegerList(integers)| integers)
 }

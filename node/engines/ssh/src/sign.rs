@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_mount::fields::{DurationMs, Pairs, TextList};
+use conclave_mount::fields::{DurationMs, Pairs, StringList};
 use conclave_mount::pattern::{check_comparisons, substitute};
 use conclave_mount::{Context, EngineError, Json};
 use conclave_x509::{Hash, KeyType, PrivateKey};
@@ -29,7 +29,7 @@ struct ClaimsRequest {
     /// `user` (the default) or `host`.
     cert_type: Option<String>,
     /// User or host names. Defaults to the role's `default_user`.
-    valid_principals: Option<TextList>,
+    valid_principals: Option<StringList>,
     /// The ID that sshd logs. Needs the role's `allow_user_key_ids`.
     key_id: Option<String>,
     /// The certificate's lifetime. Defaults to the role's.
@@ -187,12 +187,12 @@ fn principals(
     cx: &mut Context<'_>,
     role: &Role,
     kind: CertType,
-    requested: Option<TextList>,
+    requested: Option<StringList>,
 ) -> Result<BTreeSet<String>, EngineError> {
     // OpenSSH splits some principals at commas, so the entries of a JSON list are split too.
     let requested = match requested.filter(|list| !list.0.is_empty() || role.allow_empty_principals)
     {
-        Some(TextList(list)) => list.join(","),
+        Some(StringList(list)) => list.join(","),
         None if kind == CertType::Host => String::new(),
         None => role
             .render(cx, &role.default_user, role.default_user_template)?

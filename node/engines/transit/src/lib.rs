@@ -75,5 +75,5 @@ pub fn engine() -> Router {
             post("cache-config", "Store a cache size; it has no effect.", config::write_cache),
         ])
         .local_job("rotate/:name", keys::auto_rotate)
-        .with_undone(key::store::undone)
+        .with_undone_changes(key::store::undone)
 }

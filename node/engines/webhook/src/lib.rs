@@ -30,7 +30,7 @@ pub fn engine() -> Router {
             post("rotate-role/:name", "Rotate an account's credential.", static_roles::rotate),
         ])
         .job("accounts/:name", static_roles::run)
-        .with_undone(static_roles::undone)
+        .with_undone_changes(static_roles::undone)
         .on_renew(dynamic::renew)
         .on_revoke(dynamic::revoke)
         .with_credential(dynamic::describe)

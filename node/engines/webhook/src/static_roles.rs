@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{Context, EngineError, Json, Response, Storage, Undone, format_time};
+use conclave_mount::{Context, EngineError, Json, Response, Storage, UndoneChanges, format_time};
 use conclave_provider::{
     Map, Rotated, Schedule, Secret, Setting, existing, make_uuid, require, settings,
 };
@@ -113,8 +113,11 @@ pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 /// Reports the credentials that were rotated after a backup.
-pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
-    Undone::each_row(storage, "accounts", |name, account: Account| {
+pub(crate) fn undone(
+    storage: &mut dyn Storage,
+    undone: &mut UndoneChanges,
+) -> Result<(), EngineError> {
+    UndoneChanges::each_row(storage, "accounts", |name, account: Account| {
         undone.add_rotation(&format!("static-roles/{name}"), account.rotated_ms);
     })
 }

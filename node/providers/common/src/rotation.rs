@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError, ErrorCode, Storage, Undone};
+use conclave_mount::{Context, EngineError, ErrorCode, Storage, UndoneChanges};
 use prost::{Message, Oneof};
 
 use crate::{Schedule, Secret};
@@ -174,11 +174,11 @@ pub fn is_running(cx: &mut Context<'_>, job: &str) -> Result<bool, EngineError> 
 ///
 /// # Errors
 /// As a read.
-pub fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+pub fn undone(storage: &mut dyn Storage, undone: &mut UndoneChanges) -> Result<(), EngineError> {
     if let Some(rotation) = storage.load::<Rotation>(ROOT)? {
         undone.add_rotation("config", rotation.last_ms);
     }
-    Undone::each_row(storage, "rotation/static", |name, rotation: Rotation| {
+    UndoneChanges::each_row(storage, "rotation/static", |name, rotation: Rotation| {
         undone.add_rotation(&format!("static-roles/{name}"), rotation.last_ms);
     })
 }

@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::time::Duration;
 
 use conclave_mount::EngineError;
-use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList};
+use conclave_mount::fields::{Boolean, DurationMs, Pairs, StringList};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -116,9 +116,9 @@ macro_rules! conversions {
 conversions! {
     String: |text: String| trimmed(&text),
     Secret: |text: String| Secret(trimmed(&text)),
-    bool: |flag: Flag| flag.0,
+    bool: |flag: Boolean| flag.0,
     i64: |number: i64| number,
-    List: |list: TextList| List(list.0),
+    List: |list: StringList| List(list.0),
     Map: |pairs: Pairs| Map(pairs.0),
     Seconds: |duration: DurationMs| duration.into(),
 }

@@ -1,7 +1,7 @@
 //! Label selectors for namespaces.
 
 use conclave_mount::EngineError;
-use conclave_mount::fields::TextMap;
+use conclave_mount::fields::StringMap;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -12,7 +12,7 @@ use crate::document;
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Selector {
-    match_labels: Option<TextMap>,
+    match_labels: Option<StringMap>,
     #[serde(default)]
     match_expressions: Vec<Requirement>,
 }

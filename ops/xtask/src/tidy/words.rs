@@ -35,9 +35,11 @@ const FIXED: &[&str] = &[
     "GreetReply",
     "GreetRequest",
     "borrower_client_token",
+    "borrower_entity_id",
     "caretakers",
     "greet",
     "greetings",
+    "lends_outside",
     "pace",
     "plant",
 ];

@@ -3,7 +3,7 @@
 mod record;
 
 use conclave_jose::Algorithm;
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError, Json, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,7 @@ pub(crate) struct ConfigRequest {
     /// `query` (default) or `form_post`.
     oidc_response_mode: Option<String>,
     /// `code` (default), or `id_token`, which requires the `form_post` mode.
-    oidc_response_types: Option<TextList>,
+    oidc_response_types: Option<StringList>,
     /// URL of a JSON Web Key Set.
     jwks_url: Option<String>,
     /// CA certificates for `jwks_url`, in PEM format; the system's by default.
@@ -38,9 +38,9 @@ pub(crate) struct ConfigRequest {
     /// Several key sets, each an object with `jwks_url` and `jwks_ca_pem`.
     jwks_pairs: Option<Vec<JwksPair>>,
     /// Public keys or certificates in PEM format.
-    jwt_validation_pubkeys: Option<TextList>,
+    jwt_validation_pubkeys: Option<StringList>,
     /// Allowed signature algorithms; all RSA, ECDSA and EdDSA algorithms by default.
-    jwt_supported_algs: Option<TextList>,
+    jwt_supported_algs: Option<StringList>,
     /// The required `iss` claim of a JWT login.
     bound_issuer: Option<String>,
     /// The role of a login that names none.
@@ -50,7 +50,7 @@ pub(crate) struct ConfigRequest {
     /// Move a `namespace` parameter from the redirect URI into the OAuth state; true by default.
     namespace_in_state: Option<bool>,
     /// Stored for compatibility. Certificates with unknown critical extensions are always refused.
-    unsupported_critical_cert_extensions: Option<TextList>,
+    unsupported_critical_cert_extensions: Option<StringList>,
 }
 
 #[derive(Serialize, JsonSchema)]

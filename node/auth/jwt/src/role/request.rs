@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_mount::fields::{DurationMs, Flag, Pairs, TextList, present};
+use conclave_mount::fields::{Boolean, DurationMs, Pairs, StringList, present};
 use conclave_mount::{DeprecatedTokenFields, EngineError, TokenFieldsBody, parse_duration};
 use schemars::JsonSchema;
 use serde::de::Error;
@@ -19,7 +19,7 @@ pub(crate) struct RoleRequest {
     role_type: Option<String>,
     /// The `aud` claim must contain one of these. Required for a JWT that has that claim.
     #[serde(default, deserialize_with = "present")]
-    bound_audiences: Option<TextList>,
+    bound_audiences: Option<StringList>,
     /// The required `sub` claim.
     bound_subject: Option<String>,
     /// Required claims, each with a value or a list of allowed values. A name that starts with `/` is
@@ -32,7 +32,7 @@ pub(crate) struct RoleRequest {
     /// The claim that identifies the user and names the entity alias.
     user_claim: Option<String>,
     /// Treat `user_claim` as a JSON pointer.
-    user_claim_json_pointer: Option<Flag>,
+    user_claim_json_pointer: Option<Boolean>,
     /// The claim with the user's groups, which name group aliases.
     groups_claim: Option<String>,
     /// Claims to copy, each with its key in the token's and the entity alias's metadata.
@@ -48,15 +48,15 @@ pub(crate) struct RoleRequest {
     not_before_leeway: Option<Seconds>,
     /// The allowed `redirect_uri` values of a browser login.
     #[serde(default, deserialize_with = "present")]
-    allowed_redirect_uris: Option<TextList>,
+    allowed_redirect_uris: Option<StringList>,
     /// Scopes to request in addition to `openid`.
     #[serde(default, deserialize_with = "present")]
-    oidc_scopes: Option<TextList>,
+    oidc_scopes: Option<StringList>,
     /// The longest time since the user last authenticated at the provider.
     #[schemars(with = "Option<DurationMs>")]
     max_age: Option<Seconds>,
     /// Stored for compatibility. Tokens and claims are never logged.
-    verbose_oidc_logging: Option<Flag>,
+    verbose_oidc_logging: Option<Boolean>,
     /// Stored for compatibility. It is not copied to entity aliases.
     alias_metadata: Option<Pairs>,
     #[serde(flatten)]
@@ -80,7 +80,7 @@ impl RoleRequest {
         set(&mut role.clock_skew_leeway, self.clock_skew_leeway.map(|seconds| seconds.0));
         set(&mut role.expiration_leeway, self.expiration_leeway.map(|seconds| seconds.0));
         set(&mut role.not_before_leeway, self.not_before_leeway.map(|seconds| seconds.0));
-        if let Some(TextList(uris)) = &self.allowed_redirect_uris {
+        if let Some(StringList(uris)) = &self.allowed_redirect_uris {
             conclave_mount::redirect_uri::check("allowed_redirect_uris", uris)?;
         }
         set(&mut role.allowed_redirect_uris, self.allowed_redirect_uris.map(|list| list.0));

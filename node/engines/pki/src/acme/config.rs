@@ -19,7 +19,7 @@ const ROW: &str = "acme/config";
 settings! {
     /// ACME settings.
     Config, ConfigUpdate {
-        Flag {
+        Boolean {
             /// Serve ACME. Requires `path` in `config/cluster`.
             1 enabled,
             /// Use the role's extended key usages instead of only the TLS server usage.

@@ -93,7 +93,7 @@ settings! {
             /// URLs of its OCSP responder.
             9 ocsp_servers,
         }
-        Flag {
+        Boolean {
             /// Expand `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
             10 enable_aia_url_templating,
         }

@@ -20,7 +20,7 @@ settings! {
             /// URLs of the OCSP responder.
             4 ocsp_servers,
         }
-        Flag {
+        Boolean {
             /// Expand `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
             5 enable_templating,
         }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-use conclave_mount::fields::{Flag, TextList};
+use conclave_mount::fields::{Boolean, StringList};
 use conclave_x509::{AltNames, Csr, Oid, oid};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -30,19 +30,19 @@ pub(crate) struct NameFields {
     /// The subject's common name.
     pub(crate) common_name: Option<String>,
     /// More host names and email addresses.
-    alt_names: TextList,
+    alt_names: StringList,
     /// IP addresses.
-    ip_sans: TextList,
+    ip_sans: StringList,
     /// URIs.
-    uri_sans: TextList,
+    uri_sans: StringList,
     /// Other names, as `OID;UTF8:value`.
-    other_sans: TextList,
+    other_sans: StringList,
     /// The serial number in the subject, not that of the certificate.
     serial_number: Option<String>,
     /// User IDs in the subject.
-    user_ids: TextList,
+    user_ids: StringList,
     /// Do not repeat the common name as an alternative name.
-    exclude_cn_from_sans: Option<Flag>,
+    exclude_cn_from_sans: Option<Boolean>,
 }
 
 impl NameFields {

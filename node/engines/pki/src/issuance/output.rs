@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_mount::fields::Flag;
+use conclave_mount::fields::Boolean;
 use conclave_x509::{Certificate, PrivateKey, colon_hex, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub(crate) struct Output {
     /// `pkcs8`, or by default PKCS #1 for RSA and SEC 1 for EC keys.
     private_key_format: Option<KeyFormat>,
     /// Leave self-signed certificates out of `ca_chain`.
-    remove_roots_from_chain: Option<Flag>,
+    remove_roots_from_chain: Option<Boolean>,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]

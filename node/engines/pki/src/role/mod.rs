@@ -41,7 +41,7 @@ settings! {
             /// How far the start of validity is backdated.
             9 not_before_duration = 30,
         }
-        Flag {
+        Boolean {
             /// Allow every host name and email address.
             10 allow_any_name,
             /// Allow the names in `allowed_domains` themselves.

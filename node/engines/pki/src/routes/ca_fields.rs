@@ -1,6 +1,6 @@
 //! The request fields that describe a CA.
 
-use conclave_mount::fields::{DurationMs, Flag, TextList, Whole};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
 use conclave_x509::Extension;
 use conclave_x509::extension::{self, CERT_SIGN, CRL_SIGN, Subtrees};
 use schemars::JsonSchema;
@@ -22,27 +22,27 @@ pub(super) struct CaFields {
     #[serde(flatten)]
     pub(super) output: Output,
     /// The subject's countries.
-    country: TextList,
+    country: StringList,
     /// The subject's states or provinces.
-    province: TextList,
+    province: StringList,
     /// The subject's localities.
-    locality: TextList,
+    locality: StringList,
     /// The subject's street addresses.
-    street_address: TextList,
+    street_address: StringList,
     /// The subject's postal codes.
-    postal_code: TextList,
+    postal_code: StringList,
     /// The subject's organizations.
-    organization: TextList,
+    organization: StringList,
     /// The subject's organizational units.
-    ou: TextList,
+    ou: StringList,
     /// Key usages. A CA certificate always has `CertSign` and `CRLSign`.
-    key_usage: TextList,
+    key_usage: StringList,
     /// How far the start of validity is backdated. Defaults to 30 seconds.
     not_before_duration: Option<DurationMs>,
     /// The hash size for an RSA signature: 256, 384 or 512.
-    signature_bits: Option<Whole>,
+    signature_bits: Option<Integer>,
     /// Use PSS padding for an RSA signature.
-    use_pss: Option<Flag>,
+    use_pss: Option<Boolean>,
 }
 
 impl CaFields {
@@ -70,27 +70,27 @@ impl CaFields {
 #[serde(default)]
 pub(super) struct Constraints {
     /// DNS domains that the CA may certify.
-    permitted_dns_domains: TextList,
+    permitted_dns_domains: StringList,
     /// DNS domains that it may not certify.
-    excluded_dns_domains: TextList,
+    excluded_dns_domains: StringList,
     /// Networks that it may certify.
-    permitted_ip_ranges: TextList,
+    permitted_ip_ranges: StringList,
     /// Networks that it may not certify.
-    excluded_ip_ranges: TextList,
+    excluded_ip_ranges: StringList,
     /// Email addresses or domains that it may certify.
-    permitted_email_addresses: TextList,
+    permitted_email_addresses: StringList,
     /// Email addresses or domains that it may not certify.
-    excluded_email_addresses: TextList,
+    excluded_email_addresses: StringList,
     /// Domains of URIs that it may certify.
-    permitted_uri_domains: TextList,
+    permitted_uri_domains: StringList,
     /// Domains of URIs that it may not certify.
-    excluded_uri_domains: TextList,
+    excluded_uri_domains: StringList,
 }
 
 impl Constraints {
     /// The extensions that make a certificate a CA.
     pub(super) fn extensions(self, path_length: Option<u8>, usage: u16) -> Result<Vec<Extension>> {
-        let networks = |list: TextList, field| -> Result<_> {
+        let networks = |list: StringList, field| -> Result<_> {
             let networks = fields::networks(&list.0, field)?;
             Ok(networks.iter().map(|network| [network.network(), network.netmask()]).collect())
         };

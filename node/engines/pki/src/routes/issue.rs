@@ -1,6 +1,6 @@
 //! Leaf certificates.
 
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, Endpoint, NewLease, Reply, post};
 use conclave_x509::{Csr, PrivateKey, PublicKey};
 use schemars::JsonSchema;
@@ -77,11 +77,11 @@ struct VerbatimRequest {
     /// The issuer, unless the path names an issuer or a role.
     issuer_ref: Option<String>,
     /// Key usages, if the CSR has none.
-    key_usage: Option<TextList>,
+    key_usage: Option<StringList>,
     /// Extended key usages, if the CSR has none.
-    ext_key_usage: Option<TextList>,
+    ext_key_usage: Option<StringList>,
     /// More extended key usages, as OIDs.
-    ext_key_usage_oids: Option<TextList>,
+    ext_key_usage_oids: Option<StringList>,
     /// The hash size for an RSA issuer: 256, 384 or 512.
     signature_bits: Option<i64>,
     /// Sign with PSS padding if the issuer has an RSA key.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::fields::Whole;
+use conclave_mount::fields::Integer;
 use conclave_mount::{Context, Endpoint, Json, Reply, Response, delete, get, list, post};
 use conclave_x509::{PrivateKey, colon_hex};
 use schemars::JsonSchema;
@@ -34,7 +34,7 @@ pub(super) struct NewKey {
     /// The type of a new key: `rsa` (the default), `ec` or `ed25519`.
     key_type: Option<String>,
     /// Its size. Defaults to 2048 for RSA and 256 for EC.
-    key_bits: Option<Whole>,
+    key_bits: Option<Integer>,
 }
 
 impl NewKey {

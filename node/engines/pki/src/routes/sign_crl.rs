@@ -38,7 +38,7 @@ struct CrlRequest<Entries> {
 #[derive(Deserialize, JsonSchema)]
 struct Existing {
     /// CRLs in PEM.
-    crls: conclave_mount::fields::TextList,
+    crls: conclave_mount::fields::StringList,
 }
 
 async fn merge(mut cx: Context<'_>, body: CrlRequest<Existing>) -> Result<Json<CrlResponse>> {
@@ -79,7 +79,7 @@ enum Scalar {
 #[derive(Deserialize, JsonSchema)]
 struct ListedExtension {
     id: String,
-    critical: Option<conclave_mount::fields::Flag>,
+    critical: Option<conclave_mount::fields::Boolean>,
     value: String,
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 #[derive(Deserialize, JsonSchema)]
 struct TidyRequest {
     /// An older name of `tidy_revoked_certs`.
-    tidy_revocation_list: Option<conclave_mount::fields::Flag>,
+    tidy_revocation_list: Option<conclave_mount::fields::Boolean>,
     #[serde(flatten)]
     options: OptionsUpdate,
 }

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Change, Context, EngineError, Storage, Undone};
+use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
 use conclave_x509::{Certificate, Serial};
 use prost::Message;
 
@@ -98,10 +98,10 @@ pub(crate) fn all(cx: &mut Context<'_>) -> Result<Vec<Arc<Shard>>> {
 /// Reports the revocations that a backup lacks.
 pub(crate) fn undone(
     storage: &mut dyn Storage,
-    undone: &mut Undone,
+    undone: &mut UndoneChanges,
 ) -> std::result::Result<(), EngineError> {
     let backup_ms = undone.backup_wall_ms();
-    Undone::each_row(storage, DIRECTORY, |_, shard: Shard| {
+    UndoneChanges::each_row(storage, DIRECTORY, |_, shard: Shard| {
         for entry in shard.entries.iter().filter(|entry| entry.revoked_ms > backup_ms) {
             undone
                 .add(Change::RevokedCertificates, &format!("cert/{}", Serial::new(&entry.serial)));

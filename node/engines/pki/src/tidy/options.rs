@@ -18,7 +18,7 @@ const ROW: &str = "tidy/config";
 settings! {
     /// What one run deletes.
     Options, OptionsUpdate {
-        Flag {
+        Boolean {
             /// Delete expired certificates.
             1 tidy_cert_store,
             /// Delete revoked certificates that have expired, and drop them from CRLs.
@@ -89,7 +89,7 @@ impl Options {
 settings! {
     /// When tidy runs by itself.
     Schedule, ScheduleUpdate {
-        Flag {
+        Boolean {
             /// Run tidy periodically.
             1 enabled,
             /// Count stored and revoked certificates in `tidy-status`.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use conclave_mount::{Change, Context, EngineError, Storage, Undone};
+use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
 
 use super::record::PageRecord;
 use super::{KeyRecord, VersionRecord};
@@ -141,10 +141,13 @@ pub(crate) fn version(
 }
 
 /// Reports the key versions that a backup lacks.
-pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
+pub(crate) fn undone(
+    storage: &mut dyn Storage,
+    undone: &mut UndoneChanges,
+) -> Result<(), EngineError> {
     let backup_ms = undone.backup_wall_ms();
     let mut changed = Vec::new();
-    Undone::each_row(storage, "keys", |name, key: KeyRecord| {
+    UndoneChanges::each_row(storage, "keys", |name, key: KeyRecord| {
         if key.latest.created_ms > backup_ms {
             changed.push((
                 name.to_owned(),

@@ -82,7 +82,7 @@ pub fn auth() -> Router {
         .serving(list_routes!("roletag-denylist"))
         .serving(list_routes!("roletag-blacklist"))
         .job(ROOT, run::<RootKey<Config>>)
-        .with_undone(undone)
+        .with_undone_changes(undone)
         .local_job("tidy/:list", tidy::run)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))

@@ -5,7 +5,7 @@
 use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
-use conclave_mount::fields::{DurationMs, TextList};
+use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::{Context, EngineError, Json};
 use conclave_provider::{Seconds, existing, require, role_row};
 use schemars::JsonSchema;
@@ -18,7 +18,7 @@ use super::role::Role;
 #[serde(default)]
 pub(crate) struct TagRequest {
     /// A subset of the role's policies. Defaults to all of them.
-    policies: Option<TextList>,
+    policies: Option<StringList>,
     /// The only instance that may use the tag.
     instance_id: String,
     /// The maximum TTL of tokens.

@@ -45,7 +45,7 @@ pub fn engine() -> Router {
             get("static-creds/:name", "Read a static role's key.", static_roles::credentials),
         ])
         .job(ROOT, run::<RootKey<Config>>)
-        .with_undone(undone)
+        .with_undone_changes(undone)
         .job("rotation/static/:name", run::<StaticKey>)
         .job("delete-keys/:user/:ids", static_roles::delete_keys)
         .on_revoke(users::revoke)

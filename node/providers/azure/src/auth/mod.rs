@@ -27,7 +27,7 @@ pub fn auth() -> Router {
             delete("role/:name", "Delete a role.", delete_row),
         ])
         .job(ROOT, run::<RootSecret<AuthConfig>>)
-        .with_undone(undone)
+        .with_undone_changes(undone)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
 }

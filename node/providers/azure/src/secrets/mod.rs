@@ -31,7 +31,7 @@ pub fn engine() -> Router {
             delete("roles/:name", "Delete a role and its persistent application.", roles::delete),
         ])
         .job(ROOT, run::<RootSecret<EngineConfig>>)
-        .with_undone(undone)
+        .with_undone_changes(undone)
         .job("grants/:name", grant::reconcile)
         .on_revoke(credentials::revoke)
         .with_credential(credentials::describe)

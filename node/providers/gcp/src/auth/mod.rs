@@ -35,7 +35,7 @@ pub fn auth() -> Router {
                 .lowercase(),
         ])
         .job(ROOT, run::<RootKey<AuthConfig>>)
-        .with_undone(undone)
+        .with_undone_changes(undone)
         .with_login_role(login_role)
         .with_token_fields(|token, rows| Ok(role_of_token::<Role>(token, rows)?.map(|r| r.token.0)))
         .on_renew_login(login::renew)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError};
 use conclave_provider::{
     List, Seconds, Setting, TokenSettings, existing, make_uuid, require, role_row, settings,
@@ -54,9 +54,9 @@ pub(crate) struct Labels(
 #[serde(default)]
 pub(crate) struct EditRequest {
     /// The entries to add.
-    add: TextList,
+    add: StringList,
     /// The entries to remove.
-    remove: TextList,
+    remove: StringList,
 }
 
 pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
@@ -134,7 +134,7 @@ impl Role {
 }
 
 impl Labels {
-    fn add(&mut self, TextList(labels): TextList) -> Result<(), EngineError> {
+    fn add(&mut self, StringList(labels): StringList) -> Result<(), EngineError> {
         for label in labels {
             let invalid = || EngineError::invalid("a label must have the form key:value");
             let (key, value) = label.split_once(':').ok_or_else(invalid)?;
@@ -145,9 +145,9 @@ impl Labels {
 }
 
 impl Setting for Labels {
-    type Input = TextList;
+    type Input = StringList;
 
-    fn update(&mut self, labels: TextList) -> Result<(), EngineError> {
+    fn update(&mut self, labels: StringList) -> Result<(), EngineError> {
         self.0.clear();
         self.add(labels)
     }

@@ -64,7 +64,7 @@ pub fn engine() -> Router {
             post("impersonated-account/:name/token", TOKEN, impersonation::token).read_only(),
         ])
         .job(ROOT, run::<RootKey<EngineConfig>>)
-        .with_undone(undone)
+        .with_undone_changes(undone)
         .job("rollout/*row", rollout::run)
         .job("revoked-keys/:id", credentials::delete_again)
         .on_renew(credentials::renew)

@@ -1,7 +1,7 @@
 //! The auth method's `config` endpoint.
 
 use conclave_jose::VerifyingKey;
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -49,7 +49,7 @@ pub(super) struct ConfigRequest {
     /// Do not use the CA certificate and token of the node's pod.
     disable_local_ca_jwt: Option<bool>,
     /// Public keys or certificates, one of which must have signed the token.
-    pem_keys: Option<TextList>,
+    pem_keys: Option<StringList>,
     /// The required `iss` claim, if `disable_iss_validation` is false.
     issuer: Option<String>,
     /// Leave the issuer check to the API server. Defaults to true.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{Pairs, TextList};
+use conclave_mount::fields::{Pairs, StringList};
 use conclave_mount::{
     Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
 };
@@ -65,9 +65,9 @@ impl Role {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RoleRequest {
     /// Service accounts that may log in. `*` matches any text.
-    bound_service_account_names: Option<TextList>,
+    bound_service_account_names: Option<StringList>,
     /// Namespaces whose accounts may log in. `*` matches any text.
-    bound_service_account_namespaces: Option<TextList>,
+    bound_service_account_namespaces: Option<StringList>,
     /// A label selector in JSON or YAML that admits further namespaces.
     bound_service_account_namespace_selector: Option<String>,
     /// An audience that the token must have.

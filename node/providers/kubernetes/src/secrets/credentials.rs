@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_mount::fields::{DurationMs, TextList};
+use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::{Context, EngineError, Issued, MountView, NewLease, Reply};
 use prost::Message;
 use schemars::JsonSchema;
@@ -23,7 +23,7 @@ pub(super) struct CredentialsRequest {
     /// The token's TTL.
     ttl: Option<DurationMs>,
     /// The token's audiences.
-    audiences: Option<TextList>,
+    audiences: Option<StringList>,
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_mount::fields::{DurationMs, Pairs, TextList};
+use conclave_mount::fields::{DurationMs, Pairs, StringList};
 use conclave_mount::{Context, EngineError, Response};
 use conclave_template::{Environment, Template};
 use schemars::JsonSchema;
@@ -115,7 +115,7 @@ struct Rule {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RoleRequest {
     /// Namespaces in which tokens can be issued; `*` allows all.
-    allowed_kubernetes_namespaces: Option<TextList>,
+    allowed_kubernetes_namespaces: Option<StringList>,
     /// A label selector in JSON or YAML that allows further namespaces.
     allowed_kubernetes_namespace_selector: Option<String>,
     /// An existing service account to issue tokens for.
@@ -133,7 +133,7 @@ pub(super) struct RoleRequest {
     /// Maximum TTL of tokens.
     token_max_ttl: Option<DurationMs>,
     /// Default audiences of tokens; the API server's own if empty.
-    token_default_audiences: Option<TextList>,
+    token_default_audiences: Option<StringList>,
     /// Labels for created objects.
     extra_labels: Option<Pairs>,
     /// Annotations for created objects.

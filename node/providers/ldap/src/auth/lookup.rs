@@ -1,6 +1,6 @@
 //! Finding a user's entry and verifying the password.
 //!
-//! Directories ignore extra spaces and Unicode variants in names (RFC 4518). Each such spelling would
+//! Directories ignore extra spaces and Unicode variants in names (RFC 4518). Each such variant would
 //! have its own lockout counter and could get its own entity, without MFA, so they are refused.
 
 use conclave_mount::{EngineError, ErrorCode};

@@ -1,6 +1,6 @@
 //! The policies that operators assign to directory users and groups.
 
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError, Renewal, TokenFields, login_name, path};
 use prost::Message;
 use schemars::JsonSchema;
@@ -30,15 +30,15 @@ pub(crate) struct User {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct GroupRequest {
     /// The policies of the group's members.
-    policies: Option<TextList>,
+    policies: Option<StringList>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct UserRequest {
     /// The user's own policies.
-    policies: Option<TextList>,
+    policies: Option<StringList>,
     /// Groups to add to those in the directory.
-    groups: Option<TextList>,
+    groups: Option<StringList>,
 }
 
 pub(super) async fn write_group(
@@ -77,7 +77,7 @@ pub(super) fn grant(
     Ok(Renewal { fields, groups: Some(groups) })
 }
 
-fn policy_names(list: Option<TextList>) -> Result<Vec<String>, EngineError> {
+fn policy_names(list: Option<StringList>) -> Result<Vec<String>, EngineError> {
     let mut fields = TokenFields::default();
     fields.set_policies(list.map(|list| list.0).unwrap_or_default())?;
     Ok(fields.policies)

@@ -32,7 +32,7 @@ pub fn auth() -> Router {
             post(LOGIN, "Log in with a password.", login::login).public().concurrent().lowercase(),
         ])
         .job(rotation::ROOT, rotation::run::<Root<Config>>)
-        .with_undone(rotation::undone)
+        .with_undone_changes(rotation::undone)
         .with_lockout(LOGIN)
         .case_sensitive_if(|rows| Ok(config::stored(rows)?.is_some_and(|c| c.case_sensitive_names)))
         .with_token_fields(|_, rows| Ok(config::stored(rows)?.map(|config| config.token.0)))

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use conclave_mount::{Context, EngineError, ErrorCode, JOB_TIME_MAX, Storage, Undone};
+use conclave_mount::{Context, EngineError, ErrorCode, JOB_TIME_MAX, Storage, UndoneChanges};
 use conclave_provider::{Secret, existing, require};
 use prost::Message;
 
@@ -210,8 +210,11 @@ pub(super) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 /// Reports the passwords that were rotated or imported after a backup.
-pub(super) fn undone(storage: &mut dyn Storage, undone: &mut Undone) -> Result<(), EngineError> {
-    Undone::each_row(storage, "account", |_, account: Account| {
+pub(super) fn undone(
+    storage: &mut dyn Storage,
+    undone: &mut UndoneChanges,
+) -> Result<(), EngineError> {
+    UndoneChanges::each_row(storage, "account", |_, account: Account| {
         undone
             .add_rotation(&format!("{} ({})", account.owner, account.username), account.changed_ms);
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, TextList};
+use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::{Caller, Context, EngineError, Json, Lease, NewLease, Reply};
 use conclave_provider::{decode, existing, make_uuid, require};
 use prost::Message;
@@ -30,7 +30,7 @@ pub(super) struct Credentials {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct CheckInRequest {
     /// The accounts to check in. Optional if there is only one.
-    service_account_names: Option<TextList>,
+    service_account_names: Option<StringList>,
 }
 
 #[derive(Serialize, JsonSchema)]

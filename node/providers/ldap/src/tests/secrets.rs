@@ -167,7 +167,7 @@ async fn malformed_ldif_is_refused() {
 }
 
 #[tokio::test]
-async fn an_account_has_one_borrower_at_a_time() {
+async fn an_account_is_checked_out_to_one_client_at_a_time() {
     let (_files, slapd, mut mount) = start(crate::engine()).await;
     let (none, one) = (json!({}), json!({"service_account_names": "shared1"}));
     mount.write("library/a/b", &json!({"service_account_names": "shared1,shared2"})).await.unwrap();

@@ -1,9 +1,12 @@
-//! The one table from an error code to HTTP status, gRPC status and what a client may retry.
+//! The one table from an error code to its HTTP status, gRPC status and retry rule.
 
 /// The kind of an error, shared by the server, the SDK and the CLI.
 ///
 /// The discriminants are sent between nodes and under [`Self::METADATA_KEY`]; they are
 /// never reused.
+///
+/// Engines use `conclave_mount::ErrorCode`, which has the same numbers, so that they need not depend
+/// on tonic. `conclave_gateway::wire_code` converts between the two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u32)]
 pub enum ErrorCode {
@@ -161,7 +164,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_survives_the_wire() {
+    fn every_code_round_trips_through_its_number() {
         for code in ErrorCode::ALL {
             assert_eq!(ErrorCode::from_wire(code as u32), Some(code));
         }
@@ -170,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn no_client_error_is_retried_and_no_server_error_is_final() {
+    fn client_errors_are_never_retried() {
         for code in ErrorCode::ALL {
             let client_fault = (400..429).contains(&code.http_status());
             assert!(!client_fault || code.retry() == Retry::Never, "{code:?}");

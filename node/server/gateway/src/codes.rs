@@ -60,9 +60,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_but_the_media_type_round_trips() {
+    fn every_code_but_the_media_type_round_trips_and_keeps_its_number() {
         for code in ErrorCode::ALL.into_iter().filter(|c| *c != ErrorCode::UnsupportedMediaType) {
             assert_eq!(wire_code(from_wire_code(code)), code);
+            assert_eq!(from_wire_code(code) as u32, code as u32, "{code:?}");
         }
     }
 }

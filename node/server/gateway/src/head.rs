@@ -6,13 +6,13 @@ use conclave_core::{
     Idempotency, IdempotencyKey, KEY_NOT_KEPT, Operation, PassCodes, ReadLevel, Token, Wrap,
     check_namespace,
 };
+use conclave_mount::fields::parse_bool;
 use conclave_proto::ErrorCode;
 use http::header::{self, HeaderMap};
 use http::{Method, Uri};
 
 use crate::config::TOKEN_BYTES_MAX;
 use crate::error::ApiError;
-use crate::lenient::is_true;
 use crate::path::percent_decode;
 
 /// Query parameters, decoded.
@@ -54,18 +54,10 @@ fn list_or_read(query: &mut Query) -> Result<Operation, ApiError> {
 }
 
 fn flag(query: &mut Query, name: &str) -> Result<bool, ApiError> {
-    match query.remove(name) {
-        None => Ok(false),
-        Some(value) if is_true(&value) => Ok(true),
-        Some(value) if is_false(&value) => Ok(false),
-        Some(_) => {
-            Err(ApiError::invalid(format!("the query parameter {name} must be true or false")))
-        }
-    }
-}
-
-fn is_false(value: &str) -> bool {
-    matches!(value, "0" | "f" | "F" | "false" | "False" | "FALSE")
+    let Some(value) = query.remove(name) else { return Ok(false) };
+    parse_bool(&value).filter(|_| !value.is_empty()).ok_or_else(|| {
+        ApiError::invalid(format!("the query parameter {name} must be true or false"))
+    })
 }
 
 /// The `method` metric label.

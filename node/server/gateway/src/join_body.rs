@@ -1,9 +1,10 @@
 //! The body of a join request, shared by HTTP and gRPC.
 
+use conclave_mount::fields::Boolean;
 use serde::Deserialize;
 
+use crate::JoinRequest;
 use crate::error::ApiError;
-use crate::{JoinRequest, lenient};
 
 /// An unvalidated join request.
 #[derive(Deserialize)]
@@ -14,8 +15,7 @@ pub(crate) struct JoinBody {
     pub(crate) leader_api_addr: Option<String>,
     #[serde(default)]
     pub(crate) leader_cluster_addr: Option<String>,
-    #[serde(default, deserialize_with = "lenient::boolean")]
-    pub(crate) non_voter: bool,
+    pub(crate) non_voter: Option<Boolean>,
 }
 
 impl JoinBody {
@@ -32,7 +32,8 @@ impl JoinBody {
             }
             (cluster_addr, _) => cluster_addr,
         };
-        Ok(JoinRequest { leader_cluster_addr, token, non_voter: self.non_voter })
+        let non_voter = self.non_voter == Some(Boolean(true));
+        Ok(JoinRequest { leader_cluster_addr, token, non_voter })
     }
 }
 

@@ -31,7 +31,6 @@ mod hangup;
 mod head;
 mod join_body;
 mod json;
-mod lenient;
 mod path;
 mod pending_bodies;
 mod proxies;

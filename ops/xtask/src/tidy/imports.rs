@@ -83,7 +83,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "token-api",
         ],
     ),
-    ("conclave-gateway", &["core", "proto"]),
+    ("conclave-gateway", &["core", "mount", "proto"]),
     (
         "conclave-runtime",
         &[

@@ -1,6 +1,7 @@
 //! The `Operator` service: node and cluster administration.
 
 use conclave_core::Operation;
+use conclave_mount::fields::Boolean;
 use conclave_proto::v1::operator_server::Operator;
 use conclave_proto::v1::{
     CreateJoinTokenRequest, CreateJoinTokenResponse, DemoteMemberRequest, DemoteMemberResponse,
@@ -34,7 +35,7 @@ impl Operator for Handlers {
             join_token: Some(message.join_token),
             leader_api_addr: Some(message.leader_api_addr),
             leader_cluster_addr: Some(message.leader_cluster_addr),
-            non_voter: message.non_voter,
+            non_voter: Some(Boolean(message.non_voter)),
         };
         self.dispatcher.join(body.request()?, context.permit).await?;
         Ok(Response::new(JoinClusterResponse {}))

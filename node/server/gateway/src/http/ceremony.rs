@@ -4,8 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
 use conclave_core::PgpKey;
+use conclave_mount::fields::{Boolean, Integer};
 use http::{Method, Request, StatusCode};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use zeroize::Zeroizing;
 
 use super::logical::with_request_id;
@@ -15,7 +16,7 @@ use crate::gateway::Peer;
 use crate::join_body::JoinBody;
 use crate::request_body::RequestBody;
 use crate::status::{initialized_json, is_auto_unseal, seal_status_json, to_json};
-use crate::{InitRequest, InitResponse, head, lenient};
+use crate::{InitRequest, InitResponse, head};
 
 impl HttpApi {
     /// `sys/init`.
@@ -46,7 +47,7 @@ impl HttpApi {
         require_method(request.method(), &WRITES)?;
         let (body, permit) = self.read_object(request).await?;
         let body: UnsealBody<'_> = parse(&body)?;
-        let (reset, migrate) = (body.reset, body.migrate);
+        let [reset, migrate] = [body.reset, body.migrate].map(|flag| flag == Some(Boolean(true)));
         let share = if reset { Zeroizing::default() } else { decode_key(body.key.as_deref())? };
         let status = self.dispatcher.unseal(share, reset, migrate, permit).await?;
         Ok(json_response(
@@ -135,13 +136,13 @@ fn init_json(response: &InitResponse, are_recovery_keys: bool) -> Result<Bytes, 
 /// key of an auto-unseal. A cluster has only one of the two.
 #[derive(Deserialize)]
 struct InitBody {
-    #[serde(default, deserialize_with = "lenient::number")]
+    #[serde(default, deserialize_with = "share_count")]
     secret_shares: Option<u8>,
-    #[serde(default, deserialize_with = "lenient::number")]
+    #[serde(default, deserialize_with = "share_count")]
     secret_threshold: Option<u8>,
-    #[serde(default, deserialize_with = "lenient::number")]
+    #[serde(default, deserialize_with = "share_count")]
     recovery_shares: Option<u8>,
-    #[serde(default, deserialize_with = "lenient::number")]
+    #[serde(default, deserialize_with = "share_count")]
     recovery_threshold: Option<u8>,
     #[serde(default)]
     pgp_keys: Option<Vec<String>>,
@@ -185,6 +186,12 @@ impl InitBody {
     }
 }
 
+/// An [`Integer`] of at most 255.
+fn share_count<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u8>, D::Error> {
+    let count = Option::<Integer>::deserialize(input)?;
+    count.map(|Integer(count)| u8::try_from(count).map_err(de::Error::custom)).transpose()
+}
+
 /// The PGP keys that encrypt the results of `sys/init`.
 struct Recipients {
     shares: Vec<PgpKey>,
@@ -205,10 +212,8 @@ impl Recipients {
 struct UnsealBody<'a> {
     #[serde(default, borrow)]
     key: Option<std::borrow::Cow<'a, str>>,
-    #[serde(default, deserialize_with = "lenient::boolean")]
-    reset: bool,
-    #[serde(default, deserialize_with = "lenient::boolean")]
-    migrate: bool,
+    reset: Option<Boolean>,
+    migrate: Option<Boolean>,
 }
 
 #[derive(Serialize)]

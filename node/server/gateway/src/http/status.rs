@@ -1,13 +1,13 @@
 //! The status endpoints: `sys/health`, `sys/seal-status` and `sys/leader`.
 
 use bytes::Bytes;
+use conclave_mount::fields::parse_bool;
 use http::{Method, Request, StatusCode};
 
 use super::{HttpApi, HttpResult, json_response, require_method, sdk};
 use crate::NodeStatus;
 use crate::error::ApiError;
 use crate::head::{self, Query};
-use crate::lenient::is_true;
 use crate::request_body::RequestBody;
 use crate::status::{health_json, is_leader, leader_json, seal_status_json};
 
@@ -43,9 +43,9 @@ impl HttpApi {
 
 /// The status code for the node's state, or the query's override for that state.
 fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, ApiError> {
-    let standby_is_ok = ["standbyok", "perfstandbyok"]
-        .iter()
-        .any(|name| query.get(*name).is_some_and(|value| value.is_empty() || is_true(value)));
+    let standby_is_ok = ["standbyok", "perfstandbyok"].iter().any(|name| {
+        query.get(*name).is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true))
+    });
     let (parameter, default) = if !status.initialized {
         ("uninitcode", 501)
     } else if status.removed {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use conclave_audit::{Audit, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
 use conclave_kernel::Error;
-use conclave_kernel::audit_devices::{AuditPlaces, OpenDevices, WantedDevice};
+use conclave_kernel::audit_devices::{AuditSinks, OpenDevices, WantedDevice};
 use conclave_kernel::ids::format_uuid;
 use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::request_audit::blocked;
@@ -54,14 +54,14 @@ impl CeremonyTrail {
     /// # Errors
     /// `Unavailable` if no device accepts the record.
     pub async fn begin_without_key(
-        places: &dyn AuditPlaces,
+        sinks: &dyn AuditSinks,
         on: impl Fn(&WantedDevice) -> bool,
         ports: &Ports,
         ceremony: Ceremony,
     ) -> Result<Self, Error> {
-        let wanted = places.configured().into_iter().filter(|wanted| on(wanted));
+        let wanted = sinks.configured().into_iter().filter(|wanted| on(wanted));
         let devices = wanted.map(|wanted| {
-            (places.device(&wanted, None), HashKey::make_throwaway(ports.rng.as_ref()))
+            (sinks.device(&wanted, None), HashKey::make_throwaway(ports.rng.as_ref()))
         });
         let audit = Audit::new(devices.collect(), ports.clone());
         Self::log(Devices::Configured(audit), ports, ceremony).await

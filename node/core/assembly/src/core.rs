@@ -11,14 +11,14 @@ use conclave_kernel::join_tokens::{self, JoinToken};
 use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::leases::{self, RevocationRetries};
 use conclave_kernel::pipeline::{self, Admitted, Extensions, Pipeline};
-use conclave_kernel::quotas::Standing;
+use conclave_kernel::quotas::RateLimitStatus;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::watch::{self, Hub, WatchStream};
 use conclave_kernel::{
     Error, Kernel, Operation, Request, Response, Settings, Token, cluster_secrets, errors, mounts,
     placement, routing, tokens, txn,
 };
-use conclave_mount::{Access, Undone};
+use conclave_mount::{Access, UndoneChanges};
 use conclave_oidc::provider;
 use conclave_ports::Ports;
 use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
@@ -160,7 +160,7 @@ impl Core {
         client: Option<IpAddr>,
         token: &dyn Fn() -> Option<Token>,
         may_be_exempt: &dyn Fn() -> bool,
-    ) -> Option<Standing> {
+    ) -> Option<RateLimitStatus> {
         self.pipeline.quotas.charge(self.kernel(), path, client, token, may_be_exempt)
     }
 
@@ -255,7 +255,7 @@ impl Core {
 
     /// What restoring a backup with this cluster time would undo, and warnings about data that
     /// cannot be read. Blocks while it reads every lease.
-    pub fn undone_since(&self, backup_ms: u64) -> (Undone, Vec<String>) {
+    pub fn undone_since(&self, backup_ms: u64) -> (UndoneChanges, Vec<String>) {
         conclave_kernel::restore_effects::undone(self.kernel(), backup_ms)
     }
 

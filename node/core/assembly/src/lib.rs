@@ -7,12 +7,13 @@
 
 mod ceremony_audit;
 mod core;
+mod deprecated;
 mod maintenance;
 
 pub use self::core::Core;
 pub use ceremony_audit::{Ceremony, CeremonyTrail};
 pub use conclave_audit as audit;
-pub use conclave_kernel::audit_devices::{AuditHead, AuditPlaces, NoAuditPlaces, WantedDevice};
+pub use conclave_kernel::audit_devices::{AuditHead, AuditSinks, NoAuditSinks, WantedDevice};
 pub use conclave_kernel::canonical::CanonicalPath;
 pub use conclave_kernel::cluster_secrets::BACKUP_PUBLIC_KEY;
 pub use conclave_kernel::events::WatchEvent;
@@ -26,7 +27,7 @@ pub use conclave_kernel::operator::{Diagnostics, Member, MemberHealth, MemberLis
 pub use conclave_kernel::pause::{FEATURE_LEVEL as PAUSE_FEATURE_LEVEL, Pause};
 pub use conclave_kernel::pgp::PgpKey;
 pub use conclave_kernel::pipeline::Admitted;
-pub use conclave_kernel::quotas::Standing;
+pub use conclave_kernel::quotas::RateLimitStatus;
 pub use conclave_kernel::request::{
     Idempotency, IdempotencyKey, PassCodes, ReadLevel, RequestNumber, Wrap, WrapFormat,
 };
@@ -38,6 +39,8 @@ pub use conclave_mount::{
     Access, Client, EngineError as Error, ErrorCode, Networks, Operation, Raw, format_time,
 };
 pub use conclave_sys_api::{API_VERSION, AutopilotConfig, CorsRules};
+#[doc(hidden)]
+pub use deprecated::*;
 
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used, clippy::new_without_default, reason = "test support")]

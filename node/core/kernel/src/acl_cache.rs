@@ -34,7 +34,7 @@ pub(crate) struct TokenRights {
 /// A namespace below the token's own, in which it is used.
 pub(crate) struct ChildNamespace<'a> {
     pub(crate) id: NamespaceId,
-    /// Its path from the token's namespace, with its slash.
+    /// Its path relative to the token's namespace, with a trailing slash.
     pub(crate) path: &'a str,
     /// Policies written up to this revision grant nothing in it; their restrictions still apply.
     pub(crate) made_after: u64,
@@ -53,7 +53,7 @@ struct Compiled {
 
 #[derive(Default)]
 struct Entries {
-    /// By entity, and by the policies that the token has itself.
+    /// By entity, then by the token's own policy names.
     rights: BTreeMap<String, BTreeMap<Vec<String>, TokenRights>>,
     /// ACLs without templates, by the names of all their policies.
     acls: BTreeMap<Vec<String>, Arc<Acl>>,
@@ -62,7 +62,7 @@ struct Entries {
 /// Compiled policies by a token's policy names and entity.
 #[derive(Default)]
 pub struct AclCache {
-    /// By the namespace whose policies they are. Bounded by [`NAMESPACES_MAX`] and [`WEIGHT_MAX`].
+    /// By the namespace that stores the policies. Bounded by [`NAMESPACES_MAX`] and [`WEIGHT_MAX`].
     newest: Mutex<BTreeMap<NamespaceId, Compiled>>,
 }
 
@@ -230,9 +230,10 @@ mod tests {
     use crate::testing::{self, Fixture};
     use crate::transaction;
 
-    /// Every set of names is compiled by itself, and names without a policy cost nothing to make up.
+    /// Each set of names is compiled separately, and a caller can invent any number of unknown
+    /// names.
     #[test]
-    fn heavy_policies_do_not_pile_up() {
+    fn large_acls_are_evicted_at_the_memory_limit() {
         let fixture = Fixture::default();
         let rule = |number| format!("path \"{number}\" {{ capabilities = [\"read\"] }}\n");
         let text: String = (0..10_000).map(rule).collect();
@@ -254,14 +255,14 @@ mod tests {
         let first = compile(0);
         let fitting = WEIGHT_MAX / first.upgrade().unwrap().weight();
         let others: Vec<_> = (1..fitting).map(compile).collect();
-        assert!(first.upgrade().is_some(), "there is room so far");
+        assert!(first.upgrade().is_some(), "the cache is not full yet");
         let last = compile(fitting);
         assert!(others.iter().chain([&first]).all(|acl| acl.upgrade().is_none()));
-        assert!(last.upgrade().is_some(), "what is in use is not compiled for each request");
+        assert!(last.upgrade().is_some(), "the newest ACL stays cached");
     }
 
     #[test]
-    fn the_heaviest_namespace_makes_room() {
+    fn the_largest_namespace_is_evicted() {
         let compiled = |weight| Compiled { revision: 7, weight, ..Compiled::default() };
         let [light, heavy] = [1, 2].map(|number| NamespaceId([number; 16]));
         let mut newest = BTreeMap::from([(light, compiled(1)), (heavy, compiled(WEIGHT_MAX))]);

@@ -45,7 +45,7 @@ impl Call<'_> {
         }
     }
 
-    /// The request as a route of the core sees it.
+    /// The request as a system route sees it.
     pub(crate) fn system_request(&self, path: &str) -> conclave_mount::Request {
         conclave_mount::Request {
             now_ms: self.now_ms,
@@ -57,7 +57,11 @@ impl Call<'_> {
     }
 
     /// The caller's access to child namespaces.
-    pub fn reach(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<ChildAccess, Error> {
+    pub fn child_access(
+        &self,
+        kernel: &Kernel,
+        tx: &mut Transaction,
+    ) -> Result<ChildAccess, Error> {
         let (caller, rights) = authorization::authenticate(
             kernel,
             self.request,

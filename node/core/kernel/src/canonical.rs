@@ -49,9 +49,9 @@ mod tests {
         CanonicalPath::new(path, operation).ok().map(|path| path.0)
     }
 
-    /// THREATS row 1: nothing that anybody might resolve reaches a policy or a handler.
+    /// CVE-2026-3605: dot segments were resolved after the policy check.
     #[test]
-    fn row_001_dot_segments_are_refused_in_every_spelling() {
+    fn dot_segments_are_refused_in_every_encoding() {
         let paths = [
             "kv/metadata/a/../b",
             "kv/metadata/a/%2e%2e/b",
@@ -70,9 +70,9 @@ mod tests {
         }
     }
 
-    /// THREATS row 5: what decoders disagree about.
+    /// Decoders disagree about these characters.
     #[test]
-    fn row_005_control_and_invisible_characters_are_refused() {
+    fn control_and_invisible_characters_are_refused() {
         for path in [
             "a\0b",
             "a\r\nb",
@@ -87,9 +87,9 @@ mod tests {
         }
     }
 
-    /// THREATS row 2: the policy is asked about the name that the handler uses.
+    /// CVE-2026-89322: the policy check must see the name that the handler uses.
     #[test]
-    fn row_002_names_without_case_have_one_spelling_before_any_policy() {
+    fn case_insensitive_names_are_lowercased() {
         for (path, expected) in [
             ("sys/policy/ADMIN", "sys/policy/admin"),
             ("sys/policies/acl/Team/Admin", "sys/policies/acl/team/admin"),
@@ -107,9 +107,9 @@ mod tests {
         }
     }
 
-    /// THREATS row 6: one slash between segments, and one at the end of a LIST only.
+    /// Only the path of a LIST ends in a slash.
     #[test]
-    fn row_006_slashes_are_single() {
+    fn repeated_leading_and_trailing_slashes_are_refused() {
         for path in ["/sys/x", "kv//data/x", "kv/data/x/", "/", "//", "kv/data//"] {
             assert_eq!(accepted(path, Operation::Read), None, "{path}");
         }
@@ -122,9 +122,9 @@ mod tests {
         assert_eq!(accepted("kv/metadata/", Operation::List).as_deref(), Some("kv/metadata/"));
     }
 
-    /// THREATS row 54: over-long names stop here, before anything is proposed.
+    /// CVE-2021-45042: an over-long key must not reach storage.
     #[test]
-    fn row_054_long_paths_are_refused() {
+    fn long_paths_are_refused() {
         assert_eq!(accepted(&"k".repeat(64 * 1024), Operation::Write), None);
         assert_eq!(accepted(&"k".repeat(SEGMENT_BYTES_MAX + 1), Operation::Write), None);
         assert_eq!(accepted(&vec!["k"; 10_000].join("/"), Operation::Write), None);
@@ -143,7 +143,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_passes_is_canonical_and_stays(path in "[a./%\\\\2eé\\x00-\\x20]{0,24}") {
+        fn canonicalization_is_idempotent(path in "[a./%\\\\2eé\\x00-\\x20]{0,24}") {
             for operation in [Operation::Read, Operation::List] {
                 let Some(once) = accepted(&path, operation) else { continue };
                 prop_assert_eq!(accepted(&once, operation), Some(once.clone()));
@@ -157,7 +157,7 @@ mod tests {
         }
 
         #[test]
-        fn no_text_panics(path in "\\PC{0,64}") {
+        fn no_path_panics(path in "\\PC{0,64}") {
             let _ = accepted(&path, Operation::Write);
         }
     }

@@ -6,8 +6,8 @@ use zeroize::Zeroizing;
 
 use crate::{Error, errors, rows};
 
-/// The name under which a cluster keeps the key that verifies its backups. It is public, and kept
-/// here so that it cannot be replaced without the cluster's keys.
+/// The name of the key that verifies the cluster's backups. The key is public. It is stored here so
+/// that replacing it requires the cluster's keys.
 pub const BACKUP_PUBLIC_KEY: &str = "backup-public-key";
 
 /// Reads a secret.

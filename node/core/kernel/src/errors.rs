@@ -14,8 +14,8 @@ pub fn permission_denied() -> Error {
     Error::new(ErrorCode::PermissionDenied, "permission denied")
 }
 
-/// For a token that is unknown, revoked or expired. Vault Agent and other clients log in again when a
-/// 403 says `invalid token`.
+/// For a token that is unknown, revoked or expired. Vault Agent and other clients log in again if a
+/// 403 contains `invalid token`.
 pub(crate) fn invalid_token() -> Error {
     Error::new(ErrorCode::PermissionDenied, "permission denied: invalid token")
 }

@@ -110,7 +110,7 @@ pub(crate) fn decode(
     tx: &mut Transaction,
     row: &Row,
 ) -> Result<Vec<Arc<WatchEvent>>, Error> {
-    let mut plaintext = tx.open_event(&row.value).map_err(errors::from_barrier)?;
+    let mut plaintext = tx.decrypt_event(&row.value).map_err(errors::from_barrier)?;
     let mounts = kernel.mounts.at(tx)?;
     let mut events = Vec::new();
     while !plaintext.is_empty() {

@@ -9,7 +9,7 @@ pub fn format_uuid(id: &[u8; 16]) -> String {
     [&text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..]].join("-")
 }
 
-/// Whether a text looks like one that [`format_uuid`] made.
+/// Whether a string has the format of [`format_uuid`].
 pub(crate) fn is_uuid(text: &str) -> bool {
     let fits = |(index, byte): (usize, u8)| match index {
         8 | 13 | 18 | 23 => byte == b'-',
@@ -43,7 +43,7 @@ pub fn make_base62(ports: &Ports) -> Zeroizing<String> {
     text
 }
 
-/// A new id.
+/// Generates a random UUID.
 pub fn make_id(ports: &Ports) -> String {
     format_uuid(&ports.random())
 }

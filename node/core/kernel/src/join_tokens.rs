@@ -1,8 +1,9 @@
-//! Single-use secrets by which a new node proves that it may join.
+//! Single-use secrets with which a new node proves that it may join.
 //!
-//! The text that an operator carries is `base64url(JSON)` without padding, where JSON is
-//! `{"v":1,"id":…,"secret":…,"addrs":[…]}`: id and secret in hex, addresses of the members'
-//! peer listeners. The secret is kept sealed, because both sides prove it by HMAC.
+//! The token string is `base64url(JSON)` without padding. The JSON is
+//! `{"v":1,"id":…,"secret":…,"addrs":[…]}`, with the ID and secret in hex and the addresses of the
+//! members' peer listeners. The secret is stored encrypted instead of hashed, because both sides
+//! use it as an HMAC key.
 
 use std::time::Duration;
 
@@ -101,7 +102,7 @@ impl JoinToken {
         rows::write(tx, &row, &record)
     }
 
-    /// The text for the operator.
+    /// The token string for the operator.
     pub fn text(&self, members: &MemberList) -> Result<String, Error> {
         #[derive(Serialize)]
         struct Text<'a> {
@@ -144,7 +145,6 @@ fn refused() -> Error {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = JoinTokenRecord { secret: vec![1, 2], expires_ms: 300, epoch: 1 };

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use crate::acl_cache::AclCache;
-use crate::audit_devices::{AuditDevices, AuditPlaces};
+use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
 use crate::locks::{JobLocks, PathLocks};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
@@ -30,8 +30,8 @@ pub struct CoreParts {
     pub engines: EngineRegistry,
     /// The node and its cluster.
     pub operator: Arc<dyn Operator>,
-    /// Where audit devices write.
-    pub audit_places: Arc<dyn AuditPlaces>,
+    /// Opens the audit devices.
+    pub audit_places: Arc<dyn AuditSinks>,
     /// Time, randomness and tasks.
     pub ports: Ports,
     /// Threads for CPU-heavy work.

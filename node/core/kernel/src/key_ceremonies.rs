@@ -123,8 +123,7 @@ pub enum ShareSet {
 
 /// The node's operations on key shares. Ceremony steps run on the leader.
 pub trait KeyCeremonies: Send + Sync + 'static {
-    /// Whether this cluster lets callers without a token begin and cancel attempts, as Vault once
-    /// did.
+    /// Whether callers without a token may start and cancel attempts, as in older Vault versions.
     fn are_open(&self) -> bool;
 
     /// Splits a secret into shares, any `threshold` of which reconstruct it.
@@ -156,7 +155,7 @@ pub trait KeyCeremonies: Send + Sync + 'static {
         step: RekeyStep,
     ) -> BoxFuture<'_, Result<RekeyProgress, Error>>;
 
-    /// Makes the first recovery shares of a cluster that has none, with a new root key.
+    /// Creates the first recovery shares of a cluster that has none, with a new root key.
     fn create_recovery_shares(
         &self,
         _plan: RekeyPlan,

@@ -17,10 +17,10 @@ pub mod txn;
 pub mod watch;
 
 // The pipeline and its route table.
+pub mod endpoint;
 pub mod help;
 pub mod pipeline;
 pub mod placement;
-pub mod router;
 
 // Stages that run after authorization.
 pub mod control_group;
@@ -84,8 +84,13 @@ pub mod system_route;
 pub mod transaction;
 pub mod wall_time;
 
+mod deprecated;
+
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use deprecated::router;
 pub use kernel::Kernel;
 pub use request::{Request, Response, Token};
 pub use settings::Settings;

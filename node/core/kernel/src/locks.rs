@@ -60,7 +60,7 @@ impl PathLocks {
             return Ok(PathGuard { _permit: permit, _waiter: waiter, waited: false });
         }
         let permit = waiter.semaphore.clone().acquire_owned().await;
-        let permit = permit.expect("nobody closes a queue");
+        let permit = permit.expect("the semaphore is never closed");
         Ok(PathGuard { _permit: permit, _waiter: waiter, waited: true })
     }
 
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn one_path_has_one_turn_at_a_time_in_order() {
+    fn a_path_lock_is_exclusive_and_fifo() {
         let locks = PathLocks::default();
         let (a, b) = (path("a"), path("b"));
         let first = locks.lock(&a).now_or_never().unwrap().unwrap();
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn who_stops_waiting_leaves_the_queue() {
+    fn a_dropped_waiter_leaves_the_queue() {
         let locks = PathLocks::default();
         let a = path("a");
         let first = locks.lock(&a).now_or_never().unwrap().unwrap();
@@ -185,10 +185,10 @@ mod tests {
     fn a_full_queue_is_busy() {
         let locks = PathLocks::default();
         let a = path("a");
-        let places: Vec<_> = (0..=WAITING_MAX).map(|_| locks.enter("a").unwrap()).collect();
+        let waiters: Vec<_> = (0..=WAITING_MAX).map(|_| locks.enter("a").unwrap()).collect();
         let refused = locks.lock(&a).now_or_never().unwrap();
         assert_eq!(refused.err().map(|error| error.code), Some(ErrorCode::Busy));
-        drop(places);
+        drop(waiters);
         assert!(locks.queues.lock().unwrap().is_empty());
     }
 }

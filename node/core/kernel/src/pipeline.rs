@@ -25,11 +25,11 @@ use futures::future::BoxFuture;
 use crate::call::{Call, Progress};
 use crate::canonical::CanonicalPath;
 use crate::control_group::HeldRequest;
+use crate::endpoint::Endpoint;
 use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
 use crate::quotas::Quotas;
 use crate::request_audit::AuditContext;
-use crate::router::Endpoint;
 use crate::{
     Error, Kernel, Request, Response, Settings, authorization, errors, help, idempotency,
     transaction, wrapping,
@@ -122,7 +122,7 @@ impl Pipeline {
         extensions: Extensions,
     ) -> Result<Self, Error> {
         let Extensions { endpoints, second_factor, workload_token } = extensions;
-        let routes = endpoints.iter().map(|endpoint| endpoint.route).collect();
+        let routes = endpoints.iter().map(Endpoint::route).collect();
         let kernel = Arc::new(Kernel::new(parts, settings, routes, workload_token)?);
         Ok(Self { kernel, quotas: Quotas::default(), endpoints, second_factor })
     }

@@ -153,13 +153,13 @@ fn collect_names(
 ) -> Result<(), Error> {
     let page = tx.list(directory, None, usize::MAX).map_err(errors::from_barrier)?;
     for name in page.names {
-        let whole = [prefix, &name].concat();
+        let full_name = [prefix, &name].concat();
         match name.strip_suffix('/') {
-            None => names.push(whole),
+            None => names.push(full_name),
             Some(below) => {
                 let mut directory = directory.clone();
                 directory.segments.push(below.to_owned());
-                collect_names(tx, &directory, &whole, names)?;
+                collect_names(tx, &directory, &full_name, names)?;
             }
         }
     }
@@ -178,9 +178,9 @@ pub fn invalidate_acls(tx: &mut Transaction) -> Result<(), Error> {
 }
 
 /// Lets a token manage itself, use its cubbyhole and unwrap responses.
-const DEFAULT_TEXT: &str = r#"# What every token may do unless it is made without this policy.
+const DEFAULT_TEXT: &str = r#"# Every token has this policy, unless it is created with no_default_policy.
 
-# Look after itself.
+# Look up, renew and revoke the token itself.
 path "auth/token/lookup-self" {
   capabilities = ["read", "update"]
 }
@@ -191,7 +191,7 @@ path "auth/token/revoke-self" {
   capabilities = ["update"]
 }
 
-# Ask what it may do.
+# Read its own capabilities.
 path "sys/capabilities-self" {
   capabilities = ["update"]
 }
@@ -199,7 +199,7 @@ path "sys/internal/ui/resultant-acl" {
   capabilities = ["read"]
 }
 
-# Keep what is its own.
+# Use its cubbyhole, and sessions for idempotent requests.
 path "cubbyhole/*" {
   capabilities = ["create", "read", "update", "delete", "list"]
 }
@@ -210,12 +210,12 @@ path "sys/sessions/close" {
   capabilities = ["update"]
 }
 
-# Log in to applications that let people log in here.
+# Log in to clients of the OIDC provider.
 path "identity/oidc/provider/+/authorize" {
   capabilities = ["read", "update"]
 }
 
-# Look up, renew and end what was lent to it, by its id.
+# Look up and renew a lease by its ID.
 path "sys/leases/lookup" {
   capabilities = ["update"]
 }
@@ -231,7 +231,7 @@ path "sys/control-group/request" {
   capabilities = ["update"]
 }
 
-# Pass things on.
+# Wrap and unwrap responses, hash data and generate random bytes.
 path "sys/wrapping/wrap" {
   capabilities = ["update"]
 }
@@ -269,7 +269,6 @@ path "sys/wrapping/unwrap" {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = PolicyRecord {
@@ -284,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn the_policies_of_every_cluster_parse() {
+    fn the_built_in_policies_parse() {
         assert!(Policy::parse(DEFAULT_POLICY, DEFAULT_TEXT).is_ok());
         assert!(Policy::parse(WRAPPING_POLICY, WRAPPING_TEXT).is_ok());
     }

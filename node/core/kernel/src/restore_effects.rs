@@ -1,7 +1,7 @@
-//! What a restore would take from this cluster.
+//! Finds the changes that a restore would undo.
 
 use conclave_barrier::{NamespaceId, Path, Transaction};
-use conclave_mount::{Change, Undone};
+use conclave_mount::{Change, UndoneChanges};
 
 use crate::expiration::LeaseId;
 use crate::leases::{Origin, OutgoingRecord};
@@ -14,10 +14,10 @@ const PAGE_ROWS: usize = 512;
 
 /// Lists the changes since the cluster time `backup_ms`, by their timestamps, and warns of what
 /// cannot be read. It does not fail, because corrupt data is a reason to restore.
-pub fn undone(kernel: &Kernel, backup_ms: u64) -> (Undone, Vec<String>) {
+pub fn undone(kernel: &Kernel, backup_ms: u64) -> (UndoneChanges, Vec<String>) {
     let mut tx = kernel.transaction();
     let now_ms = tx.view().stamped_ms().max(kernel.wall_ms());
-    let mut undone = Undone::since(backup_ms, kernel.wall_time(now_ms).of(backup_ms));
+    let mut undone = UndoneChanges::since(backup_ms, kernel.wall_time(now_ms).of(backup_ms));
     let mut warnings = Vec::new();
     let mut check = |part: &str, outcome: Result<(), Error>| {
         if let Err(error) = outcome {
@@ -49,12 +49,12 @@ pub fn is_empty(kernel: &Kernel) -> Result<bool, Error> {
     Ok(kernel.namespaces.at(&mut tx)?.is_empty())
 }
 
-/// Asks every mount of a namespace, and returns the first error.
+/// Queries the engine of every mount in a namespace, and returns the first error.
 fn in_engines(
     kernel: &Kernel,
     namespace: NamespaceId,
     path: &str,
-    undone: &mut Undone,
+    undone: &mut UndoneChanges,
 ) -> Result<(), Error> {
     let begin = || {
         let mut tx = kernel.transaction();
@@ -65,14 +65,18 @@ fn in_engines(
     for mount in table.mounts() {
         let Ok(engine) = kernel.engines.of(mount) else { continue };
         undone.enter([path, &mount.path].concat());
-        let asked = engine.undone(&mut MountStorage::new(&mut begin()?, mount), undone);
-        outcome = outcome.and(asked);
+        let result = engine.undone_changes(&mut MountStorage::new(&mut begin()?, mount), undone);
+        outcome = outcome.and(result);
     }
     outcome
 }
 
 /// Finds the active leases and pending revocations that the backup lacks.
-fn in_leases(kernel: &Kernel, names: &NamespaceTable, undone: &mut Undone) -> Result<(), Error> {
+fn in_leases(
+    kernel: &Kernel,
+    names: &NamespaceTable,
+    undone: &mut UndoneChanges,
+) -> Result<(), Error> {
     let mut add = |tx: &mut Transaction, found: OutgoingRecord| {
         let id = LeaseId::parse(&found.id).filter(|_| found.lease.issued_ms > undone.backup_ms());
         let Some(id) = id else { return };
@@ -109,7 +113,7 @@ fn walk(
 ) -> Result<(), Error> {
     let mut mark = None;
     loop {
-        let page = kernel.transaction().survey_piece(directory, mark.as_ref(), PAGE_ROWS);
+        let page = kernel.transaction().scan_page(directory, mark.as_ref(), PAGE_ROWS);
         let (names, end) = page.map_err(errors::from_barrier)?;
         for name in names {
             let mut below = directory.clone();

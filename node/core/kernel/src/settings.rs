@@ -1,4 +1,4 @@
-//! What a node's configuration file sets for the core. Every node of a cluster should have the same.
+//! The core's settings from the node's configuration file. They should be equal on every node.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_barrier::{SurveyMark, Transaction};
+use conclave_barrier::{ScanCursor, Transaction};
 use prost::Message;
 
 use crate::transaction::update;
@@ -35,7 +35,7 @@ const STEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The progress of deleting expired records.
 #[derive(Default)]
 pub struct SpentCodeSweep {
-    state: Mutex<(Duration, Option<SurveyMark>)>,
+    state: Mutex<(Duration, Option<ScanCursor>)>,
 }
 
 /// Deletes a batch of expired records, if one is due.
@@ -48,8 +48,8 @@ pub async fn sweep(kernel: &Kernel, progress: &SpentCodeSweep) -> Result<(), Err
     }
     let mut tx = kernel.transaction();
     let now_ms = tx.view().stamped_ms();
-    let piece = tx.survey_piece(&rows::spent_codes(), after.as_ref(), BATCH_NAMES);
-    let (names, end) = piece.map_err(errors::from_barrier)?;
+    let page = tx.scan_page(&rows::spent_codes(), after.as_ref(), BATCH_NAMES);
+    let (names, end) = page.map_err(errors::from_barrier)?;
     let mut over = Vec::new();
     for name in names {
         let row = rows::spent_code_at(&name);

@@ -1,4 +1,5 @@
-//! Describes the routes below `sys/`, `auth/token/` and `identity/`. `router` adds their handlers.
+//! Describes the routes below `sys/`, `auth/token/` and `identity/`. `endpoint` adds their
+//! handlers.
 
 use std::ops::Deref;
 
@@ -7,7 +8,8 @@ use conclave_mount::{Access, Route, RouteTable, pattern};
 
 use crate::{Error, Operation};
 
-/// A [`Route`] of the system API, with what the pipeline must know to place and authorize it.
+/// A [`Route`] of the system API, with the details that decide which node serves it and who may
+/// call it.
 #[derive(Clone, Copy)]
 pub struct SystemRoute {
     /// Its pattern is the whole path, such as `sys/mounts/*path`, and it has one operation.
@@ -49,10 +51,6 @@ pub(crate) enum TokenRule {
 }
 
 impl SystemRoute {
-    pub(crate) fn new(route: Route, effect: Effect) -> Self {
-        Self { route, effect, token: TokenRule::Required, is_uncounted: false, exists: None }
-    }
-
     /// Whether a request is served without checking a token.
     pub fn needs_no_token(&self, has_token: bool, ceremonies_are_public: bool) -> bool {
         match self.token {

@@ -59,7 +59,7 @@ pub fn now_ms(point: &ReadPoint, tx: &Transaction) -> u64 {
     point.leader_ms.max(tx.view().stamped_ms())
 }
 
-/// A transaction with the view and namespace of `tx`, whose reads are no conditions of `tx`.
+/// A transaction with the view and namespace of `tx`. Its reads are not conditions of `tx`.
 pub fn aside(barrier: &Arc<Barrier>, tx: &mut Transaction) -> Transaction {
     let home = tx.enter(None);
     tx.enter(home.clone());
@@ -68,8 +68,8 @@ pub fn aside(barrier: &Arc<Barrier>, tx: &mut Transaction) -> Transaction {
     aside
 }
 
-/// Calls `read` for each item on the view of `tx`, and lets other tasks run between batches. What
-/// it reads is no condition of the commit, so the number of items is not limited by a log entry.
+/// Calls `read` for each item on the view of `tx`, and lets other tasks run between batches. The
+/// reads are not conditions of the commit, so a log entry does not limit the number of items.
 pub async fn read_each<T>(
     barrier: &Arc<Barrier>,
     tx: &mut Transaction,

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use conclave_core::{Standing, Token};
+use conclave_core::{RateLimitStatus, Token};
 use conclave_proto::ErrorCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue, RETRY_AFTER};
 
@@ -31,7 +31,7 @@ pub(crate) struct Input<'a> {
 pub(crate) fn check(
     service: &dyn Service,
     &Input { namespace, path, lists, is_help, sent_bytes, client, token }: &Input<'_>,
-    status: &mut Option<Standing>,
+    status: &mut Option<RateLimitStatus>,
 ) -> Result<(), ApiError> {
     let mut full_path = Cow::Borrowed(path.trim_end_matches('/'));
     let namespace = Some(namespace.trim_matches('/')).filter(|name| !matches!(*name, "" | "root"));
@@ -63,7 +63,7 @@ fn is_namespace(service: &dyn Service, name: &str) -> bool {
 }
 
 /// Adds `Retry-After`, and the `X-RateLimit-*` headers if they are enabled.
-pub(crate) fn add_headers(status: &Standing, headers: &mut HeaderMap) {
+pub(crate) fn add_headers(status: &RateLimitStatus, headers: &mut HeaderMap) {
     if !status.allowed {
         headers.insert(RETRY_AFTER, HeaderValue::from(status.retry_after_s));
     }

@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Error, ErrorCode, Pause, Request, Response, Standing, Token, WatchStream};
+use conclave_core::{
+    Error, ErrorCode, Pause, RateLimitStatus, Request, Response, Token, WatchStream,
+};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
@@ -141,7 +143,7 @@ pub trait Service: Send + Sync + 'static {
         client: Option<IpAddr>,
         token: &dyn Fn() -> Option<Token>,
         may_be_exempt: &dyn Fn() -> bool,
-    ) -> Option<Standing>;
+    ) -> Option<RateLimitStatus>;
 
     /// The length of the prefix of `path` that names namespaces below the namespace `named`.
     fn namespace_bytes(&self, named: &str, path: &str) -> usize;

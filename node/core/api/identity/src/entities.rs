@@ -1,14 +1,14 @@
 //! `identity/entity`: entities.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{
     ENTITIES, ENTITY_ALIASES, EntityRecord, MERGED, alias_metadata, validate,
 };
 use conclave_kernel::ids::make_id;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, errors, policy_store, rows};
-use conclave_mount::fields::{Flag, Object, Pairs, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Boolean, Pairs, StringList};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::views;
@@ -16,19 +16,12 @@ use crate::views;
 /// A batch must fit in one log entry.
 const BATCH_MAX: usize = 500;
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
-    update(cx, body)
-}
-
-pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
-    update(cx, Body { id, ..body })
+    write(cx, Body { id, ..body })
 }
 
-pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write_by_name(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     // The path is lowercased, but policy templates need the original case.
     let name = Some(
         ENTITIES
@@ -36,11 +29,11 @@ pub(crate) fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
             .map_or_else(|| cx.name_as_sent().to_owned(), |entity| entity.name),
     );
     // Policies authorized the path, so an ID in the body must not override it.
-    update(cx, Body { id: None, name, ..body })
+    write(cx, Body { id: None, name, ..body })
 }
 
-fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let before = ENTITIES.meant(cx.tx, body.id.as_deref(), body.name.as_deref())?;
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let before = ENTITIES.select(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut entity = before.clone().unwrap_or_default();
     body.apply(&mut entity)?;
     if before.as_ref() == Some(&entity) {
@@ -89,9 +82,11 @@ pub(crate) fn delete_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Ignores unknown IDs.
-pub(crate) fn delete_batch(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Batch { entity_ids }) = cx.request.parse()?;
-    let TextList(mut ids) = entity_ids.unwrap_or_default();
+pub(crate) fn delete_batch(
+    cx: &mut Context<'_>,
+    Batch { entity_ids }: Batch,
+) -> Result<Response, Error> {
+    let StringList(mut ids) = entity_ids.unwrap_or_default();
     if ids.is_empty() {
         return Err(Error::invalid("missing entity ids to delete"));
     }
@@ -128,24 +123,18 @@ fn delete(cx: &mut Context<'_>, entities: &[EntityRecord]) -> Result<Response, E
     Ok(Response::empty())
 }
 
-pub(crate) const ENTITY: BodyFields = BodyFields::of::<Body>(&[
-    word(
-        "id",
-        "ID of the entity to update. A new entity is created if neither ID nor name exists.",
-    ),
-    word("name", "The name. It is unique without regard to case."),
-    word("metadata", "Metadata. Policy templates can use it."),
-    word("policies", "Policies added to all of the entity's tokens."),
-    word("disabled", "Whether the entity is disabled. Its tokens are then refused."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// ID of the entity to update. A new entity is created if neither ID nor name exists.
     id: Option<String>,
+    /// The name. It is unique without regard to case.
     name: Option<String>,
+    /// Metadata. Policy templates can use it.
     metadata: Option<Pairs>,
-    policies: Option<TextList>,
-    disabled: Option<Flag>,
+    /// Policies added to all of the entity's tokens.
+    policies: Option<StringList>,
+    /// Whether the entity is disabled. Its tokens are then refused.
+    disabled: Option<Boolean>,
 }
 
 impl Body {
@@ -158,22 +147,21 @@ impl Body {
             validate::metadata(&metadata)?;
             entity.metadata = metadata;
         }
-        if let Some(TextList(policies)) = self.policies {
+        if let Some(StringList(policies)) = self.policies {
             entity.policies = validate::policies(&policies)?;
         }
-        if let Some(Flag(disabled)) = self.disabled {
+        if let Some(Boolean(disabled)) = self.disabled {
             entity.disabled = disabled;
         }
         Ok(())
     }
 }
 
-pub(crate) const BATCH: BodyFields =
-    BodyFields::of::<Batch>(&[word("entity_ids", "IDs of the entities to delete.").required()]);
-
-#[derive(Deserialize)]
-struct Batch {
-    entity_ids: Option<TextList>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Batch {
+    /// IDs of the entities to delete.
+    #[schemars(required)]
+    entity_ids: Option<StringList>,
 }
 
 #[derive(Serialize)]

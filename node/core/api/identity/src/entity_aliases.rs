@@ -1,32 +1,27 @@
 //! `identity/entity-alias`: an entity's name in an auth method.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, Indexed, alias_metadata, validate,
 };
 use conclave_kernel::ids::make_id;
 use conclave_kernel::login::refresh_groups;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, policy_store};
-use conclave_mount::fields::{Object, Pairs};
-use conclave_mount::{BodyFields, login_name, word};
+use conclave_mount::fields::Pairs;
+use conclave_mount::login_name;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{entities, non_empty, views};
 
-/// Creates an alias, or updates the one identified by ID or by mount and name.
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
-    update(cx, body)
-}
-
-pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
-    update(cx, Body { id, ..body })
+    write(cx, Body { id, ..body })
 }
 
-fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+/// Creates an alias, or updates the one identified by ID or by mount and name.
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let body = body.without_empty();
     if let Some(Pairs(metadata)) = &body.custom_metadata {
         validate::metadata(metadata)?;
@@ -182,22 +177,22 @@ pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Er
     policy_store::invalidate_acls(tx)
 }
 
-pub(crate) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "ID of the alias to update."),
-    word("name", "The entity's name in the auth method."),
-    word("mount_accessor", "Accessor of the auth mount."),
-    word("canonical_id", "ID of the entity. A new entity is created if omitted."),
-    word("entity_id", "Deprecated alias of `canonical_id`."),
-    word("custom_metadata", "Metadata. Policy templates can use it."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// ID of the alias to update.
     id: Option<String>,
+    /// The entity's name in the auth method.
     name: Option<String>,
+    /// Accessor of the auth mount.
     mount_accessor: Option<String>,
+    /// ID of the entity. A new entity is created if omitted.
     #[serde(alias = "entity_id")]
     canonical_id: Option<String>,
+    /// Deprecated alias of `canonical_id`.
+    #[serde(skip)] // Serde parses the alias. This field only documents it.
+    #[schemars(!skip, rename = "entity_id")]
+    _entity_id: Option<String>,
+    /// Metadata. Policy templates can use it.
     custom_metadata: Option<Pairs>,
 }
 
@@ -208,7 +203,7 @@ impl Body {
             name: non_empty(self.name),
             mount_accessor: non_empty(self.mount_accessor),
             canonical_id: non_empty(self.canonical_id),
-            custom_metadata: self.custom_metadata,
+            ..self
         }
     }
 }

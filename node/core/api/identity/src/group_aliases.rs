@@ -1,30 +1,23 @@
 //! `identity/group-alias`: an external group's name in an auth method.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
     AliasRecord, GROUP_ALIASES, GROUPS, GroupRecord, Indexed, membership, validate,
 };
 use conclave_kernel::ids::make_id;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, policy_store};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{groups, non_empty, views};
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
-    update(cx, body)
-}
-
-pub(crate) fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
-    update(cx, Body { id, ..body })
+    write(cx, Body { id, ..body })
 }
 
-fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let before = match non_empty(body.id) {
         Some(id) => {
             let known = GROUP_ALIASES.load(cx.tx, &id)?;
@@ -130,17 +123,16 @@ pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> 
     GROUP_ALIASES.remove(tx, alias)
 }
 
-pub(crate) const ALIAS: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "ID of the alias to update."),
-    word("name", "The group's name in the auth method.").required(),
-    word("mount_accessor", "Accessor of the auth mount.").required(),
-    word("canonical_id", "ID of the group. A new external group is created if omitted."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// ID of the alias to update.
     id: Option<String>,
+    /// The group's name in the auth method.
+    #[schemars(required)]
     name: Option<String>,
+    /// Accessor of the auth mount.
+    #[schemars(required)]
     mount_accessor: Option<String>,
+    /// ID of the group. A new external group is created if omitted.
     canonical_id: Option<String>,
 }

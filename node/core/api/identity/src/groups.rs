@@ -1,31 +1,24 @@
 //! `identity/group`: entities and groups that share policies.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{GROUP_ALIASES, GROUPS, GroupRecord, validate};
 use conclave_kernel::ids::make_id;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, policy_store};
-use conclave_mount::fields::{Object, Pairs, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Pairs, StringList};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::member_lists::{self, MemberLists, Replacement};
 use crate::views;
 
-pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
-    update(cx, body).await
-}
-
-pub(crate) async fn write_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) async fn write_by_id(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = Some(cx.name().to_owned());
-    update(cx, Body { id, ..body }).await
+    write(cx, Body { id, ..body }).await
 }
 
-pub(crate) async fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) async fn write_by_name(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     // The path is lowercased, but policy templates need the original case.
     let name = Some(
         GROUPS
@@ -33,11 +26,11 @@ pub(crate) async fn write_by_name(cx: &mut Context<'_>) -> Result<Response, Erro
             .map_or_else(|| cx.name_as_sent().to_owned(), |group| group.name),
     );
     // Policies authorized the path, so an ID in the body must not override it.
-    update(cx, Body { id: None, name, ..body }).await
+    write(cx, Body { id: None, name, ..body }).await
 }
 
-async fn update(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let before = GROUPS.meant(cx.tx, body.id.as_deref(), body.name.as_deref())?;
+pub(crate) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let before = GROUPS.select(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut group = before.clone().unwrap_or_default();
     let members = body.apply(before.is_none(), &mut group)?;
     let is_same = before.as_ref() == Some(&group);
@@ -117,26 +110,23 @@ fn delete(cx: &mut Context<'_>, group: Option<GroupRecord>) -> Result<Response, 
     Ok(Response::empty())
 }
 
-pub(crate) const GROUP: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "ID of the group to update. A new group is created if neither ID nor name exists."),
-    word("name", "The name. It is unique without regard to case."),
-    word("type", "`internal`, or `external` if logins determine its members."),
-    word("metadata", "Metadata. Policy templates can use it."),
-    word("policies", "Policies added to the tokens of all members."),
-    word("member_entity_ids", "IDs of the member entities. Replaces the current list."),
-    word("member_group_ids", "IDs of the member groups. Replaces the current list."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// ID of the group to update. A new group is created if neither ID nor name exists.
     id: Option<String>,
+    /// The name. It is unique without regard to case.
     name: Option<String>,
+    /// `internal`, or `external` if logins determine its members.
     #[serde(rename = "type")]
     kind: Option<String>,
+    /// Metadata. Policy templates can use it.
     metadata: Option<Pairs>,
-    policies: Option<TextList>,
-    member_entity_ids: Option<TextList>,
-    member_group_ids: Option<TextList>,
+    /// Policies added to the tokens of all members.
+    policies: Option<StringList>,
+    /// IDs of the member entities. Replaces the current list.
+    member_entity_ids: Option<StringList>,
+    /// IDs of the member groups. Replaces the current list.
+    member_group_ids: Option<StringList>,
 }
 
 impl Body {
@@ -165,14 +155,14 @@ impl Body {
             validate::metadata(&metadata)?;
             group.metadata = metadata;
         }
-        if let Some(TextList(policies)) = self.policies {
+        if let Some(StringList(policies)) = self.policies {
             group.policies = validate::policies(&policies)?;
         }
         let requested =
             [(Member::Entity, self.member_entity_ids), (Member::Group, self.member_group_ids)];
         let members: Vec<_> = requested
             .into_iter()
-            .filter_map(|(kind, ids)| ids.map(|TextList(ids)| (kind, ids.into_iter().collect())))
+            .filter_map(|(kind, ids)| ids.map(|StringList(ids)| (kind, ids.into_iter().collect())))
             .collect();
         if group.external && !members.is_empty() {
             return Err(Error::invalid(

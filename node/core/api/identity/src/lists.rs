@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GROUPS, GroupRecord,
     Indexed, Table,
 };
 use conclave_kernel::mounts::MountTable;
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::read_each;
 use conclave_kernel::{Error, Response};
 use serde::Serialize;

@@ -1,25 +1,24 @@
 //! `identity/lookup`: finds an entity or group by ID, name or alias.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, Indexed, Table, name_key,
 };
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::{non_empty, views};
 
-pub(crate) fn entity(cx: &mut Context<'_>) -> Result<Response, Error> {
-    match find(cx, &ENTITIES, &ENTITY_ALIASES)? {
+pub(crate) fn entity(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    match find(cx, body, &ENTITIES, &ENTITY_ALIASES)? {
         Some(entity) => views::entity(cx, &entity),
         None => Ok(Response::empty()),
     }
 }
 
-pub(crate) fn group(cx: &mut Context<'_>) -> Result<Response, Error> {
-    match find(cx, &GROUPS, &GROUP_ALIASES)? {
+pub(crate) fn group(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    match find(cx, body, &GROUPS, &GROUP_ALIASES)? {
         Some(group) => views::group(cx, &group),
         None => Ok(Response::empty()),
     }
@@ -27,10 +26,10 @@ pub(crate) fn group(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 fn find<T: Indexed>(
     cx: &mut Context<'_>,
+    body: Body,
     records: &Table<T>,
     aliases: &Table<AliasRecord>,
 ) -> Result<Option<T>, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
     let criteria = [
         non_empty(body.id),
         non_empty(body.name),
@@ -61,19 +60,16 @@ fn find<T: Indexed>(
     records.load(cx.tx, &alias.owner_id)
 }
 
-pub(crate) const LOOKUP: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "The ID."),
-    word("name", "The name."),
-    word("alias_id", "ID of one of its aliases."),
-    word("alias_name", "Name of one of its aliases. Requires `alias_mount_accessor`."),
-    word("alias_mount_accessor", "Accessor of the mount that `alias_name` belongs to."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The ID.
     id: Option<String>,
+    /// The name.
     name: Option<String>,
+    /// ID of one of its aliases.
     alias_id: Option<String>,
+    /// Name of one of its aliases. Requires `alias_mount_accessor`.
     alias_name: Option<String>,
+    /// Accessor of the mount that `alias_name` belongs to.
     alias_mount_accessor: Option<String>,
 }

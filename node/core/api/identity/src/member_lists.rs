@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
 use conclave_kernel::Error;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::membership::{self, CHANGES_MAX, Member};
 use conclave_kernel::identity::staged_roster::{self, StagedRoster};
 use conclave_kernel::identity::{ENTITIES, GROUPS, GroupRecord};
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::{aside, read_each, update};
 
 /// The IDs that a group must have as members, for each kind that the request names.

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, MERGED, alias_metadata,
 };
 use conclave_kernel::login::refresh_groups;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, errors, policy_store, rows};
-use conclave_mount::fields::{Flag, Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Boolean, StringList};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 /// A merge must fit in one log entry.
@@ -19,13 +19,12 @@ const SOURCES_MAX: usize = 100;
 
 /// The target takes over aliases, groups, tokens and MFA keys, but keeps its own name, metadata and
 /// policies.
-pub(crate) fn merge(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn merge(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let id = body.to_entity_id.filter(|id| !id.is_empty());
     let id = id.ok_or_else(|| Error::invalid("missing entity id to merge to"))?;
     let from: BTreeSet<String> = body.from_entity_ids.unwrap_or_default().0.into_iter().collect();
     let kept = body.conflicting_alias_ids_to_keep.unwrap_or_default().0;
-    let force = matches!(body.force, Some(Flag(true)));
+    let force = matches!(body.force, Some(Boolean(true)));
     if from.is_empty() {
         return Err(Error::invalid("missing entity ids to merge from"));
     }
@@ -122,20 +121,16 @@ fn remove_alias(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> 
     alias_metadata::remove_alias(tx, alias)
 }
 
-pub(crate) const MERGE: BodyFields = BodyFields::of::<Body>(&[
-    word("from_entity_ids", "IDs of the entities to merge into the target.").required(),
-    word("to_entity_id", "ID of the target entity.").required(),
-    word(
-        "conflicting_alias_ids_to_keep",
-        "IDs of the aliases to keep where both entities have one on the same mount.",
-    ),
-    word("force", "Keep the target's MFA secret where both entities have one for the same method."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    from_entity_ids: Option<TextList>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// IDs of the entities to merge into the target.
+    #[schemars(required)]
+    from_entity_ids: Option<StringList>,
+    /// ID of the target entity.
+    #[schemars(required)]
     to_entity_id: Option<String>,
-    conflicting_alias_ids_to_keep: Option<TextList>,
-    force: Option<Flag>,
+    /// IDs of the aliases to keep where both entities have one on the same mount.
+    conflicting_alias_ids_to_keep: Option<StringList>,
+    /// Keep the target's MFA secret where both entities have one for the same method.
+    force: Option<Boolean>,
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::alias_metadata::{self, AliasMetadata};
 use conclave_kernel::identity::membership::{self, Above, Member};
 use conclave_kernel::identity::{
@@ -9,17 +10,16 @@ use conclave_kernel::identity::{
 };
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::display_id;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
 use conclave_mount::format_time;
 use serde::Serialize;
 
 /// Clients expect `null` for all empty maps and some empty lists.
-type Texts<'a> = Option<&'a [String]>;
+type Strings<'a> = Option<&'a [String]>;
 type Pairs<'a> = Option<&'a BTreeMap<String, String>>;
 
-fn texts(texts: &[String]) -> Texts<'_> {
-    (!texts.is_empty()).then_some(texts)
+fn strings(strings: &[String]) -> Strings<'_> {
+    (!strings.is_empty()).then_some(strings)
 }
 
 fn pairs(pairs: &BTreeMap<String, String>) -> Pairs<'_> {
@@ -52,7 +52,7 @@ pub(crate) fn entity(cx: &mut Context<'_>, entity: &EntityRecord) -> Result<Resp
         id: &entity.id,
         inherited_group_ids: ids(&inherited),
         last_update_time: format_time(entity.updated_ms),
-        merged_entity_ids: texts(&entity.merged_ids),
+        merged_entity_ids: strings(&entity.merged_ids),
         metadata: pairs(&entity.metadata),
         name: &entity.name,
         namespace_id: &namespace,
@@ -75,13 +75,13 @@ pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Respons
         creation_time: format_time(group.created_ms),
         id: &group.id,
         last_update_time: format_time(group.updated_ms),
-        member_entity_ids: texts(&entities),
-        member_group_ids: texts(&groups),
+        member_entity_ids: strings(&entities),
+        member_group_ids: strings(&groups),
         metadata: pairs(&group.metadata),
         modify_index: group.version,
         name: &group.name,
         namespace_id: &namespace,
-        parent_group_ids: texts(&parents),
+        parent_group_ids: strings(&parents),
         policies: &group.policies,
         kind: if group.external { "external" } else { "internal" },
     })
@@ -119,7 +119,7 @@ struct EntityView<'a> {
     id: &'a str,
     inherited_group_ids: Vec<&'a str>,
     last_update_time: String,
-    merged_entity_ids: Texts<'a>,
+    merged_entity_ids: Strings<'a>,
     metadata: Pairs<'a>,
     name: &'a str,
     namespace_id: &'a str,
@@ -132,13 +132,13 @@ struct GroupView<'a> {
     creation_time: String,
     id: &'a str,
     last_update_time: String,
-    member_entity_ids: Texts<'a>,
-    member_group_ids: Texts<'a>,
+    member_entity_ids: Strings<'a>,
+    member_group_ids: Strings<'a>,
     metadata: Pairs<'a>,
     modify_index: u64,
     name: &'a str,
     namespace_id: &'a str,
-    parent_group_ids: Texts<'a>,
+    parent_group_ids: Strings<'a>,
     policies: &'a [String],
     #[serde(rename = "type")]
     kind: &'a str,
@@ -160,7 +160,7 @@ struct AliasView<'a> {
     id: &'a str,
     last_update_time: String,
     local: bool,
-    merged_from_canonical_ids: Texts<'a>,
+    merged_from_canonical_ids: Strings<'a>,
     metadata: Pairs<'a>,
     mount_accessor: &'a str,
     #[serde(flatten)]
@@ -183,7 +183,7 @@ impl<'a> AliasView<'a> {
             id: &alias.id,
             last_update_time: format_time(alias.updated_ms.max(login.updated_ms)),
             local: false,
-            merged_from_canonical_ids: texts(&alias.merged_from_ids),
+            merged_from_canonical_ids: strings(&alias.merged_from_ids),
             metadata: pairs(&login.metadata),
             mount_accessor: &alias.accessor,
             mount: MountName::of(alias, table),

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{GROUPS, entity, validate};
 use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::StringList;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -18,8 +18,7 @@ use crate::settings;
 /// The limit for each list in an enforcement.
 const LIST_ITEMS_MAX: usize = 256;
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let (mut settings, name) = (settings::load(cx.tx)?, cx.name().to_owned());
     validate::name(&name)?;
     let known = settings.enforcement(&name).cloned().unwrap_or_else(|| {
@@ -147,30 +146,24 @@ impl<'a> EnforcementView<'a> {
     }
 }
 
-pub(crate) const ENFORCEMENT: BodyFields = BodyFields::of::<Body>(&[
-    word(
-        "mfa_method_ids",
-        "IDs of the MFA methods, one of which must be satisfied. Required on creation.",
-    ),
-    word("auth_method_accessors", "Accessors of the auth mounts to enforce MFA on."),
-    word("auth_method_types", "Auth method types to enforce MFA on."),
-    word("identity_group_ids", "IDs of the groups to enforce MFA on."),
-    word("identity_entity_ids", "IDs of the entities to enforce MFA on."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    mfa_method_ids: Option<TextList>,
-    auth_method_accessors: Option<TextList>,
-    auth_method_types: Option<TextList>,
-    identity_group_ids: Option<TextList>,
-    identity_entity_ids: Option<TextList>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// IDs of the MFA methods, one of which must be satisfied. Required on creation.
+    mfa_method_ids: Option<StringList>,
+    /// Accessors of the auth mounts to enforce MFA on.
+    auth_method_accessors: Option<StringList>,
+    /// Auth method types to enforce MFA on.
+    auth_method_types: Option<StringList>,
+    /// IDs of the groups to enforce MFA on.
+    identity_group_ids: Option<StringList>,
+    /// IDs of the entities to enforce MFA on.
+    identity_entity_ids: Option<StringList>,
 }
 
 impl Body {
     fn apply(self, known: EnforcementRecord) -> EnforcementRecord {
-        let list = |requested: Option<TextList>, known: Vec<String>| match requested {
-            Some(TextList(requested)) => requested,
+        let list = |requested: Option<StringList>, known: Vec<String>| match requested {
+            Some(StringList(requested)) => requested,
             None => known,
         };
         EnforcementRecord {

@@ -1,13 +1,12 @@
 //! Generates, destroys and verifies the TOTP keys of entities.
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
 use conclave_otp::{Totp, barcode};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -20,14 +19,16 @@ pub(crate) const KEYS: &str = "mfa-keys";
 /// The lockout after too many failures. It outlasts the validity of any code.
 const LOCKOUT_MS: u64 = 20 * 60 * 1000;
 
-pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(OwnBody { method_id }) = cx.request.parse()?;
+pub(crate) fn generate(
+    cx: &mut Context<'_>,
+    OwnBody { method_id }: OwnBody,
+) -> Result<Response, Error> {
     let entity_id = cx.call.permit.identity().map(|identity| identity.id().to_owned());
     add(cx, &method_id, &entity_id.unwrap_or_default())
 }
 
-pub(crate) fn admin_generate(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { method_id, entity_id }) = cx.request.parse()?;
+pub(crate) fn admin_generate(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let Body { method_id, entity_id } = body;
     add(cx, &method_id, &entity_id)
 }
 
@@ -75,8 +76,8 @@ fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Respons
 }
 
 /// Succeeds even if it does not exist.
-pub(crate) fn destroy(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { method_id, entity_id }) = cx.request.parse()?;
+pub(crate) fn destroy(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let Body { method_id, entity_id } = body;
     let entity = entity(cx.tx, &entity_id)?.ok_or_else(no_entity)?;
     let mut keys = load(cx.tx, &entity.id)?;
     if keys.of(&method_id).is_some() {
@@ -207,24 +208,22 @@ fn store(tx: &mut Transaction, entity_id: &str, keys: &KeysRecord) -> Result<(),
     rows::write(tx, &row, keys)
 }
 
-pub(crate) const OWN: BodyFields =
-    BodyFields::of::<OwnBody>(&[word("method_id", "ID of the MFA method.").required()]);
-
-#[derive(Deserialize)]
-struct OwnBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct OwnBody {
+    /// ID of the MFA method.
     #[serde(default)]
+    #[schemars(!default)]
     method_id: String,
 }
 
-pub(crate) const KEY: BodyFields = BodyFields::of::<Body>(&[
-    word("method_id", "ID of the MFA method.").required(),
-    word("entity_id", "ID of the entity.").required(),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// ID of the MFA method.
     #[serde(default)]
+    #[schemars(!default)]
     method_id: String,
+    /// ID of the entity.
     #[serde(default)]
+    #[schemars(!default)]
     entity_id: String,
 }

@@ -24,9 +24,9 @@ mod validate;
 use std::ops::ControlFlow;
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 use conclave_kernel::identity::Identity;
 use conclave_kernel::login::LoginAttempt;
-use conclave_kernel::router::{Endpoint, delete, get, list, post};
 use conclave_kernel::tokens::NewToken;
 use conclave_kernel::{Error, Response};
 
@@ -39,34 +39,28 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/mfa/validate", "Complete a login that requires MFA.", validate::validate)
             .concurrent()
-            .public()
-            .takes(&[validate::VALIDATE]),
+            .public(),
         list("identity/mfa/method", "List MFA methods.", methods::list),
         get("identity/mfa/method/:id", "Read an MFA method.", methods::read),
         list("identity/mfa/method/totp", "List TOTP MFA methods.", methods::list),
-        post("identity/mfa/method/totp", "Create a TOTP MFA method.", methods::create)
-            .takes(&[methods::METHOD]),
+        post("identity/mfa/method/totp", "Create a TOTP MFA method.", methods::create),
         post(
             "identity/mfa/method/totp/generate",
             "Generate a TOTP secret for the caller's entity.",
             keys::generate,
-        )
-        .takes(&[keys::OWN]),
+        ),
         post(
             "identity/mfa/method/totp/admin-generate",
             "Generate a TOTP secret for an entity.",
             keys::admin_generate,
-        )
-        .takes(&[keys::KEY]),
+        ),
         post(
             "identity/mfa/method/totp/admin-destroy",
             "Destroy an entity's TOTP secret.",
             keys::destroy,
-        )
-        .takes(&[keys::KEY]),
+        ),
         get("identity/mfa/method/totp/:id", "Read a TOTP MFA method.", methods::read),
-        post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change)
-            .takes(&[methods::METHOD]),
+        post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change),
         delete("identity/mfa/method/totp/:id", "Delete a TOTP MFA method.", methods::delete),
         list("identity/mfa/login-enforcement", "List login enforcements.", enforcements::list),
         get(
@@ -78,8 +72,7 @@ pub fn routes() -> Vec<Endpoint> {
             "identity/mfa/login-enforcement/:name",
             "Create or update a login enforcement, which selects the logins that require MFA.",
             enforcements::write,
-        )
-        .takes(&[enforcements::ENFORCEMENT]),
+        ),
         delete(
             "identity/mfa/login-enforcement/:name",
             "Delete a login enforcement.",

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{DurationMs, Object, Whole};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{DurationMs, Integer};
 use conclave_otp::Algorithm;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -20,8 +20,7 @@ const KEY_BYTES: std::ops::RangeInclusive<u64> = 16..=64;
 const QR_PIXELS_MAX: u64 = 1000;
 const NAME_BYTES_MAX: usize = 256;
 
-pub(crate) fn create(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let new = MethodRecord {
         id: make_id(&cx.kernel.ports),
         period_s: 30,
@@ -37,8 +36,7 @@ pub(crate) fn create(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({ "method_id": id }))
 }
 
-pub(crate) fn change(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn change(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let settings = settings::load(cx.tx)?;
     let known = settings.method(cx.name()).cloned().ok_or_else(Error::not_found)?;
     put(cx, body.apply(known)?)?;
@@ -128,38 +126,33 @@ impl<'a> MethodView<'a> {
     }
 }
 
-pub(crate) const METHOD: BodyFields = BodyFields::of::<Body>(&[
-    word("method_name", "A name that logins can use instead of the method's ID."),
-    word("issuer", "Issuer shown by authenticator apps. Required on creation.").required(),
-    word("period", "How long each code is valid. Defaults to 30 seconds."),
-    word("key_size", "Key size in bytes, from 16 to 64. Defaults to 20."),
-    word("qr_size", "QR code width in pixels; 0 omits the QR code. Defaults to 200."),
-    word("algorithm", "SHA1, SHA256 or SHA512."),
-    word("digits", "Digits in a code: 6 or 8."),
-    word("skew", "Adjacent periods whose codes are also accepted: 0 or 1."),
-    word(
-        "max_validation_attempts",
-        "Consecutive failures before validation is temporarily blocked.",
-    ),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// A name that logins can use instead of the method's ID.
     method_name: Option<String>,
+    /// Issuer shown by authenticator apps. Required on creation.
+    #[schemars(required)]
     issuer: Option<String>,
+    /// How long each code is valid. Defaults to 30 seconds.
     period: Option<DurationMs>,
-    key_size: Option<Whole>,
-    qr_size: Option<Whole>,
+    /// Key size in bytes, from 16 to 64. Defaults to 20.
+    key_size: Option<Integer>,
+    /// QR code width in pixels; 0 omits the QR code. Defaults to 200.
+    qr_size: Option<Integer>,
+    /// SHA1, SHA256 or SHA512.
     algorithm: Option<String>,
-    digits: Option<Whole>,
-    skew: Option<Whole>,
-    max_validation_attempts: Option<Whole>,
+    /// Digits in a code: 6 or 8.
+    digits: Option<Integer>,
+    /// Adjacent periods whose codes are also accepted: 0 or 1.
+    skew: Option<Integer>,
+    /// Consecutive failures before validation is temporarily blocked.
+    max_validation_attempts: Option<Integer>,
 }
 
 impl Body {
     fn apply(self, known: MethodRecord) -> Result<MethodRecord, Error> {
-        let integer = |requested: Option<Whole>, known: u64| {
-            requested.map_or(known, |Whole(requested)| requested)
+        let integer = |requested: Option<Integer>, known: u64| {
+            requested.map_or(known, |Integer(requested)| requested)
         };
         let algorithm = match self.algorithm {
             Some(name) => Algorithm::named(&name)

@@ -59,7 +59,7 @@ pub(crate) fn challenge(
         epoch: tx.view().epoch(),
     };
     let pending = Zeroizing::new(pending.encode_to_vec());
-    let id = stateless::seal(&kernel.barrier, &kernel.ports, FORMAT, pending)?;
+    let id = stateless::encrypt(&kernel.barrier, &kernel.ports, FORMAT, pending)?;
     if id.len() > STATELESS_BYTES_MAX {
         return Err(Error::invalid(
             "this login's policies and metadata are too large for two-step MFA; send the code \
@@ -86,13 +86,15 @@ pub(crate) struct Pending {
 impl Pending {
     /// Decrypts a request ID. Returns `None` if it is invalid, expired or redeemed. A concurrent
     /// redemption makes the commit conflict.
-    pub(crate) fn open(
+    pub(crate) fn decrypt(
         kernel: &Kernel,
         tx: &mut Transaction,
         id: &str,
         now_ms: u64,
     ) -> Result<Option<Self>, Error> {
-        let Some(decrypted) = stateless::open(&kernel.barrier, FORMAT, id) else { return Ok(None) };
+        let Some(decrypted) = stateless::decrypt(&kernel.barrier, FORMAT, id) else {
+            return Ok(None);
+        };
         let record = PendingRecord::decode(decrypted.record.as_slice())
             .map_err(|_| Error::internal("cannot decode a pending MFA login"))?;
         let is_expired = now_ms >= record.expires_ms || record.epoch != tx.view().epoch();

@@ -117,7 +117,6 @@ impl Drop for KeyRecord {
 mod tests {
     use super::*;
 
-    /// The layouts on disk: a change here locks people out.
     #[test]
     fn golden_layouts() {
         let texts = |text: &str| vec![text.to_owned()];

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::request::PassCodes;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, errors, identity, login, tokens};
-use conclave_mount::fields::{Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::StringList;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::pending::Pending;
@@ -14,11 +14,11 @@ use crate::requirement::Requirement;
 
 /// Rechecks the user, policies, entity, alias, mount and enforcements, which may have changed since
 /// the first step.
-pub(crate) async fn validate(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (kernel, call, request, tx) = (cx.kernel, cx.call, cx.request, &mut *cx.tx);
-    let Object(Body { mfa_request_id, mfa_payload }) = request.parse()?;
+pub(crate) async fn validate(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let (kernel, call, tx) = (cx.kernel, cx.call, &mut *cx.tx);
+    let Body { mfa_request_id, mfa_payload } = body;
     let codes = PassCodes::of_body(mfa_payload);
-    let pending = Pending::open(kernel, tx, &mfa_request_id, call.now_ms)?;
+    let pending = Pending::decrypt(kernel, tx, &mfa_request_id, call.now_ms)?;
     let pending = pending
         .ok_or_else(|| Error::invalid("the mfa_request_id is invalid or expired; log in again"))?;
     let table = kernel.mounts.at(tx)?;
@@ -46,15 +46,14 @@ pub(crate) async fn validate(cx: &mut Context<'_>) -> Result<Response, Error> {
     )
 }
 
-pub(crate) const VALIDATE: BodyFields = BodyFields::of::<Body>(&[
-    word("mfa_request_id", "The request ID that the login returned.").required(),
-    word("mfa_payload", "The code for each method, keyed by the method's ID or name.").required(),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The request ID that the login returned.
     #[serde(default)]
+    #[schemars(!default)]
     mfa_request_id: String,
+    /// The code for each method, keyed by the method's ID or name.
     #[serde(default)]
-    mfa_payload: BTreeMap<String, TextList>,
+    #[schemars(!default)]
+    mfa_payload: BTreeMap<String, StringList>,
 }

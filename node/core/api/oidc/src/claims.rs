@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn templates_say_only_what_they_may() {
+    fn invalid_templates_are_rejected() {
         for template in [
             "[]",
             "{",
@@ -371,14 +371,14 @@ mod tests {
     }
 
     #[test]
-    fn templates_may_come_in_base64() {
+    fn templates_may_be_base64_encoded() {
         assert_eq!(decode(STANDARD.encode(r#"{"a": 1}"#)).unwrap(), r#"{"a": 1}"#);
         assert_eq!(decode(r#"{"a": 1}"#.into()).unwrap(), r#"{"a": 1}"#);
         assert!(decode(STANDARD.encode("{")).is_err());
     }
 
     proptest! {
-        /// Whatever an entity is called, its claims are those of the template, and the text is whole.
+        /// Any entity name stays one string value and adds no claim.
         #[test]
         fn no_value_becomes_a_claim(name in "([\"\\\\{},:\\x00-\\x1f]|\\PC){0,24}") {
             let entity = IdentityView { name: name.clone(), ..anna() };

@@ -2,12 +2,11 @@
 
 use conclave_barrier::Transaction;
 use conclave_kernel::call::Call;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::routing::Location;
 use conclave_kernel::{Error, Kernel, Response, rows};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
 use prost::Message;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -33,8 +32,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { issuer }) = cx.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>, Body { issuer }: Body) -> Result<Response, Error> {
     let Some(issuer) = issuer else { return Ok(Response::empty()) };
     let warnings = check_issuer(&issuer)?;
     let mut config = load(cx.tx)?;
@@ -145,13 +143,9 @@ fn load(tx: &mut Transaction) -> Result<ConfigRecord, Error> {
     Ok(rows::read(tx, &rows::oidc(&["config"]))?.unwrap_or_default())
 }
 
-pub(crate) const CONFIG: BodyFields = BodyFields::of::<Body>(&[word(
-    "issuer",
-    "Issuer URL in tokens: scheme, host and port. Empty uses the cluster's API address.",
-)]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Issuer URL in tokens: scheme, host and port. Empty uses the cluster's API address.
     issuer: Option<String>,
 }
 
@@ -189,7 +183,6 @@ mod tests {
         }
     }
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = ConfigRecord { issuer: "i".into(), default_issuer: "d".into() };

@@ -1,10 +1,9 @@
 //! `identity/oidc/introspect`: verifies an identity token.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -15,8 +14,8 @@ use crate::{config, well_known};
 const LEEWAY_S: u64 = 60;
 
 /// An invalid token yields `active: false`, not an error.
-pub(crate) fn introspect(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { token, client_id }) = cx.request.parse()?;
+pub(crate) fn introspect(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let Body { token, client_id } = body;
     match rejection_reason(cx, &token, &client_id)? {
         None => Response::json(&json!({"active": true})),
         Some(fault) => Response::json(&json!({"active": false, "error": fault})),
@@ -59,14 +58,11 @@ fn is_expired(claims: &Map<String, Value>, wall_ms: u64) -> bool {
     wall_ms / 1000 > expires_s.saturating_add(LEEWAY_S)
 }
 
-pub(crate) const INTROSPECT: BodyFields = BodyFields::of::<Body>(&[
-    word("token", "The token to verify.").required(),
-    word("client_id", "The required audience. Any audience is accepted if omitted."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The token to verify.
     token: String,
+    /// The required audience. Any audience is accepted if omitted.
     #[serde(default)]
     client_id: String,
 }

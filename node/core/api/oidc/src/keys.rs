@@ -1,9 +1,9 @@
 //! `identity/oidc/key`: the named keys that sign tokens.
 
 use conclave_jose::Algorithm;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{DurationMs, Object, TextList};
+use conclave_mount::fields::{DurationMs, Object, StringList};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -151,7 +151,7 @@ pub(crate) struct Body {
     /// How long a public key stays published after rotation.
     verification_ttl: Option<DurationMs>,
     /// Client IDs that may use this key; `*` allows all.
-    allowed_client_ids: Option<TextList>,
+    allowed_client_ids: Option<StringList>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -176,7 +176,7 @@ impl Body {
                 "verification_ttl cannot be longer than 10x rotation_period",
             ));
         }
-        if let Some(TextList(ids)) = self.allowed_client_ids {
+        if let Some(StringList(ids)) = self.allowed_client_ids {
             key.allowed_client_ids = ids;
         }
         if let Some(name) = self.algorithm {

@@ -26,7 +26,7 @@ mod token;
 mod well_known;
 mod workload;
 
-use conclave_kernel::router::{Endpoint, delete, get, list, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
 pub use rotation::{RotationSchedule, rotate_due_key};
 pub use workload::workload_token;

@@ -1,10 +1,10 @@
 //! `identity/oidc/role`: the claims and audience of identity tokens.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, ids};
 use conclave_mount::fields::{DurationMs, Object};
-use conclave_mount::{BodyFields, word};
 use prost::Message;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::key_users::{self, User};
@@ -80,21 +80,15 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) const ROLE: BodyFields = BodyFields::of::<Body>(&[
-    word("key", "Name of the signing key. Required on creation."),
-    word(
-        "template",
-        "Additional claims: JSON, optionally base64-encoded, with `{{…}}` placeholders.",
-    ),
-    word("client_id", "Audience of the tokens. Generated if omitted."),
-    word("ttl", "TTL of the tokens."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Name of the signing key. Required on creation.
     key: Option<String>,
+    /// Additional claims: JSON, optionally base64-encoded, with `{{…}}` placeholders.
     template: Option<String>,
+    /// Audience of the tokens. Generated if omitted.
     client_id: Option<String>,
+    /// TTL of the tokens.
     ttl: Option<DurationMs>,
 }
 
@@ -131,7 +125,6 @@ struct RoleView<'a> {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let role =

@@ -1,8 +1,8 @@
 //! `identity/oidc/token/:role`: issues an identity token for the caller.
 
 use conclave_kernel::call::Call;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::namespaces::display_id;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, identity};
 use serde_json::{Map, Value, json};
 

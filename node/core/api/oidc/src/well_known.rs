@@ -2,7 +2,7 @@
 
 use conclave_barrier::Transaction;
 use conclave_jose::{Algorithm, JwkSet};
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
 use serde_json::json;
 

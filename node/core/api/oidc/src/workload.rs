@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, namespaces};
 use conclave_mount::Computed;

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use conclave_kernel::audit_devices::{
     DeviceAnchors, DeviceRecord, WantedDevice, read_anchors, read_table, write_table,
 };
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Flag, Object};
-use conclave_mount::{BodyFields, format_time, word};
+use conclave_mount::fields::Boolean;
+use conclave_mount::format_time;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -27,8 +28,8 @@ fn devices(cx: &mut Context<'_>) -> Result<Vec<WantedDevice>, Error> {
     Ok(devices)
 }
 
-pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let record = new_device(cx)?;
+pub(crate) async fn enable(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let record = new_device(cx, body)?;
     record.check_sizes()?;
     let mut table = read_table(cx.tx)?;
     let others = devices(cx)?;
@@ -59,8 +60,7 @@ pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Input { input }) = cx.request.parse()?;
+pub(crate) fn hash(cx: &mut Context<'_>, Input { input }: Input) -> Result<Response, Error> {
     let input = input.ok_or_else(|| Error::invalid("missing 'input'"))?;
     let enabled = cx.kernel.audit_devices.at(cx.tx)?;
     let hash = enabled.audit.hash(&path(cx), input.as_bytes());
@@ -78,16 +78,16 @@ pub(crate) fn anchors(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"anchors": anchors}))
 }
 
-fn new_device(cx: &Context<'_>) -> Result<DeviceRecord, Error> {
-    let Object(Body { kind, description, options, local }) = cx.request.parse()?;
+fn new_device(cx: &Context<'_>, body: Body) -> Result<DeviceRecord, Error> {
+    let Body { kind, description, options, local } = body;
     Ok(DeviceRecord {
         path: path(cx),
         kind: kind.unwrap_or_default(),
         description: description.unwrap_or_default(),
-        options: texts(options.unwrap_or_default())?,
+        options: strings(options.unwrap_or_default())?,
         id: cx.call.unique.to_vec(),
         salt: cx.kernel.ports.random::<32>().to_vec(),
-        local: matches!(local, Some(Flag(true))),
+        local: matches!(local, Some(Boolean(true))),
     })
 }
 
@@ -95,8 +95,8 @@ fn path(cx: &Context<'_>) -> String {
     [cx.name(), "/"].concat()
 }
 
-fn texts(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Error> {
-    let mut texts = BTreeMap::new();
+fn strings(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, Error> {
+    let mut strings = BTreeMap::new();
     for (name, value) in options {
         let text = match value {
             Value::Null => continue,
@@ -107,32 +107,29 @@ fn texts(options: BTreeMap<String, Value>) -> Result<BTreeMap<String, String>, E
                 return Err(Error::invalid("each option must be a string, a number or a boolean"));
             }
         };
-        texts.insert(name, text);
+        strings.insert(name, text);
     }
-    Ok(texts)
+    Ok(strings)
 }
 
-pub(crate) const DEVICE: BodyFields = BodyFields::of::<Body>(&[
-    word("type", "`file`, `syslog` or `socket`.").required(),
-    word("description", "A description."),
-    word("options", "Device options, as strings by name."),
-    word("local", "Stored for compatibility; has no effect."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// `file`, `syslog` or `socket`.
     #[serde(rename = "type")]
+    #[schemars(required)]
     kind: Option<String>,
+    /// A description.
     description: Option<String>,
+    /// Device options, as strings by name.
     options: Option<BTreeMap<String, Value>>,
-    local: Option<Flag>,
+    /// Stored for compatibility; has no effect.
+    local: Option<Boolean>,
 }
 
-pub(crate) const INPUT: BodyFields =
-    BodyFields::of::<Input>(&[word("input", "The string to hash.").required()]);
-
-#[derive(Deserialize)]
-struct Input {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Input {
+    /// The string to hash.
+    #[schemars(required)]
     input: Option<String>,
 }
 

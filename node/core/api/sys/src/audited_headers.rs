@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use conclave_kernel::audit_devices::{HeaderRecord, read_table, write_table};
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Flag, Object};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::Boolean;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -30,8 +30,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&BTreeMap::from([(cx.name_as_sent(), view(found))]))
 }
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { hmac }) = cx.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>, Body { hmac }: Body) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     if name.len() > NAME_BYTES_MAX || !crate::is_header_name(&name) {
         return Err(Error::invalid("invalid header name; use letters, digits and hyphens"));
@@ -41,7 +40,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     let mut table = read_table(cx.tx)?;
     table.headers.retain(|header| header.name != name);
-    table.headers.push(HeaderRecord { name, hmac: matches!(hmac, Some(Flag(true))) });
+    table.headers.push(HeaderRecord { name, hmac: matches!(hmac, Some(Boolean(true))) });
     write_table(cx.tx, &table)?;
     Ok(Response::empty())
 }
@@ -57,10 +56,8 @@ fn view(header: &HeaderRecord) -> Value {
     json!({"hmac": header.hmac})
 }
 
-pub(crate) const HEADER: BodyFields =
-    BodyFields::of::<Body>(&[word("hmac", "Whether the header's values are hashed.")]);
-
-#[derive(Deserialize)]
-struct Body {
-    hmac: Option<Flag>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Whether the header's values are hashed.
+    hmac: Option<Boolean>,
 }

@@ -1,11 +1,12 @@
 //! The routes of autopilot and of scheduled backups. The node runtime does the work of both.
 
 use conclave_barrier::Transaction;
-use conclave_kernel::router::{Context, Endpoint, get, list, post};
+use conclave_kernel::endpoint::{Context, Endpoint, get, list, post};
 use conclave_kernel::{Error, Response, rows};
-use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
-use conclave_mount::{BodyFields, format_duration, word};
+use conclave_mount::fields::{Boolean, DurationMs, Integer};
+use conclave_mount::format_duration;
 use prost::Message;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -13,7 +14,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/storage/raft/autopilot/state", "Read member health and failure tolerance.", state),
         get(CONFIGURATION, "Read the autopilot configuration.", read),
-        post(CONFIGURATION, "Configure autopilot.", write).takes(&[FIELDS]),
+        post(CONFIGURATION, "Configure autopilot.", write),
         list("sys/storage/raft/snapshot-auto/config", "List the backup schedules.", list_backups),
         get(
             "sys/storage/raft/snapshot-auto/status/:name",
@@ -64,12 +65,11 @@ fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<Body>>()?;
+fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let config = body.apply_to(&autopilot_config(cx.tx)?);
     validate(&config)?;
     rows::write(cx.tx, &rows::autopilot(), &config)?;
-    let warning = (body.disable_upgrade_migration == Some(Flag(true)))
+    let warning = (body.disable_upgrade_migration == Some(Boolean(true)))
         .then(|| "disable_upgrade_migration has no effect: there is no upgrade migration".into());
     Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
 }
@@ -106,15 +106,22 @@ fn backup_status(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(schedules.get(cx.name()).ok_or_else(Error::not_found)?)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Body {
-    cleanup_dead_servers: Option<Flag>,
+    /// Whether to remove dead members. Requires `min_quorum`.
+    cleanup_dead_servers: Option<Boolean>,
+    /// Time without contact after which a member is unhealthy.
     last_contact_threshold: Option<DurationMs>,
+    /// Time without contact after which a member is dead.
     dead_server_last_contact_threshold: Option<DurationMs>,
-    max_trailing_logs: Option<Whole>,
-    min_quorum: Option<Whole>,
+    /// Log entries by which a healthy member may lag.
+    max_trailing_logs: Option<Integer>,
+    /// Number of voters that must remain when a dead one is removed.
+    min_quorum: Option<Integer>,
+    /// Time for which a new member must be healthy to vote.
     server_stabilization_time: Option<DurationMs>,
-    disable_upgrade_migration: Option<Flag>,
+    /// Has no effect: there is no upgrade migration.
+    disable_upgrade_migration: Option<Boolean>,
 }
 
 impl Body {
@@ -122,7 +129,7 @@ impl Body {
     fn apply_to(&self, old: &AutopilotConfig) -> AutopilotConfig {
         let limit = |new: Option<u64>, old| new.filter(|new| *new > 0).unwrap_or(old);
         let ms = |field: Option<DurationMs>| field.map(|duration| duration.0);
-        let count = |field: Option<Whole>| field.map(|number| number.0);
+        let count = |field: Option<Integer>| field.map(|number| number.0);
         let contact = ms(self.last_contact_threshold);
         let dead = ms(self.dead_server_last_contact_threshold);
         let cleanup = self.cleanup_dead_servers.map(|flag| flag.0);
@@ -136,19 +143,6 @@ impl Body {
         }
     }
 }
-
-const FIELDS: BodyFields = BodyFields::of::<Body>(&[
-    word("cleanup_dead_servers", "Whether to remove dead members. Requires `min_quorum`."),
-    word("last_contact_threshold", "Time without contact after which a member is unhealthy."),
-    word(
-        "dead_server_last_contact_threshold",
-        "Time without contact after which a member is dead.",
-    ),
-    word("max_trailing_logs", "Log entries by which a healthy member may lag."),
-    word("min_quorum", "Number of voters that must remain when a dead one is removed."),
-    word("server_stabilization_time", "Time for which a new member must be healthy to vote."),
-    word("disable_upgrade_migration", "Has no effect: there is no upgrade migration."),
-]);
 
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 /// Several health checks must fail before a member counts as dead.

@@ -4,43 +4,40 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_kernel::authorization::{self, letter_case};
 use conclave_kernel::canonical::CanonicalPath;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::routing::Target;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::{Error, Operation, Response};
-use conclave_mount::fields::{Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::StringList;
 use conclave_policy::Capability;
 use conclave_policy::fold::fold_path;
 use conclave_token_api::find_accessor;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(crate) fn of_token(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { token, .. }) = cx.request.parse()?;
-    let token = token.filter(|token| !token.is_empty());
+pub(crate) fn of_token(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let token = body.token.as_deref().filter(|token| !token.is_empty());
     let token = token.ok_or_else(|| Error::invalid("missing token"))?;
-    let found = conclave_token_api::find(cx, &token)?;
+    let found = conclave_token_api::find(cx, token)?;
     let (_, record) = found.ok_or_else(|| Error::invalid("invalid token"))?;
-    of_record(cx, &record)
+    of_record(cx, &record, body)
 }
 
-pub(crate) fn of_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { accessor, .. }) = cx.request.parse()?;
-    let accessor = accessor.filter(|accessor| !accessor.is_empty());
+pub(crate) fn of_accessor(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let accessor = body.accessor.as_deref().filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
-    let (_, record) = find_accessor(cx, &accessor)?;
-    of_record(cx, &record)
+    let (_, record) = find_accessor(cx, accessor)?;
+    of_record(cx, &record, body)
 }
 
-pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn own(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let caller = cx.caller()?;
-    of_record(cx, &caller.record)
+    of_record(cx, &caller.record, body)
 }
 
 /// Keyed by path. A single path's result is repeated in `capabilities` for older clients.
-fn of_record(cx: &mut Context<'_>, record: &TokenRecord) -> Result<Response, Error> {
-    let Object(Body { paths, path, .. }) = cx.request.parse()?;
-    let paths = paths.or(path).map(|TextList(paths)| paths).unwrap_or_default();
+fn of_record(cx: &mut Context<'_>, record: &TokenRecord, body: Body) -> Result<Response, Error> {
+    let paths = body.paths.or(body.path).map(|StringList(paths)| paths).unwrap_or_default();
     if paths.is_empty() {
         return Err(Error::invalid("paths must be supplied"));
     }
@@ -83,19 +80,16 @@ const PATHS_MAX: usize = 1024;
 /// Limited because an ACL is compiled for each namespace.
 const NAMESPACES_MAX: usize = 32;
 
-pub(crate) const CAPABILITIES: BodyFields = BodyFields::of::<Body>(&[
-    word("token", "The token whose capabilities are returned."),
-    word("accessor", "Accessor of the token whose capabilities are returned."),
-    word("paths", "The paths to check."),
-    word("path", "Deprecated alias of `paths`."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The token whose capabilities are returned.
     token: Option<String>,
+    /// Accessor of the token whose capabilities are returned.
     accessor: Option<String>,
-    paths: Option<TextList>,
-    path: Option<TextList>,
+    /// The paths to check.
+    paths: Option<StringList>,
+    /// Deprecated alias of `paths`.
+    path: Option<StringList>,
 }
 
 #[derive(Serialize)]

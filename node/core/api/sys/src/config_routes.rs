@@ -1,15 +1,13 @@
 //! The routes of CORS, plugins, tools and the console.
 
-use conclave_kernel::router::{Endpoint, delete, get, list, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
 use crate::{cors, ha_status, plugins, tools, user_interface, version_history};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/config/cors", "Read the CORS configuration.", cors::read).sudo(),
-        post("sys/config/cors", "Enable and configure CORS.", cors::write)
-            .takes(&[cors::CORS])
-            .sudo(),
+        post("sys/config/cors", "Enable and configure CORS.", cors::write).sudo(),
         delete("sys/config/cors", "Disable CORS.", cors::delete).sudo(),
         get(
             "sys/internal/ui/resultant-acl",
@@ -46,7 +44,6 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             tools::decode_token,
         )
         .read_only()
-        .takes(&[tools::DECODE])
         .public(),
         get("sys/plugins/catalog", "List the built-in engines and auth methods.", plugins::all),
         list("sys/plugins/catalog/:type", "List the built-in plugins of a type.", plugins::list)
@@ -58,11 +55,11 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 }
 
 fn random(pattern: &'static str) -> Endpoint {
-    post(pattern, "Generate random bytes.", tools::random).read_only().takes(&[tools::RANDOM])
+    post(pattern, "Generate random bytes.", tools::random).read_only()
 }
 
 fn hash(pattern: &'static str) -> Endpoint {
-    post(pattern, "Hash data.", tools::hash).read_only().takes(&[tools::HASH])
+    post(pattern, "Hash data.", tools::hash).read_only()
 }
 
 const NO_PLUGINS: &str = "Not supported: there are no external plugins.";

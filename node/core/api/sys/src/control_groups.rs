@@ -1,11 +1,10 @@
 //! `sys/control-group/`: listing, inspecting and approving held requests.
 
 use conclave_kernel::control_group::{self, HeldRequest, denied};
-use conclave_kernel::router::{Context, Endpoint, list, post};
+use conclave_kernel::endpoint::{Context, Endpoint, list, post};
 use conclave_kernel::{Error, Response, errors, rows};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
 use conclave_policy::IdentityView;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -17,9 +16,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             pending,
         ),
         post("sys/control-group/request", "Read a held request and its approvals.", request)
-            .read_only()
-            .takes(&[BODY]),
-        post("sys/control-group/authorize", "Approve a held request.", authorize).takes(&[BODY]),
+            .read_only(),
+        post("sys/control-group/authorize", "Approve a held request.", authorize),
     ]
 }
 
@@ -38,16 +36,16 @@ fn pending(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"keys": Vec::from_iter(key_info.keys()), "key_info": key_info}))
 }
 
-fn request(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (_, held) = find(cx)?;
+fn request(cx: &mut Context<'_>, Body { accessor }: Body) -> Result<Response, Error> {
+    let held = find(cx, &accessor)?;
     let mut status = status(cx, &held)?.ok_or_else(not_an_approver)?;
     status["request_data"] =
         serde_json::from_slice(&held.body).unwrap_or_else(|_| json!(held.query));
     Response::json(&status)
 }
 
-fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (accessor, mut held) = find(cx)?;
+fn authorize(cx: &mut Context<'_>, Body { accessor }: Body) -> Result<Response, Error> {
+    let mut held = find(cx, &accessor)?;
     let approver = caller(cx, &held).filter(|one| held.accepts(one)).ok_or_else(not_an_approver)?;
     if approver.id == held.review(cx.kernel, cx.tx)?.requester.id {
         return Err(denied("you cannot approve your own request"));
@@ -91,24 +89,20 @@ fn caller<'a>(cx: &Context<'a>, held: &HeldRequest) -> Option<&'a IdentityView> 
     (cx.caller().ok()?.record.namespace == held.home).then_some(&entity.view)
 }
 
-fn find(cx: &mut Context<'_>) -> Result<(String, HeldRequest), Error> {
-    let Object(Body { accessor }) = cx.request.parse()?;
-    let held = HeldRequest::load(cx.kernel, cx.tx, &accessor, cx.call.now_ms)?;
-    Ok((accessor, held.ok_or_else(|| Error::invalid("no pending request has this 'accessor'"))?))
+fn find(cx: &mut Context<'_>, accessor: &str) -> Result<HeldRequest, Error> {
+    let held = HeldRequest::load(cx.kernel, cx.tx, accessor, cx.call.now_ms)?;
+    held.ok_or_else(|| Error::invalid("no pending request has this 'accessor'"))
 }
 
 fn not_an_approver() -> Error {
     denied("your entity is in no group that may approve this request")
 }
 
-const BODY: BodyFields =
-    BodyFields::of::<Body>(&[
-        word("accessor", "The accessor of the request's wrapping token.").required()
-    ]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Body {
+    /// The accessor of the request's wrapping token.
     #[serde(default)]
+    #[schemars(!default)]
     accessor: String,
 }
 

@@ -4,11 +4,11 @@
 use std::sync::{Arc, PoisonError, RwLock};
 
 use conclave_barrier::Transaction;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};
-use conclave_mount::fields::{Flag, Object, TextList, present};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Boolean, StringList, present};
 use prost::Message;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -131,13 +131,12 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<Body>>()?;
-    if matches!(body.enable, Some(Flag(false))) {
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    if matches!(body.enable, Some(Boolean(false))) {
         return delete(cx);
     }
-    let TextList(origins) = body.allowed_origins.unwrap_or_default();
-    let TextList(headers) = body.allowed_headers.unwrap_or_default();
+    let StringList(origins) = body.allowed_origins.unwrap_or_default();
+    let StringList(headers) = body.allowed_headers.unwrap_or_default();
     check_origins(&origins)?;
     check_headers(&headers)?;
     let record = CorsRecord { origins, headers };
@@ -186,29 +185,27 @@ fn check_headers(headers: &[String]) -> Result<(), Error> {
     }
 }
 
-pub(crate) const CORS: BodyFields = BodyFields::of::<Body>(&[
-    word("enable", "Whether CORS is enabled."),
-    word("enabled", "Alias of `enable`."),
-    word("allowed_origins", "Allowed origins, or `*` for all."),
-    word("allowed_headers", "Additional allowed request headers."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    /// `false` deletes the configuration.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Whether CORS is enabled.
     #[serde(alias = "enabled")]
-    enable: Option<Flag>,
+    enable: Option<Boolean>,
+    /// Alias of `enable`.
+    #[serde(skip)] // Serde parses the alias. This field only documents it.
+    #[schemars(!skip, rename = "enabled")]
+    _enabled: Option<Boolean>,
+    /// Allowed origins, or `*` for all.
     #[serde(default, deserialize_with = "present")]
-    allowed_origins: Option<TextList>,
+    allowed_origins: Option<StringList>,
+    /// Additional allowed request headers.
     #[serde(default, deserialize_with = "present")]
-    allowed_headers: Option<TextList>,
+    allowed_headers: Option<StringList>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = CorsRecord { origins: vec!["o".into()], headers: vec!["h".into()] };

@@ -1,12 +1,10 @@
 //! `sys/monitor`, `sys/loggers`, `sys/host-info`, `sys/config/state/sanitized` and
 //! `sys/replication/status`: the state of the node that received the request.
 
+use conclave_kernel::endpoint::{Context, Endpoint, delete, get, post};
 use conclave_kernel::operator::Diagnostics;
-use conclave_kernel::router::{Context, Endpoint, delete, get, post};
 use conclave_kernel::{Error, ErrorCode, Response, errors};
-use conclave_mount::Operation::Delete;
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -14,16 +12,12 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/monitor", "Stream this node's log.", not_streamed).streams(),
         get("sys/loggers", "Read the level of every logger.", levels).node_read(),
-        post("sys/loggers", "Set the level of every logger.", set_level)
-            .node_action()
-            .takes(&[LEVEL]),
-        delete("sys/loggers", "Reset every logger to the configured level.", set_level)
+        post("sys/loggers", "Set the level of every logger.", set_level).node_action(),
+        delete("sys/loggers", "Reset every logger to the configured level.", reset_level)
             .node_action(),
         get("sys/loggers/:name", "Read the level of a logger.", levels).node_read(),
-        post("sys/loggers/:name", "Set the level of a logger.", set_level)
-            .node_action()
-            .takes(&[LEVEL]),
-        delete("sys/loggers/:name", "Reset a logger to the configured level.", set_level)
+        post("sys/loggers/:name", "Set the level of a logger.", set_level).node_action(),
+        delete("sys/loggers/:name", "Reset a logger to the configured level.", reset_level)
             .node_action(),
         get("sys/host-info", "Read this node's CPU, memory and disk use.", host).node_read(),
         get(
@@ -47,14 +41,14 @@ fn levels(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&levels)
 }
 
-fn set_level(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let level = if cx.request.operation == Delete {
-        None
-    } else {
-        let Object(Level { level }) = cx.request.parse()?;
-        Some(level.ok_or_else(|| Error::invalid("level is required"))?)
-    };
-    node(cx)?.set_log_level(logger(cx), level.as_deref())?;
+fn set_level(cx: &mut Context<'_>, Level { level }: Level) -> Result<Response, Error> {
+    let level = level.ok_or_else(|| Error::invalid("level is required"))?;
+    node(cx)?.set_log_level(logger(cx), Some(&level))?;
+    Ok(Response::empty())
+}
+
+fn reset_level(cx: &mut Context<'_>) -> Result<Response, Error> {
+    node(cx)?.set_log_level(logger(cx), None)?;
     Ok(Response::empty())
 }
 
@@ -82,13 +76,9 @@ fn node<'a>(cx: &'a Context<'_>) -> Result<&'a dyn Diagnostics, Error> {
     cx.kernel.operator.diagnostics().ok_or_else(errors::unsupported_operation)
 }
 
-const LEVEL: BodyFields = BodyFields::of::<Level>(&[word(
-    "level",
-    "Log level: `trace`, `debug`, `info`, `warn` or `error`.",
-)
-.required()]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Level {
+    /// Log level: `trace`, `debug`, `info`, `warn` or `error`.
+    #[schemars(required)]
     level: Option<String>,
 }

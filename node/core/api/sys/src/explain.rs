@@ -1,19 +1,18 @@
 //! Explains ACL decisions.
 
 use conclave_kernel::canonical::CanonicalPath;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::routing::Target;
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, Operation, Response, authorization, namespaces};
-use conclave_mount::fields::{DurationMs, Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{DurationMs, StringList};
 use conclave_policy::{AccessRequest, Capability, PageLimit, Usage};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 /// Evaluates a hypothetical request, and reports the deciding and the overridden rules.
-pub(crate) fn explain(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn explain(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let capability = capability(body.operation.as_deref().unwrap_or("read"))?;
     let operation = operation_of(capability);
     let (kernel, call, requested) = (cx.kernel, cx.call, body.path.as_deref().unwrap_or_default());
@@ -64,7 +63,7 @@ fn subject(cx: &mut Context<'_>, body: &Body) -> Result<TokenRecord, Error> {
             Ok(record)
         }
         (None, Some(accessor), None) => Ok(conclave_token_api::find_accessor(cx, accessor)?.1),
-        (None, None, Some(TextList(names))) => Ok(TokenRecord {
+        (None, None, Some(StringList(names))) => Ok(TokenRecord {
             policies: tokens::derive_policies(names, false),
             namespace: namespaces::stored_id(cx.tx.namespace()),
             ..TokenRecord::default()
@@ -99,31 +98,29 @@ fn operation_of(capability: Capability) -> Operation {
     }
 }
 
-pub(crate) const EXPLAIN: BodyFields = BodyFields::of::<Body>(&[
-    word("token", "The token to evaluate."),
-    word("accessor", "Accessor of the token to evaluate."),
-    word("policies", "The policies to evaluate."),
-    word("path", "The path to evaluate.").required(),
-    word("operation", "The operation to evaluate. Defaults to `read`."),
-    word("parameters", "The request body to evaluate."),
-    word("limit", "The `limit` of the list request to evaluate."),
-    word("wrap_ttl", "The wrap TTL of the request to evaluate."),
-    word("source_address", "The client address to evaluate. Defaults to the caller's."),
-    word("time", "The time to evaluate, in RFC 3339. Defaults to now."),
-    word("auth_method", "The auth method's type or mount path. Defaults to the token's."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The token to evaluate.
     token: Option<String>,
+    /// Accessor of the token to evaluate.
     accessor: Option<String>,
-    policies: Option<TextList>,
+    /// The policies to evaluate.
+    policies: Option<StringList>,
+    /// The path to evaluate.
+    #[schemars(required)]
     path: Option<String>,
+    /// The operation to evaluate. Defaults to `read`.
     operation: Option<String>,
+    /// The request body to evaluate.
     parameters: Option<Map<String, Value>>,
+    /// The `limit` of the list request to evaluate.
     limit: Option<Value>,
+    /// The wrap TTL of the request to evaluate.
     wrap_ttl: Option<DurationMs>,
+    /// The client address to evaluate. Defaults to the caller's.
     source_address: Option<String>,
+    /// The time to evaluate, in RFC 3339. Defaults to now.
     time: Option<String>,
+    /// The auth method's type or mount path. Defaults to the token's.
     auth_method: Option<String>,
 }

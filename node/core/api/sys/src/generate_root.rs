@@ -6,19 +6,18 @@
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use conclave_kernel::ceremony_state::Encryption;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::{RootProgress, RootStep};
 use conclave_kernel::pgp::PgpKey;
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Response, ids, tokens};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
 use conclave_ports::Ports;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::key_shares::{
-    charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json, share_and_nonce,
+    SubmitBody, charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json,
 };
 
 pub(crate) fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -31,8 +30,8 @@ pub(crate) fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
     secret_json(&View { started, ..View::of(&progress, &encryption) })
 }
 
-pub(crate) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(StartBody { otp, pgp_key }) = cx.request.parse()?;
+pub(crate) fn start(cx: &mut Context<'_>, body: StartBody) -> Result<Response, Error> {
+    let StartBody { otp, pgp_key } = body;
     charge(cx)?;
     let given = otp.filter(|otp| !otp.is_empty()).map(Zeroizing::new);
     let pgp_key = pgp_key.filter(|key| !key.is_empty());
@@ -65,8 +64,8 @@ pub(crate) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// The last share generates the token.
-pub(crate) async fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(cx.request)?;
+pub(crate) async fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
+    let (share, nonce) = body.share_and_nonce()?;
     let operator = &cx.kernel.operator;
     let encryption = cx.kernel.recipients.root.of(&operator.root_step(RootStep::Look)?.nonce)?;
     let step = operator.root_step(RootStep::Give { nonce: nonce.clone(), share });
@@ -107,14 +106,11 @@ fn encode(token: &str, pad: &str) -> Zeroizing<String> {
     Zeroizing::new(STANDARD_NO_PAD.encode(&*masked))
 }
 
-pub(crate) const START_ROOT: BodyFields = BodyFields::of::<StartBody>(&[
-    word("otp", "One-time password that encodes the new token. Generated if omitted."),
-    word("pgp_key", "PGP public key that encrypts the new token, instead of a one-time password."),
-]);
-
-#[derive(Deserialize)]
-struct StartBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct StartBody {
+    /// One-time password that encodes the new token. Generated if omitted.
     otp: Option<String>,
+    /// PGP public key that encrypts the new token, instead of a one-time password.
     pgp_key: Option<String>,
 }
 
@@ -158,9 +154,9 @@ const TOKEN_BYTES: usize = 28;
 mod tests {
     use super::*;
 
-    /// By hand: `h ^ a`, `v ^ b`, `s ^ c`, `. ^ d`, in base64.
+    /// The expected value is `h ^ a`, `v ^ b`, `s ^ c`, `. ^ d` in base64.
     #[test]
-    fn a_token_is_hidden_as_clients_expect() {
+    fn a_token_is_encoded_as_clients_expect() {
         assert_eq!(encode("hvs.", "abcd").as_str(), "CRQQSg");
         let masked = STANDARD_NO_PAD.decode(&*encode("hvs.", "abcd")).unwrap();
         assert_eq!(encode(&String::from_utf8(masked).unwrap(), "abcd").as_str(), "aHZzLg");

@@ -1,6 +1,6 @@
 //! `sys/ha-status`: the members in Vault's format.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
 use serde::Serialize;
 use serde_json::json;

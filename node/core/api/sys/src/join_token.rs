@@ -2,15 +2,14 @@
 
 use std::time::Duration;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::join_tokens::{JoinToken, TTL_MAX};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{DurationMs, Object, Whole, present};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{DurationMs, Integer, present};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(crate) async fn create(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) async fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let ttl = body.ttl()?;
     let members = cx.kernel.operator.members().await?;
     let token = JoinToken::make(&cx.kernel.ports);
@@ -19,18 +18,15 @@ pub(crate) async fn create(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&View { token: token.text(&members)?, ttl: ttl_ms / 1000, ttl_ms })
 }
 
-pub(crate) const JOIN_TOKEN: BodyFields = BodyFields::of::<Body>(&[
-    word("ttl", "TTL of the join token."),
-    word("ttl_ms", "TTL of the join token, in milliseconds."),
-]);
-
 /// A TTL that is 0 or absent means the maximum.
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// TTL of the join token.
     #[serde(default, deserialize_with = "present")]
     ttl: Option<DurationMs>,
+    /// TTL of the join token, in milliseconds.
     #[serde(default, deserialize_with = "present")]
-    ttl_ms: Option<Whole>,
+    ttl_ms: Option<Integer>,
 }
 
 impl Body {
@@ -39,7 +35,7 @@ impl Body {
             (Some(_), Some(_)) => {
                 return Err(Error::invalid("specify only one of 'ttl' and 'ttl_ms'"));
             }
-            (Some(DurationMs(ms)), None) | (None, Some(Whole(ms))) => ms,
+            (Some(DurationMs(ms)), None) | (None, Some(Integer(ms))) => ms,
             (None, None) => 0,
         };
         Ok(if ttl_ms == 0 { TTL_MAX } else { Duration::from_millis(ttl_ms) })

@@ -3,7 +3,7 @@
 //! The leader holds each attempt, so it also serves reads. Starting or cancelling one needs a token
 //! unless ceremonies are public. Submitting a share needs only the nonce.
 
-use conclave_kernel::router::{Endpoint, delete, get, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, post};
 
 use crate::{generate_root, key_shares, name_rotation, rekey, rekey_backup, rotate};
 
@@ -44,7 +44,6 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             name_rotation::begin,
         )
         .cluster_action()
-        .takes(&[name_rotation::BEGIN])
         .sudo(),
         get("sys/rotate/names", "Read the status of name re-encryption.", name_rotation::status)
             .sudo(),
@@ -57,15 +56,12 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
     let steps = [
         get(attempt, "Read the progress of root token generation.", generate_root::read_progress)
             .token_optional(),
-        post(attempt, "Start root token generation.", generate_root::start)
-            .public_if_configured()
-            .takes(&[generate_root::START_ROOT]),
+        post(attempt, "Start root token generation.", generate_root::start).public_if_configured(),
         delete(attempt, "Cancel root token generation.", generate_root::cancel)
             .public_if_configured()
-            .takes(&[key_shares::CANCEL]),
+            .body::<key_shares::CancelBody>(),
         post(update, "Submit a key share for root token generation.", generate_root::submit)
-            .public()
-            .takes(&[key_shares::SUBMIT]),
+            .public(),
     ];
     steps.map(Endpoint::cluster_action).into()
 }
@@ -73,20 +69,14 @@ fn root_token(attempt: &'static str, update: &'static str) -> Vec<Endpoint> {
 fn rekeying(init: &'static str, update: &'static str, verify: &'static str) -> Vec<Endpoint> {
     let steps = [
         get(init, "Read the progress of a rekey.", rekey::read_progress).token_optional(),
-        post(init, "Start a rekey.", rekey::start)
-            .public_if_configured()
-            .takes(&[rekey::START_REKEY]),
+        post(init, "Start a rekey.", rekey::start).public_if_configured(),
         delete(init, "Cancel a rekey.", rekey::cancel)
             .public_if_configured()
-            .takes(&[key_shares::CANCEL]),
-        post(update, "Submit a key share for a rekey.", rekey::submit)
-            .public()
-            .takes(&[key_shares::SUBMIT]),
+            .body::<key_shares::CancelBody>(),
+        post(update, "Submit a key share for a rekey.", rekey::submit).public(),
         get(verify, "Read the progress of rekey verification.", rekey::verification_status)
             .token_optional(),
-        post(verify, "Submit a new key share for verification.", rekey::verify)
-            .public()
-            .takes(&[key_shares::SUBMIT]),
+        post(verify, "Submit a new key share for verification.", rekey::verify).public(),
         delete(verify, "Restart rekey verification.", rekey::restart_verification)
             .public_if_configured(),
     ];
@@ -104,8 +94,6 @@ fn rotation(path: &'static str, config: &'static str) -> Vec<Endpoint> {
     vec![
         post(path, "Rotate the encryption key.", rotate::rotate).cluster_action().sudo(),
         get(config, "Read the automatic key rotation settings.", rotate::read_config).sudo(),
-        post(config, "Configure automatic key rotation.", rotate::write_config)
-            .sudo()
-            .takes(&[rotate::ROTATION]),
+        post(config, "Configure automatic key rotation.", rotate::write_config).sudo(),
     ]
 }

@@ -3,11 +3,11 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::Share;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, ErrorCode, Response};
-use conclave_mount::fields::{Object, TextList};
-use conclave_mount::{BodyFields, Request, word};
+use conclave_mount::fields::{Object, StringList};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -35,11 +35,6 @@ pub(crate) fn charge_if_invalid<T>(cx: &Context<'_>, step: Result<T, Error>) -> 
     step
 }
 
-pub(crate) fn share_and_nonce(request: &Request) -> Result<(Share, String), Error> {
-    let Object(SubmitBody { key, nonce }) = request.parse()?;
-    Ok((decode_share(&Zeroizing::new(key))?, nonce))
-}
-
 pub(crate) fn decode_share(text: &str) -> Result<Share, Error> {
     if text.is_empty() {
         return Err(Error::invalid("'key' must be specified in request body as JSON"));
@@ -50,6 +45,7 @@ pub(crate) fn decode_share(text: &str) -> Result<Share, Error> {
         .ok_or_else(|| Error::invalid("'key' must be a valid hex or base64 string"))
 }
 
+/// Reads only the body. A handler's argument would also accept a nonce in the query of a DELETE.
 pub(crate) fn nonce_to_cancel(cx: &Context<'_>) -> Result<Option<String>, Error> {
     let Object(CancelBody { nonce }) = cx.request.parse()?;
     Ok(Some(nonce).filter(|nonce| !nonce.is_empty()))
@@ -60,46 +56,48 @@ pub(crate) fn secret_json(value: &impl Serialize) -> Result<Response, Error> {
     // Fits 255 shares of a 32-byte key, so that no reallocation leaves a copy.
     let mut out = Zeroizing::new(Vec::with_capacity(64 << 10));
     serde_json::to_writer(&mut *out, value)
-        .map_err(|_| Error::internal("an answer cannot be written as JSON"))?;
+        .map_err(|_| Error::internal("a response cannot be written as JSON"))?;
     Ok(Response { data: Some(Bytes::from_owner(out)), ..Response::default() })
 }
 
-pub(crate) const SUBMIT: BodyFields = BodyFields::of::<SubmitBody>(&[
-    word("key", "A key share, in hex or base64.").required(),
-    word("nonce", "Nonce of the attempt."),
-]);
-
-#[derive(Deserialize)]
-struct SubmitBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct SubmitBody {
+    /// A key share, in hex or base64.
     #[serde(default)]
+    #[schemars(!default)]
     key: String,
+    /// Nonce of the attempt.
     #[serde(default)]
     nonce: String,
 }
 
-pub(crate) const CANCEL: BodyFields =
-    BodyFields::of::<CancelBody>(&[word("nonce", "Nonce of the attempt to cancel.")]);
+impl SubmitBody {
+    pub(crate) fn share_and_nonce(self) -> Result<(Share, String), Error> {
+        Ok((decode_share(&Zeroizing::new(self.key))?, self.nonce))
+    }
+}
 
-#[derive(Deserialize)]
-struct CancelBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CancelBody {
+    /// Nonce of the attempt to cancel.
     #[serde(default)]
     nonce: String,
 }
 
 /// PGP public keys as a list or a comma-separated string. Absent, null and empty mean none.
-#[derive(Deserialize, Default)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(transparent)]
-pub(crate) struct PgpKeys(Option<TextList>);
+pub(crate) struct PgpKeys(Option<StringList>);
 
 pub(crate) const NO_PGP_IN_NAMESPACES: &str = "'pgp_keys' is not supported for a namespace's seal";
 
 impl PgpKeys {
     /// A request for encrypted shares must not return them in clear.
     pub(crate) fn refuse_for_namespace(&self) -> Result<(), Error> {
-        if self.texts().is_empty() { Ok(()) } else { Err(Error::invalid(NO_PGP_IN_NAMESPACES)) }
+        if self.strings().is_empty() { Ok(()) } else { Err(Error::invalid(NO_PGP_IN_NAMESPACES)) }
     }
 
-    pub(crate) fn texts(&self) -> &[String] {
-        self.0.as_ref().map_or(&[], |TextList(keys)| keys)
+    pub(crate) fn strings(&self) -> &[String] {
+        self.0.as_ref().map_or(&[], |StringList(keys)| keys)
     }
 }

@@ -1,13 +1,13 @@
 //! `sys/quotas/lease-count`: lease count quotas.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::leases::{LeaseQuota, LeaseQuotas};
 use conclave_kernel::mounts::AUTH_PREFIX;
 use conclave_kernel::quotas::{QUOTAS_MAX, TEXT_BYTES_MAX};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Flag, Object, Whole};
+use conclave_mount::fields::{Boolean, Integer};
 use conclave_mount::path::is_plain;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -39,13 +39,12 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Replaces the quota. Omitted fields take their defaults.
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     if name.len() > TEXT_BYTES_MAX || !is_plain(&name) {
         return Err(Error::invalid("the name is too long or not printable; choose a shorter one"));
     }
-    let Some(Whole(leases_max @ 1..)) = body.max_leases else {
+    let Some(Integer(leases_max @ 1..)) = body.max_leases else {
         return Err(Error::invalid("'max_leases' is invalid; it must be greater than 0"));
     };
     if body.role.is_some_and(|role| !role.is_empty()) {
@@ -64,7 +63,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
              short TTLs",
         ));
     }
-    let is_whole = quotas::inheritable(cx, body.inheritable, &path)?;
+    let covers_namespace = quotas::inheritable(cx, body.inheritable, &path)?;
     let quota = LeaseQuota { name, path: path.trim_end_matches('/').to_owned(), leases_max };
     let mut table = LeaseQuotas::load(cx.tx)?;
     table.quotas.retain(|other| other.name != quota.name);
@@ -81,7 +80,7 @@ pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     table.quotas.insert(at, quota);
     table.store(cx.tx)?;
     let warning = "this quota counts the leases of secrets engines; tokens are not counted";
-    let warnings = if is_whole { vec![warning.to_owned()] } else { Vec::new() };
+    let warnings = if covers_namespace { vec![warning.to_owned()] } else { Vec::new() };
     Ok(Response { warnings, ..Response::empty() })
 }
 
@@ -96,20 +95,15 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) const LEASE_QUOTA: BodyFields = BodyFields::of::<Body>(&[
-    word("max_leases", "Maximum number of leases.").required(),
-    word("path", "The namespace, mount or path that the quota covers. Empty covers everything."),
-    word("role", "Not used: tokens are not counted."),
-    word(
-        "inheritable",
-        "Whether the quota covers child namespaces. A namespace's quota always does.",
-    ),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    max_leases: Option<Whole>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Maximum number of leases.
+    #[schemars(required)]
+    max_leases: Option<Integer>,
+    /// The namespace, mount or path that the quota covers. Empty covers everything.
     path: Option<String>,
+    /// Not used: tokens are not counted.
     role: Option<String>,
-    inheritable: Option<Flag>,
+    /// Whether the quota covers child namespaces. A namespace's quota always does.
+    inheritable: Option<Boolean>,
 }

@@ -39,7 +39,7 @@ mod version_history;
 mod wrapping;
 
 use conclave_kernel::authorization::EXPLAIN_PATH;
-use conclave_kernel::router::{Context, Endpoint, delete, get, list, patch, post};
+use conclave_kernel::endpoint::{Context, Endpoint, delete, get, list, patch, post};
 use conclave_kernel::{Error, Response, errors, help};
 
 pub use autopilot::{AutopilotConfig, autopilot_config};
@@ -90,14 +90,11 @@ fn cluster_routes() -> Vec<Endpoint> {
             raft_configuration::read,
         ),
         post("sys/storage/raft/remove-peer", "Remove a member permanently.", members::remove)
-            .cluster_action()
-            .takes(&[members::MEMBER]),
+            .cluster_action(),
         post("sys/storage/raft/promote", "Promote a non-voter to voter.", members::promote)
-            .cluster_action()
-            .takes(&[members::MEMBER]),
+            .cluster_action(),
         post("sys/storage/raft/demote", "Demote a voter to non-voter.", members::demote)
-            .cluster_action()
-            .takes(&[members::MEMBER]),
+            .cluster_action(),
         get("sys/storage/raft/snapshot", "Download a signed backup.", not_a_stream).streams(),
         post("sys/storage/raft/snapshot", "Restore a backup of this cluster.", not_a_stream)
             .streams(),
@@ -114,8 +111,7 @@ fn cluster_routes() -> Vec<Endpoint> {
         )
         .streams()
         .sudo(),
-        post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create)
-            .takes(&[join_token::JOIN_TOKEN]),
+        post("sys/storage/raft/join-token", "Create a single-use join token.", join_token::create),
         get("sys/metrics", "Read this node's metrics.", node::metrics).node_read(),
     ]
 }
@@ -123,16 +119,13 @@ fn cluster_routes() -> Vec<Endpoint> {
 fn client_routes() -> Vec<Endpoint> {
     vec![
         post("sys/sessions/open", "Open a session for idempotent requests.", sessions::open)
-            .uncounted()
-            .takes(&[sessions::OPEN]),
-        post("sys/sessions/close", "Close a session.", sessions::close)
-            .uncounted()
-            .takes(&[sessions::CLOSE]),
+            .uncounted(),
+        post("sys/sessions/close", "Close a session.", sessions::close).uncounted(),
         get("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi).public(),
         post("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi)
             .read_only()
             .public()
-            .takes(&[help::OPENAPI_BODY]),
+            .body::<help::OpenApiBody>(),
     ]
 }
 
@@ -148,11 +141,10 @@ fn mount_routes() -> Vec<Endpoint> {
             .public(),
         get("sys/mounts", "List enabled secrets engines.", mounts::all),
         get("sys/mounts/*path/tune", "Read a mount's settings.", mounts::read_tuning),
-        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune)
-            .takes(&[mounts::TUNING]),
+        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune),
         get("sys/mounts/*path", "Read a secrets engine mount.", mounts::one),
         post("sys/mounts/*path", "Enable a secrets engine.", mounts::enable)
-            .takes(&[mounts::ENABLE]),
+            .body::<mounts::EnableBody>(),
         delete(
             "sys/mounts/*path",
             "Disable a secrets engine, revoke its leases and delete its data.",
@@ -160,18 +152,14 @@ fn mount_routes() -> Vec<Endpoint> {
         ),
         get("sys/auth", "List enabled auth methods.", mounts::all_auth),
         get("sys/auth/*path/tune", "Read an auth mount's settings.", mounts::read_tuning).sudo(),
-        post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune)
-            .takes(&[mounts::TUNING])
-            .sudo(),
+        post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune).sudo(),
         get("sys/auth/*path", "Read an auth mount.", mounts::one).sudo(),
         post("sys/auth/*path", "Enable an auth method.", mounts::enable)
-            .takes(&[mounts::ENABLE])
+            .body::<mounts::EnableBody>()
             .sudo(),
         delete("sys/auth/*path", "Disable an auth method and revoke its tokens.", mounts::disable)
             .sudo(),
-        post("sys/remount", "Move a mount to another path.", mounts::remount)
-            .takes(&[mounts::REMOUNT])
-            .sudo(),
+        post("sys/remount", "Move a mount to another path.", mounts::remount).sudo(),
         get("sys/remount/status/:id", "Read the status of a mount move.", mounts::status),
     ]
 }
@@ -179,35 +167,30 @@ fn mount_routes() -> Vec<Endpoint> {
 fn policy_routes() -> Vec<Endpoint> {
     vec![
         post("sys/capabilities", "Read a token's capabilities on paths.", capabilities::of_token)
-            .read_only()
-            .takes(&[capabilities::CAPABILITIES]),
+            .read_only(),
         post(
             "sys/capabilities-accessor",
             "Read a token's capabilities on paths, by accessor.",
             capabilities::of_accessor,
         )
-        .read_only()
-        .takes(&[capabilities::CAPABILITIES]),
+        .read_only(),
         post(
             "sys/capabilities-self",
             "Read the caller's capabilities on paths.",
             capabilities::own,
         )
-        .read_only()
-        .takes(&[capabilities::CAPABILITIES]),
+        .read_only(),
         post(EXPLAIN_PATH, "Explain why policies allow or deny a request.", explain::explain)
-            .read_only()
-            .takes(&[explain::EXPLAIN]),
+            .read_only(),
         post("sys/policies/lint", "Check a policy for likely mistakes.", policies::lint)
-            .read_only()
-            .takes(&[policies::LINT]),
+            .read_only(),
         list("sys/policies/acl", "List policies.", policies::list),
         get("sys/policies/acl/*name", "Read a policy.", policies::read),
         post("sys/policies/acl/*name", "Create or update a policy.", policies::write)
-            .takes(&[policies::POLICY]),
+            .body::<policies::Body>(),
         delete("sys/policies/acl/*name", "Delete a policy.", policies::delete),
         patch("sys/policies/acl/*name", "Update a policy.", policies::patch)
-            .takes(&[policies::POLICY]),
+            .body::<policies::Body>(),
         list(
             "sys/policies/detailed/acl",
             "List policies with their text.",
@@ -217,7 +200,7 @@ fn policy_routes() -> Vec<Endpoint> {
         list("sys/policy", "List policies.", policies::list_legacy),
         get("sys/policy/*name", "Read a policy.", policies::read_legacy),
         post("sys/policy/*name", "Create or update a policy.", policies::write)
-            .takes(&[policies::POLICY]),
+            .body::<policies::Body>(),
         delete("sys/policy/*name", "Delete a policy.", policies::delete),
     ]
 }
@@ -225,9 +208,7 @@ fn policy_routes() -> Vec<Endpoint> {
 fn audit_routes() -> Vec<Endpoint> {
     vec![
         get("sys/audit", "List audit devices.", audit::list).node_read().sudo(),
-        post("sys/audit/*path", "Enable an audit device.", audit::enable)
-            .takes(&[audit::DEVICE])
-            .sudo(),
+        post("sys/audit/*path", "Enable an audit device.", audit::enable).sudo(),
         delete(
             "sys/audit/*path",
             "Disable an audit device that was enabled through the API.",
@@ -236,7 +217,6 @@ fn audit_routes() -> Vec<Endpoint> {
         .sudo(),
         post("sys/audit-hash/*path", "Hash a value as an audit device would.", audit::hash)
             .read_only()
-            .takes(&[audit::INPUT])
             .sudo(),
         get(
             "sys/audit-anchors",
@@ -261,7 +241,6 @@ fn audit_routes() -> Vec<Endpoint> {
             "Add a request header to the audit log.",
             audited_headers::write,
         )
-        .takes(&[audited_headers::HEADER])
         .sudo(),
         delete(
             "sys/config/auditing/request-headers/:name",

@@ -1,6 +1,6 @@
 //! The routes of user lockout, quotas and password policies.
 
-use conclave_kernel::router::{Endpoint, delete, get, list, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
 use crate::{lease_quotas, locked_users, password_policies, quotas};
 
@@ -17,12 +17,10 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             locked_users::unlock,
         ),
         get("sys/quotas/config", "Read the rate limit configuration.", quotas::read_config),
-        post("sys/quotas/config", "Update the rate limit configuration.", quotas::write_config)
-            .takes(&[quotas::QUOTAS]),
+        post("sys/quotas/config", "Update the rate limit configuration.", quotas::write_config),
         list("sys/quotas/rate-limit", "List rate limit quotas.", quotas::list),
         get("sys/quotas/rate-limit/:name", "Read a rate limit quota.", quotas::read),
-        post("sys/quotas/rate-limit/:name", "Create or update a rate limit quota.", quotas::write)
-            .takes(&[quotas::QUOTA]),
+        post("sys/quotas/rate-limit/:name", "Create or update a rate limit quota.", quotas::write),
         delete("sys/quotas/rate-limit/:name", "Delete a rate quota.", quotas::delete),
         list("sys/quotas/lease-count", "List lease count quotas.", lease_quotas::list),
         get(
@@ -34,8 +32,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/quotas/lease-count/:name",
             "Create or update a lease count quota.",
             lease_quotas::write,
-        )
-        .takes(&[lease_quotas::LEASE_QUOTA]),
+        ),
         delete("sys/quotas/lease-count/:name", "Delete a lease-count quota.", lease_quotas::delete),
         list("sys/policies/password", "List password policies.", password_policies::list),
         get("sys/policies/password/:name", "Read a password policy.", password_policies::read),
@@ -43,8 +40,7 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/policies/password/:name",
             "Create or update a password policy.",
             password_policies::write,
-        )
-        .takes(&[password_policies::PASSWORD_POLICY]),
+        ),
         delete(
             "sys/policies/password/:name",
             "Delete a password policy.",

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use std::iter::once;
 use std::sync::Arc;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::lockout::{self, LoginName};
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, ErrorCode, Response};
 use serde::Serialize;
 

@@ -3,13 +3,14 @@
 //! The leader moves rows in small entries. The old key is deleted when a full scan finds no row
 //! left, and every request that could still use it has timed out.
 
-use conclave_barrier::{Beginning, NameScope, NamespaceId, Path, Respelling, Transaction};
+use conclave_barrier::{NameScope, NamespaceId, Path, PathKeyRotation, RotationStart, Transaction};
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{self, disabled};
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, routing, rows};
-use conclave_mount::fields::{Object, present};
-use conclave_mount::{BodyFields, format_time, word};
+use conclave_mount::fields::present;
+use conclave_mount::format_time;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -20,38 +21,31 @@ const ENTRIES_PER_ROUND: usize = 64;
 /// The old key's minimum retention, longer than any request or background transaction.
 const RETENTION_MS: u64 = 600_000;
 
-pub(crate) const BEGIN: BodyFields = BodyFields::of::<BeginBody>(&[
-    word(
-        "mount",
-        "Re-encrypt only the names in this mount, such as 'secret/' or 'team/auth/userpass/'.",
-    ),
-    word("namespace", "Re-encrypt only the names in this namespace, excluding its children."),
-]);
-
-#[derive(Deserialize)]
-struct BeginBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct BeginBody {
+    /// Re-encrypt only the names in this mount, such as 'secret/' or 'team/auth/userpass/'.
     #[serde(default, deserialize_with = "present")]
     mount: Option<String>,
+    /// Re-encrypt only the names in this namespace, excluding its children.
     #[serde(default, deserialize_with = "present")]
     namespace: Option<String>,
 }
 
-pub(crate) async fn begin(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let scope = scope(cx)?;
-    match cx.kernel.barrier.begin_respelling(scope).await.map_err(errors::from_barrier)? {
-        Beginning::Begun => Ok(Response { goes_on: true, ..Response::empty() }),
-        Beginning::AnotherGoesOn => Err(Error::invalid(
+pub(crate) async fn begin(cx: &mut Context<'_>, body: BeginBody) -> Result<Response, Error> {
+    let scope = scope(cx, body)?;
+    match cx.kernel.barrier.begin_path_key_rotation(scope).await.map_err(errors::from_barrier)? {
+        RotationStart::Begun => Ok(Response { goes_on: true, ..Response::empty() }),
+        RotationStart::AnotherGoesOn => Err(Error::invalid(
             "name re-encryption is already in progress; read this path for its status",
         )),
-        Beginning::TooManySecrets => Err(Error::invalid(
+        RotationStart::TooManySecrets => Err(Error::invalid(
             "too many mounts and namespaces have their own name keys; first re-encrypt all \
              names, by omitting 'mount' and 'namespace'",
         )),
     }
 }
 
-fn scope(cx: &Context<'_>) -> Result<NameScope, Error> {
-    let Object(body) = cx.request.parse::<Object<BeginBody>>()?;
+fn scope(cx: &Context<'_>, body: BeginBody) -> Result<NameScope, Error> {
     let (kernel, mut tx) = (cx.kernel, cx.kernel.barrier.transaction(cx.tx.view().clone()));
     let table = kernel.namespaces.at(&mut tx)?;
     match (body.namespace, body.mount) {
@@ -94,8 +88,8 @@ pub(crate) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"in_progress": rotation.is_some(), "since": since, "scope": scope}))
 }
 
-fn current(tx: &Transaction) -> Result<Option<Respelling>, Error> {
-    tx.respelling().map_err(errors::from_barrier)
+fn current(tx: &Transaction) -> Result<Option<PathKeyRotation>, Error> {
+    tx.path_key_rotation().map_err(errors::from_barrier)
 }
 
 /// Runs one round of a re-encryption that is in progress.
@@ -113,12 +107,12 @@ pub async fn step(kernel: &Kernel) -> Result<(), Error> {
     Ok(())
 }
 
-async fn end(kernel: &Kernel, rotation: Respelling) -> Result<(), Error> {
+async fn end(kernel: &Kernel, rotation: PathKeyRotation) -> Result<(), Error> {
     let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
     if now_ms < rotation.since_ms.saturating_add(RETENTION_MS) {
         return Ok(());
     }
-    if kernel.barrier.danger_end_respelling(rotation).await.map_err(errors::from_barrier)? {
+    if kernel.barrier.danger_end_path_key_rotation(rotation).await.map_err(errors::from_barrier)? {
         tracing::info!("name re-encryption finished");
     }
     Ok(())
@@ -126,7 +120,7 @@ async fn end(kernel: &Kernel, rotation: Respelling) -> Result<(), Error> {
 
 enum Remaining {
     Some,
-    None(Respelling),
+    None(PathKeyRotation),
     /// The old key is still needed by a sealed namespace, or by a deleted one with leases to
     /// revoke.
     Waiting,
@@ -156,7 +150,7 @@ fn move_batch(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error>
         }
         // Mounts outside the scope have no rows to move.
         for directory in directories(kernel, tx)? {
-            if tx.respell(&directory, ROWS_PER_ENTRY).map_err(errors::from_barrier)? > 0 {
+            if tx.reencrypt_paths(&directory, ROWS_PER_ENTRY).map_err(errors::from_barrier)? > 0 {
                 return Ok(Remaining::Some);
             }
         }

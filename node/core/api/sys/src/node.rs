@@ -1,6 +1,6 @@
 //! `sys/seal`, `sys/step-down` and `sys/metrics`, which the node carries out.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
 
 pub(crate) async fn seal(cx: &mut Context<'_>) -> Result<Response, Error> {

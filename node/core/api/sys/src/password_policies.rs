@@ -1,11 +1,11 @@
 //! `sys/policies/password`: password policies.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::password_policy::{self, PasswordPolicy, TEXT_BYTES_MAX};
 use conclave_kernel::policy_store::NAME_BYTES_MAX;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Object, present};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::present;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -24,8 +24,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"policy": text}))
 }
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { policy }) = cx.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>, Body { policy }: Body) -> Result<Response, Error> {
     let text = policy.filter(|text| !text.trim().is_empty());
     let text = text.ok_or_else(|| Error::invalid("'policy' parameter not supplied or empty"))?;
     if text.len() > TEXT_BYTES_MAX || cx.name().len() > NAME_BYTES_MAX {
@@ -54,14 +53,10 @@ pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"password": *password}))
 }
 
-pub(crate) const PASSWORD_POLICY: BodyFields = BodyFields::of::<Body>(&[word(
-    "policy",
-    "The policy in HCL or JSON, optionally base64-encoded.",
-)
-.required()]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The policy in HCL or JSON, optionally base64-encoded.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(required, !default)]
     policy: Option<String>,
 }

@@ -1,7 +1,7 @@
 //! `sys/pause` and `sys/resume`.
 
+use conclave_kernel::endpoint::{Context, Endpoint, post};
 use conclave_kernel::pause::{FEATURE_LEVEL, Pause};
-use conclave_kernel::router::{Context, Endpoint, post};
 use conclave_kernel::{Error, Response};
 
 pub(crate) fn routes() -> Vec<Endpoint> {

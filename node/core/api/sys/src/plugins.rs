@@ -1,7 +1,7 @@
 //! `sys/plugins/catalog`: the built-in engines. External plugins are never registered or executed.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::is_mountable;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
 use conclave_mount::{Class, Engine};
 use serde::Serialize;

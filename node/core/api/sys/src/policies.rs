@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::policy_store::{
     self, DEFAULT_POLICY, NAME_BYTES_MAX, PolicyRecord, ROOT_POLICY, WRAPPING_POLICY,
 };
-use conclave_kernel::router::Context;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, ErrorCode, Response};
-use conclave_mount::fields::{DurationMs, Flag, Object, present};
-use conclave_mount::{BodyFields, Kind, word};
+use conclave_mount::fields::{Boolean, DurationMs, Object, present};
 use conclave_policy::{Policy, TEXT_BYTES_MAX};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -119,7 +119,7 @@ fn change(
         text,
         modified_ms: now_ms,
         version: 0,
-        cas_required: body.cas_required.map_or(base.cas_required, |Flag(required)| required),
+        cas_required: body.cas_required.map_or(base.cas_required, |Boolean(required)| required),
         expires_ms: body.expires_ms(cx.kernel.wall_time(now_ms))?.unwrap_or(base.expires_ms),
         covers_later_namespaces: true,
     };
@@ -127,8 +127,8 @@ fn change(
     Ok(Response::empty())
 }
 
-pub(crate) fn lint(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(LintBody { policy, rules }) = cx.request.parse()?;
+pub(crate) fn lint(_: &mut Context<'_>, body: LintBody) -> Result<Response, Error> {
+    let LintBody { policy, rules } = body;
     let text = text(policy.as_ref().or(rules.as_ref()))?;
     let policy =
         Policy::parse("policy", &text).map_err(|error| Error::invalid(error.to_string()))?;
@@ -192,37 +192,31 @@ pub(crate) fn decode(text: String) -> String {
     decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or(text)
 }
 
-pub(crate) const POLICY: BodyFields = BodyFields::of::<Body>(&[
-    word("policy", "The policy in HCL or JSON, optionally base64-encoded."),
-    word("rules", "Deprecated alias of `policy`, at `sys/policy/` only."),
-    word("expiration", "Expiry time, such as 2030-01-02T15:04:05Z. In a patch, `null` removes it."),
-    word("ttl", "Time until the policy expires, instead of `expiration`."),
-    word("cas", "Check-and-set: the expected current version, or -1 if the policy must not exist.")
-        .holds(Kind::Whole),
-    word("cas_required", "Require `cas` on this and later writes."),
-]);
-
-pub(crate) const LINT: BodyFields = BodyFields::of::<LintBody>(&[
-    word("policy", "The policy in HCL or JSON, optionally base64-encoded."),
-    word("rules", "Deprecated alias of `policy`."),
-]);
-
-#[derive(Deserialize)]
-struct LintBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct LintBody {
+    /// The policy in HCL or JSON, optionally base64-encoded.
     policy: Option<String>,
+    /// Deprecated alias of `policy`.
     rules: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The policy in HCL or JSON, optionally base64-encoded.
     policy: Option<String>,
+    /// Deprecated alias of `policy`, at `sys/policy/` only.
     rules: Option<String>,
+    /// Expiry time, such as 2030-01-02T15:04:05Z. In a patch, `null` removes it.
     #[serde(default, deserialize_with = "present")]
     expiration: Option<Nullable<String>>,
+    /// Time until the policy expires, instead of `expiration`.
     ttl: Option<DurationMs>,
+    /// Check-and-set: the expected current version, or -1 if the policy must not exist.
+    #[schemars(with = "Option<i64>")]
     cas: Option<Value>,
-    /// `null` counts as omitted, or it would bypass a rule that denies `false`.
-    cas_required: Option<Flag>,
+    /// Require `cas` on this and later writes.
+    // `null` counts as omitted, or it would bypass a rule that denies `false`.
+    cas_required: Option<Boolean>,
 }
 
 /// In a patch, `null` removes the stored value (RFC 7396).
@@ -239,7 +233,7 @@ impl Body {
 
     /// Enforces check-and-set, if the request or the stored policy requires it.
     fn check_version(&self, known: Option<&PolicyRecord>) -> Result<(), Error> {
-        let is_required = matches!(self.cas_required, Some(Flag(true)))
+        let is_required = matches!(self.cas_required, Some(Boolean(true)))
             || known.is_some_and(|known| known.cas_required);
         let Some(cas) = &self.cas else {
             return match is_required {

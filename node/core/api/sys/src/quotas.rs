@@ -1,15 +1,15 @@
 //! `sys/quotas`: rate limit quotas.
 
 use conclave_barrier::NamespaceId;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::quotas::{
     self, EXEMPT_PATHS_MAX, PathList, QUOTAS_MAX, QuotaRecord, QuotaTable, TEXT_BYTES_MAX,
 };
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, system_route};
-use conclave_mount::fields::{DurationMs, Flag, Object, TextList, present};
+use conclave_mount::fields::{Boolean, DurationMs, StringList, present};
 use conclave_mount::path::is_plain;
-use conclave_mount::{BodyFields, Kind, word};
 use conclave_policy::fold::fold_name;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -49,8 +49,7 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Replaces the quota. Omitted fields take their defaults.
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let quota = body.into_record(cx)?;
     let mut table = QuotaTable::load(cx.tx)?;
     let role = fold_name(&quota.role);
@@ -93,16 +92,15 @@ pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<ConfigBody> = cx.request.parse()?;
+pub(crate) fn write_config(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, Error> {
     let mut table = QuotaTable::load(cx.tx)?;
-    if let Some(Flag(audits)) = body.enable_rate_limit_audit_logging {
+    if let Some(Boolean(audits)) = body.enable_rate_limit_audit_logging {
         table.audits_refusals = audits;
     }
-    if let Some(Flag(shows)) = body.enable_rate_limit_response_headers {
+    if let Some(Boolean(shows)) = body.enable_rate_limit_response_headers {
         table.shows_headers = shows;
     }
-    if let Some(TextList(paths)) = body.rate_limit_exempt_paths {
+    if let Some(StringList(paths)) = body.rate_limit_exempt_paths {
         let too_long = paths.iter().any(|path| path.len() > TEXT_BYTES_MAX || !is_plain(path));
         if paths.len() > EXEMPT_PATHS_MAX || too_long {
             return Err(Error::invalid(format!(
@@ -116,44 +114,36 @@ pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) const QUOTAS: BodyFields = BodyFields::of::<ConfigBody>(&[
-    word("enable_rate_limit_audit_logging", "Record rate-limited requests in the audit log."),
-    word("enable_rate_limit_response_headers", "Add rate limit headers to responses."),
-    word("rate_limit_exempt_paths", "Paths that are exempt from rate limits."),
-]);
-
-#[derive(Deserialize)]
-struct ConfigBody {
-    enable_rate_limit_audit_logging: Option<Flag>,
-    enable_rate_limit_response_headers: Option<Flag>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ConfigBody {
+    /// Record rate-limited requests in the audit log.
+    enable_rate_limit_audit_logging: Option<Boolean>,
+    /// Add rate limit headers to responses.
+    enable_rate_limit_response_headers: Option<Boolean>,
+    /// Paths that are exempt from rate limits.
     #[serde(default, deserialize_with = "present")]
-    rate_limit_exempt_paths: Option<TextList>,
+    rate_limit_exempt_paths: Option<StringList>,
 }
 
-pub(crate) const QUOTA: BodyFields = BodyFields::of::<Body>(&[
-    word("rate", "Maximum number of requests per interval.").required().holds(Kind::Number),
-    word("interval", "The interval. Defaults to one second."),
-    word("block_interval", "How long a client is blocked after it exceeds the rate."),
-    word("path", "The mount or path that the quota covers. Empty covers everything."),
-    word("role", "Apply the quota only to logins with this role."),
-    word(
-        "inheritable",
-        "Whether the quota covers child namespaces. A namespace's quota always does.",
-    ),
-    word("group_by", "How clients are counted: `ip` or `entity_then_ip`."),
-    word("type", "`rate-limit`."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Maximum number of requests per interval.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(with = "f64", !default)]
     rate: Option<Value>,
+    /// The interval. Defaults to one second.
     interval: Option<DurationMs>,
+    /// How long a client is blocked after it exceeds the rate.
     block_interval: Option<DurationMs>,
+    /// The mount or path that the quota covers. Empty covers everything.
     path: Option<String>,
+    /// Apply the quota only to logins with this role.
     role: Option<String>,
-    inheritable: Option<Flag>,
+    /// Whether the quota covers child namespaces. A namespace's quota always does.
+    inheritable: Option<Boolean>,
+    /// How clients are counted: `ip` or `entity_then_ip`.
     group_by: Option<String>,
+    /// `rate-limit`.
     #[serde(rename = "type")]
     kind: Option<String>,
 }
@@ -198,15 +188,15 @@ impl Body {
 /// Global and namespace quotas always cover child namespaces. Others never do.
 pub(crate) fn inheritable(
     cx: &mut Context<'_>,
-    requested: Option<Flag>,
+    requested: Option<Boolean>,
     path: &str,
 ) -> Result<bool, Error> {
     match (requested, is_namespace(cx, path)?) {
-        (Some(Flag(false)), true) => Err(Error::invalid(
+        (Some(Boolean(false)), true) => Err(Error::invalid(
             "all global quotas must be inheritable, as must those of a namespace; omit \
              'inheritable'",
         )),
-        (Some(Flag(true)), false) => {
+        (Some(Boolean(true)), false) => {
             Err(Error::invalid("only namespace quotas can be configured as inheritable"))
         }
         (_, is_namespace) => Ok(is_namespace),
@@ -245,8 +235,9 @@ pub(crate) fn path(cx: &mut Context<'_>, requested: &str, role: &str) -> Result<
     }
     let table = kernel.mounts.at(cx.tx)?;
     kernel.enter(cx.tx, NamespaceId::ROOT)?;
-    let is_whole = inside.is_empty() || table.get(inside).is_some() || BUILT_IN.contains(&inside);
-    let is_mount = star.is_empty() && is_whole;
+    let is_mount_path =
+        inside.is_empty() || table.get(inside).is_some() || BUILT_IN.contains(&inside);
+    let is_mount = star.is_empty() && is_mount_path;
     let is_auth = is_mount && table.get(inside).is_some_and(|mount| mount.is_auth());
     if !role.is_empty() && !is_auth {
         return Err(Error::invalid("a quota with a 'role' requires the path of an auth mount"));

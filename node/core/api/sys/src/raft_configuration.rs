@@ -1,8 +1,8 @@
 //! `sys/storage/raft/configuration`: the members, for `raft list-peers`.
 
 use conclave_kernel::cluster_secrets::{self, BACKUP_PUBLIC_KEY};
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::operator::{Member, MemberHealth, MemberList};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
 use serde::Serialize;
 

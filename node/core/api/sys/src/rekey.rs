@@ -3,18 +3,17 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use conclave_kernel::ceremony_state::Encryption;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::{RekeyPlan, RekeyProgress, RekeyStep, Share, ShareSet};
 use conclave_kernel::pgp::PgpKey;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, ErrorCode, Operation, Response};
-use conclave_mount::fields::{Flag, Object, Whole};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Boolean, Integer};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::key_shares::{
-    PgpKeys, charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json,
-    share_and_nonce,
+    PgpKeys, SubmitBody, charge, charge_if_invalid, may_read_nonce, nonce_to_cancel, secret_json,
 };
 use crate::rekey_backup;
 
@@ -23,8 +22,7 @@ pub(crate) async fn read_progress(cx: &mut Context<'_>) -> Result<Response, Erro
     status(cx, &progress)
 }
 
-pub(crate) async fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<StartBody>>()?;
+pub(crate) async fn start(cx: &mut Context<'_>, body: StartBody) -> Result<Response, Error> {
     let plan = body.numbers()?;
     charge(cx)?;
     let encryption = body.encryption(plan, cx.kernel.ports.clock.wall_ms())?;
@@ -65,8 +63,8 @@ pub(crate) async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Accepts a current share. The last one generates the new shares.
-pub(crate) async fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(cx.request)?;
+pub(crate) async fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
+    let (share, nonce) = body.share_and_nonce()?;
     let current = step(cx, RekeyStep::Look).await?.nonce;
     let encryption = cx.kernel.recipients.rekey.of(&current)?;
     let result = step(cx, RekeyStep::Give { nonce: nonce.clone(), share }).await;
@@ -113,8 +111,8 @@ pub(crate) async fn restart_verification(cx: &mut Context<'_>) -> Result<Respons
 }
 
 /// Accepts a new share. The last one activates the new shares.
-pub(crate) async fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(cx.request)?;
+pub(crate) async fn verify(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
+    let (share, nonce) = body.share_and_nonce()?;
     let result = step(cx, RekeyStep::Verify { nonce: nonce.clone(), share }).await;
     let progress = charge_if_invalid(cx, result)?;
     if !progress.replaced {
@@ -145,25 +143,19 @@ async fn step(cx: &Context<'_>, step: RekeyStep) -> Result<RekeyProgress, Error>
 /// Also creates recovery shares for a cluster that has none, as in OpenBao.
 const FIRST_SHARES: &str = "sys/rotate/recovery/init";
 
-pub(crate) const START_REKEY: BodyFields = BodyFields::of::<StartBody>(&[
-    word("secret_shares", "Number of new key shares."),
-    word("secret_threshold", "Number of new key shares required to unseal."),
-    word(
-        "require_verification",
-        "Whether the new shares must be verified before they take effect.",
-    ),
-    word("pgp_keys", "PGP public keys that encrypt the new shares, one per share."),
-    word("backup", "Whether to store a copy of the PGP-encrypted shares."),
-]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 pub(crate) struct StartBody {
-    secret_shares: Option<Whole>,
-    secret_threshold: Option<Whole>,
-    require_verification: Option<Flag>,
+    /// Number of new key shares.
+    secret_shares: Option<Integer>,
+    /// Number of new key shares required to unseal.
+    secret_threshold: Option<Integer>,
+    /// Whether the new shares must be verified before they take effect.
+    require_verification: Option<Boolean>,
+    /// PGP public keys that encrypt the new shares, one per share.
     #[serde(default)]
     pgp_keys: PgpKeys,
-    backup: Option<Flag>,
+    /// Whether to store a copy of the PGP-encrypted shares.
+    backup: Option<Boolean>,
 }
 
 impl StartBody {
@@ -175,8 +167,8 @@ impl StartBody {
 
     fn encryption(&self, plan: RekeyPlan, now_ms: u64) -> Result<Encryption, Error> {
         let keys =
-            PgpKey::parse_for_shares("pgp_keys", self.pgp_keys.texts(), plan.shares, now_ms)?;
-        let backup = self.backup.is_some_and(|Flag(backup)| backup);
+            PgpKey::parse_for_shares("pgp_keys", self.pgp_keys.strings(), plan.shares, now_ms)?;
+        let backup = self.backup.is_some_and(|Boolean(backup)| backup);
         if backup && keys.is_empty() {
             return Err(Error::invalid(
                 "cannot request a backup of the new keys without providing PGP keys for encryption",
@@ -186,15 +178,15 @@ impl StartBody {
     }
 
     fn numbers(&self) -> Result<RekeyPlan, Error> {
-        let number = |name: &str, field: Option<Whole>| {
-            let number = field.map_or(0, |Whole(number)| number);
+        let number = |name: &str, field: Option<Integer>| {
+            let number = field.map_or(0, |Integer(number)| number);
             u8::try_from(number)
                 .map_err(|_| Error::invalid(format!("'{name}' must be at most 255")))
         };
         Ok(RekeyPlan {
             shares: number("secret_shares", self.secret_shares)?,
             threshold: number("secret_threshold", self.secret_threshold)?,
-            verify: self.require_verification.is_some_and(|Flag(verify)| verify),
+            verify: self.require_verification.is_some_and(|Boolean(verify)| verify),
         })
     }
 }

@@ -1,11 +1,12 @@
 //! `sys/rotate`, `sys/rotate/config` and `sys/key-status`: rotation of the encryption key.
 
 use conclave_barrier::{KeyStatus, Transaction};
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};
-use conclave_mount::fields::{DurationMs, Flag, Object, Whole};
-use conclave_mount::{BodyFields, format_duration, format_time, word};
+use conclave_mount::fields::{Boolean, DurationMs, Integer};
+use conclave_mount::{format_duration, format_time};
 use prost::Message;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -69,13 +70,12 @@ pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     })
 }
 
-pub(crate) fn write_config(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<ConfigBody>>()?;
+pub(crate) fn write_config(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, Error> {
     let mut record = load(cx.tx)?.unwrap_or_default();
-    if let Some(Flag(enabled)) = body.enabled {
+    if let Some(Boolean(enabled)) = body.enabled {
         record.disabled = !enabled;
     }
-    if let Some(Whole(operations)) = body.max_operations {
+    if let Some(Integer(operations)) = body.max_operations {
         if !(OPERATIONS_MIN..=OPERATIONS_MAX).contains(&operations) {
             return Err(Error::invalid(format!(
                 "'max_operations' must be from {OPERATIONS_MIN} to {OPERATIONS_MAX}"
@@ -113,16 +113,13 @@ fn load(tx: &mut Transaction) -> Result<Option<RotationRecord>, Error> {
     rows::read(tx, &rows::rotation())
 }
 
-pub(crate) const ROTATION: BodyFields = BodyFields::of::<ConfigBody>(&[
-    word("enabled", "Whether the encryption key is rotated automatically."),
-    word("max_operations", "Rotate after this many encryptions."),
-    word("interval", "Rotate after this time."),
-]);
-
-#[derive(Deserialize)]
-struct ConfigBody {
-    enabled: Option<Flag>,
-    max_operations: Option<Whole>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ConfigBody {
+    /// Whether the encryption key is rotated automatically.
+    enabled: Option<Boolean>,
+    /// Rotate after this many encryptions.
+    max_operations: Option<Integer>,
+    /// Rotate after this time.
     interval: Option<DurationMs>,
 }
 
@@ -145,7 +142,6 @@ struct StatusView {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = RotationRecord { disabled: true, operations_max: 2, interval_ms: 3 };
@@ -153,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_replaced_by_use_or_by_age() {
+    fn rotation_is_due_by_use_or_by_age() {
         let key = KeyStatus { term: 3, installed_ms: 1000, messages: 50 };
         let due = |operations_max, interval_ms, now_ms| {
             RotationRecord { operations_max, interval_ms, disabled: false }.is_due(&key, now_ms)

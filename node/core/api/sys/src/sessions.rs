@@ -1,10 +1,10 @@
 //! `sys/sessions`: sessions for idempotent requests.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::idempotency::{session_owner, stored_session};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Object, Whole, present};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Integer, present};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The default idle timeout.
@@ -15,10 +15,9 @@ const TTL_MS_MAX: u64 = 3_600_000;
 const SESSION_BYTES: usize = 16;
 
 /// Opens a session for the caller's token.
-pub(crate) fn open(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn open(cx: &mut Context<'_>, OpenBody { ttl_ms }: OpenBody) -> Result<Response, Error> {
     let kernel = cx.kernel;
-    let Object(OpenBody { ttl_ms }) = cx.request.parse()?;
-    let ttl_ms = match ttl_ms.map_or(0, |Whole(ttl_ms)| ttl_ms) {
+    let ttl_ms = match ttl_ms.map_or(0, |Integer(ttl_ms)| ttl_ms) {
         0 => TTL_MS_DEFAULT,
         ttl_ms @ TTL_MS_MIN..=TTL_MS_MAX => ttl_ms,
         _ => {
@@ -35,9 +34,11 @@ pub(crate) fn open(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Closes a session of the caller's token. Succeeds even if it has expired.
-pub(crate) fn close(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn close(
+    cx: &mut Context<'_>,
+    CloseBody { session }: CloseBody,
+) -> Result<Response, Error> {
     let kernel = cx.kernel;
-    let Object(CloseBody { session }) = cx.request.parse()?;
     let session: Option<Vec<u8>> = hex::decode(session).ok().filter(|s| s.len() == SESSION_BYTES);
     let session = session
         .ok_or_else(|| Error::invalid("'session' must be an ID returned by 'sys/sessions/open'"))?;
@@ -45,15 +46,11 @@ pub(crate) fn close(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) const OPEN: BodyFields = BodyFields::of::<OpenBody>(&[word(
-    "ttl_ms",
-    "Idle time after which the session expires, in milliseconds.",
-)]);
-
-#[derive(Deserialize)]
-struct OpenBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct OpenBody {
+    /// Idle time after which the session expires, in milliseconds.
     #[serde(default, deserialize_with = "present")]
-    ttl_ms: Option<Whole>,
+    ttl_ms: Option<Integer>,
 }
 
 #[derive(Serialize)]
@@ -62,11 +59,10 @@ struct OpenView {
     ttl_ms: u64,
 }
 
-pub(crate) const CLOSE: BodyFields =
-    BodyFields::of::<CloseBody>(&[word("session", "ID of the session.").required()]);
-
-#[derive(Deserialize)]
-struct CloseBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CloseBody {
+    /// ID of the session.
     #[serde(default)]
+    #[schemars(!default)]
     session: String,
 }

@@ -2,10 +2,10 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Object, Whole};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::Integer;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 use sha2::Digest;
@@ -28,9 +28,8 @@ enum Format {
     Base64,
 }
 
-pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<RandomBody>>()?;
-    let requested = body.bytes.map_or(RANDOM_BYTES, |Whole(bytes)| bytes);
+pub(crate) fn random(cx: &mut Context<'_>, body: RandomBody) -> Result<Response, Error> {
+    let requested = body.bytes.map_or(RANDOM_BYTES, |Integer(bytes)| bytes);
     let segments: Vec<_> = cx.request.path.split('/').skip(3).collect();
     let (source, bytes) = match segments[..] {
         [source, bytes] => (source, count(bytes)?),
@@ -48,7 +47,7 @@ pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(Error::invalid(format!("unsupported source {source:?}")));
     }
     let format = Format::parse(body.format.as_deref(), Format::Base64)?;
-    let bytes = usize::try_from(bytes).expect("the most is small");
+    let bytes = usize::try_from(bytes).expect("the count was checked against its limit");
     let mut random = Zeroizing::new(vec![0; bytes]);
     cx.kernel.ports.rng.fill(&mut random);
     let mut response = secret_json(&json!({"random_bytes": format.write(&random)}))?;
@@ -59,8 +58,7 @@ pub(crate) fn random(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(response)
 }
 
-pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<HashBody>>()?;
+pub(crate) fn hash(cx: &mut Context<'_>, body: HashBody) -> Result<Response, Error> {
     let input = body.input.ok_or_else(|| Error::invalid("'input' is required, in base64"))?;
     let input = STANDARD
         .decode(input)
@@ -73,8 +71,8 @@ pub(crate) fn hash(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&json!({"sum": format.write(&sum)}))
 }
 
-pub(crate) fn decode_token(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(DecodeBody { encoded_token, otp }) = cx.request.parse()?;
+pub(crate) fn decode_token(_: &mut Context<'_>, body: DecodeBody) -> Result<Response, Error> {
+    let DecodeBody { encoded_token, otp } = body;
     if encoded_token.len() > ENCODED_BYTES_MAX || otp.len() > ENCODED_BYTES_MAX {
         return Err(Error::invalid("'encoded_token' and 'otp' must belong to the same token"));
     }
@@ -132,41 +130,35 @@ fn sum(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
     Some(of(input))
 }
 
-pub(crate) const RANDOM: BodyFields = BodyFields::of::<RandomBody>(&[
-    word("bytes", "Number of bytes. Defaults to 32."),
-    word("format", "`base64` or `hex`."),
-    word("source", "`platform`, `seal` or `all`. The operating system's source is always used."),
-]);
-
-#[derive(Deserialize)]
-struct RandomBody {
-    bytes: Option<Whole>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct RandomBody {
+    /// Number of bytes. Defaults to 32.
+    bytes: Option<Integer>,
+    /// `base64` or `hex`.
     format: Option<String>,
+    /// `platform`, `seal` or `all`. The operating system's source is always used.
     source: Option<String>,
 }
 
-pub(crate) const HASH: BodyFields = BodyFields::of::<HashBody>(&[
-    word("input", "The data to hash, in base64.").required(),
-    word("algorithm", "A SHA-2 or SHA-3 algorithm, such as `sha3-256`. Defaults to `sha2-256`."),
-    word("format", "`hex` or `base64`."),
-]);
-
-#[derive(Deserialize)]
-struct HashBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct HashBody {
+    /// The data to hash, in base64.
+    #[schemars(required)]
     input: Option<String>,
+    /// A SHA-2 or SHA-3 algorithm, such as `sha3-256`. Defaults to `sha2-256`.
     algorithm: Option<String>,
+    /// `hex` or `base64`.
     format: Option<String>,
 }
 
-pub(crate) const DECODE: BodyFields = BodyFields::of::<DecodeBody>(&[
-    word("encoded_token", "The encoded token that root token generation returned.").required(),
-    word("otp", "The one-time password of the attempt.").required(),
-]);
-
-#[derive(Deserialize)]
-struct DecodeBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct DecodeBody {
+    /// The encoded token that root token generation returned.
     #[serde(default)]
+    #[schemars(!default)]
     encoded_token: String,
+    /// The one-time password of the attempt.
     #[serde(default)]
+    #[schemars(!default)]
     otp: String,
 }

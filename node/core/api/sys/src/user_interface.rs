@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_kernel::authorization::ChildAccess;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, tokens};
 use conclave_policy::MergedRule;
 use serde::Serialize;
@@ -19,10 +19,10 @@ struct RuleView {
 /// The caller's merged rules. A `+` does not make a rule a glob. A rule for a namespace newer than
 /// its policy appears as a deny.
 pub(crate) fn resultant_acl(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let reach =
+    let access =
         ChildAccess::new(cx.kernel, cx.caller()?.record.namespace()?, cx.acl().clone(), cx.tx)?;
     let view = |rule: &MergedRule| {
-        let given = reach.capabilities(rule);
+        let given = access.capabilities(rule);
         let capabilities = if given.grants_any() { given.names() } else { vec!["deny"] };
         (rule.pattern.literal().to_owned(), RuleView { capabilities })
     };

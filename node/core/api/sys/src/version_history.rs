@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, rows};
 use conclave_mount::format_time;
@@ -111,7 +111,6 @@ fn load(tx: &mut Transaction) -> Result<VersionTable, Error> {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let mut table = VersionTable::default();
@@ -120,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_goes_where_there_are_too_many() {
+    fn the_oldest_version_is_dropped_at_the_limit() {
         let mut table = VersionTable::default();
         (0..=VERSIONS_MAX).for_each(|number| table.add(&number.to_string(), 1));
         assert!(table.versions.len() == VERSIONS_MAX && !table.has("0") && table.has("256"));

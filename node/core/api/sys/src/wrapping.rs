@@ -2,11 +2,10 @@
 
 use bytes::Bytes;
 use conclave_kernel::control_group::HeldRequest;
-use conclave_kernel::router::{Context, Endpoint, get, post};
+use conclave_kernel::endpoint::{Context, Endpoint, get, post};
 use conclave_kernel::wrapping::{self, WrappingToken};
 use conclave_kernel::{Error, Response, Token};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -15,15 +14,13 @@ use crate::control_groups;
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/wrapping/wrap", "Wrap data in a single-use wrapping token.", wrap).read_only(),
-        get("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)
+        get("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup_own)
             .public(),
         post("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)
             .read_only()
-            .public()
-            .takes(&[TOKEN]),
-        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap).takes(&[TOKEN]),
-        post("sys/wrapping/rewrap", "Move a wrapped response to a new wrapping token.", rewrap)
-            .takes(&[TOKEN]),
+            .public(),
+        post("sys/wrapping/unwrap", "Unwrap a wrapped response.", unwrap),
+        post("sys/wrapping/rewrap", "Move a wrapped response to a new wrapping token.", rewrap),
     ]
 }
 
@@ -38,8 +35,8 @@ fn wrap(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Describes a wrapping token without using it.
-fn lookup(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let text = requested_token(cx.request, cx.call.request.token.as_ref())?;
+fn lookup(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
+    let text = requested_token(body, cx.call.request.token.as_ref())?;
     let WrappingToken { record, .. } =
         WrappingToken::find(cx.kernel, cx.tx, &text, cx.call.now_ms)?;
     Response::json(&json!({
@@ -49,42 +46,39 @@ fn lookup(cx: &mut Context<'_>) -> Result<Response, Error> {
     }))
 }
 
-async fn unwrap(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let wrapped = find(cx)?;
+/// A GET ignores a token in its query.
+fn lookup_own(cx: &mut Context<'_>) -> Result<Response, Error> {
+    lookup(cx, TokenBody { token: None })
+}
+
+async fn unwrap(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
+    let wrapped = find(cx, body)?;
     control_groups::release(cx, &wrapped.record.accessor)?;
     wrapped.open(cx.kernel, cx.tx).await
 }
 
-async fn rewrap(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let wrapped = find(cx)?;
+async fn rewrap(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
+    let wrapped = find(cx, body)?;
     if HeldRequest::load(cx.kernel, cx.tx, &wrapped.record.accessor, cx.call.now_ms)?.is_some() {
         return Err(Error::invalid("a request that needs approval cannot be rewrapped"));
     }
     wrapping::rewrap(cx.kernel, cx.call, wrapped, cx.tx).await
 }
 
-fn find(cx: &mut Context<'_>) -> Result<WrappingToken, Error> {
-    let text = requested_token(cx.request, Some(cx.token()?))?;
+fn find(cx: &mut Context<'_>, body: TokenBody) -> Result<WrappingToken, Error> {
+    let text = requested_token(body, Some(cx.token()?))?;
     WrappingToken::find(cx.kernel, cx.tx, &text, cx.call.now_ms)
 }
 
 /// The token in the body, else the caller's own.
-fn requested_token(
-    request: &conclave_mount::Request,
-    own: Option<&Token>,
-) -> Result<String, Error> {
-    let Object(TokenBody { token }) = request.parse()?;
+fn requested_token(TokenBody { token }: TokenBody, own: Option<&Token>) -> Result<String, Error> {
     let token = token.filter(|token| !token.is_empty());
     let token = token.or_else(|| own.map(|own| own.expose().to_owned()));
     token.ok_or_else(wrapping::not_valid)
 }
 
-const TOKEN: BodyFields = BodyFields::of::<TokenBody>(&[word(
-    "token",
-    "The wrapping token. Defaults to the request's token.",
-)]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct TokenBody {
+    /// The wrapping token. Defaults to the request's token.
     token: Option<String>,
 }

@@ -1,6 +1,6 @@
 //! `auth/token/accessors`: lists the accessors of valid tokens.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, tokens};
 use serde::Serialize;
 

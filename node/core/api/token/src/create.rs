@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::Identity;
 use conclave_kernel::mounts::BuiltIn;
 use conclave_kernel::policy_store::{DEFAULT_POLICY, ROOT_POLICY};
-use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, Kind, NewToken, RoleRecord, TokenRecord, tighter};
 use conclave_kernel::{Error, Response, authorization, login};
-use conclave_mount::fields::{DurationMs, Flag, Object, Pairs, TextList, Whole};
-use conclave_mount::{BodyFields, Login, Networks, check_policy_name, login_name, word};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, Pairs, StringList};
+use conclave_mount::{Login, Networks, check_policy_name, login_name};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -40,7 +41,7 @@ fn create(
     let authorized = authorize(cx, orphan, role);
     let (new, identity) = deny_replay(cx, authorized)?;
     let (kernel, now_ms) = (cx.kernel, cx.call.now_ms);
-    let new = new.given_at(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
+    let new = new.with_mount_ttls(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
     let created = tokens::create(&kernel.barrier, &kernel.ports, cx.tx, new, now_ms)?;
     let mut warnings = created.warnings;
     warnings.extend(missing_policies(cx, &created.record)?);
@@ -185,43 +186,36 @@ fn missing_policies(cx: &mut Context<'_>, record: &TokenRecord) -> Result<Vec<St
     Ok(warnings)
 }
 
-pub(crate) const CREATE: BodyFields = BodyFields::of::<Body>(&[
-    word("id", "A custom token value. Requires `sudo`."),
-    word("policies", "Policies of the new token. Defaults to the caller's."),
-    word("meta", "Metadata that appears with the token in audit logs."),
-    word("no_parent", "Create an orphan token, which outlives the caller's. Requires `sudo`."),
-    word("no_default_policy", "Do not attach the `default` policy."),
-    word("renewable", "Whether the token can be renewed."),
-    word("ttl", "Initial TTL, such as `1h`."),
-    word("lease", "Deprecated alias of `ttl`."),
-    word("type", "`service` or `batch`."),
-    word("explicit_max_ttl", "Hard limit on the token's lifetime, including renewals."),
-    word("display_name", "Display name in audit logs."),
-    word("num_uses", "Number of times the token can be used; 0 means unlimited."),
-    word(
-        "period",
-        "Make the token periodic: each renewal resets the TTL to this value. Requires `sudo`.",
-    ),
-    word("entity_alias", "Entity alias to associate with the token. The role must allow it."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// A custom token value. Requires `sudo`.
     id: Option<String>,
-    policies: Option<TextList>,
+    /// Policies of the new token. Defaults to the caller's.
+    policies: Option<StringList>,
+    /// Metadata that appears with the token in audit logs.
     meta: Option<Pairs>,
-    no_parent: Option<Flag>,
-    no_default_policy: Option<Flag>,
-    renewable: Option<Flag>,
+    /// Create an orphan token, which outlives the caller's. Requires `sudo`.
+    no_parent: Option<Boolean>,
+    /// Do not attach the `default` policy.
+    no_default_policy: Option<Boolean>,
+    /// Whether the token can be renewed.
+    renewable: Option<Boolean>,
+    /// Initial TTL, such as `1h`.
     ttl: Option<DurationMs>,
-    /// A deprecated alias of `ttl`.
+    /// Deprecated alias of `ttl`.
     lease: Option<DurationMs>,
+    /// `service` or `batch`.
     #[serde(rename = "type")]
     kind: Option<String>,
+    /// Hard limit on the token's lifetime, including renewals.
     explicit_max_ttl: Option<DurationMs>,
+    /// Display name in audit logs.
     display_name: Option<String>,
-    num_uses: Option<Whole>,
+    /// Number of times the token can be used; 0 means unlimited.
+    num_uses: Option<Integer>,
+    /// Make the token periodic: each renewal resets the TTL to this value. Requires `sudo`.
     period: Option<DurationMs>,
+    /// Entity alias to associate with the token. The role must allow it.
     entity_alias: Option<String>,
 }
 
@@ -269,11 +263,11 @@ impl Body {
     }
 
     fn no_default_policy(&self) -> bool {
-        matches!(self.no_default_policy, Some(Flag(true)))
+        matches!(self.no_default_policy, Some(Boolean(true)))
     }
 
     fn no_parent(&self) -> bool {
-        matches!(self.no_parent, Some(Flag(true)))
+        matches!(self.no_parent, Some(Boolean(true)))
     }
 
     /// The requested type, unless the role forces one.
@@ -314,7 +308,7 @@ impl Body {
                 "batch tokens cannot have an explicit max TTL; give a 'ttl'",
             ));
         }
-        let num_uses = self.num_uses.map_or(0, |Whole(uses)| uses);
+        let num_uses = self.num_uses.map_or(0, |Integer(uses)| uses);
         let mut new = NewToken {
             text: self.id.filter(|id| !id.is_empty()).map(Zeroizing::new),
             display_name: display_name(self.display_name.as_deref().unwrap_or_default()),
@@ -325,7 +319,7 @@ impl Body {
             explicit_max_ttl_ms: explicit,
             period_ms: period,
             num_uses,
-            renewable: !matches!(self.renewable, Some(Flag(false))),
+            renewable: !matches!(self.renewable, Some(Boolean(false))),
             kind,
             ..NewToken::default()
         };

@@ -9,7 +9,7 @@ mod roles;
 mod tidy;
 mod view;
 
-use conclave_kernel::router::{Endpoint, delete, get, list, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
 pub use lookup::{find, find_accessor};
 
@@ -18,16 +18,16 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         post("auth/token/create", "Create a child of the caller's token.", create::child)
             .concurrent()
-            .takes(&[create::CREATE]),
+            .body::<create::Body>(),
         post("auth/token/create-orphan", "Create an orphan token.", create::orphan)
             .concurrent()
-            .takes(&[create::CREATE]),
+            .body::<create::Body>(),
         post("auth/token/create/:role", "Create a token from a role.", create::by_role)
             .concurrent()
-            .takes(&[create::CREATE]),
+            .body::<create::Body>(),
         post("auth/token/lookup", "Read a token.", lookup::any)
             .read_only()
-            .takes(&[lookup::TOKEN_OR_OWN]),
+            .body::<lookup::LookupBody>(),
         get("auth/token/lookup", "Read a token.", lookup::any),
         get("auth/token/lookup-self", "Look up the caller's token.", lookup::own),
         post("auth/token/lookup-self", "Look up the caller's token.", lookup::own).read_only(),
@@ -36,31 +36,26 @@ pub fn routes() -> Vec<Endpoint> {
             "Look up a token by accessor. The token itself is not returned.",
             lookup::by_accessor,
         )
-        .read_only()
-        .takes(&[lookup::ACCESSOR]),
+        .read_only(),
         post("auth/token/renew", "Renew a token.", renew::any)
-            .takes(&[lookup::TOKEN, renew::RENEW]),
+            .bodies::<lookup::TokenBody, renew::Body>(),
         post("auth/token/renew-self", "Renew the caller's token.", renew::own)
-            .takes(&[renew::RENEW]),
+            .body::<renew::Body>(),
         post("auth/token/renew-accessor", "Renew a token by accessor.", renew::by_accessor)
-            .takes(&[lookup::ACCESSOR, renew::RENEW]),
-        post("auth/token/revoke", "Revoke a token and its children.", revoke::any)
-            .takes(&[lookup::TOKEN]),
+            .bodies::<lookup::AccessorBody, renew::Body>(),
+        post("auth/token/revoke", "Revoke a token and its children.", revoke::any),
         post("auth/token/revoke-self", "Revoke the caller's token and its children.", revoke::own),
         post(
             "auth/token/revoke-accessor",
             "Revoke a token and its children by accessor.",
             revoke::by_accessor,
-        )
-        .takes(&[lookup::ACCESSOR]),
+        ),
         post("auth/token/revoke-orphan", "Revoke a token and orphan its children.", revoke::orphan)
-            .takes(&[lookup::TOKEN])
             .sudo(),
         list("auth/token/roles", "List token roles.", roles::list),
         get("auth/token/roles/:name", "Read a token role.", roles::read),
         post("auth/token/roles/:name", "Create or update a token role.", roles::write)
-            .creates(roles::exists)
-            .takes(&[roles::ROLE]),
+            .creates(roles::exists),
         delete("auth/token/roles/:name", "Delete a token role.", roles::delete),
         list("auth/token/accessors", "List token accessors.", accessors::list).sudo(),
         post(

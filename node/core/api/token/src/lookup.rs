@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, Identity};
-use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, ErrorCode, Response};
 use conclave_mount::fields::{Object, present};
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::view::LookupView;
@@ -15,7 +15,7 @@ use crate::view::LookupView;
 /// Looks up the token in the body or query, by default the caller's. An empty or `null` token is
 /// rejected, so a service that validates a client's token never gets its own instead.
 pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(TokenBody { token }) = cx.request.parse()?;
+    let Object(LookupBody { token }) = cx.request.parse()?;
     let requested = cx.request.query.get("token");
     let Some(text) = token.or_else(|| requested.cloned()) else { return own(cx) };
     let (_, record) = find(cx, &text)?.ok_or_else(bad_token)?;
@@ -36,8 +36,8 @@ pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&view)
 }
 
-pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (_, record) = find_accessor_in_body(cx)?;
+pub(crate) fn by_accessor(cx: &mut Context<'_>, body: AccessorBody) -> Result<Response, Error> {
+    let (_, record) = find_accessor(cx, &body.accessor()?)?;
     show(cx, "", &record)
 }
 
@@ -60,11 +60,6 @@ fn view<'a>(
     Ok(view)
 }
 
-pub(crate) fn token_in_body(cx: &Context<'_>) -> Result<String, Error> {
-    let Object(TokenBody { token }) = cx.request.parse()?;
-    token.filter(|token| !token.is_empty()).ok_or_else(|| Error::invalid("missing token ID"))
-}
-
 /// Finds a valid token of this namespace.
 pub fn find(cx: &mut Context<'_>, text: &str) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
     let found = tokens::find(&cx.kernel.barrier, cx.tx, text)?;
@@ -72,20 +67,6 @@ pub fn find(cx: &mut Context<'_>, text: &str) -> Result<Option<([u8; 32], TokenR
         return Ok(None);
     };
     Ok(tokens::is_valid(cx.tx, &record, cx.call.now_ms)?.then_some((hash, record)))
-}
-
-pub(crate) fn find_accessor_in_body(
-    cx: &mut Context<'_>,
-) -> Result<([u8; 32], TokenRecord), Error> {
-    let accessor = accessor_in_body(cx)?;
-    find_accessor(cx, &accessor)
-}
-
-pub(crate) fn accessor_in_body(cx: &Context<'_>) -> Result<String, Error> {
-    let Object(AccessorBody { accessor }) = cx.request.parse()?;
-    accessor
-        .filter(|accessor| !accessor.is_empty())
-        .ok_or_else(|| Error::invalid("missing accessor"))
 }
 
 /// Finds a valid token of this namespace by its accessor.
@@ -115,22 +96,38 @@ fn bad_token() -> Error {
     Error::new(ErrorCode::PermissionDenied, "bad token")
 }
 
-pub(crate) const TOKEN_OR_OWN: BodyFields =
-    BodyFields::of::<TokenBody>(&[word("token", "The token. Defaults to the caller's.")]);
-
-pub(crate) const TOKEN: BodyFields =
-    BodyFields::of::<TokenBody>(&[word("token", "The token to act on.").required()]);
-
-#[derive(Deserialize)]
-struct TokenBody {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct LookupBody {
+    /// The token. Defaults to the caller's.
     #[serde(default, deserialize_with = "present")]
     token: Option<String>,
 }
 
-pub(crate) const ACCESSOR: BodyFields =
-    BodyFields::of::<AccessorBody>(&[word("accessor", "The token's accessor.").required()]);
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct TokenBody {
+    /// The token to act on.
+    #[serde(default, deserialize_with = "present")]
+    #[schemars(required, !default)]
+    token: Option<String>,
+}
 
-#[derive(Deserialize)]
-struct AccessorBody {
+impl TokenBody {
+    pub(crate) fn token(self) -> Result<String, Error> {
+        let token = self.token.filter(|token| !token.is_empty());
+        token.ok_or_else(|| Error::invalid("missing token ID"))
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct AccessorBody {
+    /// The token's accessor.
+    #[schemars(required)]
     accessor: Option<String>,
+}
+
+impl AccessorBody {
+    pub(crate) fn accessor(self) -> Result<String, Error> {
+        let accessor = self.accessor.filter(|accessor| !accessor.is_empty());
+        accessor.ok_or_else(|| Error::invalid("missing accessor"))
+    }
 }

@@ -1,16 +1,16 @@
 //! Token renewal.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::tokens::{self, TokenRecord, TtlLimits};
 use conclave_kernel::{Error, Response, identity, leases, login};
 use conclave_mount::fields::{DurationMs, Object};
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::lookup;
+use crate::lookup::{self, AccessorBody, TokenBody};
 
-pub(crate) async fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let text = lookup::token_in_body(cx)?;
+pub(crate) async fn any(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
+    let text = body.token()?;
     let found = lookup::find(cx, &text)?;
     let (hash, record) = found.ok_or_else(|| Error::invalid("token not found"))?;
     renew(cx, &text, &hash, record).await
@@ -22,8 +22,11 @@ pub(crate) async fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     renew(cx, &text, &hash, record).await
 }
 
-pub(crate) async fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (hash, record) = lookup::find_accessor_in_body(cx)?;
+pub(crate) async fn by_accessor(
+    cx: &mut Context<'_>,
+    body: AccessorBody,
+) -> Result<Response, Error> {
+    let (hash, record) = lookup::find_accessor(cx, &body.accessor()?)?;
     renew(cx, "", &hash, record).await
 }
 
@@ -71,10 +74,8 @@ fn bounds(record: &TokenRecord) -> TtlLimits {
     }
 }
 
-pub(crate) const RENEW: BodyFields =
-    BodyFields::of::<Body>(&[word("increment", "Requested TTL, counted from now.")]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Requested TTL, counted from now.
     increment: Option<DurationMs>,
 }

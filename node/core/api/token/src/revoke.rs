@@ -1,13 +1,13 @@
 //! Token revocation.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, Response};
 
-use crate::lookup;
+use crate::lookup::{self, AccessorBody, TokenBody};
 
-pub(crate) fn any(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let text = lookup::token_in_body(cx)?;
+pub(crate) fn any(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
+    let text = body.token()?;
     // Revocation is idempotent.
     if let Some((hash, record)) = lookup::find(cx, &text)? {
         refuse_batch(&record)?;
@@ -22,8 +22,8 @@ pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let accessor = lookup::accessor_in_body(cx)?;
+pub(crate) fn by_accessor(cx: &mut Context<'_>, body: AccessorBody) -> Result<Response, Error> {
+    let accessor = body.accessor()?;
     // An unknown token is not an error, but a valid one in another namespace is.
     let Some((hash, record)) = lookup::find_accessor_anywhere(cx, &accessor)? else {
         let warnings = vec!["No token found with this accessor".to_owned()];
@@ -36,8 +36,8 @@ pub(crate) fn by_accessor(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
-pub(crate) fn orphan(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let text = lookup::token_in_body(cx)?;
+pub(crate) fn orphan(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Error> {
+    let text = body.token()?;
     let found = lookup::find(cx, &text)?;
     let (hash, record) =
         found.ok_or_else(|| Error::invalid("token to revoke not found; nothing was changed"))?;

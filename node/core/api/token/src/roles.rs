@@ -1,13 +1,14 @@
 //! `auth/token/roles`: token roles.
 
 use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::policy_store::DEFAULT_POLICY;
-use conclave_kernel::router::Context;
 use conclave_kernel::tokens::{self, RoleRecord};
 use conclave_kernel::{Error, Response, errors, rows};
-use conclave_mount::fields::{DurationMs, Flag, Object, TextList, Whole};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
 use conclave_mount::pattern::check_comparisons;
-use conclave_mount::{BodyFields, Networks, check_policy_name, word};
+use conclave_mount::{Networks, check_policy_name};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 const ROLES_MAX: usize = 100_000;
@@ -31,9 +32,8 @@ pub(crate) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
     Ok(tokens::load_role(tx, name)?.is_some())
 }
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let name = cx.name().to_owned();
-    let Object(body): Object<Body> = cx.request.parse()?;
     let mut role = tokens::load_role(cx.tx, &name)?.unwrap_or_default();
     body.apply(&mut role)?;
     if role.kind == "batch" && (role.period_ms > 0 || role.num_uses > 0) {
@@ -89,61 +89,57 @@ pub(crate) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), E
     }
 }
 
-pub(crate) const ROLE: BodyFields = BodyFields::of::<Body>(&[
-    word("allowed_policies", "Policies that the role's tokens may have."),
-    word("disallowed_policies", "Policies that the role's tokens may not have."),
-    word("allowed_policies_glob", "Like `allowed_policies`, with `*` wildcards."),
-    word("disallowed_policies_glob", "Like `disallowed_policies`, with `*` wildcards."),
-    word("orphan", "Whether the role's tokens are orphans."),
-    word("renewable", "Whether the role's tokens can be renewed."),
-    word("path_suffix", "Suffix appended to the tokens' creation path, for revocation by prefix."),
-    word("token_explicit_max_ttl", "Hard limit on the tokens' lifetime, including renewals."),
-    word("explicit_max_ttl", "Deprecated alias of `token_explicit_max_ttl`."),
-    word("token_period", "Make the tokens periodic: each renewal resets the TTL to this value."),
-    word("period", "Deprecated alias of `token_period`."),
-    word("token_num_uses", "Number of times each token can be used; 0 means unlimited."),
-    word("token_bound_cidrs", "CIDR blocks from which the tokens can be used."),
-    word("bound_cidrs", "Deprecated alias of `token_bound_cidrs`."),
-    word("token_no_default_policy", "Do not attach the `default` policy."),
-    word("token_type", "`service`, `batch`, `default-service` or `default-batch`."),
-    word(
-        "allowed_entity_aliases",
-        "Entity aliases of `auth/token/` that the role's tokens may be associated with.",
-    ),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    allowed_policies: Option<TextList>,
-    disallowed_policies: Option<TextList>,
-    allowed_policies_glob: Option<TextList>,
-    disallowed_policies_glob: Option<TextList>,
-    orphan: Option<Flag>,
-    renewable: Option<Flag>,
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Policies that the role's tokens may have.
+    allowed_policies: Option<StringList>,
+    /// Policies that the role's tokens may not have.
+    disallowed_policies: Option<StringList>,
+    /// Like `allowed_policies`, with `*` wildcards.
+    allowed_policies_glob: Option<StringList>,
+    /// Like `disallowed_policies`, with `*` wildcards.
+    disallowed_policies_glob: Option<StringList>,
+    /// Whether the role's tokens are orphans.
+    orphan: Option<Boolean>,
+    /// Whether the role's tokens can be renewed.
+    renewable: Option<Boolean>,
+    /// Suffix appended to the tokens' creation path, for revocation by prefix.
     path_suffix: Option<String>,
+    /// Deprecated alias of `token_explicit_max_ttl`.
     explicit_max_ttl: Option<DurationMs>,
+    /// Hard limit on the tokens' lifetime, including renewals.
     token_explicit_max_ttl: Option<DurationMs>,
+    /// Deprecated alias of `token_period`.
     period: Option<DurationMs>,
+    /// Make the tokens periodic: each renewal resets the TTL to this value.
     token_period: Option<DurationMs>,
-    token_num_uses: Option<Whole>,
-    bound_cidrs: Option<TextList>,
-    token_bound_cidrs: Option<TextList>,
-    token_no_default_policy: Option<Flag>,
+    /// Number of times each token can be used; 0 means unlimited.
+    token_num_uses: Option<Integer>,
+    /// Deprecated alias of `token_bound_cidrs`.
+    bound_cidrs: Option<StringList>,
+    /// CIDR blocks from which the tokens can be used.
+    token_bound_cidrs: Option<StringList>,
+    /// Do not attach the `default` policy.
+    token_no_default_policy: Option<Boolean>,
+    /// `service`, `batch`, `default-service` or `default-batch`.
     token_type: Option<String>,
-    allowed_entity_aliases: Option<TextList>,
+    /// Entity aliases of `auth/token/` that the role's tokens may be associated with.
+    allowed_entity_aliases: Option<StringList>,
 }
 
 impl Body {
     fn apply(self, role: &mut RoleRecord) -> Result<(), Error> {
-        let set = |slot: &mut Vec<String>, list: Option<TextList>| {
-            if let Some(TextList(texts)) = list {
+        let set = |slot: &mut Vec<String>, list: Option<StringList>| {
+            if let Some(StringList(texts)) = list {
                 *slot = texts;
             }
         };
-        let lower = |list: Option<TextList>| {
-            list.map(|TextList(texts)| TextList(texts.iter().map(|t| t.to_lowercase()).collect()))
+        let lower = |list: Option<StringList>| {
+            list.map(|StringList(texts)| {
+                StringList(texts.iter().map(|t| t.to_lowercase()).collect())
+            })
         };
-        for TextList(names) in self.allowed_policies.iter().chain(&self.disallowed_policies) {
+        for StringList(names) in self.allowed_policies.iter().chain(&self.disallowed_policies) {
             names.iter().try_for_each(|name| check_policy_name(name))?;
         }
         set(&mut role.allowed_policies, lower(self.allowed_policies));
@@ -151,7 +147,7 @@ impl Body {
         set(&mut role.allowed_policies_glob, lower(self.allowed_policies_glob));
         set(&mut role.disallowed_policies_glob, lower(self.disallowed_policies_glob));
         set(&mut role.allowed_entity_aliases, lower(self.allowed_entity_aliases));
-        if let Some(TextList(cidrs)) = self.token_bound_cidrs.or(self.bound_cidrs) {
+        if let Some(StringList(cidrs)) = self.token_bound_cidrs.or(self.bound_cidrs) {
             Networks::parse(&cidrs)?;
             role.bound_cidrs = cidrs;
         }
@@ -161,17 +157,17 @@ impl Body {
         if let Some(kind) = self.token_type {
             role.kind = check_kind(kind)?;
         }
-        role.orphan = self.orphan.map_or(role.orphan, |Flag(flag)| flag);
-        role.fixed = self.renewable.map_or(role.fixed, |Flag(renewable)| !renewable);
+        role.orphan = self.orphan.map_or(role.orphan, |Boolean(flag)| flag);
+        role.fixed = self.renewable.map_or(role.fixed, |Boolean(renewable)| !renewable);
         role.explicit_max_ttl_ms = self
             .token_explicit_max_ttl
             .or(self.explicit_max_ttl)
             .map_or(role.explicit_max_ttl_ms, |DurationMs(ms)| ms);
         role.period_ms =
             self.token_period.or(self.period).map_or(role.period_ms, |DurationMs(ms)| ms);
-        role.num_uses = self.token_num_uses.map_or(role.num_uses, |Whole(uses)| uses);
+        role.num_uses = self.token_num_uses.map_or(role.num_uses, |Integer(uses)| uses);
         role.no_default_policy =
-            self.token_no_default_policy.map_or(role.no_default_policy, |Flag(flag)| flag);
+            self.token_no_default_policy.map_or(role.no_default_policy, |Boolean(flag)| flag);
         Ok(())
     }
 }

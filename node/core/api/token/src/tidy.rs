@@ -1,6 +1,6 @@
 //! `auth/token/tidy`: requests a sweep of expired and revoked tokens.
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::tokens::tidy;
 use conclave_kernel::{Error, Response};
 

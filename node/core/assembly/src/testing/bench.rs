@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{Barrier, Transaction};
 use conclave_engines::{Cubbyhole, Kv};
-use conclave_kernel::audit_devices::NoAuditPlaces;
+use conclave_kernel::audit_devices::NoAuditSinks;
 use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::mounts::EngineRegistry;
 use conclave_kernel::testing::{MemoryLedger, World, finish, new_barrier};
@@ -223,7 +223,7 @@ fn open_core(
         barrier: barrier.clone(),
         engines: EngineRegistry::new(engines),
         operator: node.clone(),
-        audit_places: Arc::new(NoAuditPlaces),
+        audit_places: Arc::new(NoAuditSinks),
         ports: ports.clone(),
         workers: workers.clone(),
     };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation, Token};
-use conclave_mount::fields::{Object, TextList};
+use conclave_mount::fields::{Object, StringList};
 use conclave_mount::{Class, Engine, Login, MountOptions, Request, Response, Route, Storage};
 use futures::future::BoxFuture;
 use serde::Deserialize;
@@ -96,9 +96,9 @@ struct Claims {
     name: Option<String>,
     /// Not trimmed, unlike `groups`.
     exact_groups: Vec<String>,
-    groups: TextList,
+    groups: StringList,
     metadata: BTreeMap<String, String>,
-    policies: TextList,
+    policies: StringList,
 }
 
 impl Engine for ClaimsAuth {

@@ -147,7 +147,7 @@ fn system_routes_document_the_fields_that_they_parse() {
     bench.write("sys/mounts/x", &json!({"type": "kv"})).unwrap();
     for route in &bench.kernel().routes {
         let (operation, path) = (route.operations[0], sample_path(route.pattern));
-        differ.extend(faults(&path, route.bodies));
+        differ.extend(undocumented(&path, route.bodies));
         let fields = fields(route.bodies);
         assert!(fields.is_empty() || !operation.lists() && operation != Operation::Read, "{path}");
         let hidden = fields.iter().filter(|field| !conclave_audit::names::is_api_field(field.name));
@@ -176,27 +176,31 @@ fn system_routes_document_the_fields_that_they_parse() {
         differ.extend(unread.map(|field| format!("{path} does not read {}", field.name)));
     }
     for route in NODE_ROUTES {
-        differ.extend(faults(route.pattern, route.bodies));
+        differ.extend(undocumented(route.pattern, route.bodies));
     }
     assert_eq!(differ, [""; 0]);
 }
 
-/// Reports fields without a description, and descriptions without a field.
-fn faults(path: &str, bodies: &[BodyFields]) -> Vec<String> {
-    let faults = bodies.iter().flat_map(BodyFields::faults);
-    faults.map(|name| format!("{path} {name}: no description, or no field")).collect()
+/// Reports fields without a description.
+fn undocumented(path: &str, bodies: &[BodyFields]) -> Vec<String> {
+    let names = bodies.iter().flat_map(BodyFields::undocumented);
+    names.map(|name| format!("{path} {name}: no description")).collect()
 }
 
-/// The test above would miss a request type that no route declares.
+/// The test above would miss a request type that no route declares. A declared type's doc comments
+/// are the field descriptions of some route.
 #[test]
 fn every_request_type_is_declared_by_a_route() {
+    let bench = Bench::new();
+    let bodies = bench.kernel().routes.iter().flat_map(|route| route.bodies);
+    let describe = |body: &BodyFields| body.fields().iter().map(|field| field.about).collect();
+    let descriptions: Vec<String> = bodies.map(describe).collect();
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut files = vec![
-        source.join("api/sys/src"),
-        source.join("api/token/src"),
-        source.join("kernel/src/help/mod.rs"),
-    ];
-    let (mut types, mut declared) = (BTreeSet::new(), BTreeSet::new());
+    let mut files = vec![source.join("kernel/src/help/mod.rs")];
+    for name in ["identity", "mfa", "oidc", "sys", "token"] {
+        files.push(source.join(format!("api/{name}/src")));
+    }
+    let (mut count, mut undeclared) = (0, BTreeSet::new());
     while let Some(path) = files.pop() {
         if path.is_dir() {
             let entries = std::fs::read_dir(&path).unwrap();
@@ -204,21 +208,25 @@ fn every_request_type_is_declared_by_a_route() {
             continue;
         }
         let text = std::fs::read_to_string(&path).unwrap();
-        let file = path.strip_prefix(&source).unwrap().display().to_string();
-        let named = |rest: &str| {
-            let name: String = rest.chars().take_while(|c| c.is_alphanumeric()).collect();
-            format!("{file} {name}")
-        };
-        let derived = text.split("Deserialize)]").skip(1);
-        types.extend(
-            derived.filter_map(|rest| rest.split_once("struct ")).map(|(_, rest)| named(rest)),
-        );
-        declared.extend(text.split("BodyFields::of::<").skip(1).map(named));
+        for item in text.split("#[derive(").skip(1) {
+            let (derives, item) = item.split_once(")]").unwrap();
+            if !derives.contains("Deserialize") || derives.contains("Serialize") {
+                continue;
+            }
+            let (_, item) = item.split_once("struct ").unwrap();
+            let name: String = item.chars().take_while(|c| c.is_alphanumeric()).collect();
+            let lines = item.lines().take_while(|line| !["}", ""].contains(line));
+            let docs: Vec<_> = lines.filter_map(|line| line.strip_prefix("    /// ")).collect();
+            let has_docs = |all: &String| docs.iter().all(|line| all.contains(line));
+            if docs.is_empty() || !descriptions.iter().any(has_docs) {
+                undeclared.insert(name);
+            }
+            count += 1;
+        }
     }
-    assert!(types.len() > 20, "{types:?}");
-    // This type is nested in the body of a tune request.
-    types.remove("api/sys/src/mounts/tune.rs LockoutBody");
-    assert_eq!(types.difference(&declared).collect::<Vec<_>>(), [""; 0]);
+    assert!(count > 50, "{count}");
+    // These are the types of single fields.
+    assert_eq!(Vec::from_iter(undeclared), ["LockoutBody", "PgpKeys"]);
 }
 
 const OPENAPI: &str = "sys/internal/specs/openapi";

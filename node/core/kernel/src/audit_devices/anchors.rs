@@ -113,7 +113,7 @@ impl DeviceAnchors {
         HeadStatus::New
     }
 
-    /// Drops every second one of the older half.
+    /// Drops every second anchor of the older half.
     fn thin(&mut self) {
         let half = self.anchors.len() / 2;
         let mut number = 0;
@@ -211,7 +211,7 @@ impl AuditDevices {
 
 /// The anchors of all nodes, sorted by node name.
 pub fn read_anchors(tx: &mut Transaction) -> Result<Vec<NodeAnchors>, Error> {
-    let found = tx.survey(&rows::audit_anchor_nodes(), NODES_MAX).map_err(errors::from_barrier)?;
+    let found = tx.scan(&rows::audit_anchor_nodes(), NODES_MAX).map_err(errors::from_barrier)?;
     let nodes = found.names.iter().map(|name| read_path(tx, &rows::audit_anchors_at(name)));
     let mut nodes = nodes.collect::<Result<Vec<_>, Error>>()?;
     nodes.sort_by(|one, other| one.node.cmp(&other.node));
@@ -257,7 +257,6 @@ mod tests {
         vec![AuditHead { device: [7; 16], path: "file/".into(), head: head(seq) }]
     }
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let mut record = NodeAnchors { node: "n".into(), devices: Vec::new() };
@@ -282,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_only_rise() {
+    fn sequence_numbers_only_increase() {
         let mut record = NodeAnchors::default();
         assert_eq!(record.take(&heads(5), 1, 1), (true, vec![]));
         assert_eq!(record.take(&heads(5), 2, 1), (false, vec![]), "it is known");
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn a_restore_brings_no_anchors_of_another_log() {
+    fn restored_anchors_do_not_constrain_the_log() {
         let mut record = NodeAnchors::default();
         for seq in [3, 90] {
             record.take(&heads(seq), 1, 1);
@@ -307,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn older_anchors_become_rarer_and_the_row_stays_small() {
+    fn old_anchors_are_thinned_and_the_row_is_bounded() {
         let mut record = NodeAnchors::default();
         for seq in 1..=10_000 {
             record.take(&heads(seq), seq, 1);

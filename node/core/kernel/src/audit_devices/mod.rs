@@ -19,8 +19,10 @@ use conclave_ports::Ports;
 use crate::{Error, errors, rows};
 use table::AuditTable;
 
+#[doc(hidden)]
+pub use crate::deprecated::{AuditPlaces, NoAuditPlaces};
 pub use anchors::{AuditHead, DeviceAnchors, read_anchors};
-pub use sinks::{AuditPlaces, NoAuditPlaces, WantedDevice};
+pub use sinks::{AuditSinks, NoAuditSinks, WantedDevice};
 pub use table::{DeviceRecord, HeaderRecord, read_table, write_table};
 
 /// Keeps this node's open devices in step with the stored table.
@@ -28,7 +30,7 @@ pub struct AuditDevices {
     barrier: Arc<Barrier>,
     ports: Ports,
     /// Opens devices.
-    pub places: Arc<dyn AuditPlaces>,
+    pub places: Arc<dyn AuditSinks>,
     newest: RwLock<Option<Arc<OpenDevices>>>,
     /// The core revision that [`Self::applied`] last checked.
     checked_revision: AtomicU64,
@@ -49,11 +51,11 @@ pub struct OpenDevices {
 type Version = (u64, u64);
 
 impl AuditDevices {
-    pub(crate) fn new(barrier: Arc<Barrier>, ports: Ports, places: Arc<dyn AuditPlaces>) -> Self {
+    pub(crate) fn new(barrier: Arc<Barrier>, ports: Ports, sinks: Arc<dyn AuditSinks>) -> Self {
         Self {
             barrier,
             ports,
-            places,
+            places: sinks,
             newest: RwLock::default(),
             checked_revision: u64::MAX.into(),
         }

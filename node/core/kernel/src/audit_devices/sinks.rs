@@ -12,7 +12,7 @@ use crate::Error;
 /// The configuration of an enabled audit device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WantedDevice {
-    /// The same for as long as the device is enabled, never reused.
+    /// Stable while the device is enabled, and never reused.
     pub id: [u8; 16],
     /// The device path with a trailing slash, such as `file/`.
     pub path: String,
@@ -27,8 +27,8 @@ pub struct WantedDevice {
 }
 
 impl WantedDevice {
-    /// The id of a device that a node's own configuration names:
-    /// `SHA-256("conclave v1 configured audit device" ‖ path)[..16]` (FIPS 180-4).
+    /// The ID of a device from the node's configuration: `SHA-256("conclave v1 configured audit
+    /// device" ‖ path)[..16]` (FIPS 180-4).
     #[must_use]
     pub fn derive_id(path: &str) -> [u8; 16] {
         let message = [b"conclave v1 configured audit device", path.as_bytes()].concat();
@@ -36,9 +36,9 @@ impl WantedDevice {
         hash.as_ref()[..16].try_into().expect("SHA-256 has 32 bytes")
     }
 
-    /// The salt of such a device, equal on every node that names it, so that values look the same in
-    /// all their logs: `SHA-256("conclave v1 configured audit salt" ‖ path)` (FIPS 180-4). It is no
-    /// secret; the barrier's key is.
+    /// The salt of such a device: `SHA-256("conclave v1 configured audit salt" ‖ path)` (FIPS
+    /// 180-4). It is equal on every node, so their logs have the same HMACs. Only the barrier's key
+    /// is secret.
     pub(crate) fn derive_salt(path: &str) -> [u8; 32] {
         let mut context = Context::new(&SHA256);
         context.update(b"conclave v1 configured audit salt");
@@ -48,11 +48,11 @@ impl WantedDevice {
 }
 
 /// Opens a node's audit devices. The node owns them, so they outlive the core.
-pub trait AuditPlaces: Send + Sync + 'static {
+pub trait AuditSinks: Send + Sync + 'static {
     /// The node name under which anchors are stored. `None` disables anchoring.
     fn node(&self) -> Option<&str>;
 
-    /// The devices that the node's own configuration names.
+    /// The devices in the node's configuration.
     fn configured(&self) -> Vec<WantedDevice>;
 
     /// Returns the device with this ID, opening it if needed. If its sink is unavailable or not
@@ -75,9 +75,9 @@ pub trait AuditPlaces: Send + Sync + 'static {
 
 /// A node without audit sinks: nothing is logged, and no device can be enabled.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct NoAuditPlaces;
+pub struct NoAuditSinks;
 
-impl AuditPlaces for NoAuditPlaces {
+impl AuditSinks for NoAuditSinks {
     fn node(&self) -> Option<&str> {
         None
     }
@@ -109,7 +109,7 @@ impl AuditPlaces for NoAuditPlaces {
 mod tests {
     use super::*;
 
-    /// For ever: people compare what `sys/audit-hash` says with old lines.
+    /// These must never change: operators compare `sys/audit-hash` results with old log lines.
     #[test]
     fn golden_id_and_salt() {
         assert_eq!(

@@ -53,7 +53,7 @@ pub struct DeviceRecord {
     pub local: bool,
 }
 
-/// A header that may be logged.
+/// An audited request header.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct HeaderRecord {
     /// In lower case.
@@ -132,7 +132,6 @@ fn corrupt() -> Error {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let device = DeviceRecord {

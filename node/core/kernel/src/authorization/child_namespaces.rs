@@ -51,8 +51,8 @@ impl ChildAccess {
     /// A rule's capabilities in the namespace that its path names. A rule with a wildcard before
     /// any namespace is reported as written.
     pub fn capabilities(&self, rule: &MergedRule) -> Capabilities {
-        let whole = [self.home.as_str(), rule.pattern.literal()].concat();
-        let (named, _) = self.table.split(&whole);
+        let full_path = [self.home.as_str(), rule.pattern.literal()].concat();
+        let (named, _) = self.table.split(&full_path);
         match named.filter(|named| named.below(&self.home).is_some()) {
             Some(named) => rule.granted_by(|policy| self.counts(policy, named.made_after)),
             None => rule.grant.capabilities,

@@ -19,7 +19,7 @@ use crate::{Error, ErrorCode, Kernel, errors};
 /// Older members would ignore the ancestors.
 const LEVEL: u32 = 3;
 
-/// Records in `new` what it inherits from the caller. `keeps_denials` says whether the caller may
+/// Records in `new` what it inherits from the caller. `keeps_denials` is set if the caller may
 /// assign only its own policies.
 pub fn inherit(
     kernel: &Kernel,

@@ -1,7 +1,7 @@
-//! Names in an engine's paths that ignore case, such as users and roles.
+//! Case-insensitive names in an engine's paths, such as users and roles.
 //!
-//! The path is rewritten to the stored spelling before the policy check, so that policy, audit log and
-//! engine see the same name, and no other spelling gets past a deny rule.
+//! The path is rewritten to the stored letter case before the policy check. Policy, audit log and
+//! engine then see the same name, so no case variant bypasses a deny rule.
 
 use std::borrow::Cow;
 
@@ -14,7 +14,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::routing::{Location, Target};
 use crate::{Error, Operation};
 
-/// Rewrites the request's path to the spelling that its engine stores.
+/// Rewrites the request's path to the letter case that its engine stores.
 pub(super) fn fold(
     location: &mut Location<'_>,
     target: &mut Target,
@@ -30,8 +30,8 @@ pub(super) fn fold(
     Ok(())
 }
 
-/// The spelling of `path`, which leads to `target`, that the policy check uses: rules may write a name
-/// in any case.
+/// The case variant of `path` that the policy check uses, because rules may have a name in any
+/// case. `target` serves `path`.
 pub fn for_policy<'p>(
     acl: &Acl,
     path: &'p str,
@@ -47,17 +47,17 @@ pub fn for_policy<'p>(
     let mut others = acl.case_variants(&stored);
     others.insert([mount.path.as_str(), &folded].concat());
     others.remove(&stored);
-    let mut spellings = Vec::new();
+    let mut variants = Vec::new();
     for other in others {
         if stored_path(&**engine, mount, &other, tx)?.as_ref() == Some(&stored) {
-            spellings.push(other);
+            variants.push(other);
         }
     }
-    spellings.push(stored);
-    Ok(acl.deciding_variant(spellings, capability).map_or(path.into(), Cow::Owned))
+    variants.push(stored);
+    Ok(acl.deciding_variant(variants, capability).map_or(path.into(), Cow::Owned))
 }
 
-/// Both paths begin with the mount's. `None`: the path has no name that ignores case.
+/// Both paths begin with the mount path. Returns `None` if the path has no case-insensitive name.
 fn stored_path(
     engine: &dyn Engine,
     mount: &MountRecord,

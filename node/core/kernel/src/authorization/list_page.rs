@@ -79,7 +79,7 @@ impl ListPage {
             let path = filter.path_for(path, name);
             let path = fold_path(&path);
             let may = |capability| acl.decide(&AccessRequest::new(&path, capability)).allowed;
-            // The rule that lets the caller list matches every name below, too.
+            // The rule that allows the LIST also matches every name below it.
             may(Capability::Read) || path.ends_with('/') && may(Capability::List)
         };
         self.page.reaches(name) && self.filter.as_ref().is_none_or(may_know)

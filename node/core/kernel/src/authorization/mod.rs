@@ -230,7 +230,7 @@ fn rights_of(
     inheritance::restrict(kernel, token, own, namespace, now_ms, tx)
 }
 
-/// The same without inherited restrictions.
+/// A token's rights in `namespace` without inherited restrictions.
 fn own_rights(
     kernel: &Kernel,
     token: &TokenRecord,

@@ -37,7 +37,7 @@ pub struct Permit {
 pub(super) enum Basis {
     /// The route is public.
     Open,
-    /// The rule of `acl` that decided; none for the policy `root`.
+    /// A policy allows it. `rule` is the deciding rule of `acl`, or `None` for the `root` policy.
     Policy { capability: Capability, acl: Arc<Acl>, rule: Option<RuleId> },
     /// A possible retry, which may only receive its stored response. Otherwise it fails with
     /// `refusal`.

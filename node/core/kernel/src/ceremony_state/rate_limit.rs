@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_has_so_many_steps_and_then_one_a_second() {
+    fn an_address_gets_a_burst_and_then_one_step_per_second() {
         let budget = CeremonyLimiter::default();
         let (one, other) = (Some([10, 0, 0, 1].into()), Some([10, 0, 0, 2].into()));
         for _ in 0..STEPS_MAX {
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_is_one_caller() {
+    fn an_ipv6_network_shares_a_bucket() {
         let of = |text: &str| bucket_index(Some(text.parse().unwrap()));
         assert_eq!(of("2001:db8::1"), of("2001:db8::ffff"));
         assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));

@@ -68,7 +68,7 @@ async fn continue_upgrade(kernel: &Kernel, namespace: NamespaceId, id: &[u8]) ->
     Ok(())
 }
 
-/// Whether the mount is ready, or gone.
+/// Returns whether the mount is upgraded or no longer exists.
 fn upgrade_some(
     kernel: &Kernel,
     id: &[u8],

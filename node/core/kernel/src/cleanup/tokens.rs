@@ -9,7 +9,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use conclave_barrier::{Barrier, NamespaceId, SurveyMark, Transaction};
+use conclave_barrier::{Barrier, NamespaceId, ScanCursor, Transaction};
 use prost::Message;
 
 use crate::tokens::tidy::{self, TidyRequest, load};
@@ -53,8 +53,8 @@ struct Position {
 
 #[derive(Clone)]
 enum Cursor {
-    Tokens(Option<SurveyMark>),
-    Cubbyholes(Option<SurveyMark>),
+    Tokens(Option<ScanCursor>),
+    Cubbyholes(Option<ScanCursor>),
     End,
 }
 
@@ -146,12 +146,12 @@ async fn conclude(kernel: &Kernel, pass: &Pass) -> Result<(), Error> {
 /// Sweeps one batch of tokens. `settled` is the start of the last completed pass.
 async fn sweep_records(
     kernel: &Kernel,
-    after: Option<&SurveyMark>,
+    after: Option<&ScanCursor>,
     settled: Option<u64>,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let piece = tx.survey_piece(&rows::tokens(), after, BATCH_NAMES);
-    let (names, end) = piece.map_err(errors::from_barrier)?;
+    let page = tx.scan_page(&rows::tokens(), after, BATCH_NAMES);
+    let (names, end) = page.map_err(errors::from_barrier)?;
     let mut found = Vec::new();
     let requested = load(&mut tx)?.unwrap_or_default();
     for hash in names.iter().filter_map(|name| rows::decode_hash(name)) {
@@ -237,11 +237,11 @@ fn execute(
 /// Sweeps one batch of cubbyholes. A batch that exceeds one log entry is visited again.
 async fn sweep_cubbyholes(
     kernel: &Kernel,
-    after: Option<SurveyMark>,
+    after: Option<ScanCursor>,
 ) -> Result<(u64, Cursor), Error> {
     let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let piece = tx.survey_piece(&mounts::cubbyholes(), after.as_ref(), BATCH_NAMES);
-    let (names, end) = piece.map_err(errors::from_barrier)?;
+    let page = tx.scan_page(&mounts::cubbyholes(), after.as_ref(), BATCH_NAMES);
+    let (names, end) = page.map_err(errors::from_barrier)?;
     let mut found = Vec::new();
     for name in names.iter().filter_map(|name| name.strip_suffix('/')) {
         if !has_token(kernel, &mut tx, name, now_ms)? {
@@ -253,7 +253,7 @@ async fn sweep_cubbyholes(
     if found.is_empty() {
         return Ok((0, next));
     }
-    let (removed, is_whole) = update(&kernel.barrier, |tx, now_ms| {
+    let (removed, is_complete) = update(&kernel.barrier, |tx, now_ms| {
         let mut rows = Vec::new();
         for name in &found {
             if !has_token(kernel, tx, name, now_ms)? {
@@ -268,7 +268,7 @@ async fn sweep_cubbyholes(
         Ok((rows.len() as u64, rows.len() < transaction::ROWS_MAX))
     })
     .await?;
-    Ok((removed, if is_whole { next } else { Cursor::Cubbyholes(after) }))
+    Ok((removed, if is_complete { next } else { Cursor::Cubbyholes(after) }))
 }
 
 /// Whether the cubbyhole's token is still valid.
@@ -288,7 +288,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_begins_by_itself_an_interval_after_the_first_step() {
+    fn an_automatic_pass_starts_one_interval_after_the_first_step() {
         let mut state = State::default();
         let at = Duration::from_secs;
         assert!(!state.is_due(at(5)));

@@ -106,7 +106,7 @@ impl HeldRequest {
         Operation::from_wire(self.operation).ok_or_else(corrupt)
     }
 
-    /// The request to run. It comes from where `unwrap` came from, and shares its ID.
+    /// The request to run. It has the ID and the client address of `unwrap`.
     pub fn request(&self, unwrap: &Request) -> Result<Request, Error> {
         let wrap = self.wrap_ttl_ms.map(|ttl_ms| Wrap { ttl_ms, format: WrapFormat::Token });
         Ok(Request {

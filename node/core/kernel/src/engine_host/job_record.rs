@@ -19,7 +19,7 @@ pub(super) struct JobRecord {
     /// In cluster time.
     #[prost(uint64, tag = "4")]
     pub(super) due_ms: u64,
-    /// Whether its time has come. `due_ms` is then the time of a retry.
+    /// Whether it has become due. `due_ms` is then the time of a retry.
     #[prost(bool, tag = "5")]
     pub(super) started: bool,
     #[prost(uint32, tag = "6")]
@@ -30,7 +30,7 @@ pub(super) struct JobRecord {
     /// The last error, until a run succeeds.
     #[prost(string, tag = "8")]
     pub(super) error: String,
-    /// Its cluster time.
+    /// When that error occurred, in cluster time.
     #[prost(uint64, tag = "9")]
     pub(super) failed_ms: u64,
 }

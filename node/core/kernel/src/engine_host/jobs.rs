@@ -163,13 +163,13 @@ fn is_held(
     Ok(engine.is_some_and(|engine| pause.holds_job(&*engine, &job.name, trigger)))
 }
 
-/// Runs a claimed job for a request, then the effects that it asks for. Returns the last reply that
-/// they set.
+/// Runs a claimed job for a request, then the effects that it schedules. Returns the last reply
+/// that they set.
 pub(crate) async fn run(kernel: &Kernel, first: JobId) -> Result<Option<Bytes>, Error> {
     run_chain(kernel, first, Trigger::Request).await
 }
 
-/// What a run leaves besides its result.
+/// The outputs of a run besides its result.
 #[derive(Default)]
 struct Run {
     job: Option<JobRecord>,
@@ -217,7 +217,7 @@ async fn run_one(
         } else {
             run.job = Some(job.clone());
             let outcome = execute(kernel, &mut tx, &job, now_ms, run).await?;
-            // The job goes on with its next step, so it has not succeeded yet.
+            // The job continues with its next step, so it has not succeeded yet.
             if outcome.as_ref().is_ok_and(|next| next.as_ref() == Some(id)) {
                 let JobRecord { error, failed_ms, .. } = job;
                 change(&mut tx, id, |next| JobRecord { error, failed_ms, ..next })?;

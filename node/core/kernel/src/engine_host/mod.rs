@@ -50,7 +50,7 @@ pub(crate) struct MountHost<'a> {
     pub(crate) reply: Option<Bytes>,
     /// Whether the request is running as a read.
     pub(crate) is_read: bool,
-    /// Whether the engine asked to restart that read as a write.
+    /// Whether the engine requested a restart of that read as a write.
     pub(crate) wants_write: bool,
     /// A job's name for logs and metrics, if the engine has set one.
     job_label: Option<String>,

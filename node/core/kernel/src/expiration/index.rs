@@ -95,7 +95,7 @@ fn collect(
     let second = second_at(parts).ok_or_else(corrupt)?;
     let directory = rows::lease_wheel(&parts);
     let (names, _) =
-        tx.survey_piece(&directory, None, limit - found.len()).map_err(errors::from_barrier)?;
+        tx.scan_page(&directory, None, limit - found.len()).map_err(errors::from_barrier)?;
     for name in names {
         let entry = match (rows::decode_hash(&name), name.strip_prefix(JOB_PREFIX)) {
             (Some(token), _) => Entry::Token(token),
@@ -156,7 +156,7 @@ mod tests {
     use crate::testing::{Fixture, finish};
 
     #[test]
-    fn names_are_in_the_order_of_time() {
+    fn slot_names_sort_by_time() {
         for second in [0, 255, 256, 65_535, 65_536, u64::MAX / 1000] {
             let names = parts(second);
             assert_eq!(second_at([&names[0], &names[1], &names[2]]), Some(second));
@@ -167,9 +167,9 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(32))]
 
-        /// What is due is found, the earliest first, whatever else is there and however late it is.
+        /// All due entries are found, earliest first, however overdue they are.
         #[test]
-        fn due_is_what_a_list_of_all_would_say(
+        fn due_entries_match_a_sorted_list(
             ends in prop::collection::vec(0_u64..200_000_000, 0..40),
             now_ms in 0_u64..220_000_000,
         ) {
@@ -198,7 +198,7 @@ mod tests {
             prop_assert_eq!(&seconds, &expected);
             let first = due(&mut tx, now_ms, 5).unwrap();
             prop_assert_eq!(first.len(), expected.len().min(5));
-            // One that is taken away is found no more.
+            // A removed entry is not found.
             if let Some(Due { second, entry }) = found.first() {
                 remove(&mut tx, *second, entry).unwrap();
                 finish(tx.commit(None)).unwrap();

@@ -91,7 +91,7 @@ impl LeaseId {
     }
 }
 
-/// Whether a path or an id is `directory` or below it; everything is below the empty one.
+/// Whether a path or ID equals `directory` or is below it. An empty `directory` matches everything.
 pub fn is_below(path: &str, directory: &str) -> bool {
     let rest = path.strip_prefix(directory);
     rest.is_some_and(|rest| directory.is_empty() || rest.is_empty() || rest.starts_with('/'))
@@ -111,9 +111,9 @@ mod tests {
         assert_ne!(LeaseId::make(&ports, NamespaceId::ROOT, "db/creds/app"), id);
     }
 
-    /// THREATS row 37: no text of a client's leads to a lease of another namespace.
+    /// CVE-2026-45808: lease endpoints accepted the IDs of other namespaces.
     #[test]
-    fn row_037_a_client_names_leases_of_its_own_namespace_alone() {
+    fn a_lease_id_cannot_refer_to_another_namespace() {
         let ports = Fixture::default().ports;
         let (a, b) = (NamespaceId([1; 16]), NamespaceId([2; 16]));
         let id = LeaseId::make(&ports, a, "db/creds/app");
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_lease_is_called_is_none() {
+    fn malformed_ids_are_rejected() {
         let name = "a".repeat(24);
         let wrong = [
             "",

@@ -6,21 +6,25 @@ mod openapi;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use conclave_mount::fields::{Flag, Object};
-use conclave_mount::{BodyFields, Field, Route, pattern, word};
+use conclave_mount::fields::{Boolean, Object};
+use conclave_mount::{BodyFields, Field, Route, pattern};
 use conclave_policy::Acl;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
 use crate::canonical::CanonicalPath;
+use crate::endpoint::Context;
 use crate::mounts::{MountRecord, MountTable};
-use crate::router::Context;
 use crate::{
     Error, ErrorCode, Kernel, Operation, Request, Response, authorization, errors, routing,
     system_route, transaction,
 };
 use openapi::{Described, MOUNT_PATH};
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::deprecated::OPENAPI_BODY;
 pub use node_routes::NODE_ROUTES;
 
 /// Whether the request has the `help` parameter.
@@ -112,7 +116,7 @@ fn describe(route: &Route, operation: Operation, tag: &'static str) -> Described
     }
 }
 
-/// The operations of the first route that a path matches: that serves it.
+/// The operations of the first route that matches a path, which is the route that serves it.
 fn of_first_route(
     all: impl Iterator<Item = Described>,
     mount: &str,
@@ -177,7 +181,7 @@ pub fn openapi(cx: &mut Context<'_>) -> Result<Response, Error> {
         Some(text) => matches!(text.as_str(), "1" | "true"),
         None => {
             let Object(OpenApiBody { generic_mount_paths }) = cx.request.parse()?;
-            matches!(generic_mount_paths, Some(Flag(true)))
+            matches!(generic_mount_paths, Some(Boolean(true)))
         }
     };
     let (kernel, namespace) = (cx.kernel, &cx.call.location.namespace);
@@ -221,13 +225,9 @@ fn generic_name(kernel: &Kernel, mount: &MountRecord) -> Option<String> {
     }
 }
 
-#[derive(Deserialize)]
-struct OpenApiBody {
-    generic_mount_paths: Option<Flag>,
+/// The request body of [`openapi()`].
+#[derive(Deserialize, JsonSchema)]
+pub struct OpenApiBody {
+    /// Describe each mount type once, with its mount path as a parameter.
+    generic_mount_paths: Option<Boolean>,
 }
-
-/// The options of the OpenAPI document.
-pub const OPENAPI_BODY: BodyFields = BodyFields::of::<OpenApiBody>(&[word(
-    "generic_mount_paths",
-    "Describe each mount type once, with its mount path as a parameter.",
-)]);

@@ -1,63 +1,68 @@
 //! Describes the routes that the gateway serves without a core.
 
-use conclave_mount::{BodyFields, Kind, Route, word};
+#![expect(dead_code, reason = "the gateway parses these bodies; the types only document them")]
+
+use conclave_mount::Route;
+use schemars::JsonSchema;
 
 use crate::Operation::{self, Read, Write};
 
 /// These are served in every state of the node, without a token.
 pub const NODE_ROUTES: &[Route] = &[
-    route("sys/health", &[Read], "Report this node's health in the status code.", &[]),
-    route("sys/leader", &[Read], "Read the cluster's leader.", &[]),
-    route("sys/seal-status", &[Read], "Read this node's seal status.", &[]),
-    route("sys/init", &[Read], "Read whether the cluster is initialised.", &[]),
-    route(
-        "sys/init",
-        &[Write],
-        "Initialise the cluster and return its key shares and root token.",
-        &[INIT],
-    ),
-    route("sys/unseal", &[Write], "Submit an unseal key share.", &[UNSEAL]),
-    route("sys/storage/raft/join", &[Write], "Join this node to a cluster.", &[JOIN]),
+    route("sys/health", &[Read], "Report this node's health in the status code."),
+    route("sys/leader", &[Read], "Read the cluster's leader."),
+    route("sys/seal-status", &[Read], "Read this node's seal status."),
+    route("sys/init", &[Read], "Read whether the cluster is initialised."),
+    route("sys/init", &[Write], "Initialise the cluster and return its key shares and root token.")
+        .body::<InitBody>(),
+    route("sys/unseal", &[Write], "Submit an unseal key share.").body::<UnsealBody>(),
+    route("sys/storage/raft/join", &[Write], "Join this node to a cluster.").body::<JoinBody>(),
 ];
 
 const fn route(
     pattern: &'static str,
     operations: &'static [Operation],
     help: &'static str,
-    bodies: &'static [BodyFields],
 ) -> Route {
-    Route::new(pattern, operations, help).public().takes(bodies)
+    Route::new(pattern, operations, help).public()
 }
 
-const INIT: BodyFields = BodyFields::elsewhere(&[
-    word("secret_shares", "Number of unseal key shares.").holds(Kind::Whole),
-    word("secret_threshold", "Number of shares required to unseal.").holds(Kind::Whole),
-    word("recovery_shares", "Number of recovery key shares, with auto-unseal.").holds(Kind::Whole),
-    word("recovery_threshold", "Number of shares required to reconstruct the recovery key.")
-        .holds(Kind::Whole),
-    word("pgp_keys", "PGP public keys that encrypt the unseal key shares, one per share.")
-        .holds(Kind::Texts),
-    word(
-        "recovery_pgp_keys",
-        "PGP public keys that encrypt the recovery key shares, one per share.",
-    )
-    .holds(Kind::Texts),
-    word("root_token_pgp_key", "PGP public key that encrypts the root token.").holds(Kind::Text),
-]);
+#[derive(JsonSchema)]
+struct InitBody {
+    /// Number of unseal key shares.
+    secret_shares: Option<u8>,
+    /// Number of shares required to unseal.
+    secret_threshold: Option<u8>,
+    /// Number of recovery key shares, with auto-unseal.
+    recovery_shares: Option<u8>,
+    /// Number of shares required to reconstruct the recovery key.
+    recovery_threshold: Option<u8>,
+    /// PGP public keys that encrypt the unseal key shares, one per share.
+    pgp_keys: Option<Vec<String>>,
+    /// PGP public keys that encrypt the recovery key shares, one per share.
+    recovery_pgp_keys: Option<Vec<String>>,
+    /// PGP public key that encrypts the root token.
+    root_token_pgp_key: Option<String>,
+}
 
-const UNSEAL: BodyFields = BodyFields::elsewhere(&[
-    word("key", "A key share, in hex or base64.").holds(Kind::Text),
-    word("reset", "Discard the shares submitted so far.").holds(Kind::Flag),
-    word("migrate", "Approves the migration to the configured seal.").holds(Kind::Flag),
-]);
+#[derive(JsonSchema)]
+struct UnsealBody {
+    /// A key share, in hex or base64.
+    key: Option<String>,
+    /// Discard the shares submitted so far.
+    reset: Option<bool>,
+    /// Approves the migration to the configured seal.
+    migrate: Option<bool>,
+}
 
-const JOIN: BodyFields = BodyFields::elsewhere(&[
-    word("join_token", "A single-use join token.").holds(Kind::Text),
-    word("leader_cluster_addr", "Cluster address of an existing member.").holds(Kind::Text),
-    word(
-        "leader_api_addr",
-        "API address of an existing member. Its cluster port is assumed to be the next port.",
-    )
-    .holds(Kind::Text),
-    word("non_voter", "Join as a non-voter.").holds(Kind::Flag),
-]);
+#[derive(JsonSchema)]
+struct JoinBody {
+    /// A single-use join token.
+    join_token: Option<String>,
+    /// Cluster address of an existing member.
+    leader_cluster_addr: Option<String>,
+    /// API address of an existing member. Its cluster port is assumed to be the next port.
+    leader_api_addr: Option<String>,
+    /// Join as a non-voter.
+    non_voter: Option<bool>,
+}

@@ -10,7 +10,7 @@ use crate::Operation;
 /// One operation on one path.
 #[derive(Clone)]
 pub(crate) struct Described {
-    /// With its parameters as the route tables write them: `sys/mounts/*path`.
+    /// In the notation of the route tables: `sys/mounts/*path`.
     pub(crate) pattern: String,
     pub(crate) operation: Operation,
     pub(crate) help: &'static str,
@@ -25,7 +25,7 @@ pub(crate) struct Described {
     pub(crate) response: Option<Value>,
     /// `system`, `auth` or `secrets`.
     pub(crate) tag: &'static str,
-    /// The actual mount path, if the pattern has a parameter in its place.
+    /// The actual mount path, if the pattern has a parameter instead.
     pub(crate) mounted_at: Option<String>,
 }
 
@@ -51,7 +51,7 @@ pub(super) fn document(described: impl IntoIterator<Item = Described>) -> Value 
 struct Document {
     paths: BTreeMap<String, Map<String, Value>>,
     schemas: BTreeMap<String, Value>,
-    /// Each path with the operations that it has.
+    /// The paths and operations that were added.
     seen: BTreeSet<(String, &'static str)>,
     ids: BTreeSet<String>,
 }
@@ -62,7 +62,7 @@ impl Document {
         if !self.seen.insert((path.clone(), one.operation.name())) {
             return;
         }
-        let made = self.operation(one);
+        let object = self.operation(one);
         let entry = self.paths.entry(path).or_insert_with(|| head(one));
         for (mark, holds) in [
             ("x-vault-sudo", one.sudo),
@@ -75,9 +75,9 @@ impl Document {
         }
         let name = method(one.operation);
         match entry.get_mut(name) {
-            // GET reads or, with a parameter, lists.
-            Some(there) => merge(there, one),
-            None => drop(entry.insert(name.into(), made)),
+            // Read, LIST and SCAN share one GET.
+            Some(existing) => merge(existing, one),
+            None => drop(entry.insert(name.into(), object)),
         }
     }
 
@@ -87,18 +87,19 @@ impl Document {
             _ => ("200", "OK"),
         };
         let id = self.id(one);
-        let mut made = json!({
+        let mut object = json!({
             "summary": one.help,
             "operationId": id,
             "tags": [one.tag],
             "responses": {status: {"description": status_text}},
         });
         if let Some(schema) = &one.response {
-            made["responses"][status]["content"] = json!({"application/json": {"schema": schema}});
+            object["responses"][status]["content"] =
+                json!({"application/json": {"schema": schema}});
         }
         if let Some(flag) = flag(one.operation) {
-            made["parameters"] = json!([query(flag, true)]);
-            add_paging(&mut made);
+            object["parameters"] = json!([query(flag, true)]);
+            add_paging(&mut object);
         }
         if !one.fields.is_empty() {
             let media = match one.operation {
@@ -109,12 +110,12 @@ impl Document {
             let reference = format!("#/components/schemas/{name}");
             self.schemas.insert(name, schema(&one.fields));
             let required = one.fields.iter().any(|field| field.required);
-            made["requestBody"] = json!({
+            object["requestBody"] = json!({
                 "required": required,
                 "content": {media: {"schema": {"$ref": reference}}},
             });
         }
-        made
+        object
     }
 
     /// A unique, deterministic operation ID.
@@ -191,15 +192,15 @@ fn kind(kind: Kind) -> Value {
 }
 
 /// Read and list share one GET, with a query parameter that selects between them.
-fn merge(there: &mut Value, one: &Described) {
-    let mut parameters = there["parameters"].take().as_array().cloned().unwrap_or_default();
+fn merge(existing: &mut Value, one: &Described) {
+    let mut parameters = existing["parameters"].take().as_array().cloned().unwrap_or_default();
     parameters.extend(flag(one.operation).map(|flag| query(flag, true)));
     for parameter in &mut parameters {
         parameter["required"] = false.into();
     }
-    there["parameters"] = parameters.into();
+    existing["parameters"] = parameters.into();
     if one.operation.lists() {
-        add_paging(there);
+        add_paging(existing);
     }
 }
 
@@ -283,35 +284,35 @@ mod tests {
     }
 
     #[test]
-    fn reading_and_listing_share_a_get_whose_parameters_stand_there_once() {
+    fn read_and_list_share_a_get_without_duplicate_parameters() {
         use Operation::{List, Read, Scan, Write};
         let operations = [Read, List, Scan, Write, List, Read];
-        let made = document(operations.map(|operation| one("a/:name/*rest", operation)));
-        let path = &made["paths"]["/a/{name}/{rest}"];
+        let object = document(operations.map(|operation| one("a/:name/*rest", operation)));
+        let path = &object["paths"]["/a/{name}/{rest}"];
         assert_eq!(path["x-vault-sudo"], true);
         assert_eq!(path["x-vault-createSupported"], true);
         assert_eq!(path["parameters"].as_array().unwrap().len(), 2);
         let names: Vec<_> = path["get"]["parameters"].as_array().unwrap().iter().collect();
-        let called: Vec<_> = names.iter().map(|parameter| &parameter["name"]).collect();
-        assert_eq!(called, ["list", "after", "limit", "scan"]);
+        let listed: Vec<_> = names.iter().map(|parameter| &parameter["name"]).collect();
+        assert_eq!(listed, ["list", "after", "limit", "scan"]);
         assert_eq!(names[0]["required"], false);
         assert_eq!(path["post"]["operationId"], "write-a-name-rest");
     }
 
     #[test]
-    fn fields_are_a_schema_of_their_own() {
+    fn fields_become_a_component_schema() {
         let field = |name, kind, required| Field { name, kind, required, about: "Is it." };
         let fields = vec![
             field("ttl", Kind::Duration, false),
             field("names", Kind::Texts, true),
             field("any", Kind::Any, false),
         ];
-        let made = document([Described { fields, ..one("a-b/c", Operation::Write) }]);
-        let body = &made["paths"]["/a-b/c"]["post"]["requestBody"];
+        let object = document([Described { fields, ..one("a-b/c", Operation::Write) }]);
+        let body = &object["paths"]["/a-b/c"]["post"]["requestBody"];
         assert_eq!(body["required"], true);
         let reference = &body["content"]["application/json"]["schema"]["$ref"];
         assert_eq!(*reference, "#/components/schemas/WriteABCRequest");
-        let schema = &made["components"]["schemas"]["WriteABCRequest"];
+        let schema = &object["components"]["schemas"]["WriteABCRequest"];
         assert_eq!(schema["required"], json!(["names"]));
         let ttl = json!({"type": "integer", "format": "seconds", "description": "Is it."});
         assert_eq!(schema["properties"]["ttl"], ttl);
@@ -319,9 +320,9 @@ mod tests {
     }
 
     #[test]
-    fn no_two_operations_have_one_id() {
-        let made = document(["a-b/c", "a/b/c"].map(|pattern| one(pattern, Operation::Write)));
-        assert_eq!(made["paths"]["/a-b/c"]["post"]["operationId"], "write-a-b-c");
-        assert_eq!(made["paths"]["/a/b/c"]["post"]["operationId"], "write-a-b-c_2");
+    fn operation_ids_are_unique() {
+        let object = document(["a-b/c", "a/b/c"].map(|pattern| one(pattern, Operation::Write)));
+        assert_eq!(object["paths"]["/a-b/c"]["post"]["operationId"], "write-a-b-c");
+        assert_eq!(object["paths"]["/a/b/c"]["post"]["operationId"], "write-a-b-c_2");
     }
 }

@@ -42,12 +42,12 @@ const KEY_TTL_MS: u64 = 120_000;
 /// below the key's TTL.
 const KEYED_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// How many owners the keys of one token are counted under. Each may have 64, so a token has about
-/// two thousand keys at a time.
+/// The number of owners that a token's keys are spread over. Each owner may have 64 sessions, so a
+/// token can have about 2,000 keys at a time.
 const KEY_SHARES: u8 = 32;
 
-/// How many owners the sessions of one token are counted under. Each may have 64, so a token has up
-/// to 8,192 sessions. An SDK client holds up to three, because it replaces its session early.
+/// The number of owners that a token's sessions are spread over. Each owner may have 64, so a token
+/// can have 8,192 sessions. An SDK client holds up to three, because it replaces its session early.
 pub const SESSION_SHARES: u8 = 128;
 
 /// Validates the idempotency ID without reading storage.
@@ -90,7 +90,7 @@ const NUMBER_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 /// The error for a path that does not support idempotency keys.
 pub const KEY_NOT_KEPT: &str = "this path does not support Idempotency-Key; omit the header";
 
-/// How long the request may take.
+/// The request's effective time limit.
 pub fn time_limit(request: &Request) -> Duration {
     match &request.idempotency {
         Some(Idempotency::Keyed(_)) => request.time_limit.min(KEYED_TIME_MAX),
@@ -218,7 +218,7 @@ pub fn stored_session(barrier: &Barrier, session: &[u8], token: &Token) -> Bytes
     derive_session(barrier, 1, session, token)
 }
 
-/// The id of a key's own session.
+/// The ID of a key's session.
 fn key_session(barrier: &Barrier, key: &IdempotencyKey, token: &Token) -> Bytes {
     derive_session(barrier, 3, key.as_str().as_bytes(), token)
 }
@@ -297,14 +297,15 @@ fn is_replayable(code: ErrorCode) -> bool {
 mod tests {
     use super::*;
 
-    /// A first run that is given up late could otherwise meet a second one after its key has ended.
+    /// Otherwise a retry could run after the key has expired, while the first attempt is still
+    /// running.
     #[test]
-    fn a_request_with_a_key_ends_long_before_its_key() {
+    fn a_keyed_request_times_out_long_before_its_key_expires() {
         assert!(KEYED_TIME_MAX.as_millis() * 2 <= u128::from(KEY_TTL_MS));
     }
 
     #[test]
-    fn frames_keep_their_parts_apart() {
+    fn framing_is_unambiguous() {
         assert_ne!(*frame(1, &[b"ab", b"c"]), *frame(1, &[b"a", b"bc"]));
         assert_ne!(*frame(1, &[b"a"]), *frame(2, &[b"a"]));
         assert_eq!(*frame(7, &[b"ab"]), [&[7, 0, 0, 0, 0, 0, 0, 0, 2][..], b"ab"].concat());

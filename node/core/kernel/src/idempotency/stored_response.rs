@@ -16,7 +16,7 @@ struct ReplyRecord {
     data: Option<Bytes>,
     #[prost(string, repeated, tag = "2")]
     warnings: Vec<String>,
-    /// 0 for success; otherwise a number of the table below.
+    /// 0 for success; otherwise one of [`CODES`].
     #[prost(uint32, tag = "3")]
     error_code: u32,
     #[prost(string, tag = "4")]
@@ -39,7 +39,7 @@ struct ReplyRecord {
     status: Option<u32>,
 }
 
-/// A response that is too large is kept as an error: a retry never succeeds without its data.
+/// An oversized response is stored as an error, so a retry never succeeds without its data.
 pub(super) fn encode(result: &Result<Response, Error>) -> Bytes {
     let mut record = match result {
         Ok(response) => ReplyRecord {
@@ -78,7 +78,7 @@ pub(super) fn encode(result: &Result<Response, Error>) -> Bytes {
 /// Decodes the original result. The outer error means that the record is corrupt.
 pub(super) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
     let record = ReplyRecord::decode(bytes)
-        .map_err(|error| Error::internal(format!("a kept reply cannot be read: {error}")))?;
+        .map_err(|error| Error::internal(format!("a stored response cannot be read: {error}")))?;
     if record.error_code == 0 {
         return Ok(Ok(Response {
             data: record.data,
@@ -94,7 +94,8 @@ pub(super) fn decode(bytes: Bytes) -> Result<Result<Response, Error>, Error> {
         }));
     }
     let code = CODES.into_iter().find(|code| *code as u32 == record.error_code);
-    let code = code.ok_or_else(|| Error::internal("a kept reply has an unknown error code"))?;
+    let code =
+        code.ok_or_else(|| Error::internal("a stored response has an unknown error code"))?;
     let mut error = Error::new(code, record.error_message);
     error.data = record.data;
     Ok(Err(error))
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_come_back() {
+    fn responses_and_errors_round_trip() {
         let response = Response {
             data: Some(Bytes::from_static(b"{\"version\":1}")),
             warnings: vec!["w".into()],
@@ -146,7 +147,6 @@ mod tests {
         assert_eq!(decode(encoded).unwrap().unwrap_err().code, ErrorCode::Conflict);
     }
 
-    /// The layout on disk: a change here breaks kept replies.
     #[test]
     fn golden_layout() {
         let error = Error::new(ErrorCode::CasMismatch, "m");

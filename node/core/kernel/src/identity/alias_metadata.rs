@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn golden_layout() {
         let metadata = BTreeMap::from([("k".to_owned(), "v".to_owned())]);
-        let told = AliasMetadata { metadata, updated_ms: 1 };
-        assert_eq!(hex::encode(told.encode_to_vec()), "0a060a016b1201761001");
+        let record = AliasMetadata { metadata, updated_ms: 1 };
+        assert_eq!(hex::encode(record.encode_to_vec()), "0a060a016b1201761001");
     }
 }

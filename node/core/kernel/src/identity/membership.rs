@@ -33,7 +33,7 @@ pub enum Member {
 /// Membership changes per call of [`set_members`]. They must fit into one log entry.
 pub const CHANGES_MAX: usize = 1000;
 
-/// What adding a member takes in a log entry besides its other memberships: two conditions and two
+/// The log entry bytes for adding a member, excluding its other memberships: two conditions and two
 /// writes.
 const CHANGE_BYTES: usize = 1200;
 
@@ -114,8 +114,8 @@ pub fn set_members(
 /// An upper bound on the bytes that adding or removing this member takes in a log entry.
 pub fn change_bytes(tx: &mut Transaction, id: &str) -> Result<usize, Error> {
     let groups = if is_uuid(id) { memberships(tx, id)? } else { Vec::new() };
-    // During a name rotation, each row is read and written under two names.
-    let names = if tx.respelling().map_err(errors::from_barrier)?.is_some() { 2 } else { 1 };
+    // During a path-key rotation, each row is read and written under two names.
+    let names = if tx.path_key_rotation().map_err(errors::from_barrier)?.is_some() { 2 } else { 1 };
     Ok(names * CHANGE_BYTES + MembershipsRecord { groups }.encoded_len())
 }
 
@@ -191,7 +191,7 @@ pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     for kind in [Member::Entity, Member::Group] {
         let list = list(group_id, roster, kind);
         // An obsolete roster gains no members, and a sorted list would decrypt all of them.
-        let page = tx.survey(&list, left).map_err(errors::from_barrier)?;
+        let page = tx.scan(&list, left).map_err(errors::from_barrier)?;
         left -= page.names.len();
         for id in &page.names {
             let mut memberships = memberships(tx, id)?;

@@ -129,7 +129,6 @@ mod tests {
         BTreeMap::from([("k".to_owned(), "v".to_owned())])
     }
 
-    /// The layouts on disk: a change here loses who is who.
     #[test]
     fn golden_layouts() {
         let entity = EntityRecord {

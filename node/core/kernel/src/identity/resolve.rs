@@ -29,7 +29,7 @@ impl Identity {
         &self.view.id
     }
 
-    /// About how much memory it takes, in bytes.
+    /// Its approximate size in memory, in bytes.
     pub(crate) fn weight(&self) -> usize {
         self.view.weight() + weight::of_strings(&self.policies)
     }

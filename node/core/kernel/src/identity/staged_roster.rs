@@ -80,7 +80,7 @@ pub fn any(tx: &Transaction) -> Result<bool, Error> {
 
 /// Abandons a batch of the rosters whose requests ended without adopting them.
 pub fn expire(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
-    let found = tx.survey(&rows::identity(&[STAGED]), EXAMINED_MAX);
+    let found = tx.scan(&rows::identity(&[STAGED]), EXAMINED_MAX);
     for name in found.map_err(errors::from_barrier)?.names {
         let staged: Option<StagedRoster> = rows::read(tx, &row(&name))?;
         if let Some(staged) = staged.filter(|staged| staged.expires_ms <= now_ms) {

@@ -44,9 +44,9 @@ fn digest(text: &str) -> String {
 /// The records of one type.
 pub struct Table<T> {
     what: &'static str,
-    /// The directory of the rows, each under its id.
+    /// The directory of the records, by ID.
     rows: &'static str,
-    /// The directory that finds an id by key.
+    /// The directory that maps keys to IDs.
     index: &'static str,
     kind: PhantomData<fn() -> T>,
 }
@@ -73,7 +73,7 @@ impl<T: Indexed> Table<T> {
     }
 
     /// The record that a write selects by ID, name or both. `None` if the write creates one.
-    pub fn meant(
+    pub fn select(
         &self,
         tx: &mut Transaction,
         id: Option<&str>,
@@ -175,7 +175,7 @@ impl Table<AliasRecord> {
         limit: usize,
     ) -> Result<Vec<AliasRecord>, Error> {
         let mount = digest(accessor);
-        let page = tx.survey(&rows::identity(&[self.index, &mount]), limit);
+        let page = tx.scan(&rows::identity(&[self.index, &mount]), limit);
         let names = page.map_err(errors::from_barrier)?.names;
         let mut found = Vec::with_capacity(names.len());
         for name in names {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 
-use conclave_barrier::{NamespaceId, Path, SurveyMark, Transaction};
+use conclave_barrier::{NamespaceId, Path, ScanCursor, Transaction};
 use futures::FutureExt;
 
 use super::bulk_order::BulkOrder;
@@ -74,8 +74,8 @@ pub fn any_in(tx: &mut Transaction, namespace: NamespaceId) -> Result<bool, Erro
     any_below(tx, &lease_prefix(namespace, ""))
 }
 
-fn any_below(tx: &mut Transaction, place: &str) -> Result<bool, Error> {
-    let any = tx.list(&rows::lease(place), None, 1).map_err(errors::from_barrier)?;
+fn any_below(tx: &mut Transaction, prefix: &str) -> Result<bool, Error> {
+    let any = tx.list(&rows::lease(prefix), None, 1).map_err(errors::from_barrier)?;
     Ok(!any.names.is_empty())
 }
 
@@ -171,9 +171,9 @@ fn collect(
     found: &mut Vec<LeaseId>,
 ) -> Result<(), Error> {
     let directory = if path.is_empty() { rows::leases() } else { rows::lease(path) };
-    let mut after: Option<SurveyMark> = None;
+    let mut after: Option<ScanCursor> = None;
     loop {
-        let names = piece(tx, &directory, &mut after)?;
+        let names = next_page(tx, &directory, &mut after)?;
         for name in names {
             if found.len() >= BATCH_LEASES {
                 return Ok(());
@@ -194,13 +194,13 @@ fn collect(
 }
 
 /// The next page of names, with a cursor if more may follow.
-fn piece(
+fn next_page(
     tx: &Transaction,
     directory: &Path,
-    after: &mut Option<SurveyMark>,
+    after: &mut Option<ScanCursor>,
 ) -> Result<Vec<String>, Error> {
-    let piece = tx.survey_piece(directory, after.as_ref(), BATCH_LEASES);
-    let (names, end) = piece.map_err(errors::from_barrier)?;
+    let page = tx.scan_page(directory, after.as_ref(), BATCH_LEASES);
+    let (names, end) = page.map_err(errors::from_barrier)?;
     *after = end;
     Ok(names)
 }
@@ -222,8 +222,8 @@ pub(super) async fn end_all(
             bytes += id.as_str().len();
             bytes <= BATCH_ID_BYTES
         });
-        let (piece, later) = rest.split_at(fits.count().max(1));
-        end_batch(kernel, piece, forced, &is_due).await?;
+        let (batch, later) = rest.split_at(fits.count().max(1));
+        end_batch(kernel, batch, forced, &is_due).await?;
         rest = later;
     }
     Ok(())

@@ -26,7 +26,8 @@ pub(super) struct BulkOrder {
 }
 
 impl BulkOrder {
-    /// The row name of the revocation that has waited longest in the namespace that has.
+    /// Picks the namespace that has waited longest, and returns the row name of its revocation that
+    /// has waited longest.
     pub(super) fn next(&mut self, tx: &mut Transaction) -> Result<Option<String>, Error> {
         let page = tx.list(&rows::lease_endings(), None, usize::MAX);
         let names = page.map_err(errors::from_barrier)?.names;

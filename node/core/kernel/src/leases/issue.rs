@@ -108,8 +108,8 @@ fn times(
     let batch = caller.filter(|caller| caller.record.is_batch() && caller.record.expires_ms > 0);
     let explicit_end_ms = batch.map(|caller| caller.record.expires_ms);
     let bounds = TtlLimits { max_ttl_ms, explicit_end_ms, end_ms: None };
-    let asked_ms = if new.ttl_ms == 0 { view.default_lease_ttl_ms } else { new.ttl_ms };
-    let ttl_ms = bounds.cap(asked_ms, 0, now_ms, warnings);
+    let requested_ms = if new.ttl_ms == 0 { view.default_lease_ttl_ms } else { new.ttl_ms };
+    let ttl_ms = bounds.cap(requested_ms, 0, now_ms, warnings);
     let latest_ms = now_ms.saturating_add(max_ttl_ms);
     (ttl_ms, explicit_end_ms.map_or(latest_ms, |end_ms| end_ms.min(latest_ms)))
 }

@@ -28,6 +28,9 @@ mod revoke;
 mod store;
 mod token_index;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::deprecated::end;
 pub(crate) use bulk::has_bulk_revocations;
 pub use bulk::{BulkRevocation, any_in, finish, revoke_mount, revoke_now, schedule};
 pub use expire::expire;
@@ -38,9 +41,10 @@ pub use outbox::{irrevocable, load as load_ended, tidy, tidy_namespace};
 pub(crate) use pending::release_connection;
 pub(crate) use quota::follow_mount as quotas_follow_mount;
 pub use quota::{LeaseQuota, LeaseQuotas};
+pub(crate) use record::LeaseRecord;
 pub use record::OutgoingRecord;
 pub use renew::renew;
 pub use retry::RevocationRetries;
 pub use revoke::{Attempts, try_below, try_now};
-pub use store::{end, end_at, find, load};
+pub use store::{end_at, find, load};
 pub use token_index::update_token_expiry;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_barrier::{NamespaceId, SurveyMark, Transaction};
+use conclave_barrier::{NamespaceId, ScanCursor, Transaction};
 
 use super::record::{LeaseRecord, OutgoingRecord};
 use crate::expiration::LeaseId;
@@ -55,7 +55,7 @@ pub(super) fn any(
     tx: &mut Transaction,
     mount: &[u8; 16],
 ) -> Result<Option<(LeaseId, LeaseRecord)>, Error> {
-    let page = tx.survey(&rows::lease_outbox_of(mount), 1).map_err(errors::from_barrier)?;
+    let page = tx.scan(&rows::lease_outbox_of(mount), 1).map_err(errors::from_barrier)?;
     let Some(name) = page.names.first() else { return Ok(None) };
     let found = rows::read::<OutgoingRecord>(tx, &rows::lease_outgoing(mount, name))?;
     found.map(|outgoing| Ok((parse_id(&outgoing)?, outgoing.lease))).transpose()
@@ -79,7 +79,7 @@ pub(super) async fn visit(
     let mut after = None;
     loop {
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
-        let (found, end) = piece(&mut tx, mount, after.as_ref())?;
+        let (found, end) = page(&mut tx, mount, after.as_ref())?;
         found.into_iter().for_each(|(name, outgoing)| each(name, outgoing, now_ms));
         match end {
             Some(end) => after = Some(end),
@@ -105,19 +105,19 @@ pub(super) fn mounts(tx: &mut Transaction) -> Result<Vec<[u8; 16]>, Error> {
 }
 
 /// Pending revocations by row name, with a cursor if more may follow.
-type Batch = (Vec<(String, OutgoingRecord)>, Option<SurveyMark>);
+type Batch = (Vec<(String, OutgoingRecord)>, Option<ScanCursor>);
 
 /// Lease counts by mount ID.
 type Counts = BTreeMap<[u8; 16], u64>;
 
 /// The page of a mount's pending revocations that follows `after`.
-pub(super) fn piece(
+pub(super) fn page(
     tx: &mut Transaction,
     mount: &[u8; 16],
-    after: Option<&SurveyMark>,
+    after: Option<&ScanCursor>,
 ) -> Result<Batch, Error> {
-    let piece = tx.survey_piece(&rows::lease_outbox_of(mount), after, BATCH_NAMES);
-    let (names, end) = piece.map_err(errors::from_barrier)?;
+    let page = tx.scan_page(&rows::lease_outbox_of(mount), after, BATCH_NAMES);
+    let (names, end) = page.map_err(errors::from_barrier)?;
     let mut found = Vec::with_capacity(names.len());
     for name in names {
         if let Some(outgoing) = rows::read(tx, &rows::lease_outgoing(mount, &name))? {
@@ -136,7 +136,7 @@ pub fn irrevocable(
     for mount in mounts(tx)? {
         let mut after = None;
         loop {
-            let (found, end) = piece(tx, &mount, after.as_ref())?;
+            let (found, end) = page(tx, &mount, after.as_ref())?;
             for (_, outgoing) in found {
                 if outgoing.is_irrevocable(tx.view().stamped_ms()) && outgoing.id_in(here).is_some()
                 {

@@ -68,7 +68,7 @@ impl Origin {
         let mut after = None;
         loop {
             let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
-            let (mut found, end) = outbox::piece(&mut tx, &self.id, after.as_ref())?;
+            let (mut found, end) = outbox::page(&mut tx, &self.id, after.as_ref())?;
             drop(tx);
             found.retain(|(_, outgoing)| is_selected(outgoing));
             if !found.is_empty() {

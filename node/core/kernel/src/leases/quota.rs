@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_specific_quota_counts() {
+    fn the_most_specific_quota_applies() {
         let quota = |path: &str| LeaseQuota { path: path.into(), ..LeaseQuota::default() };
         let table = LeaseQuotas { quotas: ["", "db/creds/app", "db"].map(quota).to_vec() };
         let for_path = |path: &str| table.for_path(path).map(|quota| quota.path.as_str());

@@ -128,7 +128,6 @@ mod tests {
     use super::*;
     use crate::expiration::{RevocationRecord, TokenIndexRecord};
 
-    /// The layouts on disk: a change here forgets what was lent.
     #[test]
     fn golden_layouts() {
         let lease = LeaseRecord {

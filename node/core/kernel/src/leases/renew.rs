@@ -16,14 +16,14 @@ use crate::{Error, ErrorCode, Kernel};
 
 const RENEW_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Extends a lease up to its maximum TTL, and returns the new TTL. An `asked_ms` of 0 means the
+/// Extends a lease up to its maximum TTL, and returns the new TTL. A `requested_ms` of 0 means the
 /// original TTL.
 pub async fn renew(
     kernel: &Kernel,
     tx: &mut Transaction,
     id: &LeaseId,
     lease: LeaseRecord,
-    asked_ms: u64,
+    requested_ms: u64,
     now_ms: u64,
     warnings: &mut Vec<String>,
 ) -> Result<u64, Error> {
@@ -36,8 +36,8 @@ pub async fn renew(
     // The maximum may have been lowered since the lease was issued.
     let end_ms = Some(lease.issued_ms.saturating_add(issuer.mount.max_ttl_ms(&kernel.settings)));
     let bounds = TtlLimits { max_ttl_ms: u64::MAX, explicit_end_ms, end_ms };
-    let asked_ms = if asked_ms == 0 { lease.ttl_ms } else { asked_ms };
-    let ttl_ms = bounds.cap(asked_ms, 0, now_ms, warnings);
+    let requested_ms = if requested_ms == 0 { lease.ttl_ms } else { requested_ms };
+    let ttl_ms = bounds.cap(requested_ms, 0, now_ms, warnings);
     if ttl_ms == 0 {
         return Err(Error::invalid("past the max TTL, cannot renew"));
     }

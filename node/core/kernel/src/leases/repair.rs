@@ -1,4 +1,4 @@
-//! Reaches the settings of a mount that has no path any more, but still has leases to revoke.
+//! Reads and writes the settings of a removed mount that still has leases to revoke.
 
 use std::sync::Arc;
 

@@ -60,8 +60,8 @@ struct MountState {
     rests_until: Duration,
     /// A scan starts then, even if nothing has changed.
     next_scan: Duration,
-    /// What the last scan started from.
-    seen: Seen,
+    /// The inputs of the last scan.
+    inputs: ScanInputs,
     /// Whether the next scan ignores backoffs.
     is_tidied: bool,
     pending: u32,
@@ -70,9 +70,9 @@ struct MountState {
     connections: BTreeMap<String, ConnectionState>,
 }
 
-/// What makes a new scan necessary.
+/// A change to any of these requires a new scan.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
-struct Seen {
+struct ScanInputs {
     outbox_revision: u64,
     tidy_revision: u64,
     is_paused: bool,
@@ -89,13 +89,13 @@ struct ConnectionState {
 
 impl MountState {
     /// Starts a scan if one is due, and returns whether it ignores backoffs.
-    fn begin_scan(&mut self, now: Duration, seen: Seen) -> Option<bool> {
-        self.is_tidied |= seen.tidy_revision != self.seen.tidy_revision;
-        let is_due = self.is_tidied || seen != self.seen || now >= self.next_scan;
+    fn begin_scan(&mut self, now: Duration, inputs: ScanInputs) -> Option<bool> {
+        self.is_tidied |= inputs.tidy_revision != self.inputs.tidy_revision;
+        let is_due = self.is_tidied || inputs != self.inputs || now >= self.next_scan;
         if self.is_scanning || now < self.rests_until || !is_due {
             return None;
         }
-        (self.is_scanning, self.seen) = (true, seen);
+        (self.is_scanning, self.inputs) = (true, inputs);
         self.next_scan = now + Duration::from_millis(RETRY_MS_MAX);
         Some(std::mem::take(&mut self.is_tidied))
     }
@@ -162,8 +162,8 @@ pub(super) fn begin(kernel: &Arc<Kernel>, retries: &Arc<RevocationRetries>) -> R
             state.is_tidied |= state.namespace.is_some_and(|id| tidied.contains(&id));
             pending += f64::from(state.pending);
             failing += f64::from(state.failing);
-            let seen = Seen { outbox_revision, tidy_revision, is_paused };
-            if let Some(is_tidied) = state.begin_scan(now, seen) {
+            let inputs = ScanInputs { outbox_revision, tidy_revision, is_paused };
+            if let Some(is_tidied) = state.begin_scan(now, inputs) {
                 due.push((mount, is_tidied));
             }
         }
@@ -324,13 +324,16 @@ impl Drop for Task {
 mod tests {
     use super::*;
 
-    /// On a full disk, the engine would be called again and again for a result that is lost.
+    /// Otherwise a full disk would cause repeated engine calls whose results cannot be stored.
     #[test]
-    fn a_mount_rests_after_a_commit_has_failed() {
+    fn a_mount_backs_off_after_a_failed_commit() {
         let (mut state, now) = (MountState::default(), Duration::from_secs(1));
         state.connections.insert("db".into(), ConnectionState::default());
         state.end_task("db", None, now);
-        assert_eq!(state.begin_scan(now + Duration::from_secs(4), Seen::default()), None);
-        assert_eq!(state.begin_scan(now + Duration::from_secs(5), Seen::default()), Some(false));
+        assert_eq!(state.begin_scan(now + Duration::from_secs(4), ScanInputs::default()), None);
+        assert_eq!(
+            state.begin_scan(now + Duration::from_secs(5), ScanInputs::default()),
+            Some(false)
+        );
     }
 }

@@ -57,17 +57,6 @@ pub(super) fn remove(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) ->
     tx.delete(&rows::lease(id.as_str())).map_err(errors::from_barrier)
 }
 
-/// [`end_at`] the time of the newest log entry.
-pub fn end(
-    tx: &mut Transaction,
-    id: &LeaseId,
-    lease: LeaseRecord,
-    forced: bool,
-) -> Result<(), Error> {
-    let now_ms = tx.view().stamped_ms();
-    end_at(tx, id, lease, forced, now_ms)
-}
-
 /// Moves a lease to the outbox. If `forced`, its revocation is tried only once.
 pub fn end_at(
     tx: &mut Transaction,
@@ -89,8 +78,8 @@ pub(super) async fn find_below(
     let mut rest = vec![(prefix, None)];
     while let Some((directory, after)) = rest.pop() {
         let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
-        let piece = tx.survey_piece(&rows::lease(&directory), after.as_ref(), outbox::BATCH_NAMES);
-        let (names, end) = piece.map_err(errors::from_barrier)?;
+        let page = tx.scan_page(&rows::lease(&directory), after.as_ref(), outbox::BATCH_NAMES);
+        let (names, end) = page.map_err(errors::from_barrier)?;
         for name in names {
             let path = [&directory, "/", &name].concat();
             if let Some(below) = path.strip_suffix('/') {

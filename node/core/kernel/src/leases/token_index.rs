@@ -140,8 +140,8 @@ impl Held {
 
 /// Reads a batch of a token's leases and indexed children.
 pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Result<Held, Error> {
-    let piece = tx.survey_piece(&rows::lease_holder(token), None, limit);
-    let (names, _) = piece.map_err(errors::from_barrier)?;
+    let page = tx.scan_page(&rows::lease_holder(token), None, limit);
+    let (names, _) = page.map_err(errors::from_barrier)?;
     let mut held = Held { leases: Vec::new(), tokens: Vec::new() };
     for name in names {
         if let Some(below) = rows::decode_hash(&name) {

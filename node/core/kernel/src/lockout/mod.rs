@@ -134,7 +134,7 @@ impl BucketRecord {
         found.is_some_and(|at| self.names[at].failures >= login_name.settings.threshold())
     }
 
-    /// Counts one failure, unless the name is locked out. Whether anything changed.
+    /// Counts one failure, unless the name is locked out. Returns whether the bucket changed.
     fn count(&mut self, login_name: &LoginName, now_ms: u64) -> bool {
         if self.is_locked_out(login_name, now_ms) {
             return false;
@@ -207,8 +207,7 @@ pub fn locked_out<'a>(
 
 /// The buckets that exist in storage.
 fn known_buckets(tx: &Transaction) -> Result<Vec<u16>, Error> {
-    let names =
-        tx.survey(&rows::lock_outs(), usize::from(BUCKETS)).map_err(errors::from_barrier)?;
+    let names = tx.scan(&rows::lock_outs(), usize::from(BUCKETS)).map_err(errors::from_barrier)?;
     let number = |name: &String| {
         u16::from_str_radix(name, 16).map_err(|_| Error::internal("invalid lockout bucket name"))
     };

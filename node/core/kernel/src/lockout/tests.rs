@@ -1,7 +1,7 @@
 use super::*;
 use crate::mounts::DURATION_MS_DEFAULT;
 
-fn suspect(name: u8) -> LoginName {
+fn login_name(name: u8) -> LoginName {
     let settings = LockoutSettings::default();
     let (accessor, name_text) = ("auth_a".to_owned(), format!("n{name}"));
     LoginName { bucket: 0, key: [name; 16], accessor, name: name_text, settings }
@@ -12,11 +12,10 @@ fn failures(bucket: &BucketRecord, name: u8) -> u64 {
     found.map_or(0, |record| record.failures)
 }
 
-/// The layout on disk.
 #[test]
 fn golden_layout() {
     let mut bucket = BucketRecord::default();
-    assert!(bucket.count(&suspect(7), 1000));
+    assert!(bucket.count(&login_name(7), 1000));
     assert_eq!(
         hex::encode(bucket.encode_to_vec()),
         "0a270a10070707070707070707070707070707071206617574685f611a02\
@@ -33,37 +32,36 @@ fn golden_layout() {
 }
 
 #[test]
-fn a_lock_lasts_from_the_last_failure_and_counts_are_forgotten() {
-    let (mut bucket, anna) = (BucketRecord::default(), suspect(1));
+fn lockouts_and_counts_expire_after_the_last_failure() {
+    let (mut bucket, anna) = (BucketRecord::default(), login_name(1));
     for at in 0..5 {
         assert!(!bucket.is_locked_out(&anna, at));
         assert!(bucket.count(&anna, at));
     }
     let end = 4 + DURATION_MS_DEFAULT;
     assert!(bucket.is_locked_out(&anna, 4) && bucket.is_locked_out(&anna, end - 1));
-    assert!(!bucket.count(&anna, end - 1), "a lock costs no entry and is not prolonged");
+    assert!(!bucket.count(&anna, end - 1), "a lockout is not extended");
     assert!(!bucket.is_locked_out(&anna, end));
     assert!(bucket.count(&anna, end));
-    assert_eq!(failures(&bucket, 1), 1, "the count begins anew");
+    assert_eq!(failures(&bucket, 1), 1, "the count restarts");
     assert!(bucket.count(&anna, end + DURATION_MS_DEFAULT));
-    assert_eq!(failures(&bucket, 1), 1, "one failure in a while is none");
+    assert_eq!(failures(&bucket, 1), 1, "an old failure has expired");
     assert!(bucket.forget(&anna, end + DURATION_MS_DEFAULT));
     assert!(!bucket.forget(&anna, end + DURATION_MS_DEFAULT));
 }
 
-/// What a full bucket does: it never grows, nobody is locked out for another, and who failed often
-/// stays.
+/// A full bucket does not grow, and never locks out one name for the failures of another.
 #[test]
-fn a_full_bucket_forgets_who_says_least() {
+fn a_full_bucket_evicts_the_name_with_the_fewest_failures() {
     let mut bucket = BucketRecord::default();
-    let victim = suspect(200);
+    let victim = login_name(200);
     for at in 0..4 {
         bucket.count(&victim, at);
     }
     for name in 0..100 {
-        bucket.count(&suspect(name), 10 + u64::from(name));
+        bucket.count(&login_name(name), 10 + u64::from(name));
         assert!(bucket.names.len() <= NAMES_PER_BUCKET_MAX);
-        assert!(!bucket.is_locked_out(&suspect(name), 200));
+        assert!(!bucket.is_locked_out(&login_name(name), 200));
     }
     assert_eq!(failures(&bucket, 200), 4);
     assert_eq!(failures(&bucket, 99), 1);
@@ -71,17 +69,17 @@ fn a_full_bucket_forgets_who_says_least() {
     assert!(bucket.is_locked_out(&victim, 201));
     for name in 0..100 {
         for _ in 0..4 {
-            bucket.count(&suspect(name), 300);
+            bucket.count(&login_name(name), 300);
         }
     }
-    assert!(bucket.is_locked_out(&victim, 301), "whoever failed less gives way");
+    assert!(bucket.is_locked_out(&victim, 301), "names with fewer failures are evicted");
 }
 
 #[test]
 fn the_largest_bucket_is_small() {
     let mut bucket = BucketRecord::default();
     for name in 0..8 {
-        let mut long = suspect(name);
+        let mut long = login_name(name);
         long.name = cut("\u{e4}".repeat(10_000));
         long.accessor = "auth_userpass_00000000".into();
         bucket.count(&long, u64::MAX / 2);
@@ -91,6 +89,6 @@ fn the_largest_bucket_is_small() {
 }
 
 #[test]
-fn frames_keep_their_parts_apart() {
+fn framing_is_unambiguous() {
     assert_ne!(frame(&["ab", "c"]), frame(&["a", "bc"]));
 }

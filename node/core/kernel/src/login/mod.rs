@@ -130,7 +130,7 @@ async fn grant(
         kind: kind(login.kind, &mount.token_type),
         ..NewToken::default()
     }
-    .given_at(mount, &kernel.settings);
+    .with_mount_ttls(mount, &kernel.settings);
     if new.policies.iter().any(|policy| policy == policy_store::ROOT_POLICY) {
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }
@@ -138,10 +138,16 @@ async fn grant(
         ControlFlow::Continue(new) => new,
         ControlFlow::Break(challenge) => return Ok(challenge),
     };
-    let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
+    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
     let mut warnings = engine_response.warnings;
-    warnings.extend(made.warnings);
-    response::token_response(&made.text, &made.record, identity.as_ref(), warnings, call.now_ms)
+    warnings.extend(created.warnings);
+    response::token_response(
+        &created.text,
+        &created.record,
+        identity.as_ref(),
+        warnings,
+        call.now_ms,
+    )
 }
 
 /// The user's token type, unless the mount forces one or the user specifies none.

@@ -88,7 +88,7 @@ impl MountTable {
         self.mounts.iter().find(|mount| mount.id == id)
     }
 
-    /// A mount that is at, above or below `path`, so that nothing can be mounted there.
+    /// A mount at, above or below `path`, which prevents mounting there.
     pub fn conflict(&self, path: &str) -> Option<&MountRecord> {
         let mut mounts = self.mounts.iter().map(Arc::as_ref);
         mounts.find(|mount| path.starts_with(&mount.path) || mount.path.starts_with(path))
@@ -161,8 +161,8 @@ impl MountCache {
         Ok(Self { newest: RwLock::new(BTreeMap::from([(NamespaceId::ROOT, table)])), settings })
     }
 
-    /// The table of the namespace that the transaction is in, in its view; the row becomes a condition
-    /// of the commit.
+    /// The table of the transaction's namespace in its view. The row becomes a condition of the
+    /// commit.
     pub fn at(&self, tx: &mut Transaction) -> Result<Arc<MountTable>, Error> {
         let revision = tx.revision_of(&rows::mounts()).map_err(errors::from_barrier)?;
         let newest = self.current_in(tx.namespace());
@@ -259,7 +259,6 @@ mod tests {
         MountRecord { path: path.into(), id: vec![7; 16], ..MountRecord::default() }
     }
 
-    /// The layout on disk: a change here hides every mount.
     #[test]
     fn golden_layout() {
         let mut record = mount("s/");
@@ -291,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_table_is_a_fault_and_no_panic() {
+    fn a_corrupt_table_is_an_error() {
         let decode = |value: Vec<u8>| {
             MountTable::decode(Plain { value: value.into(), revision: 1 }, &Settings::default())
         };

@@ -41,10 +41,10 @@ pub struct MountRecord {
     /// `unauth` lists the mount to anonymous callers; otherwise empty or `hidden`.
     #[prost(string, tag = "9")]
     pub listing_visibility: String,
-    /// Keys of requests that audit shows in clear.
+    /// Request fields that audit logs show unhashed.
     #[prost(string, repeated, tag = "10")]
     pub audit_non_hmac_request_keys: Vec<String>,
-    /// Keys of responses that audit shows in clear.
+    /// Response fields that audit logs show unhashed.
     #[prost(string, repeated, tag = "11")]
     pub audit_non_hmac_response_keys: Vec<String>,
     /// Only reported back to clients.
@@ -84,7 +84,7 @@ pub struct MountRecord {
 pub const GENERIC: &str = "generic";
 
 impl MountRecord {
-    /// Its `type` in the table of mounts.
+    /// The `type` that the API reports.
     pub fn shown_kind(&self) -> &str {
         if self.is_generic { GENERIC } else { &self.kind }
     }

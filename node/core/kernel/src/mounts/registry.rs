@@ -50,7 +50,7 @@ impl EngineRegistry {
         self.engines.get(&class)?.get(kind)
     }
 
-    /// The engine type that a client means by `name`, and the version that the name selects.
+    /// Resolves a requested type name to an engine type and the version that the name selects.
     pub fn resolve<'a>(&self, name: &'a str) -> (&'a str, Option<&'a str>) {
         let versioned = name.rsplit_once("-v");
         let alias = self.all().find_map(|engine| match versioned {

@@ -154,11 +154,11 @@ impl Namespaces {
 
     /// Adds a share unless it is a duplicate, and passes all submitted shares to the callback,
     /// which decides whether to discard them. A rekey in progress is kept.
-    pub fn give<T>(
+    pub fn submit_share<T>(
         &self,
         id: NamespaceId,
         share: Option<Share>,
-        look: impl FnOnce(&[Share]) -> (T, bool),
+        inspect: impl FnOnce(&[Share]) -> (T, bool),
     ) -> T {
         let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         let Attempt { new, given } = attempts.entry(id).or_default();
@@ -166,7 +166,7 @@ impl Namespaces {
         if let Some(share) = share.filter(is_new) {
             given.push(share);
         }
-        let (value, are_spent) = look(given);
+        let (value, are_spent) = inspect(given);
         if are_spent {
             given.clear();
         }

@@ -14,7 +14,7 @@ pub(super) struct TableRecord {
     pub(super) namespaces: Vec<NamespaceRecord>,
 }
 
-/// Takes the place of a [`TableRecord`] when the table is split. Tags are never reused.
+/// Replaces the [`TableRecord`] when the table is split. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct HeadRecord {
     /// Always 1. Its wire type keeps an older version from reading this as an empty table.
@@ -110,7 +110,6 @@ pub(super) fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
 mod tests {
     use super::*;
 
-    /// The layout on disk: a change here loses every tenant.
     #[test]
     fn golden_layout() {
         let mut namespace = NamespaceRecord {
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn golden_head_which_is_no_valid_list() {
+    fn golden_head_does_not_decode_as_a_table() {
         let head = HeadRecord { format: 1, versions: vec![0, 2, 300] }.encode_to_vec();
         assert_eq!(hex::encode(&head), "080112040002ac02");
         assert!(TableRecord::decode(head.as_slice()).is_err());

@@ -334,7 +334,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_meets_each_namespace_once_from_any_start() {
+    fn a_round_visits_each_namespace_once_from_any_start() {
         let paths: Vec<_> = (0..20).map(|number| format!("{number}/")).collect();
         let table = table(&paths.iter().map(String::as_str).collect::<Vec<_>>());
         for last in 0..=21 {
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn those_below_are_found_at_any_depth_and_no_others() {
+    fn below_finds_exactly_the_descendants() {
         let table = table(&["a/", "a/b/", "a/b/c/", "ab/", "b/"]);
         let below = |above: &str| {
             let found = table.below(above).map(|namespace| namespace.path.as_str());
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_table_is_a_fault_and_no_panic() {
+    fn a_corrupt_table_is_an_error() {
         let decode = |value: Vec<u8>| {
             NamespaceTable::decode(Plain { value: value.into(), revision: 1 }).is_err()
         };

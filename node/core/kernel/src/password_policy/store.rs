@@ -51,7 +51,6 @@ pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let record = PasswordPolicyRecord { text: "t".into() };

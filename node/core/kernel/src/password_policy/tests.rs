@@ -23,7 +23,7 @@ fn strict() -> PasswordPolicy {
 }
 
 #[test]
-fn a_password_keeps_every_rule() {
+fn a_password_satisfies_every_rule() {
     let (strict, world) = (strict(), World::default());
     strict.check(&world).unwrap();
     for _ in 0..500 {
@@ -38,7 +38,7 @@ fn a_password_keeps_every_rule() {
 }
 
 #[test]
-fn json_says_the_same() {
+fn json_and_hcl_are_equivalent() {
     let both = [
         r#"{"length": 8, "rule": {"charset": {"charset": "abc", "min-chars": 1}}}"#,
         r#"{"length": "8", "rule": [{"charset": [{"charset": "cab", "min-chars": "1"}]}]}"#,
@@ -49,8 +49,8 @@ fn json_says_the_same() {
     assert_eq!((first.length, first.chars.len(), first.minima.as_slice()), (8, 3, &[1][..]));
 }
 
-/// Every password that keeps the rules is as likely as any other: all 50 of them are drawn about
-/// equally often, which is not so where a rule's characters are put in first.
+/// All 65 valid passwords are drawn about equally often. Placing a rule's characters first would
+/// fail this test.
 #[test]
 fn passwords_are_uniform() {
     let text = "length = 4\nrule \"charset\" {\n charset = \"abc\"\n}\n\
@@ -62,23 +62,23 @@ fn passwords_are_uniform() {
     }
     assert_eq!(counts.len(), 81 - 16);
     let mean = 65_000.0 / 65.0;
-    // Chi-squared with 64 degrees of freedom is above 112 once in 5,000 times; the source is fixed.
+    // Chi-squared with 64 degrees of freedom exceeds 112 once in 5,000 runs. The seed is fixed.
     let chi: f64 = counts.values().map(|n| (f64::from(*n) - mean).powi(2) / mean).sum();
     assert!(chi < 112.0, "{chi}");
 }
 
-/// A bound that does not divide 2^16 favours nothing.
+/// A bound that does not divide 2^16 causes no modulo bias.
 #[test]
 fn draws_are_uniform() {
     let world = World::default();
     let mut draws = Draws::new(&world, 40_000);
     let below = (0..100_000).filter(|_| draws.next() < 20_000).count();
-    // The rest of a division would put two thirds of them here.
+    // Plain modulo would put two thirds of them here.
     assert!((49_000..51_000).contains(&below), "{below}");
 }
 
 #[test]
-fn a_pin_is_accepted_and_what_takes_long_is_refused() {
+fn a_pin_policy_is_accepted_and_an_improbable_one_refused() {
     let world = World::default();
     let digits = policy("length = 8\nrule \"charset\" {\n charset = \"0123456789\"\n}");
     digits.check(&world).unwrap();
@@ -88,12 +88,12 @@ fn a_pin_is_accepted_and_what_takes_long_is_refused() {
     );
     let narrow = policy(&text);
     assert!(narrow.check(&world).unwrap_err().to_string().contains("too hard to satisfy"));
-    // Bounded, whatever is stored.
+    // Generation is bounded even for such a policy.
     assert_eq!(narrow.generate(&world).unwrap_err().code, ErrorCode::Busy);
 }
 
 #[test]
-fn what_is_not_understood_is_refused() {
+fn invalid_policies_are_refused() {
     let rule = "rule \"charset\" {\n charset = \"abc\"\n}";
     let cases = [
         String::new(),

@@ -33,11 +33,11 @@ pub(super) async fn commit_if_needed(
     Ok(response.at(tx.view().revision()).into())
 }
 
-/// Commits the request's writes, then runs the job that its engine asked for.
+/// Commits the request's writes, then runs the job that its engine scheduled.
 ///
 /// A request with an idempotency ID goes through the log even if it fails or writes nothing: only
-/// the state machine knows whether it ran before, in which case the first response is returned
-/// if the caller is still authorized.
+/// the state machine knows whether it ran before, in which case the first response is returned if
+/// the caller is still authorized.
 pub(super) async fn commit(
     run: &Execution<'_>,
     call: &Call<'_>,
@@ -93,7 +93,7 @@ pub(super) async fn commit(
     Ok(Outcome { response, pending_lease, released })
 }
 
-/// Whether a stored response is empty, or only says that the request waits for approval.
+/// Whether a stored response is empty, or only reports that the request awaits approval.
 fn reveals_nothing(stored: &Response) -> bool {
     let is_empty = stored.data.is_none() && stored.auth.is_none() && stored.wrap_info.is_none();
     is_empty || control_group::is_held(stored)

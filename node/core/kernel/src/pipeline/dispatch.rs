@@ -6,8 +6,8 @@ use conclave_mount::RouteTable;
 use super::retry::Interrupt;
 use super::{Execution, Pipeline, limits};
 use crate::call::Call;
+use crate::endpoint::Context;
 use crate::engine_call::{self, FollowUp};
-use crate::router::Context;
 use crate::routing::Target;
 use crate::{Error, Request, Response, control_group, errors};
 
@@ -70,7 +70,7 @@ async fn run_handler(
         quotas,
         second_factor: *second_factor,
     };
-    (endpoint.handler)(&mut cx).await
+    endpoint.base.call(&mut cx).await
 }
 
 /// Refuses a typed KV call to another kind of mount. It runs after authorization, so it reveals no

@@ -12,7 +12,7 @@ const GROUP_ROUTES: &str = "identity/group";
 
 const QUERY_BYTES_MAX: usize = 8 << 10;
 
-/// Checks what needs no state.
+/// Runs the checks that need no storage.
 pub(super) fn check(request: &Request) -> Result<(), Error> {
     idempotency::check(request)?;
     let query_bytes: usize =

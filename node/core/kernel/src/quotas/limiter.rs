@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use conclave_ports::Ports;
 
-use super::{QuotaRecord, Standing};
+use super::{QuotaRecord, RateLimitStatus};
 
 const SETS: usize = 4096;
 const SLOTS_PER_SET: usize = 4;
@@ -57,7 +57,7 @@ impl Rate {
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         clippy::cast_precision_loss,
-        reason = "the figures are positive and bounded where a quota is written; a step is rounded"
+        reason = "a quota is validated as positive and bounded when it is written; a step is rounded"
     )]
     pub(super) fn new(quota: &QuotaRecord) -> Self {
         let interval_us = quota.interval_ms.max(1) as f64 * 1000.0;
@@ -69,7 +69,7 @@ impl Rate {
     }
 
     /// Counts a request in `slot`.
-    fn charge(&self, slot: &mut Slot, now_us: u64) -> Standing {
+    fn charge(&self, slot: &mut Slot, now_us: u64) -> RateLimitStatus {
         if now_us < slot.blocked_until_us {
             return self.refused(slot, now_us);
         }
@@ -83,7 +83,7 @@ impl Rate {
             return self.refused(slot, now_us);
         }
         slot.full_us = full_us.saturating_add(self.step_us);
-        Standing {
+        RateLimitStatus {
             allowed: true,
             shown: false,
             limit: self.burst,
@@ -96,11 +96,11 @@ impl Rate {
         }
     }
 
-    fn refused(&self, slot: &Slot, now_us: u64) -> Standing {
+    fn refused(&self, slot: &Slot, now_us: u64) -> RateLimitStatus {
         let reach_us = self.step_us.saturating_mul(self.burst - 1);
         let next_us = slot.full_us.saturating_sub(reach_us).max(slot.blocked_until_us);
         let full_us = slot.full_us.max(slot.blocked_until_us);
-        Standing {
+        RateLimitStatus {
             allowed: false,
             shown: false,
             limit: self.burst,
@@ -120,7 +120,7 @@ impl Limiter {
         subject: Subject<'_>,
         now: Duration,
         ports: &Ports,
-    ) -> Standing {
+    ) -> RateLimitStatus {
         let now_us = u64::try_from(now.as_micros()).unwrap_or(u64::MAX);
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let table = table.get_or_insert_with(|| Table {
@@ -139,7 +139,7 @@ impl Table {
         let tag = hash.max(1);
         let at = slots.iter().position(|slot| slot.tag == tag).unwrap_or_else(|| {
             let idle_at = |at: &usize| slots[*at].full_us.max(slots[*at].blocked_until_us);
-            let at = (0..SLOTS_PER_SET).min_by_key(idle_at).expect("a set has places");
+            let at = (0..SLOTS_PER_SET).min_by_key(idle_at).expect("a set has slots");
             slots[at] = Slot { tag, ..Slot::default() };
             at
         });

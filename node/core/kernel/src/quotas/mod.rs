@@ -26,6 +26,9 @@ use crate::{Error, Kernel, Operation, Request, Token, leases, request, rows};
 use limiter::{Limiter, Subject};
 use rules::Rules;
 
+#[doc(hidden)]
+pub use crate::deprecated::quotas::*;
+
 /// The maximum number of rate quotas. They must fit into one row.
 pub const QUOTAS_MAX: usize = 1000;
 
@@ -142,7 +145,7 @@ pub fn follow_mount(tx: &mut Transaction, from: &str, to: Option<&str>) -> Resul
 
 /// A caller's rate limit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Standing {
+pub struct RateLimitStatus {
     /// Whether the request is allowed.
     pub allowed: bool,
     /// Whether the response has rate limit headers.
@@ -175,7 +178,7 @@ impl Quotas {
         client: Option<IpAddr>,
         token: &dyn Fn() -> Option<Token>,
         may_be_exempt: &dyn Fn() -> bool,
-    ) -> Option<Standing> {
+    ) -> Option<RateLimitStatus> {
         let rules = self.known_rules(kernel);
         if rules.is_empty() {
             return None;
@@ -197,7 +200,7 @@ impl Quotas {
         if !status.allowed {
             self.record_refusal(kernel, &rules, path, client);
         }
-        Some(Standing { shown: rules.shows_headers, ..status })
+        Some(RateLimitStatus { shown: rules.shows_headers, ..status })
     }
 
     /// Charges a request that a parameter has moved to a child namespace. The gateway has charged it

@@ -18,7 +18,7 @@ pub(super) fn exceeded(path: &str) -> Error {
 }
 
 impl super::Quotas {
-    /// Counts a refusal and, if the configuration asks for it, audits it. Waits for nothing.
+    /// Counts a refusal, and audits it in the background if that is configured.
     pub(super) fn record_refusal(
         &self,
         kernel: &Kernel,

@@ -4,7 +4,7 @@ use conclave_mount::Route;
 
 use super::limiter::Rate;
 use super::*;
-use crate::system_route::{Effect, SystemRoute};
+use crate::system_route::{Effect, SystemRoute, TokenRule};
 use crate::testing::World;
 
 fn quota(path: &str, rate: f64) -> QuotaRecord {
@@ -17,7 +17,6 @@ fn quota(path: &str, rate: f64) -> QuotaRecord {
     }
 }
 
-/// The layout on disk.
 #[test]
 fn golden_layout() {
     let quota = QuotaRecord {
@@ -43,7 +42,7 @@ fn golden_layout() {
 }
 
 #[test]
-fn the_most_specific_quota_counts() {
+fn the_most_specific_quota_applies() {
     let role = QuotaRecord { role: "Bob".into(), ..quota("auth/userpass/", 1.0) };
     let quotas = vec![
         quota("", 1.0),
@@ -60,8 +59,12 @@ fn the_most_specific_quota_counts() {
     assert_eq!(find("sys/mounts", None), Some(0));
     assert_eq!(find("secretx/data", None), Some(0));
     assert_eq!(find("secret/metadata", None), Some(1));
-    assert_eq!(find("secret/data/a", None), Some(2), "a secret is not the directory of its name");
-    assert_eq!(find("secret/data/a/", None), Some(3), "its list is");
+    assert_eq!(
+        find("secret/data/a", None),
+        Some(2),
+        "a secret does not match the directory of the same name"
+    );
+    assert_eq!(find("secret/data/a/", None), Some(3), "a list does");
     assert_eq!(find("secret/data/a/b/", None), Some(4));
     assert_eq!(find("secret", None), Some(1));
     assert_eq!(find("secret/data/x", None), Some(2));
@@ -79,7 +82,7 @@ fn the_most_specific_quota_counts() {
     assert!(!rules.exempts("sys/generate-root/update"));
 }
 
-fn counted(limiter: &Limiter, rate_limit: &Rate, client: &str, at_ms: u64) -> Standing {
+fn charge(limiter: &Limiter, rate_limit: &Rate, client: &str, at_ms: u64) -> RateLimitStatus {
     let bench_ports = ports();
     let client = Some(client.parse().unwrap());
     limiter.charge(
@@ -97,50 +100,50 @@ fn ports() -> conclave_ports::Ports {
 }
 
 #[test]
-fn so_many_at_once_and_then_one_each_step() {
+fn a_client_gets_a_burst_and_then_the_sustained_rate() {
     let (limiter, rate_limit) = (Limiter::default(), Rate::new(&quota("", 5.0)));
     for left in (0..5).rev() {
-        let standing = counted(&limiter, &rate_limit, "10.0.0.1", 1000);
-        assert!(standing.allowed);
-        assert_eq!((standing.limit, standing.remaining), (5, left));
+        let status = charge(&limiter, &rate_limit, "10.0.0.1", 1000);
+        assert!(status.allowed);
+        assert_eq!((status.limit, status.remaining), (5, left));
     }
-    let standing = counted(&limiter, &rate_limit, "10.0.0.1", 1000);
-    assert_eq!((standing.allowed, standing.remaining, standing.retry_after_s), (false, 0, 1));
+    let status = charge(&limiter, &rate_limit, "10.0.0.1", 1000);
+    assert_eq!((status.allowed, status.remaining, status.retry_after_s), (false, 0, 1));
     assert!(
-        counted(&limiter, &rate_limit, "10.0.0.2", 1000).allowed,
-        "another address has its own"
+        charge(&limiter, &rate_limit, "10.0.0.2", 1000).allowed,
+        "another address has its own counter"
     );
     assert!(
-        !counted(&limiter, &rate_limit, "::ffff:10.0.0.1", 1199).allowed,
-        "and one in two spellings one"
+        !charge(&limiter, &rate_limit, "::ffff:10.0.0.1", 1199).allowed,
+        "an IPv4-mapped address is the same client"
     );
-    assert!(counted(&limiter, &rate_limit, "10.0.0.1", 1200).allowed);
-    assert!(!counted(&limiter, &rate_limit, "10.0.0.1", 1200).allowed);
+    assert!(charge(&limiter, &rate_limit, "10.0.0.1", 1200).allowed);
+    assert!(!charge(&limiter, &rate_limit, "10.0.0.1", 1200).allowed);
     let rest: Vec<_> =
-        (0..6).map(|_| counted(&limiter, &rate_limit, "10.0.0.1", 9000).allowed).collect();
+        (0..6).map(|_| charge(&limiter, &rate_limit, "10.0.0.1", 9000).allowed).collect();
     assert_eq!(rest, [true, true, true, true, true, false]);
-    let of = |text| counted(&limiter, &Rate::new(&quota("", 1.0)), text, 9000).allowed;
-    assert!(of("2001:db8::1") && !of("2001:db8::2"), "a network is one caller");
+    let of = |text| charge(&limiter, &Rate::new(&quota("", 1.0)), text, 9000).allowed;
+    assert!(of("2001:db8::1") && !of("2001:db8::2"), "an IPv6 /64 is one client");
     assert!(of("2001:db8:0:1::1"));
 }
 
 #[test]
-fn less_than_one_in_an_interval_and_a_block() {
+fn fractional_rates_and_block_intervals() {
     let (limiter, slow) = (Limiter::default(), Rate::new(&quota("", 0.5)));
-    assert!(counted(&limiter, &slow, "10.0.0.1", 0).allowed);
-    assert_eq!(counted(&limiter, &slow, "10.0.0.1", 900).retry_after_s, 2);
-    assert!(counted(&limiter, &slow, "10.0.0.1", 2000).allowed);
+    assert!(charge(&limiter, &slow, "10.0.0.1", 0).allowed);
+    assert_eq!(charge(&limiter, &slow, "10.0.0.1", 900).retry_after_s, 2);
+    assert!(charge(&limiter, &slow, "10.0.0.1", 2000).allowed);
     let blocks = Rate::new(&QuotaRecord { block_ms: 60_000, ..quota("", 1.0) });
     let limiter = Limiter::default();
-    assert!(counted(&limiter, &blocks, "10.0.0.1", 0).allowed);
-    assert_eq!(counted(&limiter, &blocks, "10.0.0.1", 10).retry_after_s, 60);
-    assert!(!counted(&limiter, &blocks, "10.0.0.1", 60_009).allowed);
-    assert!(counted(&limiter, &blocks, "10.0.0.1", 60_010).allowed);
+    assert!(charge(&limiter, &blocks, "10.0.0.1", 0).allowed);
+    assert_eq!(charge(&limiter, &blocks, "10.0.0.1", 10).retry_after_s, 60);
+    assert!(!charge(&limiter, &blocks, "10.0.0.1", 60_009).allowed);
+    assert!(charge(&limiter, &blocks, "10.0.0.1", 60_010).allowed);
 }
 
-/// THREATS lesson 4: a flood of addresses allocates nothing and blocks nobody else.
+/// A flood of addresses allocates nothing and blocks no other client.
 #[test]
-fn a_million_addresses_take_no_more_room() {
+fn a_million_addresses_do_not_grow_the_table() {
     let (limiter, rate_limit, ports) = (Limiter::default(), Rate::new(&quota("", 1.0)), ports());
     for number in 0..1_000_000_u32 {
         let client = Subject::Address(Some(IpAddr::from(number.to_be_bytes())));
@@ -153,7 +156,11 @@ fn a_million_addresses_take_no_more_room() {
 }
 
 fn routes() -> [SystemRoute; 2] {
-    ["sys/generate-root/attempt", "sys/generate-root/update"].map(|pattern| {
-        SystemRoute::new(Route::new(pattern, &[Operation::Write], ""), Effect::ClusterAction)
+    ["sys/generate-root/attempt", "sys/generate-root/update"].map(|pattern| SystemRoute {
+        route: Route::new(pattern, &[Operation::Write], ""),
+        effect: Effect::ClusterAction,
+        token: TokenRule::Required,
+        is_uncounted: false,
+        exists: None,
     })
 }

@@ -178,8 +178,8 @@ impl Response {
     /// Whether the response has no content.
     pub fn is_empty(&self) -> bool {
         let Self { data, warnings, auth, wrap_info, lease_id, .. } = self;
-        let says_nothing = data.is_none() && warnings.is_empty() && lease_id.is_empty();
-        says_nothing && auth.is_none() && wrap_info.is_none()
+        let has_no_data = data.is_none() && warnings.is_empty() && lease_id.is_empty();
+        has_no_data && auth.is_none() && wrap_info.is_none()
     }
 
     /// Sets the revision.

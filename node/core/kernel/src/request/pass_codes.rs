@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use zeroize::Zeroizing;
 
 use crate::Error;
@@ -46,8 +46,8 @@ impl PassCodes {
 
     /// Takes the first code of each method from a request body, so that a request is a single
     /// guess.
-    pub fn of_body(body: BTreeMap<String, TextList>) -> Self {
-        let code = |(method, TextList(codes)): (String, TextList)| {
+    pub fn of_body(body: BTreeMap<String, StringList>) -> Self {
+        let code = |(method, StringList(codes)): (String, StringList)| {
             let code = Zeroizing::new(codes.into_iter().next()?);
             Some(Zeroizing::new([&method, ":", code.as_str()].concat()))
         };

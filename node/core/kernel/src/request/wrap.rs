@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn wishes_are_read_as_clients_write_them() {
+    fn wrap_headers_are_parsed() {
         let wrap = |ttl_ms, format| Some(Wrap { ttl_ms, format });
         for (ttl, format, expected) in [
             ("", "", None),

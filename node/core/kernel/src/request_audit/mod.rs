@@ -165,7 +165,7 @@ impl<'a> AuditContext<'a> {
     pub(crate) async fn refuse(&self, error: Error) -> Error {
         match self.conclude(Err(error)).await {
             Err(error) => error,
-            Ok(_) => Error::internal("the audit log made an answer of a refusal"),
+            Ok(_) => Error::internal("auditing turned an error into a response"),
         }
     }
 

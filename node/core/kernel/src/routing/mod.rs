@@ -65,8 +65,8 @@ impl<'a> Location<'a> {
         table: &NamespaceTable,
         path: &'p str,
     ) -> (Arc<NamespaceRecord>, &'p str) {
-        let whole = self.full_path(path);
-        let (found, rest) = table.split(&whole);
+        let full_path = self.full_path(path);
+        let (found, rest) = table.split(&full_path);
         match found.filter(|found| found.below(&self.namespace.path).is_some()) {
             Some(namespace) => (namespace.clone(), &path[path.len() - rest.len()..]),
             None => (self.namespace.clone(), path),
@@ -80,8 +80,8 @@ impl<'a> Location<'a> {
         path: &str,
         operation: Operation,
     ) -> Result<Self, Error> {
-        let whole = [named, path].concat();
-        let (found, rest) = table.split(&whole);
+        let full_path = [named, path].concat();
+        let (found, rest) = table.split(&full_path);
         match found.filter(|found| found.path.starts_with(named)) {
             Some(namespace) => Ok(Self {
                 namespace: namespace.clone(),
@@ -90,7 +90,7 @@ impl<'a> Location<'a> {
                 mounts: None,
             }),
             None => {
-                let path = CanonicalPath::new(&whole, operation)?;
+                let path = CanonicalPath::new(&full_path, operation)?;
                 Ok(Self::in_root(Cow::Owned(path), !named.is_empty()))
             }
         }
@@ -130,8 +130,8 @@ pub fn namespace_bytes(kernel: &Kernel, named: &str, path: &str) -> usize {
     if table.is_empty() || (named.is_empty() && kernel.mounts.current().find(path).is_some()) {
         return 0;
     }
-    let whole = [named.as_str(), path].concat();
-    let (_, rest) = table.split(&whole);
+    let full_path = [named.as_str(), path].concat();
+    let (_, rest) = table.split(&full_path);
     path.len().saturating_sub(rest.len())
 }
 
@@ -208,16 +208,20 @@ pub const UNLOCK_PATH: &str = "sys/namespaces/api-lock/unlock";
 mod tests {
     use super::*;
 
-    /// THREATS row 39: one spelling is one namespace, and nothing means a namespace above.
+    /// CVE-2026-55775: `root` inside a namespace path must not resolve to the parent.
     #[test]
-    fn row_039_a_namespace_is_what_it_says_or_refused() {
+    fn a_namespace_name_is_canonical_or_refused() {
         for root in ["", "/", "root", "root/", "/root/"] {
             assert_eq!(check_name(root).unwrap(), "", "{root:?}");
         }
         for team in ["team", "team/", "/team", "/team/"] {
             assert_eq!(check_name(team).unwrap(), "team/");
         }
-        assert_eq!(check_name("team/root").unwrap(), "team/root/", "which is none: it has no name");
+        assert_eq!(
+            check_name("team/root").unwrap(),
+            "team/root/",
+            "only a leading `root` is special"
+        );
         for bad in ["..", ".", "//", "team//", "team//a", "team/..", "a/%2e%2e", "a\\..", "a\0"] {
             assert!(check_name(bad).is_err(), "{bad:?}");
         }

@@ -1,4 +1,4 @@
-//! The replicated map without the replication.
+//! An in-memory ledger without replication.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -35,50 +35,50 @@ struct Session {
     requests: BTreeMap<u64, (Bytes, Bytes, u64)>,
 }
 
-/// How many sessions an owner may have here.
+/// The session limit per owner.
 pub const SESSIONS_MAX: usize = 3;
 
-/// What goes wrong with the next call.
+/// Faults to inject into the next call.
 #[derive(Default)]
 pub struct Faults {
     pub barrier: Option<LedgerError>,
     pub commit: Option<LedgerError>,
-    /// The commit takes effect, but nobody hears of it.
+    /// The commit takes effect, but its reply is lost.
     pub lose_reply: bool,
-    /// The call never comes back.
+    /// The call never returns.
     pub hang_barrier: bool,
     pub hang_commit: bool,
 }
 
 type BeforeCommit = Box<dyn FnMut() + Send>;
 
-/// The replicated map without the replication.
+/// An in-memory ledger without replication.
 pub struct MemoryLedger {
     state: Mutex<Arc<State>>,
     pub now_ms: AtomicU64,
     pub faults: Mutex<Faults>,
-    /// Runs before a batch is applied: what a rival does meanwhile.
+    /// Runs before a batch is applied, to simulate a concurrent write.
     pub before_commit: Mutex<Option<BeforeCommit>>,
     pub barriers: AtomicU64,
     pub commits: AtomicU64,
     /// Whether writes may begin without a barrier.
     pub leads: AtomicBool,
-    /// Whether this node says that another leads.
+    /// Whether this node reports that it is a follower.
     pub follows: AtomicBool,
-    /// What this node still sees, until its next barrier.
+    /// The stale state that this node sees until its next read barrier.
     behind: Mutex<Option<Arc<State>>>,
     entry_bytes: Mutex<Vec<usize>>,
 }
 
 impl MemoryLedger {
-    /// The ids of the keys that spell names: the first byte of each.
+    /// The IDs of the path keys in use: the first byte of each encrypted name.
     pub fn name_key_ids(&self) -> BTreeSet<u8> {
         let state = self.state.lock().unwrap();
         let names = state.rows.keys().filter_map(|key| key.segments.get(2)?.first().copied());
         names.filter(|id| *id != 0).collect()
     }
 
-    /// The rows that have sealed names, with their revisions.
+    /// The rows that have encrypted names, with their revisions.
     pub fn named_rows(&self) -> BTreeMap<Key, u64> {
         let state = self.state.lock().unwrap();
         let is_named = |key: &Key| key.segments.get(2).is_some_and(|name| name[0] != 0);
@@ -107,7 +107,8 @@ impl MemoryLedger {
         }
     }
 
-    /// Runs what another node does, which this one does not see before its next barrier.
+    /// Runs `elsewhere` as if on another node. This node sees its writes after the next read
+    /// barrier.
     pub fn unseen<T>(&self, elsewhere: impl FnOnce() -> T) -> T {
         let before = self.state.lock().unwrap().clone();
         let done = elsewhere();
@@ -115,7 +116,7 @@ impl MemoryLedger {
         done
     }
 
-    /// Every byte that a disk would hold.
+    /// All bytes that would be on disk.
     pub fn all_bytes(&self) -> Vec<u8> {
         let state = self.state.lock().unwrap();
         let mut all = Vec::new();
@@ -132,7 +133,7 @@ impl MemoryLedger {
         all
     }
 
-    /// Begins another epoch with the rows as they are, as a restore of a backup made just now.
+    /// Starts a new epoch with the same rows, like the restore of a current backup.
     pub fn restore(&self) {
         let mut state = self.state.lock().unwrap();
         let state = Arc::make_mut(&mut state);
@@ -269,7 +270,7 @@ impl State {
         if key.segments.get(1).is_none_or(|mount| **mount == MountId::CORE.0) {
             self.core_revision = revision;
         }
-        // From the row upwards, each directory changes as long as its child appears or goes.
+        // A directory changes if a child appears or disappears, which may propagate to its parent.
         let is_put = value.is_some();
         let mut changes = match value {
             Some(value) => self.rows.insert(key.clone(), Row { value, revision }).is_none(),
@@ -339,8 +340,8 @@ impl Ledger for MemoryLedger {
             return Box::pin(ready(Err(error)));
         }
         let committed = self.apply(batch);
-        let heard = if lose_reply { Err(LedgerError::OutcomeUnknown) } else { committed };
-        Box::pin(ready(heard))
+        let reply = if lose_reply { Err(LedgerError::OutcomeUnknown) } else { committed };
+        Box::pin(ready(reply))
     }
 }
 

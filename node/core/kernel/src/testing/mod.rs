@@ -18,12 +18,12 @@ pub use ledger::{MemoryLedger, SESSIONS_MAX};
 
 const START_MS: u64 = 1_521_685_466_945;
 
-/// Time that passes only when a test says so, randomness from a counter.
+/// A manual clock, counter-based randomness and a manual task queue.
 #[derive(Default)]
 pub struct World {
     counter: AtomicU64,
     pub out_of_time: AtomicBool,
-    /// What [`Clock::monotonic`] tells.
+    /// The value of [`Clock::monotonic`].
     pub monotonic_ms: AtomicU64,
     /// The wall clock follows the time of this ledger.
     ledger: Option<Arc<MemoryLedger>>,
@@ -44,7 +44,7 @@ impl World {
         Ports { clock: self.clone(), rng: self.clone(), spawn: self.clone() }
     }
 
-    /// Runs whatever was started since, as far as it comes without waiting. False where nothing was.
+    /// Polls each newly spawned task once, then drops it. Returns whether there were any.
     pub fn run_tasks(&self) -> bool {
         let tasks = std::mem::take(&mut *self.tasks.lock().unwrap());
         let any = !tasks.is_empty();
@@ -91,7 +91,7 @@ impl Spawn for World {
     }
 }
 
-/// The keys of a cluster that is not made yet.
+/// The barrier of a cluster that is not initialized yet.
 pub fn new_barrier(ledger: &Arc<MemoryLedger>, ports: &Ports) -> NewBarrier {
     let key = SealKey::new(SecretKey::fill_with(|key| *key = [7; 32]));
     let recipient = NewRecipient { kind: "static".into(), shares: 1, threshold: 1, key };
@@ -113,7 +113,10 @@ pub fn finish<F: Future>(future: F) -> F::Output {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return output;
         }
-        assert!(woken.0.swap(false, Ordering::Relaxed), "nothing in these tests waits for ever");
+        assert!(
+            woken.0.swap(false, Ordering::Relaxed),
+            "the future is pending and nothing will wake it"
+        );
     }
 }
 

@@ -18,9 +18,9 @@ pub struct Caller {
     pub record: Arc<TokenRecord>,
 }
 
-/// Checks the token and every ancestor in the request's own view; their rows become conditions of
-/// the commit, so that a token revoked meanwhile cannot win. An unknown, a revoked and an
-/// expired token get the same error.
+/// Checks the token and every ancestor in the request's view. Their rows become conditions of the
+/// commit, so a concurrent revocation makes it fail. Unknown, revoked and expired tokens get the
+/// same error.
 pub(crate) fn authenticate(
     barrier: &Barrier,
     tx: &mut Transaction,

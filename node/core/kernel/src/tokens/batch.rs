@@ -13,13 +13,14 @@ const PREFIX: &str = "hvb.";
 /// Authenticated with the token. A new format needs a new value.
 const FORMAT: &[u8] = b"conclave batch token 1";
 
-pub(super) fn seal(
+pub(super) fn encrypt(
     barrier: &Barrier,
     ports: &Ports,
     record: &TokenRecord,
 ) -> Result<Zeroizing<String>, Error> {
-    let sealed = stateless::seal(barrier, ports, FORMAT, Zeroizing::new(record.encode_to_vec()))?;
-    let text = Zeroizing::new(format!("{PREFIX}{}", *sealed));
+    let ciphertext =
+        stateless::encrypt(barrier, ports, FORMAT, Zeroizing::new(record.encode_to_vec()))?;
+    let text = Zeroizing::new(format!("{PREFIX}{}", *ciphertext));
     if text.len() > BATCH_TEXT_BYTES_MAX {
         return Err(Error::invalid(format!(
             "the batch token would have {} bytes, the limit is {BATCH_TEXT_BYTES_MAX}; use fewer \
@@ -31,9 +32,9 @@ pub(super) fn seal(
 }
 
 /// Decrypts a batch token. `None` unless this cluster issued it.
-pub(super) fn open(barrier: &Barrier, text: &str) -> Option<TokenRecord> {
-    let opened = stateless::open(barrier, FORMAT, text.strip_prefix(PREFIX)?)?;
-    let record = TokenRecord::decode(opened.record.as_slice()).ok()?;
+pub(super) fn decrypt(barrier: &Barrier, text: &str) -> Option<TokenRecord> {
+    let decrypted = stateless::decrypt(barrier, FORMAT, text.strip_prefix(PREFIX)?)?;
+    let record = TokenRecord::decode(decrypted.record.as_slice()).ok()?;
     (record.kind() == Kind::Batch).then_some(record)
 }
 
@@ -55,28 +56,27 @@ mod tests {
         }
     }
 
-    /// THREATS row 30: a forged blob.
     #[test]
-    fn row_030_no_bit_of_a_batch_token_can_be_changed() {
+    fn a_modified_or_truncated_batch_token_is_rejected() {
         let fixture = Fixture::default();
-        let text = seal(&fixture.barrier, &fixture.ports, &record()).unwrap();
-        assert_eq!(open(&fixture.barrier, &text), Some(record()));
+        let text = encrypt(&fixture.barrier, &fixture.ports, &record()).unwrap();
+        assert_eq!(decrypt(&fixture.barrier, &text), Some(record()));
         let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX).unwrap()).unwrap();
         for at in 0..bytes.len() * 8 {
             let mut forged = bytes.clone();
             forged[at / 8] ^= 1 << (at % 8);
             let forged = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(forged));
-            assert_eq!(open(&fixture.barrier, &forged), None, "bit {at}");
+            assert_eq!(decrypt(&fixture.barrier, &forged), None, "bit {at}");
         }
         for length in 0..text.len() {
-            assert_eq!(open(&fixture.barrier, &text[..length]), None, "{length} bytes of it");
+            assert_eq!(decrypt(&fixture.barrier, &text[..length]), None, "{length} bytes of it");
         }
     }
 
     #[test]
-    fn no_two_batch_tokens_are_the_same_and_none_is_too_long() {
+    fn batch_tokens_are_unique_and_bounded_in_size() {
         let fixture = Fixture::default();
-        let make = |record: &TokenRecord| seal(&fixture.barrier, &fixture.ports, record);
+        let make = |record: &TokenRecord| encrypt(&fixture.barrier, &fixture.ports, record);
         assert_ne!(make(&record()).unwrap(), make(&record()).unwrap());
         let long = TokenRecord { display_name: "x".repeat(BATCH_TEXT_BYTES_MAX), ..record() };
         assert!(make(&long).is_err());

@@ -66,7 +66,7 @@ pub struct NewToken {
 
 impl NewToken {
     /// Applies the default and maximum TTL of the issuing mount.
-    pub fn given_at(mut self, mount: &MountRecord, settings: &Settings) -> Self {
+    pub fn with_mount_ttls(mut self, mount: &MountRecord, settings: &Settings) -> Self {
         self.max_ttl_ms = tighter(self.max_ttl_ms, mount.max_ttl_ms(settings));
         if self.ttl_ms == 0 && !self.policies.iter().any(|policy| policy == ROOT_POLICY) {
             self.ttl_ms = mount.default_ttl_ms(settings).min(self.max_ttl_ms);
@@ -145,7 +145,7 @@ pub fn create(
     };
     check_ancestors(tx, &record, now_ms)?;
     if is_batch {
-        let text = batch::seal(barrier, ports, &record)?;
+        let text = batch::encrypt(barrier, ports, &record)?;
         return Ok(CreatedToken { text, record, warnings });
     }
     let is_chosen = new.text.is_some();
@@ -320,27 +320,27 @@ mod tests {
     }
 
     #[test]
-    fn times_are_capped_by_the_nearest_bound() {
+    fn ttls_are_capped_by_the_tightest_limit() {
         let wide = TtlLimits { max_ttl_ms: 100, explicit_end_ms: None, end_ms: None };
-        assert_eq!(cap(&wide, 0, 0), (100, 0), "the default is no wish");
+        assert_eq!(cap(&wide, 0, 0), (100, 0), "the default causes no warning");
         assert_eq!(cap(&wide, 50, 0), (50, 0));
         assert_eq!(cap(&wide, 500, 0), (100, 1));
-        assert_eq!(cap(&wide, 500, 70), (70, 0), "a period is what counts");
+        assert_eq!(cap(&wide, 500, 70), (70, 0), "the period overrides the TTL");
         let near = TtlLimits { explicit_end_ms: Some(1030), end_ms: Some(1060), ..wide };
         assert_eq!(cap(&near, 50, 0), (30, 1));
-        assert_eq!(cap(&near, 50, 70), (30, 1), "even a periodic token has an explicit end");
+        assert_eq!(cap(&near, 50, 70), (30, 1), "the explicit maximum caps a period");
         let renewal = TtlLimits { max_ttl_ms: 100, explicit_end_ms: None, end_ms: Some(1060) };
         assert_eq!(cap(&renewal, 90, 0), (60, 1));
-        assert_eq!(cap(&renewal, 90, 90), (90, 0), "a period knows no end");
+        assert_eq!(cap(&renewal, 90, 90), (90, 0), "the maximum TTL does not end a periodic token");
     }
 
     #[test]
-    fn zero_bounds_nothing() {
+    fn zero_means_unlimited() {
         assert_eq!([tighter(0, 0), tighter(0, 5), tighter(5, 0), tighter(5, 3)], [0, 5, 5, 3]);
     }
 
     #[test]
-    fn policies_are_sorted_and_root_stands_alone() {
+    fn policies_are_sorted_and_root_replaces_all_others() {
         let policies = |names: &[&str], no_default_policy: bool| {
             let names: Vec<_> = names.iter().map(|name| (*name).to_owned()).collect();
             derive_policies(&names, !no_default_policy)

@@ -23,6 +23,9 @@ mod store;
 pub mod tidy;
 mod wrapping_jwt;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::deprecated::visit;
 pub(crate) use authenticate::{
     Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id,
 };
@@ -35,7 +38,7 @@ pub use record::{Kind, TokenRecord};
 pub use role::RoleRecord;
 pub use store::{
     delete, delete_role, find, find_by_accessor, hash, load, load_role, put, put_role,
-    revoke_alone, visit, visit_all,
+    revoke_alone, visit_all,
 };
 pub(crate) use wrapping_jwt::{Claims as JwtClaims, sign as sign_jwt};
 

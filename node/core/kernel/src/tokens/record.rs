@@ -191,7 +191,6 @@ pub(crate) struct AccessorRecord {
 mod tests {
     use super::*;
 
-    /// The layouts on disk: a change here locks everybody out.
     #[test]
     fn golden_layouts() {
         let mut record = TokenRecord {
@@ -238,11 +237,11 @@ mod tests {
     }
 
     #[test]
-    fn time_ends_a_token_and_what_hangs_on_it() {
+    fn expiry_invalidates_a_token_and_its_children() {
         let record = TokenRecord { expires_ms: 10, ..TokenRecord::default() };
         assert!(record.lives(9) && !record.lives(10) && !record.keeps_children_valid(10));
         let alone = TokenRecord { revoked_alone: true, ..record };
-        assert!(!alone.lives(9) && alone.keeps_children_valid(10), "its children go on");
+        assert!(!alone.lives(9) && alone.keeps_children_valid(10), "its children stay valid");
         assert!(TokenRecord::default().lives(u64::MAX));
     }
 }

@@ -17,10 +17,14 @@ use zeroize::Zeroizing;
 use super::STATELESS_BYTES_MAX;
 use crate::Error;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::deprecated::{Opened, open, seal};
+
 const SALT_BYTES: usize = 32;
 
 /// A decrypted credential.
-pub struct Opened {
+pub struct Decrypted {
     /// Unique to this credential.
     pub salt: [u8; SALT_BYTES],
     /// The record.
@@ -28,7 +32,7 @@ pub struct Opened {
 }
 
 /// Encrypts a record. `kind` must be unique to its purpose and never change.
-pub fn seal(
+pub fn encrypt(
     barrier: &Barrier,
     ports: &Ports,
     kind: &[u8],
@@ -42,17 +46,17 @@ pub fn seal(
 }
 
 /// Decrypts a credential. `None` unless this cluster created it with this kind.
-pub fn open(barrier: &Barrier, kind: &[u8], text: &str) -> Option<Opened> {
+pub fn decrypt(barrier: &Barrier, kind: &[u8], text: &str) -> Option<Decrypted> {
     if text.len() > STATELESS_BYTES_MAX {
         return None;
     }
     let bytes = Zeroizing::new(URL_SAFE_NO_PAD.decode(text).ok()?);
-    let (salt, sealed) = bytes.split_first_chunk::<SALT_BYTES>()?;
-    let mut record = Zeroizing::new(sealed.to_vec());
+    let (salt, ciphertext) = bytes.split_first_chunk::<SALT_BYTES>()?;
+    let mut record = Zeroizing::new(ciphertext.to_vec());
     let key = key(barrier, salt);
     let length = key.open_in_place(nonce(), Aad::from(kind), &mut record).ok()?.len();
     record.truncate(length);
-    Some(Opened { salt: *salt, record })
+    Some(Decrypted { salt: *salt, record })
 }
 
 fn key(barrier: &Barrier, salt: &[u8]) -> LessSafeKey {
@@ -60,7 +64,7 @@ fn key(barrier: &Barrier, salt: &[u8]) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*key).expect("a keyed hash has 32 bytes"))
 }
 
-/// Each key seals one message.
+/// Each key encrypts one message.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }
@@ -71,14 +75,14 @@ mod tests {
     use crate::testing::Fixture;
 
     #[test]
-    fn one_kind_of_text_never_opens_as_another() {
+    fn one_kind_of_credential_never_decrypts_as_another() {
         let fixture = Fixture::default();
         let record = || Zeroizing::new(b"record".to_vec());
-        let text = seal(&fixture.barrier, &fixture.ports, b"a", record()).unwrap();
-        let opened = open(&fixture.barrier, b"a", &text).unwrap();
-        assert_eq!(opened.record.as_slice(), b"record");
-        assert!(open(&fixture.barrier, b"b", &text).is_none());
-        let other = seal(&fixture.barrier, &fixture.ports, b"a", record()).unwrap();
-        assert_ne!(open(&fixture.barrier, b"a", &other).unwrap().salt, opened.salt);
+        let text = encrypt(&fixture.barrier, &fixture.ports, b"a", record()).unwrap();
+        let decrypted = decrypt(&fixture.barrier, b"a", &text).unwrap();
+        assert_eq!(decrypted.record.as_slice(), b"record");
+        assert!(decrypt(&fixture.barrier, b"b", &text).is_none());
+        let other = encrypt(&fixture.barrier, &fixture.ports, b"a", record()).unwrap();
+        assert_ne!(decrypt(&fixture.barrier, b"a", &other).unwrap().salt, decrypted.salt);
     }
 }

@@ -23,7 +23,7 @@ pub fn find(
     tx: &mut Transaction,
     text: &str,
 ) -> Result<Option<([u8; 32], TokenRecord)>, Error> {
-    if let Some(record) = batch::open(barrier, text) {
+    if let Some(record) = batch::decrypt(barrier, text) {
         return Ok(Some((barrier.keyed_hash(HashPurpose::Token, text.as_bytes()), record)));
     }
     let inner = wrapping_jwt::verify(tx, text)?;
@@ -125,8 +125,8 @@ pub async fn visit_all(
 ) -> Result<(), Error> {
     let mut mark = None;
     loop {
-        let piece = tx.survey_piece(&rows::tokens(), mark.as_ref(), READ_BATCH);
-        let (names, next) = piece.map_err(errors::from_barrier)?;
+        let page = tx.scan_page(&rows::tokens(), mark.as_ref(), READ_BATCH);
+        let (names, next) = page.map_err(errors::from_barrier)?;
         read_each(barrier, tx, &names, |tx, name| {
             if let Some(hash) = rows::decode_hash(name)
                 && let Some(token) = load(tx, &hash)?
@@ -143,26 +143,4 @@ pub async fn visit_all(
             return Ok(());
         }
     }
-}
-
-/// Tokens that [`visit`] examines.
-const SURVEY_MAX: usize = 100_000;
-
-/// Visits the valid tokens of the namespace. Returns a warning if there were too many; prefer
-/// [`visit_all`].
-pub fn visit(
-    tx: &mut Transaction,
-    now_ms: u64,
-    mut show: impl FnMut(&[u8; 32], TokenRecord),
-) -> Result<Option<String>, Error> {
-    let found = tx.survey(&rows::tokens(), SURVEY_MAX).map_err(errors::from_barrier)?;
-    for hash in found.names.iter().filter_map(|name| rows::decode_hash(name)) {
-        let Some(token) = load(tx, &hash)? else { continue };
-        if token.has_accessor() && token.is_of(tx) && is_valid(tx, &token, now_ms)? {
-            show(&hash, token);
-        }
-    }
-    Ok(found
-        .more
-        .then(|| format!("only the first {SURVEY_MAX} tokens were examined; tidy the token store")))
 }

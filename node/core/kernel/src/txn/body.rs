@@ -1,22 +1,20 @@
 //! The request and response of `sys/txn`.
 
+use conclave_mount::BodyFields;
 use conclave_mount::fields::{Object, present};
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
 use crate::{Error, Operation};
 
-pub(super) const FIELDS: BodyFields = BodyFields::of::<Body>(&[
-    word("operations", "Up to 128 objects with `op`, `path`, and optionally `data` and `cas`.")
-        .required(),
-    word("dry_run", "Return the results without committing."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// Up to 128 objects with `op`, `path`, and optionally `data` and `cas`.
     #[serde(default)]
+    #[schemars(with = "Vec<serde_json::Value>", !default)]
     operations: Vec<Box<RawValue>>,
+    /// Return the results without committing.
     #[serde(default)]
     dry_run: bool,
 }
@@ -51,7 +49,7 @@ pub(super) fn parse(request: &conclave_mount::Request) -> Result<(Vec<Step>, boo
     let Object(Body { operations, dry_run }) = request.parse()?;
     // A misspelled `dry_run` must not commit.
     let fields: std::collections::BTreeMap<String, &RawValue> = request.parse()?;
-    if !fields.keys().all(|name| FIELDS.reads(name)) {
+    if !fields.keys().all(|name| BodyFields::schema::<Body>().reads(name)) {
         return Err(Error::invalid(
             "unknown field: a transaction has only 'operations' and 'dry_run'",
         ));

@@ -16,12 +16,12 @@ use conclave_mount::Transactional;
 use crate::authorization::Permit;
 use crate::call::Call;
 use crate::canonical::CanonicalPath;
+use crate::endpoint::{Context, Endpoint, post};
 use crate::engine_call::{self, FollowUp};
 use crate::login::SecondFactor;
 use crate::mounts::{MountRecord, MountStorage};
 use crate::quotas::Quotas;
 use crate::request::PassCodes;
-use crate::router::{Context, Endpoint, post};
 use crate::routing::Target;
 use crate::{Error, ErrorCode, Kernel, Request, Response, Token, authorization, errors};
 use body::{Results, Step, StepResult};
@@ -31,7 +31,7 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         post("sys/txn", "Read, write and delete several secrets atomically.", commit)
             .concurrent()
-            .takes(&[body::FIELDS]),
+            .body::<body::Body>(),
     ]
 }
 

@@ -13,12 +13,15 @@ use std::sync::Arc;
 use futures::stream::BoxStream;
 use futures::{StreamExt, TryStreamExt};
 
+use crate::endpoint::{Context, Endpoint, get};
 use crate::events::WatchEvent;
 use crate::quotas::Quotas;
-use crate::router::{Context, Endpoint, get};
 use crate::{Error, ErrorCode, Kernel, Request, Response, errors, pipeline, routing};
 use watcher::Watcher;
 
+#[doc(hidden)]
+#[expect(deprecated, reason = "a released path")]
+pub use crate::deprecated::subscribe;
 pub use hub::Hub;
 
 /// The batches of a watch. It ends only after an error.
@@ -41,16 +44,6 @@ pub fn routes() -> Vec<Endpoint> {
     vec![
         get("sys/events/subscribe/*type", "Stream the changes to secrets.", refuse_unary).streams(),
     ]
-}
-
-/// [`subscribe_with_quotas`] with counters of its own, which limit nothing.
-#[deprecated = "use `subscribe_with_quotas`"]
-pub async fn subscribe(
-    kernel: &Arc<Kernel>,
-    hub: &Arc<Hub>,
-    request: Request,
-) -> Result<WatchStream, Error> {
-    subscribe_with_quotas(kernel, hub, &Quotas::default(), request).await
 }
 
 /// Authorizes and audits a request for `sys/events/subscribe/TYPE`, and starts its stream. The

@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_comes_back_as_it_was() {
+    fn a_response_round_trips() {
         let response = Response {
             data: Some(Bytes::from_static(br#"{"b":"\u00e9", "a":1.50}"#)),
             auth: Some(Bytes::from_static(br#"{"client_token":"t"}"#)),

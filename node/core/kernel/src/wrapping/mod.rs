@@ -25,7 +25,7 @@ pub use unwrap::{WrappingToken, not_valid};
 pub use wrap::rewrap;
 pub(crate) use wrap::{check_target, placeholder, wrap_if_requested};
 
-/// Wraps what a client sends.
+/// The route that wraps client-supplied data.
 const WRAP_PATH: &str = "sys/wrapping/wrap";
 
 /// Runs an operation on `cubbyhole/response` of the token with this hash.

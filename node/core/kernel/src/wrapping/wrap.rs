@@ -66,7 +66,7 @@ pub(crate) async fn wrap_if_requested(
         // A signature would make client data look as if the cluster had produced it.
         wrap.format = WrapFormat::Token;
     }
-    let sealing = Wrapping {
+    let wrapping = Wrapping {
         wrap,
         path,
         wrapped_accessor: &accessor_in(&response),
@@ -74,28 +74,28 @@ pub(crate) async fn wrap_if_requested(
         response: &envelope::write(&call.request.id, &response)?,
     };
     // Boxed to keep the future of unwrapped requests small.
-    Box::pin(store(kernel, call, sealing, tx)).await
+    Box::pin(store(kernel, call, wrapping, tx)).await
 }
 
 /// Moves a response to a new wrapping token, with the original TTL or a shorter requested one.
 pub async fn rewrap(
     kernel: &Kernel,
     call: &Call<'_>,
-    closed: WrappingToken,
+    token: WrappingToken,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let (ttl_ms, path) = (closed.record.ttl_ms, closed.record.path.clone());
-    let response = closed.take(kernel, tx).await?;
+    let (ttl_ms, path) = (token.record.ttl_ms, token.record.path.clone());
+    let response = token.take(kernel, tx).await?;
     let wrap = call.request.wrap.unwrap_or(Wrap { ttl_ms, format: WrapFormat::Token });
     let inner = envelope::read(&response)?;
-    let sealing = Wrapping {
+    let wrapping = Wrapping {
         wrap: Wrap { ttl_ms: ttl_ms.min(wrap.ttl_ms), ..wrap },
         path: &path,
         wrapped_accessor: &accessor_in(&inner),
         lease_id: &inner.lease_id,
         response: &response,
     };
-    store(kernel, call, sealing, tx).await
+    store(kernel, call, wrapping, tx).await
 }
 
 /// A wrapping token for a response that does not exist yet.
@@ -105,23 +105,23 @@ pub(crate) async fn placeholder(
     ttl_ms: u64,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let sealing = Wrapping {
+    let wrapping = Wrapping {
         wrap: Wrap { ttl_ms, format: WrapFormat::Token },
         path: call.location.path.as_str(),
         wrapped_accessor: "",
         lease_id: "",
         response: &envelope::write(&call.request.id, &Response::empty())?,
     };
-    store(kernel, call, sealing, tx).await
+    store(kernel, call, wrapping, tx).await
 }
 
 async fn store(
     kernel: &Kernel,
     call: &Call<'_>,
-    sealing: Wrapping<'_>,
+    wrapping: Wrapping<'_>,
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
-    let Wrapping { wrap, path, wrapped_accessor, lease_id, response } = sealing;
+    let Wrapping { wrap, path, wrapped_accessor, lease_id, response } = wrapping;
     let new = NewToken {
         policies: vec![WRAPPING_POLICY.into()],
         no_default_policy: true,
@@ -133,25 +133,25 @@ async fn store(
         wraps: true,
         ..NewToken::default()
     };
-    let made = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
-    if !call.permit.may_wrap(made.record.ttl_ms) {
+    let created = tokens::create(&kernel.barrier, &kernel.ports, tx, new, call.now_ms)?;
+    if !call.permit.may_wrap(created.record.ttl_ms) {
         return Err(errors::permission_denied());
     }
-    let hash = tokens::hash(&kernel.barrier, &made.text)
+    let hash = tokens::hash(&kernel.barrier, &created.text)
         .ok_or_else(|| Error::internal("a wrapping token cannot be looked up"))?;
     let body = json!({ "response": response }).to_string();
     cubbyhole(kernel, &hash, Operation::Write, body.into(), tx).await?;
     let wall = kernel.wall_time(call.now_ms);
     let token = match wrap.format {
-        WrapFormat::Token => made.text,
+        WrapFormat::Token => created.text,
         WrapFormat::Jwt => {
             let wall_ms = kernel.wall_ms();
             let claims = JwtClaims {
                 accessor: wrapped_accessor.into(),
                 addr: leader_address(kernel).await?.into(),
-                exp: wall_ms.saturating_add(made.record.ttl_ms) / 1000,
+                exp: wall_ms.saturating_add(created.record.ttl_ms) / 1000,
                 iat: wall_ms / 1000,
-                jti: made.text.as_str().into(),
+                jti: created.text.as_str().into(),
                 ..JwtClaims::default()
             };
             tokens::sign_jwt(tx, &claims)?
@@ -159,9 +159,9 @@ async fn store(
     };
     let info = WrapInfo {
         token: token.as_str().into(),
-        accessor: made.record.accessor.into(),
-        ttl: made.record.ttl_ms / 1000,
-        creation_time: wall.format(made.record.created_ms).into(),
+        accessor: created.record.accessor.into(),
+        ttl: created.record.ttl_ms / 1000,
+        creation_time: wall.format(created.record.created_ms).into(),
         creation_path: path.into(),
         wrapped_accessor: wrapped_accessor.into(),
     };
@@ -170,7 +170,7 @@ async fn store(
     Ok(Response {
         wrap_info: Some(info.into()),
         lease_id: lease_id.into(),
-        warnings: made.warnings,
+        warnings: created.warnings,
         ..Response::default()
     })
 }

@@ -15,7 +15,7 @@ use conclave_barrier::ledger::LedgerError;
 use conclave_core::Core;
 use conclave_core::testing::{Bench, assert_invalid, code, parsed, parsed_or_null};
 use conclave_engines::{Cubbyhole, Kv};
-use conclave_kernel::audit_devices::{AuditPlaces, WantedDevice};
+use conclave_kernel::audit_devices::{AuditSinks, WantedDevice};
 use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::mounts::EngineRegistry;
 use conclave_kernel::request::{Idempotency, IdempotencyKey, Wrap, WrapFormat};
@@ -42,7 +42,7 @@ impl MemoryDevices {
     }
 }
 
-impl AuditPlaces for MemoryDevices {
+impl AuditSinks for MemoryDevices {
     fn node(&self) -> Option<&str> {
         Some("node-1")
     }

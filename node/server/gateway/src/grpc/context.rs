@@ -8,8 +8,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_core as core;
 use conclave_core::{
-    CanonicalPath, Idempotency, Operation, PassCodes, ReadLevel, RequestNumber, Standing, Token,
-    Wrap,
+    CanonicalPath, Idempotency, Operation, PassCodes, RateLimitStatus, ReadLevel, RequestNumber,
+    Token, Wrap,
 };
 use conclave_proto::v1;
 use http::HeaderMap;
@@ -32,7 +32,7 @@ pub(super) struct Context {
     wrap: Option<Wrap>,
     codes: PassCodes,
     time_limit: Option<Duration>,
-    quota_status: Arc<OnceLock<Standing>>,
+    quota_status: Arc<OnceLock<RateLimitStatus>>,
     pub(super) permit: Arc<Permit>,
 }
 

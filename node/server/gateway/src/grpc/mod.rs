@@ -14,7 +14,7 @@ mod watch;
 
 use std::sync::{Arc, OnceLock};
 
-use conclave_core::Standing;
+use conclave_core::RateLimitStatus;
 use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_server::{self, KvServer};
@@ -66,7 +66,7 @@ struct CallState {
     peer: Peer,
     permit: Arc<Permit>,
     /// Set by the handler once it has checked the rate limit quota.
-    quota_status: Arc<OnceLock<Standing>>,
+    quota_status: Arc<OnceLock<RateLimitStatus>>,
 }
 
 impl GrpcApi {
@@ -118,7 +118,7 @@ impl GrpcApi {
         &self,
         request: Request<RequestBody>,
         peer: Peer,
-        quota_status: &Arc<OnceLock<Standing>>,
+        quota_status: &Arc<OnceLock<RateLimitStatus>>,
     ) -> Result<Response<Body>, ApiError> {
         if request.uri().path().starts_with("/grpc.") {
             return Box::pin(self.standard.serve(request)).await;

@@ -18,7 +18,7 @@ mod web_socket;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_core::{Standing, check_namespace};
+use conclave_core::{RateLimitStatus, check_namespace};
 use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -135,7 +135,7 @@ impl HttpApi {
         peer: Peer,
         origin: &Origin,
         route: &mut &'static str,
-        quota_status: &mut Option<Standing>,
+        quota_status: &mut Option<RateLimitStatus>,
     ) -> Result<Response<ResponseBody>, ApiError> {
         if matches!(*request.method(), Method::GET | Method::HEAD)
             && let Some(page) =

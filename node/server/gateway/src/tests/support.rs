@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_core::{Error, ErrorCode, Idempotency, Operation, Request, Response, Standing};
+use conclave_core::{Error, ErrorCode, Idempotency, Operation, RateLimitStatus, Request, Response};
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use std::future::ready;
 
@@ -292,13 +292,13 @@ impl Service for FakeService {
         _: Option<IpAddr>,
         _: &dyn Fn() -> Option<conclave_core::Token>,
         may_be_exempt: &dyn Fn() -> bool,
-    ) -> Option<Standing> {
+    ) -> Option<RateLimitStatus> {
         let is_exempt = ["sys/leader", "echo/exempt", "tenant/echo/exempt"].contains(&path);
         let path = if is_exempt && !may_be_exempt() { "limited/a" } else { path };
         let rest = path.strip_prefix("echo/").unwrap_or(path).strip_prefix("limited/")?;
         let allowed = self.quota_used.fetch_add(1, Ordering::SeqCst) == 0;
         let (remaining, retry_after_s) = (0, if allowed { 0 } else { 7 });
-        Some(Standing {
+        Some(RateLimitStatus {
             allowed,
             shown: rest == "shown",
             limit: 1,

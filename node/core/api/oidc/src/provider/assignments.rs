@@ -1,12 +1,12 @@
 //! `identity/oidc/assignment`: who may log in to a client.
 
 use conclave_barrier::Transaction;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Object, StringList};
 use conclave_policy::IdentityView;
 use prost::Message;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -47,7 +47,7 @@ pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     refuse_built_in("modification", &name)?;
     let Object(Body { entity_ids, group_ids }) = cx.request.parse()?;
     let mut assignment: AssignmentRecord = store::load(cx.tx, &name)?.unwrap_or_default();
-    let ids = |TextList(ids): TextList| {
+    let ids = |StringList(ids): StringList| {
         let mut ids: Vec<_> = ids.iter().map(|id| id.to_lowercase()).collect();
         ids.sort_unstable();
         ids.dedup();
@@ -107,22 +107,18 @@ pub(super) fn admit(
     Ok(false)
 }
 
-pub(super) const ASSIGNMENT: BodyFields = BodyFields::of::<Body>(&[
-    word("entity_ids", "IDs of the allowed entities."),
-    word("group_ids", "IDs of the allowed groups."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    entity_ids: Option<TextList>,
-    group_ids: Option<TextList>,
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// IDs of the allowed entities.
+    entity_ids: Option<StringList>,
+    /// IDs of the allowed groups.
+    group_ids: Option<StringList>,
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let assignment =

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeSet;
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, identity};
-use conclave_mount::fields::{Object, Whole, present};
-use conclave_mount::{BodyFields, Operation, word};
+use conclave_mount::Operation;
+use conclave_mount::fields::{Integer, Object, present};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -48,7 +49,7 @@ pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
     let now_ms = cx.call.now_ms;
     let age_s = (now_ms / 1000).saturating_sub(cx.caller()?.record.created_ms / 1000);
     let logged_in_s = (cx.kernel.wall_ms() / 1000).saturating_sub(age_s);
-    if params.max_age.is_some_and(|Whole(max_s)| age_s > max_s) {
+    if params.max_age.is_some_and(|Integer(max_s)| age_s > max_s) {
         return refuse("max_age_violation", "active re-authentication is required by max_age");
     }
     let code = Code {
@@ -65,38 +66,36 @@ pub(super) fn authorize(cx: &mut Context<'_>) -> Result<Response, Error> {
         epoch: cx.tx.view().epoch(),
         namespace: cx.call.location.namespace.id.clone(),
     };
-    let code = code.seal(&cx.kernel.barrier, &cx.kernel.ports)?;
+    let code = code.encrypt(&cx.kernel.barrier, &cx.kernel.ports)?;
     Response::json(&json!({"code": code, "state": params.state}))
 }
 
-pub(super) const AUTHORIZE: BodyFields = BodyFields::of::<AuthorizeRequest>(&[
-    word("client_id", "The client ID.").required(),
-    word("redirect_uri", "Redirect URI, exactly as registered for the client.").required(),
-    word("response_type", "`code`.").required(),
-    word("scope", "Space-separated scopes, including `openid`.").required(),
-    word("state", "Opaque value that is returned unchanged."),
-    word("nonce", "Value to include in the ID token."),
-    word("max_age", "Maximum time since the user logged in, in seconds."),
-    word("code_challenge", "PKCE code challenge (RFC 7636)."),
-    word("code_challenge_method", "`S256` or `plain`. Defaults to `plain`."),
-    word("request", "Not supported: must be absent."),
-    word("request_uri", "Not supported: must be absent."),
-]);
-
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
-struct AuthorizeRequest {
+#[schemars(extend("required" = ["client_id", "redirect_uri", "response_type", "scope"]))]
+pub(super) struct AuthorizeRequest {
+    /// The client ID.
     client_id: String,
+    /// Redirect URI, exactly as registered for the client.
     redirect_uri: String,
+    /// `code`.
     response_type: String,
+    /// Space-separated scopes, including `openid`.
     scope: String,
+    /// Opaque value that is returned unchanged.
     state: String,
+    /// Value to include in the ID token.
     nonce: String,
+    /// Maximum time since the user logged in, in seconds.
     #[serde(deserialize_with = "present")]
-    max_age: Option<Whole>,
+    max_age: Option<Integer>,
+    /// PKCE code challenge (RFC 7636).
     code_challenge: String,
+    /// `S256` or `plain`. Defaults to `plain`.
     code_challenge_method: String,
+    /// Not supported: must be absent.
     request: Option<Value>,
+    /// Not supported: must be absent.
     request_uri: Option<Value>,
 }
 
@@ -128,7 +127,7 @@ impl AuthorizeRequest {
             "" => return refuse(INVALID_REQUEST, "response_type parameter is required"),
             _ => return refuse(UNSUPPORTED_RESPONSE_TYPE, "unsupported response_type value"),
         }
-        if self.max_age == Some(Whole(0)) {
+        if self.max_age == Some(Integer(0)) {
             return refuse(INVALID_REQUEST, "max_age must be greater than zero");
         }
         if self.code_challenge.is_empty() && public {

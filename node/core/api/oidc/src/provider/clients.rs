@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::Transaction;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, errors, ids, rows};
-use conclave_mount::fields::{DurationMs, Object, TextList};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{DurationMs, Object, StringList};
 use prost::Message;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -140,43 +140,37 @@ pub(super) fn find(tx: &mut Transaction, client_id: &str) -> Result<Option<Clien
     store::load(tx, std::str::from_utf8(&row.value).unwrap_or_default())
 }
 
-/// Holds the name of the client with this id.
+/// The row that maps a client ID to the client's name.
 fn id_row(client_id: &str) -> conclave_barrier::Path {
     rows::oidc(&["client-ids", client_id])
 }
 
-pub(super) const CLIENT: BodyFields = BodyFields::of::<Body>(&[
-    word("redirect_uris", "Allowed redirect URIs. They must match exactly."),
-    word("assignments", "Assignments that determine who can log in; `allow_all` allows everyone."),
-    word("key", "Signing key. Defaults to `default` and cannot be changed."),
-    word("id_token_ttl", "TTL of ID tokens."),
-    word("access_token_ttl", "TTL of access tokens."),
-    word(
-        "client_type",
-        "`confidential`, or `public` for a client without a secret. Cannot be changed.",
-    ),
-]);
-
-#[derive(Deserialize)]
-struct Body {
-    redirect_uris: Option<TextList>,
-    assignments: Option<TextList>,
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// Allowed redirect URIs. They must match exactly.
+    redirect_uris: Option<StringList>,
+    /// Assignments that determine who can log in; `allow_all` allows everyone.
+    assignments: Option<StringList>,
+    /// Signing key. Defaults to `default` and cannot be changed.
     key: Option<String>,
+    /// TTL of ID tokens.
     id_token_ttl: Option<DurationMs>,
+    /// TTL of access tokens.
     access_token_ttl: Option<DurationMs>,
+    /// `confidential`, or `public` for a client without a secret. Cannot be changed.
     client_type: Option<String>,
 }
 
 impl Body {
     fn apply(self, client: &mut ClientRecord, exists: bool) -> Result<(), Error> {
-        let set = |slot: &mut Vec<String>, list: Option<TextList>| {
-            if let Some(TextList(mut texts)) = list {
+        let set = |slot: &mut Vec<String>, list: Option<StringList>| {
+            if let Some(StringList(mut texts)) = list {
                 texts.sort_unstable();
                 texts.dedup();
                 *slot = texts;
             }
         };
-        if let Some(TextList(uris)) = &self.redirect_uris {
+        if let Some(StringList(uris)) = &self.redirect_uris {
             conclave_mount::redirect_uri::check("redirect_uris", uris)?;
         }
         set(&mut client.redirect_uris, self.redirect_uris);
@@ -241,7 +235,6 @@ impl<'a> ClientView<'a> {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let client = ClientRecord {

@@ -1,9 +1,8 @@
 //! The token endpoint (OpenID Connect Core §3.1.3).
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, identity};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -18,14 +17,13 @@ use crate::signing_key::KeyRecord;
 use crate::{jws, store, token};
 
 /// Once the client has authenticated, its code is spent even if the exchange is rejected.
-pub(super) async fn exchange(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body): Object<Body> = cx.request.parse()?;
+pub(super) async fn exchange(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let provider: Option<ProviderRecord> = store::load(cx.tx, cx.name())?;
     let provider = provider.ok_or_else(|| oauth_error(INVALID_REQUEST, "provider not found"))?;
     let (client, key) = body.client(cx, &provider)?;
     let (barrier, now_ms) = (&cx.kernel.barrier, cx.call.now_ms);
     let presented =
-        Presented::open(barrier, cx.tx, &body.code, &cx.call.location.namespace.id, now_ms)?;
+        Presented::decrypt(barrier, cx.tx, &body.code, &cx.call.location.namespace.id, now_ms)?;
     let response = redeem(cx, &body, &provider, &client, &key, &presented.code);
     match &response {
         Ok(_) => presented.spend(cx.tx)?,
@@ -60,7 +58,7 @@ fn redeem(
         scopes: code.scopes.clone(),
         expires_ms: now_ms.saturating_add(client.access_token_ttl_ms),
     };
-    let access_token = access_token.seal(&cx.kernel.barrier, &cx.kernel.ports)?;
+    let access_token = access_token.encrypt(&cx.kernel.barrier, &cx.kernel.ports)?;
     let wall_ms = cx.kernel.wall_ms();
     let mut claims = scopes::render_claims(cx.tx, &code.scopes, &identity.view, wall_ms)?;
     let issuer = provider.issuer(cx.kernel, cx.call, cx.name(), cx.tx)?;
@@ -85,27 +83,22 @@ fn redeem(
     }))
 }
 
-pub(super) const EXCHANGE: BodyFields = BodyFields::of::<Body>(&[
-    word("grant_type", "`authorization_code`.").required(),
-    word("code", "The authorization code.").required(),
-    word("redirect_uri", "The redirect URI of the authorization request.").required(),
-    word("code_verifier", "PKCE code verifier."),
-    word("client_id", "Client ID. Can be sent in the `Authorization` header instead."),
-    word(
-        "client_secret",
-        "Client secret, unless the client is public. Can be sent in the `Authorization` header \
-     instead.",
-    ),
-]);
-
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 #[serde(default)]
-struct Body {
+#[schemars(extend("required" = ["grant_type", "code", "redirect_uri"]))]
+pub(super) struct Body {
+    /// `authorization_code`.
     grant_type: String,
+    /// The authorization code.
     code: String,
+    /// The redirect URI of the authorization request.
     redirect_uri: String,
+    /// PKCE code verifier.
     code_verifier: Option<String>,
+    /// Client ID. Can be sent in the `Authorization` header instead.
     client_id: String,
+    /// Client secret, unless the client is public. Can be sent in the `Authorization` header
+    /// instead.
     client_secret: String,
 }
 

@@ -78,9 +78,9 @@ pub(super) struct AccessToken {
 }
 
 impl Code {
-    pub(super) fn seal(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
+    pub(super) fn encrypt(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
         let record = Zeroizing::new(self.encode_to_vec());
-        let text = stateless::seal(barrier, ports, CODE, record)?;
+        let text = stateless::encrypt(barrier, ports, CODE, record)?;
         if text.len() > CODE_BYTES_MAX {
             return Err(Error::invalid(
                 "the code would be too long; send a shorter redirect_uri, nonce or scope",
@@ -93,7 +93,7 @@ impl Code {
 impl Presented {
     /// Accepts an unexpired, unspent code of this namespace and epoch. A concurrent exchange makes
     /// the commit conflict.
-    pub(super) fn open(
+    pub(super) fn decrypt(
         barrier: &Barrier,
         tx: &mut Transaction,
         text: &str,
@@ -101,19 +101,19 @@ impl Presented {
         now_ms: u64,
     ) -> Result<Self, Error> {
         let refused = || oauth_error(INVALID_GRANT, "authorization grant is invalid or expired");
-        let opened = stateless::open(barrier, CODE, text).ok_or_else(refused)?;
-        let code = Code::decode(opened.record.as_slice())
+        let decrypted = stateless::decrypt(barrier, CODE, text).ok_or_else(refused)?;
+        let code = Code::decode(decrypted.record.as_slice())
             .map_err(|_| Error::internal("an authorization code cannot be read"))?;
         if code.namespace.as_slice() != namespace {
             return Err(refused());
         }
-        if spent_codes::is_spent(tx, &opened.salt)?
+        if spent_codes::is_spent(tx, &decrypted.salt)?
             || code.expires_ms <= now_ms
             || code.epoch != tx.view().epoch()
         {
             return Err(refused());
         }
-        Ok(Self { code, salt: opened.salt })
+        Ok(Self { code, salt: decrypted.salt })
     }
 
     pub(super) fn spend(&self, tx: &mut Transaction) -> Result<(), Error> {
@@ -127,17 +127,17 @@ impl Presented {
 }
 
 impl AccessToken {
-    pub(super) fn seal(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
+    pub(super) fn encrypt(&self, barrier: &Barrier, ports: &Ports) -> Result<String, Error> {
         let record = Zeroizing::new(self.encode_to_vec());
-        let text = stateless::seal(barrier, ports, ACCESS_TOKEN, record)?;
+        let text = stateless::encrypt(barrier, ports, ACCESS_TOKEN, record)?;
         Ok([ACCESS_TOKEN_PREFIX, &text].concat())
     }
 
     /// Returns `None` if the token is invalid or expired.
-    pub(super) fn open(barrier: &Barrier, text: &str, now_ms: u64) -> Option<Self> {
+    pub(super) fn decrypt(barrier: &Barrier, text: &str, now_ms: u64) -> Option<Self> {
         let text = text.strip_prefix(ACCESS_TOKEN_PREFIX)?;
-        let opened = stateless::open(barrier, ACCESS_TOKEN, text)?;
-        let token = Self::decode(opened.record.as_slice()).ok()?;
+        let decrypted = stateless::decrypt(barrier, ACCESS_TOKEN, text)?;
+        let token = Self::decode(decrypted.record.as_slice()).ok()?;
         (now_ms < token.expires_ms).then_some(token)
     }
 }
@@ -146,7 +146,7 @@ impl AccessToken {
 mod tests {
     use super::*;
 
-    /// Codes and access tokens live through an upgrade of the cluster.
+    /// Codes and access tokens must stay valid across an upgrade.
     #[test]
     fn golden_layouts() {
         let code = Code {

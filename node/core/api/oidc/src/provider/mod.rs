@@ -16,7 +16,7 @@ mod redirect;
 mod scopes;
 mod userinfo;
 
-use conclave_kernel::router::{Endpoint, delete, get, list, post};
+use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
 use crate::store::exists;
 
@@ -34,26 +34,25 @@ pub fn routes() -> Vec<Endpoint> {
         list(at!("provider"), "List OIDC providers.", providers::list),
         get(at!("provider/:name"), "Read a provider.", providers::read),
         post(at!("provider/:name"), "Create or update a provider.", providers::write)
-            .creates(exists::<providers::ProviderRecord>)
-            .takes(&[providers::PROVIDER]),
+            .creates(exists::<providers::ProviderRecord>),
         delete(at!("provider/:name"), "Delete a provider.", providers::delete),
         list(at!("client"), "List clients, without their secrets.", clients::list),
         get(at!("client/:name"), "Read a client, including its secret.", clients::read),
         post(at!("client/:name"), "Create or update a client.", clients::write)
             .creates(exists::<clients::ClientRecord>)
-            .takes(&[clients::CLIENT]),
+            .body::<clients::Body>(),
         delete(at!("client/:name"), "Delete a client.", clients::delete),
         list(at!("scope"), "List scopes.", scopes::list),
         get(at!("scope/:name"), "Read a scope.", scopes::read),
         post(at!("scope/:name"), "Create or update a scope.", scopes::write)
             .creates(exists::<scopes::ScopeRecord>)
-            .takes(&[scopes::SCOPE]),
+            .body::<scopes::Body>(),
         delete(at!("scope/:name"), "Delete a scope.", scopes::delete),
         list(at!("assignment"), "List assignments.", assignments::list),
         get(at!("assignment/:name"), "Read an assignment.", assignments::read),
         post(at!("assignment/:name"), "Create or update an assignment.", assignments::write)
             .creates(exists::<assignments::AssignmentRecord>)
-            .takes(&[assignments::ASSIGNMENT]),
+            .body::<assignments::Body>(),
         delete(at!("assignment/:name"), "Delete an assignment.", assignments::delete),
         get(
             at!("provider/:name/.well-known/openid-configuration"),
@@ -78,14 +77,13 @@ pub fn routes() -> Vec<Endpoint> {
             authorize::authorize,
         )
         .read_only()
-        .takes(&[authorize::AUTHORIZE]),
+        .body::<authorize::AuthorizeRequest>(),
         post(
             at!("provider/:name/token"),
             "Exchange an authorization code for tokens.",
             exchange::exchange,
         )
-        .public()
-        .takes(&[exchange::EXCHANGE]),
+        .public(),
         get(
             at!("provider/:name/userinfo"),
             "Read the claims of an access token's subject.",

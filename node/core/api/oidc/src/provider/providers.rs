@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_barrier::Transaction;
 use conclave_jose::Algorithm;
 use conclave_kernel::call::Call;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Kernel, Response};
-use conclave_mount::fields::TextList;
+use conclave_mount::fields::StringList;
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -93,10 +93,10 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
         warnings = config::check_issuer(&issuer)?;
         provider.issuer = issuer;
     }
-    if let Some(TextList(ids)) = body.allowed_client_ids {
+    if let Some(StringList(ids)) = body.allowed_client_ids {
         provider.allowed_client_ids = ids;
     }
-    if let Some(TextList(scopes)) = body.scopes_supported {
+    if let Some(StringList(scopes)) = body.scopes_supported {
         provider.scopes = scopes.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
     }
     for scope in &provider.scopes {
@@ -175,9 +175,9 @@ pub(super) struct Body {
     /// Issuer URL in tokens: scheme, host and port.
     issuer: Option<String>,
     /// Client IDs that may use the provider; `*` allows all.
-    allowed_client_ids: Option<TextList>,
+    allowed_client_ids: Option<StringList>,
     /// Scopes that clients may request.
-    scopes_supported: Option<TextList>,
+    scopes_supported: Option<StringList>,
 }
 
 #[derive(Serialize)]

@@ -29,9 +29,9 @@ const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "[::1]"];
 mod tests {
     use super::*;
 
-    /// THREATS row 84: no answer goes where the client has not said.
+    /// Prevents an open redirect.
     #[test]
-    fn row_084_answers_go_only_where_the_client_said() {
+    fn only_registered_redirect_uris_are_allowed() {
         let allowed =
             ["https://app.example/cb", "http://127.0.0.1/cb", "http://localhost:80/cb?a=b"];
         let allowed = allowed.map(String::from);

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Response};
 use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
 use conclave_policy::IdentityView;
 use prost::Message;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -136,17 +136,11 @@ pub(super) fn find_conflict(templates: &[(&str, Template)]) -> Option<String> {
 /// For all scopes of a provider or of a request.
 const TEMPLATES_BYTES_MAX: usize = 1 << 20;
 
-pub(super) const SCOPE: BodyFields = BodyFields::of::<Body>(&[
-    word(
-        "template",
-        "Claims template: JSON, optionally base64-encoded, with `{{…}}` placeholders.",
-    ),
-    word("description", "A description."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// Claims template: JSON, optionally base64-encoded, with `{{…}}` placeholders.
     template: Option<String>,
+    /// A description.
     description: Option<String>,
 }
 
@@ -154,7 +148,6 @@ struct Body {
 mod tests {
     use super::*;
 
-    /// The layout on disk.
     #[test]
     fn golden_layout() {
         let scope = ScopeRecord { template: "t".into(), description: "d".into() };

@@ -1,6 +1,6 @@
 //! The userinfo endpoint (OpenID Connect Core §5.3).
 
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, identity};
 use serde_json::Value;
 
@@ -16,7 +16,7 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
     let now_ms = cx.call.now_ms;
     let sent = cx.call.request.token.as_ref();
     let token = sent
-        .and_then(|token| AccessToken::open(&cx.kernel.barrier, token.expose(), now_ms))
+        .and_then(|token| AccessToken::decrypt(&cx.kernel.barrier, token.expose(), now_ms))
         .filter(|token| token.provider == cx.name())
         .ok_or_else(|| oauth_error(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
     let refuse = |description: &str| Err(oauth_error(ACCESS_DENIED, description));

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::leases::{Origin, OutgoingRecord};
 use conclave_kernel::pause::Pause;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
 use conclave_mount::Credential;
 use serde::Serialize;

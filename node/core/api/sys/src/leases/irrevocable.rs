@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::{NamespaceId, Transaction};
-use conclave_kernel::router::Context;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, expiration, leases, rows};
 use serde_json::json;
 

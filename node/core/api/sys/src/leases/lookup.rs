@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::{self, LeaseId};
 use conclave_kernel::leases::Origin;
-use conclave_kernel::router::Context;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Response, errors, leases, rows};
 use serde::Serialize;

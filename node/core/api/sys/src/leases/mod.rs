@@ -11,15 +11,15 @@ mod scope;
 mod token_prefix;
 mod tokens;
 
-use conclave_kernel::router::{Context, Endpoint, get, list, post};
+use conclave_kernel::endpoint::{Context, Endpoint, get, list, post};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        post("sys/leases/lookup", "Read a lease.", lookup::read).read_only().takes(&[LEASE]),
+        post("sys/leases/lookup", "Read a lease.", lookup::read).read_only().body::<LeaseBody>(),
         list("sys/leases/lookup", "List the top-level lease prefixes.", lookup::list).sudo(),
         list("sys/leases/lookup/*prefix", "List the leases below a prefix.", lookup::list).sudo(),
         renewal("sys/leases/renew"),
@@ -48,15 +48,13 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         .sudo(),
         get("sys/leases/failing", "List the leases that await revocation.", failing::list).sudo(),
         post("sys/leases/retry/:accessor", "Retry a mount's revocations now.", resolve::retry)
-            .cluster_action()
-            .takes(&[resolve::SELECTION]),
+            .cluster_action(),
         post(
             "sys/leases/force/:accessor",
             "Discard a mount's pending revocations.",
             resolve::force,
         )
         .cluster_action()
-        .takes(&[resolve::SELECTION])
         .sudo(),
         get(REPAIR, "Read a removed mount's settings for revocation.", resolve::repair).sudo(),
         post(REPAIR, "Correct a removed mount's settings for revocation.", resolve::repair).sudo(),
@@ -66,16 +64,20 @@ pub(crate) fn routes() -> Vec<Endpoint> {
 const REPAIR: &str = "sys/leases/repair/:accessor/*path";
 
 fn renewal(pattern: &'static str) -> Endpoint {
-    post(pattern, "Renew a lease.", renew::renew).takes(&[LEASE, renew::RENEWAL]).concurrent()
+    post(pattern, "Renew a lease.", renew::renew)
+        .bodies::<LeaseBody, renew::Increment>()
+        .concurrent()
 }
 
 fn revocation(pattern: &'static str) -> Endpoint {
-    post(pattern, "Revoke a lease.", revoke::revoke).takes(&[LEASE, revoke::SYNC]).concurrent()
+    post(pattern, "Revoke a lease.", revoke::revoke)
+        .bodies::<LeaseBody, revoke::SyncBody>()
+        .concurrent()
 }
 
 fn revocation_below(pattern: &'static str) -> Endpoint {
     let help = "Revoke all leases below a prefix.";
-    post(pattern, help, prefix::revoke).cluster_action().takes(&[revoke::SYNC]).sudo()
+    post(pattern, help, prefix::revoke).cluster_action().sudo()
 }
 
 fn revocation_by_force(pattern: &'static str) -> Endpoint {
@@ -83,13 +85,9 @@ fn revocation_by_force(pattern: &'static str) -> Endpoint {
     post(pattern, help, prefix::force).cluster_action().sudo()
 }
 
-const LEASE: BodyFields = BodyFields::of::<LeaseBody>(&[word(
-    "lease_id",
-    "The lease ID. It can also be given in the path.",
-)]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct LeaseBody {
+    /// The lease ID. It can also be given in the path.
     lease_id: Option<String>,
 }
 

@@ -1,20 +1,20 @@
 //! Revokes the leases and tokens below a prefix.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::errors::after_commit;
 use conclave_kernel::leases::{self, BulkRevocation};
-use conclave_kernel::router::Context;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, ErrorCode, Response, cleanup, expiration};
 use conclave_mount::path;
 
-use super::revoke::waits;
+use super::revoke::SyncBody;
 use super::scope::Scope;
 use super::{accepted, token_prefix};
 
 /// Commits the revocation first, regardless of the number of leases. Then waits for it to finish,
 /// unless `sync` is false.
-pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let waits = waits(cx)?;
+pub(super) async fn revoke(cx: &mut Context<'_>, body: SyncBody) -> Result<Response, Error> {
+    let waits = body.waits();
     revoke_prefix(cx, waits, false).await?;
     Ok(if waits { Response::empty() } else { accepted() })
 }

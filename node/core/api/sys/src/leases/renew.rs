@@ -1,17 +1,19 @@
 //! Lease renewal.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::LeaseId;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, leases};
-use conclave_mount::fields::{DurationMs, Object};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::DurationMs;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{lease_id, tokens};
 
 /// Clients match the error messages to decide whether to request a new secret now or before expiry.
-pub(super) async fn renew(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Increment { increment }) = cx.request.parse()?;
+pub(super) async fn renew(
+    cx: &mut Context<'_>,
+    Increment { increment }: Increment,
+) -> Result<Response, Error> {
     let not_found = || Error::invalid("lease not found");
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
     if tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)?.is_some() {
@@ -35,10 +37,8 @@ pub(super) async fn renew(cx: &mut Context<'_>) -> Result<Response, Error> {
     })
 }
 
-pub(super) const RENEWAL: BodyFields =
-    BodyFields::of::<Increment>(&[word("increment", "Requested TTL, counted from now.")]);
-
-#[derive(Deserialize)]
-struct Increment {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Increment {
+    /// Requested TTL, counted from now.
     increment: Option<DurationMs>,
 }

@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::errors::after_commit;
 use conclave_kernel::leases::{self, Attempts, Origin, OutgoingRecord};
 use conclave_kernel::pause::Pause;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Kernel, Response};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
@@ -21,8 +20,8 @@ use super::scope::Scope;
 const RETRY_TIME_MAX: Duration = Duration::from_secs(8);
 
 /// Attempts the revocations now, and reports how many remain.
-pub(super) async fn retry(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (kernel, selection) = (cx.kernel, Selection::parse(cx)?);
+pub(super) async fn retry(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+    let kernel = cx.kernel;
     let origin = find(kernel, &Scope::own(cx)?, cx.name())?;
     let before = selection.count(kernel, &origin).await?;
     let attempts = origin.retry(kernel, |outgoing| selection.has(kernel, &origin, outgoing));
@@ -43,8 +42,8 @@ pub(super) async fn retry(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Discards the leases without contacting the external system, and returns their credentials' names.
-pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (kernel, selection, scope) = (cx.kernel, Selection::parse(cx)?, Scope::own(cx)?);
+pub(super) async fn force(cx: &mut Context<'_>, selection: Selection) -> Result<Response, Error> {
+    let (kernel, scope) = (cx.kernel, Scope::own(cx)?);
     let origin = find(kernel, &scope, cx.name())?;
     let (mut count, mut shown) = (0_u64, Vec::new());
     let keep = |outgoing| {
@@ -85,24 +84,17 @@ fn find(kernel: &Kernel, scope: &Scope<'_>, accessor: &str) -> Result<Origin, Er
     })
 }
 
-pub(super) const SELECTION: BodyFields = BodyFields::of::<Selection>(&[
-    word("connection", "Only the leases of this connection."),
-    word("lease_id", "Only this lease."),
-]);
-
 /// A misspelled field must not select every lease.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Selection {
+pub(super) struct Selection {
+    /// Only the leases of this connection.
     connection: Option<String>,
+    /// Only this lease.
     lease_id: Option<String>,
 }
 
 impl Selection {
-    fn parse(cx: &Context<'_>) -> Result<Self, Error> {
-        cx.request.parse().map(|Object(selection)| selection)
-    }
-
     async fn count(&self, kernel: &Kernel, origin: &Origin) -> Result<u64, Error> {
         let mut count = 0;
         origin.visit(kernel, |one| count += u64::from(self.has(kernel, origin, &one))).await?;

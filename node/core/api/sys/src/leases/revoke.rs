@@ -1,18 +1,18 @@
 //! Revokes one lease.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::LeaseId;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, leases};
-use conclave_mount::fields::{Flag, Object};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::Boolean;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::{accepted, lease_id, tokens};
 
 /// Invalidates the lease, and revokes its credential: in the background if `sync` is false. An
 /// unknown lease is not an error. A token is revoked with its children.
-pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let waits = waits(cx)?;
+pub(super) async fn revoke(cx: &mut Context<'_>, body: SyncBody) -> Result<Response, Error> {
+    let waits = body.waits();
     let done = || if waits { Response::empty() } else { accepted() };
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
     if let Some((hash, token)) = tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)? {
@@ -36,17 +36,14 @@ pub(super) async fn revoke(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(done())
 }
 
-pub(super) fn waits(cx: &Context<'_>) -> Result<bool, Error> {
-    let Object(SyncBody { sync }) = cx.request.parse()?;
-    Ok(sync.is_none_or(|Flag(sync)| sync))
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct SyncBody {
+    /// Wait for the revocation before responding. Defaults to true.
+    sync: Option<Boolean>,
 }
 
-pub(super) const SYNC: BodyFields = BodyFields::of::<SyncBody>(&[word(
-    "sync",
-    "Wait for the revocation before responding. Defaults to true.",
-)]);
-
-#[derive(Deserialize)]
-struct SyncBody {
-    sync: Option<Flag>,
+impl SyncBody {
+    pub(super) fn waits(&self) -> bool {
+        self.sync.is_none_or(|Boolean(sync)| sync)
+    }
 }

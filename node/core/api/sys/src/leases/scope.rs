@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use conclave_barrier::NamespaceId;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::leases::Origin;
 use conclave_kernel::namespaces::{NamespaceRecord, NamespaceTable};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Kernel};
-use conclave_mount::fields::Flag;
+use conclave_mount::fields::Boolean;
 use conclave_policy::{AccessRequest, Acl, Capability};
 
 pub(super) struct Scope<'a> {
@@ -28,14 +28,14 @@ impl<'a> Scope<'a> {
         Ok(Self { table, id: cx.tx.namespace(), here, children: None })
     }
 
-    /// The same, with descendants if the query has `include_child_namespaces`.
+    /// Like [`Self::own`], with descendants if the query has `include_child_namespaces`.
     pub(super) fn requested(cx: &mut Context<'a>) -> Result<Self, Error> {
         let sent = cx.request.query.get("include_child_namespaces");
         let flag = sent.map(|text| serde_json::from_value(text.as_str().into())).transpose();
         let flag =
             flag.map_err(|_| Error::invalid("'include_child_namespaces' must be true or false"))?;
         let children =
-            flag.is_some_and(|Flag(flag)| flag).then_some((&**cx.acl(), &*cx.request.path));
+            flag.is_some_and(|Boolean(flag)| flag).then_some((&**cx.acl(), &*cx.request.path));
         Ok(Self { children, ..Self::own(cx)? })
     }
 
@@ -74,7 +74,7 @@ impl<'a> Scope<'a> {
             }
             id = namespace.parent().unwrap_or(NamespaceId::ROOT);
         }
-        // The root namespace also has what earlier versions left of erased namespaces.
+        // Leases of namespaces that earlier versions erased belong to the root namespace.
         self.id == NamespaceId::ROOT
     }
 

@@ -1,8 +1,8 @@
 //! Disables a mount. Its rows become unreachable at once, and are deleted after its leases are
 //! revoked. An auth mount's tokens are revoked.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::disabled;
-use conclave_kernel::router::Context;
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, Response, leases, quotas};
 

@@ -1,11 +1,12 @@
 //! Enabling an engine or auth method at a path.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{AUTH_PREFIX, GENERIC, MountRecord};
-use conclave_kernel::router::Context;
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::{Flag, Object, TextMap};
-use conclave_mount::{BodyFields, Class, Engine, word};
+use conclave_mount::fields::{Boolean, Object, StringMap};
+use conclave_mount::{Class, Engine};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::tune::Tuning;
@@ -32,8 +33,8 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         path,
         description: body.description.unwrap_or_default(),
         options: body.options.unwrap_or_default().0,
-        local: matches!(body.local, Some(Flag(true))),
-        seal_wrap: matches!(body.seal_wrap, Some(Flag(true))),
+        local: matches!(body.local, Some(Boolean(true))),
+        seal_wrap: matches!(body.seal_wrap, Some(Boolean(true))),
         is_generic: requested == GENERIC,
         ..MountRecord::make(&cx.kernel.ports, kind, auth)
     };
@@ -74,22 +75,20 @@ fn check_kind(kind: &str) -> Result<(), Error> {
     }
 }
 
-pub(crate) const ENABLE: BodyFields = BodyFields::of::<Body>(&[
-    word("type", "The engine or auth method type.").required(),
-    word("description", "A description."),
-    word("config", "Mount settings, as in `tune`."),
-    word("options", "Options of this mount type, as strings by name."),
-    word("local", "Stored for compatibility; has no effect."),
-    word("seal_wrap", "Stored for compatibility; all values are always encrypted."),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The engine or auth method type.
     #[serde(rename = "type")]
+    #[schemars(required)]
     kind: Option<String>,
+    /// A description.
     description: Option<String>,
+    /// Mount settings, as in `tune`.
     config: Option<Object<Tuning>>,
-    options: Option<TextMap>,
-    local: Option<Flag>,
-    seal_wrap: Option<Flag>,
+    /// Options of this mount type, as strings by name.
+    options: Option<StringMap>,
+    /// Stored for compatibility; has no effect.
+    local: Option<Boolean>,
+    /// Stored for compatibility; all values are always encrypted.
+    seal_wrap: Option<Boolean>,
 }

@@ -10,18 +10,18 @@ mod view;
 use std::collections::BTreeMap;
 
 use conclave_kernel::canonical::CanonicalPath;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::events::emit;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, MountTable};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Operation, Response};
 use conclave_mount::{Event, StorageError};
 
 use view::MountView;
 
 pub(crate) use disable::disable;
-pub(crate) use enable::{ENABLE, enable};
-pub(crate) use remount::{REMOUNT, remount, status};
-pub(crate) use tune::{TUNING, read as read_tuning, write as tune};
+pub(crate) use enable::{Body as EnableBody, enable};
+pub(crate) use remount::{remount, status};
+pub(crate) use tune::{read as read_tuning, write as tune};
 pub(crate) use ui::{all as ui_all, one as ui_one};
 
 pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -120,7 +120,7 @@ fn check_path(path: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reports a change to all secrets of a mount.
+/// Emits an event that affects all secrets of a mount.
 fn emit_for_mount(cx: &mut Context<'_>, event_type: &str, mount: &str) -> Result<(), StorageError> {
     if mount.starts_with(AUTH_PREFIX) {
         return Ok(());

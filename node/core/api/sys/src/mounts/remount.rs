@@ -1,19 +1,18 @@
 //! Moves a mount. Its leases are revoked, because their IDs contain the path. An auth mount's
 //! tokens stay valid.
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::AUTH_PREFIX;
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, errors, leases, quotas};
-use conclave_mount::fields::Object;
-use conclave_mount::{BodyFields, word};
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
 use super::{check_addressable, check_free, check_path};
 
 /// The move is synchronous. The ID exists for clients that poll its status.
-pub(crate) fn remount(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { from, to }) = cx.request.parse()?;
+pub(crate) fn remount(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let Body { from, to } = body;
     let (from, to) = (with_slash(cx, from, "from")?, with_slash(cx, to, "to")?);
     check_path(&from)?;
     check_path(&to)?;
@@ -77,21 +76,20 @@ fn with_slash(cx: &Context<'_>, path: Option<String>, field: &str) -> Result<Str
     }
     conclave_mount::path::check(bare)
         .map_err(|rule| Error::invalid(format!("'{field}' is not canonical: {rule}")))?;
-    let whole = [bare, "/"].concat();
+    let slashed = [bare, "/"].concat();
     let is_forbidden = |text: &str| cx.acl().forbids(cx.call.location.path.as_str(), field, text);
-    if is_forbidden(bare) || is_forbidden(&whole) {
+    if is_forbidden(bare) || is_forbidden(&slashed) {
         return Err(errors::permission_denied());
     }
-    Ok(whole)
+    Ok(slashed)
 }
 
-pub(crate) const REMOUNT: BodyFields = BodyFields::of::<Body>(&[
-    word("from", "The mount path.").required(),
-    word("to", "The new mount path.").required(),
-]);
-
-#[derive(Deserialize)]
-struct Body {
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The mount path.
+    #[schemars(required)]
     from: Option<String>,
+    /// The new mount path.
+    #[schemars(required)]
     to: Option<String>,
 }

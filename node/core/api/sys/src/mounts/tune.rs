@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::lockout::{DURATION_MS_MAX, THRESHOLD_MAX};
 use conclave_kernel::mounts::{BuiltIn, LockoutSettings, MountRecord};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Kernel, Response, cleanup};
-use conclave_mount::fields::{DurationMs, Flag, Object, TextList, TextMap, Whole};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, StringList, StringMap};
+use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -15,47 +15,40 @@ use serde_json::Value;
 use super::view::LockoutView;
 use super::{listed_at, path};
 
-pub(crate) const TUNING: BodyFields = BodyFields::of::<Tuning>(&[
-    word("default_lease_ttl", "Default lease TTL, such as `1h`."),
-    word("max_lease_ttl", "Maximum TTL of the mount's leases and tokens."),
-    word(
-        "listing_visibility",
-        "`unauth` lists the mount to unauthenticated callers; `hidden` does not.",
-    ),
-    word("audit_non_hmac_request_keys", "Request fields that audit logs show unhashed."),
-    word("audit_non_hmac_response_keys", "Response fields that audit logs show unhashed."),
-    word(
-        "passthrough_request_headers",
-        "Stored for compatibility; no engine reads request headers.",
-    ),
-    word("allowed_response_headers", "Stored for compatibility; no engine sets response headers."),
-    word("token_type", "Token type for logins whose user or role does not specify one."),
-    word("user_lockout_config", "User lockout settings."),
-    word("force_no_cache", "Stored for compatibility; has no effect."),
-    word("plugin_name", "Ignored: there are no external plugins."),
-    word("description", "A description."),
-    word("options", "Options of this mount type, as strings by name."),
-]);
-
 /// Mount settings. Omitted fields are unchanged.
-#[derive(Default, Deserialize)]
-pub(super) struct Tuning {
-    #[serde(default, deserialize_with = "lifetime")]
+#[derive(Default, Deserialize, JsonSchema)]
+pub(crate) struct Tuning {
+    /// Default lease TTL, such as `1h`.
+    #[serde(default, deserialize_with = "lease_ttl")]
+    #[schemars(with = "Option<Value>")]
     default_lease_ttl: Option<DurationMs>,
-    #[serde(default, deserialize_with = "lifetime")]
+    /// Maximum TTL of the mount's leases and tokens.
+    #[serde(default, deserialize_with = "lease_ttl")]
+    #[schemars(with = "Option<Value>")]
     max_lease_ttl: Option<DurationMs>,
+    /// `unauth` lists the mount to unauthenticated callers; `hidden` does not.
     listing_visibility: Option<String>,
-    audit_non_hmac_request_keys: Option<TextList>,
-    audit_non_hmac_response_keys: Option<TextList>,
-    passthrough_request_headers: Option<TextList>,
-    allowed_response_headers: Option<TextList>,
+    /// Request fields that audit logs show unhashed.
+    audit_non_hmac_request_keys: Option<StringList>,
+    /// Response fields that audit logs show unhashed.
+    audit_non_hmac_response_keys: Option<StringList>,
+    /// Stored for compatibility; no engine reads request headers.
+    passthrough_request_headers: Option<StringList>,
+    /// Stored for compatibility; no engine sets response headers.
+    allowed_response_headers: Option<StringList>,
+    /// Token type for logins whose user or role does not specify one.
     token_type: Option<String>,
+    /// User lockout settings.
     user_lockout_config: Option<Object<LockoutBody>>,
-    force_no_cache: Option<Flag>,
+    /// Stored for compatibility; has no effect.
+    force_no_cache: Option<Boolean>,
+    /// Ignored: there are no external plugins.
     #[serde(rename = "plugin_name")]
     _plugin_name: Option<String>,
+    /// A description.
     description: Option<String>,
-    options: Option<TextMap>,
+    /// Options of this mount type, as strings by name.
+    options: Option<StringMap>,
 }
 
 impl Tuning {
@@ -71,7 +64,7 @@ impl Tuning {
             ("allowed_response_headers", &self.allowed_response_headers),
         ];
         let non_empty =
-            |list: &Option<TextList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
+            |list: &Option<StringList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
         let non_empty = lists.into_iter().filter(|(_, list)| non_empty(list));
         let mut warnings: Vec<String> = non_empty
             .map(|(name, _)| {
@@ -97,8 +90,8 @@ impl Tuning {
                 *slot = ms;
             }
         };
-        let list = |slot: &mut Vec<String>, requested: Option<TextList>| {
-            if let Some(TextList(texts)) = requested {
+        let list = |slot: &mut Vec<String>, requested: Option<StringList>| {
+            if let Some(StringList(texts)) = requested {
                 *slot = texts;
             }
         };
@@ -117,13 +110,13 @@ impl Tuning {
         if let Some(Object(body)) = self.user_lockout_config {
             mount.lock_out = Some(body.apply(mount)?);
         }
-        if let Some(Flag(requested)) = self.force_no_cache {
+        if let Some(Boolean(requested)) = self.force_no_cache {
             mount.force_no_cache = requested;
         }
         if let Some(description) = self.description {
             mount.description = description;
         }
-        if let Some(TextMap(options)) = self.options {
+        if let Some(StringMap(options)) = self.options {
             set_options(kernel, mount, options)?;
         }
         let (default_ms, max_ms) = (mount.default_lease_ttl_ms, mount.max_lease_ttl_ms);
@@ -135,7 +128,7 @@ impl Tuning {
 }
 
 /// Vault's Go client sends an empty string for an omitted TTL, and `system` for the default.
-fn lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DurationMs>, D::Error> {
+fn lease_ttl<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DurationMs>, D::Error> {
     match Option::<Value>::deserialize(deserializer)? {
         None => Ok(None),
         Some(Value::String(text)) if text.is_empty() => Ok(None),
@@ -145,18 +138,18 @@ fn lifetime<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Duratio
 }
 
 /// 0 means the default.
-#[derive(Default, Deserialize)]
+#[derive(Default, Deserialize, JsonSchema)]
 struct LockoutBody {
-    lockout_threshold: Option<Whole>,
+    lockout_threshold: Option<Integer>,
     lockout_duration: Option<DurationMs>,
     lockout_counter_reset_duration: Option<DurationMs>,
-    lockout_disable: Option<Flag>,
+    lockout_disable: Option<Boolean>,
 }
 
 impl LockoutBody {
     fn enables_lockout(&self) -> bool {
         match self.lockout_disable {
-            Some(Flag(disabled)) => !disabled,
+            Some(Boolean(disabled)) => !disabled,
             None => {
                 self.lockout_threshold.is_some()
                     || self.lockout_duration.is_some()
@@ -170,7 +163,7 @@ impl LockoutBody {
             return Err(Error::invalid("'user_lockout_config' can only be tuned on auth mounts"));
         }
         let mut tuned = mount.lock_out.unwrap_or_default();
-        if let Some(Whole(threshold)) = self.lockout_threshold {
+        if let Some(Integer(threshold)) = self.lockout_threshold {
             tuned.threshold = threshold;
         }
         if let Some(DurationMs(ms)) = self.lockout_duration {
@@ -179,7 +172,7 @@ impl LockoutBody {
         if let Some(DurationMs(ms)) = self.lockout_counter_reset_duration {
             tuned.counter_reset_ms = ms;
         }
-        if let Some(Flag(disabled)) = self.lockout_disable {
+        if let Some(Boolean(disabled)) = self.lockout_disable {
             (tuned.disabled, tuned.enabled) = (disabled, !disabled);
         }
         if tuned.threshold > THRESHOLD_MAX {
@@ -238,9 +231,8 @@ fn set_options(
     Ok(())
 }
 
-pub(crate) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
+pub(crate) fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Error> {
     let path = path(cx);
-    let Object(tuning): Object<Tuning> = cx.request.parse()?;
     let table = cx.kernel.mounts.at(cx.tx)?;
     let mount = listed_at(&table, &path)?;
     let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::help::is_visible;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord};
-use conclave_kernel::router::Context;
 use conclave_kernel::routing::check_unlocked;
 use conclave_kernel::{Error, ErrorCode, Response};
 use serde::Serialize;

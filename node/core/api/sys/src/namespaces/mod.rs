@@ -9,39 +9,36 @@ use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::{HashPurpose, NamespaceId, NamespaceKeys};
+use conclave_kernel::endpoint::{self, Context, Endpoint, get, post};
 use conclave_kernel::ids::{self, format_uuid};
 use conclave_kernel::leases::{self, BulkRevocation};
 use conclave_kernel::namespaces::{self, NamespaceRecord, NamespaceTable};
-use conclave_kernel::router::{self, Context, Endpoint, get, post};
 use conclave_kernel::routing::{self, UNLOCK_PATH};
 use conclave_kernel::{Error, Kernel, Response, authorization, errors, mounts, quotas, rows};
-use conclave_mount::fields::{Object, TextMap};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::StringMap;
 use conclave_policy::{AccessRequest, Capability};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::key_shares::{PgpKeys, SUBMIT};
-use crate::rekey::START_REKEY;
+use crate::key_shares::PgpKeys;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        router::list("sys/namespaces", "List child namespaces.", list),
-        router::scan("sys/namespaces", "List all descendant namespaces.", scan),
+        endpoint::list("sys/namespaces", "List child namespaces.", list),
+        endpoint::scan("sys/namespaces", "List all descendant namespaces.", scan),
         post("sys/namespaces/api-lock/lock", "Lock this namespace and its descendants.", lock),
         post("sys/namespaces/api-lock/lock/*path", "Lock a namespace and its descendants.", lock),
-        post(UNLOCK_PATH, "Unlock this namespace.", unlock).takes(&[UNLOCK]),
-        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock)
-            .takes(&[UNLOCK]),
+        post(UNLOCK_PATH, "Unlock this namespace.", unlock),
+        post("sys/namespaces/api-lock/unlock/*path", "Unlock a namespace.", unlock),
         get("sys/namespaces/*path/seal-status", "Read a namespace's seal status.", seal::status),
         post("sys/namespaces/*path/seal", "Seal a namespace on every node.", seal::seal).sudo(),
         post(
             "sys/namespaces/*path/unseal",
             "Submit an unseal key share of a namespace.",
             seal::unseal,
-        )
-        .takes(&[seal::SHARE]),
+        ),
         get(
             "sys/namespaces/*path/rotate/root/init",
             "Read the progress of a namespace's rekey.",
@@ -52,9 +49,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/namespaces/*path/rotate/root/init",
             "Start a rekey of a namespace.",
             rekey::start,
-        )
-        .takes(&[START_REKEY]),
-        router::delete(
+        ),
+        endpoint::delete(
             "sys/namespaces/*path/rotate/root/init",
             "Cancel a namespace's rekey.",
             rekey::cancel,
@@ -63,25 +59,26 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/namespaces/*path/rotate/root/update",
             "Submit a key share for a namespace's rekey.",
             rekey::submit,
-        )
-        .takes(&[SUBMIT]),
+        ),
         post(
             "sys/namespaces/*path/rotate/root/verify",
             "Submit a namespace's new key share for verification.",
             rekey::verify,
-        )
-        .takes(&[SUBMIT]),
-        router::delete(
+        ),
+        endpoint::delete(
             "sys/namespaces/*path/delete-sealed",
             "Delete a sealed namespace. Its leases are not revoked.",
             seal::delete,
         )
         .sudo(),
         get("sys/namespaces/*path", "Read a namespace.", read),
-        post("sys/namespaces/*path", "Create a namespace.", write).takes(&[NAMESPACE]),
-        router::patch("sys/namespaces/*path", "Update a namespace's metadata.", patch)
-            .takes(&[CHANGES]),
-        router::delete("sys/namespaces/*path", "Delete a namespace and everything in it.", delete),
+        post("sys/namespaces/*path", "Create a namespace.", write),
+        endpoint::patch("sys/namespaces/*path", "Update a namespace's metadata.", patch),
+        endpoint::delete(
+            "sys/namespaces/*path",
+            "Delete a namespace and everything in it.",
+            delete,
+        ),
         get(
             "sys/internal/ui/namespaces",
             "List the child namespaces that are visible to the caller.",
@@ -128,8 +125,8 @@ fn names(cx: &mut Context<'_>) -> Result<Response, Error> {
     if call.request.token.is_none() {
         return Response::json(&json!({"keys": []}));
     }
-    let reach = call.reach(kernel, tx)?;
-    let keys = reach.namespaces(&call.location.namespace.path)?;
+    let access = call.child_access(kernel, tx)?;
+    let keys = access.namespaces(&call.location.namespace.path)?;
     Response::json(&json!({ "keys": keys }))
 }
 
@@ -140,10 +137,10 @@ fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Creates a namespace or updates its metadata.
-fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Body { custom_metadata, seal, pgp_keys }) = cx.request.parse()?;
+fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let Body { custom_metadata, seal, pgp_keys } = body;
     pgp_keys.refuse_for_namespace()?;
-    let metadata = custom_metadata.map(|TextMap(metadata)| metadata);
+    let metadata = custom_metadata.map(|StringMap(metadata)| metadata);
     metadata.as_ref().map_or(Ok(()), check_metadata)?;
     let plan = shares::parse_plan(seal.as_deref().unwrap_or_default())?;
     let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
@@ -223,8 +220,7 @@ fn check_name(cx: &mut Context<'_>, name: &str) -> Result<(), Error> {
     }
 }
 
-fn patch(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Changes { custom_metadata }) = cx.request.parse()?;
+fn patch(cx: &mut Context<'_>, Changes { custom_metadata }: Changes) -> Result<Response, Error> {
     let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, managed_path(cx)?);
     let mut namespace = NamespaceRecord::clone(table.get(&path).ok_or_else(Error::not_found)?);
     for (key, value) in custom_metadata.unwrap_or_default() {
@@ -284,8 +280,7 @@ fn lock(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// A root token needs no key.
-fn unlock(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(Unlock { unlock_key }) = cx.request.parse()?;
+fn unlock(cx: &mut Context<'_>, Unlock { unlock_key }: Unlock) -> Result<Response, Error> {
     let (table, path) = (cx.kernel.namespaces.at(cx.tx)?, locked_path(cx)?);
     let namespace = known(&table, &path)?;
     if !namespace.is_locked() {
@@ -376,34 +371,25 @@ impl<'a> View<'a> {
     }
 }
 
-const NAMESPACE: BodyFields = BodyFields::of::<Body>(&[
-    word("custom_metadata", "Custom metadata, as strings by name."),
-    word("seal", "The namespace's own seal: `seal \"shamir\" { shares = 5 threshold = 3 }`."),
-    word("pgp_keys", "Not supported: must be empty."),
-]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Body {
-    custom_metadata: Option<TextMap>,
+    /// Custom metadata, as strings by name.
+    custom_metadata: Option<StringMap>,
+    /// The namespace's own seal: `seal "shamir" { shares = 5 threshold = 3 }`.
     seal: Option<String>,
+    /// Not supported: must be empty.
     #[serde(default)]
     pgp_keys: PgpKeys,
 }
 
-const CHANGES: BodyFields = BodyFields::of::<Changes>(&[word(
-    "custom_metadata",
-    "Custom metadata, as strings by name; `null` removes a key.",
-)]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Changes {
+    /// Custom metadata, as strings by name; `null` removes a key.
     custom_metadata: Option<BTreeMap<String, Option<String>>>,
 }
 
-const UNLOCK: BodyFields =
-    BodyFields::of::<Unlock>(&[word("unlock_key", "The key that locking the namespace returned.")]);
-
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 struct Unlock {
+    /// The key that locking the namespace returned.
     unlock_key: Option<String>,
 }

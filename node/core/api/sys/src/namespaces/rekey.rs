@@ -5,16 +5,15 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::NamespaceId;
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::ids::format_uuid;
 use conclave_kernel::key_ceremonies::RekeyProgress;
 use conclave_kernel::namespaces::{NewShares, ShareRecord};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response};
-use conclave_mount::fields::Object;
 
 use super::seal::{is_sealed, sealable};
 use super::shares::{self, Submission};
-use crate::key_shares::{secret_json, share_and_nonce};
+use crate::key_shares::{SubmitBody, secret_json};
 use crate::rekey::{KeysView, StartBody, StatusView, VerificationView, Verified};
 
 pub(super) fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -23,8 +22,7 @@ pub(super) fn read_progress(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Replaces any attempt in progress.
-pub(super) fn start(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(body) = cx.request.parse::<Object<StartBody>>()?;
+pub(super) fn start(cx: &mut Context<'_>, body: StartBody) -> Result<Response, Error> {
     let (plan, (namespace, seal)) = (body.plan()?, sealable(cx)?);
     if is_sealed(cx, &namespace)? {
         return Err(Error::invalid("the namespace is sealed; unseal it first"));
@@ -45,8 +43,8 @@ pub(super) fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Accepts a current share. The last one generates the new shares.
-pub(super) fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(cx.request)?;
+pub(super) fn submit(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
+    let (share, nonce) = body.share_and_nonce()?;
     let (namespace, seal) = sealable(cx)?;
     let (kernel, id) = (cx.kernel, namespace.id()?);
     let new =
@@ -77,8 +75,8 @@ pub(super) fn submit(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// Accepts a new share. The last one activates the new shares, and can be retried.
-pub(super) fn verify(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let (share, nonce) = share_and_nonce(cx.request)?;
+pub(super) fn verify(cx: &mut Context<'_>, body: SubmitBody) -> Result<Response, Error> {
+    let (share, nonce) = body.share_and_nonce()?;
     let (namespace, seal) = sealable(cx)?;
     let (kernel, id) = (cx.kernel, namespace.id()?);
     let unknown = || {
@@ -122,7 +120,7 @@ fn progress(cx: &Context<'_>, id: NamespaceId, seal: &ShareRecord) -> RekeyProgr
     let Some(NewShares { nonce, plan, handed_out, .. }) = planned(cx, id, seal) else {
         return idle;
     };
-    let given = cx.kernel.namespaces.give(id, None, |given| (small(given.len()), false));
+    let given = cx.kernel.namespaces.submit_share(id, None, |given| (small(given.len()), false));
     let begun = RekeyProgress { nonce, plan, given, ..idle };
     let Some((verification_nonce, _)) = handed_out else { return begun };
     RekeyProgress { given: required, verified: given, verification_nonce, ..begun }

@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use conclave_kernel::endpoint::Context;
 use conclave_kernel::key_ceremonies::Share;
 use conclave_kernel::namespaces::{self, NamespaceRecord, ShareRecord};
-use conclave_kernel::router::Context;
 use conclave_kernel::{Error, Response, errors, rows};
-use conclave_mount::fields::{Flag, Object};
-use conclave_mount::{BodyFields, word};
+use conclave_mount::fields::Boolean;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
@@ -36,7 +36,8 @@ pub(super) fn status(cx: &mut Context<'_>) -> Result<Response, Error> {
     if !is_sealed(cx, &namespace)? {
         return show(&seal, false, 0);
     }
-    let progress = cx.kernel.namespaces.give(namespace.id()?, None, |given| (given.len(), false));
+    let progress =
+        cx.kernel.namespaces.submit_share(namespace.id()?, None, |given| (given.len(), false));
     show(&seal, true, progress)
 }
 
@@ -52,14 +53,14 @@ pub(super) fn seal(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 /// The last required share restores the secret's row.
-pub(super) fn unseal(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let Object(ShareBody { key, reset }) = cx.request.parse()?;
+pub(super) fn unseal(cx: &mut Context<'_>, body: ShareBody) -> Result<Response, Error> {
+    let ShareBody { key, reset } = body;
     let (namespace, seal) = sealable(cx)?;
     let (kernel, here, id) = (cx.kernel, cx.tx.namespace(), namespace.id()?);
     if !is_sealed(cx, &namespace)? {
         return show(&seal, false, 0);
     }
-    if matches!(reset, Some(Flag(true))) {
+    if matches!(reset, Some(Boolean(true))) {
         kernel.namespaces.plan_shares(id, None);
         return show(&seal, true, 0);
     }
@@ -122,13 +123,10 @@ fn show(seal: &ShareRecord, sealed: bool, progress: usize) -> Result<Response, E
     }))
 }
 
-pub(super) const SHARE: BodyFields = BodyFields::of::<ShareBody>(&[
-    word("key", "A key share, in hex or base64."),
-    word("reset", "Discard the shares submitted so far."),
-]);
-
-#[derive(Deserialize)]
-struct ShareBody {
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct ShareBody {
+    /// A key share, in hex or base64.
     key: Option<String>,
-    reset: Option<Flag>,
+    /// Discard the shares submitted so far.
+    reset: Option<Boolean>,
 }

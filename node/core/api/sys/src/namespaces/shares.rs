@@ -22,7 +22,7 @@ const KEY_BYTES: usize = 32;
 
 pub(super) type Secret = Zeroizing<[u8; NamespaceKeys::SECRET_BYTES]>;
 
-/// Parses `seal "shamir" { shares = 5 threshold = 3 }` or its JSON form. Empty means no seal.
+/// Parses `encrypt "shamir" { shares = 5 threshold = 3 }` or its JSON form. Empty means no seal.
 pub(super) fn parse_plan(text: &str) -> Result<Option<RekeyPlan>, Error> {
     if text.trim().is_empty() {
         return Ok(None);
@@ -62,7 +62,7 @@ pub(super) fn split(
     let RekeyPlan { shares, threshold, .. } = plan;
     let key = Zeroizing::new(kernel.ports.random::<KEY_BYTES>());
     let split = kernel.operator.split(&*key, shares, threshold)?;
-    let sealed = seal(&key, id, secret);
+    let sealed = encrypt(&key, id, secret);
     Ok((ShareRecord { shares: shares.into(), threshold: threshold.into(), sealed }, split))
 }
 
@@ -79,18 +79,18 @@ pub(super) fn submit(
     share: Share,
 ) -> Result<Submission, Error> {
     let threshold = record.threshold as usize;
-    let (progress, combined) = kernel.namespaces.give(id, Some(share), |given| {
+    let (progress, combined) = kernel.namespaces.submit_share(id, Some(share), |given| {
         let is_enough = given.len() >= threshold;
         ((given.len(), is_enough.then(|| kernel.operator.combine(given))), is_enough)
     });
     let Some(combined) = combined else { return Ok(Submission::Progress(progress)) };
-    let secret = combined.ok().and_then(|key| open(&key, id, &record.sealed));
+    let secret = combined.ok().and_then(|key| decrypt(&key, id, &record.sealed));
     secret.map(Submission::Secret).ok_or_else(|| {
         Error::invalid("these shares do not unseal the namespace; submit all of them again")
     })
 }
 
-fn seal(key: &[u8; KEY_BYTES], id: NamespaceId, secret: &Secret) -> Vec<u8> {
+fn encrypt(key: &[u8; KEY_BYTES], id: NamespaceId, secret: &Secret) -> Vec<u8> {
     let mut sealed = Zeroizing::new(secret.to_vec());
     let cipher = cipher(key).expect("the key has 32 bytes");
     let tag = cipher.seal_in_place_separate_tag(nonce(), aad(id), &mut sealed);
@@ -98,9 +98,9 @@ fn seal(key: &[u8; KEY_BYTES], id: NamespaceId, secret: &Secret) -> Vec<u8> {
     [sealed.as_slice(), tag.as_ref()].concat()
 }
 
-fn open(key: &[u8], id: NamespaceId, sealed: &[u8]) -> Option<Secret> {
-    let mut opened = Zeroizing::new(sealed.to_vec());
-    let secret: &[u8] = cipher(key)?.open_in_place(nonce(), aad(id), &mut opened).ok()?;
+fn decrypt(key: &[u8], id: NamespaceId, sealed: &[u8]) -> Option<Secret> {
+    let mut buffer = Zeroizing::new(sealed.to_vec());
+    let secret: &[u8] = cipher(key)?.open_in_place(nonce(), aad(id), &mut buffer).ok()?;
     secret.try_into().ok().map(Zeroizing::new)
 }
 
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_plan_is_written_as_in_configuration_or_json() {
+    fn a_seal_is_parsed_from_hcl_or_json() {
         for text in [
             r#"seal "shamir" { shares = 5 threshold = 3 }"#,
             "seal \"shamir\" {\n shares = 5\n threshold = 3\n}",
@@ -136,19 +136,19 @@ mod tests {
         }
     }
 
-    /// A change here locks out whoever has shares.
+    /// A change here makes existing shares useless.
     #[test]
     fn golden_vector() {
         let (key, id, secret) = ([7; 32], NamespaceId([1; 16]), Zeroizing::new([9; 32]));
-        let sealed = seal(&key, id, &secret);
+        let sealed = encrypt(&key, id, &secret);
         assert_eq!(
             hex::encode(&sealed),
             "68d1adbbf29b02e1e80e866dcd7242a7b4e6a0f07ad5a2521f1c89c146e0136f\
              b4edfaedfb2f586e3d11fef31f9588ad"
         );
-        assert_eq!(open(&key, id, &sealed), Some(secret));
-        assert_eq!(open(&[8; 32], id, &sealed), None);
-        assert_eq!(open(&[7; 31], id, &sealed), None);
-        assert_eq!(open(&key, NamespaceId([2; 16]), &sealed), None, "it is another's");
+        assert_eq!(decrypt(&key, id, &sealed), Some(secret));
+        assert_eq!(decrypt(&[8; 32], id, &sealed), None);
+        assert_eq!(decrypt(&[7; 31], id, &sealed), None);
+        assert_eq!(decrypt(&key, NamespaceId([2; 16]), &sealed), None, "another namespace");
     }
 }

@@ -11,14 +11,14 @@ use conclave_kernel::{Error, ErrorCode, Operation};
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-use super::external_system::{ExternalSystem, external_bench};
+use super::external_system::{FakeSystem, external_bench};
 
 fn issue(bench: &Bench) -> Result<String, Error> {
     bench.get("secret/keys/600").map(|response| response.lease_id)
 }
 
 /// Checks that no key and no lease remains once the intent has expired.
-fn assert_clean(bench: &Bench, external: &ExternalSystem) {
+fn assert_clean(bench: &Bench, external: &FakeSystem) {
     bench.tend_after(60);
     assert_eq!(external.count(), 0);
     assert_eq!(code(bench.list("sys/leases/lookup")), ErrorCode::NotFound);

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use conclave_core::testing::Bench;
-use conclave_mount::testing::{Lender, Outside};
+use conclave_mount::testing::{ExternalSystem, LeasingEngine};
 use conclave_mount::{EngineError, ErrorCode};
 use futures::FutureExt;
 use futures::future::{BoxFuture, pending, ready};
 
 /// A fake external system that stores keys.
 #[derive(Default)]
-pub(super) struct ExternalSystem {
+pub(super) struct FakeSystem {
     pub(super) keys: Mutex<BTreeSet<String>>,
     /// Creating and revoking keys fails.
     pub(super) is_down: AtomicBool,
@@ -22,7 +22,7 @@ pub(super) struct ExternalSystem {
     pub(super) revocations: AtomicUsize,
 }
 
-impl ExternalSystem {
+impl FakeSystem {
     pub(super) fn count(&self) -> usize {
         self.keys.lock().unwrap().len()
     }
@@ -35,7 +35,7 @@ impl ExternalSystem {
     }
 }
 
-impl Outside for ExternalSystem {
+impl ExternalSystem for FakeSystem {
     fn take(self: Arc<Self>, key: String) -> BoxFuture<'static, Result<(), EngineError>> {
         async move {
             self.check()?;
@@ -61,14 +61,14 @@ impl Outside for ExternalSystem {
 /// A bench whose `secret/` mount issues keys that it stores itself.
 pub(crate) fn lease_bench() -> Bench {
     let mut bench = Bench::new();
-    bench.core = bench.core_with(Arc::new(Lender { kind: "kv", outside: None }));
+    bench.core = bench.core_with(Arc::new(LeasingEngine { kind: "kv", outside: None }));
     bench
 }
 
 /// A bench whose `secret/` mount creates keys in an external system.
-pub(super) fn external_bench() -> (Bench, Arc<ExternalSystem>) {
-    let (mut bench, external) = (Bench::new(), Arc::new(ExternalSystem::default()));
-    let lender = Lender { kind: "kv", outside: Some(external.clone()) };
-    bench.core = bench.core_with(Arc::new(lender));
+pub(super) fn external_bench() -> (Bench, Arc<FakeSystem>) {
+    let (mut bench, external) = (Bench::new(), Arc::new(FakeSystem::default()));
+    let engine = LeasingEngine { kind: "kv", outside: Some(external.clone()) };
+    bench.core = bench.core_with(Arc::new(engine));
     (bench, external)
 }

@@ -71,7 +71,7 @@ async fn issue(cx: Context<'_>) -> Result<Response, Error> {
     let user = format!("{}/{}", cx.param("name"), hex::encode(cx.random::<4>()));
     SERVERS.with_borrow_mut(|servers| servers.users.insert(user.clone()));
     let lease = NewLease { ttl_ms: 600_000, private: user.into(), ..NewLease::default() };
-    Ok(Response::json(&json!({}))?.lend(lease))
+    Ok(Response::json(&json!({}))?.with_lease(lease))
 }
 
 async fn connect(cx: &mut Context<'_>, connection: &str) -> Result<(), Error> {

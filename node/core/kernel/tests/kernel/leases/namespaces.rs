@@ -7,10 +7,10 @@ use conclave_core::testing::Bench;
 use conclave_kernel::{Error, Operation, Response};
 use serde_json::{Value, json};
 
-use super::external_system::{ExternalSystem, external_bench};
+use super::external_system::{FakeSystem, external_bench};
 
 /// Namespaces `a` and `b`, each with a `secret/` mount that uses the same external system.
-fn two_tenants() -> (Bench, Arc<ExternalSystem>) {
+fn two_tenants() -> (Bench, Arc<FakeSystem>) {
     let (bench, external) = external_bench();
     for namespace in ["a", "b"] {
         bench.write(&format!("sys/namespaces/{namespace}"), &json!({})).unwrap();

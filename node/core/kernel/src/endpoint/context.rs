@@ -46,8 +46,8 @@ impl<'a> Context<'a> {
     pub fn name_as_sent(&self) -> &str {
         let (name, sent) = (self.name(), self.call.request.path.as_str());
         let start = sent.rmatch_indices('/').nth(name.matches('/').count());
-        let spelled = start.map(|(slash, _)| &sent[slash + 1..]);
-        spelled.filter(|spelled| spelled.to_lowercase() == name).unwrap_or(name)
+        let original = start.map(|(slash, _)| &sent[slash + 1..]);
+        original.filter(|original| original.to_lowercase() == name).unwrap_or(name)
     }
 
     /// Discards this attempt and runs the request again on a newer view, which includes the entries

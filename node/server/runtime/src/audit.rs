@@ -10,11 +10,11 @@ pub use conclave_audit::sinks::{
     DeviceConfig, DeviceConfigError, RawDevice, SocketAddress, Target,
 };
 use conclave_audit::{Device, Head};
-use conclave_core::{AuditPlaces, Error, WantedDevice};
+use conclave_core::{AuditSinks, Ceremony, Error, Operation, WantedDevice};
 use conclave_ports::Ports;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// The timeout for opening or closing a device.
 const DEVICE_WAIT_MAX: Duration = Duration::from_secs(2);
@@ -84,7 +84,7 @@ impl AuditDevices {
     }
 }
 
-impl AuditPlaces for AuditDevices {
+impl AuditSinks for AuditDevices {
     fn node(&self) -> Option<&str> {
         Some(&self.node)
     }
@@ -110,7 +110,7 @@ impl AuditPlaces for AuditDevices {
         };
         let mut running = self.running();
         if let Some(device) = running.get(&wanted.id) {
-            known.into_iter().for_each(|known| device.go_on_after(known));
+            known.into_iter().for_each(|known| device.set_anchor(known));
             return device.clone();
         }
         running.entry(wanted.id).or_insert_with(begin).clone()
@@ -159,5 +159,25 @@ fn raw(wanted: &WantedDevice) -> RawDevice {
         path: wanted.path.clone(),
         description: wanted.description.clone(),
         options: options.map(|(name, text)| (name.clone(), Value::String(text.clone()))).collect(),
+    }
+}
+
+/// Describes an operation that bypasses the request pipeline. `member` is empty for a client.
+/// `request` is logged as it is, so it must contain no secret.
+pub(crate) fn ceremony(member: &str, path: &'static str, request: Value) -> Ceremony {
+    Ceremony {
+        path,
+        operation: Operation::Write,
+        request: fields(request),
+        remote_address: String::new(),
+        member: member.to_owned(),
+    }
+}
+
+/// The fields of a JSON object, for an audit record.
+pub(crate) fn fields(object: Value) -> Map<String, Value> {
+    match object {
+        Value::Object(fields) => fields,
+        _ => Map::new(),
     }
 }

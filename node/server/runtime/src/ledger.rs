@@ -1,8 +1,8 @@
-//! The barrier's [`Ledger`] on top of Raft and the store: the one place where the two sides of the
-//! ciphertext line are tied together. It translates and decides nothing.
+//! Implements the barrier's [`Ledger`] on Raft and the store. It is the only link between the
+//! plaintext and ciphertext halves of a node, and it only converts types.
 //!
 //! Requests call into Raft and the store here. A panic below must stop the node, not just the
-//! request, so each call that does more than read a field is [`critical`].
+//! request, so each call that does more than read a field runs under `panics::critical`.
 
 use std::sync::Arc;
 
@@ -17,14 +17,14 @@ use conclave_store::state::{self, Outcome, State, StateError, View};
 
 use crate::panics::{critical, critical_future};
 
-/// A node's replicated map.
+/// A node's replicated key-value state.
 pub struct RaftLedger {
     raft: Raft,
     state: State,
 }
 
 impl RaftLedger {
-    /// Ties `raft` to the state it applies to.
+    /// `state` must be the state machine that `raft` applies to.
     pub fn new(raft: Raft, state: State) -> Self {
         Self { raft, state }
     }
@@ -87,7 +87,7 @@ impl LedgerView for RaftView {
     }
 
     fn epoch(&self) -> u64 {
-        self.state.moment().1
+        self.state.time_and_epoch().1
     }
 
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError> {
@@ -144,7 +144,7 @@ fn into_key(key: &Key) -> v1::Key {
     v1::Key { segments: key.segments.to_vec(), flat: key.flat }
 }
 
-/// `stamped_ms` stays 0: consensus stamps the leader's time when it proposes.
+/// `stamped_ms` stays 0, because Raft stamps the leader's time when it proposes.
 fn into_command(batch: Batch) -> v1::Command {
     v1::Command {
         request_id: batch.request_id.map(into_request_id),
@@ -200,7 +200,7 @@ fn from_outcome(revision: u64, outcome: Outcome) -> Committed {
         Outcome::RequestConflict => Committed::RequestConflict,
         Outcome::SessionUnknown => Committed::SessionUnknown,
         Outcome::SessionLimit => Committed::SessionLimit,
-        // No barrier ever sends the commands that end like this.
+        // The barrier never sends restore commands.
         Outcome::RestoreFailed => Committed::ConditionFailed,
     }
 }
@@ -239,9 +239,9 @@ mod tests {
 
     use super::*;
 
-    /// What decides about requests is kept until the core's revision rises.
+    /// The core caches authorization state until its revision rises.
     #[test]
-    fn the_state_knows_writes_to_the_cores_rows() {
+    fn only_writes_to_core_rows_raise_the_core_revision() {
         let config = StateConfig {
             overlay_bytes_max: 1 << 20,
             undo_bytes_max: 1 << 20,

@@ -1,26 +1,80 @@
-//! A running node.
+//! A running node: its phases, services and listeners, and the commands of `conclaved`.
 //!
-//! Owns the phases of a node and its listeners, and connects the core to consensus and storage. It
-//! serves KV, cubbyhole, userpass and AppRole itself; the program that embeds it passes in every
-//! other engine, so an engine edit does not rebuild this crate.
+//! Start with [`node`]. This crate connects the request core to Raft and storage. The program that
+//! embeds it supplies engines and key services as [`Plugins`], so editing one of those does not
+//! rebuild this crate.
+//!
+//! The groups of modules below are layers, from the top down. No module imports from a higher layer,
+//! and there are no import cycles; `cargo xtask tidy` checks both.
 
-pub mod audit;
+// The commands of `conclaved`.
 pub mod commands;
 pub mod dev;
-mod host_info;
-pub mod ledger;
+
+// The node and its API listeners.
 pub mod listener;
+pub mod node;
+
+// Names from earlier releases.
+mod deprecated;
+
+// Services that observe the others.
+mod housekeeping;
+mod status;
+
+// Services that create or join a cluster.
+mod init;
+mod join;
+
+// Services that unseal the node and start its core.
+mod core_launcher;
+mod unseal;
+
+// Services of a cluster member.
+mod announce;
+mod autopilot;
+mod backups;
+mod key_ceremonies;
+mod membership;
+mod peer_unseal;
+
+// Services that the others build on.
+mod auditor;
+mod forwarding;
+mod readiness;
+mod replica;
+mod seal_migration;
+
+// The phase, which every service shares.
+mod base;
+mod phase;
+mod running;
+
+// Storage.
+mod cluster_ca;
+mod data_dir;
+pub mod ledger;
+pub mod recovery;
+pub mod restore;
+
+// The process: engines, threads, logs and metrics.
+pub mod audit;
+mod engines;
+mod host_info;
 pub mod logging;
 pub mod metrics;
-pub mod node;
-mod panics;
-pub mod peer;
 mod plugins;
 mod service_manager;
 pub mod workers;
+
+// Basic types.
+mod errors;
+mod failure_streak;
+mod panics;
+pub mod peer;
 
 pub use conclave_backup as backup;
 pub use conclave_config::{self as config, KeyServiceFactory};
 pub use conclave_system::{self as system, files};
 pub use conclave_tls as tls;
-pub use plugins::{Plugins, S3StoreFactory};
+pub use plugins::{Plugins, S3StoreFactory, StorageEngineFactory};

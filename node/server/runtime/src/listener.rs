@@ -5,9 +5,9 @@
 
 mod bound;
 mod connections;
+mod flood_control;
 mod lingering;
-mod proxy_header;
-mod strikes;
+mod proxy_protocol;
 
 use std::io;
 use std::net::IpAddr;
@@ -33,9 +33,9 @@ use crate::system;
 use crate::tls::PublicTls;
 use bound::Socket;
 use connections::{Activity, Connections};
-use lingering::{Lent, Lingering};
-use proxy_header::Parsed;
-use strikes::Strikes;
+use flood_control::FloodControl;
+use lingering::{Lingering, Reclaimable};
+use proxy_protocol::Parsed;
 
 /// Binds `address`; `key` is the configuration key to name if that fails.
 ///
@@ -55,24 +55,24 @@ pub async fn bind_public(listener: &Listener) -> anyhow::Result<TcpListener> {
     bind(&listener.address, "listener.tcp.address").await
 }
 
-/// A listener that clients reach.
+/// An API listener.
 pub struct PublicListener {
     node: Arc<Node>,
     gateway: Gateway,
     /// `None` without TLS.
     acceptor: Option<TlsAcceptor>,
     proxy_protocol: Option<ProxyProtocol>,
-    /// HTTP proxies, each of which stands for many clients and is never delayed.
+    /// HTTP proxies. Each carries many clients, so flood control never delays it.
     proxies: Networks,
     ports: Ports,
     connections: Arc<Connections>,
-    strikes: Strikes,
+    flood_control: FloodControl,
     waiting: Semaphore,
     lingering: Lingering,
 }
 
 /// A connection that has sent its first bytes.
-struct Opened {
+struct Accepted {
     socket: Box<dyn Socket>,
     /// Those bytes, after any PROXY header. Never empty.
     first: Vec<u8>,
@@ -122,7 +122,7 @@ impl PublicListener {
             proxy_protocol: listener.proxy_protocol.clone(),
             proxies: listener.proxies.clone().map(|proxies| proxies.networks).unwrap_or_default(),
             connections: Connections::new(CONNECTIONS_MAX.min(files.unwrap_or(usize::MAX) / 2)),
-            strikes: Strikes::new(),
+            flood_control: FloodControl::new(),
             waiting: Semaphore::new(WAITING_MAX),
             lingering: Lingering::start(&ports),
             ports,
@@ -192,33 +192,40 @@ impl PublicListener {
         activity: &Arc<Activity>,
         mut stop: watch::Receiver<bool>,
     ) {
-        let opened = tokio::select! {
+        let accepted = tokio::select! {
             biased;
-            opened = self.ports.within(HANDSHAKE_MAX, self.open(socket, peer)) => opened,
+            accepted = self.ports.within(HANDSHAKE_MAX, self.open(socket, peer)) => accepted,
             _ = stop.wait_for(|stop| *stop) => return,
         };
-        // A TCP health check sends nothing. It costs no handshake and is not held against its source.
-        let opened = match opened {
-            Ok(Ok(Some(opened))) => opened,
+        // A TCP health check sends nothing. It causes no handshake, so flood control ignores it.
+        let accepted = match accepted {
+            Ok(Ok(Some(accepted))) => accepted,
             Ok(Err(error)) => return tracing::debug!(%peer, %error, "closed a new connection"),
             Ok(Ok(None)) | Err(_) => return,
         };
-        let (clock, client, is_proxy) = (&self.ports.clock, opened.client, opened.is_proxy);
-        let wait =
-            if is_proxy { Duration::ZERO } else { self.strikes.wait(client, clock.monotonic()) };
-        if !wait.is_zero()
+        let (clock, client, is_proxy) = (&self.ports.clock, accepted.client, accepted.is_proxy);
+        let delay = if is_proxy {
+            Duration::ZERO
+        } else {
+            self.flood_control.delay(client, clock.monotonic())
+        };
+        if !delay.is_zero()
             && let Ok(_waiting) = self.waiting.try_acquire()
         {
             metrics::counter!("conclave_connections_delayed_total").increment(1);
-            clock.sleep(wait).await;
+            clock.sleep(delay).await;
         }
-        if self.serve_opened(opened, activity, stop).await == Ending::Wasted && !is_proxy {
-            self.strikes.add(client, clock.monotonic());
+        if self.serve_accepted(accepted, activity, stop).await == Ending::Wasted && !is_proxy {
+            self.flood_control.add_strike(client, clock.monotonic());
         }
     }
 
     /// Reads the PROXY header, if any, and the first bytes after it. `None` if there are none.
-    async fn open(&self, mut socket: Box<dyn Socket>, peer: IpAddr) -> io::Result<Option<Opened>> {
+    async fn open(
+        &self,
+        mut socket: Box<dyn Socket>,
+        peer: IpAddr,
+    ) -> io::Result<Option<Accepted>> {
         let is_trusted = match &self.proxy_protocol {
             None => false,
             Some(ProxyProtocol::UseAlways) => true,
@@ -228,45 +235,45 @@ impl PublicListener {
                 return Err(io::Error::other("the peer is not in proxy_protocol_authorized_addrs"));
             }
         };
-        let (mut first, mut named) = (Vec::new(), None);
+        let (mut first, mut header_client) = (Vec::new(), None);
         let mut expects_header = self.proxy_protocol.is_some();
         while expects_header || first.is_empty() {
             first.reserve(FIRST_READ_BYTES);
             if socket.read_buf(&mut first).await? == 0 {
                 return Ok(None);
             }
-            match if expects_header { proxy_header::parse(&first) } else { Parsed::Absent } {
+            match if expects_header { proxy_protocol::parse(&first) } else { Parsed::Absent } {
                 Parsed::Incomplete => continue,
                 Parsed::Absent => {}
                 Parsed::Invalid => return Err(io::Error::other("the PROXY header is malformed")),
                 Parsed::Header { length, client } => {
                     first.drain(..length);
-                    named = client.filter(|_| is_trusted);
+                    header_client = client.filter(|_| is_trusted);
                 }
             }
             expects_header = false;
         }
-        let client = named.unwrap_or(peer).to_canonical();
+        let client = header_client.unwrap_or(peer).to_canonical();
         let is_listed = is_trusted && self.proxy_protocol != Some(ProxyProtocol::UseAlways);
         let is_proxy = self.proxies.contain(client) || (is_listed && client == peer.to_canonical());
-        Ok(Some(Opened { socket, first, client, is_proxy }))
+        Ok(Some(Accepted { socket, first, client, is_proxy }))
     }
 
-    async fn serve_opened(
+    async fn serve_accepted(
         &self,
-        Opened { mut socket, first, client, .. }: Opened,
+        Accepted { mut socket, first, client, .. }: Accepted,
         activity: &Arc<Activity>,
         stop: watch::Receiver<bool>,
     ) -> Ending {
         if self.acceptor.is_some() && first[0].is_ascii_uppercase() {
             tracing::debug!(%client, "a client sent plain HTTP to a TLS listener");
-            let _ = self.ports.within(HANDSHAKE_MAX, socket.write_all(SPOKE_WITHOUT_TLS)).await;
+            let _ = self.ports.within(HANDSHAKE_MAX, socket.write_all(PLAIN_HTTP_RESPONSE)).await;
             let _ = socket.shutdown().await;
             // Closing a socket with unread bytes would discard the response.
             self.lingering.hold(socket);
             return Ending::Wasted;
         }
-        let (stream, mut back) = Lent::new(socket, first, activity.clone());
+        let (stream, mut reclaimed) = Reclaimable::new(socket, first, activity.clone());
         let ending = match &self.acceptor {
             None => self.gateway.serve_connection(TokioIo::new(stream), client, stop).await,
             Some(acceptor) => match self.ports.within(HANDSHAKE_MAX, acceptor.accept(stream)).await
@@ -286,15 +293,15 @@ impl PublicListener {
                 }
             },
         };
-        if let (Ending::Unread, Ok(socket)) = (ending, back.try_recv()) {
+        if let (Ending::Unread, Ok(socket)) = (ending, reclaimed.try_recv()) {
             self.lingering.hold(socket);
         }
         ending
     }
 }
 
-/// Clients and search engines know this text from Go's HTTP server.
-const SPOKE_WITHOUT_TLS: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
+/// The same text as Go's HTTP server, which users recognize and search for.
+const PLAIN_HTTP_RESPONSE: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
     Client sent an HTTP request to an HTTPS server.\n";
 const CONNECTIONS_MAX: usize = 16_384;
 /// Delayed connections. Further ones are served at once, so that a flood cannot fill the listener.

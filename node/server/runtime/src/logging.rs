@@ -1,9 +1,8 @@
 //! The node's log: on standard error, in an optional file and for monitors, with levels that can
 //! change while the process runs.
 //!
-//! Only this project's own crates follow the configured level. Crates of others stay at `warn`
-//! whatever an operator sets: their debug output prints frames and headers, and no secret may
-//! reach a log.
+//! Only Conclave's crates follow the configured level. Third-party crates stay at `warn`, because
+//! their debug output prints frames and headers, which may contain secrets.
 
 mod monitor;
 
@@ -63,7 +62,7 @@ impl LogControl {
     /// Sets the configured level of every logger, and removes overrides.
     ///
     /// # Errors
-    /// [`LoggingError::Gone`] while the process ends.
+    /// [`LoggingError::Gone`] while the process exits.
     pub fn set_level(&self, level: LogLevel) -> Result<(), LoggingError> {
         self.change(|state| (state.configured, state.overrides) = (level, BTreeMap::new()))
     }
@@ -170,8 +169,8 @@ fn event_level(level: Level) -> LogLevel {
 }
 
 fn filter_for(level: LogLevel) -> EnvFilter {
-    // openraft warns at every heartbeat to a dead peer; leader changes we log ourselves. h2 warns at
-    // every connection of a flood, and would let anybody fill the disk.
+    // openraft warns at every heartbeat to a dead peer, and we log leader changes ourselves. h2
+    // warns for every connection of a flood, which would let a client fill the disk.
     EnvFilter::new(format!("warn,openraft=error,h2=error,conclave={}", level.name()))
 }
 
@@ -196,7 +195,7 @@ static INSTALLED: OnceLock<LogControl> = OnceLock::new();
 /// Sends the logs of this process to standard error.
 ///
 /// # Errors
-/// [`LoggingError::Installed`] where that happened before.
+/// [`LoggingError::Installed`] if a subscriber is already installed.
 pub fn install(format: LogFormat, level: LogLevel) -> Result<LogControl, LoggingError> {
     let (filter, control) = reload::Layer::new(filter_for(level));
     let outputs = Outputs::default();
@@ -219,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn levels_parse_in_vaults_spelling_and_order_by_amount() {
+    fn levels_parse_as_in_vault_and_sort_by_verbosity() {
         assert_eq!("WARN".parse(), Ok(LogLevel::Warn));
         assert_eq!("err".parse(), Ok(LogLevel::Error));
         assert_eq!("loud".parse::<LogLevel>(), Err(()));
@@ -234,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_crates_stay_quiet_at_every_level() {
+    fn third_party_crates_stay_at_warn() {
         for level in [LogLevel::Info, LogLevel::Debug, LogLevel::Trace] {
             let filter = filter_for(level).to_string();
             assert!(filter.split(',').any(|part| part == "warn"), "{filter}");

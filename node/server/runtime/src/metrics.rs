@@ -6,7 +6,7 @@
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
-/// The recorder was installed before, or its buckets are wrong.
+/// A recorder is already installed, or the buckets are invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot install the metrics recorder: {0}")]
 pub struct MetricsError(String);
@@ -18,10 +18,10 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// Makes this process's recorder the one that `metrics`' macros write to.
+    /// Installs the global recorder that the `metrics` macros write to.
     ///
     /// # Errors
-    /// [`MetricsError`] where one is installed already.
+    /// [`MetricsError`] if one is already installed.
     pub fn install() -> Result<Self, MetricsError> {
         let handle = builder()
             .and_then(PrometheusBuilder::install_recorder)
@@ -49,7 +49,7 @@ fn builder() -> Result<PrometheusBuilder, metrics_exporter_prometheus::BuildErro
         .set_buckets_for_metric(Matcher::Suffix("_entries".to_owned()), &ENTRIES)
 }
 
-/// A description: the name as the recording crate writes it, its unit and what it means.
+/// A metric's name, unit and help text.
 type Description = (&'static str, Unit, &'static str);
 
 fn describe() {

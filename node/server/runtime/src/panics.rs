@@ -115,7 +115,7 @@ mod tests {
     #[test]
     fn only_critical_panics_stop_the_process() {
         if let Ok(scenario) = std::env::var(SCENARIO) {
-            return play(&scenario);
+            return run_scenario(&scenario);
         }
         let contained = in_child("contained");
         let log = String::from_utf8_lossy(&contained.stderr);
@@ -134,7 +134,7 @@ mod tests {
         command.args(["--exact", test, "--nocapture"]).env(SCENARIO, scenario).output().unwrap()
     }
 
-    fn play(scenario: &str) {
+    fn run_scenario(scenario: &str) {
         // Turns core dumps off.
         drop(conclave_memory::harden_process());
         tracing_subscriber::fmt().with_writer(std::io::stderr).init();

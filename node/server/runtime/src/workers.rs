@@ -25,13 +25,13 @@ pub struct WorkerThreads {
     tenants: Arc<Pool>,
 }
 
-/// On whose behalf work is started.
+/// The request for which work is started.
 #[derive(Default)]
 struct Requester {
     /// The namespace's path; empty for the root namespace.
     namespace: String,
     hangup: Hangup,
-    /// Whether the request stays off the serving threads, whatever its owner has done.
+    /// Whether the request runs on a worker even if its owner is not slow.
     is_offloaded: AtomicBool,
 }
 

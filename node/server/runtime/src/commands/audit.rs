@@ -1,4 +1,4 @@
-//! `conclaved audit`: looks at audit logs. It needs no cluster, no key and no data directory.
+//! `conclaved audit`: verifies audit logs. It needs no cluster, key or data directory.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write as _};
@@ -41,7 +41,7 @@ pub struct Verify {
     files: Vec<PathBuf>,
 }
 
-/// How to print.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Format {
     /// Aligned text
@@ -63,7 +63,7 @@ pub fn run(command: Command) -> anyhow::Result<ExitCode> {
         Format::Json => format!("{:#}\n", document(&report)),
     };
     std::io::stdout().write_all(text.as_bytes()).context("standard output")?;
-    Ok(if report.fault.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_WHOLE) })
+    Ok(if report.fault.is_none() { ExitCode::SUCCESS } else { ExitCode::from(NOT_INTACT) })
 }
 
 fn verify(arguments: Verify) -> anyhow::Result<Report> {
@@ -78,7 +78,7 @@ fn verify(arguments: Verify) -> anyhow::Result<Report> {
     Ok(verifier.finish())
 }
 
-/// A file that rotation has compressed is read as it is.
+/// Decompresses a file that log rotation has compressed with gzip.
 fn open(path: &Path) -> std::io::Result<Box<dyn BufRead>> {
     let mut file = BufReader::with_capacity(READ_BYTES, File::open(path)?);
     if !file.fill_buf()?.starts_with(GZIP) {
@@ -143,7 +143,7 @@ fn document(report: &Report) -> Value {
     })
 }
 
-const NOT_WHOLE: u8 = 2;
+const NOT_INTACT: u8 = 2;
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const READ_BYTES: usize = 256 << 10;
 
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_whole_log_is_shown_for_people() {
+    fn an_intact_log_is_shown_as_a_table() {
         let head = Head { seq: 9, hash: [0xab; 32] };
         let report = Report { lines: 9, begins: 1, head: Some(head), torn: 1, ..Report::default() };
         let expected = format!(
@@ -172,7 +172,7 @@ Unanchored  nothing
     }
 
     #[test]
-    fn a_fault_is_named_with_its_place() {
+    fn a_fault_is_shown_with_its_file_and_line() {
         let kind = FaultKind::Missing { from: 4, to: 5 };
         let fault = Some(Fault { file: "a.log".into(), line: 3, kind });
         let report = Report {

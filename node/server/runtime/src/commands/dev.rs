@@ -93,7 +93,7 @@ fn parse_nodes(text: &str) -> Result<u16, String> {
 /// Runs the cluster until Ctrl-C.
 ///
 /// # Errors
-/// It did not come up.
+/// The cluster did not start.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(supervise(arguments))
@@ -134,7 +134,7 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     }
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
-    // The terminal was closed: what is temporary must go all the same.
+    // The temporary directory must also be deleted when the terminal is closed.
     let mut hangup = signal(SignalKind::hangup())?;
     let mut cluster = DevCluster::start(&options)?;
     let outcome = tokio::select! {
@@ -148,7 +148,7 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     if outcome.is_err()
         && let Some(temporary) = temporary
     {
-        // The error names logs in there.
+        // The error refers to logs in the directory.
         let _kept = temporary.keep();
     }
     outcome
@@ -164,7 +164,8 @@ async fn serve(
     progress.finish();
     let ready = ready?;
     if let (Some(copy), Some(authority)) = (ca_copy, &ready.ca_file) {
-        // Not a copy of its rights: others may trust it, too.
+        // Copy only the contents: the original is private, and other users may need to read the
+        // copy.
         std::fs::write(&copy, std::fs::read(authority)?)
             .with_context(|| format!("writing {}", copy.display()))?;
     }

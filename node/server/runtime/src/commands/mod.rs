@@ -1,4 +1,4 @@
-//! The sub-commands of `conclaved`.
+//! The subcommands of `conclaved`.
 
 pub mod audit;
 pub mod dev;
@@ -9,8 +9,8 @@ pub mod snapshot;
 
 use std::path::PathBuf;
 
-/// The flags that name this configuration again.
-fn config_words(paths: &[PathBuf]) -> String {
+/// The `--config` flags for these paths, for a suggested command.
+fn config_flags(paths: &[PathBuf]) -> String {
     paths.iter().map(|path| format!(" --config {}", path.display())).collect()
 }
 

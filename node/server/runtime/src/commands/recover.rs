@@ -1,10 +1,10 @@
-//! `conclaved recover`: shows what a survivor has, and makes it the whole cluster.
+//! `conclaved recover`: summarizes a survivor's data, and makes it the only member.
 
 use std::path::PathBuf;
 
-use super::config_words;
+use super::config_flags;
 use crate::config::Config;
-use crate::node::recovery::{Found, Survivor};
+use crate::recovery::{Found, Survivor};
 
 /// `conclaved recover`
 #[derive(clap::Args)]
@@ -17,10 +17,10 @@ pub struct Arguments {
     confirm: bool,
 }
 
-/// Shows what the node has; with `--confirm`, makes it the only member.
+/// Summarizes the node's data. With `--confirm`, makes it the only member.
 ///
 /// # Errors
-/// The node runs, is not a member, or its disk is damaged or cannot be written.
+/// The node is running or is not a member, or its disk is damaged or cannot be written.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let config = Config::load(&arguments.config)?;
     let survivor = Survivor::open(&config)?;
@@ -41,7 +41,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         "\nThis node is now the only member, in epoch {} from entry {} on. Start it:",
         recovery.epoch, recovery.log_id.index
     );
-    println!("  conclaved server{}", config_words(&arguments.config));
+    println!("  conclaved server{}", config_flags(&arguments.config));
     println!(
         "Unseal it as usual. Nodes of the old epoch are rejected if they return; on each of them run:"
     );
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operator_sees_who_stays_and_who_goes() {
+    fn the_summary_shows_which_members_stay() {
         let member = |node_id, name: &str| v1::Member {
             node_id,
             name: name.to_owned(),

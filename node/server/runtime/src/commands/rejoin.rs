@@ -1,7 +1,8 @@
-//! `conclaved rejoin`: sets a node's data aside, so that its next start joins anew.
+//! `conclaved rejoin`: moves a node's data aside, so that it joins as a new member at its next
+//! start.
 //!
-//! For a node that stays out of its cluster or whose log, vote or identity is damaged. Nothing is
-//! deleted. The next start has a new key and gets a new id; ids are never used again.
+//! It is for a node that is quarantined, or whose log, vote or identity is damaged. Nothing is
+//! deleted. The node gets a new key and a new ID, because IDs are never reused.
 
 use std::fs;
 use std::io::{self, BufRead as _, Write as _};
@@ -10,10 +11,13 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use conclave_store::disk::RealDisk;
 
-use super::config_words;
+use super::config_flags;
 use crate::config::Config;
+use crate::data_dir::layout::parts_in;
 use crate::files::{self, make_private_dir, write_private};
 use crate::peer::JoinToken;
+
+pub use crate::data_dir::layout::TOKEN_FILE;
 
 /// `conclaved rejoin`
 #[derive(clap::Args)]
@@ -30,10 +34,11 @@ pub struct Arguments {
     yes: bool,
 }
 
-/// Sets the data aside.
+/// Moves the data aside.
 ///
 /// # Errors
-/// The node runs, nobody said yes, or a file cannot be moved; run it again then.
+/// The node is running, the operator declined, or a file cannot be moved. The command can be
+/// repeated.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let config = Config::load(&arguments.config)?;
     let data_dir = &config.storage.path;
@@ -41,7 +46,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(token) = &arguments.token {
         JoinToken::decode(token)?;
     }
-    // Also the proof that the node does not run.
+    // The lock also proves that the node is not running.
     let _lock = RealDisk::open(data_dir).context("stop the node first")?;
     let moved = parts_in(data_dir);
     if moved.is_empty() && arguments.token.is_none() {
@@ -68,7 +73,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What was set aside stays in the data directory, and so in its account.
+/// The old data stays in the data directory, so it counts against the size limit.
 fn print_deletion(config: &Config, aside: &Path) {
     println!("Delete the old data once the node is a member again:");
     println!("  rm -r -- '{}'", aside.display());
@@ -79,7 +84,7 @@ fn print_deletion(config: &Config, aside: &Path) {
 
 fn print_next(config: &Config, arguments: &Arguments) {
     let name = config.storage.node_name.as_str();
-    let start = format!("conclaved server{}", config_words(&arguments.config));
+    let start = format!("conclaved server{}", config_flags(&arguments.config));
     let by_secret = config.join_secret_file.is_some() && !config.storage.retry_join.is_empty();
     if arguments.token.is_some() || by_secret {
         println!(
@@ -108,19 +113,13 @@ fn confirm(data_dir: &Path) -> anyhow::Result<()> {
         data_dir.display()
     );
     io::stderr().flush()?;
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    anyhow::ensure!(answer.trim() == "yes", "nothing was changed; enter yes, or pass --yes");
+    let mut input = String::new();
+    io::stdin().lock().read_line(&mut input)?;
+    anyhow::ensure!(input.trim() == "yes", "nothing was changed; enter yes, or pass --yes");
     Ok(())
 }
 
-/// What of a node's data stands there. Files that an operator keeps beside it are none of it.
-pub(crate) fn parts_in(data_dir: &Path) -> Vec<&'static str> {
-    let there = |part: &&str| fs::symlink_metadata(data_dir.join(part)).is_ok();
-    PARTS.into_iter().filter(there).collect()
-}
-
-/// The first free name.
+/// The first unused `set-aside-N` directory.
 fn next_aside(data_dir: &Path) -> anyhow::Result<PathBuf> {
     let free = (1..=ASIDES_MAX)
         .map(|number| data_dir.join(format!("set-aside-{number}")))
@@ -130,8 +129,8 @@ fn next_aside(data_dir: &Path) -> anyhow::Result<PathBuf> {
     })
 }
 
-/// Moves part by part, the identity last: as long as it is there, no start takes the node for a
-/// new one.
+/// Moves one part at a time. The identity goes last, so that a node whose move was interrupted does
+/// not start as a new one.
 fn set_aside(data_dir: &Path, aside: &Path, parts: &[&str]) -> anyhow::Result<()> {
     make_private_dir(aside)?;
     for part in parts {
@@ -150,20 +149,6 @@ fn set_aside(data_dir: &Path, aside: &Path, parts: &[&str]) -> anyhow::Result<()
     Ok(())
 }
 
-/// Where the token of `--token` waits for the next start, which uses it once.
-pub const TOKEN_FILE: &str = "join-token";
-/// In the order of moving.
-const PARTS: [&str; 9] = [
-    "log",
-    "snapshots",
-    "state",
-    "state.damaged",
-    "state.damage",
-    "tls/node.key",
-    "tls/node.crt",
-    "tls/ca.crt",
-    "node",
-];
 const ASIDES_MAX: u32 = 1_000;
 
 #[cfg(test)]
@@ -172,8 +157,8 @@ mod tests {
 
     #[test]
     fn only_the_nodes_own_files_are_set_aside_and_never_over_older_ones() {
-        let place = tempfile::tempdir().expect("a temporary directory");
-        let data_dir = place.path();
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let data_dir = temporary.path();
         for round in 1..=2 {
             for file in ["log/mark", "node/identity", "tls/node.key", "tls/api.crt", "state/db"] {
                 let path = data_dir.join(file);
@@ -194,9 +179,9 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_move_is_ended_by_another() {
-        let place = tempfile::tempdir().expect("a temporary directory");
-        let data_dir = place.path();
+    fn an_interrupted_move_can_be_resumed() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let data_dir = temporary.path();
         for file in ["log/mark", "node/identity"] {
             let path = data_dir.join(file);
             fs::create_dir_all(path.parent().expect("it has one")).expect("writable");

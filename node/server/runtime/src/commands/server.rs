@@ -1,4 +1,4 @@
-//! `conclaved server`: one node until a signal ends it.
+//! `conclaved server`: runs one node until a signal stops it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -59,12 +59,12 @@ impl Arguments {
 /// Runs the node.
 ///
 /// # Errors
-/// Whatever keeps it from starting or ends it, in words that name what to do.
+/// The node cannot start, or it stopped because of a failure.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     run_with(arguments, Vec::new())
 }
 
-/// The same for a node that serves these engines, too. Every node of a cluster must have the same.
+/// Runs a node with additional engines. Every node of a cluster must have the same engines.
 ///
 /// # Errors
 /// As [`run`].
@@ -82,7 +82,7 @@ pub fn run_with_plugins(arguments: Arguments, plugins: Plugins) -> anyhow::Resul
         .build()
         .context("cannot start the async runtime")?;
     let outcome = runtime.block_on(Box::pin(start(arguments, plugins)));
-    // Everything that writes has ended; a read of standard input would keep the process for ever.
+    // All writers have stopped. Waiting for a blocked read of standard input would never end.
     runtime.shutdown_background();
     outcome
 }
@@ -140,7 +140,7 @@ async fn serve(
     let (ports, boot_id) = (panics::with_critical_tasks(system::ports()), system::boot_id());
     let node = Node::open_with_plugins(config.clone(), ports, boot_id, metrics, plugins).await?;
     let stop = stop_requested(arguments.exit_with_parent)?;
-    // Only now is it sure that no other process has the directory, and so the file.
+    // The directory lock is held from here on, so no other process is using this file.
     if let Some(path) = &config.pid_file {
         write_private(path, std::process::id().to_string().as_bytes())?;
     }
@@ -173,7 +173,7 @@ async fn serve(
         ended = &mut listeners => ended.map(drop).context("a listener failed"),
         () = reload_on_hangup(hangup, arguments, &certificates, logging, &node) => Ok(()),
     };
-    // Leadership is with another node: what arrives now is refused, what is under way may finish.
+    // Leadership has been transferred. Refuse new connections, and let current requests finish.
     let _ = stop_listening.send(true);
     let _ = system::ports().within(DRAIN_MAX, listeners).await;
     node.close().await;
@@ -215,7 +215,8 @@ fn refuse_vault_data(storage: &Storage) -> anyhow::Result<()> {
     }
 }
 
-/// As many as the system allows: with the usual 1,024, connections would leave none for the log's next segment.
+/// Raises the limit on open files to the maximum. With the usual 1,024, connections could leave
+/// none for the next log segment.
 fn allow_open_files() {
     let maximum = getrlimit(Resource::Nofile).maximum;
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }) {
@@ -223,7 +224,7 @@ fn allow_open_files() {
     }
 }
 
-/// The configured certificate, or one made for this start; none for a listener without TLS.
+/// The configured certificate or a self-signed one. `None` for a listener without TLS.
 fn load_public_tls(listener: &Listener, config: &Config) -> anyhow::Result<Option<Arc<PublicTls>>> {
     if listener.socket.is_some() {
         return Ok(None);
@@ -303,5 +304,5 @@ async fn reload_on_hangup(
     std::future::pending().await
 }
 
-/// For requests under way when the node stops.
+/// How long requests in progress may take when the node stops.
 const DRAIN_MAX: std::time::Duration = std::time::Duration::from_secs(3);

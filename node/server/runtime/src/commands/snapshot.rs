@@ -1,4 +1,4 @@
-//! `conclaved snapshot`: looks at backup files. It needs no cluster, no key and no data directory.
+//! `conclaved snapshot`: inspects and verifies backups. It needs no cluster, key or data directory.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -40,7 +40,7 @@ pub struct Inspect {
     file: PathBuf,
 }
 
-/// How to print.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Format {
     /// Aligned text
@@ -52,7 +52,7 @@ enum Format {
 /// Runs the command.
 ///
 /// # Errors
-/// The file cannot be read, or is no backup to rely on.
+/// The file cannot be read, or is not a valid backup.
 pub fn run(command: Command) -> anyhow::Result<()> {
     let (manifest, checked, format) = match command {
         Command::Verify(Verify { key, format, file }) => {
@@ -81,7 +81,7 @@ fn parse_key(text: &str) -> Result<PublicKey, String> {
     text.parse().map_err(str::to_owned)
 }
 
-/// `checked`: not at all, or every byte, and then whether against a key that was given.
+/// `checked` is `None` if nothing was verified, and otherwise whether the signer was checked too.
 fn table(manifest: &Manifest, checked: Option<bool>) -> String {
     let members: Vec<_> = manifest
         .members
@@ -114,18 +114,10 @@ fn checked_text(checked: Option<bool>) -> &'static str {
     }
 }
 
-/// What a file says must not steer the terminal that shows it.
+/// Escapes control characters, so that a file cannot inject terminal sequences.
 fn printable(text: &str) -> String {
-    text.chars()
-        .flat_map(|letter| {
-            let shown: Box<dyn Iterator<Item = char>> = if letter.is_control() {
-                Box::new(letter.escape_default())
-            } else {
-                Box::new(std::iter::once(letter))
-            };
-            shown
-        })
-        .collect()
+    let escape = |c: char| if c.is_control() { c.escape_default().to_string() } else { c.into() };
+    text.chars().map(escape).collect()
 }
 
 fn document(manifest: &Manifest, checked: Option<bool>) -> anyhow::Result<Value> {
@@ -162,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_is_shown_for_people() {
+    fn a_backup_is_shown_as_a_table() {
         let text = table(&manifest(), Some(true));
         let expected = "\
 Checked         contents and signature, against the given key
@@ -183,7 +175,7 @@ Members         1 n1 n1:8201
     }
 
     #[test]
-    fn a_script_learns_what_was_checked() {
+    fn the_json_output_shows_what_was_verified() {
         for (checked, verified, signer) in
             [(None, false, false), (Some(false), true, false), (Some(true), true, true)]
         {

@@ -10,8 +10,7 @@ use tokio::process::{Child, Command};
 
 use super::layout::NodeLayout;
 
-/// A running node. Its standard input is a pipe that closes with this process, however it ends, and
-/// the node ends with it.
+/// A running node. It exits when its standard input closes, so it never outlives this process.
 pub(super) struct NodeProcess {
     pub(super) layout: NodeLayout,
     child: Child,
@@ -45,27 +44,27 @@ impl NodeProcess {
         Ok(Self { layout, child, reported: false })
     }
 
-    /// Its process id; 0 once it has ended.
+    /// The process ID; 0 once it has exited.
     pub(super) fn pid(&self) -> u32 {
         self.child.id().unwrap_or(0)
     }
 
-    /// Whether it has ended, with its last words: told once.
-    pub(super) fn newly_ended(&mut self) -> Option<Ended> {
+    /// Reports an exit, once.
+    pub(super) fn newly_ended(&mut self) -> Option<Exit> {
         if self.reported {
             return None;
         }
         let status = self.child.try_wait().ok().flatten()?;
         self.reported = true;
-        Some(Ended { status: status.to_string(), last_words: last_words(&self.layout.log) })
+        Some(Exit { status: status.to_string(), log_tail: log_tail(&self.layout.log) })
     }
 
-    /// The command that starts it again.
+    /// The command that restarts the node.
     pub(super) fn restart_command(&self) -> String {
         format!("conclaved server --config {}", self.layout.config.display())
     }
 
-    /// Asks it to end, and makes it after a while.
+    /// Stops the node gracefully, and kills it after a timeout.
     pub(super) async fn stop(mut self) {
         drop(self.child.stdin.take());
         if tokio::select! {
@@ -78,37 +77,37 @@ impl NodeProcess {
     }
 }
 
-/// How a node ended.
-pub(super) struct Ended {
+/// How a node exited.
+pub(super) struct Exit {
     /// Its exit code or signal.
     pub(super) status: String,
     /// The end of its log; empty if there is none.
-    pub(super) last_words: String,
+    pub(super) log_tail: String,
 }
 
-/// The last lines of a log, indented. The log itself may be gone when somebody reads this, for a
-/// temporary directory ends with its cluster.
-fn last_words(log: &Path) -> String {
+/// The last lines of a log, indented. They are shown because a temporary log is deleted with its
+/// cluster.
+fn log_tail(log: &Path) -> String {
     let Ok(text) = read_end(log) else { return String::new() };
     let text = String::from_utf8_lossy(&text);
     let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
-    let first = lines.len().saturating_sub(LAST_LINES);
+    let first = lines.len().saturating_sub(TAIL_LINES);
     lines[first..].iter().map(|line| format!("\n  {line}")).collect()
 }
 
 fn read_end(log: &Path) -> std::io::Result<Vec<u8>> {
     let mut file = std::fs::File::open(log)?;
     let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(LAST_BYTES)))?;
+    file.seek(SeekFrom::Start(length.saturating_sub(TAIL_BYTES)))?;
     let mut text = Vec::new();
-    file.take(LAST_BYTES).read_to_end(&mut text)?;
+    file.take(TAIL_BYTES).read_to_end(&mut text)?;
     Ok(text)
 }
 
-/// Lines of a log that are shown when its node has ended.
-const LAST_LINES: usize = 3;
-/// Where they are looked for, from the end of the log.
-const LAST_BYTES: u64 = 4_096;
+/// The log lines that are shown when a node exits.
+const TAIL_LINES: usize = 3;
+/// How much of the end of the log is read to find them.
+const TAIL_BYTES: u64 = 4_096;
 const STOP_MAX: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[cfg(test)]
@@ -117,11 +116,11 @@ mod tests {
 
     #[test]
     fn the_end_of_a_log_is_shown() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let log = folder.path().join("node.log");
-        assert_eq!(last_words(&log), "", "there is no log yet");
+        let directory = tempfile::tempdir().expect("a folder");
+        let log = directory.path().join("node.log");
+        assert_eq!(log_tail(&log), "", "there is no log yet");
         let long = "x".repeat(10_000);
         std::fs::write(&log, format!("{long}\none\ntwo\n\nthree\nfour\n")).expect("written");
-        assert_eq!(last_words(&log), "\n  two\n  three\n  four");
+        assert_eq!(log_tail(&log), "\n  two\n  three\n  four");
     }
 }

@@ -16,7 +16,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::layout::{Layout, NodeLayout};
 
-/// Opens a channel to a node, trusting the development CA only where there is one. Connects at the first call.
+/// A client that connects on first use. With TLS, it trusts only the development CA.
 pub(super) fn operator_of(
     layout: &Layout,
     node: &NodeLayout,
@@ -24,7 +24,7 @@ pub(super) fn operator_of(
     Ok(OperatorClient::new(channel_to(layout, node)?))
 }
 
-/// Enables a KV store at `secret/`, which a development cluster has from the start.
+/// Mounts KV at `secret/`.
 pub(super) async fn mount_secret(
     layout: &Layout,
     node: &NodeLayout,
@@ -39,14 +39,15 @@ pub(super) async fn mount_secret(
     write(layout, node, root_token, "sys/mounts/secret", &body).await.context("enabling secret/")
 }
 
-/// Puts a root token with this text in the place of the first one.
+/// Replaces the initial root token with one whose value is `chosen`.
 pub(super) async fn replace_root_token(
     layout: &Layout,
     node: &NodeLayout,
     first: &str,
-    text: &str,
+    chosen: &str,
 ) -> anyhow::Result<()> {
-    let body = json!({"id": text, "policies": ["root"], "no_parent": true, "display_name": "root"});
+    let body =
+        json!({"id": chosen, "policies": ["root"], "no_parent": true, "display_name": "root"});
     write(layout, node, first, "auth/token/create", &body)
         .await
         .context("creating the token for --root-token")?;
@@ -70,9 +71,9 @@ async fn write(
     let bearer = format!("Bearer {token}");
     let bearer = bearer.parse().context("the root token is not a valid header value")?;
     request.metadata_mut().insert("authorization", bearer);
-    let answered = LogicalClient::new(channel_to(layout, node)?).call(request).await;
-    // Its own words: the rest of a status is for programs.
-    answered.map(drop).map_err(|status| anyhow::anyhow!("{}", status.message()))
+    let response = LogicalClient::new(channel_to(layout, node)?).call(request).await;
+    // The rest of the status is not meant for people.
+    response.map(drop).map_err(|status| anyhow::anyhow!("{}", status.message()))
 }
 
 fn channel_to(layout: &Layout, node: &NodeLayout) -> anyhow::Result<Channel> {
@@ -98,7 +99,7 @@ fn channel_to(layout: &Layout, node: &NodeLayout) -> anyhow::Result<Channel> {
     Ok(endpoint.connect_with_connector_lazy(connect))
 }
 
-/// What a node says of itself, or `None` while it cannot be reached.
+/// The node's status, or `None` if it is unreachable.
 pub(super) async fn status(client: &mut OperatorClient<Channel>) -> Option<v1::NodeStatusResponse> {
     client.status(v1::NodeStatusRequest {}).await.ok().map(tonic::Response::into_inner)
 }

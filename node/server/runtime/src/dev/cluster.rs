@@ -1,4 +1,4 @@
-//! Starting, initialising and ending a development cluster.
+//! Starts, initializes and stops a development cluster.
 
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -17,24 +17,24 @@ use super::phases::Phases;
 use super::report::{Ready, ReadyNode};
 use crate::system;
 
-/// What `conclaved dev` was asked for.
+/// The options of `conclaved dev`.
 #[derive(Default)]
 pub struct DevOptions {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: u16,
-    /// Kept; a temporary one otherwise.
+    /// The directory for the files of all nodes.
     pub data_dir: PathBuf,
-    /// The first of two consecutive ports a node; free ones otherwise.
+    /// The first port to use; each node takes two consecutive ones. By default, free ports.
     pub base_port: Option<u16>,
-    /// How nodes unseal; as the directory has it, or by shares, if it is not given.
+    /// The seal type. By default, that of the existing cluster, or Shamir.
     pub seal: Option<DevSeal>,
-    /// Whether the public listeners are without TLS.
+    /// Whether the API listeners have no TLS.
     pub plain_http: bool,
-    /// Whether nodes record what peers say.
+    /// Whether the nodes record their peer traffic.
     pub record_peer_frames: bool,
-    /// The text of the root token, where somebody has it written down already; of a new cluster.
+    /// The root token of a new cluster. By default, a random one.
     pub root_token: Option<String>,
-    /// Whether `secret/` of a new cluster keeps no versions.
+    /// Whether `secret/` in a new cluster is KV version 1.
     pub kv_v1: bool,
     /// Whether a new cluster has no `secret/`.
     pub no_kv: bool,
@@ -54,7 +54,7 @@ pub struct DevCluster {
     processes: Vec<NodeProcess>,
     clients: Vec<OperatorClient<Channel>>,
     root_token: Option<String>,
-    /// Of `secret/`; `None` if it is not mounted.
+    /// The KV version of `secret/`; `None` if it is not mounted.
     kv_version: Option<&'static str>,
 }
 
@@ -80,16 +80,15 @@ impl DevCluster {
         Ok(Self { layout, processes, clients, root_token: options.root_token.clone(), kv_version })
     }
 
-    /// Initialises the cluster, or unseals one that an earlier start made, and waits until every
-    /// node serves.
+    /// Initializes a new cluster or unseals an existing one, and waits until every node serves.
     ///
     /// # Errors
-    /// A node ended or did not come up in time; the message names its log.
+    /// A node exited or did not start in time. The message names its log.
     pub async fn make_ready(&mut self, progress: &Phases) -> anyhow::Result<Ready> {
         progress.begin("starting the nodes");
         self.wait_until(|statuses| statuses.iter().all(Option::is_some)).await?;
         let saved = Ready::read(&self.saved_file())?;
-        let founded = saved.is_none();
+        let is_new = saved.is_none();
         let (mut root_token, unseal_keys) = match saved {
             Some(ready) => {
                 progress.begin("unsealing");
@@ -98,8 +97,8 @@ impl DevCluster {
             }
             None => {
                 progress.begin("initializing");
-                let (root_token, unseal_keys) = self.initialise().await?;
-                // At once: nobody can get at this cluster without them.
+                let (root_token, unseal_keys) = self.initialize().await?;
+                // Save the keys at once, because the cluster is unusable without them.
                 let ready = self.describe(root_token.clone(), unseal_keys.clone()).await?;
                 ready.write(&self.saved_file())?;
                 (root_token, unseal_keys)
@@ -111,14 +110,14 @@ impl DevCluster {
             statuses.iter().flatten().filter(|s| serves(s, count)).count() == count
         })
         .await?;
-        if founded {
+        if is_new {
             let first = &self.layout.nodes[0];
             if let Some(version) = self.kv_version {
                 mount_secret(&self.layout, first, &root_token, version).await?;
             }
-            if let Some(text) = self.root_token.take() {
-                replace_root_token(&self.layout, first, &root_token, &text).await?;
-                root_token = text;
+            if let Some(chosen) = self.root_token.take() {
+                replace_root_token(&self.layout, first, &root_token, &chosen).await?;
+                root_token = chosen;
             }
         }
         let ready = self.describe(root_token, unseal_keys).await?;
@@ -126,23 +125,23 @@ impl DevCluster {
         Ok(ready)
     }
 
-    /// Kept beside the nodes, so that a later start on the same directory can unseal them.
+    /// Holds the keys, so that a later start in the same directory can unseal the nodes.
     fn saved_file(&self) -> PathBuf {
         self.layout.base.join("ready.json")
     }
 
-    async fn initialise(&mut self) -> anyhow::Result<(String, Vec<String>)> {
+    async fn initialize(&mut self) -> anyhow::Result<(String, Vec<String>)> {
         let request = v1::InitRequest { secret_shares: 1, secret_threshold: 1 };
-        let answer = self.clients[0].init(request).await.context("initializing node-1")?;
-        let answer = answer.into_inner();
-        Ok((answer.root_token, answer.keys.iter().map(hex::encode).collect()))
+        let response = self.clients[0].init(request).await.context("initializing node-1")?;
+        let response = response.into_inner();
+        Ok((response.root_token, response.keys.iter().map(hex::encode).collect()))
     }
 
-    /// Every member that is sealed: peers do not unseal one that was sealed on purpose.
+    /// Unseals each member directly, because peer unseal skips one that an operator has sealed.
     async fn unseal(&mut self, keys: &[String]) -> anyhow::Result<()> {
         for (client, node) in self.clients.iter_mut().zip(&self.layout.nodes) {
             if status(client).await.is_some_and(|status| status.initialized && status.sealed) {
-                let unsealed = give_shares(client, keys).await;
+                let unsealed = submit_shares(client, keys).await;
                 unsealed.with_context(|| format!("{} {STAYS_SEALED}", node.name))?;
             }
         }
@@ -179,10 +178,10 @@ impl DevCluster {
         })
     }
 
-    /// Polls every node until `enough` says so.
+    /// Polls every node until the statuses satisfy `is_ready`.
     async fn wait_until(
         &mut self,
-        enough: impl Fn(&[Option<v1::NodeStatusResponse>]) -> bool,
+        is_ready: impl Fn(&[Option<v1::NodeStatusResponse>]) -> bool,
     ) -> anyhow::Result<()> {
         for _ in 0..START_POLLS_MAX {
             if let Some(ended) = self.newly_ended() {
@@ -192,7 +191,7 @@ impl DevCluster {
             for client in &mut self.clients {
                 statuses.push(status(client).await);
             }
-            if enough(&statuses) {
+            if is_ready(&statuses) {
                 return Ok(());
             }
             conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
@@ -203,8 +202,8 @@ impl DevCluster {
         )
     }
 
-    /// A node that has ended since the last call, in words, with the command that starts it again
-    /// and the end of its log.
+    /// Describes a node that has exited since the last call, with its restart command and the end
+    /// of its log.
     pub fn newly_ended(&mut self) -> Option<String> {
         self.processes.iter_mut().find_map(|process| {
             let ended = process.newly_ended()?;
@@ -214,41 +213,44 @@ impl DevCluster {
                 ended.status,
                 process.layout.log.display(),
                 process.restart_command(),
-                ended.last_words
+                ended.log_tail
             ))
         })
     }
 
-    /// Ends every node, the last first.
+    /// Stops all nodes concurrently.
     pub async fn stop(mut self) {
         let stops = self.processes.drain(..).map(NodeProcess::stop);
         futures::future::join_all(stops).await;
     }
 }
 
-async fn give_shares(client: &mut OperatorClient<Channel>, keys: &[String]) -> anyhow::Result<()> {
+async fn submit_shares(
+    client: &mut OperatorClient<Channel>,
+    keys: &[String],
+) -> anyhow::Result<()> {
     for key in keys {
         let key = hex::decode(key).context("the saved unseal key")?;
         let request = v1::UnsealRequest { key: key.into(), ..Default::default() };
-        if !give_share(client, request).await?.sealed {
+        if !submit_share(client, request).await?.sealed {
             return Ok(());
         }
     }
-    // Without shares it opens by its static key.
+    // A cluster without shares unseals with its static key.
     anyhow::ensure!(keys.is_empty(), "more unseal keys are required");
     Ok(())
 }
 
-/// Waits for a node that builds its state anew: it has to come to the seal's record first.
-async fn give_share(
+/// Retries while the node rebuilds its state and has not reached the seal record.
+async fn submit_share(
     client: &mut OperatorClient<Channel>,
     share: v1::UnsealRequest,
 ) -> anyhow::Result<v1::NodeStatusResponse> {
     for _ in 0..START_POLLS_MAX {
         match client.unseal(share.clone()).await {
             Ok(status) => return Ok(status.into_inner()),
-            Err(refusal) if ErrorCode::of(&refusal) == Some(ErrorCode::Unavailable) => {}
-            Err(refusal) => anyhow::bail!("{}", refusal.message()),
+            Err(error) if ErrorCode::of(&error) == Some(ErrorCode::Unavailable) => {}
+            Err(error) => anyhow::bail!("{}", error.message()),
         }
         conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
     }

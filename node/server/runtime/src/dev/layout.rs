@@ -1,4 +1,4 @@
-//! Where a development cluster's files lie, and what stands in them.
+//! Generates the directories, certificates and configuration files of a development cluster.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ pub(super) struct NodeLayout {
     pub(super) data_dir: PathBuf,
     pub(super) config: PathBuf,
     pub(super) log: PathBuf,
-    /// Whether its public listener is without TLS.
+    /// Whether its API listener has no TLS.
     pub(super) plain: bool,
 }
 
@@ -31,7 +31,7 @@ impl NodeLayout {
     }
 }
 
-/// How the nodes get at the root key after a restart.
+/// The seal type of a development cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum DevSeal {
     /// Unseal with a key share
@@ -41,7 +41,7 @@ pub enum DevSeal {
 }
 
 impl DevSeal {
-    /// As `--seal` takes it.
+    /// The value of `--seal`.
     fn name(self) -> &'static str {
         match self {
             Self::Shamir => "shamir",
@@ -53,14 +53,14 @@ impl DevSeal {
 /// The files of a whole cluster.
 pub(super) struct Layout {
     pub(super) base: PathBuf,
-    /// Who signed the public listeners' certificates, where there are any.
+    /// The CA of the API listeners, if they use TLS.
     pub(super) ca_file: Option<PathBuf>,
     pub(super) nodes: Vec<NodeLayout>,
 }
 
 impl Layout {
-    /// Writes what is missing below the data directory; what an earlier start left is used again,
-    /// so that the nodes find their peers where they were.
+    /// Creates the files of a new cluster, or reuses existing ones so that the nodes keep their
+    /// addresses.
     pub(super) fn prepare(options: &DevOptions, ports: &Ports) -> anyhow::Result<Self> {
         let DevOptions { nodes, base_port, seal, .. } = *options;
         let base = options.data_dir.canonicalize().context("the data directory")?;
@@ -79,7 +79,7 @@ impl Layout {
             refuse_differences(&base, &existing[0], options)?;
             return Ok(Self { ca_file: ca_file(&existing), base, nodes: existing });
         }
-        let nodes = place_nodes(&base, nodes, base_port, options.listen_ip, options.plain_http)?;
+        let nodes = lay_out_nodes(&base, nodes, base_port, options.listen_ip, options.plain_http)?;
         let ca_file = ca_file(&nodes);
         let ca = match &ca_file {
             Some(path) => {
@@ -100,10 +100,10 @@ impl Layout {
     }
 }
 
-/// What an existing cluster was made with stays; asking for something else is a mistake to tell.
+/// Rejects options that contradict how the existing cluster was created.
 fn refuse_differences(base: &Path, first: &NodeLayout, options: &DevOptions) -> anyhow::Result<()> {
     let seal = if base.join("seal.key").exists() { DevSeal::Static } else { DevSeal::Shamir };
-    if options.seal.is_some_and(|asked| asked != seal) {
+    if options.seal.is_some_and(|requested| requested != seal) {
         let name = seal.name();
         anyhow::bail!(
             "{} contains a cluster with the {name} seal; use --seal {name} or another --data-dir",
@@ -117,7 +117,7 @@ fn refuse_differences(base: &Path, first: &NodeLayout, options: &DevOptions) -> 
         );
     }
     let port = first.api.port();
-    if options.base_port.is_some_and(|asked| asked != port) {
+    if options.base_port.is_some_and(|requested| requested != port) {
         anyhow::bail!(
             "{} contains a cluster whose first port is {port}; omit --listen-base-port or use \
              another --data-dir",
@@ -127,7 +127,7 @@ fn refuse_differences(base: &Path, first: &NodeLayout, options: &DevOptions) -> 
     Ok(())
 }
 
-fn place_nodes(
+fn lay_out_nodes(
     base: &Path,
     nodes: u16,
     base_port: Option<u16>,
@@ -157,7 +157,7 @@ fn place_nodes(
         .collect())
 }
 
-/// The loopback address in place of a wildcard.
+/// Replaces a wildcard address with the loopback address.
 fn reachable(mut address: SocketAddr) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
@@ -234,7 +234,7 @@ fn write_node(
     write_private(&node.config, serde_json::to_string_pretty(&config)?.as_bytes())
 }
 
-/// The nodes that an earlier start placed below `base`, in order.
+/// The nodes that an earlier start created in `base`, in order.
 fn existing_nodes(base: &Path) -> anyhow::Result<Vec<NodeLayout>> {
     let mut nodes = Vec::new();
     loop {
@@ -270,11 +270,11 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_without_tls_stays_one_and_never_has_an_authority() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn a_cluster_without_tls_keeps_that_setting_and_has_no_ca() {
+        let temporary = tempfile::tempdir().expect("a folder");
         let options = |plain_http| DevOptions {
             nodes: 1,
-            data_dir: folder.path().to_path_buf(),
+            data_dir: temporary.path().to_path_buf(),
             plain_http,
             ..DevOptions::default()
         };
@@ -284,27 +284,28 @@ mod tests {
             assert_eq!(layout.ca_file, None);
             assert!(layout.nodes[0].api_addr().starts_with("http://127.0.0.1:"));
         }
-        assert!(!folder.path().join("ca.pem").exists());
+        assert!(!temporary.path().join("ca.pem").exists());
     }
 
     #[test]
-    fn an_existing_cluster_is_not_asked_to_be_another() {
-        let folder = tempfile::tempdir().expect("a folder");
-        prepare(folder.path(), Some(41_200), None).expect("made");
-        prepare(folder.path(), None, None).expect("nothing is asked");
-        prepare(folder.path(), Some(41_200), Some(DevSeal::Shamir)).expect("the same is asked");
+    fn options_that_contradict_an_existing_cluster_are_rejected() {
+        let temporary = tempfile::tempdir().expect("a folder");
+        prepare(temporary.path(), Some(41_200), None).expect("made");
+        prepare(temporary.path(), None, None).expect("no options");
+        prepare(temporary.path(), Some(41_200), Some(DevSeal::Shamir)).expect("the same options");
         let plain_http = DevOptions {
             nodes: 1,
-            data_dir: folder.path().to_path_buf(),
+            data_dir: temporary.path().to_path_buf(),
             plain_http: true,
             ..DevOptions::default()
         };
         let error = Layout::prepare(&plain_http, &crate::system::ports()).map(drop);
         let error = error.expect_err("it has TLS");
         assert!(error.to_string().contains("omit --plain-http"), "{error}");
-        let error = prepare(folder.path(), Some(41_300), None).expect_err("another port");
+        let error = prepare(temporary.path(), Some(41_300), None).expect_err("another port");
         assert!(error.to_string().contains("first port is 41200"), "{error}");
-        let error = prepare(folder.path(), None, Some(DevSeal::Static)).expect_err("another seal");
+        let error =
+            prepare(temporary.path(), None, Some(DevSeal::Static)).expect_err("another seal");
         assert!(error.to_string().contains("use --seal shamir"), "{error}");
     }
 }

@@ -1,8 +1,8 @@
-//! `conclaved dev`: a whole cluster of real processes on loopback.
+//! `conclaved dev`: a cluster of real processes on loopback.
 //!
-//! The supervisor writes each node's files, starts the nodes, initialises the first, and waits until
-//! all of them serve. It holds no secret of its own: what it learned from `init` stands in the ready
-//! document, which is kept only where the caller keeps the data directory or asks for the file.
+//! The supervisor writes each node's files, starts the nodes, initializes the first, and waits
+//! until all of them serve. The root token and unseal keys go into a [`Ready`] file. It outlives
+//! the cluster only with `--data-dir` or `--ready-file`.
 
 mod child;
 mod client;

@@ -1,15 +1,15 @@
-//! What the start is busy with, for whoever waits.
+//! Shows the progress of a cluster's start.
 
 use std::io::IsTerminal as _;
 use std::time::Duration;
 
 use indicatif::ProgressBar;
 
-/// A spinner on a terminal; one plain line a phase, on standard error, elsewhere.
+/// A spinner on a terminal, and otherwise one line per phase.
 pub struct Phases(Option<ProgressBar>);
 
 impl Phases {
-    /// Chooses by standard error, where both go.
+    /// Writes to standard error.
     pub fn new() -> Self {
         let spinner = std::io::stderr().is_terminal().then(ProgressBar::new_spinner);
         if let Some(spinner) = &spinner {
@@ -18,7 +18,6 @@ impl Phases {
         Self(spinner)
     }
 
-    /// Shows that this has begun.
     pub(super) fn begin(&self, phase: &'static str) {
         match &self.0 {
             Some(spinner) => spinner.set_message(phase),
@@ -26,7 +25,7 @@ impl Phases {
         }
     }
 
-    /// Takes the spinner away.
+    /// Removes the spinner.
     pub fn finish(&self) {
         if let Some(spinner) = &self.0 {
             spinner.finish_and_clear();

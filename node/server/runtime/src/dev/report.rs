@@ -1,4 +1,4 @@
-//! The ready document, and what a person sees.
+//! The description of a running cluster, for scripts and for people.
 
 use std::path::{Path, PathBuf};
 
@@ -10,43 +10,43 @@ use crate::files::write_private;
 /// What a script needs to use the cluster: the content of `--ready-file`.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Ready {
-    /// Of conclaved.
+    /// The version of `conclaved`.
     pub version: String,
-    /// PEM of the CA that signed the public listeners; none where they are without TLS.
+    /// The PEM file of the API listeners' CA; absent without TLS.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_file: Option<PathBuf>,
-    /// The first token.
+    /// The root token.
     pub root_token: String,
-    /// Hex.
+    /// The unseal keys, in hex.
     pub unseal_keys: Vec<String>,
-    /// When the file was written.
+    /// The leader's Raft ID when the file was written.
     pub leader_id: u64,
-    /// In the order of their names.
+    /// The nodes, sorted by name.
     pub nodes: Vec<ReadyNode>,
 }
 
 /// One node of a [`Ready`] document.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct ReadyNode {
-    /// Its Raft id.
+    /// The node's Raft ID.
     pub id: u64,
-    /// That of its folder and in its log. Documents of earlier versions have none.
+    /// The name of the node and of its directory. Files from earlier versions lack it.
     #[serde(default)]
     pub name: String,
-    /// Its process.
+    /// The process ID.
     pub pid: u32,
-    /// URL of its public listener.
+    /// The URL of the API listener.
     pub api_addr: String,
-    /// `host:port` of its peer listener.
+    /// The `host:port` of the peer listener.
     pub cluster_addr: String,
-    /// Its data.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Starts it again with `conclaved server --config`.
+    /// The configuration file, for restarting the node with `conclaved server --config`.
     pub config: PathBuf,
 }
 
 impl Ready {
-    /// Writes the document, whole or not at all, mode 0600.
+    /// Writes the file atomically, with mode 0600.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -54,10 +54,10 @@ impl Ready {
         write_private(path, serde_json::to_string_pretty(self)?.as_bytes())
     }
 
-    /// Reads what an earlier start wrote.
+    /// Reads the file of an earlier start, if there is one.
     ///
     /// # Errors
-    /// The file exists but is not such a document.
+    /// The file exists but cannot be read or parsed.
     pub fn read(path: &Path) -> anyhow::Result<Option<Self>> {
         if !path.exists() {
             return Ok(None);
@@ -68,7 +68,7 @@ impl Ready {
             .with_context(|| format!("{} is not a valid ready file", path.display()))
     }
 
-    /// Prints what a person needs, ending with lines to paste into a shell.
+    /// Prints the addresses and keys, and commands to paste into a shell.
     pub fn print(&self) {
         println!("\nConclave is ready: {} node(s).\n", self.nodes.len());
         for node in &self.nodes {
@@ -83,7 +83,7 @@ impl Ready {
             Some(file) => println!("CA file:    {}", file.display()),
             None => println!("CA file:    none (TLS is disabled)"),
         }
-        // Scripts that start a cluster look for the words before the colons.
+        // Scripts parse the labels before the colons.
         for key in &self.unseal_keys {
             println!("Unseal Key: {key}");
         }

@@ -21,7 +21,7 @@ pub(crate) enum Bound {
 
 /// An accepted connection.
 pub(super) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + Sync {
-    /// Takes it out of the async runtime.
+    /// Removes the socket from the async runtime.
     fn into_fd(self: Box<Self>) -> io::Result<OwnedFd>;
 }
 
@@ -87,7 +87,7 @@ async fn bind_unix(socket: &UnixSocket) -> anyhow::Result<Bound> {
     Ok(bound)
 }
 
-/// A numeric id as it is, or the id of a name in `database`.
+/// Parses a numeric ID, or looks a name up in `database`.
 fn id_of(name: &str, database: &str, key: &str) -> anyhow::Result<u32> {
     let by_name = || {
         let entries = std::fs::read_to_string(database).ok()?;

@@ -1,7 +1,7 @@
 //! The open connections of a listener.
 //!
-//! Holding a connection open costs a stranger nothing. So a full listener never makes a newcomer
-//! wait: it closes connections that have sent nothing, and then those that were idle longest.
+//! An idle connection costs an attacker nothing, so a full listener never makes a new client wait.
+//! It closes connections that have sent nothing, and then those that were idle longest.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -23,7 +23,7 @@ pub(super) struct Connections {
 pub(super) struct Activity {
     clock: Arc<AtomicU64>,
     last: AtomicU64,
-    has_spoken: AtomicBool,
+    has_sent: AtomicBool,
     evicted: Notify,
 }
 
@@ -47,20 +47,16 @@ impl Connections {
         let activity = Arc::new(Activity {
             clock: self.accepted.clone(),
             last: number.into(),
-            has_spoken: false.into(),
+            has_sent: false.into(),
             evicted: Notify::new(),
         });
         let mut open = self.open();
         if open.len() >= self.open_max {
-            // In batches, so that the scan is rare. The newest have had no time to speak.
+            // Evict in batches, so that the scan is rare. The newest have had no time to send.
             let batch = self.open_max.div_ceil(32);
             let rank = |(accepted, activity): (&u64, &Arc<Activity>)| {
                 let is_new = number - accepted <= batch as u64;
-                (
-                    is_new || activity.has_spoken.load(Relaxed),
-                    activity.last.load(Relaxed),
-                    *accepted,
-                )
+                (is_new || activity.has_sent.load(Relaxed), activity.last.load(Relaxed), *accepted)
             };
             let mut ranked: Vec<_> = open.iter().map(rank).collect();
             ranked.sort_unstable();
@@ -87,7 +83,7 @@ impl Connections {
 impl Activity {
     /// Records that data was read or written.
     pub(super) fn touch(&self) {
-        self.has_spoken.store(true, Relaxed);
+        self.has_sent.store(true, Relaxed);
         self.last.store(self.clock.load(Relaxed), Relaxed);
     }
 

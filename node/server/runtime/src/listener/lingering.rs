@@ -1,7 +1,8 @@
-//! Sockets whose peers still send, and are not listened to.
+//! Lingering close, for sockets whose peers are still sending.
 //!
-//! A socket that is closed with unread bytes takes its last answer back. So these stay open for a while, as bare
-//! descriptors: they have no buffer of ours, what arrives wakes nobody, and they are closed together.
+//! Closing a socket with unread bytes resets the connection, and the peer loses the last response.
+//! Such sockets stay open briefly as bare file descriptors, without buffers or wake-ups, and are
+//! closed in batches.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -36,7 +37,7 @@ impl Lingering {
         Self(sender)
     }
 
-    /// Where too many wait already it is closed at once.
+    /// Closes the socket at once if too many are already held.
     pub(super) fn hold(&self, socket: Box<dyn Socket>) {
         if let Ok(bare) = socket.into_fd() {
             drop(self.0.try_send(bare));
@@ -44,25 +45,26 @@ impl Lingering {
     }
 }
 
-/// A socket that goes back to its lender when it is dropped: TLS and HTTP keep what they are given.
-pub(super) struct Lent {
-    socket: Option<(Box<dyn Socket>, Lender)>,
+/// Wraps a socket, and sends it back to the listener when dropped. The TLS and HTTP libraries take
+/// ownership of their stream and never return it.
+pub(super) struct Reclaimable {
+    socket: Option<(Box<dyn Socket>, Reclaim)>,
     /// What the listener has read ahead.
     unread: Bytes,
     activity: Arc<Activity>,
 }
 
-type Lender = oneshot::Sender<Box<dyn Socket>>;
+type Reclaim = oneshot::Sender<Box<dyn Socket>>;
 
-impl Lent {
+impl Reclaimable {
     pub(super) fn new(
         socket: Box<dyn Socket>,
         unread: Vec<u8>,
         activity: Arc<Activity>,
     ) -> (Self, oneshot::Receiver<Box<dyn Socket>>) {
-        let (lender, back) = oneshot::channel();
+        let (reclaim, reclaimed) = oneshot::channel();
         activity.touch();
-        (Self { socket: Some((socket, lender)), unread: unread.into(), activity }, back)
+        (Self { socket: Some((socket, reclaim)), unread: unread.into(), activity }, reclaimed)
     }
 
     /// The socket is polled only when something happens on the connection.
@@ -72,15 +74,15 @@ impl Lent {
     }
 }
 
-impl Drop for Lent {
+impl Drop for Reclaimable {
     fn drop(&mut self) {
-        if let Some((socket, lender)) = self.socket.take() {
-            drop(lender.send(socket));
+        if let Some((socket, reclaim)) = self.socket.take() {
+            drop(reclaim.send(socket));
         }
     }
 }
 
-impl AsyncRead for Lent {
+impl AsyncRead for Reclaimable {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -95,7 +97,7 @@ impl AsyncRead for Lent {
     }
 }
 
-impl AsyncWrite for Lent {
+impl AsyncWrite for Reclaimable {
     fn poll_write(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -126,7 +128,7 @@ impl AsyncWrite for Lent {
 }
 
 const ROUND: Duration = Duration::from_millis(500);
-/// Of one round.
+/// The limit for one round.
 const SOCKETS_MAX: usize = 4096;
 
 #[cfg(test)]
@@ -137,17 +139,17 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn row_050_a_socket_stays_open_unread_for_a_round_and_is_closed_then() {
+    async fn an_unread_socket_stays_open_for_a_round_and_is_then_closed() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let mut client = TcpStream::connect(address).await.expect("connected");
         let socket = Box::new(listener.accept().await.expect("accepted").0);
         let activity = crate::listener::connections::Connections::new(1).add().activity.clone();
-        let (lent, back) = Lent::new(socket, Vec::new(), activity);
-        drop(lent);
+        let (stream, reclaimed) = Reclaimable::new(socket, Vec::new(), activity);
+        drop(stream);
         let ports = crate::system::ports();
         let (lingering, began) = (Lingering::start(&ports), ports.clock.monotonic());
-        lingering.hold(back.await.expect("it came back"));
+        lingering.hold(reclaimed.await.expect("it came back"));
         let body = vec![b' '; 64 << 20];
         let sent = ports.within(60 * ROUND, client.write_all(&body)).await;
         assert!(matches!(sent, Ok(Err(_))), "{sent:?}");

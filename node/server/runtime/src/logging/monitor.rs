@@ -21,7 +21,7 @@ pub(super) struct Monitor {
     pub(super) level: LogLevel,
     format: LogFormat,
     lines: mpsc::Sender<Bytes>,
-    /// Lines that it missed because it read too slowly, since it was last told.
+    /// Lines dropped because the client read too slowly, and not yet reported to it.
     dropped: u64,
 }
 

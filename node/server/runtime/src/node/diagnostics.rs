@@ -8,7 +8,6 @@ use futures::StreamExt as _;
 use futures::stream::BoxStream;
 
 use super::Node;
-use super::phase::Phase;
 use crate::logging::{LogControl, LogFormat, LogLevel};
 
 impl Diagnostics for Node {
@@ -26,11 +25,11 @@ impl Diagnostics for Node {
     }
 
     fn host_info(&self) -> serde_json::Value {
-        crate::host_info::collect(&self.config.storage.path, self.ports.clock.wall_ms())
+        crate::host_info::collect(&self.base.config.storage.path, self.base.ports.clock.wall_ms())
     }
 
     fn sanitized_config(&self) -> serde_json::Value {
-        let mut config = self.config.sanitized();
+        let mut config = self.base.config.sanitized();
         // SIGHUP may have changed it.
         if let Some(log) = LogControl::installed() {
             config["log_level"] = log.configured_level().name().into();
@@ -45,7 +44,7 @@ impl Node {
         &self,
         request: Request,
     ) -> Result<BoxStream<'static, Bytes>, Error> {
-        let phase = self.phase();
+        let phase = self.base.phase();
         let (_, core) = phase.serving()?;
         let admitted = core.admit(&request).await?;
         let options = monitor_options(&request);
@@ -54,14 +53,9 @@ impl Node {
         let (level, format) = options?;
         let lines = log()?.monitor(level, format);
         tracing::info!(level = level.name(), "started a log monitor");
-        let node = self.me();
-        Ok(lines.take_until(async move { node.wait_until_sealed(true).await }).boxed())
-    }
-
-    /// Completes when this node is sealed, or for `false` unsealed.
-    pub(crate) async fn wait_until_sealed(&self, sealed: bool) {
-        let is_reached = |_: &u64| matches!(self.phase(), Phase::Unsealed(..)) != sealed;
-        let _ = self.phases.subscribe().wait_for(is_reached).await;
+        let base = self.base.clone();
+        let sealed = async move { base.wait_for_phase(|phase| !phase.is_unsealed()).await };
+        Ok(lines.take_until(sealed).boxed())
     }
 }
 

@@ -1,11 +1,11 @@
-//! Finds out whose requests are slow.
+//! Detects owners whose requests use too much CPU time.
 //!
 //! A step of a request is slow if it computes for long without yielding. Slow steps add to their
 //! owner's debt, which shrinks by one percent of the elapsed time. An owner is slow while its debt
 //! exceeds an allowance.
 //!
 //! Reading a thread's CPU time costs a system call, so only suspects are metered. An owner becomes
-//! one when a step takes long by the wall clock, which may also be the scheduler's doing.
+//! one when a step takes long by the wall clock, which may also be caused by preemption.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -79,7 +79,7 @@ const REPAYMENT_FACTOR: u32 = 100;
 const REPAYMENT_TIME_MAX: Duration = Duration::from_secs(30);
 const SUSPICION_TIME: Duration = Duration::from_secs(600);
 
-/// At this many, those without debt are forgotten.
+/// At this many suspects, those without debt are removed.
 const SUSPECTS_MAX: usize = 4096;
 
 #[cfg(test)]

@@ -39,7 +39,7 @@ impl Pool {
         pool.add_thread().map(|()| pool)
     }
 
-    /// Queues `work`, unless too much of its owner's waits already.
+    /// Queues `work`, unless its owner's queue is full.
     pub(super) fn offer(&self, owner: &str, work: Work) -> bool {
         let state = self.0.lock();
         let has_room = state.queue.has_room(owner);
@@ -88,7 +88,7 @@ impl Shared {
         loop {
             if let Some((owner, work)) = state.queue.pop() {
                 drop(state);
-                // The panic hook logs it, and whoever waits learns that there is no result.
+                // The panic hook logs it, and the waiting caller finds its channel closed.
                 drop(catch_unwind(AssertUnwindSafe(work)));
                 state = self.lock();
                 state.queue.finish(&owner);

@@ -125,7 +125,7 @@ pub(super) fn group_of(owner: &str) -> &str {
     owner.split_once('/').map_or(owner, |(first, _)| first)
 }
 
-/// For each owner. At 50 ms a password, the last one waits for a few seconds.
+/// The queue limit of each owner. At 50 ms per password hash, the last one waits a few seconds.
 pub(super) const WAITING_MAX: usize = 128;
 
 const GROUP_SHARES: usize = 2;

@@ -186,7 +186,7 @@ const INLINE_BODY_BYTES_MAX: usize = 32 << 10;
 
 const TENANT_STEP_MAX: Duration = Duration::from_micros(300);
 
-/// Above an RSA-2048 signature, which is quicker in place.
+/// Longer than an RSA-2048 signature, which is faster without a move to a worker.
 const ROOT_STEP_MAX: Duration = Duration::from_millis(2);
 
 /// How much longer ordinary steps take without optimization.

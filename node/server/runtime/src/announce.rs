@@ -1,0 +1,182 @@
+//! Members announce their configured addresses to each other.
+//!
+//! Every member dials the address that a peer announced last, so a member that moved is reachable
+//! again even without a quorum. The leader also stores the addresses in the membership. A member is
+//! identified by its pinned key, whatever its address.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_proto::v1;
+use conclave_raft::{PeerError, Raft, Target};
+use conclave_seal::static_recipient;
+use futures::future::join_all;
+
+use crate::base::Base;
+use crate::peer::{TonicTransport, seal_challenge};
+use crate::seal_migration::SealMigrator;
+
+/// Sends and receives announcements, which also carry the trial of a seal migration.
+pub(crate) struct Announcer {
+    base: Arc<Base>,
+    transport: Arc<TonicTransport>,
+    migrator: Arc<SealMigrator>,
+}
+
+/// The progress of a seal migration's trial, kept between rounds.
+#[derive(Default)]
+struct TrialProgress {
+    /// Consecutive rounds in which no member held up the migration.
+    agreed_rounds: u32,
+    warning_due: Duration,
+}
+
+impl Announcer {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        transport: &Arc<TonicTransport>,
+        migrator: &Arc<SealMigrator>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            transport: transport.clone(),
+            migrator: migrator.clone(),
+        })
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        let trial = TrialProgress::default();
+        self.base.spawn_periodic("announce", self, ANNOUNCE_INTERVAL, trial, |this, trial| {
+            Box::pin(this.run_round(trial))
+        });
+    }
+
+    async fn run_round(&self, trial: &mut TrialProgress) {
+        let lagging = self.announce_to_all(&mut trial.agreed_rounds).await;
+        let now = self.base.ports.clock.monotonic();
+        if lagging.is_empty() {
+            trial.warning_due = now + TRIAL_GRACE;
+        } else if now >= trial.warning_due {
+            trial.warning_due = now + WARNING_INTERVAL;
+            tracing::warn!(
+                members = ?lagging,
+                "the seal is not replaced yet: these members have another seal or cannot use it"
+            );
+        }
+    }
+
+    /// Returns the names of the members that hold up a seal migration. If none does, commits it.
+    async fn announce_to_all(&self, agreed_rounds: &mut u32) -> Vec<String> {
+        let agreed_before = std::mem::take(agreed_rounds);
+        let phase = self.base.phase();
+        let Some(store) = phase.store() else { return Vec::new() };
+        let raft = phase.running().map(|running| running.raft.clone());
+        let status = raft.as_ref().map(|raft| raft.status());
+        let is_cut_off = !status.as_ref().is_some_and(|status| status.has_quorum);
+        let mut members = match status {
+            Some(status) => status.members.into_iter().map(|view| view.member).collect(),
+            None => store.applied_members(),
+        };
+        members.retain(|member| member.node_id != store.node_id);
+        let migration = self.migrator.pending();
+        let request = v1::AnnounceRequest {
+            from: store.node_id,
+            cluster_addr: self.base.config.cluster_addr.to_string(),
+            api_addr: self.base.config.api_addr.to_string(),
+            wants_seal_key_fingerprint: false,
+            seal_trial: migration.as_ref().map(|one| seal_challenge::into_reply(one.trial.clone())),
+        };
+        // The phase holds the keys and the open files, which must not wait for slow peers.
+        drop(phase);
+        let sent = members.iter().map(|member| self.announce_to(member, &request, is_cut_off));
+        let replies = join_all(sent).await;
+        if let Some(raft) = raft {
+            store_addresses(&raft, &request).await;
+        }
+        let Some(migration) = migration else { return Vec::new() };
+        let differs = |reply: &Result<v1::AnnounceReply, PeerError>| match reply {
+            Ok(reply) => reply.seal_key_fingerprint[..] != migration.trial.cluster_id,
+            // An older version, which knows no previous key.
+            Err(PeerError::Refused { .. }) => true,
+            Err(PeerError::Unreachable { .. }) => false,
+        };
+        let all_replied = replies.iter().all(Result::is_ok);
+        let lagging = members.into_iter().zip(replies).filter(|(_, reply)| differs(reply));
+        let lagging: Vec<_> = lagging.map(|(member, _)| member.name).collect();
+        if lagging.is_empty() {
+            *agreed_rounds = agreed_before.saturating_add(1);
+            if all_replied || *agreed_rounds >= ROUNDS_UNTIL_DOWN {
+                self.migrator.commit(&migration).await;
+            }
+        }
+        lagging
+    }
+
+    /// With `search`, a member that is unreachable is also looked for at the `retry_join` addresses:
+    /// if all members moved at once, nothing else knows where they are.
+    async fn announce_to(
+        &self,
+        member: &v1::Member,
+        request: &v1::AnnounceRequest,
+        search: bool,
+    ) -> Result<v1::AnnounceReply, PeerError> {
+        let target = Target { node_id: member.node_id, member: member.clone() };
+        let reply = self.transport.announce(&target, request.clone()).await;
+        if search && matches!(reply, Err(PeerError::Unreachable { .. })) {
+            let addresses = self.base.retry_join_addresses();
+            let attempt = |address| self.transport.announce_at(&target, address, request.clone());
+            // The member that is found announces its own address in return.
+            join_all(addresses.iter().map(String::as_str).map(attempt)).await;
+        }
+        reply
+    }
+
+    /// Handles the announcement of a member whose key the connection has proven.
+    pub(crate) fn on_announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {
+        self.transport.set_address(request.from, &request.cluster_addr);
+        let phase = self.base.phase();
+        let fingerprint = match request.seal_trial.clone() {
+            Some(trial) => {
+                seal_challenge::from_reply(trial).and_then(|trial| self.migrator.on_trial(trial))
+            }
+            // A leader of an older version compares static keys instead.
+            None => {
+                phase.store().filter(|_| request.wants_seal_key_fingerprint).and_then(|store| {
+                    let own = static_recipient(&self.base.config.seal.to_provider()).ok()?;
+                    Some(own.key.fingerprint(&store.cluster_id))
+                })
+            }
+        };
+        if let Some(running) = phase.running().filter(|running| running.raft.leads()) {
+            let raft = running.raft.clone();
+            let storing = async move { store_addresses(&raft, &request).await };
+            self.base.ports.spawn.spawn("member addresses", Box::pin(storing));
+        }
+        let seal_key_fingerprint = fingerprint.map(Vec::from).unwrap_or_default().into();
+        v1::AnnounceReply { seal_key_fingerprint }
+    }
+}
+
+/// As leader, stores announced addresses that differ from the membership.
+async fn store_addresses(raft: &Raft, announced: &v1::AnnounceRequest) {
+    let v1::AnnounceRequest { from, cluster_addr, api_addr, .. } = announced;
+    let status = raft.status();
+    let moved = status.members.iter().map(|view| &view.member).find(|member| {
+        member.node_id == *from
+            && (member.cluster_addr != *cluster_addr || member.api_addr != *api_addr)
+    });
+    let Some(member) = moved.filter(|_| status.is_leader) else { return };
+    match raft.set_addresses(*from, cluster_addr.clone(), api_addr.clone()).await {
+        Ok(()) => {
+            tracing::info!(name = member.name, cluster_addr, api_addr, "member addresses changed");
+        }
+        Err(error) => tracing::debug!(%error, name = member.name, "addresses not changed yet"),
+    }
+}
+
+/// A member that misses fewer announcements may be running with the old key, and only be slow.
+const ROUNDS_UNTIL_DOWN: u32 = 10;
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// Members decrypt a seal trial in the background, so their first replies are no cause for a warning.
+const TRIAL_GRACE: Duration = Duration::from_secs(4);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);

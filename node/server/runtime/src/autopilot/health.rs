@@ -1,0 +1,234 @@
+//! The health of the members over time, and autopilot's decisions. Times are monotonic.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use conclave_core::AutopilotConfig;
+use conclave_proto::v1;
+use conclave_raft::{MemberView, RaftStatus};
+
+/// The members as of the latest check.
+#[derive(Default)]
+pub(super) struct ClusterHealth {
+    pub(super) servers: BTreeMap<u64, Server>,
+    pub(super) checked_at: Duration,
+    /// The term in which this node leads a quorum, and since when without interruption.
+    leading: Option<(u64, Duration)>,
+    membership_index: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Server {
+    pub(super) member: v1::Member,
+    pub(super) voter: bool,
+    /// Its latest response.
+    pub(super) report: Option<v1::StatusReply>,
+    /// When it last responded, or else when it was first checked.
+    pub(super) contact_at: Duration,
+    /// The first of the consecutive checks that it has failed.
+    pub(super) failing_since: Option<Duration>,
+    /// Committed entries that it has not applied.
+    pub(super) lag: Option<u64>,
+    pub(super) healthy: bool,
+    /// When `healthy` last changed.
+    pub(super) stable_since: Duration,
+}
+
+impl ClusterHealth {
+    /// Records one check. `replies` are in the order of `status.members`.
+    pub(super) fn record(
+        &mut self,
+        status: &RaftStatus,
+        replies: Vec<Option<v1::StatusReply>>,
+        config: &AutopilotConfig,
+        now: Duration,
+    ) {
+        // Checks overlap, and a slow one must not bring back an old membership.
+        if status.membership_index < self.membership_index
+            && self.leading.is_some_and(|(term, _)| term == status.term)
+        {
+            return;
+        }
+        let leading = self.leading.filter(|(term, _)| *term == status.term);
+        self.leading =
+            (status.is_leader && status.has_quorum).then(|| leading.unwrap_or((status.term, now)));
+        (self.checked_at, self.membership_index) = (now, status.membership_index);
+        let mut known = std::mem::take(&mut self.servers);
+        for (MemberView { member, voter }, reply) in status.members.iter().cloned().zip(replies) {
+            let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
+            let before = known.remove(&member.node_id).unwrap_or_else(new);
+            let mut server = Server { member, voter, ..before };
+            server.record(reply, status.committed_index, config, now);
+            self.servers.insert(server.member.node_id, server);
+        }
+    }
+
+    pub(super) fn is_healthy(&self) -> bool {
+        self.servers.values().all(|server| server.healthy)
+    }
+
+    /// How many healthy voters can fail before the quorum is lost.
+    pub(super) fn failure_tolerance(&self) -> usize {
+        let quorum = self.voters().count() / 2 + 1;
+        self.voters().filter(|server| server.healthy).count().saturating_sub(quorum)
+    }
+
+    /// Whether a learner has been healthy for long enough to vote.
+    pub(super) fn is_stable(&self, node_id: u64, config: &AutopilotConfig) -> bool {
+        let is_stable = |server: &Server| {
+            server.healthy && self.has_elapsed(server.stable_since, config.stabilization_ms)
+        };
+        config.stabilization_ms == 0 || self.servers.get(&node_id).is_some_and(is_stable)
+    }
+
+    /// A dead member to remove. Only time in which this node led a quorum counts: at other times,
+    /// this node may have been the one that was cut off.
+    pub(super) fn next_removal(&self, config: &AutopilotConfig) -> Option<&v1::Member> {
+        let (_, leading_since) = self.leading.filter(|_| config.cleanup_dead_servers)?;
+        let has_spare_voter = self.voters().count() as u64 > config.min_quorum;
+        let is_dead = |server: &&Server| {
+            let since = server.failing_since.map(|since| since.max(leading_since));
+            since.is_some_and(|since| self.has_elapsed(since, config.dead_server_threshold_ms))
+        };
+        let mut dead = self.servers.values().filter(is_dead);
+        dead.find(|server| has_spare_voter || !server.voter).map(|server| &server.member)
+    }
+
+    /// A member that does not respond counts as level 0: it may return with an older version.
+    pub(super) fn lowest_feature_level(&self) -> u32 {
+        let level = |server: &Server| {
+            let info = server.info().filter(|_| server.failing_since.is_none());
+            info.map_or(0, |info| info.feature_level)
+        };
+        self.servers.values().map(level).min().unwrap_or(0)
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &Server> {
+        self.servers.values().filter(|server| server.voter)
+    }
+
+    fn has_elapsed(&self, since: Duration, ms: u64) -> bool {
+        self.checked_at.saturating_sub(since) >= Duration::from_millis(ms)
+    }
+}
+
+impl Server {
+    /// Absent for version 0.1.0.
+    pub(super) fn info(&self) -> Option<&v1::NodeInfo> {
+        self.report.as_ref()?.info.as_ref()
+    }
+
+    fn record(
+        &mut self,
+        reply: Option<v1::StatusReply>,
+        committed_index: u64,
+        config: &AutopilotConfig,
+        now: Duration,
+    ) {
+        if reply.is_some() {
+            (self.report, self.contact_at, self.failing_since) = (reply, now, None);
+        } else {
+            self.failing_since.get_or_insert(now);
+        }
+        let report = self.report.as_ref();
+        self.lag = report.map(|report| committed_index.saturating_sub(report.applied_index));
+        let silence = now.saturating_sub(self.contact_at);
+        let healthy = report.is_some_and(|report| !report.sealed && !report.unfit)
+            && self.lag.is_some_and(|lag| lag <= config.max_trailing_logs)
+            && silence <= Duration::from_millis(config.last_contact_threshold_ms);
+        if healthy != self.healthy {
+            (self.healthy, self.stable_since) = (healthy, now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config() -> AutopilotConfig {
+        let mut config = AutopilotConfig::default();
+        (config.cleanup_dead_servers, config.min_quorum) = (true, 3);
+        (config.dead_server_threshold_ms, config.stabilization_ms) = (60_000, 10_000);
+        config
+    }
+
+    /// One letter per member, a capital for a voter: up, down, sealed, lagging or old.
+    fn check(health: &mut ClusterHealth, second: u64, term: u64, members: &str) {
+        let view = |(node_id, letter): (u64, char)| MemberView {
+            member: v1::Member { node_id, ..Default::default() },
+            voter: letter.is_uppercase(),
+        };
+        let reply = |letter| {
+            (letter != 'd').then(|| v1::StatusReply {
+                sealed: letter == 's',
+                applied_index: if letter == 'l' { 1 } else { 5000 },
+                info: (letter != 'o')
+                    .then(|| v1::NodeInfo { feature_level: 1, ..Default::default() }),
+                ..Default::default()
+            })
+        };
+        let status = RaftStatus {
+            term,
+            is_leader: true,
+            has_quorum: members.matches('D').count() * 2 < members.len(),
+            committed_index: 5000,
+            members: (1..).zip(members.chars()).map(view).collect(),
+            ..RaftStatus::default()
+        };
+        let replies = members.to_lowercase().chars().map(reply).collect();
+        health.record(&status, replies, &config(), Duration::from_secs(second));
+    }
+
+    fn after(checks: &[(u64, u64, &str)]) -> ClusterHealth {
+        let mut health = ClusterHealth::default();
+        for (second, term, members) in checks {
+            check(&mut health, *second, *term, members);
+        }
+        health
+    }
+
+    fn removal(checks: &[(u64, u64, &str)]) -> Option<u64> {
+        after(checks).next_removal(&config()).map(|member| member.node_id)
+    }
+
+    #[test]
+    fn dead_voters_are_removed_only_above_min_quorum() {
+        for (members, removed) in
+            [("UUUD", Some(4)), ("UUD", None), ("UUDu", None), ("UUDud", Some(5)), ("UUSL", None)]
+        {
+            assert_eq!(removal(&[(0, 1, members), (59, 1, members)]), None);
+            assert_eq!(removal(&[(0, 1, members), (60, 1, members)]), removed, "{members}");
+        }
+    }
+
+    #[test]
+    fn contact_an_election_or_a_lost_quorum_restarts_the_dead_timer() {
+        for (term, members) in [(1, "UUUU"), (2, "UUUD"), (1, "UDDD")] {
+            assert_eq!(removal(&[(0, 1, "UUUD"), (30, term, members), (80, term, "UUUD")]), None);
+        }
+        assert_eq!(removal(&[(0, 1, "UUUU"), (900, 1, "UUUD")]), None, "the leader was paused");
+    }
+
+    #[test]
+    fn stabilization_needs_uninterrupted_health() {
+        for (members, stable) in [("Uu", true), ("Us", false), ("Ul", false)] {
+            let health = after(&[(0, 1, "Uu"), (5, 1, members), (6, 1, "Uu"), (10, 1, "Uu")]);
+            assert_eq!(health.is_stable(2, &config()), stable, "{members}");
+        }
+    }
+
+    #[test]
+    fn tolerance_counts_voters_and_the_feature_level_counts_everyone() {
+        for (members, expected) in [
+            ("UUUu", (true, 1, 1)),
+            ("UUUo", (true, 1, 0)),
+            ("UUUd", (false, 1, 0)),
+            ("UUSu", (false, 0, 1)),
+        ] {
+            let health = after(&[(0, 1, members)]);
+            let level = health.lowest_feature_level();
+            assert_eq!((health.is_healthy(), health.failure_tolerance(), level), expected);
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Autopilot: watches the members, delays promotions, and removes dead members.
+//!
+//! Every unsealed node checks every member once a second, so any node can report the cluster's
+//! state. Only the leader acts on it. [`health`] makes the decisions, without I/O.
+
+mod health;
+mod state;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use conclave_core::{AutopilotConfig, Error, FEATURE_LEVEL};
+use conclave_proto::v1;
+use conclave_raft::RaftStatus;
+use futures::future::join_all;
+
+use crate::base::Base;
+use crate::data_dir::Space;
+use crate::errors::from_membership;
+use crate::failure_streak::FailureStreak;
+use crate::membership::Membership;
+use crate::phase::Phase;
+use crate::running::Running;
+use health::ClusterHealth;
+
+/// Owns the health history of the members.
+pub(crate) struct Autopilot {
+    base: Arc<Base>,
+    space: Arc<Space>,
+    membership: Arc<Membership>,
+    health: Mutex<ClusterHealth>,
+}
+
+impl Autopilot {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        space: &Arc<Space>,
+        membership: &Arc<Membership>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            space: space.clone(),
+            membership: membership.clone(),
+            health: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        metrics::counter!(REMOVED_SERVERS).absolute(0);
+        let failures = FailureStreak::default();
+        self.base.spawn_periodic("autopilot", self, CHECK_INTERVAL, failures, |this, failures| {
+            Box::pin(async move { failures.report("autopilot", &this.run_round().await) })
+        });
+    }
+
+    /// Makes Raft wait for the stabilization time before it promotes a learner. A sealed leader
+    /// cannot read that setting, and does not wait.
+    pub(crate) fn delay_promotions(self: &Arc<Self>, running: &Running) {
+        let this = Arc::downgrade(self);
+        running.raft.set_promotion_check(Box::new(move |node_id| {
+            let Some(this) = this.upgrade() else { return false };
+            let Ok(config) = this.settings() else { return true };
+            this.health().is_stable(node_id, &config)
+        }));
+    }
+
+    /// Checks all members, and returns the body of `sys/storage/raft/autopilot/state`.
+    pub(crate) async fn state(&self) -> Result<serde_json::Value, Error> {
+        let running = self.base.phase().serving()?.0.clone();
+        let status = self.check_members(&running, &self.settings()?).await;
+        let (level, wall_ms) = (self.membership.feature_level(), self.base.ports.clock.wall_ms());
+        Ok(state::render(&self.health(), status.leader_id, level, wall_ms))
+    }
+
+    /// What this node adds to Raft's status response.
+    pub(crate) fn node_info(&self) -> v1::NodeInfo {
+        v1::NodeInfo {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            feature_level: FEATURE_LEVEL,
+            disk_free_bytes: self.space.free_bytes(),
+        }
+    }
+
+    async fn run_round(&self) -> Result<(), Error> {
+        let Phase::Unsealed(running, _) = self.base.phase() else {
+            *self.health() = ClusterHealth::default();
+            metrics::gauge!(HEALTHY).set(0.0);
+            return Ok(());
+        };
+        let config = self.settings()?;
+        let status = self.check_members(&running, &config).await;
+        if !status.is_leader || !is_settled_at(&running, status.membership_index) {
+            return Ok(());
+        }
+        let dead = self.health().next_removal(&config).cloned();
+        if let Some(member) = dead {
+            running.raft.remove_member(member.node_id).await.map_err(from_membership)?;
+            metrics::counter!(REMOVED_SERVERS).increment(1);
+            tracing::warn!(name = member.name, "autopilot removed a dead member");
+            return Ok(());
+        }
+        let level = self.health().lowest_feature_level();
+        self.membership.raise_feature_level(level).await
+    }
+
+    /// Records the status of every member. Returns Raft's status from before the check.
+    async fn check_members(&self, running: &Running, config: &AutopilotConfig) -> RaftStatus {
+        let status = running.raft.status();
+        let checks = status.members.iter().map(|view| self.status_of(running, &view.member));
+        let replies = join_all(checks).await;
+        let mut health = self.health();
+        health.record(&status, replies, config, self.base.ports.clock.monotonic());
+        metrics::gauge!(HEALTHY).set(f64::from(u8::from(health.is_healthy())));
+        let tolerance = health.failure_tolerance() as f64;
+        metrics::gauge!("conclave_autopilot_failure_tolerance").set(tolerance);
+        status
+    }
+
+    async fn status_of(&self, running: &Running, member: &v1::Member) -> Option<v1::StatusReply> {
+        if member.node_id == running.node_id {
+            let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
+            let reply = running.raft.on_status(request).await.ok()?;
+            return Some(v1::StatusReply { info: Some(self.node_info()), ..reply });
+        }
+        self.membership.request_status(running, member, CHECK_TIME_MAX).await
+    }
+
+    fn settings(&self) -> Result<AutopilotConfig, Error> {
+        self.base.core()?.autopilot_config()
+    }
+
+    fn health(&self) -> MutexGuard<'_, ClusterHealth> {
+        self.health.lock().expect("no code panics while it holds this")
+    }
+}
+
+/// Whether the membership at `index` is current, committed, and not halfway through a change.
+/// Otherwise its voters cannot be counted.
+fn is_settled_at(running: &Running, index: u64) -> bool {
+    let applied = running.state.applied().membership.unwrap_or_default();
+    running.raft.status().membership_index == index
+        && applied.log_id.map_or(0, |id| id.index) == index
+        && applied.membership.is_some_and(|membership| membership.configs.len() == 1)
+}
+
+const HEALTHY: &str = "conclave_autopilot_healthy";
+const REMOVED_SERVERS: &str = "conclave_autopilot_removed_servers_total";
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_TIME_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,212 @@
+//! Saves, previews and restores backups, on request or on a schedule.
+//!
+//! `conclave-backup` defines the file format, and [`crate::restore`] replicates a verified state.
+
+mod audited_stream;
+mod plan;
+mod restore;
+mod schedule;
+
+use std::io;
+use std::sync::Arc;
+
+use conclave_core::{Core, Error, ErrorCode, Request, Response};
+use conclave_gateway::SnapshotBytes;
+use conclave_seal::Seals;
+use conclave_store::disk::Disk;
+use futures::StreamExt as _;
+use futures::stream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+
+use crate::backup::{BackupInfo, BackupKey, BackupWriter, Spool};
+use crate::base::Base;
+use crate::errors::{internal, no_space_for_backup};
+use crate::forwarding::wait_for_leader;
+use crate::peer::TonicTransport;
+use crate::running::Running;
+use crate::seal_migration::SealMigrator;
+use audited_stream::AuditedStream;
+
+pub(crate) use schedule::BackupScheduler;
+
+/// Owns the spool directory, and limits how many saves and restores run at once.
+pub(crate) struct Backups {
+    base: Arc<Base>,
+    disk: Arc<dyn Disk>,
+    transport: Arc<TonicTransport>,
+    seals: Arc<Seals>,
+    migrator: Arc<SealMigrator>,
+    spool: Spool,
+    permits: Permits,
+}
+
+struct Permits {
+    saves: Arc<Semaphore>,
+    restores: Semaphore,
+}
+
+impl Backups {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        disk: &Arc<dyn Disk>,
+        transport: &Arc<TonicTransport>,
+        seals: &Arc<Seals>,
+        migrator: &Arc<SealMigrator>,
+        spool: Spool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            disk: disk.clone(),
+            transport: transport.clone(),
+            seals: seals.clone(),
+            migrator: migrator.clone(),
+            spool,
+            permits: Permits::new(),
+        })
+    }
+
+    /// Streams a backup from this node. It includes every write acknowledged before the call.
+    pub(crate) async fn save(&self, request: Request) -> Result<SnapshotBytes, Error> {
+        let phase = self.base.phase();
+        let (running, core) = phase.serving()?;
+        let mut audit = self.authorize(running, core, request).await?;
+        let revision = audit.revision();
+        let begun = async {
+            let permit = self.permits.save()?;
+            Ok((self.begin_backup(running, core, revision).await?, permit))
+        };
+        let (writer, permit) = match begun.await {
+            Ok(begun) => begun,
+            Err(error) => return Err(audit.fail(error).await),
+        };
+        let start = (Some(writer), audit, permit);
+        let pieces = stream::unfold(start, |(writer, mut audit, permit)| async move {
+            let mut writer = writer?;
+            let next = blocking(move || writer.next_piece().map(|piece| (piece, writer))).await;
+            let error = match next {
+                Ok((Some(piece), writer)) => {
+                    return Some((Ok(piece), (Some(writer), audit, permit)));
+                }
+                // The stream ends successfully only if its completion was audited.
+                Ok((None, _)) => io::Error::other(audit.finish(Ok(Response::empty())).await.err()?),
+                Err(error) => {
+                    let logged = Error::new(ErrorCode::Unavailable, "the backup was interrupted");
+                    let _ = audit.fail(logged).await;
+                    error
+                }
+            };
+            Some((Err(error), (None, audit, permit)))
+        });
+        Ok(pieces.boxed())
+    }
+
+    /// Authorizes and audits a streaming request. Its body cannot be read twice, so it cannot be
+    /// retried and waits for a leader first.
+    async fn authorize(
+        &self,
+        running: &Running,
+        core: &Core,
+        request: Request,
+    ) -> Result<AuditedStream, Error> {
+        let request = Arc::new(request);
+        self.base.check_not_initializing()?;
+        wait_for_leader(&self.base.ports, running).await;
+        let admitted = core.admit(&request).await?;
+        Ok(AuditedStream::new(admitted, request, self.base.ports.clone()))
+    }
+
+    /// Starts a backup of the applied state, which has reached `revision`.
+    async fn begin_backup(
+        &self,
+        running: &Running,
+        core: &Core,
+        revision: u64,
+    ) -> Result<BackupWriter, Error> {
+        let seed = core.cluster_secret(BACKUP_SEED)?;
+        let key = seed.as_deref().and_then(|seed| BackupKey::from_seed(seed));
+        let key = key.ok_or_else(|| Error::internal("the cluster has no backup signing key"))?;
+        let state = running.state.clone();
+        self.require_free_bytes(state.engine_bytes())?;
+        debug_assert!(state.applied_id().is_some_and(|id| id.index >= revision));
+        let info = BackupInfo {
+            cluster_id: running.cluster_id,
+            cluster_name: running.seal_record()?.cluster_name,
+            keyring_term: core.barrier().term(),
+            now_ms: self.base.ports.clock.wall_ms(),
+        };
+        let dir = self.spool.make_dir().map_err(from_io)?;
+        let begin = move || {
+            BackupWriter::begin(&state, info, key, dir)
+                .map_err(|error| io::Error::other(error.to_string()))
+        };
+        blocking(begin).await.map_err(internal)
+    }
+
+    fn require_free_bytes(&self, bytes: u64) -> Result<(), Error> {
+        let free = self.disk.free_bytes().map_err(from_io)?;
+        if free > bytes.saturating_add(SPARE_BYTES) {
+            return Ok(());
+        }
+        Err(no_space_for_backup(format!("{bytes} bytes are needed, {free} are free")))
+    }
+}
+
+impl Permits {
+    fn new() -> Self {
+        Self { saves: Arc::new(Semaphore::new(SAVES_MAX)), restores: Semaphore::new(1) }
+    }
+
+    fn save(&self) -> Result<OwnedSemaphorePermit, Error> {
+        self.saves.clone().try_acquire_owned().map_err(|_| {
+            Error::new(ErrorCode::Busy, "too many backups are in progress on this node; try again")
+        })
+    }
+
+    fn restore(&self) -> Result<SemaphorePermit<'_>, Error> {
+        self.restores.try_acquire().map_err(|_| {
+            Error::new(
+                ErrorCode::Busy,
+                "another restore is in progress; try again when it has finished",
+            )
+        })
+    }
+}
+
+/// Runs file I/O off the async threads.
+async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|_| Err(io::Error::other("a task that reads or writes a backup panicked")))
+}
+
+fn from_io(error: io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            no_space_for_backup(error.to_string())
+        }
+        _ => Error::internal(format!("a backup cannot be read or written: {error}")),
+    }
+}
+
+/// The cluster secret that holds the seed of the backup signing key.
+pub(crate) const BACKUP_SEED: &str = "backup-seed";
+/// Concurrent downloads from one node.
+const SAVES_MAX: usize = 4;
+/// The space that a backup leaves free for the log.
+const SPARE_BYTES: u64 = 64 << 20;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_concurrent_restore_is_refused_as_busy() {
+        let permits = Permits::new();
+        let first = permits.restore().expect("no restore is in progress");
+        assert!(permits.restore().is_err_and(|error| error.code == ErrorCode::Busy));
+        drop(first);
+        assert!(permits.restore().is_ok());
+    }
+}

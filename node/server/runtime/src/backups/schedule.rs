@@ -1,0 +1,207 @@
+//! Runs the `backup` blocks on the leader: write, verify, store, and only then delete old backups.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use conclave_core::Error;
+use conclave_network::Outbound;
+use prost::Message as _;
+use serde_json::{Map, Value};
+
+use super::Backups;
+use super::plan::check_own;
+use crate::S3StoreFactory;
+use crate::backup::{BackupStore, DirectoryStore, ScheduleStatus, Series, verify};
+use crate::base::Base;
+use crate::config::{BackupDestination, BackupSchedule};
+use crate::errors::with_detail;
+use crate::failure_streak::FailureStreak;
+use crate::phase::Phase;
+use crate::running::Running;
+
+/// Runs the configured schedules. Their status is stored in the cluster, for the next leader.
+pub(crate) struct BackupScheduler {
+    base: Arc<Base>,
+    backups: Arc<Backups>,
+    network: Arc<Outbound>,
+    s3_store: Option<S3StoreFactory>,
+    /// Schedules write their archives one at a time, so that the check of free space holds.
+    writing: tokio::sync::Mutex<()>,
+}
+
+impl BackupScheduler {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        backups: &Arc<Backups>,
+        network: Arc<Outbound>,
+        s3_store: Option<S3StoreFactory>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            backups: backups.clone(),
+            network,
+            s3_store,
+            writing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Each schedule's metrics have their own task, so that the age rises while a backup hangs.
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        let base = &self.base;
+        for schedule in &base.config.backups {
+            let state = (schedule.clone(), FailureStreak::default());
+            base.spawn_periodic("scheduled backup", self, POLL_INTERVAL, state, |this, state| {
+                let (schedule, failures) = state;
+                Box::pin(async move {
+                    let outcome = this.back_up_if_due(schedule).await;
+                    failures.report("storing a backup's status", &outcome);
+                })
+            });
+            let state = (schedule.clone(), base.ports.clock.wall_ms());
+            base.spawn_periodic("backup metrics", self, POLL_INTERVAL, state, |this, state| {
+                let (schedule, since_ms) = state;
+                Box::pin(async move { this.report_metrics(schedule, since_ms) })
+            });
+        }
+    }
+
+    /// The API's view of every schedule, by name.
+    pub(crate) fn statuses(&self) -> Result<Map<String, Value>, Error> {
+        let render = |schedule: &BackupSchedule| {
+            Ok((schedule.name.clone(), self.load_status(schedule)?.render(schedule.interval)))
+        };
+        self.base.config.backups.iter().map(render).collect()
+    }
+
+    async fn back_up_if_due(&self, schedule: &BackupSchedule) -> Result<(), Error> {
+        let Phase::Unsealed(running, _) = self.base.phase() else { return Ok(()) };
+        if !running.raft.leads()
+            || self.base.check_not_initializing().is_err()
+            || !self.is_unpaused()
+        {
+            return Ok(());
+        }
+        let (mut status, now_ms) = (self.load_status(schedule)?, self.base.ports.clock.wall_ms());
+        if !status.is_due(schedule.interval, now_ms) {
+            return Ok(());
+        }
+        // This write also proves that this node leads and has every acknowledged write.
+        status.start(now_ms);
+        self.store_status(schedule, &status).await?;
+        let outcome = self.back_up(running, schedule, &mut status).await;
+        let error = outcome.err().map(|error| format!("{error:#}"));
+        if let Some(error) = &error {
+            metrics::counter!(FAILURES, "name" => schedule.name.clone()).increment(1);
+            tracing::error!(name = schedule.name, error, "a scheduled backup failed");
+        }
+        status.end(error, self.base.ports.clock.wall_ms());
+        self.store_status(schedule, &status).await
+    }
+
+    async fn back_up(
+        &self,
+        running: Arc<Running>,
+        schedule: &BackupSchedule,
+        status: &mut ScheduleStatus,
+    ) -> anyhow::Result<()> {
+        let store = self.open_store(&schedule.destination)?;
+        let series = Series::new(&schedule.name, &running.cluster_id);
+        let name = series.name(self.base.ports.clock.wall_ms());
+        // The newest file must remain the one to restore into a replacement cluster.
+        if self.base.core()?.is_empty()? {
+            let stored = store.list(series.schedule_prefix()).await.unwrap_or_default();
+            ensure!(!series.has_only_others(stored.keys().map(String::as_str)), EMPTY);
+        }
+        let spool = self.backups.spool.make_dir()?;
+        let file = spool.path().join(&name);
+        let size_bytes = self.write_verified(running, &file).await?;
+        ensure!(self.is_unpaused(), PAUSED);
+        let url = store.put(&name, &file).await.context("storing the backup")?;
+        let stored = store.list(&series.prefix).await.context("listing the backups")?;
+        ensure!(stored.get(&name) == Some(&size_bytes), "{url} is missing or incomplete");
+        tracing::info!(url, size_bytes, "stored a scheduled backup");
+        status.record_backup(url, size_bytes);
+        let names: Vec<_> = stored.keys().map(String::as_str).collect();
+        for expired in series.expired(&names, &name, schedule.retain) {
+            ensure!(self.is_unpaused(), PAUSED);
+            store.delete(expired).await.context("deleting an expired backup")?;
+        }
+        Ok(())
+    }
+
+    fn is_unpaused(&self) -> bool {
+        self.base.pause().is_some_and(|pause| !pause.is_paused())
+    }
+
+    /// Writes a backup to `path`, verifies it as a restore would, and returns its size.
+    async fn write_verified(&self, running: Arc<Running>, path: &Path) -> anyhow::Result<u64> {
+        let _writing = self.writing.lock().await;
+        // The archive, and one unpacked copy at a time.
+        self.backups.require_free_bytes(running.state.engine_bytes().saturating_mul(2))?;
+        let writer = self.backups.begin_backup(&running, self.base.core()?.as_ref(), 0).await;
+        let mut writer = writer.map_err(with_detail)?;
+        tokio::task::block_in_place(|| {
+            let mut file = File::create_new(path)?;
+            while let Some(piece) = writer.next_piece()? {
+                file.write_all(&piece)?;
+            }
+            drop(writer);
+            let verified = verify(File::open(path)?, self.backups.spool.make_dir()?);
+            let backup = verified.context("verifying the backup")?;
+            check_own(&backup, &running, self.base.core()?.as_ref())?;
+            Ok(file.metadata()?.len())
+        })
+    }
+
+    fn open_store(&self, destination: &BackupDestination) -> anyhow::Result<Box<dyn BackupStore>> {
+        match destination {
+            BackupDestination::Directory(path) => Ok(Box::new(DirectoryStore(path.clone()))),
+            BackupDestination::S3(location) => {
+                let open = self.s3_store.context("this program was built without an S3 client")?;
+                Ok(open(location, self.network.clone(), self.base.ports.clone()))
+            }
+        }
+    }
+
+    /// A sealed node cannot read the status, and keeps counting from `since_ms`.
+    fn report_metrics(&self, schedule: &BackupSchedule, since_ms: &mut u64) {
+        let gauge = |metric: &'static str| metrics::gauge!(metric, "name" => schedule.name.clone());
+        if let Ok(status) = self.load_status(schedule) {
+            *since_ms = status.aging_since_ms().unwrap_or(*since_ms);
+            gauge("conclave_backup_size_bytes").set(status.size_bytes as f64);
+        }
+        let age = Duration::from_millis(self.base.ports.clock.wall_ms().saturating_sub(*since_ms));
+        gauge("conclave_backup_age_seconds").set(age);
+        gauge("conclave_backup_interval_seconds").set(schedule.interval);
+        metrics::counter!(FAILURES, "name" => schedule.name.clone()).increment(0);
+    }
+
+    fn load_status(&self, schedule: &BackupSchedule) -> Result<ScheduleStatus, Error> {
+        let stored = self.base.core()?.cluster_secret(&record_name(schedule))?;
+        ScheduleStatus::decode(stored.unwrap_or_default().as_slice())
+            .map_err(|error| Error::internal(format!("corrupt backup status: {error}")))
+    }
+
+    async fn store_status(
+        &self,
+        schedule: &BackupSchedule,
+        status: &ScheduleStatus,
+    ) -> Result<(), Error> {
+        let value = status.encode_to_vec().into();
+        self.base.core()?.put_cluster_secret(&record_name(schedule), &value).await
+    }
+}
+
+fn record_name(schedule: &BackupSchedule) -> String {
+    format!("backup-status-{}", schedule.name)
+}
+
+const FAILURES: &str = "conclave_backup_failures_total";
+const PAUSED: &str = "the cluster was paused during the backup";
+const EMPTY: &str = "this cluster is empty, and the destination has another cluster's backups; \
+                     backups start after a restore or the first secret";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,0 +1,147 @@
+//! What every service of a node shares: the configuration, the ports and the phase.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
+use std::time::Duration;
+
+use conclave_barrier::ledger::Ledger as _;
+use conclave_core::{Core, Error, ErrorCode, Pause};
+use conclave_ports::Ports;
+use futures::future::BoxFuture;
+use tokio::sync::{Mutex, MutexGuard, watch};
+
+use crate::config::Config;
+use crate::phase::Phase;
+
+/// The state that all services share. State that only some of them need belongs in a service.
+pub(crate) struct Base {
+    pub(crate) config: Config,
+    pub(crate) ports: Ports,
+    phase: RwLock<Phase>,
+    phase_changed: watch::Sender<()>,
+    transition: Mutex<()>,
+    /// Set while the `initialize` requests run.
+    initializing: AtomicBool,
+    /// The reason why the process must exit, once there is one.
+    fatal_error: watch::Sender<Option<String>>,
+}
+
+/// The guard of the transition lock. A function that takes one runs under that lock.
+pub(crate) type Transition<'a> = MutexGuard<'a, ()>;
+
+impl Base {
+    pub(crate) fn new(config: Config, ports: Ports) -> Arc<Self> {
+        Arc::new(Self {
+            config,
+            ports,
+            phase: RwLock::new(Phase::Uninitialized),
+            phase_changed: watch::Sender::new(()),
+            transition: Mutex::new(()),
+            initializing: AtomicBool::new(false),
+            fatal_error: watch::Sender::new(None),
+        })
+    }
+
+    pub(crate) fn node_name(&self) -> &str {
+        self.config.storage.node_name.as_str()
+    }
+
+    pub(crate) fn retry_join_addresses(&self) -> Vec<String> {
+        let peers = &self.config.storage.retry_join;
+        peers.iter().map(|peer| peer.leader_cluster_addr.to_string()).collect()
+    }
+
+    pub(crate) fn make_request_id(&self) -> String {
+        uuid::Builder::from_random_bytes(self.ports.random()).into_uuid().to_string()
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        self.phase.read().expect("no code panics while it holds the phase").clone()
+    }
+
+    /// The core of an unsealed node. Background tasks hold it briefly, so that sealing drops it.
+    pub(crate) fn core(&self) -> Result<Arc<Core>, Error> {
+        Ok(self.phase().serving()?.1.clone())
+    }
+
+    /// The applied pause state, which a sealed node can read too. `None` if it is unavailable.
+    pub(crate) fn pause(&self) -> Option<Pause> {
+        Pause::load(self.phase().running()?.ledger.view().as_ref()).ok()
+    }
+
+    /// Serializes changes of phase.
+    pub(crate) async fn lock_transition(&self) -> Transition<'_> {
+        self.transition.lock().await
+    }
+
+    pub(crate) fn try_lock_transition(&self) -> Option<Transition<'_>> {
+        self.transition.try_lock().ok()
+    }
+
+    /// The caller holds the transition lock, unless the node is being opened or closed.
+    pub(crate) fn set_phase(&self, phase: Phase) {
+        *self.phase.write().expect("no code panics while it holds the phase") = phase;
+        self.phase_changed.send_replace(());
+    }
+
+    pub(crate) async fn wait_for_phase(&self, is_reached: impl Fn(&Phase) -> bool) {
+        // This cannot fail, because `self` owns the sender.
+        let _ = self.phase_changed.subscribe().wait_for(|()| is_reached(&self.phase())).await;
+    }
+
+    /// Lets an operator's request wait briefly for the start-up handshake.
+    pub(crate) async fn wait_for_handshake(&self) {
+        let finished = self.wait_for_phase(|phase| !matches!(phase, Phase::Starting(_)));
+        let _ = self.ports.within(HANDSHAKE_WAIT_MAX, finished).await;
+    }
+
+    pub(crate) fn set_initializing(&self, initializing: bool) {
+        self.initializing.store(initializing, Ordering::Release);
+    }
+
+    /// Refuses clients and peers while a restart would discard this node's data.
+    pub(crate) fn check_not_initializing(&self) -> Result<(), Error> {
+        if self.initializing.load(Ordering::Acquire) {
+            let message = "this node is running its `initialize` requests; try again";
+            return Err(Error::new(ErrorCode::Unavailable, message));
+        }
+        Ok(())
+    }
+
+    /// Makes the node stop with an error. The first reason is kept.
+    pub(crate) fn fail(&self, reason: String) {
+        self.fatal_error.send_if_modified(|kept| {
+            let is_first = kept.is_none();
+            kept.get_or_insert(reason);
+            is_first
+        });
+    }
+
+    /// Observes the reason passed to [`Self::fail`].
+    pub(crate) fn fatal_error(&self) -> watch::Receiver<Option<String>> {
+        self.fatal_error.subscribe()
+    }
+
+    /// Spawns a task that runs `round` and sleeps for `interval`, until `service` is dropped. The
+    /// task holds no strong reference while it sleeps. `state` is passed from round to round.
+    pub(crate) fn spawn_periodic<S: Send + Sync + 'static, T: Send + 'static>(
+        &self,
+        name: &'static str,
+        service: &Arc<S>,
+        interval: Duration,
+        mut state: T,
+        round: for<'a> fn(&'a Arc<S>, &'a mut T) -> BoxFuture<'a, ()>,
+    ) {
+        let (service, clock) = (Arc::downgrade(service), self.ports.clock.clone());
+        let task = async move {
+            while let Some(service) = service.upgrade() {
+                round(&service, &mut state).await;
+                drop(service);
+                clock.sleep(interval).await;
+            }
+        };
+        self.ports.spawn.spawn(name, Box::pin(task));
+    }
+}
+
+const HANDSHAKE_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -1,0 +1,56 @@
+//! The engines of a node, and the threads and network that they use.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use conclave_core::EngineRegistry;
+use conclave_mount::{Engine, Workers};
+use conclave_network::Outbound;
+
+use crate::plugins::{Plugins, StorageEngineFactory};
+use crate::workers::WorkerThreads;
+
+/// Outlives sealing, and supplies each new core with its engines.
+pub(crate) struct Engines {
+    storage_engines: StorageEngineFactory,
+    other_engines: Vec<Arc<dyn Engine>>,
+    workers: WorkerThreads,
+    key_workers: WorkerThreads,
+    network: Arc<Outbound>,
+}
+
+impl Engines {
+    pub(crate) fn start(plugins: &Plugins, network: Arc<Outbound>) -> anyhow::Result<Self> {
+        Ok(Self {
+            storage_engines: plugins.storage_engines.unwrap_or(default_storage_engines),
+            other_engines: plugins.engines.clone(),
+            workers: WorkerThreads::start().context("starting the worker threads")?,
+            key_workers: WorkerThreads::start().context("starting the key generation threads")?,
+            network,
+        })
+    }
+
+    pub(crate) fn registry(&self) -> EngineRegistry {
+        let mut engines = (self.storage_engines)(self.workers());
+        engines.extend(self.other_engines.iter().cloned());
+        EngineRegistry::new(engines)
+            .with_key_workers(Arc::new(self.key_workers.clone()))
+            .with_network(self.network.clone())
+    }
+
+    /// The threads for password hashing and other CPU-heavy work, except key generation.
+    pub(crate) fn workers(&self) -> Arc<dyn Workers> {
+        Arc::new(self.workers.clone())
+    }
+}
+
+/// For programs that leave [`Plugins::storage_engines`] unset. Do not register engines here:
+/// `conclaved` lists all of its own in `node/server/conclaved/src/engines.rs`.
+fn default_storage_engines(workers: Arc<dyn Workers>) -> Vec<Arc<dyn Engine>> {
+    vec![
+        Arc::new(conclave_engines::Kv::new()),
+        Arc::new(conclave_engines::Cubbyhole::new()),
+        Arc::new(conclave_auth::AppRole::new()),
+        Arc::new(conclave_auth::Userpass::new(workers)),
+    ]
+}

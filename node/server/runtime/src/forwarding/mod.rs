@@ -1,0 +1,291 @@
+//! Runs a client's request on this node, or forwards it to the leader.
+//!
+//! Reads run locally, and anything that may write runs on the leader. A request waits for an
+//! election, but is never repeated once it may have been executed.
+
+pub(crate) mod wire;
+
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_barrier::Route;
+use conclave_core::{Access, Core, Error, ErrorCode, Request, Response};
+use conclave_gateway::Hangup;
+use conclave_ports::Ports;
+use conclave_proto::v1;
+use conclave_raft::Target;
+use futures::future::{BoxFuture, Either, select};
+use tonic::Status;
+
+use crate::base::Base;
+use crate::errors::{no_leader, outcome_unknown, sealed};
+use crate::peer::{ForwardError, TonicTransport};
+use crate::phase::Phase;
+use crate::running::Running;
+use crate::workers::Scheduler;
+use wire::{
+    Forwarded, check_wrapping, decrypt_forwarded, decrypt_reply, encrypt_reply, encrypt_request,
+};
+
+/// Both ends of request forwarding. Owns the scheduler that runs this node's requests.
+pub(crate) struct Forwarder {
+    base: Arc<Base>,
+    scheduler: Scheduler,
+    transport: Arc<TonicTransport>,
+}
+
+impl Forwarder {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        scheduler: Scheduler,
+        transport: &Arc<TonicTransport>,
+    ) -> Arc<Self> {
+        Arc::new(Self { base: base.clone(), scheduler, transport: transport.clone() })
+    }
+
+    pub(crate) fn dispatch(
+        &self,
+        request: Request,
+        hangup: Hangup,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        let (phase, request) = (self.base.phase(), Arc::new(request));
+        if phase.serving().is_ok_and(|(_, core)| core.access(&request) == Access::Read) {
+            return Box::pin(self.dispatch_read(phase, request, hangup));
+        }
+        // The phase is not kept while the request waits for a leader: sealing must drop the core.
+        Box::pin(self.dispatch_write(request, hangup))
+    }
+
+    /// Serves a message that a member has forwarded to this node as the leader.
+    ///
+    /// # Errors
+    /// `Unavailable` and `PermissionDenied` mean that nothing was executed: this node is sealed, or
+    /// the message does not decrypt. After `Internal`, the request was executed.
+    pub(crate) async fn serve_forwarded(
+        &self,
+        request: v1::ForwardRequest,
+    ) -> Result<v1::ForwardReply, Status> {
+        let phase = self.base.phase();
+        let (running, core) =
+            phase.serving().map_err(|error| Status::unavailable(error.to_string()))?;
+        let cipher = core.barrier().peer_cipher();
+        let route = Route { from: request.from, to: running.node_id };
+        let (request, id) = decrypt_forwarded(cipher, route, &request.sealed).map_err(|error| {
+            tracing::warn!(%error, from = route.from, "cannot decrypt a forwarded request");
+            Status::permission_denied(error.to_string())
+        })?;
+        let served = match request {
+            Ok(Forwarded::Request(mut request)) => {
+                request.forwarded_from = running.member_name(route.from);
+                let (request, hangup) = (Arc::from(request), Hangup::default());
+                let served = self.scheduler.handle(core, &request, &hangup);
+                let result = self.while_unsealed(core, pin!(served)).await;
+                result.unwrap_or_else(|| Err(outcome_unknown()))
+            }
+            Ok(Forwarded::AuditHeads(heads)) => {
+                let node = running.member_name(route.from);
+                core.anchor_audit(&node, &heads).await.map(|()| Response::empty())
+            }
+            Err(error) => Err(error),
+        };
+        encrypt_reply(cipher, route.back(), id, served)
+            .map_err(|error| Status::internal(error.to_string()))
+    }
+
+    async fn dispatch_read(
+        &self,
+        phase: Phase,
+        request: Arc<Request>,
+        hangup: Hangup,
+    ) -> Result<Response, Error> {
+        let (running, core) = phase.serving()?;
+        let began = self.base.ports.clock.monotonic();
+        let result =
+            self.while_unsealed(core, pin!(self.scheduler.handle(core, &request, &hangup))).await;
+        match result.unwrap_or_else(|| Err(sealed())) {
+            Err(error) if may_succeed_on_leader(core, &request, &error) => {
+                let spent = self.base.ports.clock.monotonic().saturating_sub(began);
+                let forwarded = self.forward_read(running, core, request, spent);
+                Box::pin(forwarded).await.unwrap_or(Err(error))
+            }
+            Err(error) if needs_to_write(core, &request, &error) => {
+                drop(phase);
+                Box::pin(self.dispatch_write(request, hangup)).await
+            }
+            result => result,
+        }
+    }
+
+    /// Forwards a read once, because this node lags or its disk is full and it never returns stale
+    /// data. `None` if no time is left or the leader does not respond.
+    async fn forward_read(
+        &self,
+        running: &Running,
+        core: &Arc<Core>,
+        mut request: Arc<Request>,
+        spent: Duration,
+    ) -> Option<Result<Response, Error>> {
+        let leader = running.remote_leader()?;
+        let time_left = request.time_limit.checked_sub(spent + LEADER_POLL)?;
+        Arc::get_mut(&mut request)?.time_limit = time_left;
+        metrics::counter!("conclave_reads_handed_on_total").increment(1);
+        let forwarded = self.forward(running, core, &leader, &request);
+        let result = self.while_unsealed(core, pin!(forwarded)).await?;
+        let is_from_leader =
+            |error: &Error| !matches!(error.code, ErrorCode::NoLeader | ErrorCode::OutcomeUnknown);
+        result.as_ref().err().is_none_or(is_from_leader).then_some(result)
+    }
+
+    async fn dispatch_write(
+        &self,
+        mut request: Arc<Request>,
+        hangup: Hangup,
+    ) -> Result<Response, Error> {
+        let ports = &self.base.ports;
+        let (began, limit) = (ports.clock.monotonic(), request.time_limit);
+        let retry_deadline = |error: &Error| match error.code {
+            ErrorCode::NoLeader => Some(began + LEADER_WAIT_MAX.min(limit)),
+            ErrorCode::Quarantined => Some(began + MEMBERSHIP_WAIT_MAX.min(limit)),
+            _ => None,
+        };
+        loop {
+            let phase = self.base.phase();
+            let (running, core) = phase.serving()?;
+            let serve = async {
+                if running.raft.leads() {
+                    return self.scheduler.handle(core, &request, &hangup).await;
+                }
+                match running.remote_leader() {
+                    Some(target) => Box::pin(self.forward(running, core, &target, &request)).await,
+                    None => Err(no_leader()),
+                }
+            };
+            let attempt = self.while_unsealed(core, pin!(serve)).await;
+            let attempt = attempt.unwrap_or_else(|| Err(outcome_unknown()));
+            let deadline = attempt.as_ref().err().and_then(retry_deadline);
+            let now = ports.clock.monotonic();
+            if deadline.is_none_or(|deadline| now >= deadline) {
+                return attempt.map_err(|error| warn_of_lost_shares(&request.path, error));
+            }
+            // A finished attempt has dropped its reference.
+            let Some(unshared) = Arc::get_mut(&mut request) else { return attempt };
+            unshared.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
+            let _ = ports.within(LEADER_POLL, running.raft.changed()).await;
+        }
+    }
+
+    /// Sends `request` to `leader`, once. After `NoLeader` it was certainly not executed.
+    async fn forward(
+        &self,
+        running: &Running,
+        core: &Core,
+        leader: &Target,
+        request: &Request,
+    ) -> Result<Response, Error> {
+        let cipher = core.barrier().peer_cipher();
+        let route = Route { from: running.node_id, to: leader.node_id };
+        let (message, id) = encrypt_request(cipher, route, request)?;
+        match self.transport.forward(leader, message, request.time_limit).await {
+            Ok(reply) => decrypt_reply(cipher, route.back(), id, &reply)
+                .and_then(|response| check_wrapping(request, response)),
+            Err(error @ (ForwardError::NotSent { .. } | ForwardError::Refused { .. })) => {
+                tracing::debug!(%error, "a request was not forwarded");
+                Err(no_leader())
+            }
+            Err(error @ ForwardError::Stranger { .. }) => {
+                tracing::debug!(%error, "a request was not forwarded");
+                Err(not_a_member())
+            }
+            Err(error @ ForwardError::Lost { .. }) => {
+                tracing::debug!(%error, "a forwarded request got no response");
+                Err(outcome_unknown())
+            }
+        }
+    }
+
+    /// Runs `work`, and abandons it with `None` shortly after the node is sealed, because it keeps
+    /// the core and its keys alive. Abandoned work may still take effect.
+    async fn while_unsealed<T>(
+        &self,
+        core: &Arc<Core>,
+        work: Pin<&mut impl Future<Output = T>>,
+    ) -> Option<T> {
+        let expired = async {
+            self.base.wait_for_phase(|phase| !phase.has_core(core)).await;
+            self.base.ports.clock.sleep(SEAL_GRACE).await;
+        };
+        match select(work, pin!(expired)).await {
+            Either::Left((result, _)) => Some(result),
+            Either::Right(_) => None,
+        }
+    }
+}
+
+/// Waits as long as a write would for a leader to be known. There may still be none afterwards.
+pub(crate) async fn wait_for_leader(ports: &Ports, running: &Running) {
+    let known = async {
+        while !running.raft.leads() && running.remote_leader().is_none() {
+            let _ = ports.within(LEADER_POLL, running.raft.changed()).await;
+        }
+    };
+    let _ = ports.within(LEADER_WAIT_MAX, known).await;
+}
+
+fn may_succeed_on_leader(core: &Core, request: &Request, error: &Error) -> bool {
+    error.code == ErrorCode::Unavailable && core.reads_anywhere(request)
+}
+
+/// Whether an apparent read needs the leader: it consumes a use of its token, or its mount was
+/// missing from this node's table. Nothing was executed.
+fn needs_to_write(core: &Core, request: &Request, error: &Error) -> bool {
+    error.code == ErrorCode::NoLeader && !core.is_for_this_node(request)
+}
+
+/// Sends the clients of a removed node elsewhere at once, instead of letting each write wait for a
+/// leader.
+fn not_a_member() -> Error {
+    Error::new(
+        ErrorCode::Quarantined,
+        "the leader does not list this node as a member: it was removed or has only just joined; nothing was executed: use another node",
+    )
+}
+
+/// The lost response to a rekey share may have held the new shares, and no read can recover them.
+fn warn_of_lost_shares(path: &str, error: Error) -> Error {
+    if error.code != ErrorCode::OutcomeUnknown || !REKEY_SHARE_PATHS.contains(&path) {
+        return error;
+    }
+    Error::new(
+        error.code,
+        "the response was lost: if this was the last share of a rekey without verification, new \
+         shares that nobody has may be active; do not stop any node, submit the share again, and \
+         if that fails see \"Lost rekey response\" in docs/sealing.md",
+    )
+}
+
+const REKEY_SHARE_PATHS: [&str; 4] = [
+    "sys/rekey/update",
+    "sys/rekey-recovery-key/update",
+    "sys/rotate/root/update",
+    "sys/rotate/recovery/update",
+];
+const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// A new leader may not have applied this node's admission yet.
+const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_millis(200);
+const LEADER_POLL: Duration = Duration::from_millis(50);
+/// Lets the requests in progress finish after sealing, including the one that sealed the node.
+const SEAL_GRACE: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lost_response_to_a_rekey_share_warns_of_lost_shares() {
+        let warns = |path, error| warn_of_lost_shares(path, error).message.contains("nobody has");
+        assert!(warns("sys/rekey/update", outcome_unknown()));
+        assert!(!warns("sys/rekey/update", no_leader()));
+        assert!(!warns("sys/rekey/verify", outcome_unknown()));
+    }
+}

@@ -1,0 +1,280 @@
+//! The joining node's side of a join. [`crate::membership`] is the cluster's side.
+//!
+//! A node proves that it may join with a join token, with the shared join secret, or by decrypting
+//! the cluster's root key (`by_seal.rs`).
+
+mod by_seal;
+mod targets;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use conclave_core::{Error, ErrorCode};
+use conclave_gateway::JoinRequest;
+use conclave_proto::v1;
+use conclave_store::identity::Identity;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use crate::audit::fields;
+use crate::auditor::Auditor;
+use crate::base::{Base, Transition};
+use crate::data_dir::layout::TOKEN_FILE;
+use crate::errors::internal;
+use crate::peer::{JoinError, JoinParams, JoinToken, PeerStatus, join, peer_status};
+use crate::phase::Phase;
+use crate::replica::Replica;
+use crate::unseal::Unsealer;
+use by_seal::PendingJoin;
+use targets::JoinTargets;
+
+/// Joins this node to an existing cluster, on request or as the configuration specifies.
+pub(crate) struct Joiner {
+    base: Arc<Base>,
+    replica: Arc<Replica>,
+    unsealer: Arc<Unsealer>,
+    auditor: Arc<Auditor>,
+    join_secret: Option<Zeroizing<Vec<u8>>>,
+    pending: Mutex<Option<PendingJoin>>,
+}
+
+/// The members to contact, and the secret to prove to them.
+struct Credential {
+    addresses: Vec<String>,
+    token_id: Vec<u8>,
+    secret: Zeroizing<Vec<u8>>,
+}
+
+/// The source of a join request, which decides whether its addresses are trusted.
+#[derive(Clone, Copy)]
+enum Origin {
+    /// An unauthenticated client.
+    Api,
+    /// The configuration or the data directory.
+    Files,
+}
+
+impl Joiner {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        replica: &Arc<Replica>,
+        unsealer: &Arc<Unsealer>,
+        auditor: &Arc<Auditor>,
+        join_secret: Option<Zeroizing<Vec<u8>>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            replica: replica.clone(),
+            unsealer: unsealer.clone(),
+            auditor: auditor.clone(),
+            join_secret,
+            pending: Mutex::default(),
+        })
+    }
+
+    /// Tries a stored token, and then the `retry_join` peers until this node belongs to a cluster.
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        let this = self.clone();
+        let joining = async move {
+            this.join_with_stored_token().await;
+            if this.base.config.storage.retry_join.is_empty() {
+                return;
+            }
+            match this.join_secret {
+                Some(_) => this.retry_with_join_secret().await,
+                None => this.retry_by_seal().await,
+            }
+        };
+        self.base.ports.spawn.spawn("join", Box::pin(joining));
+    }
+
+    /// Serves `sys/storage/raft/join`.
+    pub(crate) async fn join_on_request(&self, request: JoinRequest) -> Result<(), Error> {
+        // None of the request's strings is audited, because a secret may be in the wrong field.
+        let by = if request.token.is_some() { "join token" } else { "join secret" };
+        let logged = json!({"by": by, "non_voter": request.non_voter});
+        let audit = self.auditor.begin("sys/storage/raft/join", logged).await?;
+        let joined = self.join_cluster(request, Origin::Api).await;
+        audit.end(joined.as_ref().map(|()| fields(json!({"joined": true})))).await;
+        joined
+    }
+
+    /// Fails if initializing this node would create a second cluster where one was intended.
+    pub(crate) async fn check_no_cluster_to_join(&self) -> Result<(), Error> {
+        if let Some(name) = self.pending_record().map(|record| record.cluster_name) {
+            return Err(Error::invalid(format!(
+                "this node is waiting to join the cluster {name}: unseal it with that cluster's shares, or restart it without retry_join to initialize a new cluster"
+            )));
+        }
+        for address in self.base.retry_join_addresses() {
+            match peer_status(self.replica.tls(), &self.base.ports, &address).await {
+                PeerStatus::Alone => {}
+                PeerStatus::Initialised => {
+                    return Err(Error::invalid(format!(
+                        "the configured peer {address} is already initialized: join its cluster instead of initializing a new one"
+                    )));
+                }
+                // The node that creates a cluster is often the first to start.
+                PeerStatus::Silent => tracing::warn!(
+                    address,
+                    "a configured peer does not respond: if it is already initialized, this creates a second cluster"
+                ),
+            }
+        }
+        Ok(())
+    }
+
+    /// Joins with the token that `conclaved rejoin --token` stored, until it succeeds or is rejected.
+    async fn join_with_stored_token(&self) {
+        let path = self.base.config.storage.path.join(TOKEN_FILE);
+        let Ok(token) = std::fs::read_to_string(&path).map(Zeroizing::new) else { return };
+        while self.replica.is_new() {
+            let request = JoinRequest { token: Some((*token).clone()), ..JoinRequest::default() };
+            match self.join_cluster(request, Origin::Files).await {
+                Ok(()) => break,
+                Err(error) if error.code == ErrorCode::PermissionDenied => {
+                    tracing::error!(%error, "the stored join token was rejected");
+                    break;
+                }
+                Err(error) => tracing::warn!(%error, "not joined yet"),
+            }
+            self.base.ports.clock.sleep(TOKEN_RETRY_INTERVAL).await;
+        }
+        if let Err(error) = std::fs::remove_file(&path) {
+            tracing::warn!(%error, "cannot remove the used join token");
+        }
+    }
+
+    async fn retry_with_join_secret(&self) {
+        let (clock, non_voter) =
+            (&self.base.ports.clock, self.base.config.storage.join_as_non_voter);
+        let mut warning_due = clock.monotonic() + WARNING_INTERVAL;
+        while self.replica.is_new() {
+            let request = JoinRequest { non_voter, ..JoinRequest::default() };
+            if let Err(error) = self.join_cluster(request, Origin::Files).await {
+                let now = clock.monotonic();
+                if now < warning_due {
+                    tracing::debug!(%error, "not joined yet");
+                } else {
+                    warning_due = now + WARNING_INTERVAL;
+                    tracing::warn!(%error, "not joined yet; retrying");
+                }
+            }
+            clock.sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Joins with the request's token or the join secret. Without either, starts a join by the seal.
+    async fn join_cluster(&self, request: JoinRequest, origin: Origin) -> Result<(), Error> {
+        let transition = self.base.lock_transition().await;
+        if !matches!(self.base.phase(), Phase::Uninitialized) {
+            return self.check_repeated_join();
+        }
+        let Some(credential) = self.credential(&request, origin)? else {
+            self.fetch_seal_record(self.addresses_for(&request)?, request.non_voter).await?;
+            // A pending join that has failed must not block initialization.
+            return self.join_by_auto_seal(&transition).await.inspect_err(|_| self.clear_pending());
+        };
+        let reply = self.send_join(credential, request.non_voter).await;
+        let reply = reply.map_err(|error| self.targets().error(&error, ErrorCode::InvalidRequest));
+        self.become_member(&transition, reply?).await
+    }
+
+    /// A repeated join succeeds and changes nothing, as provisioning scripts expect. It fails on a
+    /// node that was initialized as a cluster of its own.
+    fn check_repeated_join(&self) -> Result<(), Error> {
+        let phase = self.base.phase();
+        if let Phase::Quarantined(quarantine) = &phase {
+            return Err(quarantine.error());
+        }
+        let has_joined = self.replica.identity().is_some_and(|identity| identity.joined.is_some());
+        if has_joined || phase.running().is_some_and(|one| one.raft.status().members.len() > 1) {
+            return Ok(());
+        }
+        Err(Error::invalid(
+            "this node belongs to a cluster already: it was initialized as a cluster of its own; to join another cluster, start it with an empty data directory",
+        ))
+    }
+
+    /// `None` if there is neither a token nor a join secret.
+    fn credential(
+        &self,
+        request: &JoinRequest,
+        origin: Origin,
+    ) -> Result<Option<Credential>, Error> {
+        if let Some(encoded) = &request.token {
+            let token = JoinToken::decode(encoded).map_err(|e| Error::invalid(e.to_string()))?;
+            let requested = match &request.leader_cluster_addr {
+                Some(address) => vec![address.clone()],
+                None => token.addresses,
+            };
+            let addresses = match origin {
+                Origin::Api => self.targets().addresses(requested)?,
+                Origin::Files => requested,
+            };
+            return Ok(Some(Credential { addresses, token_id: token.id, secret: token.secret }));
+        }
+        let Some(secret) = self.join_secret.clone() else { return Ok(None) };
+        let addresses = self.addresses_for(request)?;
+        Ok(Some(Credential { addresses, token_id: Vec::new(), secret }))
+    }
+
+    /// The members to contact for a request without a token.
+    fn addresses_for(&self, request: &JoinRequest) -> Result<Vec<String>, Error> {
+        self.targets().addresses(Vec::from_iter(request.leader_cluster_addr.clone()))
+    }
+
+    fn targets(&self) -> JoinTargets {
+        JoinTargets::new(self.base.retry_join_addresses())
+    }
+
+    async fn send_join(
+        &self,
+        credential: Credential,
+        non_voter: bool,
+    ) -> Result<v1::JoinReply, JoinError> {
+        let params = JoinParams {
+            identity: self.replica.tls().clone(),
+            ports: self.base.ports.clone(),
+            addresses: credential.addresses,
+            token_id: credential.token_id,
+            secret: credential.secret,
+            name: self.base.node_name().to_owned(),
+            cluster_addr: self.base.config.cluster_addr.to_string(),
+            api_addr: self.base.config.api_addr.to_string(),
+            non_voter,
+        };
+        join(&params).await
+    }
+
+    /// Stores the certificate and identity from the leader's reply, and starts Raft.
+    async fn become_member(
+        &self,
+        transition: &Transition<'_>,
+        reply: v1::JoinReply,
+    ) -> Result<(), Error> {
+        self.base.check_not_initializing()?;
+        let cluster_id: [u8; 16] = reply
+            .cluster_id
+            .as_ref()
+            .try_into()
+            .map_err(|_| Error::internal("the join response has a malformed cluster id"))?;
+        self.replica.tls().install(&reply.certificate, &reply.ca_certificate).map_err(internal)?;
+        let joined = reply.membership.unwrap_or_default();
+        self.replica.set_join_members(joined.members.clone());
+        let identity = Identity {
+            joined: Some(joined),
+            recovery: reply.recovery,
+            ..self.replica.new_identity(cluster_id, reply.node_id)
+        };
+        self.replica.start_new(transition, identity).await?;
+        self.clear_pending();
+        tracing::info!(node_id = reply.node_id, "this node has joined a cluster");
+        Ok(())
+    }
+}
+
+/// The time between warnings that this node has not joined.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+const TOKEN_RETRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -1,0 +1,40 @@
+//! The cluster's feature level. It is stored, so that it holds while a member is down.
+
+use conclave_core::Error;
+use conclave_core::FEATURE_LEVEL_RECORD as RECORD;
+use zeroize::Zeroizing;
+
+use super::Membership;
+
+impl Membership {
+    /// The stored level; 0 if there is none or this node is sealed.
+    pub(crate) fn feature_level(&self) -> u32 {
+        let stored = self.base.core().and_then(|core| core.cluster_secret(RECORD));
+        let bytes = stored.ok().flatten().and_then(|bytes| bytes.as_slice().try_into().ok());
+        bytes.map_or(0, u32::from_be_bytes)
+    }
+
+    /// Stores a level that every member has reported. Runs on the leader.
+    pub(crate) async fn raise_feature_level(&self, level: u32) -> Result<(), Error> {
+        // A node that is being admitted was checked against the old level.
+        if level > self.feature_level() && self.admitting().is_empty() {
+            let (name, value) = record(level);
+            self.base.core()?.put_cluster_secret(&name, &value).await?;
+            tracing::info!(level, "all members are upgraded; raised the feature level");
+        }
+        Ok(())
+    }
+}
+
+/// The name and value of the cluster secret that holds `level`.
+pub(crate) fn record(level: u32) -> (String, Zeroizing<Vec<u8>>) {
+    (RECORD.to_owned(), level.to_be_bytes().to_vec().into())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_stored_format_is_stable() {
+        assert_eq!(super::record(1), ("feature-level".into(), vec![0, 0, 0, 1].into()));
+    }
+}

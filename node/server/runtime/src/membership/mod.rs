@@ -1,0 +1,157 @@
+//! Lists, admits, removes, promotes and demotes members, and keeps the cluster's feature level.
+
+mod admit;
+pub(crate) mod feature_level;
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use conclave_core::{Error, Member, MemberHealth, MemberList};
+use conclave_proto::v1;
+use conclave_raft::{PeerTransport, Target};
+use conclave_store::identity::IdentityStore;
+use zeroize::Zeroizing;
+
+use crate::auditor::Auditor;
+use crate::base::Base;
+use crate::errors::from_membership;
+use crate::peer::TonicTransport;
+use crate::running::Running;
+
+/// The cluster's side of membership changes. [`crate::join`] is the joining node's side.
+pub(crate) struct Membership {
+    base: Arc<Base>,
+    identities: IdentityStore,
+    transport: Arc<TonicTransport>,
+    auditor: Arc<Auditor>,
+    join_secret: Option<Zeroizing<Vec<u8>>>,
+    /// The names of the nodes that are being admitted.
+    admitting: Mutex<BTreeSet<String>>,
+}
+
+impl Membership {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        identities: &IdentityStore,
+        transport: &Arc<TonicTransport>,
+        auditor: &Arc<Auditor>,
+        join_secret: Option<Zeroizing<Vec<u8>>>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            identities: identities.clone(),
+            transport: transport.clone(),
+            auditor: auditor.clone(),
+            join_secret,
+            admitting: Mutex::default(),
+        })
+    }
+
+    pub(crate) async fn list(&self) -> Result<MemberList, Error> {
+        let phase = self.base.phase();
+        let (running, _) = phase.serving()?;
+        let status = running.raft.status();
+        let leader_id = status.leader_id;
+        let members = status.members.into_iter().map(|view| async move {
+            let health = self.health_of(running, &view.member).await;
+            Member {
+                leader: leader_id == Some(view.member.node_id),
+                node_id: view.member.node_id,
+                name: view.member.name,
+                cluster_addr: view.member.cluster_addr,
+                api_addr: view.member.api_addr,
+                voter: view.voter,
+                health,
+            }
+        });
+        let members = futures::future::join_all(members).await;
+        Ok(MemberList { members, index: status.membership_index, epoch: status.epoch })
+    }
+
+    /// The API address of the oldest member, which changes only when that member leaves.
+    pub(crate) fn default_api_addr(&self) -> String {
+        let phase = self.base.phase();
+        let Ok((running, _)) = phase.serving() else { return String::new() };
+        let oldest =
+            running.raft.status().members.into_iter().min_by_key(|view| view.member.node_id);
+        oldest.map(|view| view.member.api_addr).unwrap_or_default()
+    }
+
+    pub(crate) async fn step_down(&self) -> Result<(), Error> {
+        let phase = self.base.phase();
+        let (running, _) = phase.serving()?;
+        // The only voter would be elected again at once.
+        let status = running.raft.status();
+        if status.is_leader && status.members.iter().filter(|view| view.voter).count() == 1 {
+            return Ok(());
+        }
+        running.raft.transfer_leadership().await.map_err(from_membership)
+    }
+
+    pub(crate) async fn remove(&self, server_id: String) -> Result<(), Error> {
+        let (running, node_id) = self.resolve(&server_id)?;
+        running.raft.remove_member(node_id).await.map_err(from_membership)
+    }
+
+    pub(crate) async fn promote(&self, server_id: String) -> Result<(), Error> {
+        let (running, node_id) = self.resolve(&server_id)?;
+        running.raft.promote_member(node_id).await.map_err(from_membership)
+    }
+
+    pub(crate) async fn demote(&self, server_id: String) -> Result<(), Error> {
+        let (running, node_id) = self.resolve(&server_id)?;
+        running.raft.demote_member(node_id).await.map_err(from_membership)
+    }
+
+    /// Requests another member's status. `None` if it does not respond within `limit`.
+    pub(crate) async fn request_status(
+        &self,
+        running: &Running,
+        member: &v1::Member,
+        limit: Duration,
+    ) -> Option<v1::StatusReply> {
+        let target = Target { node_id: member.node_id, member: member.clone() };
+        let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
+        let reply = PeerTransport::status(self.transport.as_ref(), &target, request);
+        self.base.ports.within(limit, reply).await.ok()?.ok()
+    }
+
+    async fn health_of(&self, running: &Running, member: &v1::Member) -> Option<MemberHealth> {
+        if member.node_id == running.node_id {
+            let applied = running.state.applied();
+            return Some(MemberHealth {
+                sealed: !self.base.phase().is_unsealed(),
+                applied_index: applied.log_id.map_or(0, |id| id.index),
+                state_hash: applied.state_hash.0.to_vec(),
+                unfit: running.raft.status().unfit,
+            });
+        }
+        let status = self.request_status(running, member, HEALTH_WAIT_MAX).await?;
+        Some(MemberHealth {
+            sealed: status.sealed,
+            applied_index: status.applied_index,
+            state_hash: status.applied_hash.to_vec(),
+            unfit: status.unfit,
+        })
+    }
+
+    /// Finds the Raft ID of the member with this name or decimal ID. The node must be unsealed.
+    fn resolve(&self, server_id: &str) -> Result<(Arc<Running>, u64), Error> {
+        let running = self.base.phase().serving()?.0.clone();
+        let members = running.raft.status().members;
+        let named = members.iter().find(|view| view.member.name == server_id);
+        let found = named
+            .or_else(|| members.iter().find(|view| view.member.node_id.to_string() == server_id));
+        found.map(|view| (running, view.member.node_id)).ok_or_else(|| {
+            Error::invalid("no member has this name or id; `conclave operator members` lists them")
+        })
+    }
+
+    fn admitting(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.admitting.lock().expect("no code panics while it holds this")
+    }
+}
+
+/// A member that does not respond within this time is shown as unreachable.
+const HEALTH_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,102 @@
+//! Builds a node's services from the bottom up, and gives each the handles that it needs.
+
+use std::sync::{Arc, Weak};
+
+use anyhow::Context;
+use conclave_network::Outbound;
+
+use super::Node;
+use crate::announce::Announcer;
+use crate::auditor::Auditor;
+use crate::autopilot::Autopilot;
+use crate::backup::Spool;
+use crate::backups::{BackupScheduler, Backups};
+use crate::base::Base;
+use crate::core_launcher::CoreLauncher;
+use crate::data_dir::DataDir;
+use crate::engines::Engines;
+use crate::forwarding::Forwarder;
+use crate::housekeeping::Housekeeper;
+use crate::init::Initializer;
+use crate::join::Joiner;
+use crate::key_ceremonies::Ceremonies;
+use crate::membership::Membership;
+use crate::metrics::Metrics;
+use crate::peer::{TonicTransport, read_join_secret};
+use crate::peer_unseal::PeerUnsealer;
+use crate::plugins::Plugins;
+use crate::readiness::ReadinessReporter;
+use crate::replica::Replica;
+use crate::seal_migration::SealMigrator;
+use crate::status::StatusReporter;
+use crate::unseal::Unsealer;
+use crate::workers::Scheduler;
+
+impl Node {
+    pub(super) fn assemble(
+        base: Arc<Base>,
+        boot_id: [u8; 16],
+        metrics: Metrics,
+        plugins: &Plugins,
+    ) -> anyhow::Result<Arc<Self>> {
+        let (config, ports) = (&base.config, &base.ports);
+        let directory = DataDir::open(&config.storage, boot_id)?;
+        let DataDir { disk, space, identities, tls, .. } = &directory;
+        let transport = TonicTransport::new(tls.clone(), ports.clone());
+        let seals = Arc::new(config.seal.open(plugins.key_services, ports)?);
+        let secret = config.join_secret_file.as_deref().map(read_join_secret).transpose()?;
+        let spool =
+            Spool::open(&config.storage.path).context("preparing the backup spool directory")?;
+        let network = Arc::new(Outbound::new(ports.clone(), config.outbound_allow.clone()));
+        let engines = Engines::start(plugins, network.clone())?;
+        let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
+
+        let migrator = SealMigrator::new(&base, &seals);
+        let replica = Replica::new(&base, &directory, &transport);
+        let readiness = ReadinessReporter::new(&base, space);
+        let forwarder = Forwarder::new(&base, scheduler, &transport);
+        let auditor = Auditor::new(&base, &transport);
+        let peers = PeerUnsealer::new(&base, &transport, &auditor);
+        let membership = Membership::new(&base, identities, &transport, &auditor, secret.clone());
+        let ceremonies = Ceremonies::new(&base, &seals, &migrator);
+        let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
+        let schedules = BackupScheduler::new(&base, &backups, network, plugins.s3_store);
+        let autopilot = Autopilot::new(&base, space, &membership);
+        let announcer = Announcer::new(&base, &transport, &migrator);
+
+        Ok(Arc::new_cyclic(|node: &Weak<Self>| {
+            let (node, audit) = (node.clone(), auditor.devices());
+            let launcher =
+                CoreLauncher::new(&base, engines, node, audit, &replica, &autopilot, &readiness);
+            let unsealer =
+                Unsealer::new(&base, &seals, identities, launcher, &migrator, &ceremonies, &peers);
+            let joiner = Joiner::new(&base, &replica, &unsealer, &auditor, secret);
+            let initializer =
+                Initializer::new(&base, &seals, &replica, &unsealer, &joiner, &auditor, &forwarder);
+            let status = StatusReporter::new(&base, &unsealer, &joiner, &migrator);
+            let housekeeper =
+                Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
+            Self {
+                base,
+                metrics,
+                console: plugins.console,
+                housekeeper,
+                status,
+                initializer,
+                joiner,
+                unsealer,
+                announcer,
+                autopilot,
+                schedules,
+                backups,
+                ceremonies,
+                membership,
+                peer_unsealer: peers,
+                auditor,
+                forwarder,
+                replica,
+                migrator,
+            }
+        }))
+    }
+}

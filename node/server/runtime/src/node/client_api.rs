@@ -1,0 +1,182 @@
+//! The node as the gateway sees it.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use conclave_core::{Access, Error, Pause, RateLimitStatus, Request, Response, Token, WatchStream};
+use conclave_gateway::{
+    Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
+};
+use futures::future::BoxFuture;
+use futures::stream::BoxStream;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use super::Node;
+use crate::audit::fields;
+use crate::phase::Phase;
+
+impl Service for Node {
+    fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
+        self.call_detached(request, Hangup::default())
+    }
+
+    fn call_detached(
+        &self,
+        request: Request,
+        hangup: Hangup,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        match self.base.check_not_initializing() {
+            Ok(()) => self.forwarder.dispatch(request, hangup),
+            Err(error) => Box::pin(async { Err(error) }),
+        }
+    }
+
+    fn leader_for(&self, request: &Request) -> Option<String> {
+        let Phase::Unsealed(running, core) = self.base.phase() else { return None };
+        let leader = running.remote_leader().filter(|_| core.access(request) == Access::Write);
+        leader.map(|leader| leader.member.api_addr)
+    }
+
+    /// A sealed node cannot read the quotas, and serves no path that they apply to.
+    fn within_quota(
+        &self,
+        path: &str,
+        client: Option<IpAddr>,
+        token: &dyn Fn() -> Option<Token>,
+        may_be_exempt: &dyn Fn() -> bool,
+    ) -> Option<RateLimitStatus> {
+        let Phase::Unsealed(_, core) = self.base.phase() else { return None };
+        core.within_quota(path, client, token, may_be_exempt)
+    }
+
+    fn namespace_bytes(&self, named: &str, path: &str) -> usize {
+        let Phase::Unsealed(_, core) = self.base.phase() else { return 0 };
+        core.namespace_bytes(named, path)
+    }
+
+    fn status(&self) -> NodeStatus {
+        self.status.report()
+    }
+
+    fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
+        if !self.base.config.initialize.is_empty() && !self.status.report().initialized {
+            let message = "this cluster initializes itself from its `initialize` blocks";
+            return Box::pin(async move { Err(Error::invalid(message)) });
+        }
+        Box::pin(self.initializer.initialize(request))
+    }
+
+    fn unseal(
+        &self,
+        share: Zeroizing<Vec<u8>>,
+        reset: bool,
+    ) -> BoxFuture<'_, Result<NodeStatus, Error>> {
+        Box::pin(self.submit_share(share, reset, false))
+    }
+
+    fn migrate_seal(&self, share: Zeroizing<Vec<u8>>) -> BoxFuture<'_, Result<NodeStatus, Error>> {
+        Box::pin(self.submit_share(share, false, true))
+    }
+
+    fn join(&self, request: JoinRequest) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.joiner.join_on_request(request))
+    }
+
+    fn save_snapshot(&self, request: Request) -> BoxFuture<'_, Result<SnapshotBytes, Error>> {
+        Box::pin(self.backups.save(request))
+    }
+
+    fn restore_snapshot(
+        &self,
+        request: Request,
+        force: bool,
+        backup: SnapshotBytes,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(self.backups.restore(request, force, backup))
+    }
+
+    fn preview_restore(
+        &self,
+        request: Request,
+        force: bool,
+        backup: SnapshotBytes,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        Box::pin(self.backups.preview(request, force, backup))
+    }
+
+    fn pause(&self) -> Pause {
+        self.base.pause().unwrap_or_default()
+    }
+
+    fn monitor(&self, request: Request) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
+        Box::pin(self.monitor_log(request))
+    }
+
+    fn watch(&self, request: Request) -> BoxFuture<'_, Result<WatchStream, Error>> {
+        Box::pin(async move { self.base.phase().serving()?.1.watch(request).await })
+    }
+
+    fn metrics(&self) -> String {
+        self.metrics.render()
+    }
+
+    fn audited_headers(&self) -> Vec<String> {
+        match self.base.phase() {
+            Phase::Unsealed(_, core) => core.audited_headers(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn page(&self, path: &str, headers: &http::HeaderMap) -> Option<http::Response<&'static str>> {
+        self.console.filter(|_| self.base.config.ui)?(path, headers)
+    }
+
+    fn allows_origin(&self, origin: &str) -> Option<bool> {
+        let Phase::Unsealed(_, core) = self.base.phase() else { return None };
+        let rules = core.cors();
+        rules.are_enabled().then(|| rules.allows(origin))
+    }
+
+    fn allowed_headers(&self) -> Vec<String> {
+        match self.base.phase() {
+            Phase::Unsealed(_, core) => core.cors().allowed_headers().to_vec(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn make_request_id(&self) -> String {
+        self.base.make_request_id()
+    }
+}
+
+impl Node {
+    /// Audits `sys/unseal` and routes its share: an uninitialized node uses it to join a cluster.
+    async fn submit_share(
+        &self,
+        share: Zeroizing<Vec<u8>>,
+        reset: bool,
+        migrate: bool,
+    ) -> Result<NodeStatus, Error> {
+        let logged = if migrate { json!({"migrate": true}) } else { json!({"reset": reset}) };
+        let audit = self.auditor.begin("sys/unseal", logged).await?;
+        let submitted = async {
+            self.unsealer.wait_for_seal_record().await;
+            let transition = self.base.lock_transition().await;
+            if matches!(self.base.phase(), Phase::Uninitialized) {
+                self.joiner.submit_share(&transition, share, reset).await?;
+            } else {
+                self.unsealer.submit_share(&transition, share, reset, migrate).await?;
+            }
+            Ok(self.status.report())
+        };
+        let status = submitted.await;
+        // The nonce is not audited.
+        let outcome =
+            status.as_ref().map(|NodeStatus { sealed, progress, threshold, shares, .. }| {
+                fields(json!({"sealed": sealed, "progress": progress, "t": threshold, "n": shares}))
+            });
+        audit.end(outcome).await;
+        status
+    }
+}

@@ -1,0 +1,98 @@
+//! The node as the core's `sys/` routes see it.
+
+use conclave_core::key_ceremonies::{
+    KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, ShareSet,
+};
+use conclave_core::{Diagnostics, Error, MemberList, Operator};
+use conclave_seal::Share;
+use futures::future::BoxFuture;
+use serde_json::{Map, Value};
+
+use super::Node;
+
+impl Operator for Node {
+    fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.unsealer.seal_on_request())
+    }
+
+    fn step_down(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.membership.step_down())
+    }
+
+    fn members(&self) -> BoxFuture<'_, Result<MemberList, Error>> {
+        Box::pin(self.membership.list())
+    }
+
+    fn api_addr(&self) -> String {
+        self.membership.default_api_addr()
+    }
+
+    fn remove_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.membership.remove(server_id))
+    }
+
+    fn promote_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.membership.promote(server_id))
+    }
+
+    fn demote_member(&self, server_id: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.membership.demote(server_id))
+    }
+
+    fn autopilot_state(&self) -> BoxFuture<'_, Result<Value, Error>> {
+        Box::pin(self.autopilot.state())
+    }
+
+    fn backup_statuses(&self) -> Result<Map<String, Value>, Error> {
+        self.schedules.statuses()
+    }
+
+    fn feature_level(&self) -> u32 {
+        self.membership.feature_level()
+    }
+
+    fn metrics(&self) -> String {
+        self.metrics.render()
+    }
+
+    fn diagnostics(&self) -> Option<&dyn Diagnostics> {
+        Some(self)
+    }
+}
+
+impl KeyCeremonies for Node {
+    fn are_open(&self) -> bool {
+        self.ceremonies.are_open()
+    }
+
+    fn split(&self, secret: &[u8], shares: u8, threshold: u8) -> Result<Vec<Share>, Error> {
+        self.ceremonies.split(secret, shares, threshold)
+    }
+
+    fn combine(&self, shares: &[Share]) -> Result<Share, Error> {
+        self.ceremonies.combine(shares)
+    }
+
+    fn root_step(&self, step: RootStep) -> Result<RootProgress, Error> {
+        self.ceremonies.root_step(step)
+    }
+
+    fn rekey_step(
+        &self,
+        set: ShareSet,
+        step: RekeyStep,
+    ) -> BoxFuture<'_, Result<RekeyProgress, Error>> {
+        self.ceremonies.rekey_step(set, step)
+    }
+
+    fn create_recovery_shares(
+        &self,
+        plan: RekeyPlan,
+    ) -> BoxFuture<'_, Result<RekeyProgress, Error>> {
+        self.ceremonies.create_recovery_shares(plan)
+    }
+
+    fn rotate_root_key(&self) -> BoxFuture<'_, Result<(), Error>> {
+        self.ceremonies.rotate_root_key()
+    }
+}

@@ -1,0 +1,136 @@
+//! Offline recovery from the permanent loss of a quorum: one survivor becomes the whole cluster.
+//!
+//! Two entries are appended in a new term: a membership of only this node, and a command that
+//! raises the cluster's epoch. Every entry that this node has then counts as committed, even one
+//! that never reached a quorum. The old peers are not members in the new epoch, so any that returns
+//! is quarantined.
+//!
+//! After a power cut, the state or a snapshot may be ahead of the log. The log then restarts after
+//! them.
+
+mod survivor_files;
+
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context;
+use conclave_core::{CeremonyTrail, WantedDevice};
+use conclave_ports::Clock as _;
+use conclave_store::disk::{Disk, RealDisk};
+use conclave_store::state::EngineKind;
+use serde_json::json;
+
+use crate::audit::{AuditDevices, ceremony, fields};
+use crate::config::{Config, Storage};
+use crate::data_dir::{open_log, open_state};
+use crate::errors::internal;
+use crate::files::append;
+use crate::system::{SystemClock, boot_id};
+
+pub use survivor_files::{Found, Recovery, SurvivorFiles};
+
+/// The locked data directory of a stopped node.
+pub struct Survivor {
+    data_dir: PathBuf,
+    disk: Arc<dyn Disk>,
+    files: SurvivorFiles,
+}
+
+impl Survivor {
+    /// Locks the directory and reads it.
+    ///
+    /// # Errors
+    /// The node is running, belongs to no cluster, or has a damaged log.
+    pub fn open(config: &Config) -> anyhow::Result<Self> {
+        let data_dir = config.storage.path.clone();
+        anyhow::ensure!(data_dir.is_dir(), "there is no data directory {}", data_dir.display());
+        let disk = RealDisk::open(&data_dir).context("stop the node first")?;
+        let disk: Arc<dyn Disk> = Arc::new(disk);
+        let files = SurvivorFiles::read(disk.clone(), || {
+            let (log, writer) = open_log(&disk, boot_id())?;
+            // Open the storage engine that is on disk, even if another is configured: after a power
+            // cut, the state may be the only copy of an entry.
+            let found = EngineKind::found_in(&data_dir.join("state"));
+            let state_engine = found.unwrap_or(config.storage.state_engine);
+            let storage = Storage { state_engine, ..config.storage.clone() };
+            Ok((log, writer, open_state(&storage, boot_id())?))
+        })?;
+        Ok(Self { data_dir, disk, files })
+    }
+
+    /// A summary of the node's data.
+    #[must_use]
+    pub fn found(&self) -> &Found {
+        self.files.found()
+    }
+
+    /// [`Self::take_over`], with a record before and after in the configured audit files. An audit
+    /// failure does not stop the recovery, because only the record in the data directory is
+    /// required.
+    ///
+    /// # Errors
+    /// As [`Self::take_over`].
+    pub async fn take_over_logged(self, config: &Config) -> anyhow::Result<Recovery> {
+        let ports = crate::system::ports();
+        let Found { name, epoch, .. } = self.found();
+        let devices = AuditDevices::new(config.audit.clone(), name.clone(), ports.clone());
+        let ceremony = ceremony("", "sys/recover", json!({"node": name, "epoch": epoch}));
+        let is_file = |device: &WantedDevice| device.kind == "file";
+        let audit = CeremonyTrail::begin_without_key(&devices, is_file, &ports, ceremony).await;
+        if let Err(error) = &audit {
+            tracing::warn!(%error, "the audit log has no record of this recovery");
+        }
+        let recovered = self.take_over();
+        if let Ok(audit) = audit {
+            let epoch = recovered.as_ref().map(|recovery| recovery.epoch).map_err(internal);
+            audit.end(epoch.as_ref().map(|epoch| fields(json!({"epoch": epoch})))).await;
+        }
+        devices.close().await;
+        recovered
+    }
+
+    /// Durably makes this node the only member, in a new epoch. Each call starts another epoch.
+    ///
+    /// # Errors
+    /// The node's own data does not list it as a member, or the disk cannot be written.
+    pub fn take_over(self) -> anyhow::Result<Recovery> {
+        self.append_history(&self.files.plan()?)?;
+        self.files.take_over()
+    }
+
+    /// Appends a line to the recovery history, before anything is changed.
+    fn append_history(&self, recovery: &Recovery) -> anyhow::Result<()> {
+        let found = self.found();
+        let line = json!({
+            "at_ms": SystemClock.wall_ms(),
+            "uid": rustix::process::getuid().as_raw(),
+            "sudo_uid": std::env::var("SUDO_UID").ok(),
+            "node_id": found.node_id,
+            "node_name": found.name,
+            "cluster_id": found.cluster_id,
+            "old_epoch": found.epoch,
+            "new_epoch": recovery.epoch,
+            "old_vote_term": found.vote.map(|vote| vote.term),
+            "new_term": recovery.log_id.term,
+            "last_index": found.last.map(|id| id.index),
+            "last_term": found.last.map(|id| id.term),
+            "applied_index": found.applied.map(|id| id.index),
+            "members": found.members.iter().map(|m| json!({
+                "node_id": m.node_id, "name": m.name, "cluster_addr": m.cluster_addr,
+                "voter": found.voters.contains(&m.node_id),
+            })).collect::<Vec<_>>(),
+            "was_out": found.out,
+        });
+        let path = self.data_dir.join(HISTORY);
+        let written = || -> std::io::Result<()> {
+            let mut file = append(&path)?;
+            writeln!(file, "{line}")?;
+            file.sync_all()
+        };
+        written().with_context(|| format!("writing {}", path.display()))?;
+        self.disk.sync_dir("node").context("writing the recovery history")
+    }
+}
+
+const HISTORY: &str = "node/recoveries";

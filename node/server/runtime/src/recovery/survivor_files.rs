@@ -1,0 +1,386 @@
+//! Reads a stopped node's log, state and snapshots, and appends the entries of a recovery.
+
+use std::sync::Arc;
+use std::sync::mpsc;
+
+use anyhow::Context;
+use conclave_proto::v1;
+use conclave_proto::v1::cluster_change::Kind;
+use conclave_proto::v1::entry::Payload;
+use conclave_store::disk::Disk;
+use conclave_store::identity::{Identity, IdentityStore};
+use conclave_store::log::{Done, Log, LogWriter};
+use conclave_store::snapshot::{Newest, SnapshotStore};
+use conclave_store::state::State;
+use prost::Message as _;
+
+/// A summary of a survivor's data.
+#[derive(Debug, Clone, Default)]
+pub struct Found {
+    /// The node's Raft ID.
+    pub node_id: u64,
+    /// The node's name.
+    pub name: String,
+    /// The cluster ID, in hex.
+    pub cluster_id: String,
+    /// The epoch after the last entry.
+    pub epoch: u64,
+    /// The node's latest vote.
+    pub vote: Option<v1::Vote>,
+    /// The last entry. It is the end of the log, unless the state or a snapshot is ahead.
+    pub last: Option<v1::LogId>,
+    /// The last entry applied to the state machine.
+    pub applied: Option<v1::LogId>,
+    /// The last entry in the newest snapshot.
+    pub snapshot: Option<v1::LogId>,
+    /// The newest membership, committed or not.
+    pub members: Vec<v1::Member>,
+    /// The IDs of the voting members.
+    pub voters: Vec<u64>,
+    /// The reason for the node's quarantine, if it is quarantined.
+    pub out: Option<String>,
+}
+
+/// The result of a recovery.
+#[derive(Debug, Clone, Copy)]
+pub struct Recovery {
+    /// The new epoch.
+    pub epoch: u64,
+    /// The entry that starts the epoch.
+    pub log_id: v1::LogId,
+}
+
+/// The open files of a stopped node.
+pub struct SurvivorFiles {
+    disk: Arc<dyn Disk>,
+    identity: Identity,
+    log: Log,
+    writer: LogWriter,
+    snapshots: SnapshotStore,
+    state: State,
+    found: Found,
+}
+
+impl SurvivorFiles {
+    /// Reads the node's data. `open` opens the log and the state, and is called only for a member.
+    ///
+    /// # Errors
+    /// The node belongs to no cluster, or data that the recovery needs is damaged.
+    pub fn read(
+        disk: Arc<dyn Disk>,
+        open: impl FnOnce() -> anyhow::Result<(Log, LogWriter, State)>,
+    ) -> anyhow::Result<Self> {
+        let identities =
+            IdentityStore::open(disk.clone()).context("reading the node's identity")?;
+        let identity = identities.load().context(
+            "this node belongs to no cluster, so there is nothing to recover; start it, and initialize or join it",
+        )?;
+        let (log, writer, state) = open()?;
+        let snapshots =
+            SnapshotStore::open(disk.clone()).context("the snapshots cannot be opened")?;
+        let newest = match snapshots.newest().context("the snapshots cannot be read")? {
+            Newest::Snapshot(reader) => Some(reader.header().clone()),
+            Newest::None => None,
+            Newest::Damaged(files) => anyhow::bail!(
+                "the snapshots are damaged ({}): recover another survivor",
+                files.join(", ")
+            ),
+        };
+        let mut found = summarize(&log, &state, newest)?;
+        found.node_id = identity.node_id;
+        found.name = identity.node_name.clone();
+        found.cluster_id = hex::encode(&identity.cluster_id);
+        found.out = identities.quarantine().map(|(_, text)| text);
+        Ok(Self { disk, identity, log, writer, snapshots, state, found })
+    }
+
+    /// A summary of the node's data.
+    #[must_use]
+    pub fn found(&self) -> &Found {
+        &self.found
+    }
+
+    /// The result that [`Self::take_over`] would have.
+    ///
+    /// # Errors
+    /// The node's own data does not list it as a member, or is empty, or only its state has the
+    /// latest entries of a restore.
+    pub fn plan(&self) -> anyhow::Result<Recovery> {
+        self.member()?;
+        let vote_term = self.found.vote.map_or(0, |vote| vote.term);
+        let last = self.found.last.context("the log of this node is empty: recover another one")?;
+        anyhow::ensure!(
+            !(self.lacks_snapshot() && self.state.is_restoring()),
+            "the log ends before the state, and a restore was under way: recover another survivor; if there is none, delete `state` in the data directory, which loses every write after the end of log and snapshot, acknowledged ones too, and run this again"
+        );
+        let term = vote_term.max(last.term).saturating_add(TERMS_AHEAD);
+        let index = last.index.saturating_add(2);
+        let log_id = v1::LogId { term, index, ..v1::LogId::default() };
+        Ok(Recovery { epoch: self.found.epoch + 1, log_id })
+    }
+
+    /// Durably makes this node the only member, in a new epoch. Each call starts another epoch.
+    ///
+    /// # Errors
+    /// As [`Self::plan`], or the disk cannot be written.
+    pub fn take_over(mut self) -> anyhow::Result<Recovery> {
+        let (recovery, member) = (self.plan()?, self.member()?);
+        if self.lacks_snapshot() {
+            let export = self.state.export().context("the state cannot be copied")?;
+            let saved = self.snapshots.save(export, &self.identity.cluster_id);
+            saved.context("no snapshot can be saved; if the disk is full, free space")?;
+        }
+        let log_id = recovery.log_id;
+        let vote = v1::Vote { term: log_id.term, node_id: self.identity.node_id, committed: false };
+        let before = v1::LogId { index: log_id.index - 1, ..log_id };
+        let entries = vec![
+            entry(before, Payload::Membership(single_voter(member))),
+            entry(log_id, Payload::Command(self.command(recovery.epoch).into())),
+        ];
+        self.write(vote, entries)?;
+        self.clear_quarantine()?;
+        self.log.close();
+        self.state.close().context("the state machine was not closed cleanly")?;
+        Ok(recovery)
+    }
+
+    /// Durably writes the vote and the entries. If the log lacks the last entry, it first restarts
+    /// after that entry, as at start-up. After a crash at any point, the node can start as before
+    /// or be recovered again.
+    fn write(&mut self, vote: v1::Vote, entries: Vec<v1::Entry>) -> anyhow::Result<()> {
+        let (sender, results) = mpsc::channel();
+        let done = || -> Done {
+            let sender = sender.clone();
+            Box::new(move |result| drop(sender.send(result)))
+        };
+        if let Some(last) = self.beyond_log() {
+            self.log.truncate_after(self.log.state().purged, done());
+            self.log.purge(last, done());
+        }
+        self.log.save_vote(vote, done());
+        self.log.append(entries, done());
+        while self.writer.drain() {}
+        anyhow::ensure!(
+            !self.writer.waits_for_space(),
+            "the log has no space for two more entries: free some and run this again"
+        );
+        for result in results.try_iter() {
+            result.context("the log cannot be written")?;
+        }
+        Ok(())
+    }
+
+    /// The last entry, if the log does not have it.
+    fn beyond_log(&self) -> Option<v1::LogId> {
+        self.found.last.filter(|last| self.log.state().last != Some(*last))
+    }
+
+    /// Whether only the state has the last entry. The log may restart only after a snapshot,
+    /// because the state may be damaged later.
+    fn lacks_snapshot(&self) -> bool {
+        self.beyond_log().is_some_and(|last| index(self.found.snapshot) < Some(last.index))
+    }
+
+    /// This node's entry in its newest membership.
+    fn member(&self) -> anyhow::Result<v1::Member> {
+        let mut members = self.found.members.iter();
+        let own = members.find(|member| member.node_id == self.identity.node_id);
+        let own = own.cloned().context(
+            "according to its own data, this node is not a cluster member: recover another one",
+        )?;
+        Ok(v1::Member { voter_wanted: true, ..own })
+    }
+
+    fn command(&self, epoch: u64) -> Vec<u8> {
+        let survivor = self.identity.node_id;
+        let kind = Some(Kind::Recovered(v1::Recovered { epoch, survivor }));
+        // The command has no timestamp, so the state machine keeps the latest cluster time.
+        let cluster = Some(v1::ClusterChange { kind });
+        v1::Command { cluster, ..v1::Command::default() }.encode_to_vec()
+    }
+
+    /// A quarantine from the old epoch does not apply to the new one.
+    fn clear_quarantine(&self) -> anyhow::Result<()> {
+        if self.found.out.is_some() {
+            self.disk.remove(QUARANTINE_MARKER).and_then(|()| self.disk.sync_dir("node"))?;
+        }
+        Ok(())
+    }
+}
+
+/// Combines the state, the newest snapshot and the log entries that follow them.
+fn summarize(
+    log: &Log,
+    state: &State,
+    snapshot: Option<v1::SnapshotHeader>,
+) -> anyhow::Result<Found> {
+    let applied = state.applied();
+    let mut found = Found {
+        epoch: applied.epoch.max(1),
+        vote: log.vote(),
+        applied: applied.log_id,
+        snapshot: snapshot.as_ref().and_then(|header| header.last_log_id),
+        ..Found::default()
+    };
+    found.take_membership(applied.membership.and_then(|stored| stored.membership));
+    let mut last = applied.log_id;
+    if let Some(header) = snapshot
+        && index(header.last_log_id) > index(last)
+    {
+        last = header.last_log_id;
+        found.epoch = found.epoch.max(header.epoch);
+        found.take_membership(header.membership.and_then(|stored| stored.membership));
+    }
+    let purged = log.state().purged;
+    anyhow::ensure!(
+        index(purged) <= index(last),
+        "the log begins after what state and snapshots hold: recover another survivor"
+    );
+    found.last = last;
+    // Entries that follow a conflicting entry were never committed.
+    if log_has(log, last)? {
+        found.read_log(log, last.map_or(0, |id| id.index + 1))?;
+        found.last = log.state().last;
+    }
+    Ok(found)
+}
+
+/// Whether the log has this entry, or was compacted past it. A node applies entries that a quorum
+/// has synced even before its own sync, and may install a peer's snapshot. After a power cut, its
+/// log can therefore end earlier or conflict.
+fn log_has(log: &Log, id: Option<v1::LogId>) -> anyhow::Result<bool> {
+    let Some(id) = id.filter(|id| index(log.state().purged) < Some(id.index)) else {
+        return Ok(true);
+    };
+    let stored = log.read(id.index..id.index + 1, 1).context("the log cannot be read")?;
+    Ok(stored.iter().any(|entry| entry.id.is_some_and(|stored| stored.term == id.term)))
+}
+
+impl Found {
+    fn take_membership(&mut self, membership: Option<v1::Membership>) {
+        let Some(membership) = membership else { return };
+        self.members = membership.members;
+        self.voters = membership.configs.into_iter().flat_map(|set| set.node_ids).collect();
+        self.voters.sort_unstable();
+        self.voters.dedup();
+    }
+
+    /// Takes memberships and epochs from the unapplied entries.
+    fn read_log(&mut self, log: &Log, from: u64) -> anyhow::Result<()> {
+        let read = log.for_each_from(from, |entry| match entry.payload {
+            Some(Payload::Membership(membership)) => self.take_membership(Some(membership)),
+            Some(Payload::Command(bytes)) => self.take_epoch(&bytes),
+            Some(Payload::Blank(_)) | None => {}
+        });
+        read.context("the log cannot be read")
+    }
+
+    fn take_epoch(&mut self, bytes: &[u8]) {
+        let command = v1::Command::decode(bytes).unwrap_or_default();
+        match command.cluster.and_then(|change| change.kind) {
+            Some(Kind::Recovered(recovered)) => self.epoch = self.epoch.max(recovered.epoch),
+            // If it fails when applied, the next epoch is merely higher than necessary.
+            Some(Kind::RestoreCommit(_)) => self.epoch += 1,
+            _ => {}
+        }
+    }
+}
+
+fn index(id: Option<v1::LogId>) -> Option<u64> {
+    id.map(|id| id.index)
+}
+
+fn single_voter(member: v1::Member) -> v1::Membership {
+    v1::Membership {
+        configs: vec![v1::VoterSet { node_ids: vec![member.node_id] }],
+        members: vec![member],
+    }
+}
+
+fn entry(id: v1::LogId, payload: Payload) -> v1::Entry {
+    v1::Entry { id: Some(id), payload: Some(payload) }
+}
+
+/// The old peers may have had terms that the survivor never saw. None of their entries may share a
+/// term and index with a new one.
+const TERMS_AHEAD: u64 = 1_000;
+const QUARANTINE_MARKER: &str = "node/out";
+
+#[cfg(test)]
+mod tests {
+    use conclave_store::disk::MemoryDisk;
+    use conclave_store::log::LogConfig;
+
+    use super::*;
+    use crate::backup::testing::state;
+
+    /// The state has entries up to 5 of term 3. The log ends earlier, or conflicts with it.
+    #[test]
+    fn entries_missing_from_the_log_survive_a_power_cut_at_any_sync() {
+        for (term, end) in [(3, 2), (2, 7)] {
+            assert!((0..SYNCS_MAX).any(|syncs| recovers_within(syncs, &survivor(term, end))));
+        }
+    }
+
+    /// Cuts the power after this many syncs, or after the recovery. Returns whether it completed.
+    fn recovers_within(syncs: u64, disk: &MemoryDisk) -> bool {
+        let state = state(4);
+        let last = state.applied_id();
+        disk.fail_syncs_after(syncs);
+        let recovered = read(disk, 1, state.clone()).and_then(SurvivorFiles::take_over);
+        disk.fail_syncs(false);
+        disk.power_cut(|| 0);
+        let Ok(recovery) = recovered else {
+            assert_eq!(read(disk, 2, state).unwrap().found().last, last, "after {syncs} syncs");
+            return false;
+        };
+        // The snapshot and the log suffice, even with an old state.
+        let files = read(disk, 2, self::state(0)).unwrap();
+        let found = files.found();
+        assert_eq!((found.snapshot, found.last), (last, Some(recovery.log_id)));
+        assert_eq!((found.epoch, files.log.state().purged), (2, last));
+        true
+    }
+
+    #[test]
+    fn a_restore_that_only_the_state_has_blocks_the_recovery() {
+        let state = state(4);
+        let header = Some(state.export().unwrap().header().clone());
+        let begin = v1::RestoreBegin { restore_id: vec![7; 16].into(), header };
+        let cluster = Some(v1::ClusterChange { kind: Some(Kind::RestoreBegin(begin)) });
+        let command = v1::Command { cluster, ..v1::Command::default() }.encode_to_vec();
+        let id = v1::LogId { term: 3, leader_id: 0, index: 6 };
+        state.apply(&entry(id, Payload::Command(command.into()))).unwrap();
+        let plan = |end| read(&survivor(3, end), 1, state.clone()).unwrap().plan();
+        assert!(plan(5).unwrap_err().to_string().contains("restore"));
+        assert_eq!(plan(6).unwrap().log_id.index, 8);
+    }
+
+    /// The disk of node 1, whose log has the entries up to `end` in this term.
+    fn survivor(term: u64, end: u64) -> MemoryDisk {
+        let disk = MemoryDisk::new();
+        let identities = IdentityStore::open(Arc::new(disk.clone())).unwrap();
+        identities.save(&Identity { node_id: 1, ..Identity::default() }).unwrap();
+        let (log, mut writer) = Log::open(Arc::new(disk.clone()), config(1)).unwrap();
+        let id = |index| v1::LogId { term, leader_id: 0, index };
+        let entries = (1..=end).map(|index| entry(id(index), Payload::Blank(v1::Blank {})));
+        log.append(entries.collect(), Box::new(drop));
+        while writer.drain() {}
+        disk
+    }
+
+    fn read(disk: &MemoryDisk, boot: u8, state: State) -> anyhow::Result<SurvivorFiles> {
+        let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+        SurvivorFiles::read(disk.clone(), || {
+            let (log, writer) = Log::open(disk, config(boot))?;
+            Ok((log, writer, state))
+        })
+    }
+
+    fn config(boot: u8) -> LogConfig {
+        LogConfig { segment_bytes: 4 << 10, cache_bytes_max: 1 << 20, boot_id: [boot; 16] }
+    }
+
+    /// More syncs than a recovery takes.
+    const SYNCS_MAX: u64 = 50;
+}

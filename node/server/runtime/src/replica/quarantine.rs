@@ -1,0 +1,63 @@
+//! Excludes a node whose data contradicts its peers', so that it neither votes nor serves.
+//!
+//! The exclusion is stored on disk. Only an operator ends it, by moving the data aside.
+
+use std::sync::Arc;
+
+use conclave_store::identity::QuarantineReason;
+
+use super::Replica;
+use crate::base::Transition;
+use crate::data_dir::MemberStore;
+use crate::phase::{Phase, Quarantine};
+use crate::running::Running;
+
+impl Replica {
+    /// Stops the node permanently if Raft reports that it has diverged or was removed.
+    pub(crate) async fn quarantine_if_required(&self, running: &Arc<Running>) {
+        let status = running.raft.status();
+        let (reason, message) = if status.quarantined {
+            (QuarantineReason::Quarantined, DIVERGED)
+        } else if status.fenced {
+            (QuarantineReason::Fenced, FENCED)
+        } else if status.rolled_back {
+            (QuarantineReason::RolledBack, ROLLED_BACK)
+        } else {
+            return;
+        };
+        let transition = self.base.lock_transition().await;
+        if self.base.phase().running().is_some_and(|now| Arc::ptr_eq(now, running)) {
+            self.quarantine(&transition, &running.store, reason, message);
+            running.stop().await;
+        }
+    }
+
+    /// Stores the exclusion and drops the core. The caller stops Raft and closes `store`.
+    pub(super) fn quarantine(
+        &self,
+        _: &Transition<'_>,
+        store: &MemberStore,
+        reason: QuarantineReason,
+        message: &str,
+    ) {
+        let identities = &self.directory.identities;
+        if let Err(error) = identities.set_quarantine(reason, message) {
+            tracing::error!(%error, "failed to save this node's exclusion marker");
+        }
+        // The first reason is kept, even across restarts.
+        let (reason, message) = identities.quarantine().unwrap_or((reason, message.to_owned()));
+        let (cluster_id, node_id) = (store.cluster_id, store.node_id);
+        self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message });
+    }
+
+    pub(super) fn enter_quarantine(&self, quarantine: Quarantine) {
+        let quarantine = Arc::new(quarantine);
+        self.base.set_phase(Phase::Quarantined(quarantine.clone()));
+        let Quarantine { reason, message, .. } = &*quarantine;
+        tracing::error!(why = ?reason, "this node is excluded from the cluster: {message}");
+    }
+}
+
+const DIVERGED: &str = "the state of this node differs from that of a majority of its peers, so it is quarantined: run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";
+const FENCED: &str = "this node is no longer a member: it was removed, or the cluster was recovered or restored without it; run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";
+const ROLLED_BACK: &str = "this node's data directory was rolled back: it lacks data that a peer has seen, so it is quarantined: run `conclaved rejoin --config FILE` on its host and restart it; until then use another node";

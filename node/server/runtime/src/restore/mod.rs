@@ -1,0 +1,258 @@
+//! Replicates a verified backup through the log: a begin entry, the records in order, and a commit.
+//!
+//! The commit entry replaces the state in one step. A failure before it changes nothing.
+
+use std::collections::VecDeque;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_core::{Error, ErrorCode};
+use conclave_ports::Ports;
+use conclave_proto::v1;
+use conclave_proto::v1::cluster_change::Kind;
+use conclave_raft::{ProposeError, Proposed, Raft};
+use conclave_store::snapshot::SnapshotReader;
+use conclave_store::state::{CHUNK_DIGEST_FIRST, ChunkDigest, Outcome, derive_chunk_digest};
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use prost::Message as _;
+
+use crate::errors::{internal, no_space_for_backup};
+
+mod replacement;
+
+pub(crate) use replacement::Replacement;
+
+/// Replaces the state of the cluster that `raft` leads, and returns the revision of the commit.
+/// `id` must be unique among restores.
+///
+/// # Errors
+/// After [`ErrorCode::OutcomeUnknown`], the cluster's epoch shows whether the restore took place.
+/// After any other error it did not.
+pub async fn restore(
+    raft: &Raft,
+    ports: &Ports,
+    id: [u8; 16],
+    state: &mut SnapshotReader,
+) -> Result<u64, Error> {
+    restore_with(raft, ports, id, state, None).await
+}
+
+/// [`restore`], with one record that is added to the backup or overrides its own.
+pub(crate) async fn restore_with(
+    raft: &Raft,
+    ports: &Ports,
+    id: [u8; 16],
+    state: &mut SnapshotReader,
+    replacement: Option<Replacement>,
+) -> Result<u64, Error> {
+    let raft = raft.clone();
+    let propose = move |command| {
+        let raft = raft.clone();
+        async move { raft.propose(command).await }.boxed()
+    };
+    Restore { propose: &propose, id, ports }.run(state, replacement).await
+}
+
+struct Restore<'a> {
+    propose: &'a Propose<'a>,
+    id: [u8; 16],
+    ports: &'a Ports,
+}
+
+/// Proposes a command to Raft. Tests replace it.
+type Propose<'a> = dyn Fn(v1::Command) -> Proposal + Send + Sync + 'a;
+type Proposal = BoxFuture<'static, Result<Proposed, ProposeError>>;
+
+impl Restore<'_> {
+    async fn run(
+        &self,
+        state: &mut SnapshotReader,
+        replacement: Option<Replacement>,
+    ) -> Result<u64, Error> {
+        let header = match &replacement {
+            Some(replacement) => tokio::task::block_in_place(|| replacement.header(state))?,
+            None => state.header().clone(),
+        };
+        let begin = v1::RestoreBegin { restore_id: self.id(), header: Some(header) };
+        let staged = async {
+            self.begin(Kind::RestoreBegin(begin)).await?;
+            self.send_chunks(state, replacement).await
+        };
+        if let Err(error) = staged.await {
+            self.abort().await;
+            return Err(unless_unknown(error));
+        }
+        self.propose(Kind::RestoreCommit(v1::RestoreCommit { restore_id: self.id() })).await
+    }
+
+    fn id(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.id)
+    }
+
+    /// Proposes the first entry. A new leader refuses until it knows the cluster time; nothing is
+    /// staged yet, so that is retried.
+    async fn begin(&self, begin: Kind) -> Result<u64, Error> {
+        let mut pauses = 0..BEGIN_PAUSES_MAX;
+        loop {
+            let begun = self.enqueue(begin.clone()).await?.await;
+            if !matches!(begun, Err(ProposeError::NotLeader)) || pauses.next().is_none() {
+                return into_revision(begun);
+            }
+            self.ports.clock.sleep(BEGIN_PAUSE).await;
+        }
+    }
+
+    async fn propose(&self, kind: Kind) -> Result<u64, Error> {
+        let proposal = self.enqueue(kind).await?;
+        into_revision(proposal.await)
+    }
+
+    /// Pipelines up to [`CHUNKS_IN_FLIGHT_MAX`] chunks. The log keeps the order in which they are
+    /// queued.
+    async fn send_chunks(
+        &self,
+        state: &mut SnapshotReader,
+        mut replacement: Option<Replacement>,
+    ) -> Result<(), Error> {
+        let mut chunks = Chunks::new();
+        let mut waiting: VecDeque<Proposal> = VecDeque::new();
+        loop {
+            let records = tokio::task::block_in_place(|| state.next_chunk());
+            let records = records.map_err(internal)?;
+            let ended = records.is_none();
+            let mut records = records.map(|chunk| chunk.records).unwrap_or_default();
+            Replacement::splice(&mut replacement, &mut records, ended);
+            let mut complete = chunks.push(Some(records));
+            if ended {
+                complete.extend(chunks.push(None));
+            }
+            for chunk in complete {
+                if waiting.len() == CHUNKS_IN_FLIGHT_MAX
+                    && let Some(oldest) = waiting.pop_front()
+                {
+                    into_revision(oldest.await)?;
+                }
+                let chunk = v1::RestoreChunk { restore_id: self.id(), chunk: Some(chunk) };
+                waiting.push_back(self.enqueue(Kind::RestoreChunk(chunk)).await?);
+            }
+            if ended {
+                break;
+            }
+        }
+        for proposal in waiting {
+            into_revision(proposal.await)?;
+        }
+        Ok(())
+    }
+
+    /// Returns once the proposal is queued, and waits while the queue is full.
+    async fn enqueue(&self, kind: Kind) -> Result<Proposal, Error> {
+        let command = v1::Command {
+            cluster: Some(v1::ClusterChange { kind: Some(kind) }),
+            ..v1::Command::default()
+        };
+        for _ in 0..QUEUE_ATTEMPTS_MAX {
+            let mut proposal = (self.propose)(command.clone());
+            // The first poll either queues the proposal or refuses it.
+            match futures::poll!(&mut proposal) {
+                Poll::Ready(Err(ProposeError::Busy)) => {
+                    self.ports.clock.sleep(QUEUE_PAUSE).await;
+                }
+                Poll::Ready(done) => return Ok(std::future::ready(done).boxed()),
+                Poll::Pending => return Ok(proposal),
+            }
+        }
+        Err(Error::new(ErrorCode::Busy, "too many pending requests; nothing changed, try again"))
+    }
+
+    /// Best effort, because staged data also expires.
+    async fn abort(&self) {
+        let abort = v1::RestoreAbort { restore_id: self.id() };
+        if let Err(error) = self.propose(Kind::RestoreAbort(abort)).await {
+            tracing::info!(error = error.message, "failed to abort a restore; it will expire");
+        }
+    }
+}
+
+/// Before the commit is proposed, a lost response still means that nothing was restored.
+fn unless_unknown(error: Error) -> Error {
+    match error.code {
+        ErrorCode::OutcomeUnknown => unchanged("a response from the quorum was lost"),
+        _ => error,
+    }
+}
+
+fn unchanged(why: &str) -> Error {
+    Error::new(ErrorCode::Unavailable, format!("{why}; nothing was restored, try again"))
+}
+
+/// The revision of one of the restore's entries, or the error for the client.
+fn into_revision(proposed: Result<Proposed, ProposeError>) -> Result<u64, Error> {
+    match proposed {
+        Ok(Proposed { outcome: Outcome::Applied { .. } | Outcome::Nothing, revision }) => {
+            Ok(revision)
+        }
+        Ok(_) => Err(unchanged("the restore was aborted or superseded")),
+        Err(ProposeError::NotLeader) => Err(unchanged("the leader changed")),
+        Err(ProposeError::Busy) => Err(unchanged("too many pending requests")),
+        Err(ProposeError::Full) => Err(no_space_for_backup("no voter has enough space".into())),
+        Err(ProposeError::Unknown) => Err(Error::new(
+            ErrorCode::OutcomeUnknown,
+            "the restore may or may not have taken place; check the epoch (`conclave operator members`)",
+        )),
+        Err(error) => Err(internal(error)),
+    }
+}
+
+/// Regroups a backup's records, because a chunk of the file may be too large for a log entry.
+struct Chunks {
+    number: u64,
+    digest: ChunkDigest,
+    records: Vec<v1::SnapshotRecord>,
+    bytes: usize,
+}
+
+impl Chunks {
+    fn new() -> Self {
+        Self { number: 0, digest: CHUNK_DIGEST_FIRST, records: Vec::new(), bytes: 0 }
+    }
+
+    /// Returns the chunks that these records complete. `None` flushes the rest.
+    fn push(&mut self, records: Option<Vec<v1::SnapshotRecord>>) -> Vec<v1::SnapshotChunk> {
+        let mut complete = Vec::new();
+        let ended = records.is_none();
+        for record in records.unwrap_or_default() {
+            let bytes = record.encoded_len();
+            if !self.records.is_empty() && self.bytes + bytes > CHUNK_BYTES_MAX {
+                complete.push(self.close());
+            }
+            self.bytes += bytes;
+            self.records.push(record);
+        }
+        if ended && !self.records.is_empty() {
+            complete.push(self.close());
+        }
+        complete
+    }
+
+    fn close(&mut self) -> v1::SnapshotChunk {
+        let records = std::mem::take(&mut self.records);
+        self.bytes = 0;
+        self.digest = derive_chunk_digest(&self.digest, &records);
+        let number = self.number;
+        self.number += 1;
+        v1::SnapshotChunk { number, records, digest: Bytes::copy_from_slice(&self.digest) }
+    }
+}
+
+const CHUNKS_IN_FLIGHT_MAX: usize = 4;
+const CHUNK_BYTES_MAX: usize = 256 << 10;
+const BEGIN_PAUSES_MAX: u32 = 20;
+const BEGIN_PAUSE: Duration = Duration::from_millis(100);
+const QUEUE_ATTEMPTS_MAX: u32 = 1000;
+const QUEUE_PAUSE: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+mod tests;

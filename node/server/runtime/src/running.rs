@@ -1,0 +1,82 @@
+//! The part of a node that needs no key: Raft on an open store. It runs whether or not the node is
+//! sealed.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use conclave_barrier::SealRecord;
+use conclave_barrier::ledger::Ledger as _;
+use conclave_core::{Error, ErrorCode};
+use conclave_raft::{Raft, Target};
+use conclave_store::state::State;
+
+use crate::data_dir::MemberStore;
+use crate::errors::from_barrier;
+use crate::ledger::RaftLedger;
+
+/// A member whose Raft node is running.
+pub(crate) struct Running {
+    pub(crate) cluster_id: [u8; 16],
+    pub(crate) node_id: u64,
+    pub(crate) raft: Raft,
+    pub(crate) state: State,
+    pub(crate) ledger: Arc<RaftLedger>,
+    pub(crate) store: Arc<MemberStore>,
+}
+
+impl Running {
+    pub(crate) async fn start(store: Arc<MemberStore>) -> anyhow::Result<Arc<Self>> {
+        let (config, parts) = store.raft_arguments();
+        let raft = conclave_raft::start(config, parts).await.context("cannot start Raft")?;
+        let state = store.state.clone();
+        let ledger = Arc::new(RaftLedger::new(raft.clone(), state.clone()));
+        let (cluster_id, node_id) = (store.cluster_id, store.node_id);
+        Ok(Arc::new(Self { cluster_id, node_id, raft, state, ledger, store }))
+    }
+
+    /// Stops Raft, and then closes the store.
+    pub(crate) async fn stop(&self) {
+        self.raft.shutdown().await;
+        self.store.close();
+    }
+
+    /// The leader, if it is known and is another node.
+    pub(crate) fn remote_leader(&self) -> Option<Target> {
+        let status = self.raft.status();
+        let leader_id = status.leader_id?;
+        status
+            .members
+            .iter()
+            .find(|view| view.member.node_id == leader_id && leader_id != status.node_id)
+            .map(|view| Target { node_id: leader_id, member: view.member.clone() })
+    }
+
+    /// A member's name for the audit log, or its ID if it is unknown.
+    pub(crate) fn member_name(&self, node_id: u64) -> String {
+        let members = self.raft.status().members;
+        let found = members.into_iter().find(|view| view.member.node_id == node_id);
+        found.map_or_else(|| node_id.to_string(), |view| view.member.name)
+    }
+
+    /// The seal record in this node's applied state.
+    pub(crate) fn seal_record(&self) -> Result<SealRecord, Error> {
+        let view = self.ledger.view();
+        conclave_barrier::seal_record(view.as_ref()).map_err(from_barrier)?.ok_or_else(|| {
+            Error::new(
+                ErrorCode::Unavailable,
+                "this node has not received the cluster's state yet; try again once it has caught up",
+            )
+        })
+    }
+
+    /// Whether this node started to create a cluster, and stopped before the entry that initializes
+    /// it. No shares or tokens were issued, so initialization may start again.
+    pub(crate) fn is_half_initialized(&self) -> bool {
+        self.node_id == FIRST_NODE_ID
+            && self.raft.status().members.len() <= 1
+            && matches!(conclave_barrier::seal_record(self.ledger.view().as_ref()), Ok(None))
+    }
+}
+
+/// The ID of the node that creates a cluster. Later IDs are log indexes, which are always higher.
+pub(crate) const FIRST_NODE_ID: u64 = 1;

@@ -1,0 +1,306 @@
+//! Seal migration and seal key rotation: the leader re-wraps the root key for the configured seals.
+//!
+//! 1. Every unsealed node compares the seal record with its configuration, and prepares a
+//!    [`Migration`] if they differ.
+//! 2. A configuration may be a mistake, so it needs approval. Between automatic seals, it is enough
+//!    that the old seal is still configured. Otherwise share holders approve with `unseal -migrate`.
+//! 3. The leader announces a trial: a random key under the new seals. It waits until every running
+//!    member has decrypted it, so a rolling restart never leaves a member that cannot unseal.
+//! 4. One log entry replaces the record. Nothing is stored before, so a crash needs no recovery.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_barrier::{Recipient, RootKey, SealRecord};
+use conclave_core::Error;
+use conclave_seal::{SealError, SealKeys, Seals, is_automatic, share_recipient, unmasked};
+
+use crate::base::Base;
+use crate::phase::Phase;
+use crate::running::Running;
+
+/// Owns this node's part in migrations. [`crate::announce`] carries the trial to the members.
+pub(crate) struct SealMigrator {
+    base: Arc<Base>,
+    seals: Arc<Seals>,
+    state: Mutex<State>,
+}
+
+/// New seal keys for a seal record.
+pub(crate) struct Migration {
+    from: SealRecord,
+    keys: SealKeys,
+    /// Its random `cluster_id` identifies it.
+    pub(crate) trial: SealRecord,
+}
+
+/// What share holders approved. It is not tied to one record, because a node that has just restarted
+/// may check their shares before it has applied the latest.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Consent {
+    StaticKey,
+    Migration,
+}
+
+#[derive(Default)]
+struct State {
+    prepared: Option<Arc<Migration>>,
+    /// The recipients of the record that may be replaced.
+    approved: Vec<Recipient>,
+    /// Lasts until the record matches the configuration.
+    consent: Option<Consent>,
+    /// Whether the shares of the current unseal attempt were submitted with `migrate`.
+    attempt_migrates: bool,
+    /// The record that was compared last, and when to compare it again.
+    checked: Option<(SealRecord, Duration)>,
+    received_trial: Option<SealRecord>,
+    passed_trial: Option<[u8; 16]>,
+    warning_due: Duration,
+}
+
+impl SealMigrator {
+    pub(crate) fn new(base: &Arc<Base>, seals: &Arc<Seals>) -> Arc<Self> {
+        Arc::new(Self { base: base.clone(), seals: seals.clone(), state: Mutex::default() })
+    }
+
+    /// Periodically decrypts any received trial, and checks the seals.
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        self.base.spawn_periodic("seal checks", self, POLL_INTERVAL, (), |this, ()| {
+            Box::pin(async move {
+                this.take_trial().await;
+                this.check_seals().await;
+            })
+        });
+    }
+
+    /// Makes the next round compare the record with the configuration.
+    pub(crate) fn check_soon(&self) {
+        self.state().checked = None;
+    }
+
+    /// Drops the prepared keys, and has the seals checked again.
+    pub(crate) fn reset(&self) {
+        let mut state = self.state();
+        (state.prepared, state.checked) = (None, None);
+    }
+
+    /// Requires all shares of an unseal attempt to agree on `migrate`, because every share holder
+    /// who takes part must approve a migration.
+    pub(crate) fn check_intent(&self, migrate: bool, attempt_has_begun: bool) -> Result<(), Error> {
+        let mut state = self.state();
+        if attempt_has_begun && state.attempt_migrates != migrate {
+            return Err(Error::invalid(
+                "'migrate' must be the same for all shares; reset the attempt to change it",
+            ));
+        }
+        state.attempt_migrates = migrate;
+        Ok(())
+    }
+
+    /// Records that enough valid shares were submitted, with or without `migrate`.
+    pub(crate) fn record_consent(&self, migrate: bool) {
+        self.state().consent = Some(if migrate { Consent::Migration } else { Consent::StaticKey });
+        self.check_soon();
+    }
+
+    /// Whether the node's status reports a migration. A node without automatic seals never does.
+    pub(crate) fn reports_migration(&self, record: &SealRecord) -> bool {
+        !self.seals.all().is_empty() && self.is_migrating(record)
+    }
+
+    /// Whether the record is known to differ from the configured seals.
+    pub(crate) fn is_migrating(&self, record: &SealRecord) -> bool {
+        !self.seals.has_layout_of(record)
+            || self.state().prepared.as_ref().is_some_and(|one| one.from == *record)
+    }
+
+    /// Allows the leader to replace this record.
+    fn approve_migration(&self, record: &SealRecord) {
+        let mut state = self.state();
+        state.approved.clone_from(&record.recipients);
+        state.checked = None;
+    }
+
+    /// A forced restore approves the migration from the backup's automatic seal.
+    pub(crate) fn approve_after_restore(&self, running: &Running) {
+        let record = running.seal_record().ok().filter(is_automatic);
+        if let Some(record) = record.filter(|_| self.seals.is_automatic()) {
+            self.approve_migration(&record);
+        }
+    }
+
+    /// Whether a migration from `record` would only exchange one static key for another.
+    fn replaces_static_key(&self, record: &SealRecord) -> bool {
+        self.base.config.seal.name() == "static"
+            && has_static_key(record)
+            && self.seals.has_layout_of(record)
+    }
+
+    /// The approved migration that this node is to commit as leader.
+    pub(crate) fn pending(&self) -> Option<Arc<Migration>> {
+        let leads =
+            matches!(self.base.phase(), Phase::Unsealed(running, _) if running.raft.leads());
+        let state = self.state();
+        state.prepared.clone().filter(|one| leads && one.from.recipients == state.approved)
+    }
+
+    /// Replaces the seal record. After a failure the migration is still pending, and is retried.
+    pub(crate) async fn commit(&self, migration: &Migration) {
+        let Phase::Unsealed(_, core) = self.base.phase() else { return };
+        let current = core.barrier().current_seal().ok();
+        let Some((record, root_key)) = current.filter(|(record, _)| *record == migration.from)
+        else {
+            return;
+        };
+        let mut record = unmasked(record, &root_key);
+        let shares = share_recipient(&record).cloned();
+        record.recipients =
+            migration.keys.wrap(&root_key, &record.cluster_id, shares, &*self.base.ports.rng);
+        match core.barrier().replace_seal(record).await {
+            Ok(true) if self.replaces_static_key(&migration.from) => tracing::info!(
+                "static seal key replaced; the previous key is now needed only for older backups"
+            ),
+            Ok(true) => tracing::info!(
+                seal = self.base.config.seal.name(),
+                "seal migration complete; the previous seal is now needed only for older backups"
+            ),
+            Ok(false) => {}
+            Err(error) => tracing::warn!(%error, "failed to replace the seal record; retrying"),
+        }
+    }
+
+    /// Returns the trial's ID if this node has passed it, and otherwise queues the trial.
+    pub(crate) fn on_trial(&self, trial: SealRecord) -> Option<[u8; 16]> {
+        let mut state = self.state();
+        let passed = state.passed_trial.filter(|id| *id == trial.cluster_id);
+        state.received_trial = passed.is_none().then_some(trial);
+        passed
+    }
+
+    async fn take_trial(&self) {
+        let Some(trial) = self.state().received_trial.take() else { return };
+        let record = self.base.phase().running().and_then(|running| running.seal_record().ok());
+        // A member without seals does not use the cluster's automatic seal, before or after.
+        let is_unaffected = self.seals.all().is_empty()
+            && is_automatic(&trial)
+            && record.as_ref().is_some_and(is_automatic);
+        let decrypts = async {
+            Ok::<_, SealError>(
+                self.seals.has_layout_of(&trial)
+                    && self.seals.is_current(&trial, &self.seals.make_keys().await?).await?,
+            )
+        };
+        match decrypts.await {
+            Ok(false) if !is_unaffected => {}
+            Ok(_) => self.state().passed_trial = Some(trial.cluster_id),
+            Err(error) => self.warn_about_seal(&format!("seal migration is blocked: {error}")),
+        }
+    }
+
+    /// Compares the record with the configuration when either may have changed. This is also the
+    /// health check of the key services.
+    async fn check_seals(&self) {
+        let record = match self.base.phase() {
+            Phase::Unsealed(running, _) => running.seal_record().ok(),
+            _ => None,
+        };
+        let Some(record) = record else { return self.reset() };
+        let now = self.base.ports.clock.monotonic();
+        if self.state().checked.as_ref().is_some_and(|(last, due)| *last == record && now < *due) {
+            return;
+        }
+        let outcome = self.prepare_migration(&record).await;
+        metrics::gauge!("conclave_seal_healthy").set(f64::from(u8::from(outcome.is_ok())));
+        let is_settled = matches!(outcome, Ok(None)) && self.seals.has_key_service();
+        let prepared = outcome.unwrap_or_else(|error| {
+            self.warn_about_seal(&format!("seal check failed: {error}"));
+            None
+        });
+        let mut state = self.state();
+        state.prepared = prepared;
+        let interval = if is_settled { CHECK_INTERVAL } else { RETRY_INTERVAL };
+        state.checked = Some((record, now + interval));
+    }
+
+    async fn prepare_migration(
+        &self,
+        record: &SealRecord,
+    ) -> Result<Option<Arc<Migration>>, SealError> {
+        let keys = self.seals.make_keys().await?;
+        if self.seals.is_current(record, &keys).await? {
+            let mut state = self.state();
+            state.consent = None;
+            if state.approved == record.recipients {
+                state.approved.clear();
+            }
+            return Ok(None);
+        }
+        if !self.seals.is_automatic() && share_recipient(record).is_none() {
+            let why = "the configured seal needs key shares, and this cluster has none";
+            return Err(SealError::Invalid(why.to_owned()));
+        }
+        let consent = self.state().consent;
+        if consent == Some(Consent::Migration)
+            || consent.is_some() && self.replaces_static_key(record)
+            || self.approves_itself(record).await
+        {
+            self.approve_migration(record);
+        } else if self.state().approved != record.recipients && !self.seals.all().is_empty() {
+            self.warn_about_seal(
+                "seal migration awaits approval; run `conclave operator unseal -migrate` on the leader",
+            );
+        }
+        // Members may have passed the earlier trial already.
+        let earlier = self.state().prepared.clone().filter(|one| one.from == *record);
+        if let Some(earlier) = earlier
+            && self.seals.is_current(&earlier.trial, &keys).await?
+        {
+            return Ok(Some(earlier));
+        }
+        let trial = self.make_trial(&keys);
+        Ok(Some(Arc::new(Migration { from: record.clone(), keys, trial })))
+    }
+
+    /// A migration that starts or stops requiring shares always needs their holders.
+    async fn approves_itself(&self, record: &SealRecord) -> bool {
+        match (self.seals.is_automatic(), is_automatic(record)) {
+            (true, true) => self.seals.unseal(record).await.is_ok(),
+            (false, false) if self.seals.has_layout_of(record) => {
+                self.seals.unmask(record.clone()).await.is_ok()
+            }
+            _ => false,
+        }
+    }
+
+    fn make_trial(&self, keys: &SealKeys) -> SealRecord {
+        let (rng, cluster_id) = (&*self.base.ports.rng, self.base.ports.random());
+        // A record needs a recipient, even where no automatic seal remains.
+        let (kind, wrapped_root_key) = ("shamir".to_owned(), Bytes::new());
+        let shares = Recipient { kind, shares: 1, threshold: 1, wrapped_root_key };
+        let recipients = keys.wrap(&RootKey::make(rng), &cluster_id, Some(shares), rng);
+        SealRecord { cluster_id, cluster_name: String::new(), recipients, revision: 0 }
+    }
+
+    fn warn_about_seal(&self, message: &str) {
+        let (mut state, now) = (self.state(), self.base.ports.clock.monotonic());
+        if now >= state.warning_due {
+            state.warning_due = now + WARNING_INTERVAL;
+            tracing::warn!("{message}");
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether a static key alone decrypts the record.
+pub(crate) fn has_static_key(record: &SealRecord) -> bool {
+    record.recipients.iter().any(|recipient| recipient.kind == "static")
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(600);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -1,0 +1,147 @@
+//! The node's status, as `sys/seal-status`, `sys/health` and `sys/leader` report it.
+
+use std::sync::{Arc, Mutex};
+
+use conclave_barrier::SealRecord;
+use conclave_gateway::NodeStatus;
+use conclave_mount::format_time;
+use conclave_raft::{RaftStatus, was_removed};
+use conclave_seal::share_recipient;
+use conclave_store::identity::QuarantineReason;
+
+use crate::base::Base;
+use crate::errors;
+use crate::join::Joiner;
+use crate::phase::Phase;
+use crate::running::Running;
+use crate::seal_migration::SealMigrator;
+use crate::unseal::Unsealer;
+
+/// Collects the status from the phase and the services.
+pub(crate) struct StatusReporter {
+    base: Arc<Base>,
+    unsealer: Arc<Unsealer>,
+    joiner: Arc<Joiner>,
+    migrator: Arc<SealMigrator>,
+    /// The term in which this node leads, and the Unix time in milliseconds when it noticed.
+    leadership: Mutex<Option<(u64, u64)>>,
+}
+
+impl StatusReporter {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        unsealer: &Arc<Unsealer>,
+        joiner: &Arc<Joiner>,
+        migrator: &Arc<SealMigrator>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            unsealer: unsealer.clone(),
+            joiner: joiner.clone(),
+            migrator: migrator.clone(),
+            leadership: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn report(&self) -> NodeStatus {
+        let mut status = NodeStatus {
+            sealed: true,
+            seal_type: self.base.config.seal.name().to_owned(),
+            cluster_name: self.base.config.cluster_name.clone(),
+            node_name: self.base.node_name().to_owned(),
+            ..NodeStatus::default()
+        };
+        let phase = self.base.phase();
+        if let Err(error) = self.base.check_not_initializing() {
+            return NodeStatus { reason: error.message, ..status };
+        }
+        match &phase {
+            Phase::Uninitialized => self.describe_pending_join(&mut status),
+            Phase::Starting(store) => {
+                describe_identity(store.cluster_id, store.node_id, &mut status);
+                status.reason = errors::starting().message;
+                status.applied_index = store.state.applied_id().map_or(0, |id| id.index);
+            }
+            Phase::Quarantined(quarantine) => {
+                describe_identity(quarantine.cluster_id, quarantine.node_id, &mut status);
+                status.quarantined = true;
+                status.removed = quarantine.reason == QuarantineReason::Fenced;
+                status.reason.clone_from(&quarantine.message);
+            }
+            Phase::Halted(halted) => {
+                describe_identity(halted.cluster_id, halted.node_id, &mut status);
+                status.reason = errors::halted().message;
+            }
+            Phase::Sealed(running) | Phase::Unsealed(running, _) => {
+                self.describe_running(running, &mut status);
+            }
+        }
+        status.sealed = !phase.is_unsealed();
+        if status.sealed && status.reason.is_empty() {
+            status.reason = self.unsealer.auto_unseal_failure();
+        }
+        status
+    }
+
+    /// Returns the Unix time in milliseconds since which this node leads. Housekeeping calls this
+    /// too, so the time is accurate to about a second.
+    pub(crate) fn observe_leadership(&self, raft: &RaftStatus) -> Option<u64> {
+        let mut known = self.leadership.lock().expect("no code panics while it holds this");
+        let before = known.filter(|(term, _)| *term == raft.term);
+        let clock = &self.base.ports.clock;
+        *known = raft.is_leader.then(|| before.unwrap_or((raft.term, clock.wall_ms())));
+        known.map(|(_, since_ms)| since_ms)
+    }
+
+    /// A node that waits for shares in order to join looks like a sealed member of that cluster.
+    fn describe_pending_join(&self, status: &mut NodeStatus) {
+        let Some(record) = self.joiner.pending_record() else { return };
+        describe_identity(record.cluster_id, 0, status);
+        describe_seal(record, status);
+        self.describe_unseal_attempt(status);
+    }
+
+    fn describe_running(&self, running: &Running, status: &mut NodeStatus) {
+        let raft = running.raft.status();
+        describe_identity(running.cluster_id, running.node_id, status);
+        status.initialized = !running.is_half_initialized();
+        status.term = raft.term;
+        status.committed_index = raft.committed_index;
+        status.applied_index = raft.applied_index;
+        status.quarantined = raft.quarantined;
+        status.removed = was_removed(running.state.applied().membership.as_ref(), running.node_id);
+        status.has_quorum = raft.has_quorum;
+        status.leads_since = self.observe_leadership(&raft).map(format_time).unwrap_or_default();
+        status.member_api_addrs =
+            raft.members.iter().map(|view| view.member.api_addr.clone()).collect();
+        let leader = raft.members.iter().find(|view| Some(view.member.node_id) == raft.leader_id);
+        if let Some(leader) = leader {
+            status.leader_id = leader.member.node_id;
+            status.leader_api_addr = leader.member.api_addr.clone();
+            status.leader_cluster_addr = leader.member.cluster_addr.clone();
+        }
+        if let Ok(record) = running.seal_record() {
+            status.seal_migration = self.migrator.reports_migration(&record);
+            describe_seal(record, status);
+        }
+        self.describe_unseal_attempt(status);
+    }
+
+    fn describe_unseal_attempt(&self, status: &mut NodeStatus) {
+        let progress = self.unsealer.progress();
+        (status.progress, status.nonce) = (progress.given, progress.nonce);
+    }
+}
+
+fn describe_identity(cluster_id: [u8; 16], node_id: u64, status: &mut NodeStatus) {
+    status.initialized = true;
+    status.cluster_id = uuid::Uuid::from_bytes(cluster_id).hyphenated().to_string();
+    status.node_id = node_id;
+}
+
+fn describe_seal(record: SealRecord, status: &mut NodeStatus) {
+    if let Some(recipient) = share_recipient(&record) {
+        (status.shares, status.threshold) = (recipient.shares, recipient.threshold);
+    }
+    status.cluster_name = record.cluster_name;
+}

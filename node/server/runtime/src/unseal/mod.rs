@@ -1,0 +1,205 @@
+//! Unsealing with key shares, and sealing. `auto.rs` unseals without an operator.
+
+mod auto;
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use conclave_barrier::ledger::Ledger as _;
+use conclave_barrier::{Barrier, RootKey, SealRecord};
+use conclave_core::{Error, ErrorCode};
+use conclave_raft::Readiness;
+use conclave_seal::{Ceremony, Progress, Seals, Share};
+use conclave_store::identity::IdentityStore;
+
+use crate::base::{Base, Transition};
+use crate::core_launcher::CoreLauncher;
+use crate::errors::{from_barrier, from_identity, from_seal};
+use crate::key_ceremonies::{Ceremonies, unmasked_record};
+use crate::peer_unseal::PeerUnsealer;
+use crate::phase::Phase;
+use crate::running::Running;
+use crate::seal_migration::SealMigrator;
+
+/// Moves the node between [`Phase::Sealed`] and [`Phase::Unsealed`].
+pub(crate) struct Unsealer {
+    base: Arc<Base>,
+    seals: Arc<Seals>,
+    identities: IdentityStore,
+    launcher: CoreLauncher,
+    migrator: Arc<SealMigrator>,
+    ceremonies: Arc<Ceremonies>,
+    peers: Arc<PeerUnsealer>,
+    /// The shares of the current unseal attempt.
+    shares: Mutex<Ceremony>,
+    auto: Mutex<auto::AutoUnseal>,
+    /// See [`Self::retain_root_key`].
+    retained_key: Mutex<Option<RootKey>>,
+}
+
+impl Unsealer {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        seals: &Arc<Seals>,
+        identities: &IdentityStore,
+        launcher: CoreLauncher,
+        migrator: &Arc<SealMigrator>,
+        ceremonies: &Arc<Ceremonies>,
+        peers: &Arc<PeerUnsealer>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            seals: seals.clone(),
+            identities: identities.clone(),
+            launcher,
+            migrator: migrator.clone(),
+            ceremonies: ceremonies.clone(),
+            peers: peers.clone(),
+            shares: Mutex::new(Ceremony::new(base.ports.rng.clone())),
+            auto: Mutex::default(),
+            retained_key: Mutex::default(),
+        })
+    }
+
+    /// Waits until this node has the current seal record, so that shares which were replaced while
+    /// it was down do not unseal it. Without a quorum it gives up; nothing is served then anyway.
+    pub(crate) async fn wait_for_seal_record(&self) {
+        self.base.wait_for_handshake().await;
+        if let Phase::Sealed(running) = self.base.phase() {
+            let caught_up = running.ledger.read_barrier();
+            if self.base.ports.within(CATCH_UP_MAX, caught_up).await.is_err() {
+                tracing::info!(
+                    "accepting an unseal share without a quorum to confirm the seal configuration"
+                );
+            }
+        }
+    }
+
+    /// Takes one share, and unseals the node at the threshold. An unsealed node takes shares only to
+    /// approve a seal migration.
+    pub(crate) async fn submit_share(
+        &self,
+        transition: &Transition<'_>,
+        share: Share,
+        reset: bool,
+        migrate: bool,
+    ) -> Result<(), Error> {
+        let (running, core) = match self.base.phase() {
+            Phase::Unsealed(running, core) => (running, Some(core)),
+            Phase::Sealed(running) => (running, None),
+            not_running => return not_running.serving().map(drop),
+        };
+        if reset {
+            self.reset_shares();
+            return Ok(());
+        }
+        let record = running.seal_record()?;
+        let record = match &core {
+            None => self.unmask(record).await?,
+            Some(core) if migrate && self.migrator.is_migrating(&record) => unmasked_record(core)?,
+            Some(_) => return Ok(()),
+        };
+        self.migrator.check_intent(migrate, self.progress().given > 0)?;
+        let Some(root_key) = self.add_share(&record, share)? else { return Ok(()) };
+        self.migrator.record_consent(migrate);
+        if core.is_none() {
+            self.unseal_with_key(transition, &running, root_key)?;
+            self.identities.set_sealed_on_purpose(false).map_err(from_identity)?;
+        }
+        Ok(())
+    }
+
+    /// Converts a seal record into the form that shares decrypt, which may call the key services.
+    pub(crate) async fn unmask(&self, record: SealRecord) -> Result<SealRecord, Error> {
+        let unmasked = self.seals.unmask(record).await;
+        unmasked.map_err(|error| Error::new(ErrorCode::Unavailable, error.to_string()))
+    }
+
+    /// Adds a share for an unmasked record to the attempt. Returns the root key at the threshold.
+    pub(crate) fn add_share(
+        &self,
+        record: &SealRecord,
+        share: Share,
+    ) -> Result<Option<RootKey>, Error> {
+        self.shares().submit(record, share).map_err(from_seal)
+    }
+
+    pub(crate) fn reset_shares(&self) {
+        self.shares().reset();
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        self.shares().progress()
+    }
+
+    /// Keeps a root key for the next auto-unseal, or discards it. A node has a key that it cannot
+    /// use yet while it is halted, and between joining by the seal and receiving the state.
+    pub(crate) fn retain_root_key(&self, root_key: Option<RootKey>) {
+        *self.retained_key() = root_key;
+    }
+
+    /// Starts the core on an open barrier, and discards the secrets of other unseal attempts.
+    pub(crate) fn start_serving(
+        &self,
+        transition: &Transition<'_>,
+        running: &Arc<Running>,
+        barrier: Arc<Barrier>,
+    ) -> Result<(), Error> {
+        self.launcher.launch(transition, running, barrier)?;
+        self.reset_shares();
+        self.peers.discard_request_key();
+        self.retain_root_key(None);
+        tracing::info!("this node is unsealed");
+        Ok(())
+    }
+
+    /// Seals the node at an operator's request, and records on disk that it must stay sealed.
+    pub(crate) async fn seal_on_request(&self) -> Result<(), Error> {
+        let transition = self.base.lock_transition().await;
+        // A halted node must come back sealed.
+        self.retain_root_key(None);
+        let Phase::Unsealed(running, core) = self.base.phase() else { return Ok(()) };
+        self.identities.set_sealed_on_purpose(true).map_err(from_identity)?;
+        self.auto().sealed_since_start = true;
+        if running.raft.status().is_leader
+            && let Err(error) = running.raft.transfer_leadership().await
+        {
+            tracing::warn!(%error, "leadership was not transferred; this node remains the leader while sealed");
+        }
+        drop(core);
+        self.seal(&transition, running, "requested by an operator");
+        Ok(())
+    }
+
+    /// Drops the core, and the shares and keys of any ceremony or migration.
+    pub(crate) fn seal(&self, _: &Transition<'_>, running: Arc<Running>, why: &str) {
+        running.raft.set_readiness(Readiness::Sealed);
+        self.base.set_phase(Phase::Sealed(running));
+        self.reset_shares();
+        self.ceremonies.reset();
+        self.migrator.reset();
+        self.auto().failure.clear();
+        tracing::warn!(why, "this node is sealed");
+    }
+
+    fn unseal_with_key(
+        &self,
+        transition: &Transition<'_>,
+        running: &Arc<Running>,
+        root_key: RootKey,
+    ) -> Result<(), Error> {
+        let barrier = Barrier::open(running.ledger.clone(), self.base.ports.clone(), root_key);
+        self.start_serving(transition, running, Arc::new(barrier.map_err(from_barrier)?))
+    }
+
+    fn shares(&self) -> MutexGuard<'_, Ceremony> {
+        self.shares.lock().expect("no code panics while it holds this")
+    }
+
+    fn retained_key(&self) -> MutexGuard<'_, Option<RootKey>> {
+        self.retained_key.lock().expect("no code panics while it holds this")
+    }
+}
+
+/// A node that has a leader catches up well within this time.
+const CATCH_UP_MAX: Duration = Duration::from_secs(2);

@@ -1,48 +1,18 @@
 //! `conclaved` as a library: the node runtime with every engine that Conclave ships.
 
+mod engines;
 mod s3;
 
 pub use conclave_database::enable_driver_processes;
 pub use conclave_runtime::*;
-
-use std::sync::Arc;
-
-use conclave_mount::Engine;
-
-/// The engines and auth methods that `conclaved` adds to those built into the runtime.
-pub fn engines() -> Vec<Arc<dyn Engine>> {
-    // A new type goes into a list of its own, with the feature level of its release.
-    let level_2 = [
-        conclave_aws::auth(),
-        conclave_aws::engine(),
-        conclave_azure::auth(),
-        conclave_azure::engine(),
-        conclave_cert::auth(),
-        conclave_database::engine(),
-        conclave_gcp::auth(),
-        conclave_gcp::engine(),
-        conclave_github::auth(),
-        conclave_jwt::jwt(),
-        conclave_jwt::oidc(),
-        conclave_kubernetes::auth(),
-        conclave_kubernetes::engine(),
-        conclave_ldap::auth(),
-        conclave_ldap::engine(),
-        conclave_ldap::openldap(),
-        conclave_pki::engine(),
-        conclave_ssh::engine(),
-        conclave_totp::engine(),
-        conclave_transit::engine(),
-        conclave_webhook::engine(),
-    ];
-    level_2.into_iter().map(|router| Arc::new(router.since_level(2)) as _).collect()
-}
+pub use engines::engines;
 
 /// Everything that `conclaved` adds to the runtime.
 pub fn plugins() -> Plugins {
     let mut plugins = Plugins::default();
     plugins.console = Some(conclave_ui::page);
     plugins.s3_store = Some(s3::open);
+    plugins.storage_engines = Some(engines::storage_engines);
     plugins.engines = engines();
     plugins.key_services = Some(conclave_kms::key_service);
     plugins

@@ -63,7 +63,7 @@ fn main() -> ExitCode {
         .install_default()
         .expect("nothing installed a provider before main");
     conclave_server::enable_driver_processes();
-    // Whatever the caller's umask: what this process writes is its owner's only, the state's too.
+    // Every file that this process creates is private to its owner, including the storage engine's.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {
         Command::Server(arguments) => server::run(arguments),
@@ -80,15 +80,15 @@ fn main() -> ExitCode {
 }
 
 /// Accepts `-config` for `--config`, as Vault does.
-fn with_two_dashes(word: OsString) -> OsString {
+fn with_two_dashes(argument: OsString) -> OsString {
     fn has_flag(command: &clap::Command, name: &str) -> bool {
         command.get_arguments().any(|flag| flag.get_long() == Some(name))
             || command.get_subcommands().any(|below| has_flag(below, name))
     }
-    let name = word.to_str().and_then(|text| text.strip_prefix('-')?.split('=').next());
+    let name = argument.to_str().and_then(|text| text.strip_prefix('-')?.split('=').next());
     match name.is_some_and(|name| name == "help" || has_flag(&Arguments::command(), name)) {
-        true => OsString::from_iter(["-".into(), word]),
-        false => word,
+        true => OsString::from_iter(["-".into(), argument]),
+        false => argument,
     }
 }
 

@@ -2,6 +2,10 @@
 //!
 //! The signature of each upload covers the SHA-256 of its body, which S3 checks before it stores
 //! anything. A large backup is uploaded in parts, so that it is never held in memory.
+//!
+//! `aws-sigv4` signs the requests and `quick-xml` parses the responses. An S3 library would not
+//! serve: `rusty-s3` only presigns URLs, which leaves the body unsigned, and `object_store` would
+//! need adapters for our network, credentials and clock.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -97,6 +97,8 @@ const TABLE: &[(&str, &[&str])] = &[
             "runtime",
             "memory",
             "mount",
+            "engines",
+            "auth",
             "database",
             "transit",
             "jwt",

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cluster::{Cluster, Tuning};
 use crate::procfs::Memory;
 use crate::programs;
-use crate::runtime::{now, pause};
+use crate::runtime::{now, sleep};
 
 /// `conclave-benches agent`
 #[derive(clap::Args)]
@@ -33,8 +33,8 @@ pub(crate) struct Arguments {
 /// Prints the medians and their ratios.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let programs = [programs::conclave()?, arguments.vault.canonicalize()?];
-    let cluster = Cluster::start(Tuning::default()).await?;
-    let config = prepare(&cluster, arguments.templates).await?;
+    let cluster = Cluster::start(Tuning::default())?;
+    let config = prepare(&cluster, arguments.templates);
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..=arguments.rounds.get() {
         for (program, samples) in programs.iter().zip(&mut samples) {
@@ -51,38 +51,33 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         });
         println!("{name:28}{ours:>10.1}{theirs:>10.1}{:>8.2}", ours / theirs);
     }
-    cluster.stop().await
+    cluster.stop()
 }
 
 /// Creates the role and the secrets, and returns the agents' configuration.
-pub(crate) async fn prepare(cluster: &Cluster, count: usize) -> anyhow::Result<Value> {
-    let address = cluster.address_of(true).await?;
-    let put = async |path: &str, body: Value| {
-        let (status, body) = cluster.http(&address)?.put(path, &body).await?;
-        ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
-        Ok(())
-    };
+pub(crate) fn prepare(cluster: &Cluster, count: usize) -> Value {
+    let root = &cluster.leader().api;
     let policy = r#"path "secret/*" { capabilities = ["read"] }
         path "sys/events/subscribe/*" { capabilities = ["read"] }"#;
-    put("sys/policies/acl/app", json!({"policy": policy})).await?;
-    put("sys/auth/approle", json!({"type": "approle"})).await?;
-    put("auth/approle/role/app", json!({"role_id": "role", "token_policies": "app"})).await?;
-    put("auth/approle/role/app/custom-secret-id", json!({"secret_id": "secret"})).await?;
+    root.post("sys/policies/acl/app", json!({"policy": policy}));
+    root.post("sys/auth/approle", json!({"type": "approle"}));
+    root.post("auth/approle/role/app", json!({"role_id": "role", "token_policies": "app"}));
+    root.post("auth/approle/role/app/custom-secret-id", json!({"secret_id": "secret"}));
     let mut templates = Vec::new();
     for name in (0..count).map(|index| index.to_string()) {
-        put(&format!("secret/data/{name}"), json!({"data": {"key": name}})).await?;
+        root.post(&format!("secret/data/{name}"), json!({"data": {"key": name}}));
         let contents = format!("{{{{ (secret `secret/data/{name}`).Data.data.key }}}}");
         templates.push(json!({"destination": name, "contents": contents}));
     }
     let files = json!({"role_id_file_path": "role", "secret_id_file_path": "secret"});
-    Ok(json!({
-        "vault": {"address": address, "ca_cert": cluster.ca_file()},
+    json!({
+        "vault": {"address": root.address, "ca_cert": root.ca_file()},
         "auto_auth": {"method": [{"type": "approle", "config": files}]},
         "template": templates,
-    }))
+    })
 }
 
-/// The milliseconds until every file is correct, then resident and anonymous memory.
+/// Returns the milliseconds until every file is correct, then resident and anonymous memory.
 async fn measure(
     program: &Path,
     config: &Value,
@@ -96,11 +91,11 @@ async fn measure(
         while !std::fs::read_to_string(directory.path().join(&name)).is_ok_and(|it| it == name) {
             let is_working = agent.try_wait()?.is_none() && started.elapsed().as_secs() < 30;
             ensure!(is_working, "{} did not render its templates", program.display());
-            pause(Duration::from_millis(1)).await;
+            sleep(Duration::from_millis(1)).await;
         }
     }
     let elapsed = started.elapsed();
-    pause(Duration::from_millis(arguments.settle_ms)).await;
+    sleep(Duration::from_millis(arguments.settle_ms)).await;
     let memory = Memory::of(agent.id().unwrap_or_default())?;
     agent.kill().await?;
     Ok([elapsed.as_secs_f64() * 1000.0, memory.resident, memory.anonymous])

@@ -1,48 +1,26 @@
-//! The cluster under load: `conclaved dev`, as a user starts it.
+//! The Conclave cluster under load: three nodes of `conclaved dev`.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Context;
 use conclave_sdk::{Client, Config, NodeStatus};
-use rustix::process::{Pid, Signal, kill_process};
-use serde::Deserialize;
-use serde_json::{Map, Value, json};
-use tokio::process::{Child, Command};
+use conclave_testkit::{Api, Node, Signal};
+use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use crate::failover::Mortal;
-use crate::http::{Door, Http};
+use crate::failover::Killable;
+use crate::http::HttpClient;
 use crate::metrics::Metrics;
 use crate::procfs::Memory;
 use crate::programs;
-use crate::runtime::until;
+use crate::runtime::wait_until;
+use crate::target::Target;
 
-#[derive(Deserialize)]
-struct Ready {
-    ca_file: PathBuf,
-    root_token: String,
-    nodes: Vec<Node>,
-}
-
-#[derive(Deserialize)]
-struct Node {
-    id: u64,
-    pid: u32,
-    api_addr: String,
-    config: PathBuf,
-}
-
-/// Three nodes, and the files they leave.
+/// Three nodes in a temporary directory.
 pub(crate) struct Cluster {
-    /// `conclaved`, or what stands for it.
-    program: PathBuf,
-    ready: Ready,
-    supervisor: Child,
-    /// Nodes that were killed and started again.
-    restarted: Vec<Child>,
-    directory: tempfile::TempDir,
+    dev: conclave_testkit::Cluster,
+    directory: TempDir,
 }
 
 /// How the nodes are run.
@@ -55,133 +33,85 @@ pub(crate) struct Tuning {
 
 impl Cluster {
     /// Starts the `conclaved` that was built beside this program.
-    pub(crate) async fn start(tuning: Tuning) -> anyhow::Result<Self> {
+    pub(crate) fn start(tuning: Tuning) -> anyhow::Result<Self> {
         if tuning.tuned {
-            return Self::start_with(programs::conclaved()?, tuning, json!({})).await;
+            return Self::start_configured(&programs::conclaved()?, tuning, json!({}));
         }
-        Self::start_program(programs::conclaved()?, &[]).await
+        Self::launch(&programs::conclaved()?, &[])
     }
 
-    /// The same with an audit log of each node in a file.
-    pub(crate) async fn start_audited(tuning: Tuning) -> anyhow::Result<Self> {
-        Self::start_audited_build(programs::conclaved()?, tuning).await
+    /// Like [`Self::start`], with a file audit device on each node.
+    pub(crate) fn start_audited(tuning: Tuning) -> anyhow::Result<Self> {
+        Self::start_audited_build(&programs::conclaved()?, tuning)
     }
 
-    /// Starts another build of `conclaved`, with audit logs.
-    pub(crate) async fn start_audited_build(
-        program: PathBuf,
-        tuning: Tuning,
-    ) -> anyhow::Result<Self> {
+    /// Like [`Self::start_audited`], with another build of `conclaved`.
+    pub(crate) fn start_audited_build(program: &Path, tuning: Tuning) -> anyhow::Result<Self> {
         let audit = json!({"file": {"bench": {"options": {"file_path": "audit.log"}}}});
-        Self::start_with(program, tuning, json!({"audit": audit})).await
+        Self::start_configured(program, tuning, json!({"audit": audit}))
     }
 
-    /// Nodes that have an engine which lends. They unseal themselves after a restart.
-    pub(crate) async fn start_lenders() -> anyhow::Result<Self> {
-        Self::start_program(programs::lender()?, &UNSEALING).await
+    /// Starts nodes that unseal themselves after a restart.
+    pub(crate) fn start_auto_unseal() -> anyhow::Result<Self> {
+        Self::launch(&programs::conclaved()?, &STATIC_SEAL)
     }
 
-    /// Nodes that unseal themselves after a restart.
-    pub(crate) async fn start_unsealing() -> anyhow::Result<Self> {
-        Self::start_program(programs::conclaved()?, &UNSEALING).await
+    /// Like [`Self::start_auto_unseal`], with a test engine that issues leases.
+    pub(crate) fn start_with_lease_engine() -> anyhow::Result<Self> {
+        Self::launch(&programs::lease_server()?, &STATIC_SEAL)
     }
 
-    async fn start_program(program: PathBuf, arguments: &[&str]) -> anyhow::Result<Self> {
+    fn launch(program: &Path, flags: &[&str]) -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
-        let (ready, supervisor) =
-            supervise(Command::new(&program), directory.path(), arguments).await?;
-        Ok(Self { program, ready, supervisor, restarted: Vec::new(), directory })
+        Ok(Self { dev: launch_dev(Command::new(program), flags, directory.path())?, directory })
     }
 
-    /// Makes a cluster, and starts it again with these `sections` in each node's configuration.
-    async fn start_with(
-        program: PathBuf,
-        tuning: Tuning,
-        mut sections: Value,
-    ) -> anyhow::Result<Self> {
-        let first = Self::start_program(program, &[]).await?;
-        end(first.supervisor).await?;
-        let mut command = Command::new(&first.program);
+    /// Creates a cluster, and restarts it with `patch` applied to each node's configuration.
+    fn start_configured(program: &Path, tuning: Tuning, mut patch: Value) -> anyhow::Result<Self> {
+        let mut cluster = Self::launch(program, &[])?;
+        cluster.dev.stop()?;
+        let mut command = Command::new(program);
         if tuning.tuned {
-            sections["raft"] = json!({"read_linger_ms": 1});
+            patch["raft"] = json!({"read_linger_ms": 1});
             command = Command::new("chrt");
-            command.args(["--batch", "0"]).arg(&first.program);
+            command.args(["--batch", "0"]).arg(program);
         }
-        for node in &first.ready.nodes {
-            let mut config: Map<_, _> = serde_json::from_slice(&std::fs::read(&node.config)?)?;
-            config.extend(sections.as_object().cloned().into_iter().flatten());
-            std::fs::write(&node.config, serde_json::to_vec_pretty(&config)?)?;
-        }
-        let (ready, supervisor) = supervise(command, first.directory.path(), &[]).await?;
-        Ok(Self { ready, supervisor, ..first })
+        cluster.nodes().iter().try_for_each(|node| node.configure(&patch))?;
+        cluster.dev = launch_dev(command, &[], cluster.directory.path())?;
+        cluster.dev.nodes.iter_mut().for_each(|node| node.program = program.to_owned());
+        Ok(cluster)
     }
 
-    /// Requests over HTTP to one node, with the root token.
-    pub(crate) fn http(&self, address: &str) -> anyhow::Result<Http> {
-        Http::new(&self.ready.ca_file, address, &self.ready.root_token)
+    /// The nodes. Their clients have the root token.
+    pub(crate) fn nodes(&self) -> &[Node] {
+        &self.dev.nodes
     }
 
-    /// Vault's door of every node.
-    pub(crate) async fn door(&self) -> anyhow::Result<Door> {
-        let mut nodes: Vec<_> = self.ready.nodes.iter().collect();
-        nodes.swap(0, self.leader().await?);
-        let pids = nodes.iter().map(|node| node.pid).collect();
-        let nodes = nodes.iter().map(|node| self.http(&node.api_addr)).collect::<Result<_, _>>()?;
-        Ok(Door { nodes, pids })
-    }
-
-    /// The first node's configuration, in JSON.
-    pub(crate) fn config_file(&self) -> &Path {
-        &self.ready.nodes[0].config
-    }
-
-    /// Processes of the nodes.
     pub(crate) fn pids(&self) -> Vec<u32> {
-        self.ready.nodes.iter().map(|node| node.pid).collect()
+        self.nodes().iter().map(|node| node.pid).collect()
     }
 
-    /// The CA of the nodes' listeners.
-    pub(crate) fn ca_file(&self) -> &Path {
-        &self.ready.ca_file
+    pub(crate) fn target(&self) -> anyhow::Result<Target> {
+        Target::new(self.nodes(), self.dev.leader())
     }
 
-    /// Where the nodes are asked.
-    pub(crate) fn addresses(&self) -> Vec<&str> {
-        self.ready.nodes.iter().map(|node| node.api_addr.as_str()).collect()
+    pub(crate) fn leader(&self) -> &Node {
+        &self.nodes()[self.dev.leader()]
     }
 
-    /// A client with the root token and one connection, to the node at `address`.
-    pub(crate) async fn client(&self, address: &str) -> anyhow::Result<Client> {
-        self.client_with(address, &self.ready.root_token).await
+    /// The first node that is not the leader.
+    pub(crate) fn follower(&self) -> &Node {
+        &self.nodes()[usize::from(self.dev.leader() == 0)]
     }
 
-    /// The same with another token.
-    pub(crate) async fn client_with(&self, address: &str, token: &str) -> anyhow::Result<Client> {
-        let mut config =
-            Config::new([address]).with_ca_file(&self.ready.ca_file).with_token(token.to_owned());
-        config.discover = false;
-        config.connections_per_node = 1;
-        Ok(Client::connect(config).await?)
+    /// The leader's resident memory in MiB.
+    pub(crate) fn leader_mib(&self) -> anyhow::Result<f64> {
+        Ok(Memory::of(self.leader().pid)?.resident)
     }
 
-    /// The leader's address, or one of a follower.
-    pub(crate) async fn address_of(&self, wants_leader: bool) -> anyhow::Result<String> {
-        let any = self.client(&self.ready.nodes[0].api_addr).await?;
-        let leader = any.operator().status(Some(&self.ready.nodes[0].api_addr)).await?.leader_id;
-        let node = self.ready.nodes.iter().find(|node| (node.id == leader) == wants_leader);
-        Ok(node.context("no such node")?.api_addr.clone())
-    }
-
-    /// Resident memory of the leader, in MiB.
-    pub(crate) async fn leader_mib(&self) -> anyhow::Result<f64> {
-        Ok(Memory::of(self.ready.nodes[self.leader().await?].pid)?.resident)
-    }
-
-    /// Mean times inside the leader, from its metrics.
-    pub(crate) async fn write_parts(&self) -> anyhow::Result<String> {
-        let leader = self.address_of(true).await?;
-        let client = self.client(&leader).await?;
-        let metrics = Metrics::of(&client).await?;
+    /// Two lines with the mean fsync and proposal times from the leader's metrics.
+    pub(crate) async fn write_latency_breakdown(&self) -> anyhow::Result<String> {
+        let metrics = Metrics::of(&connect(&self.leader().api).await?).await?;
         let mean = |name: &str| {
             let value = |suffix: &str| metrics.sum(&format!("{name}_{suffix}")).unwrap_or(0.0);
             value("sum") / value("count").max(1.0) * 1e6
@@ -193,47 +123,44 @@ impl Cluster {
         ))
     }
 
-    /// Ends the cluster.
-    pub(crate) async fn stop(self) -> anyhow::Result<()> {
-        for node in self.restarted {
-            end(node).await?;
-        }
-        end(self.supervisor).await
+    /// Shuts the nodes down gracefully, which a build for profile-guided optimization needs in order
+    /// to write its counters.
+    pub(crate) fn stop(mut self) -> anyhow::Result<()> {
+        self.dev.stop()?;
+        self.dev.nodes.clear();
+        Ok(())
     }
 }
 
-impl Mortal for Cluster {
-    async fn leader(&self) -> anyhow::Result<usize> {
-        let address = self.address_of(true).await?;
-        let leader = self.ready.nodes.iter().position(|node| node.api_addr == address);
-        leader.context("no such node")
+impl Drop for Cluster {
+    /// After a failed run, prints the output of `conclaved dev`, which reports crashed nodes.
+    fn drop(&mut self) {
+        if !self.nodes().is_empty() {
+            eprint!("{}", self.dev.output());
+        }
+    }
+}
+
+impl Killable for Cluster {
+    async fn find_leader(&self) -> anyhow::Result<usize> {
+        Ok(self.dev.leader())
     }
 
-    async fn write(&self, place: usize) -> anyhow::Result<()> {
-        self.http(&self.ready.nodes[place].api_addr)?.write().await
+    async fn write(&self, node: usize) -> anyhow::Result<()> {
+        HttpClient::new(&self.nodes()[node].api)?.write().await
     }
 
-    async fn kill(&mut self, place: usize) -> anyhow::Result<()> {
-        signal(self.ready.nodes[place].pid, Signal::KILL)
+    fn kill(&mut self, node: usize) -> anyhow::Result<()> {
+        // `Node::kill` waits until `conclaved dev` has reaped the process, which would be measured.
+        Ok(self.nodes()[node].signal(Signal::KILL)?)
     }
 
-    async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
-        let node = &mut self.ready.nodes[place];
-        let log = File::options().append(true).open(node.config.with_file_name("node.log"))?;
-        let child = Command::new(&self.program)
-            .args(["server", "--config"])
-            .arg(&node.config)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .kill_on_drop(true)
-            .spawn()?;
-        node.pid = child.id().context("the node exited at start-up")?;
-        self.restarted.push(child);
-        let address = node.api_addr.clone();
-        let client = self.client(&address).await?;
-        until(START_MAX, "a node restart", async || {
-            let status = client.operator().status(Some(&address)).await;
+    async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
+        self.dev.nodes[node].start()?;
+        let api = &self.nodes()[node].api;
+        let client = connect(api).await?;
+        wait_until(RESTART_MAX, "a node restart", async || {
+            let status = client.operator().status(Some(&api.address)).await;
             let caught_up = |status: NodeStatus| {
                 let behind = status.committed_index.saturating_sub(status.applied_index);
                 !status.sealed && status.leader_id != 0 && behind == 0
@@ -244,51 +171,30 @@ impl Mortal for Cluster {
     }
 }
 
-/// Starts `conclaved dev` with its data in `directory`, or what is there already.
-async fn supervise(
-    mut conclaved: Command,
+/// Runs `conclaved dev` with three nodes in `directory`, or restarts the cluster that is there.
+pub(crate) fn launch_dev(
+    command: Command,
+    flags: &[&str],
     directory: &Path,
-    arguments: &[&str],
-) -> anyhow::Result<(Ready, Child)> {
-    let ready_file = directory.join("ready.json");
-    match std::fs::remove_file(&ready_file) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error.into()),
-        _ => {}
-    }
-    let mut supervisor = conclaved
-        .args(["dev", "--nodes", "3", "--data-dir"])
-        .arg(directory.join("cluster"))
-        .arg("--ready-file")
-        .arg(&ready_file)
-        .args(arguments)
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()?;
-    until(START_MAX, "cluster start-up", async || {
-        let ended = supervisor.try_wait()?;
-        anyhow::ensure!(ended.is_none(), "conclaved dev exited before its cluster was ready");
-        Ok(ready_file.exists())
-    })
-    .await?;
-    Ok((serde_json::from_slice(&std::fs::read(&ready_file)?)?, supervisor))
+) -> anyhow::Result<conclave_testkit::Cluster> {
+    let flags = [&["--nodes", "3"], flags].concat();
+    Ok(conclave_testkit::Cluster::launch(command, &flags, directory)?)
 }
 
-async fn end(mut process: Child) -> anyhow::Result<()> {
-    if process.try_wait()?.is_none()
-        && let Some(pid) = process.id()
-    {
-        signal(pid, Signal::TERM)?;
-    }
-    process.wait().await?;
-    Ok(())
+/// An SDK client with the token of `api`, and one connection to its node only.
+pub(crate) async fn connect(api: &Api) -> anyhow::Result<Client> {
+    let mut config = sdk_config(api);
+    config.discover = false;
+    config.connections_per_node = 1;
+    Ok(Client::connect(config).await?)
 }
 
-fn signal(pid: u32, signal: Signal) -> anyhow::Result<()> {
-    let pid = Pid::from_raw(i32::try_from(pid)?).context("no process")?;
-    Ok(kill_process(pid, signal)?)
+/// The SDK's default configuration, with the address, CA and token of `api`.
+pub(crate) fn sdk_config(api: &Api) -> Config {
+    let config = Config::new([&api.address]).with_token(api.token());
+    api.ca_file().into_iter().fold(config, Config::with_ca_file)
 }
 
-/// Nodes that know the key.
-const UNSEALING: [&str; 2] = ["--seal", "static"];
-const START_MAX: Duration = Duration::from_secs(180);
+/// The flags for nodes that unseal themselves.
+pub(crate) const STATIC_SEAL: [&str; 2] = ["--seal", "static"];
+const RESTART_MAX: Duration = Duration::from_secs(180);

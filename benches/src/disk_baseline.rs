@@ -1,23 +1,21 @@
-//! What the disk can do: the floor under every durable write.
+//! The disk's sync latency, which is the lower bound for a durable write.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use rustix::fs::{FallocateFlags, fallocate, fdatasync};
-use serde::Serialize;
 
 use crate::runtime::now;
 
-/// One writer's syncs.
-#[derive(Serialize)]
-pub(crate) struct Floor {
+/// The rate and latency of one writer's syncs.
+pub(crate) struct SyncLatency {
     pub(crate) per_second: f64,
     pub(crate) p50_us: f64,
     pub(crate) p99_us: f64,
 }
 
 /// Overwrites 512 B blocks of a preallocated, zeroed file, each followed by `fdatasync`.
-pub(crate) fn measure(span: Duration) -> anyhow::Result<Floor> {
+pub(crate) fn measure(duration: Duration) -> anyhow::Result<SyncLatency> {
     let file = tempfile::tempfile()?;
     fallocate(&file, FallocateFlags::empty(), 0, FILE_BYTES)?;
     let zeros = vec![0; 1 << 20];
@@ -27,17 +25,17 @@ pub(crate) fn measure(span: Duration) -> anyhow::Result<Floor> {
     fdatasync(&file)?;
     let block = [7; 512];
     let mut latencies = Histogram::<u64>::new(3)?;
-    let begun = now();
+    let started = now();
     let mut offset = 0;
-    while begun.elapsed() < span {
-        let one = now();
+    while started.elapsed() < duration {
+        let sync_started = now();
         rustix::io::pwrite(&file, &block, offset)?;
         fdatasync(&file)?;
-        latencies.record(u64::try_from(one.elapsed().as_nanos())?)?;
+        latencies.record(u64::try_from(sync_started.elapsed().as_nanos())?)?;
         offset = (offset + 512) % FILE_BYTES;
     }
-    Ok(Floor {
-        per_second: latencies.len() as f64 / begun.elapsed().as_secs_f64(),
+    Ok(SyncLatency {
+        per_second: latencies.len() as f64 / started.elapsed().as_secs_f64(),
         p50_us: latencies.value_at_quantile(0.5) as f64 / 1e3,
         p99_us: latencies.value_at_quantile(0.99) as f64 / 1e3,
     })

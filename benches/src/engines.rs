@@ -8,17 +8,18 @@ use anyhow::ensure;
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
-use conclave_testkit::Postgres;
+use conclave_testkit::{Api, Postgres};
 use rcgen::SigningKey as _;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::http::{Connection, Door, Http};
-use crate::load::{self, Pace, Work};
+use crate::http::{Connection, Repeat};
+use crate::load::{self, Mode, Worker};
 use crate::openbao::OpenBao;
 use crate::procfs::Memory;
-use crate::rounds::{Goal, Schedule, Turns};
-use crate::runtime::pause;
+use crate::rounds::{Goal, Rounds, Schedule};
+use crate::runtime::sleep;
+use crate::target::Target;
 
 /// `conclave-benches engines`
 #[derive(clap::Args)]
@@ -37,18 +38,18 @@ pub(crate) struct Arguments {
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let postgres = Postgres::start();
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256)?;
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 5).await?;
-    let cluster = Cluster::start_audited(Tuning::default()).await?;
-    let mut sides = vec![("", cluster.door().await?)];
-    sides.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.door())));
-    for (_, door) in &sides {
-        prepare(&door.nodes[0], &key, &postgres).await?;
+    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 5)?;
+    let cluster = Cluster::start_audited(Tuning::default())?;
+    let mut systems = vec![("", cluster.target()?)];
+    systems.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.target())));
+    for (_, target) in &systems {
+        prepare(target.api(), &key, &postgres);
     }
-    let memory = memory_of_keys(&sides[0].1, arguments.keys).await?;
+    let memory = memory_of_keys(&systems[0].1, arguments.keys).await?;
     let item = json!({"plaintext": STANDARD.encode([7; 256])});
     let batch = json!({"batch_input": vec![&item; 1000]});
     let login = json!({"role": "bench", "jwt": jwt(&key)?});
-    let mut turns = Turns::begin(&arguments.schedule);
+    let mut rounds = Rounds::new(&arguments.schedule);
     for (name, method, path, body, clients, goal) in [
         ("encrypt 256 B", "PUT", "transit/encrypt/bench", item.to_string(), 128, 6.0),
         ("batch of 1,000", "PUT", "transit/encrypt/bench", batch.to_string(), 4, 4.0),
@@ -56,30 +57,28 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         ("PostgreSQL credentials", "GET", "database/creds/bench", String::new(), 16, 1.0),
     ] {
         let body = Bytes::from(body);
-        let taken = turns.take(&sides, async |(whose, door)| {
-            let door = door.as_led_now().await?;
+        let series = rounds.alternate(&systems, async |(prefix, target)| {
+            let target = target.with_current_leader()?;
             let client = |connection| Repeat { connection, method, path, body: body.clone() };
-            let works = door.nodes[0].clients(clients, client).await?;
-            let (name, span) = (format!("{whose}{name}"), arguments.schedule.span());
-            load::run(&name, works, Pace::Closed, span, &door.pids).await
+            let workers = target.nodes[0].workers(clients, client).await?;
+            let (name, duration) = (format!("{prefix}{name}"), arguments.schedule.duration());
+            load::run(&name, workers, Mode::ClosedLoop, duration, &target.pids).await
         });
-        if let [ours, theirs] = &taken.await?[..] {
-            let ratio = ours.to(theirs, |turn| turn.per_second);
-            turns.judge(&format!("{name}, to OpenBao's rate"), clients, ratio, Goal::AtLeast(goal));
+        if let [ours, theirs] = &series.await?[..] {
+            let what = format!("{name}, to OpenBao's rate");
+            rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(goal));
         }
     }
     println!(
         "\n{} transit keys, each used once: the leader grew by {memory:.0} MiB",
         arguments.keys
     );
-    if let Some(openbao) = openbao {
-        openbao.stop().await?;
-    }
-    cluster.stop().await?;
-    turns.end()
+    drop(openbao);
+    cluster.stop()?;
+    rounds.finish()
 }
 
-async fn prepare(root: &Http, key: &rcgen::KeyPair, postgres: &Postgres) -> anyhow::Result<()> {
+fn prepare(root: &Api, key: &rcgen::KeyPair, postgres: &Postgres) {
     let role = json!({
         "role_type": "jwt", "user_claim": "sub", "bound_audiences": "bench",
         "token_policies": "bench", "token_ttl": "1h",
@@ -101,10 +100,8 @@ async fn prepare(root: &Http, key: &rcgen::KeyPair, postgres: &Postgres) -> anyh
         ("database/config/bench", connection),
         ("database/roles/bench", json!({"db_name": "bench", "creation_statements": [create]})),
     ] {
-        let (status, body) = root.put(path, &body).await?;
-        ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
+        root.post(path, body);
     }
-    Ok(())
 }
 
 fn jwt(key: &rcgen::KeyPair) -> anyhow::Result<String> {
@@ -115,41 +112,24 @@ fn jwt(key: &rcgen::KeyPair) -> anyhow::Result<String> {
 }
 
 /// The growth of the leader's resident memory in MiB.
-async fn memory_of_keys(door: &Door, keys: usize) -> anyhow::Result<f64> {
-    let before = Memory::of(door.pids[0])?.resident;
-    load::each(door.nodes[0].clients(load::FILLERS, NewKey).await?, keys).await?;
+async fn memory_of_keys(target: &Target, keys: usize) -> anyhow::Result<f64> {
+    let before = Memory::of(target.pids[0])?.resident;
+    load::run_once_each(target.nodes[0].workers(load::FILL_CLIENTS, NewKey).await?, keys).await?;
     // The allocator returns free pages after a second.
-    pause(Duration::from_secs(3)).await;
-    Ok(Memory::of(door.pids[0])?.resident - before)
+    sleep(Duration::from_secs(3)).await;
+    Ok(Memory::of(target.pids[0])?.resident - before)
 }
 
 /// Creates a key and encrypts with it, so that the key is cached.
 struct NewKey(Connection);
 
-impl Work for NewKey {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
+impl Worker for NewKey {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
         for (route, body) in [("keys", "{}"), ("encrypt", r#"{"plaintext": "YQ=="}"#)] {
-            let path = format!("transit/{route}/key-{turn}");
+            let path = format!("transit/{route}/key-{index}");
             let (status, body) = self.0.send("PUT", &path, body.into()).await?;
             ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
         }
-        Ok(())
-    }
-}
-
-/// A client that repeats one request.
-struct Repeat {
-    connection: Connection,
-    method: &'static str,
-    path: &'static str,
-    body: Bytes,
-}
-
-impl Work for Repeat {
-    async fn once(&mut self, _: usize) -> anyhow::Result<()> {
-        let (status, body) =
-            self.connection.send(self.method, self.path, self.body.clone()).await?;
-        ensure!(status == 200, "{}: {status} {body:?}", self.path);
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! How long nobody can write when the leader dies, of us and of others.
+//! How long writes fail after the leader is killed, in Conclave, OpenBao and etcd.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use anyhow::Context;
 use crate::cluster::Cluster;
 use crate::etcd::Etcd;
 use crate::openbao::OpenBao;
-use crate::runtime::{now, pause, within};
+use crate::runtime::{now, sleep, timeout};
 
 /// `conclave-benches fail-over`
 #[derive(clap::Args)]
@@ -28,73 +28,72 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     println!("kill -9 of the leader to the next write, median of {} in ms:", arguments.kills);
     if let Some(program) = &arguments.openbao {
         for (name, multiplier) in [("OpenBao, performance_multiplier = 1", 1), ("OpenBao", 5)] {
-            let mut openbao = OpenBao::start(program, multiplier).await?;
-            println!("  {name}: {:.0}", median(&mut openbao, arguments.kills).await?);
-            openbao.stop().await?;
+            let mut openbao = OpenBao::start(program, multiplier)?;
+            println!("  {name}: {:.0}", median_ms(&mut openbao, arguments.kills).await?);
         }
     }
     if arguments.etcd {
         let mut etcd = Etcd::start().await?;
-        println!("  etcd: {:.0}", median(&mut etcd, arguments.kills).await?);
-        etcd.stop().await?;
+        println!("  etcd: {:.0}", median_ms(&mut etcd, arguments.kills).await?);
     }
-    let mut cluster = Cluster::start_unsealing().await?;
-    println!("  conclaved: {:.0}", median(&mut cluster, arguments.kills).await?);
-    cluster.stop().await
+    let mut cluster = Cluster::start_auto_unseal()?;
+    println!("  conclaved: {:.0}", median_ms(&mut cluster, arguments.kills).await?);
+    cluster.stop()
 }
 
-/// Three nodes of which one can be killed.
-pub(crate) trait Mortal {
-    /// How long everybody must have run before a kill shows what one costs.
-    fn settling(&self) -> Duration {
+/// A three-node cluster whose nodes can be killed and restarted.
+pub(crate) trait Killable {
+    /// How long all nodes must have run before a kill gives a representative time.
+    fn settling_time(&self) -> Duration {
         Duration::from_secs(2)
     }
-    /// The place of the leader among the nodes, as soon as there is one.
-    async fn leader(&self) -> anyhow::Result<usize>;
-    /// One small write at a node that need not lead, over a connection of its own.
-    async fn write(&self, place: usize) -> anyhow::Result<()>;
-    /// Kills a node without warning.
-    async fn kill(&mut self, place: usize) -> anyhow::Result<()>;
-    /// Starts it again, and waits until it takes part.
-    async fn restart(&mut self, place: usize) -> anyhow::Result<()>;
+    /// Waits for a leader, and returns its index.
+    async fn find_leader(&self) -> anyhow::Result<usize>;
+    /// Sends one small write to any node, on a new connection.
+    async fn write(&self, node: usize) -> anyhow::Result<()>;
+    /// Sends `SIGKILL` to a node.
+    fn kill(&mut self, node: usize) -> anyhow::Result<()>;
+    /// Restarts a killed node, and waits until it has rejoined.
+    async fn restart(&mut self, node: usize) -> anyhow::Result<()>;
 }
 
-/// From `kill -9` of the leader to the first write that another node accepts, in milliseconds.
-pub(crate) async fn median(cluster: &mut impl Mortal, kills: usize) -> anyhow::Result<f64> {
+/// The median time from `kill -9` of the leader to the first write that another node acknowledges,
+/// in milliseconds.
+pub(crate) async fn median_ms(cluster: &mut impl Killable, kills: usize) -> anyhow::Result<f64> {
     let mut times = Vec::new();
     for _ in 0..kills {
-        pause(cluster.settling()).await;
-        let leader = cluster.leader().await?;
+        sleep(cluster.settling_time()).await;
+        let leader = cluster.find_leader().await?;
         let [one, other] = [(leader + 1) % 3, (leader + 2) % 3];
-        written(cluster, [one, one]).await?;
-        written(cluster, [other, other]).await?;
-        let begun = now();
-        cluster.kill(leader).await?;
-        written(cluster, [one, other]).await?;
-        times.push(begun.elapsed().as_secs_f64() * 1e3);
+        write_at_either(cluster, [one, one]).await?;
+        write_at_either(cluster, [other, other]).await?;
+        let started = now();
+        cluster.kill(leader)?;
+        write_at_either(cluster, [one, other]).await?;
+        times.push(started.elapsed().as_secs_f64() * 1e3);
         cluster.restart(leader).await?;
     }
     times.sort_by(f64::total_cmp);
     times.get(times.len() / 2).copied().context("no leader was killed")
 }
 
-/// Writes at two nodes until one of them takes it.
-async fn written(cluster: &impl Mortal, nodes: [usize; 2]) -> anyhow::Result<()> {
-    let at = async |node| {
-        while within(PATIENCE, Box::pin(cluster.write(node))).await.is_err() {
-            pause(PAUSE).await;
+/// Retries a write at two nodes concurrently, until either succeeds.
+async fn write_at_either(cluster: &impl Killable, nodes: [usize; 2]) -> anyhow::Result<()> {
+    let retry_at = async |node| {
+        while timeout(ATTEMPT_MAX, Box::pin(cluster.write(node))).await.is_err() {
+            sleep(RETRY_INTERVAL).await;
         }
     };
-    within(OUTAGE_MAX, async {
+    timeout(OUTAGE_MAX, async {
         tokio::select! {
-            () = at(nodes[0]) => Ok(()),
-            () = at(nodes[1]) => Ok(()),
+            () = retry_at(nodes[0]) => Ok(()),
+            () = retry_at(nodes[1]) => Ok(()),
         }
     })
     .await
 }
 
-/// A write that was handed on to the dead is lost, and this is what it costs.
-const PATIENCE: Duration = Duration::from_millis(150);
-const PAUSE: Duration = Duration::from_millis(5);
+/// A write that was forwarded to the dead leader gets no response, and is retried after this long.
+const ATTEMPT_MAX: Duration = Duration::from_millis(150);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 const OUTAGE_MAX: Duration = Duration::from_secs(120);

@@ -1,63 +1,33 @@
-//! Vault's door.
+//! The asynchronous HTTPS client for measured requests. Set-up uses the test kit's blocking [`Api`].
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use bytes::Bytes;
+use conclave_testkit::{Api, tls_config};
 use http_body_util::{BodyExt, Full};
 use hyper::Request;
 use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
 
+use crate::load::Worker;
 use crate::runtime;
 
-/// A cluster behind Vault's door, ours or another.
-pub(crate) struct Door {
-    /// The leader first.
-    pub(crate) nodes: Vec<Http>,
-    /// Their processes, in the same order.
-    pub(crate) pids: Vec<u32>,
-}
-
-impl Door {
-    /// The same with who leads by now first. Clusters share a disk here, and the load of one may cost another its
-    /// leader between its turns.
-    pub(crate) async fn as_led_now(&self) -> anyhow::Result<Self> {
-        let mut door = Self { nodes: self.nodes.clone(), pids: self.pids.clone() };
-        for _ in &self.nodes {
-            if door.nodes[0].leads().await? {
-                return Ok(door);
-            }
-            door.nodes.rotate_left(1);
-            door.pids.rotate_left(1);
-        }
-        anyhow::bail!("no leader")
-    }
-
-    /// An error where another node leads by now: what was measured was not the leader.
-    pub(crate) async fn check_leader(&self) -> anyhow::Result<()> {
-        anyhow::ensure!(self.nodes[0].leads().await?, "the leader changed while it was measured");
-        Ok(())
-    }
-}
-
-/// Sends requests to one node.
+/// Opens connections to one node.
 #[derive(Clone)]
-pub(crate) struct Http {
+pub(crate) struct HttpClient {
+    /// The blocking client of the same node, with the same token.
+    pub(crate) api: Api,
     connector: TlsConnector,
     address: SocketAddr,
-    token: String,
 }
 
-/// A connection that is kept, for one request after the other.
+/// A persistent HTTP/1.1 connection.
 pub(crate) struct Connection {
     sender: SendRequest<Full<Bytes>>,
     driver: JoinHandle<hyper::Result<()>>,
@@ -65,60 +35,50 @@ pub(crate) struct Connection {
     token: String,
 }
 
-impl Http {
-    pub(crate) fn new(ca_file: &Path, api_addr: &str, token: &str) -> anyhow::Result<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(ca_file)?)?;
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let address = api_addr.strip_prefix("https://").context("api_addr")?.parse()?;
-        Ok(Self { connector: TlsConnector::from(Arc::new(config)), address, token: token.into() })
+/// A worker that repeats one request.
+pub(crate) struct Repeat {
+    pub(crate) connection: Connection,
+    pub(crate) method: &'static str,
+    pub(crate) path: &'static str,
+    pub(crate) body: Bytes,
+}
+
+impl HttpClient {
+    /// A client with the address, CA and token of `api`.
+    pub(crate) fn new(api: &Api) -> anyhow::Result<Self> {
+        let config = tls_config(api.ca_file().context("the node does not use TLS")?)?;
+        let connector = TlsConnector::from(Arc::new(config));
+        Ok(Self { api: api.clone(), connector, address: api.authority().parse()? })
     }
 
-    /// The same node for somebody else.
     pub(crate) fn with_token(&self, token: &str) -> Self {
-        Self { token: token.to_owned(), ..self.clone() }
+        Self { api: self.api.with_token(token), ..self.clone() }
     }
 
-    /// Status and body of the answer, over a connection of its own.
-    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<(u16, Bytes)> {
-        self.connect().await?.send("GET", path, Bytes::new()).await
+    /// Sends a GET on a new connection, and returns the body. Fails unless the status is 200.
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Bytes> {
+        self.connect().await?.ok("GET", path, Bytes::new()).await
     }
 
-    /// Status and body of the answer, over a connection of its own.
-    pub(crate) async fn put(
-        &self,
-        path: &str,
-        body: &serde_json::Value,
-    ) -> anyhow::Result<(u16, Bytes)> {
-        self.connect().await?.send("PUT", path, body.to_string().into()).await
-    }
-
-    async fn leads(&self) -> anyhow::Result<bool> {
-        Ok(self.get("sys/health").await?.0 == 200)
-    }
-
-    /// One small durable write, to the token's own cubbyhole.
+    /// Sends one small durable write to the token's cubbyhole, on a new connection.
     pub(crate) async fn write(&self) -> anyhow::Result<()> {
-        let (status, _) = self.put("cubbyhole/after", &serde_json::json!({"a": "b"})).await?;
-        anyhow::ensure!(status == 204, "{status}");
+        let body = Bytes::from_static(br#"{"a":"b"}"#);
+        let (status, _) = self.connect().await?.send("PUT", "cubbyhole/after", body).await?;
+        ensure!(status == 204, "{status}");
         Ok(())
     }
 
-    /// So many clients, each with a connection of its own.
-    pub(crate) async fn clients<W>(
+    /// Creates `count` workers, each with its own connection.
+    pub(crate) async fn workers<W>(
         &self,
         count: usize,
-        client: impl Fn(Connection) -> W,
+        worker: impl Fn(Connection) -> W,
     ) -> anyhow::Result<Vec<W>> {
-        let mut clients = Vec::new();
+        let mut workers = Vec::new();
         for _ in 0..count {
-            clients.push(client(self.connect().await?));
+            workers.push(worker(self.connect().await?));
         }
-        Ok(clients)
+        Ok(workers)
     }
 
     pub(crate) async fn connect(&self) -> anyhow::Result<Connection> {
@@ -127,13 +87,26 @@ impl Http {
         let name = ServerName::from(self.address.ip());
         let stream = TokioIo::new(self.connector.connect(name, stream).await?);
         let (sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        let driver = runtime::task(connection);
-        Ok(Connection { sender, driver, host: self.address.to_string(), token: self.token.clone() })
+        let driver = runtime::spawn(connection);
+        let (host, token) = (self.address.to_string(), self.api.token().to_owned());
+        Ok(Connection { sender, driver, host, token })
     }
 }
 
 impl Connection {
-    /// Status and body of the answer.
+    /// Returns the response's body. Fails unless the status is 200.
+    pub(crate) async fn ok(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: Bytes,
+    ) -> anyhow::Result<Bytes> {
+        let (status, body) = self.send(method, path, body).await?;
+        ensure!(status == 200, "{path}: {status} {body:?}");
+        Ok(body)
+    }
+
+    /// Returns the response's status and body.
     pub(crate) async fn send(
         &mut self,
         method: &str,
@@ -147,14 +120,20 @@ impl Connection {
             .header("host", &self.host)
             .header("x-vault-token", &self.token)
             .body(Full::new(body))?;
-        let answer = self.sender.send_request(request).await?;
-        let status = answer.status().as_u16();
-        Ok((status, answer.into_body().collect().await?.to_bytes()))
+        let response = self.sender.send_request(request).await?;
+        let status = response.status().as_u16();
+        Ok((status, response.into_body().collect().await?.to_bytes()))
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         self.driver.abort();
+    }
+}
+
+impl Worker for Repeat {
+    async fn execute(&mut self, _: usize) -> anyhow::Result<()> {
+        self.connection.ok(self.method, self.path, self.body.clone()).await.map(drop)
     }
 }

@@ -1,5 +1,5 @@
-//! KV version 2 as applications use it: over HTTP with TLS on connections that are kept, with a
-//! service token whose policy has 20 rules, and with an audit log of every node in a file.
+//! KV version 2 as applications use it: over persistent HTTPS connections, with a service token
+//! whose policy has 20 rules, and with a file audit device on every node.
 
 use std::slice;
 use std::sync::Arc;
@@ -10,10 +10,11 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::http::{Connection, Door, Http};
-use crate::load::{self, FILLERS, Figures, Pace, Work};
+use crate::http::{Connection, HttpClient};
+use crate::load::{self, FILL_CLIENTS, Measurement, Mode, Worker};
 use crate::openbao::OpenBao;
-use crate::rounds::{Goal, Schedule, Turns};
+use crate::rounds::{Goal, Rounds, Schedule};
+use crate::target::Target;
 use crate::token;
 use crate::versions::Versions;
 
@@ -52,123 +53,112 @@ pub(crate) struct Arguments {
 
 /// Measures reads, then writes.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1).await?;
-    let vault = OpenBao::start_vault_if(arguments.vault.as_deref()).await?;
-    let baseline = match arguments.baseline.clone() {
-        Some(program) => Some(Cluster::start_audited_build(program, arguments.tuning).await?),
-        None => None,
-    };
-    let (audited, silent) =
-        (Cluster::start_audited(arguments.tuning).await?, Cluster::start(arguments.tuning).await?);
-    let mut benches = vec![Bench::new("", audited.door().await?, &arguments).await?];
+    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1)?;
+    let vault = OpenBao::start_vault_if(arguments.vault.as_deref())?;
+    let start_baseline = |program| Cluster::start_audited_build(program, arguments.tuning);
+    let baseline = arguments.baseline.as_deref().map(start_baseline).transpose()?;
+    let (audited, unaudited_cluster) =
+        (Cluster::start_audited(arguments.tuning)?, Cluster::start(arguments.tuning)?);
+    let mut benches = vec![Bench::new("", audited.target()?, &arguments).await?];
     if let Some(baseline) = &baseline {
-        benches.push(Bench::new(BASELINE, baseline.door().await?, &arguments).await?);
+        benches.push(Bench::new(BASELINE, baseline.target()?, &arguments).await?);
     }
     if let Some(vault) = &vault {
-        benches.push(Bench::new("Vault: ", vault.door(), &arguments).await?);
+        benches.push(Bench::new("Vault: ", vault.target(), &arguments).await?);
     }
     if let Some(openbao) = &openbao {
-        benches.push(Bench::new("OpenBao: ", openbao.door(), &arguments).await?);
+        benches.push(Bench::new("OpenBao: ", openbao.target(), &arguments).await?);
     }
-    let unaudited = Bench::new("no audit log: ", silent.door().await?, &arguments).await?;
-    let mut turns = Turns::begin(&arguments.schedule);
-    compare_reads(&mut turns, &benches, &unaudited, &arguments).await?;
-    silent.stop().await?;
+    let unaudited = Bench::new("no audit log: ", unaudited_cluster.target()?, &arguments).await?;
+    let mut rounds = Rounds::new(&arguments.schedule);
+    compare_reads(&mut rounds, &benches, &unaudited, &arguments).await?;
+    unaudited_cluster.stop()?;
     if !arguments.only_reads {
-        compare_writes(&mut turns, &benches, &arguments).await?;
+        compare_writes(&mut rounds, &benches, &arguments).await?;
     }
-    for peer in openbao.into_iter().chain(vault) {
-        peer.stop().await?;
-    }
+    drop((openbao, vault));
     if let Some(baseline) = baseline {
-        baseline.stop().await?;
+        baseline.stop()?;
     }
-    turns.end()?;
+    rounds.finish()?;
     benches[0].check_versions().await?;
-    audited.stop().await
+    audited.stop()
 }
 
-/// `benches`: ours, then the peers.
+/// The first of `benches` is Conclave, and the rest are its peers.
 async fn compare_reads(
-    turns: &mut Turns<'_>,
+    rounds: &mut Rounds<'_>,
     benches: &[Bench],
     unaudited: &Bench,
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
-    // With the nodes that are asked, and how many times the clients ask them.
-    let mut sides = vec![
+    // The cluster, the label, the number of nodes that serve, and a multiplier for the clients.
+    let mut systems = vec![
         (&benches[0], "read, all nodes", 3, 3),
         (unaudited, "read, leader", 1, 1),
         (&benches[0], "read, all nodes", 3, 1),
     ];
-    sides.extend(benches.iter().map(|bench| (bench, "read, leader", 1, 1)));
+    systems.extend(benches.iter().map(|bench| (bench, "read, leader", 1, 1)));
     let mut best: f64 = 0.0;
     for &clients in &arguments.clients {
-        let taken = turns.take(&sides, async |&(bench, name, nodes, times)| {
-            bench.measure(name, Kind::Read, Pace::Closed, clients * times, nodes).await
+        let series = rounds.alternate(&systems, async |&(bench, name, nodes, multiplier)| {
+            bench.measure(name, Kind::Read, Mode::ClosedLoop, clients * multiplier, nodes).await
         });
-        let taken = taken.await?;
-        let (at_each, silent, dealt) = (&taken[0], &taken[1], &taken[2]);
-        let (ours, theirs) = (&taken[3], &taken[4..]);
+        let series = series.await?;
+        let (per_node, without_audit, spread) = (&series[0], &series[1], &series[2]);
+        let (ours, theirs) = (&series[3], &series[4..]);
         best = best.max(theirs.last().unwrap_or(ours).medians().per_second);
         if clients == 1 {
             continue;
         }
-        let mut judge = |what: &str, ratio, goal| turns.judge(what, clients, ratio, goal);
-        let rate = |turn: &Figures| turn.per_second;
-        judge(
-            "reads/s, with audit log relative to without",
-            ours.to(silent, rate),
-            Goal::AtLeast(0.7),
-        );
-        for (what, spread) in [
-            ("reads/s, clients spread over all nodes, relative to leader only", dealt),
-            ("reads/s, as many clients per node, relative to leader only", at_each),
+        let mut add_ratio = |what: &str, ratio, goal| rounds.add_ratio(what, clients, ratio, goal);
+        let audit = ours.rate_ratio_to(without_audit);
+        add_ratio("reads/s, with audit log relative to without", audit, Goal::AtLeast(0.7));
+        for (what, all_nodes) in [
+            ("reads/s, clients spread over all nodes, relative to leader only", spread),
+            ("reads/s, as many clients per node, relative to leader only", per_node),
         ] {
-            judge(what, spread.to(ours, rate), Goal::AtLeast(0.9));
+            add_ratio(what, all_nodes.rate_ratio_to(ours), Goal::AtLeast(0.9));
         }
         for (peer, theirs) in benches[1..].iter().zip(theirs) {
-            let name = peer.name();
-            judge(&format!("reads/s, to {name}'s"), ours.to(theirs, rate), peer.at_least(6.0));
-            let cpu = ours.to(theirs, |turn| turn.cpu_seconds_per_1000);
-            judge(&format!("CPU per read, relative to {name}"), cpu, peer.at_most(0.125));
+            let (name, rate) = (peer.name(), ours.rate_ratio_to(theirs));
+            add_ratio(&format!("reads/s, to {name}'s"), rate, peer.at_least(6.0));
+            let cpu = ours.ratio_to(theirs, |round| round.cpu_seconds_per_1000);
+            add_ratio(&format!("CPU per read, relative to {name}"), cpu, peer.at_most(0.125));
         }
     }
     let rate = arguments.rate.unwrap_or((best / 2.0) as u32);
     let name = format!("read, leader, {rate}/s");
-    let taken = turns.take(benches, async |bench| {
-        bench.measure(&name, Kind::Read, Pace::Fixed(rate), RATE_CLIENTS, 1).await
+    let series = rounds.alternate(benches, async |bench| {
+        bench.measure(&name, Kind::Read, Mode::FixedRate(rate), RATE_CLIENTS, 1).await
     });
-    if let ([ours, .., theirs], [.., peer]) = (&taken.await?[..], benches) {
+    if let ([ours, .., theirs], [.., peer]) = (&series.await?[..], benches) {
         let what = format!("p99 at {rate} reads/s, to {}'s", peer.name());
-        turns.judge(&what, RATE_CLIENTS, ours.to(theirs, |turn| turn.p99_ms), peer.at_most(0.25));
+        let p99 = ours.ratio_to(theirs, |round| round.p99_ms);
+        rounds.add_ratio(&what, RATE_CLIENTS, p99, peer.at_most(0.25));
     }
     Ok(())
 }
 
 async fn compare_writes(
-    turns: &mut Turns<'_>,
+    rounds: &mut Rounds<'_>,
     benches: &[Bench],
     arguments: &Arguments,
 ) -> anyhow::Result<()> {
     for &clients in &arguments.clients {
-        let taken = turns.take(benches, async |bench| {
-            bench.measure("write, leader", Kind::Write, Pace::Closed, clients, 1).await
+        let series = rounds.alternate(benches, async |bench| {
+            bench.measure("write, leader", Kind::Write, Mode::ClosedLoop, clients, 1).await
         });
-        let taken = taken.await?;
-        for (peer, theirs) in benches.iter().zip(&taken).skip(1) {
-            let (ours, name) = (&taken[0], peer.name());
+        let series = series.await?;
+        for (peer, theirs) in benches.iter().zip(&series).skip(1) {
+            let (ours, name) = (&series[0], peer.name());
             if clients == 1 {
                 let what = format!("write p50, relative to {name}");
-                turns.judge(
-                    &what,
-                    clients,
-                    ours.to(theirs, |turn| turn.p50_ms),
-                    peer.at_most(0.333),
-                );
+                let p50 = ours.ratio_to(theirs, |round| round.p50_ms);
+                rounds.add_ratio(&what, clients, p50, peer.at_most(0.333));
             } else {
-                let rate = ours.to(theirs, |turn| turn.per_second);
-                turns.judge(&format!("writes/s, to {name}'s"), clients, rate, peer.at_least(6.0));
+                let what = format!("writes/s, to {name}'s");
+                rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), peer.at_least(6.0));
             }
         }
     }
@@ -179,96 +169,100 @@ async fn compare_writes(
 enum Kind {
     Read,
     Write,
-    /// Reads, and adds up the versions.
+    /// Reads each secret to count its versions.
     Count,
 }
 
 /// A cluster with secrets and a token for them.
 struct Bench {
-    /// Before the names of its points.
-    whose: &'static str,
-    /// With that token.
-    door: Door,
+    /// Prefixes the labels of its measurements.
+    prefix: &'static str,
+    /// Its clients have the service token.
+    target: Target,
     secrets: usize,
     body: Bytes,
-    span: Duration,
+    duration: Duration,
     versions: Arc<Versions>,
 }
 
 impl Bench {
     async fn new(
-        whose: &'static str,
-        mut door: Door,
+        prefix: &'static str,
+        mut target: Target,
         arguments: &Arguments,
     ) -> anyhow::Result<Self> {
-        let token = token::make(&door.nodes[0], "secret/data/apps/+/settings").await?;
-        for node in &mut door.nodes {
+        let token = token::create(target.api(), "secret/data/apps/+/settings")?;
+        for node in &mut target.nodes {
             *node = node.with_token(&token);
         }
         let body =
             json!({"data": {"payload": "x".repeat(arguments.value_bytes)}}).to_string().into();
-        let (span, versions) = (arguments.schedule.span(), Arc::default());
-        let bench = Self { whose, door, secrets: arguments.secrets, body, span, versions };
-        let fillers = bench.works(Kind::Write, FILLERS, &bench.door.nodes[..1]).await?;
-        load::each(fillers, bench.secrets).await?;
-        load::settle(&bench.door.pids).await?;
+        let (duration, versions) = (arguments.schedule.duration(), Arc::default());
+        let bench = Self { prefix, target, secrets: arguments.secrets, body, duration, versions };
+        let fillers = bench.workers(Kind::Write, FILL_CLIENTS, &bench.target.nodes[..1]).await?;
+        load::run_once_each(fillers, bench.secrets).await?;
+        load::wait_until_idle(&bench.target.pids).await?;
         Ok(bench)
     }
 
     fn name(&self) -> &str {
-        self.whose.trim_end_matches(": ")
+        self.prefix.trim_end_matches(": ")
     }
 
     /// The goal for our ratio to this peer. The baseline only has to be matched.
     fn at_least(&self, ratio: f64) -> Goal {
-        Goal::AtLeast(if self.whose == BASELINE { 1.0 - NOISE } else { ratio })
+        Goal::AtLeast(if self.prefix == BASELINE { 1.0 - NOISE } else { ratio })
     }
 
     fn at_most(&self, ratio: f64) -> Goal {
-        Goal::AtMost(if self.whose == BASELINE { 1.0 + NOISE } else { ratio })
+        Goal::AtMost(if self.prefix == BASELINE { 1.0 + NOISE } else { ratio })
     }
 
-    async fn works(&self, kind: Kind, clients: usize, nodes: &[Http]) -> anyhow::Result<Vec<One>> {
-        let mut works = Vec::new();
+    async fn workers(
+        &self,
+        kind: Kind,
+        clients: usize,
+        nodes: &[HttpClient],
+    ) -> anyhow::Result<Vec<KvClient>> {
+        let mut workers = Vec::new();
         for node in nodes.iter().cycle().take(clients) {
             let connection = node.connect().await?;
             let (body, versions) = (self.body.clone(), self.versions.clone());
-            works.push(One { connection, kind, secrets: self.secrets, body, versions });
+            workers.push(KvClient { connection, kind, secrets: self.secrets, body, versions });
         }
-        Ok(works)
+        Ok(workers)
     }
 
-    /// An error unless every node has a version for every write that was acknowledged.
+    /// Fails unless every node has one version per acknowledged write.
     async fn check_versions(&self) -> anyhow::Result<()> {
-        let count = async |node: &Http| {
-            let counters = self.works(Kind::Count, FILLERS, slice::from_ref(node)).await?;
-            load::each(counters, self.secrets).await
+        let count = async |node: &HttpClient| {
+            let counters = self.workers(Kind::Count, FILL_CLIENTS, slice::from_ref(node)).await?;
+            load::run_once_each(counters, self.secrets).await
         };
-        self.versions.check(&self.door.nodes, count).await
+        self.versions.check(&self.target.nodes, count).await
     }
 
     async fn measure(
         &self,
         name: &str,
         kind: Kind,
-        pace: Pace,
+        mode: Mode,
         clients: usize,
         nodes: usize,
-    ) -> anyhow::Result<Figures> {
-        let name = format!("{}{name}", self.whose);
-        let door = self.door.as_led_now().await?;
-        let run = async |span| {
-            let works = self.works(kind, clients, &door.nodes[..nodes]).await?;
-            load::run(&name, works, pace, span, &door.pids).await
+    ) -> anyhow::Result<Measurement> {
+        let name = format!("{}{name}", self.prefix);
+        let target = self.target.with_current_leader()?;
+        let run = async |duration| {
+            let workers = self.workers(kind, clients, &target.nodes[..nodes]).await?;
+            load::run(&name, workers, mode, duration, &target.pids).await
         };
-        let figures = load::warmed_up(self.span, run).await?;
-        door.check_leader().await.context(name)?;
-        Ok(figures)
+        let measurement = load::with_warm_up(self.duration, run).await?;
+        target.check_leader().context(name)?;
+        Ok(measurement)
     }
 }
 
-/// A client on a connection of its own.
-struct One {
+struct KvClient {
     connection: Connection,
     kind: Kind,
     secrets: usize,
@@ -276,28 +270,27 @@ struct One {
     versions: Arc<Versions>,
 }
 
-impl Work for One {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
-        let path = format!("secret/data/apps/{}/settings", turn % self.secrets);
-        let (status, body) = match self.kind {
-            Kind::Read | Kind::Count => self.connection.send("GET", &path, Bytes::new()).await?,
-            Kind::Write => self.connection.send("PUT", &path, self.body.clone()).await?,
+impl Worker for KvClient {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
+        let path = format!("secret/data/apps/{}/settings", index % self.secrets);
+        let body = match self.kind {
+            Kind::Read | Kind::Count => self.connection.ok("GET", &path, Bytes::new()).await?,
+            Kind::Write => self.connection.ok("PUT", &path, self.body.clone()).await?,
         };
-        anyhow::ensure!(status == 200, "{path}: {status}");
         match self.kind {
             Kind::Read => {}
-            Kind::Write => self.versions.acknowledge(),
+            Kind::Write => self.versions.record_write(),
             Kind::Count => {
-                let answer: Value = serde_json::from_slice(&body)?;
-                let version = answer["data"]["metadata"]["version"].as_u64();
-                self.versions.find(version.context("no version")?);
+                let response: Value = serde_json::from_slice(&body)?;
+                let version = response["data"]["metadata"]["version"].as_u64();
+                self.versions.record_found(version.context("no version")?);
             }
         }
         Ok(())
     }
 }
 
-/// Connections of the point at a fixed rate.
+/// The number of clients in the fixed-rate run.
 const RATE_CLIENTS: usize = 64;
 const BASELINE: &str = "baseline: ";
 /// The difference from the baseline that counts as noise.

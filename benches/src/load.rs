@@ -1,5 +1,4 @@
-//! Load: clients that each have one request under way, as fast as they are answered or at a fixed
-//! rate.
+//! The load generator. Each client has one request in flight, in a closed loop or at a fixed rate.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -9,46 +8,45 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::procfs::{MachineTime, cpu_seconds};
-use crate::runtime::{Alarm, now, pause, task, until};
+use crate::runtime::{Timer, now, sleep, spawn, wait_until};
 
-/// One client: does the same thing again and again.
-pub(crate) trait Work: Send + 'static {
-    /// One operation, on the key of this turn.
-    fn once(&mut self, turn: usize) -> impl Future<Output = anyhow::Result<()>> + Send;
+/// One client of a load.
+pub(crate) trait Worker: Send + 'static {
+    /// Performs one operation. `index` selects the key.
+    fn execute(&mut self, index: usize) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
-/// How the clients are paced.
+/// When the clients send their requests.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Pace {
-    /// The next request goes as soon as the last is answered.
-    Closed,
-    /// So many requests a second, over all clients. A late answer makes the next request late, and
-    /// its time counts from when it was due.
-    Fixed(u32),
+pub(crate) enum Mode {
+    /// Each client sends a request as soon as it has the previous response.
+    ClosedLoop,
+    /// Requests per second, over all clients. Latency counts from a request's scheduled time, so a
+    /// slow response that delays the next request adds to that one's latency too.
+    FixedRate(u32),
 }
 
-/// One point of a table.
+/// The result of one load, and one row of a table.
 #[derive(Clone, Serialize)]
-pub(crate) struct Figures {
+pub(crate) struct Measurement {
     pub(crate) operation: String,
     pub(crate) clients: usize,
     pub(crate) per_second: f64,
     pub(crate) p50_ms: f64,
     pub(crate) p99_ms: f64,
     pub(crate) cpu_seconds_per_1000: f64,
-    /// The share of the machine that went neither to the nodes nor to their clients. Above 5 the point
-    /// says little.
+    /// The share of the machine's CPU time used by processes other than the nodes and this one.
+    /// Above 5, the measurement is unreliable.
     pub(crate) others_percent: f64,
     pub(crate) errors: u64,
 }
 
-/// Head of a table of [`Figures`].
-pub(crate) const TABLE_HEAD: &str =
+/// The header of a Markdown table of [`Measurement::row`]s.
+pub(crate) const TABLE_HEADER: &str =
     "| operation | clients | req/s | p50 ms | p99 ms | node CPU s per 1,000 | others % | errors |
 |---|---|---|---|---|---|---|---|";
 
-impl Figures {
-    /// A row of the table.
+impl Measurement {
     pub(crate) fn row(&self) -> String {
         format!(
             "| {} | {} | {:.0} | {:.2} | {:.2} | {:.3} | {:.0} | {} |",
@@ -64,41 +62,41 @@ impl Figures {
     }
 }
 
-/// Has every client of `works` work for `span`; `pids` are the nodes whose CPU time counts.
-pub(crate) async fn run<W: Work>(
+/// Runs `workers` concurrently for `duration`. `pids` are the nodes whose CPU time is measured.
+pub(crate) async fn run<W: Worker>(
     operation: &str,
-    works: Vec<W>,
-    pace: Pace,
-    span: Duration,
+    workers: Vec<W>,
+    mode: Mode,
+    duration: Duration,
     pids: &[u32],
-) -> anyhow::Result<Figures> {
-    let clients = works.len();
+) -> anyhow::Result<Measurement> {
+    let clients = workers.len();
     let errors = Arc::new(AtomicU64::new(0));
     let (cpu_before, others_before) = (cpu_seconds(pids)?, time_of_others(pids)?);
-    let begun = now();
-    let tasks: Vec<_> = works
+    let started = now();
+    let tasks: Vec<_> = workers
         .into_iter()
         .enumerate()
-        .map(|(number, work)| {
-            let step = match pace {
-                Pace::Closed => Duration::ZERO,
-                Pace::Fixed(rate) => Duration::from_secs(1) * u32::try_from(clients)? / rate,
+        .map(|(number, worker)| {
+            let step = match mode {
+                Mode::ClosedLoop => Duration::ZERO,
+                Mode::FixedRate(rate) => Duration::from_secs(1) * u32::try_from(clients)? / rate,
             };
             let first = step * u32::try_from(number)? / u32::try_from(clients)?;
-            let loop_ = Loop { first, step, span, errors: errors.clone() };
-            Ok(task(loop_.drive(work)))
+            let client_loop = ClientLoop { first, step, duration, errors: errors.clone() };
+            Ok(spawn(client_loop.drive(worker)))
         })
         .collect::<anyhow::Result<_>>()?;
     let mut latencies = Histogram::<u64>::new(3)?;
     for task in tasks {
         latencies.add(task.await??)?;
     }
-    let seconds = begun.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     let others = time_of_others(pids)?;
-    settle(pids).await?;
+    wait_until_idle(pids).await?;
     let cpu = cpu_seconds(pids)? - cpu_before;
     let count = latencies.len() as f64;
-    Ok(Figures {
+    Ok(Measurement {
         operation: operation.to_owned(),
         clients,
         per_second: count / seconds,
@@ -111,34 +109,34 @@ pub(crate) async fn run<W: Work>(
     })
 }
 
-/// The figures of `run` for `span`, after it ran for a share of that. A node that rested while others were measured
-/// has to fetch its pages from the disk again, and followers rest longest.
-pub(crate) async fn warmed_up(
-    span: Duration,
-    run: impl AsyncFn(Duration) -> anyhow::Result<Figures>,
-) -> anyhow::Result<Figures> {
-    let warm_up = run(span.mul_f64(WARM_UP_SHARE)).await?;
-    let figures = run(span).await?;
-    Ok(Figures { errors: warm_up.errors + figures.errors, ..figures })
+/// Calls `run` for a warm-up, then measures it for `duration`. A node that was idle while another
+/// system was measured must read its pages from disk again, and followers are idle the longest.
+pub(crate) async fn with_warm_up(
+    duration: Duration,
+    run: impl AsyncFn(Duration) -> anyhow::Result<Measurement>,
+) -> anyhow::Result<Measurement> {
+    let warm_up = run(duration.mul_f64(WARM_UP_SHARE)).await?;
+    let measurement = run(duration).await?;
+    Ok(Measurement { errors: warm_up.errors + measurement.errors, ..measurement })
 }
 
-/// The machine's time, where what these nodes and this process have used does not count as busy.
+/// The machine's CPU time, without the busy time of these nodes and of this process.
 fn time_of_others(pids: &[u32]) -> anyhow::Result<MachineTime> {
     let ours = cpu_seconds(pids)? + cpu_seconds(&[std::process::id()])?;
     let machine = MachineTime::now()?;
     Ok(MachineTime { busy: machine.busy - ours, ..machine })
 }
 
-/// Clients that write at first what is to be there.
-pub(crate) const FILLERS: usize = 64;
+/// The number of clients that write the initial data.
+pub(crate) const FILL_CLIENTS: usize = 64;
 
-/// Has the clients of `works` go through the turns up to `count` together, each turn once.
-pub(crate) async fn each<W: Work>(works: Vec<W>, count: usize) -> anyhow::Result<()> {
-    let clients = works.len();
-    let tasks = works.into_iter().enumerate().map(|(first, mut work)| {
-        task(async move {
-            for turn in (first..count).step_by(clients) {
-                work.once(turn).await?;
+/// Performs the operation once for each index below `count`, spread over `workers`.
+pub(crate) async fn run_once_each<W: Worker>(workers: Vec<W>, count: usize) -> anyhow::Result<()> {
+    let clients = workers.len();
+    let tasks = workers.into_iter().enumerate().map(|(first, mut worker)| {
+        spawn(async move {
+            for index in (first..count).step_by(clients) {
+                worker.execute(index).await?;
             }
             anyhow::Ok(())
         })
@@ -149,40 +147,41 @@ pub(crate) async fn each<W: Work>(works: Vec<W>, count: usize) -> anyhow::Result
     Ok(())
 }
 
-/// Waits until these nodes have done what they put off: it is theirs, and not of who is measured next.
-pub(crate) async fn settle(pids: &[u32]) -> anyhow::Result<()> {
-    until(SETTLE_MAX, "the nodes to become idle", async || {
+/// Waits until these nodes have finished their background work, so that it is charged to them and
+/// not to the next measurement.
+pub(crate) async fn wait_until_idle(pids: &[u32]) -> anyhow::Result<()> {
+    wait_until(IDLE_WAIT_MAX, "the nodes to become idle", async || {
         let before = cpu_seconds(pids)?;
-        pause(SETTLE_LOOK).await;
-        Ok(cpu_seconds(pids)? - before < SETTLE_LOOK.as_secs_f64() / 3.0)
+        sleep(IDLE_SAMPLE).await;
+        Ok(cpu_seconds(pids)? - before < IDLE_SAMPLE.as_secs_f64() / 3.0)
     })
     .await
 }
 
-/// One client's loop.
-struct Loop {
+/// The schedule of one client.
+struct ClientLoop {
     first: Duration,
-    /// Zero: as fast as it goes.
+    /// The time between requests; zero in a closed loop.
     step: Duration,
-    span: Duration,
+    duration: Duration,
     errors: Arc<AtomicU64>,
 }
 
-impl Loop {
-    async fn drive(self, mut work: impl Work) -> anyhow::Result<Histogram<u64>> {
+impl ClientLoop {
+    async fn drive(self, mut worker: impl Worker) -> anyhow::Result<Histogram<u64>> {
         let mut latencies = Histogram::<u64>::new(3)?;
-        let alarm = (!self.step.is_zero()).then(Alarm::new).transpose()?;
-        let begun = now();
+        let timer = (!self.step.is_zero()).then(Timer::new).transpose()?;
+        let started = now();
         let mut due = self.first;
-        while begun.elapsed().max(due) < self.span {
-            let since = match &alarm {
-                Some(alarm) => alarm.at(begun + due).await.map(|()| due)?,
-                None => begun.elapsed(),
+        while started.elapsed().max(due) < self.duration {
+            let since = match &timer {
+                Some(timer) => timer.sleep_until(started + due).await.map(|()| due)?,
+                None => started.elapsed(),
             };
-            match work.once(TURN.fetch_add(TURN_STEP, Ordering::Relaxed)).await {
+            match worker.execute(NEXT_INDEX.fetch_add(INDEX_STEP, Ordering::Relaxed)).await {
                 Ok(()) => {
-                    let spent = begun.elapsed().saturating_sub(since);
-                    latencies.record(u64::try_from(spent.as_nanos())?)?;
+                    let latency = started.elapsed().saturating_sub(since);
+                    latencies.record(u64::try_from(latency.as_nanos())?)?;
                 }
                 Err(_) => {
                     self.errors.fetch_add(1, Ordering::Relaxed);
@@ -194,11 +193,10 @@ impl Loop {
     }
 }
 
-/// All clients of all points go on one walk through the keys, so that no key is asked for more than another.
-static TURN: AtomicUsize = AtomicUsize::new(0);
-/// A prime, so that the walk meets every key, and no two neighbours in a row.
-const TURN_STEP: usize = 7_919;
-/// Three seconds for ten.
+/// Shared by all clients and measurements, so that all keys are requested equally often.
+static NEXT_INDEX: AtomicUsize = AtomicUsize::new(0);
+/// A prime, so that the sequence reaches every key and never two adjacent keys in a row.
+const INDEX_STEP: usize = 7_919;
 const WARM_UP_SHARE: f64 = 0.3;
-const SETTLE_LOOK: Duration = Duration::from_millis(150);
-const SETTLE_MAX: Duration = Duration::from_secs(120);
+const IDLE_SAMPLE: Duration = Duration::from_millis(150);
+const IDLE_WAIT_MAX: Duration = Duration::from_secs(120);

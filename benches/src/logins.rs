@@ -1,16 +1,15 @@
-//! What makes tokens: machines that log in by AppRole, a token that makes others, and people with
-//! passwords. Over HTTP with TLS on connections that are kept, and with an audit log of every node in a
-//! file.
+//! Token creation by AppRole login, by another token and by password login. It uses persistent
+//! HTTPS connections, with a file audit device on every node.
 
-use anyhow::ensure;
 use bytes::Bytes;
+use conclave_testkit::Api;
 use serde_json::json;
 
 use crate::cluster::{Cluster, Tuning};
-use crate::http::{Connection, Http};
-use crate::load::{self, Pace, Work};
+use crate::http::Repeat;
+use crate::load::{self, Mode};
 use crate::openbao::OpenBao;
-use crate::rounds::{Goal, Schedule, Turns};
+use crate::rounds::{Goal, Rounds, Schedule};
 
 /// `conclave-benches logins`
 #[derive(clap::Args)]
@@ -25,16 +24,16 @@ pub(crate) struct Arguments {
     openbao: Option<std::path::PathBuf>,
 }
 
-/// Measures each at the leader.
+/// Measures each kind at the leader.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1).await?;
-    let cluster = Cluster::start_audited(Tuning::default()).await?;
-    let mut sides = vec![("", cluster.door().await?)];
-    sides.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.door())));
-    for (_, door) in &sides {
-        prepare(&door.nodes[0]).await?;
+    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1)?;
+    let cluster = Cluster::start_audited(Tuning::default())?;
+    let mut systems = vec![("", cluster.target()?)];
+    systems.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.target())));
+    for (_, target) in &systems {
+        prepare(target.api());
     }
-    let mut turns = Turns::begin(&arguments.schedule);
+    let mut rounds = Rounds::new(&arguments.schedule);
     for (name, path, body) in [
         ("AppRole login", APPROLE, json!({"role_id": "bench", "secret_id": PASSWORD})),
         ("token create", CREATE, json!({"policies": ["bench"], "ttl": "1h"})),
@@ -44,71 +43,48 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         for &clients in &arguments.clients {
             let clients =
                 if path == USERPASS { clients.min(USERPASS_CLIENTS_MAX) } else { clients };
-            let taken = turns.take(&sides, async |(whose, door)| {
-                let root = &door.nodes[0];
+            let series = rounds.alternate(&systems, async |(prefix, target)| {
+                let root = &target.nodes[0];
                 let caller = if path == CREATE { root.clone() } else { root.with_token("") };
-                let one = |connection| One { connection, path, body: body.clone() };
-                let works = caller.clients(clients, one).await?;
-                let (name, span) = (format!("{whose}{name}"), arguments.schedule.span());
-                load::run(&name, works, Pace::Closed, span, &door.pids).await
+                let worker =
+                    |connection| Repeat { connection, method: "PUT", path, body: body.clone() };
+                let workers = caller.workers(clients, worker).await?;
+                let (name, duration) = (format!("{prefix}{name}"), arguments.schedule.duration());
+                load::run(&name, workers, Mode::ClosedLoop, duration, &target.pids).await
             });
-            if let ([ours, theirs], APPROLE, 2..) = (&taken.await?[..], path, clients) {
-                let ratio = ours.to(theirs, |turn| turn.per_second);
-                turns.judge(
-                    "AppRole logins/s, relative to OpenBao",
-                    clients,
-                    ratio,
-                    Goal::AtLeast(6.0),
-                );
+            if let ([ours, theirs], APPROLE, 2..) = (&series.await?[..], path, clients) {
+                let what = "AppRole logins/s, relative to OpenBao";
+                rounds.add_ratio(what, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(6.0));
             }
         }
     }
-    for (_, door) in &sides {
-        door.check_leader().await?;
+    for (_, target) in &systems {
+        target.check_leader()?;
     }
-    if let Some(openbao) = openbao {
-        openbao.stop().await?;
-    }
-    cluster.stop().await?;
-    turns.end()
+    drop(openbao);
+    cluster.stop()?;
+    rounds.finish()
 }
 
-/// One client, which asks for the same again and again.
-struct One {
-    connection: Connection,
-    path: &'static str,
-    body: Bytes,
-}
-
-impl Work for One {
-    async fn once(&mut self, _: usize) -> anyhow::Result<()> {
-        let (status, body) = self.connection.send("PUT", self.path, self.body.clone()).await?;
-        ensure!(status == 200, "{}: {status} {body:?}", self.path);
-        Ok(())
-    }
-}
-
-/// A user, and a role with a secret id for any number of logins.
-async fn prepare(root: &Http) -> anyhow::Result<()> {
-    let yields = json!({"token_policies": "bench", "token_ttl": "1h"});
+/// Creates a user, and a role whose secret ID has unlimited uses.
+fn prepare(root: &Api) {
+    let role = json!({"token_policies": "bench", "token_ttl": "1h"});
     let user = json!({"token_policies": "bench", "token_ttl": "1h", "password": PASSWORD});
     for (path, body) in [
         ("sys/auth/approle", json!({"type": "approle"})),
         ("sys/auth/userpass", json!({"type": "userpass"})),
         ("auth/userpass/users/bench", user),
-        ("auth/approle/role/bench", yields),
+        ("auth/approle/role/bench", role),
         ("auth/approle/role/bench/role-id", json!({"role_id": "bench"})),
         ("auth/approle/role/bench/custom-secret-id", json!({"secret_id": PASSWORD})),
     ] {
-        let (status, body) = root.put(path, &body).await?;
-        ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
+        root.post(path, body);
     }
-    Ok(())
 }
 
 const APPROLE: &str = "auth/approle/login";
 const USERPASS: &str = "auth/userpass/login/bench";
-/// More of them keep OpenBao from its heartbeats, and it loses its leader.
+/// With more clients, OpenBao misses heartbeats and loses its leader.
 const USERPASS_CLIENTS_MAX: usize = 8;
 const CREATE: &str = "auth/token/create";
 const PASSWORD: &str = "correct horse battery staple";

@@ -1,45 +1,49 @@
-//! The load driver. It starts a three-node cluster, drives it closed-loop, and prints throughput,
-//! latency and the CPU seconds all nodes spent on 1,000 operations, beside the disk's own floor in
-//! the same run. Absolute figures belong to the machine; compare ratios.
+//! The benchmarks. Most of them start a three-node cluster, apply a closed-loop load, and print
+//! throughput, latency and the nodes' CPU seconds per 1,000 operations. Absolute numbers depend on
+//! the machine, so compare the ratios to other systems in the same run.
 //!
-//! `big-state` watches the nodes' memory while a large state is moved about, and `plot` draws what
-//! it and the fault tests measured.
+//! `big-state` samples the nodes' memory while a large state is snapshotted and transferred. `plot`
+//! draws those samples and the fault tests' failover times.
 
 mod agent;
 mod big_state;
-mod cluster;
-mod disk_baseline;
 mod engines;
-mod etcd;
 mod failover;
-mod http;
 mod kv;
 mod leases;
-mod load;
 mod logins;
 mod memory;
-mod metrics;
 mod noisy_tenant;
-mod openbao;
 mod pki;
 mod plot;
-mod procfs;
-mod programs;
 mod provider_login;
 mod replica;
-mod rounds;
-mod runtime;
 mod sdk;
+mod watch;
+
+mod cluster;
+mod etcd;
+mod openbao;
+mod target;
+
+mod disk_baseline;
+mod http;
+mod load;
+mod rounds;
+mod versions;
+
+mod metrics;
+mod procfs;
+mod programs;
+mod runtime;
 mod tls_files;
 mod token;
-mod versions;
-mod watch;
 
 use clap::{Parser, Subcommand};
 
 use cluster::{Cluster, Tuning};
 use etcd::Etcd;
-use rounds::{Estimate, Goal, Schedule, Side, Turns};
+use rounds::{Estimate, Goal, Rounds, Schedule, Series};
 use sdk::Operation;
 
 #[global_allocator]
@@ -118,7 +122,9 @@ struct LoadArguments {
     only_writes: bool,
 }
 
-/// One thread asks, whoever answers: it has the same cores as the nodes, and two spend more on the same load.
+/// The load runs on one worker thread: it shares its cores with the nodes, and two threads spend
+/// more CPU on the same load. `main` has its own thread, so the test kit's blocking calls do not
+/// stall the load.
 #[tokio::main(worker_threads = 1)]
 async fn main() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
@@ -145,57 +151,55 @@ async fn main() -> anyhow::Result<()> {
 
 async fn measure_load(arguments: LoadArguments) -> anyhow::Result<()> {
     let LoadArguments { secrets, value_bytes, .. } = arguments;
-    let span = arguments.schedule.span();
-    let floor = disk_baseline::measure(span)?;
-    println!("floor: one writer, 512 B overwritten in a preallocated file + fdatasync");
+    let duration = arguments.schedule.duration();
+    let disk = disk_baseline::measure(duration)?;
+    println!("disk: one writer, 512 B overwritten in a preallocated file + fdatasync");
     println!(
-        "       {:.0}/s, p50 {:.0} us, p99 {:.0} us\n",
-        floor.per_second, floor.p50_us, floor.p99_us
+        "      {:.0}/s, p50 {:.0} us, p99 {:.0} us\n",
+        disk.per_second, disk.p50_us, disk.p99_us
     );
 
     let etcds = start_etcds(&arguments).await?;
-    let cluster = Cluster::start_audited(arguments.tuning).await?;
+    let cluster = Cluster::start_audited(arguments.tuning)?;
     let bench = sdk::Bench::new(&cluster, secrets, value_bytes).await?;
-    let mut turns = Turns::begin(&arguments.schedule);
+    let mut rounds = Rounds::new(&arguments.schedule);
     let operations = [
         (Operation::GetLeader, Some(etcd::Operation::Get)),
         (Operation::GetFollower, None),
         (Operation::Put, Some(etcd::Operation::Put)),
     ];
     let is_wanted = |operation| operation == Operation::Put || !arguments.only_writes;
-    for (operation, of_etcd) in operations.into_iter().filter(|(ours, _)| is_wanted(*ours)) {
-        let mut sides = vec![None];
-        sides.extend(etcds.iter().filter_map(|etcd| Some((etcd, of_etcd?))).map(Some));
+    for (operation, etcd_operation) in operations.into_iter().filter(|(ours, _)| is_wanted(*ours)) {
+        let mut systems = vec![None];
+        systems.extend(etcds.iter().filter_map(|etcd| Some((etcd, etcd_operation?))).map(Some));
         for &clients in &arguments.clients {
-            let run = async |side, span| match side {
-                None => bench.run(operation, clients, span).await,
-                Some((etcd, does)) => {
-                    Etcd::run(etcd, does, clients, span, secrets, value_bytes).await
+            let run = async |system, duration| match system {
+                None => bench.run(operation, clients, duration).await,
+                Some((etcd, operation)) => {
+                    Etcd::run(etcd, operation, clients, duration, secrets, value_bytes).await
                 }
             };
-            let taken = turns.take(&sides, async |&side| {
-                load::warmed_up(span, async |span| run(side, span).await).await
+            let measured = rounds.alternate(&systems, async |&system| {
+                load::with_warm_up(duration, async |duration| run(system, duration).await).await
             });
-            let figures = Box::pin(taken).await?;
-            for (etcd, theirs) in etcds.iter().zip(&figures[1..]) {
-                let (what, ratio, goal) = compare(operation, clients, &figures[0], theirs);
-                turns.judge(&format!("{what}, to {}", etcd.name()), clients, ratio, goal);
+            let series = Box::pin(measured).await?;
+            for (etcd, theirs) in etcds.iter().zip(&series[1..]) {
+                let (what, ratio, goal) = compare(operation, clients, &series[0], theirs);
+                rounds.add_ratio(&format!("{what}, to {}", etcd.name()), clients, ratio, goal);
             }
         }
     }
-    let parts = cluster.write_parts().await?;
+    let breakdown = cluster.write_latency_breakdown().await?;
     println!(
-        "\nWhere the time of one write goes (leader's own histograms, over the whole run):\n{parts}"
+        "\nMean times per write, from the leader's histograms over the whole run:\n{breakdown}"
     );
-    for etcd in etcds {
-        etcd.stop().await?;
-    }
-    turns.end()?;
+    drop(etcds);
+    rounds.finish()?;
     bench.check_versions().await?;
-    cluster.stop().await
+    cluster.stop()
 }
 
-/// Those that were asked for, filled.
+/// Starts and fills the etcd clusters that the arguments select.
 async fn start_etcds(arguments: &LoadArguments) -> anyhow::Result<Vec<Etcd>> {
     let mut etcds = Vec::new();
     let wanted = [arguments.etcd.then_some(false), arguments.etcd_with_auth.then_some(true)];
@@ -210,15 +214,15 @@ async fn start_etcds(arguments: &LoadArguments) -> anyhow::Result<Vec<Etcd>> {
     Ok(etcds)
 }
 
-/// What counts at this number of clients, its ratio, and what that is to be.
+/// The name, ratio and goal of the metric that is compared at this number of clients.
 fn compare(
     operation: Operation,
     clients: usize,
-    ours: &Side,
-    theirs: &Side,
+    ours: &Series,
+    theirs: &Series,
 ) -> (&'static str, Estimate, Goal) {
-    let (p50, rate) =
-        (ours.to(theirs, |turn| turn.p50_ms), ours.to(theirs, |turn| turn.per_second));
+    let p50 = ours.ratio_to(theirs, |round| round.p50_ms);
+    let rate = ours.rate_ratio_to(theirs);
     match (operation, clients) {
         (Operation::Put, 1) => ("p50 of a put", p50, Goal::AtMost(0.8)),
         (Operation::Put, _) => ("puts/s", rate, Goal::AtLeast(1.5)),

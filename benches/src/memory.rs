@@ -1,17 +1,16 @@
-//! What the leader's memory grows by with what it keeps, of us and of others.
+//! The leader's memory growth per secret and per token, in Conclave, OpenBao and etcd.
 
 use std::time::Duration;
 
-use anyhow::ensure;
 use serde_json::json;
 
 use crate::cluster::{Cluster, Tuning};
 use crate::etcd::Etcd;
 use crate::http::Connection;
-use crate::load::{self, Work};
+use crate::load::{self, Worker};
 use crate::openbao::OpenBao;
 use crate::procfs::Memory;
-use crate::runtime::pause;
+use crate::runtime::sleep;
 
 /// `conclave-benches memory`
 #[derive(clap::Args)]
@@ -27,46 +26,43 @@ pub(crate) struct Arguments {
     etcd: bool,
 }
 
-/// Fills each with secrets and then with tokens, and prints what that took.
+/// Fills each system with secrets and then with tokens, and prints its memory after each.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 5).await?;
+    let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 5)?;
     let etcd = if arguments.etcd { Some(Etcd::start().await?) } else { None };
-    let cluster = Cluster::start_audited(Tuning::default()).await?;
-    let mut doors = vec![("conclaved", cluster.door().await?)];
-    doors.extend(openbao.iter().map(|openbao| ("OpenBao", openbao.door())));
+    let cluster = Cluster::start_audited(Tuning::default())?;
+    let mut targets = vec![("conclaved", cluster.target()?)];
+    targets.extend(openbao.iter().map(|openbao| ("OpenBao", openbao.target())));
     println!("| MiB of the leader | after | resident | growth | anonymous | growth |");
     println!("|---|---|---|---|---|---|");
-    for (what, kind) in [("secrets", Kind::Secret), ("tokens", Kind::Token)] {
+    for (noun, kind) in [("secrets", Kind::Secret), ("tokens", Kind::Token)] {
         let mut filled = Vec::new();
-        for (name, door) in &doors {
-            filled.push((*name, door.pids[0], Memory::of(door.pids[0])?));
-            let one = |connection| One { connection, kind };
-            load::each(door.nodes[0].clients(CLIENTS, one).await?, arguments.count).await?;
-            door.check_leader().await?;
+        for (name, target) in &targets {
+            filled.push((*name, target.pids[0], Memory::of(target.pids[0])?));
+            let worker = |connection| Creator { connection, kind };
+            load::run_once_each(target.nodes[0].workers(CLIENTS, worker).await?, arguments.count)
+                .await?;
+            target.check_leader()?;
         }
         if let (Some(etcd), Kind::Secret) = (&etcd, kind) {
-            let leader = etcd.leader_pid()?;
+            let leader = etcd.leader_pid();
             filled.push(("etcd", leader, Memory::of(leader)?));
             etcd.fill(arguments.count, VALUE_BYTES).await?;
         }
-        pause(REST).await;
+        sleep(GC_WAIT).await;
         for (name, leader, before) in filled {
             let Memory { resident, anonymous } = Memory::of(leader)?;
             println!(
-                "| {name} | {} {what} | {resident:.0} | {:.0} | {anonymous:.0} | {:.0} |",
+                "| {name} | {} {noun} | {resident:.0} | {:.0} | {anonymous:.0} | {:.0} |",
                 arguments.count,
                 resident - before.resident,
                 anonymous - before.anonymous
             );
         }
     }
-    if let Some(openbao) = openbao {
-        openbao.stop().await?;
-    }
-    if let Some(etcd) = etcd {
-        etcd.stop().await?;
-    }
-    cluster.stop().await
+    drop(openbao);
+    drop(etcd);
+    cluster.stop()
 }
 
 #[derive(Clone, Copy)]
@@ -75,30 +71,29 @@ enum Kind {
     Token,
 }
 
-/// One client, which makes one thing after the other.
-struct One {
+/// A client that creates secrets or tokens.
+struct Creator {
     connection: Connection,
     kind: Kind,
 }
 
-impl Work for One {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
+impl Worker for Creator {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
         let (path, body) = match self.kind {
             Kind::Secret => {
                 let value = json!({"data": {"v": "x".repeat(VALUE_BYTES)}});
-                (format!("secret/data/apps/{turn}/settings"), value)
+                (format!("secret/data/apps/{index}/settings"), value)
             }
             Kind::Token => {
                 ("auth/token/create".to_owned(), json!({"policies": ["default"], "ttl": "24h"}))
             }
         };
-        let (status, body) = self.connection.send("PUT", &path, body.to_string().into()).await?;
-        ensure!(status == 200, "{path}: {status} {body:?}");
+        self.connection.ok("PUT", &path, body.to_string().into()).await?;
         Ok(())
     }
 }
 
 const VALUE_BYTES: usize = 300;
 const CLIENTS: usize = 64;
-/// Go collects what is left over after two minutes at the latest.
-const REST: Duration = Duration::from_secs(130);
+/// Go's runtime collects garbage at least every two minutes.
+const GC_WAIT: Duration = Duration::from_secs(130);

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use bytes::Bytes;
+use conclave_testkit::Api;
 use hdrhistogram::Histogram;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::http::{Connection, Http};
-use crate::runtime::{Alarm, now, pause, task, within};
+use crate::http::{Connection, HttpClient};
+use crate::runtime::{Timer, now, sleep, spawn, timeout};
+use crate::token;
 
 /// `conclave-benches noisy-tenant`
 #[derive(clap::Args)]
@@ -47,23 +49,23 @@ struct Noise {
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments { seconds, rate, clients, only, program } = arguments;
     let program = program.map_or_else(crate::programs::conclaved, Ok)?;
-    let cluster = Cluster::start_audited_build(program, Tuning::default()).await?;
-    let door = cluster.door().await?;
-    let root = &door.nodes[0];
-    let mut reader = prepare_quiet(root).await?.connect().await?;
-    let noisy = prepare_noisy(root).await?;
+    let cluster = Cluster::start_audited_build(&program, Tuning::default())?;
+    let target = cluster.target()?;
+    let root = &target.nodes[0];
+    let mut reader = root.with_token(&prepare_quiet(&root.api)?).connect().await?;
+    let noisy = root.with_token(&prepare_noisy(&root.api)?);
     let mut kinds = noise()?;
     kinds.retain(|kind| kind.name.contains(&only));
 
     read(&mut reader, rate, WARM_UP_SECONDS).await?;
     let idle = read(&mut reader, rate, seconds).await?;
-    let span = Duration::from_secs((WARM_UP_SECONDS + seconds).into());
+    let duration = Duration::from_secs((WARM_UP_SECONDS + seconds).into());
     let thread =
-        std::thread::Builder::new().spawn(move || make_noise(&noisy, kinds, clients, span))?;
-    pause(Duration::from_secs(WARM_UP_SECONDS.into())).await;
+        std::thread::Builder::new().spawn(move || make_noise(&noisy, kinds, clients, duration))?;
+    sleep(Duration::from_secs(WARM_UP_SECONDS.into())).await;
     let loaded = read(&mut reader, rate, seconds).await?;
     let served = thread.join().ok().context("the noisy tenant panicked")??;
-    door.check_leader().await?;
+    target.check_leader()?;
 
     println!("| the noisy tenant's requests | clients | completed |\n|---|---|---|");
     served.iter().for_each(|(name, count)| println!("| {name} | {clients} | {count} |"));
@@ -79,34 +81,34 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     println!(
         "\np99 is {ratio:.2} times its idle value; the goal of at most {RATIO_MAX} is {verdict}"
     );
-    cluster.stop().await
+    cluster.stop()
 }
 
-/// Latencies in microseconds. Each counts from when its read was due, so a stall counts in full.
+/// Returns latencies in microseconds. They count from each read's scheduled time, so a stall counts
+/// in full.
 async fn read(reader: &mut Connection, rate: u32, seconds: u32) -> anyhow::Result<Histogram<u64>> {
-    let (mut latencies, alarm, began) = (Histogram::new(3)?, Alarm::new()?, now());
+    let (mut latencies, timer, started) = (Histogram::new(3)?, Timer::new()?, now());
     for number in 0..rate * seconds {
-        let due = began + Duration::from_secs(1) * number / rate;
-        alarm.at(due).await?;
-        let (status, body) = reader.send("GET", "quiet/secret/data/app", Bytes::new()).await?;
-        ensure!(status == 200, "a read failed: {status} {body:?}");
+        let due = started + Duration::from_secs(1) * number / rate;
+        timer.sleep_until(due).await?;
+        reader.ok("GET", "quiet/secret/data/app", Bytes::new()).await?;
         latencies.record(due.elapsed().as_micros().try_into()?)?;
     }
     Ok(latencies)
 }
 
-/// Runs on its own thread at the lowest priority, because these clients stand for other machines.
+/// Runs on its own thread at the lowest priority, because these clients simulate other machines.
 /// Returns how many requests of each kind completed.
 fn make_noise(
-    tenant: &Http,
+    tenant: &HttpClient,
     kinds: Vec<Noise>,
     clients: usize,
-    span: Duration,
+    duration: Duration,
 ) -> anyhow::Result<BTreeMap<&'static str, usize>> {
     rustix::process::setpriority_process(None, 19)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let copies = kinds.into_iter().flat_map(|kind| vec![kind; clients]);
-        let tasks = copies.map(|kind| (kind.name, task(repeat(tenant.clone(), kind, span))));
+        let tasks = copies.map(|kind| (kind.name, spawn(repeat(tenant.clone(), kind, duration))));
         let mut served = BTreeMap::new();
         for (name, task) in Vec::from_iter(tasks) {
             *served.entry(name).or_default() += task.await??;
@@ -115,35 +117,36 @@ fn make_noise(
     })
 }
 
-/// Hangs up on the request that is in progress after `span`.
-async fn repeat(tenant: Http, noise: Noise, span: Duration) -> anyhow::Result<usize> {
-    let (began, mut connection, mut served) = (now(), tenant.connect().await?, 0);
-    while let Some(left) = span.checked_sub(began.elapsed()) {
+/// Repeats a request for `duration`, then abandons the one in flight.
+async fn repeat(tenant: HttpClient, noise: Noise, duration: Duration) -> anyhow::Result<usize> {
+    let (started, mut connection, mut served) = (now(), tenant.connect().await?, 0);
+    while let Some(left) = duration.checked_sub(started.elapsed()) {
         let sent = connection.send(noise.method, &noise.path, noise.body.clone());
-        match within(left, sent).await {
+        match timeout(left, sent).await {
             Ok((status, _)) if status == noise.status => served += 1,
             // The tenant has exceeded its share.
-            Ok((429, _)) => pause(Duration::from_millis(100)).await,
+            Ok((429, _)) => sleep(Duration::from_millis(100)).await,
             Ok((status, body)) => anyhow::bail!("{}: {status} {body:?}", noise.name),
-            Err(error) if began.elapsed() < span => return Err(error),
+            Err(error) if started.elapsed() < duration => return Err(error),
             Err(_) => break,
         }
     }
     Ok(served)
 }
 
-async fn prepare_quiet(root: &Http) -> anyhow::Result<Http> {
-    put(root, "sys/namespaces/quiet", json!({})).await?;
-    put(root, "quiet/sys/mounts/secret", json!({"type": "kv-v2"})).await?;
-    put(root, "quiet/secret/data/app", json!({"data": {"value": "a".repeat(300)}})).await?;
+/// Returns the tenant's token.
+fn prepare_quiet(root: &Api) -> anyhow::Result<String> {
+    root.post("sys/namespaces/quiet", json!({}));
+    root.post("quiet/sys/mounts/secret", json!({"type": "kv-v2"}));
+    root.post("quiet/secret/data/app", json!({"data": {"value": "a".repeat(300)}}));
     let policy = json!({"policy": r#"path "secret/data/*" { capabilities = ["read"] }"#});
-    put(root, "quiet/sys/policies/acl/app", policy).await?;
-    as_token(root, &put(root, "quiet/auth/token/create", json!({"policies": ["app"]})).await?)
+    root.post("quiet/sys/policies/acl/app", policy);
+    token::from_response(&root.post("quiet/auth/token/create", json!({"policies": ["app"]})))
 }
 
-/// The tenant's token belongs to an entity with 15 KB of metadata.
-async fn prepare_noisy(root: &Http) -> anyhow::Result<Http> {
-    put(root, "sys/namespaces/noisy", json!({})).await?;
+/// Returns the tenant's token, which belongs to an entity with 15 KB of metadata.
+fn prepare_noisy(root: &Api) -> anyhow::Result<String> {
+    root.post("sys/namespaces/noisy", json!({}));
     let claims = |count| {
         let template = vec!["{{identity.entity.metadata}}"; count].join(",");
         json!({"key": "key", "template": format!(r#"{{"a": [{template}]}}"#)})
@@ -173,14 +176,13 @@ async fn prepare_noisy(root: &Http) -> anyhow::Result<Http> {
         ("identity/oidc/role/large", claims(30)),
         ("identity/oidc/role/oversized", claims(2200)),
     ] {
-        put(root, &format!("noisy/{path}"), body).await?;
+        root.post(&format!("noisy/{path}"), body);
     }
-    let login =
-        put(root, "noisy/auth/userpass/login/user", json!({"password": "password"})).await?;
+    let login = root.post("noisy/auth/userpass/login/user", json!({"password": "password"}));
     let entity = login["auth"]["entity_id"].as_str().context("no entity")?;
     let metadata = Value::from_iter((0..30).map(|key| (format!("key-{key}"), "a".repeat(500))));
-    put(root, &format!("noisy/identity/entity/id/{entity}"), json!({"metadata": metadata})).await?;
-    as_token(root, &login)
+    root.post(&format!("noisy/identity/entity/id/{entity}"), json!({"metadata": metadata}));
+    token::from_response(&login)
 }
 
 fn noise() -> anyhow::Result<Vec<Noise>> {
@@ -192,12 +194,7 @@ fn noise() -> anyhow::Result<Vec<Noise>> {
         ("password policy with 32 rules", "sys/policies/password/long/generate", Value::Null, 200),
         ("template of 450 KB", "identity/oidc/token/large", Value::Null, 200),
         ("template beyond the limit", "identity/oidc/token/oversized", Value::Null, 400),
-        (
-            "imports of 200 CAs",
-            "pki/issuers/import/cert",
-            json!({"pem_bundle": authorities()?}),
-            200,
-        ),
+        ("imports of 200 CAs", "pki/issuers/import/cert", json!({"pem_bundle": ca_bundle()?}), 200),
         ("reads of the CA among them", "pki/ca/pem", Value::Null, 200),
         ("batches of 5,000 encryptions", "transit/encrypt/aes", batch("plaintext", 5000), 200),
         ("batches of 1,000 P-521 signatures", "transit/sign/ec", batch("input", 1000), 200),
@@ -211,21 +208,11 @@ fn noise() -> anyhow::Result<Vec<Noise>> {
     Ok(kinds.into())
 }
 
-/// Self-signed CAs with one subject, which name no issuer key.
-fn authorities() -> anyhow::Result<String> {
+/// Self-signed CAs with the same subject and no authority key identifier.
+fn ca_bundle() -> anyhow::Result<String> {
     let mut params = CertificateParams::new(Vec::new())?;
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     (0..200).map(|_| Ok(params.self_signed(&KeyPair::generate()?)?.pem())).collect()
-}
-
-async fn put(root: &Http, path: &str, body: Value) -> anyhow::Result<Value> {
-    let (status, body) = root.put(path, &body).await?;
-    ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
-    Ok(serde_json::from_slice(&body).unwrap_or_default())
-}
-
-fn as_token(root: &Http, login: &Value) -> anyhow::Result<Http> {
-    Ok(root.with_token(login["auth"]["client_token"].as_str().context("no token")?))
 }
 
 const WARM_UP_SECONDS: u32 = 2;

@@ -3,17 +3,18 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::ensure;
 use bytes::Bytes;
+use conclave_testkit::Api;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
 use crate::failover;
-use crate::http::{Connection, Door, Http};
-use crate::load::{self, Figures, Pace, Work};
+use crate::http::Connection;
+use crate::load::{self, Measurement, Mode, Worker};
 use crate::openbao::OpenBao;
-use crate::rounds::{Goal, Schedule, Turns};
-use crate::runtime::{now, pause};
+use crate::rounds::{Goal, Rounds, Schedule};
+use crate::runtime::{now, sleep};
+use crate::target::Target;
 
 /// `conclave-benches pki`
 #[derive(clap::Args)]
@@ -31,26 +32,25 @@ pub(crate) struct Arguments {
 /// Measures issuing with and without storage, with a file audit device.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments { schedule, clients, openbao } = arguments;
-    let openbao = OpenBao::start_if(openbao.as_deref(), 5).await?;
-    let cluster = Cluster::start_audited(Tuning::default()).await?;
-    let mut sides = vec![("", cluster.door().await?)];
-    sides.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.door())));
-    for (_, door) in &sides {
-        prepare(&door.nodes[0]).await?;
+    let openbao = OpenBao::start_if(openbao.as_deref(), 5)?;
+    let cluster = Cluster::start_audited(Tuning::default())?;
+    let mut systems = vec![("", cluster.target()?)];
+    systems.extend(openbao.iter().map(|openbao| ("OpenBao: ", openbao.target())));
+    for (_, target) in &systems {
+        prepare(target.api());
     }
-    let mut turns = Turns::begin(&schedule);
+    let mut rounds = Rounds::new(&schedule);
     for (path, goal) in [(UNSTORED, 5.0), (STORED, 6.0)] {
-        let taken = turns.take(&sides, async |side| measure(side, path, clients, &schedule).await);
-        if let [ours, theirs] = &taken.await?[..] {
-            let ratio = ours.to(theirs, |turn| turn.per_second);
-            turns.judge(&format!("{path}, to OpenBao's rate"), clients, ratio, Goal::AtLeast(goal));
+        let series = rounds
+            .alternate(&systems, async |system| measure(system, path, clients, &schedule).await);
+        if let [ours, theirs] = &series.await?[..] {
+            let what = format!("{path}, to OpenBao's rate");
+            rounds.add_ratio(&what, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(goal));
         }
     }
-    if let Some(openbao) = openbao {
-        openbao.stop().await?;
-    }
-    cluster.stop().await?;
-    turns.end()
+    drop(openbao);
+    cluster.stop()?;
+    rounds.finish()
 }
 
 /// `conclave-benches pki-large`
@@ -72,46 +72,46 @@ pub(crate) struct LargeArguments {
 /// Compares a cluster that has a large mount with one whose mount starts empty.
 pub(crate) async fn run_large(arguments: LargeArguments) -> anyhow::Result<()> {
     let LargeArguments { schedule, stored, revoked, kills } = arguments;
-    let mut large = Cluster::start_unsealing().await?;
+    let mut large = Cluster::start_auto_unseal()?;
     fill(&large, stored, revoked).await?;
-    let mut empty = Cluster::start_unsealing().await?;
-    prepare(&empty.door().await?.nodes[0]).await?;
+    let mut empty = Cluster::start_auto_unseal()?;
+    prepare(&empty.leader().api);
 
-    let sides = [("large: ", large.door().await?), ("empty: ", empty.door().await?)];
-    let (mut turns, clients) = (Turns::begin(&schedule), load::FILLERS);
-    let taken = turns.take(&sides, async |side| measure(side, STORED, clients, &schedule).await);
-    if let [large, empty] = &taken.await?[..] {
-        let ratio = empty.to(large, |turn| turn.per_second);
-        turns.judge("time per certificate, large to empty", clients, ratio, Goal::AtMost(1.2));
+    let systems = [("large: ", large.target()?), ("empty: ", empty.target()?)];
+    let (mut rounds, clients) = (Rounds::new(&schedule), load::FILL_CLIENTS);
+    let series = rounds
+        .alternate(&systems, async |system| measure(system, STORED, clients, &schedule).await);
+    if let [large, empty] = &series.await?[..] {
+        let ratio = empty.rate_ratio_to(large);
+        rounds.add_ratio("time per certificate, large to empty", clients, ratio, Goal::AtMost(1.2));
     }
-    let large_ms = failover::median(&mut large, kills).await?;
-    large.stop().await?;
-    let empty_ms = failover::median(&mut empty, kills).await?;
-    empty.stop().await?;
+    let large_ms = failover::median_ms(&mut large, kills).await?;
+    large.stop()?;
+    let empty_ms = failover::median_ms(&mut empty, kills).await?;
+    empty.stop()?;
     println!("\nfailover, median of {kills}: large {large_ms:.0} ms, empty {empty_ms:.0} ms");
-    turns.end()
+    rounds.finish()
 }
 
 async fn fill(cluster: &Cluster, stored: usize, revoked: usize) -> anyhow::Result<()> {
-    let leader = &cluster.door().await?.nodes[0];
-    prepare(leader).await?;
-    let (before, started) = (cluster.leader_mib().await?, now());
+    let leader = &cluster.target()?.nodes[0];
+    prepare(&leader.api);
+    let (before, started) = (cluster.leader_mib()?, now());
     let client = |connection| Issue { connection, path: STORED, revoke_first: revoked };
-    load::each(leader.clients(load::FILLERS, client).await?, stored).await?;
+    load::run_once_each(leader.workers(load::FILL_CLIENTS, client).await?, stored).await?;
     println!("stored {stored} and revoked {revoked} in {:.0?}", started.elapsed());
     for read in ["first", "second"] {
         let started = now();
-        let (status, crl) = leader.get("pki/crl").await?;
-        ensure!(status == 200, "pki/crl: {status}");
+        let crl = leader.get("pki/crl").await?;
         println!("{read} read of the CRL: {} bytes in {:.0?}", crl.len(), started.elapsed());
     }
     // The allocator returns free pages after a second.
-    pause(Duration::from_secs(3)).await;
-    println!("the leader grew by {:.0} MiB\n", cluster.leader_mib().await? - before);
+    sleep(Duration::from_secs(3)).await;
+    println!("the leader grew by {:.0} MiB\n", cluster.leader_mib()? - before);
     Ok(())
 }
 
-async fn prepare(root: &Http) -> anyhow::Result<()> {
+fn prepare(root: &Api) {
     let role = |no_store| json!({"allow_any_name": true, "key_type": "ec", "ttl": "72h", "no_store": no_store});
     for (path, body) in [
         ("sys/mounts/pki", json!({"type": "pki"})),
@@ -119,41 +119,38 @@ async fn prepare(root: &Http) -> anyhow::Result<()> {
         ("pki/roles/stored", role(false)),
         ("pki/roles/unstored", role(true)),
     ] {
-        let (status, body) = root.put(path, &body).await?;
-        ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
+        root.post(path, body);
     }
-    Ok(())
 }
 
 async fn measure(
-    (side, door): &(&str, Door),
+    (prefix, target): &(&str, Target),
     path: &'static str,
     clients: usize,
     schedule: &Schedule,
-) -> anyhow::Result<Figures> {
-    let door = door.as_led_now().await?;
+) -> anyhow::Result<Measurement> {
+    let target = target.with_current_leader()?;
     let client = |connection| Issue { connection, path, revoke_first: 0 };
-    let works = door.nodes[0].clients(clients, client).await?;
-    load::run(&format!("{side}{path}"), works, Pace::Closed, schedule.span(), &door.pids).await
+    let workers = target.nodes[0].workers(clients, client).await?;
+    let name = format!("{prefix}{path}");
+    load::run(&name, workers, Mode::ClosedLoop, schedule.duration(), &target.pids).await
 }
 
 struct Issue {
     connection: Connection,
     path: &'static str,
-    /// The certificates of this many turns are revoked.
+    /// Certificates with an index below this are revoked.
     revoke_first: usize,
 }
 
-impl Work for Issue {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
+impl Worker for Issue {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
         let request = Bytes::from_static(br#"{"common_name": "app.example.com"}"#);
-        let (status, body) = self.connection.send("PUT", self.path, request).await?;
-        ensure!(status == 200, "{}: {status} {body:?}", self.path);
-        if turn < self.revoke_first {
+        let body = self.connection.ok("PUT", self.path, request).await?;
+        if index < self.revoke_first {
             let issued: Value = serde_json::from_slice(&body)?;
             let request = json!({"serial_number": issued["data"]["serial_number"]}).to_string();
-            let (status, body) = self.connection.send("PUT", "pki/revoke", request.into()).await?;
-            ensure!(status == 200, "pki/revoke: {status} {body:?}");
+            self.connection.ok("PUT", "pki/revoke", request.into()).await?;
         }
         Ok(())
     }

@@ -2,26 +2,26 @@
 
 use anyhow::Context;
 
-/// User and system seconds that these processes have used.
+/// The user and system CPU seconds of these processes together.
 pub(crate) fn cpu_seconds(pids: &[u32]) -> anyhow::Result<f64> {
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     let mut total = 0.0;
     for pid in pids {
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-        // The command name, in parentheses, may hold blanks.
+        // The command name, in parentheses, may contain spaces.
         let rest = stat.rsplit_once(')').context("/proc stat")?.1;
         let fields: Vec<_> = rest.split_whitespace().collect();
-        let of = |i: usize| fields.get(i).and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0);
-        total += (of(UTIME) + of(STIME)) / ticks;
+        let field = |i: usize| fields.get(i).and_then(|f| f.parse::<f64>().ok()).unwrap_or(0.0);
+        total += (field(UTIME) + field(STIME)) / ticks;
     }
     Ok(total)
 }
 
-/// Seconds of all cores together.
+/// CPU seconds since boot, summed over all cores.
 #[derive(Clone, Copy)]
 pub(crate) struct MachineTime {
     pub(crate) all: f64,
-    /// In which they worked, or the machine's host kept them from it.
+    /// Neither idle nor waiting for I/O. This includes time stolen by the hypervisor.
     pub(crate) busy: f64,
 }
 
@@ -39,11 +39,11 @@ impl MachineTime {
     }
 }
 
-/// What a process has in memory, in MiB.
+/// A process's memory use in MiB.
 #[derive(Clone, Copy)]
 pub(crate) struct Memory {
     pub(crate) resident: f64,
-    /// Without mapped files, whose pages can be let go of at any time.
+    /// Excludes mapped files, whose pages the kernel can reclaim at any time.
     pub(crate) anonymous: f64,
 }
 
@@ -55,13 +55,13 @@ impl Memory {
     }
 }
 
-/// A line of `/proc/PID/status` in KiB.
+/// A field of `/proc/PID/status`, in KiB.
 pub(crate) fn field_kib(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()
 }
 
-/// Places behind the command name; `man 5 proc` counts them as 14 and 15.
+/// Indices of the fields after the command name. `man 5 proc` numbers them 14 and 15.
 const UTIME: usize = 11;
 const STIME: usize = 12;
 
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_status_line_is_read() {
+    fn a_status_field_is_parsed() {
         let status = "Name:\tx\nVmHWM:\t   60000 kB\nRssAnon:\t   12345 kB\n";
         assert_eq!(field_kib(status, "RssAnon:"), Some(12_345));
         assert_eq!(field_kib(status, "VmRSS:"), None);

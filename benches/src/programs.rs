@@ -1,8 +1,8 @@
-//! Programs that were built beside this one, so of the same profile.
+//! Finds programs in this program's directory, which were built with the same profile.
 
 use std::path::{Path, PathBuf};
 
-/// A node.
+/// The server.
 pub(crate) fn conclaved() -> anyhow::Result<PathBuf> {
     sibling("conclaved", "cargo build --release -p conclave-server")
 }
@@ -12,8 +12,8 @@ pub(crate) fn conclave() -> anyhow::Result<PathBuf> {
     sibling("conclave", "cargo build --release -p conclave-cli")
 }
 
-/// A node with an engine that lends.
-pub(crate) fn lender() -> anyhow::Result<PathBuf> {
+/// A server with a test engine that issues leases without an external system.
+pub(crate) fn lease_server() -> anyhow::Result<PathBuf> {
     sibling("examples/lender", "cargo build --release -p conclave-server --example lender")
 }
 

@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 
-use anyhow::ensure;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
@@ -11,10 +10,10 @@ use conclave_testkit::Slapd;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Tuning};
-use crate::http::Connection;
-use crate::load::{self, Pace, Work};
+use crate::http::Repeat;
+use crate::load::{self, Mode};
 use crate::openbao::OpenBao;
-use crate::rounds::{Goal, Schedule, Turns};
+use crate::rounds::{Goal, Rounds, Schedule};
 
 /// `conclave-benches aws-login` and `ldap-login`
 #[derive(clap::Args)]
@@ -68,46 +67,29 @@ async fn run(
     path: &'static str,
     body: Bytes,
 ) -> anyhow::Result<()> {
-    let vault = OpenBao::start_vault_if(vault.as_deref()).await?;
-    let cluster = Cluster::start_audited(Tuning::default()).await?;
-    let mut sides = vec![(format!("{method} login"), cluster.door().await?)];
-    sides.extend(vault.iter().map(|vault| (format!("Vault: {method} login"), vault.door())));
-    for (_, door) in &sides {
+    let vault = OpenBao::start_vault_if(vault.as_deref())?;
+    let cluster = Cluster::start_audited(Tuning::default())?;
+    let mut systems = vec![(format!("{method} login"), cluster.target()?)];
+    systems.extend(vault.iter().map(|vault| (format!("Vault: {method} login"), vault.target())));
+    for (_, target) in &systems {
         for (path, body) in setup {
-            let (status, body) = door.nodes[0].put(path, body).await?;
-            ensure!(matches!(status, 200 | 204), "{path}: {status} {body:?}");
+            target.api().post(path, body.clone());
         }
     }
-    let mut turns = Turns::begin(&schedule);
-    let taken = turns.take(&sides, async |(name, door)| {
-        let client = |connection| Client { connection, path, body: body.clone() };
-        let works = door.nodes[0].with_token("").clients(clients, client).await?;
-        load::run(name, works, Pace::Closed, schedule.span(), &door.pids).await
+    let mut rounds = Rounds::new(&schedule);
+    let series = rounds.alternate(&systems, async |(name, target)| {
+        let client = |connection| Repeat { connection, method: "PUT", path, body: body.clone() };
+        let workers = target.nodes[0].with_token("").workers(clients, client).await?;
+        load::run(name, workers, Mode::ClosedLoop, schedule.duration(), &target.pids).await
     });
-    if let [ours, theirs] = &taken.await?[..] {
-        let ratio = ours.to(theirs, |turn| turn.per_second);
+    if let [ours, theirs] = &series.await?[..] {
+        let ratio = ours.rate_ratio_to(theirs);
         let title = format!("{method} logins/s, relative to Vault");
-        turns.judge(&title, clients, ratio, Goal::AtLeast(1.0));
+        rounds.add_ratio(&title, clients, ratio, Goal::AtLeast(1.0));
     }
-    if let Some(vault) = vault {
-        vault.stop().await?;
-    }
-    cluster.stop().await?;
-    turns.end()
-}
-
-struct Client {
-    connection: Connection,
-    path: &'static str,
-    body: Bytes,
-}
-
-impl Work for Client {
-    async fn once(&mut self, _: usize) -> anyhow::Result<()> {
-        let (status, body) = self.connection.send("PUT", self.path, self.body.clone()).await?;
-        ensure!(status == 200, "login: {status} {body:?}");
-        Ok(())
-    }
+    drop(vault);
+    cluster.stop()?;
+    rounds.finish()
 }
 
 fn login_body(url: &str) -> Bytes {

@@ -1,13 +1,13 @@
-//! Comparing on a machine whose pace changes: the sides take turns, each turn is compared with the other side's
-//! of the same round, and the median of these ratios counts.
+//! Compares systems on a machine whose speed varies. Each round measures every system once and
+//! yields one ratio. The result is the median of these ratios.
 
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::load::{Figures, TABLE_HEAD};
+use crate::load::{Measurement, TABLE_HEADER};
 
-/// How long and how often each point is measured.
+/// The length and number of rounds.
 #[derive(clap::Args)]
 pub(crate) struct Schedule {
     /// Seconds per round. Many rounds of 0.3 compare read rates best;
@@ -17,39 +17,39 @@ pub(crate) struct Schedule {
     /// Rounds per system; the result is the median of their ratios.
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u8).range(1..))]
     turns: u8,
-    /// Also write the figures of every round to this JSON file.
+    /// Also write the measurements of every round to this JSON file.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
 
 impl Schedule {
-    /// Of one turn.
-    pub(crate) fn span(&self) -> Duration {
+    /// How long a system is measured in one round.
+    pub(crate) fn duration(&self) -> Duration {
         self.seconds
     }
 }
 
-fn seconds(text: &str) -> anyhow::Result<Duration> {
-    let span = Duration::try_from_secs_f64(text.parse()?)?;
-    anyhow::ensure!(!span.is_zero(), "the duration must be positive");
-    Ok(span)
+fn seconds(argument: &str) -> anyhow::Result<Duration> {
+    let duration = Duration::try_from_secs_f64(argument.parse()?)?;
+    anyhow::ensure!(!duration.is_zero(), "the duration must be positive");
+    Ok(duration)
 }
 
-/// A table that is printed as it is measured, and the ratios below it.
-pub(crate) struct Turns<'a> {
+/// Runs rounds and prints a table of their medians, followed by a table of ratios.
+pub(crate) struct Rounds<'a> {
     schedule: &'a Schedule,
-    all: Vec<Figures>,
+    measurements: Vec<Measurement>,
     ratios: Vec<String>,
 }
 
-/// The figures of one side, turn by turn.
+/// One system's measurements, one per round.
 #[derive(Clone, Default)]
-pub(crate) struct Side(Vec<Figures>);
+pub(crate) struct Series(Vec<Measurement>);
 
-/// One figure of a turn.
-type Figure = fn(&Figures) -> f64;
+/// Selects one value of a measurement.
+type Metric = fn(&Measurement) -> f64;
 
-/// The median of some measurements, and between which two of them the true one is at a confidence of 92 % or more.
+/// A median, with a confidence interval of at least 92 %.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Estimate {
     low: f64,
@@ -57,59 +57,62 @@ pub(crate) struct Estimate {
     high: f64,
 }
 
-/// What a ratio is to be.
+/// The target for a ratio.
 #[derive(Clone, Copy)]
 pub(crate) enum Goal {
     AtLeast(f64),
     AtMost(f64),
 }
 
-impl<'a> Turns<'a> {
-    pub(crate) fn begin(schedule: &'a Schedule) -> Self {
-        println!("{TABLE_HEAD}");
-        Self { schedule, all: Vec::new(), ratios: Vec::new() }
+impl<'a> Rounds<'a> {
+    pub(crate) fn new(schedule: &'a Schedule) -> Self {
+        println!("{TABLE_HEADER}");
+        Self { schedule, measurements: Vec::new(), ratios: Vec::new() }
     }
 
-    /// Measures one side after the other, again and again, and prints the medians of each.
-    pub(crate) async fn take<S>(
+    /// Measures each of `systems` in every round, and prints their medians.
+    pub(crate) async fn alternate<S>(
         &mut self,
-        sides: &[S],
-        measure: impl AsyncFn(&S) -> anyhow::Result<Figures>,
-    ) -> anyhow::Result<Vec<Side>> {
-        let mut taken = vec![Side::default(); sides.len()];
-        let mut order: Vec<_> = sides.iter().zip(&mut taken).collect();
+        systems: &[S],
+        measure: impl AsyncFn(&S) -> anyhow::Result<Measurement>,
+    ) -> anyhow::Result<Vec<Series>> {
+        let mut series = vec![Series::default(); systems.len()];
+        let mut order: Vec<_> = systems.iter().zip(&mut series).collect();
         for _ in 0..self.schedule.turns {
-            for (side, turns) in &mut order {
-                turns.0.push(measure(side).await?);
+            for (system, series) in &mut order {
+                series.0.push(measure(system).await?);
             }
-            // No side is always behind the same other one.
+            // Reversed, so that no system always runs after the same one.
             order.reverse();
         }
-        for side in &taken {
-            println!("{}", side.medians().row());
-            self.all.extend_from_slice(&side.0);
+        for system in &series {
+            println!("{}", system.medians().row());
+            self.measurements.extend_from_slice(&system.0);
         }
-        Ok(taken)
+        Ok(series)
     }
 
-    /// Notes a ratio beside its goal.
-    pub(crate) fn judge(&mut self, what: &str, clients: usize, ratio: Estimate, goal: Goal) {
+    /// Adds a ratio, its goal and the verdict to the table of ratios.
+    pub(crate) fn add_ratio(&mut self, what: &str, clients: usize, ratio: Estimate, goal: Goal) {
         let (Estimate { low, median, high }, verdict) = (ratio, goal.verdict(ratio));
         self.ratios.push(format!(
             "| {what} | {clients} | {median:.3} | {low:.3} and {high:.3} | {goal} | {verdict} |"
         ));
     }
 
-    /// Prints the ratios. An error where any request has failed: such a run does not count.
-    pub(crate) fn end(self) -> anyhow::Result<()> {
+    /// Prints the ratios and writes the JSON file. Fails if any request failed, which invalidates
+    /// the run.
+    pub(crate) fn finish(self) -> anyhow::Result<()> {
         if !self.ratios.is_empty() {
-            println!("\n| ratio | clients | found | between | goal | |\n|---|---|---|---|---|---|");
+            println!(
+                "\n| ratio | clients | median | between | goal | |\n|---|---|---|---|---|---|"
+            );
             println!("{}", self.ratios.join("\n"));
         }
         if let Some(path) = &self.schedule.json {
-            std::fs::write(path, serde_json::to_string_pretty(&self.all)?)?;
+            std::fs::write(path, serde_json::to_string_pretty(&self.measurements)?)?;
         }
-        let errors: u64 = self.all.iter().map(|figures| figures.errors).sum();
+        let errors: u64 = self.measurements.iter().map(|measurement| measurement.errors).sum();
         anyhow::ensure!(errors == 0, "{errors} requests failed");
         Ok(())
     }
@@ -118,8 +121,8 @@ impl<'a> Turns<'a> {
 impl Goal {
     fn verdict(self, Estimate { low, median, high }: Estimate) -> &'static str {
         let is_met = |ratio| match self {
-            Self::AtLeast(least) => ratio >= least,
-            Self::AtMost(most) => ratio <= most,
+            Self::AtLeast(minimum) => ratio >= minimum,
+            Self::AtMost(maximum) => ratio <= maximum,
         };
         match (is_met(median), is_met(low) == is_met(high)) {
             (true, true) => "met",
@@ -133,43 +136,49 @@ impl Goal {
 impl fmt::Display for Goal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AtLeast(least) => write!(f, "≥ {least}"),
-            Self::AtMost(most) => write!(f, "≤ {most}"),
+            Self::AtLeast(minimum) => write!(f, "≥ {minimum}"),
+            Self::AtMost(maximum) => write!(f, "≤ {maximum}"),
         }
     }
 }
 
-impl Side {
-    /// This side's figure to the other's, turn by turn.
-    pub(crate) fn to(&self, other: &Self, figure: Figure) -> Estimate {
+impl Series {
+    /// The median of the per-round ratios of this series to `other`.
+    pub(crate) fn ratio_to(&self, other: &Self, metric: Metric) -> Estimate {
         let pairs = self.0.iter().zip(&other.0);
-        Estimate::of(pairs.map(|(ours, theirs)| figure(ours) / figure(theirs)).collect())
+        Estimate::of(pairs.map(|(ours, theirs)| metric(ours) / metric(theirs)).collect())
     }
 
-    /// Of each figure by itself; errors are added up.
-    pub(crate) fn medians(&self) -> Figures {
-        let median = |figure: Figure| Estimate::of(self.0.iter().map(figure).collect()).median;
-        Figures {
-            per_second: median(|turn| turn.per_second),
-            p50_ms: median(|turn| turn.p50_ms),
-            p99_ms: median(|turn| turn.p99_ms),
-            cpu_seconds_per_1000: median(|turn| turn.cpu_seconds_per_1000),
-            others_percent: median(|turn| turn.others_percent),
-            errors: self.0.iter().map(|turn| turn.errors).sum(),
+    /// The same ratio for requests per second.
+    pub(crate) fn rate_ratio_to(&self, other: &Self) -> Estimate {
+        self.ratio_to(other, |round| round.per_second)
+    }
+
+    /// The median of each metric, and the sum of the errors.
+    pub(crate) fn medians(&self) -> Measurement {
+        let median = |metric: Metric| Estimate::of(self.0.iter().map(metric).collect()).median;
+        Measurement {
+            per_second: median(|round| round.per_second),
+            p50_ms: median(|round| round.p50_ms),
+            p99_ms: median(|round| round.p99_ms),
+            cpu_seconds_per_1000: median(|round| round.cpu_seconds_per_1000),
+            others_percent: median(|round| round.others_percent),
+            errors: self.0.iter().map(|round| round.errors).sum(),
             ..self.0[0].clone()
         }
     }
 }
 
 impl Estimate {
-    /// The bounds are the sign test's, which asks nothing of the noise's shape: `(n - 1.96 √n) / 2` of them lie outside
-    /// on either hand. Of fewer than five they are the least and the greatest, at a lower confidence.
-    fn of(mut all: Vec<f64>) -> Self {
-        all.sort_by(f64::total_cmp);
-        let count = all.len();
-        let outside = ((count as f64 - 1.96 * (count as f64).sqrt()) / 2.0) as usize;
-        let median = all[(count - 1) / 2].midpoint(all[count / 2]);
-        Self { low: all[outside], median, high: all[count - 1 - outside] }
+    /// The interval is that of the sign test, which assumes no distribution: it excludes `(n - 1.96
+    /// √n) / 2` values on each side. With fewer than five values, it spans all of them and has a
+    /// lower confidence.
+    fn of(mut values: Vec<f64>) -> Self {
+        values.sort_by(f64::total_cmp);
+        let count = values.len();
+        let excluded = ((count as f64 - 1.96 * (count as f64).sqrt()) / 2.0) as usize;
+        let median = values[(count - 1) / 2].midpoint(values[count / 2]);
+        Self { low: values[excluded], median, high: values[count - 1 - excluded] }
     }
 }
 
@@ -178,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bounds_of_a_median_are_those_of_the_sign_tests_table() {
+    fn the_confidence_interval_matches_the_sign_test_table() {
         for (count, low, high) in [(1, 1, 1), (5, 1, 5), (10, 2, 9), (20, 6, 15), (40, 14, 27)] {
             let ratio = Estimate::of((1..=count).rev().map(f64::from).collect());
             let [low, median, high] = [f64::from(low), f64::from(count + 1) / 2.0, f64::from(high)];
@@ -187,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_goal_between_the_bounds_is_within_the_noise() {
+    fn a_goal_inside_the_interval_is_within_the_noise() {
         let ratio = Estimate { low: 1.0, median: 2.0, high: 3.0 };
         for (goal, verdict) in [
             (Goal::AtLeast(1.0), "met"),

@@ -1,4 +1,4 @@
-//! Durable writes and linearizable reads through the client library, with a service token whose policy has 20
+//! Durable writes and linearizable reads through the SDK, with a service token whose policy has 20
 //! rules.
 
 use std::sync::Arc;
@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use conclave_sdk::Client;
+use conclave_testkit::Node;
 use serde_json::{Value, json};
 
-use crate::cluster::Cluster;
-use crate::load::{self, FILLERS, Figures, Pace, Work};
+use crate::cluster::{Cluster, connect};
+use crate::load::{self, FILL_CLIENTS, Measurement, Mode, Worker};
 use crate::token;
 use crate::versions::Versions;
 
-/// What the clients do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
     /// Durable writes of new versions, sent to the leader.
@@ -22,7 +22,7 @@ pub(crate) enum Operation {
     GetLeader,
     /// Linearizable reads from one follower.
     GetFollower,
-    /// Reads that add up the versions.
+    /// Reads each secret to count its versions.
     Count,
 }
 
@@ -53,74 +53,78 @@ impl<'a> Bench<'a> {
         secrets: usize,
         value_bytes: usize,
     ) -> anyhow::Result<Self> {
-        let leader = cluster.address_of(true).await?;
-        let token = token::make(&cluster.http(&leader)?, "secret/data/bench/*").await?;
+        let leader = cluster.leader();
+        let token = token::create(&leader.api, "secret/data/bench/*")?;
         let value = json!({"v": "x".repeat(value_bytes)});
         let bench = Self { cluster, token, secrets, value, versions: Arc::default() };
-        bench.each(Operation::Put, &leader).await?;
-        load::settle(&cluster.pids()).await?;
+        bench.run_once_each(Operation::Put, leader).await?;
+        load::wait_until_idle(&cluster.pids()).await?;
         Ok(bench)
     }
 
-    /// Runs `clients` clients for `span`.
+    /// Runs `clients` clients for `duration`.
     pub(crate) async fn run(
         &self,
         operation: Operation,
         clients: usize,
-        span: Duration,
-    ) -> anyhow::Result<Figures> {
-        let door = self.cluster.door().await?;
-        let at = self.cluster.address_of(operation != Operation::GetFollower).await?;
-        let (sdks, works) = self.works(operation, clients, &at).await?;
+        duration: Duration,
+    ) -> anyhow::Result<Measurement> {
+        let target = self.cluster.target()?;
+        let node = match operation {
+            Operation::GetFollower => self.cluster.follower(),
+            _ => self.cluster.leader(),
+        };
+        let (connections, workers) = self.workers(operation, clients, node).await?;
         let pids = self.cluster.pids();
-        let figures = load::run(operation.name(), works, Pace::Closed, span, &pids).await?;
-        close(&sdks).await?;
-        door.check_leader().await?;
-        Ok(figures)
+        let measurement =
+            load::run(operation.name(), workers, Mode::ClosedLoop, duration, &pids).await?;
+        close(&connections).await?;
+        target.check_leader()?;
+        Ok(measurement)
     }
 
-    /// An error unless every node has a version for every write that was acknowledged.
+    /// Fails unless every node has one version per acknowledged write.
     pub(crate) async fn check_versions(&self) -> anyhow::Result<()> {
-        let count = async |at: &&str| self.each(Operation::Count, at).await;
-        self.versions.check(&self.cluster.addresses(), count).await
+        let count = async |node: &Node| self.run_once_each(Operation::Count, node).await;
+        self.versions.check(self.cluster.nodes(), count).await
     }
 
-    /// Does it once to every secret.
-    async fn each(&self, operation: Operation, at: &str) -> anyhow::Result<()> {
-        let (sdks, works) = self.works(operation, FILLERS, at).await?;
-        load::each(works, self.secrets).await?;
-        close(&sdks).await
+    /// Performs `operation` once on every secret.
+    async fn run_once_each(&self, operation: Operation, node: &Node) -> anyhow::Result<()> {
+        let (connections, workers) = self.workers(operation, FILL_CLIENTS, node).await?;
+        load::run_once_each(workers, self.secrets).await?;
+        close(&connections).await
     }
 
-    async fn works(
+    async fn workers(
         &self,
         operation: Operation,
         clients: usize,
-        at: &str,
-    ) -> anyhow::Result<(Vec<Client>, Vec<One>)> {
-        let mut sdks = Vec::new();
+        node: &Node,
+    ) -> anyhow::Result<(Vec<Client>, Vec<KvClient>)> {
+        let mut connections = Vec::new();
         for _ in 0..clients.div_ceil(CLIENTS_PER_CONNECTION) {
-            sdks.push(self.cluster.client_with(at, &self.token).await?);
+            connections.push(connect(&node.api.with_token(&self.token)).await?);
         }
-        let one = |client: usize| {
-            let client = sdks[client % sdks.len()].clone();
+        let worker = |client: usize| {
+            let client = connections[client % connections.len()].clone();
             let (value, versions) = (self.value.clone(), self.versions.clone());
-            One { client, operation, secrets: self.secrets, value, versions }
+            KvClient { client, operation, secrets: self.secrets, value, versions }
         };
-        let works = (0..clients).map(one).collect();
-        Ok((sdks, works))
+        let workers = (0..clients).map(worker).collect();
+        Ok((connections, workers))
     }
 }
 
-/// A token may have only so many sessions.
-async fn close(sdks: &[Client]) -> anyhow::Result<()> {
-    for sdk in sdks {
-        sdk.close().await?;
+/// Closes the clients' sessions, because their number per token is limited.
+async fn close(connections: &[Client]) -> anyhow::Result<()> {
+    for connection in connections {
+        connection.close().await?;
     }
     Ok(())
 }
 
-struct One {
+struct KvClient {
     client: Client,
     operation: Operation,
     secrets: usize,
@@ -128,19 +132,19 @@ struct One {
     versions: Arc<Versions>,
 }
 
-impl Work for One {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
+impl Worker for KvClient {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
         let kv = self.client.kv("secret");
-        let path = format!("bench/{}", turn % self.secrets);
+        let path = format!("bench/{}", index % self.secrets);
         match self.operation {
             Operation::Put => {
                 kv.put(&path, &self.value, None).await?;
-                self.versions.acknowledge();
+                self.versions.record_write();
             }
             Operation::GetLeader | Operation::GetFollower | Operation::Count => {
                 let secret = kv.get(&path, None).await?.context("a secret is missing")?;
                 if self.operation == Operation::Count {
-                    self.versions.find(secret.version);
+                    self.versions.record_found(secret.version);
                 }
             }
         }
@@ -148,5 +152,5 @@ impl Work for One {
     }
 }
 
-/// Many connections beat one HTTP/2 connection.
+/// Several HTTP/2 connections are faster than one.
 const CLIENTS_PER_CONNECTION: usize = 8;

@@ -1,8 +1,8 @@
-//! A run counts only where every write that was acknowledged is found afterwards, on every node.
+//! Checks after a run that every node has every acknowledged write.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Versions of all secrets together.
+/// Counts of KV versions, summed over all secrets.
 #[derive(Default)]
 pub(crate) struct Versions {
     acknowledged: AtomicU64,
@@ -10,18 +10,18 @@ pub(crate) struct Versions {
 }
 
 impl Versions {
-    /// Counts a write.
-    pub(crate) fn acknowledge(&self) {
+    /// Counts an acknowledged write.
+    pub(crate) fn record_write(&self) {
         self.acknowledged.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the versions of a secret, by the number of its newest.
-    pub(crate) fn find(&self, newest: u64) {
-        self.found.fetch_add(newest, Ordering::Relaxed);
+    /// Counts one secret's versions, given the number of its latest.
+    pub(crate) fn record_found(&self, latest: u64) {
+        self.found.fetch_add(latest, Ordering::Relaxed);
     }
 
-    /// An error unless each of `nodes` has a version for every write. `count` calls [`Self::find`] for every
-    /// secret of a node.
+    /// Fails unless each of `nodes` has one version per acknowledged write. `count` must call
+    /// [`Self::record_found`] for every secret of the node.
     pub(crate) async fn check<N>(
         &self,
         nodes: &[N],

@@ -1,24 +1,24 @@
 //! Watch: how soon a write reaches a watcher and the agent's file, and what many watchers cost.
 //!
-//! Latencies count from when the write is sent, so they include its commit.
+//! Latency is measured from sending the write, so it includes the commit.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
+use anyhow::ensure;
 use hdrhistogram::Histogram;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::cluster::{Cluster, Tuning};
+use crate::cluster::{Cluster, Tuning, connect};
 use crate::etcd::Etcd;
 use crate::procfs::Memory;
-use crate::rounds::{Goal, Schedule, Turns};
-use crate::runtime::{now, pause, within};
+use crate::rounds::{Goal, Rounds, Schedule};
+use crate::runtime::{now, sleep, timeout};
 use crate::sdk::{Bench, Operation};
-use crate::{agent, load, programs};
+use crate::{agent, load, programs, token};
 
 /// `conclave-benches watch`
 #[derive(clap::Args)]
@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
 
 #[derive(clap::Args)]
 pub(crate) struct Latency {
-    /// Writes for each latency figure.
+    /// Writes for each latency measurement.
     #[arg(long, default_value_t = 300)]
     samples: usize,
     /// Milliseconds between those writes.
@@ -54,12 +54,12 @@ pub(crate) struct Latency {
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })?;
-    let cluster = Cluster::start_audited(Tuning::default()).await?;
-    let config = agent::prepare(&cluster, 1).await?;
-    let leader = cluster.client(&cluster.address_of(true).await?).await?;
-    let login = leader.write("auth/token/create", &json!({"policies": ["app"]})).await?;
-    let login: serde_json::Value = serde_json::from_slice(&login.auth.unwrap_or_default())?;
-    let token = login["client_token"].as_str().context("no token was created")?;
+    let cluster = Cluster::start_audited(Tuning::default())?;
+    let config = agent::prepare(&cluster, 1);
+    let root = &cluster.leader().api;
+    let leader = connect(root).await?;
+    let token =
+        token::from_response(&root.post("auth/token/create", json!({"policies": ["app"]})))?;
     let write = async |number: usize| {
         leader.kv("secret").put("0", json!({"key": number.to_string()}), None).await?;
         Ok(())
@@ -68,7 +68,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     println!("| from sending a write to | p50 ms | p99 ms |\n|---|---|---|");
     let etcd = if arguments.etcd { Some(Etcd::start().await?) } else { None };
     for (at_leader, node) in [(true, "the leader"), (false, "a follower")] {
-        let client = cluster.client_with(&cluster.address_of(at_leader).await?, token).await?;
+        let api = if at_leader { &cluster.leader().api } else { &cluster.follower().api };
+        let client = connect(&api.with_token(&token)).await?;
         let mut watch = client.watch("secret/0");
         watch.next().await?;
         let observe = async |_| {
@@ -81,23 +82,21 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
             println!("| etcd: a watcher at {node} | {cells} |");
         }
     }
-    if let Some(etcd) = etcd {
-        etcd.stop().await?;
-    }
+    drop(etcd);
 
     let directory = tempfile::tempdir()?;
     let mut agent = agent::command(&programs::conclave()?, &config, directory.path())?.spawn()?;
     let rendered = async |number: usize| {
         while std::fs::read_to_string(directory.path().join("0")).ok() != Some(number.to_string()) {
-            pause(Duration::from_millis(1)).await;
+            sleep(Duration::from_millis(1)).await;
         }
         Ok(())
     };
     println!("| the agent's file | {} |\n", arguments.latency.measure(&write, rendered).await?);
     agent.kill().await?;
 
-    Box::pin(measure_cost(&cluster, token, &arguments)).await?;
-    cluster.stop().await
+    Box::pin(measure_cost(&cluster, &token, &arguments)).await?;
+    cluster.stop()
 }
 
 impl Latency {
@@ -111,12 +110,12 @@ impl Latency {
         for number in 0..WARM_UP_WRITES + self.samples {
             let started = now();
             let observed =
-                async { within(DELIVERY_MAX, observe(number)).await.map(|()| started.elapsed()) };
+                async { timeout(DELIVERY_MAX, observe(number)).await.map(|()| started.elapsed()) };
             let ((), elapsed) = tokio::try_join!(Box::pin(write(number)), observed)?;
             if number >= WARM_UP_WRITES {
                 micros.record(elapsed.as_micros().try_into()?)?;
             }
-            pause(Duration::from_millis(self.pause_ms)).await;
+            sleep(Duration::from_millis(self.pause_ms)).await;
         }
         let [p50, p99] = [0.5, 0.99].map(|rank| micros.value_at_quantile(rank) as f64 / 1000.0);
         Ok(format!("{p50:.2} | {p99:.2}"))
@@ -130,27 +129,27 @@ async fn measure_cost(cluster: &Cluster, token: &str, arguments: &Arguments) -> 
     let memory = || -> anyhow::Result<f64> {
         cluster.pids().into_iter().map(|pid| Ok(Memory::of(pid)?.anonymous)).sum()
     };
-    // Before the load, whose freed memory the watchers would reuse.
+    // Measured before the load, because the watchers would reuse the memory that it frees.
     let before = memory()?;
     let mut tasks = start(watchers).await?;
     println!("{watchers} watchers add {:.1} MiB to all nodes together\n", memory()? - before);
     tasks.shutdown().await;
 
     let bench = Bench::new(cluster, secrets, 300).await?;
-    let mut turns = Turns::begin(&arguments.schedule);
+    let mut rounds = Rounds::new(&arguments.schedule);
     let measure = async |&count: &usize| {
-        pause(DISCONNECT_TIME).await;
+        sleep(DISCONNECT_TIME).await;
         let mut tasks = start(count).await?;
-        let run = async |span| bench.run(Operation::Put, clients, span).await;
-        let figures = load::warmed_up(arguments.schedule.span(), run).await?;
+        let run = async |duration| bench.run(Operation::Put, clients, duration).await;
+        let measurement = load::with_warm_up(arguments.schedule.duration(), run).await?;
         tasks.try_join_next().transpose()?.transpose()?;
-        Ok(load::Figures { operation: format!("put, {count} watchers"), ..figures })
+        Ok(load::Measurement { operation: format!("put, {count} watchers"), ..measurement })
     };
-    let sides = Box::pin(turns.take(&[watchers, 0], measure)).await?;
-    let ratio = sides[0].to(&sides[1], |turn| turn.per_second);
-    turns.judge("puts/s, to no watchers", clients, ratio, Goal::AtLeast(0.9));
+    let series = Box::pin(rounds.alternate(&[watchers, 0], measure)).await?;
+    let ratio = series[0].rate_ratio_to(&series[1]);
+    rounds.add_ratio("puts/s, to no watchers", clients, ratio, Goal::AtLeast(0.9));
     println!("\nThe watchers received {} events.", delivered.load(Ordering::Relaxed));
-    turns.end()
+    rounds.finish()
 }
 
 async fn start_watchers(
@@ -161,8 +160,8 @@ async fn start_watchers(
     delivered: &Arc<AtomicUsize>,
 ) -> anyhow::Result<JoinSet<anyhow::Result<()>>> {
     let mut clients = Vec::new();
-    for address in cluster.addresses() {
-        clients.push(cluster.client_with(address, token).await?);
+    for node in cluster.nodes() {
+        clients.push(connect(&node.api.with_token(token)).await?);
     }
     let mut tasks = JoinSet::new();
     for (index, client) in (0..count).zip(clients.iter().cycle()) {
@@ -184,5 +183,5 @@ async fn start_watchers(
 
 const WARM_UP_WRITES: usize = 5;
 const DELIVERY_MAX: Duration = Duration::from_secs(30);
-/// A node notices that a watcher has left by its second heartbeat.
+/// A node detects a disconnected watcher within two heartbeats.
 const DISCONNECT_TIME: Duration = Duration::from_secs(6);

@@ -1,53 +1,53 @@
-//! A memory limit around a process: a control group of its own, where this machine allows one.
+//! Limits a node's memory with a control group, where the machine allows it.
 //!
-//! The group is a child of this program's own. With version 2 that takes delegation; with version 1
-//! it takes the right to write. The limit counts the page cache too, which the kernel takes back.
+//! The group is a child of this program's group. Creating it needs delegation with cgroup v2, and
+//! write permission with v1. The limit includes the page cache, which the kernel reclaims.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// How a node's memory is limited.
-pub(crate) enum Limit {
-    /// By the kernel.
-    Group(Group),
-    /// Not at all: samples are compared with the cap, and the report says so.
+pub(crate) enum MemoryLimit {
+    /// The kernel enforces the limit.
+    Cgroup(Cgroup),
+    /// The limit is only compared with the samples.
     Measured,
 }
 
-/// A control group; removed with its last process.
-pub(crate) struct Group {
+/// A control group. Dropping it removes the group.
+pub(crate) struct Cgroup {
     directory: PathBuf,
     version: u8,
 }
 
-impl Limit {
-    /// Makes a group with this limit, or says that there is none.
+impl MemoryLimit {
+    /// Creates a control group with this limit, or falls back to [`Self::Measured`].
     pub(crate) fn new(name: &str, bytes: u64) -> Self {
         let name = format!("conclave-{}-{name}", std::process::id());
-        Group::make(&name, bytes).map_or(Self::Measured, Self::Group)
+        Cgroup::make(&name, bytes).map_or(Self::Measured, Self::Cgroup)
     }
 
-    /// In words, for the report.
+    /// A description for the report.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
-            Self::Group(group) if group.version == 2 => "cgroup v2, memory.max",
-            Self::Group(_) => "cgroup v1, memory.limit_in_bytes",
+            Self::Cgroup(group) if group.version == 2 => "cgroup v2, memory.max",
+            Self::Cgroup(_) => "cgroup v1, memory.limit_in_bytes",
             Self::Measured => "not enforced, only compared",
         }
     }
 
-    /// The file that a process writes its id to in order to be limited.
-    pub(crate) fn entrance(&self) -> Option<PathBuf> {
+    /// A process joins the group by writing its ID to this file.
+    pub(crate) fn procs_file(&self) -> Option<PathBuf> {
         match self {
-            Self::Group(group) => Some(group.directory.join("cgroup.procs")),
+            Self::Cgroup(group) => Some(group.directory.join("cgroup.procs")),
             Self::Measured => None,
         }
     }
 
-    /// How often the limit was met: pages had to be taken back for it.
+    /// How often the group reached its limit and pages were reclaimed.
     pub(crate) fn hits(&self) -> u64 {
-        let Self::Group(group) = self else { return 0 };
+        let Self::Cgroup(group) = self else { return 0 };
         let text = |file| fs::read_to_string(group.directory.join(file)).unwrap_or_default();
         let number = match group.version {
             1 => text("memory.failcnt").trim().parse().ok(),
@@ -59,7 +59,7 @@ impl Limit {
     }
 }
 
-impl Group {
+impl Cgroup {
     fn make(name: &str, bytes: u64) -> Option<Self> {
         let groups = fs::read_to_string("/proc/self/cgroup").ok()?;
         groups.lines().find_map(|line| {
@@ -80,17 +80,17 @@ impl Group {
     }
 }
 
-impl Drop for Group {
-    /// Where the run failed, its processes were killed a moment ago and may not be gone yet.
+impl Drop for Cgroup {
+    /// Retries, because processes that were just killed may still be in the group.
     fn drop(&mut self) {
         for _ in 0..REMOVE_TRIES_MAX {
             if fs::remove_dir(&self.directory).is_ok() {
                 return;
             }
-            std::thread::sleep(REMOVE_PAUSE);
+            std::thread::sleep(REMOVE_INTERVAL);
         }
     }
 }
 
 const REMOVE_TRIES_MAX: u32 = 100;
-const REMOVE_PAUSE: Duration = Duration::from_millis(20);
+const REMOVE_INTERVAL: Duration = Duration::from_millis(20);

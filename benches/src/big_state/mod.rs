@@ -1,14 +1,16 @@
-//! A big state, from outside: does a node's memory grow with what it keeps?
+//! Checks that a node's memory does not grow with the size of its state.
 //!
-//! Three real nodes, each under a memory limit, are filled; then one builds a snapshot, sends it to
-//! a node that lost everything, and the leader rebuilds its state machine from its own snapshot, all
-//! but the last while a steady stream of writes goes on. For each step the growth of resident
-//! memory is taken, and the longest time without an acknowledged write.
+//! Three nodes, each under a memory limit, are filled with secrets. Then come three steps:
 //!
-//! A step grows a node by what it has at most during the step above what it has without it. For one
-//! that runs, that is its median just before, under the same writes. For one that begins with the step
-//! (to install, to rebuild) there is no before, so it is what the same node has at rest: started a
-//! moment ago on the whole state, with nobody using it. What the writes take counts as growth then.
+//! 1. The leader builds a snapshot.
+//! 2. It sends the snapshot to a wiped node.
+//! 3. It rebuilds its own state machine from the snapshot.
+//!
+//! The first two run under a steady write load, and report the longest time without an acknowledged
+//! write. Every step reports memory growth: the peak resident memory during the step, minus a
+//! baseline. For a running node, the baseline is its median just before the step, under the same
+//! load. For a node that starts with the step, it is that node's idle memory, measured after a
+//! restart on the full state. The memory that the writes need then counts as growth.
 
 mod cluster;
 mod memory_limit;
@@ -25,11 +27,11 @@ use anyhow::Context;
 
 use crate::metrics::Metrics;
 use crate::runtime;
-use cluster::{Cluster, SnapshotRule};
-use report::{Bounds, Growth, Learner, Report};
+use cluster::Cluster;
+use report::{Growth, Learner, Limits, Report};
 use sampler::{NODES, Sampler};
 use snapshots::Snapshots;
-use writers::{SMALL_VALUE_BYTES, Steady};
+use writers::{SMALL_VALUE_BYTES, SteadyWrites};
 
 /// `conclave-benches big-state`
 #[derive(clap::Args)]
@@ -72,28 +74,28 @@ pub(crate) struct Arguments {
     directory: Option<PathBuf>,
 }
 
-/// Runs it all and prints the figures.
+/// Runs all steps and prints the report.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let temporary = tempfile::Builder::new().prefix("conclave-benches-").tempdir()?;
     let directory = arguments.directory.clone().unwrap_or_else(|| temporary.path().to_path_buf());
     let sampler = Sampler::start()?;
     sampler.phase("start");
-    let mut cluster = Cluster::make(directory, arguments.limit_mib << 20).await?;
+    let mut cluster = Cluster::create(&directory, arguments.limit_mib << 20)?;
     println!("  limit of {} MiB per node: {}", arguments.limit_mib, cluster.limit_kind());
     let outcome = Run { arguments: &arguments, sampler: &sampler }.steps(&mut cluster).await;
     sampler.write_csv(&arguments.csv)?;
     cluster.check_running()?;
     let report = outcome?;
     report.print();
-    println!("limits met (page cache included) by node: {:?}", cluster.limit_hits());
-    cluster.stop_all(&sampler).await?;
-    let violations = report.violations(&Bounds {
+    println!("times each node reached its limit (page cache included): {:?}", cluster.limit_hits());
+    cluster.stop_all(&sampler)?;
+    let violations = report.violations(&Limits {
         growth_mib: arguments.growth_mib,
         cap_mib: arguments.limit_mib as f64,
         pause: Duration::from_millis(arguments.pause_ms),
     });
     for violation in &violations {
-        println!("out of bounds: {violation}");
+        println!("limit exceeded: {violation}");
     }
     anyhow::ensure!(violations.is_empty() || !arguments.check, "limits were exceeded");
     Ok(())
@@ -104,8 +106,8 @@ struct Run<'a> {
     sampler: &'a Sampler,
 }
 
-/// A stretch of steady writes.
-struct Span {
+/// The start and end of a step.
+struct Period {
     from: Instant,
     to: Instant,
 }
@@ -113,15 +115,15 @@ struct Span {
 impl Run<'_> {
     async fn steps(&self, cluster: &mut Cluster) -> anyhow::Result<Report> {
         self.fill(cluster).await?;
-        let rest = self.rearrange(cluster).await?;
-        let client = cluster.patient_client(STEADY_CONNECTIONS).await?;
-        let steady = Steady::start(&client, self.arguments.rate);
-        let mut growths = Growths { rest, found: Vec::new() };
+        let idle_kib = self.restart_for_snapshot(cluster).await?;
+        let client = cluster.cluster_client().await?;
+        let steady = SteadyWrites::start(&client, self.arguments.rate);
+        let mut growths = Growths { idle_kib, steps: Vec::new() };
 
         self.sampler.phase("steady");
         let from = runtime::now();
         let built = self.build(cluster, &mut growths).await?;
-        let baseline = steady.between(from + SETTLE, built.from);
+        let baseline = steady.between(from + WARM_UP, built.from);
         let caught_up = self.reinstall(cluster, &mut growths).await?;
         let building = steady.between(built.from, built.to);
         let installing = steady.between(caught_up.from, caught_up.to);
@@ -137,7 +139,7 @@ impl Run<'_> {
         }
         Ok(Report {
             apply,
-            growths: growths.found,
+            growths: growths.steps,
             baseline,
             building,
             build: built.to - built.from,
@@ -150,13 +152,13 @@ impl Run<'_> {
         })
     }
 
-    /// Small values first: they make the entries that automatic snapshots count, and those are
-    /// cheap while the state is small.
+    /// Writes the small values first. They produce most log entries and so trigger automatic
+    /// snapshots, which are cheap while the state is small.
     async fn fill(&self, cluster: &mut Cluster) -> anyhow::Result<()> {
         cluster.start_all(self.sampler).await?;
-        let client = cluster.patient_client(FILL_CONNECTIONS).await?;
+        let client = cluster.cluster_client().await?;
         self.sampler.phase("values");
-        value_limit::round_trips(cluster).await?;
+        value_limit::check(cluster).await?;
         let bytes = self.arguments.mib << 20;
         let small = bytes * usize::from(self.arguments.small_percent) / 100;
         let value_bytes = usize::from(self.arguments.value_kib) << 10;
@@ -165,75 +167,75 @@ impl Run<'_> {
         self.sampler.phase("fill large");
         writers::fill(&client, "large", (bytes - small) / value_bytes, value_bytes).await?;
         self.sampler.phase("idle");
-        runtime::pause(IDLE).await;
+        runtime::sleep(IDLE).await;
         Ok(())
     }
 
-    /// Starts the nodes anew so that only the leader will build a snapshot, and only after the
-    /// baseline: three at once on one machine would measure the machine. Answers with what each has
-    /// at rest.
-    async fn rearrange(&self, cluster: &mut Cluster) -> anyhow::Result<[u64; NODES]> {
-        let applied = cluster.status(LEADER).await.context("a node is gone")?.applied_index;
+    /// Restarts the nodes so that only the leader will build a snapshot, and only after the
+    /// baseline period. Three concurrent snapshots would saturate the machine. Returns each node's
+    /// idle memory in KiB.
+    async fn restart_for_snapshot(&self, cluster: &mut Cluster) -> anyhow::Result<[u64; NODES]> {
+        let applied =
+            cluster.status(LEADER).await.context("the leader is unreachable")?.applied_index;
         self.sampler.phase("restart");
-        cluster.stop_all(self.sampler).await?;
-        let newest = Snapshots::of(cluster.data_dir(LEADER)).newest;
-        let soon = applied - newest + self.arguments.rate * self.arguments.baseline_seconds;
-        let rule = |entries| SnapshotRule { entries, keep: KEEP_ENTRIES };
+        cluster.stop_all(self.sampler)?;
+        let newest = Snapshots::of(&cluster.data_dir(LEADER)).newest;
+        let threshold = applied - newest + self.arguments.rate * self.arguments.baseline_seconds;
         for node in 0..NODES {
-            let entries = if node == LEADER { soon } else { NEVER };
-            cluster.set_snapshot_rule(node, rule(entries))?;
+            let entries = if node == LEADER { threshold } else { NEVER };
+            cluster.set_snapshot_entries(node, Some(entries))?;
         }
         cluster.start_all(self.sampler).await?;
-        cluster.make_leader(LEADER).await?;
+        cluster.transfer_leadership(LEADER).await?;
         let since = self.sampler.phase("at rest");
-        runtime::pause(REST).await;
+        runtime::sleep(IDLE_SAMPLING).await;
         Ok(std::array::from_fn(|node| median(self.sampler.resident(node, since))))
     }
 
     /// Waits for the leader's snapshot.
-    async fn build(&self, cluster: &mut Cluster, growths: &mut Growths) -> anyhow::Result<Span> {
-        let data = cluster.data_dir(LEADER).to_path_buf();
+    async fn build(&self, cluster: &mut Cluster, growths: &mut Growths) -> anyhow::Result<Period> {
+        let data = cluster.data_dir(LEADER);
         let before = Snapshots::of(&data).newest;
         let steady_since = self.sampler.elapsed();
-        runtime::until(STEP_MAX, "a snapshot to start", async || {
+        runtime::wait_until(STEP_MAX, "a snapshot to start", async || {
             cluster.check_running()?;
-            Ok(Snapshots::of(&data).draft)
+            Ok(Snapshots::of(&data).in_progress)
         })
         .await?;
-        let level = median(self.sampler.resident(LEADER, steady_since));
+        let baseline_kib = median(self.sampler.resident(LEADER, steady_since));
         let (at, from) = (self.sampler.phase("build"), runtime::now());
-        runtime::until(STEP_MAX, "a snapshot to finish", async || {
+        runtime::wait_until(STEP_MAX, "a snapshot to finish", async || {
             cluster.check_running()?;
             Ok(Snapshots::of(&data).newest > before)
         })
         .await?;
         let to = runtime::now();
-        // What is kept after the step counts too.
-        runtime::pause(AFTER).await;
+        // Memory that is retained after the step counts too.
+        runtime::sleep(AFTER_STEP).await;
         let samples = self.sampler.resident(LEADER, at);
-        growths.take("build a snapshot", cluster.name(LEADER), level, &samples);
-        Ok(Span { from, to })
+        growths.record("build a snapshot", cluster.name(LEADER), baseline_kib, &samples);
+        Ok(Period { from, to })
     }
 
-    /// A node loses everything and joins again: the leader sends its snapshot.
+    /// Wipes a node and lets it rejoin, so that the leader sends its snapshot.
     async fn reinstall(
         &self,
         cluster: &mut Cluster,
         growths: &mut Growths,
-    ) -> anyhow::Result<Span> {
+    ) -> anyhow::Result<Period> {
         let steady_since = self.sampler.phase("remove");
         let name = cluster.name(WIPED).to_owned();
-        // Of the leader only: the other does not yet know that it belongs to the cluster.
-        let client = cluster.client([cluster.api_addr(LEADER).to_owned()], 1).await?;
+        // Connects only to the leader, because the wiped node will not know that it is a member.
+        let client = cluster.node_client(LEADER).await?;
         client.operator().remove_member(&name).await?;
-        cluster.stop(WIPED, self.sampler).await?;
+        cluster.stop(WIPED, self.sampler)?;
         std::fs::remove_dir_all(cluster.data_dir(WIPED))?;
-        runtime::pause(AFTER).await;
-        let level = median(self.sampler.resident(LEADER, steady_since));
+        runtime::sleep(AFTER_STEP).await;
+        let baseline_kib = median(self.sampler.resident(LEADER, steady_since));
 
         let (at, from) = (self.sampler.phase("install"), runtime::now());
         cluster.start(WIPED, self.sampler)?;
-        runtime::until(CATCH_UP_MAX, "a learner to catch up", async || {
+        runtime::wait_until(CATCH_UP_MAX, "a learner to catch up", async || {
             cluster.check_running()?;
             let Some(leader) = cluster.status(LEADER).await else { return Ok(false) };
             let Some(status) = cluster.status(WIPED).await else { return Ok(false) };
@@ -244,83 +246,85 @@ impl Run<'_> {
         .await?;
         let to = runtime::now();
         self.sampler.phase("caught up");
-        runtime::pause(AFTER).await;
+        runtime::sleep(AFTER_STEP).await;
         let sender = self.sampler.resident(LEADER, at);
-        growths.take("send a snapshot", cluster.name(LEADER), level, &sender);
+        growths.record("send a snapshot", cluster.name(LEADER), baseline_kib, &sender);
         let receiver = self.sampler.resident(WIPED, at);
-        growths.take("receive and install it", &name, growths.rest[WIPED], &receiver);
-        Ok(Span { from, to })
+        growths.record("receive and install it", &name, growths.idle_kib[WIPED], &receiver);
+        Ok(Period { from, to })
     }
 
-    /// A node loses its state machine only.
+    /// Deletes the leader's state machine, and times its rebuild from the snapshot and the log.
     async fn rebuild(
         &self,
         cluster: &mut Cluster,
         growths: &mut Growths,
     ) -> anyhow::Result<Duration> {
-        let target = cluster.status(LEADER).await.context("the leader is gone")?.applied_index;
-        cluster.stop(LEADER, self.sampler).await?;
+        let target =
+            cluster.status(LEADER).await.context("the leader is unreachable")?.applied_index;
+        cluster.stop(LEADER, self.sampler)?;
         std::fs::remove_dir_all(cluster.data_dir(LEADER).join("state"))?;
         let (at, from) = (self.sampler.phase("rebuild"), runtime::now());
         cluster.start(LEADER, self.sampler)?;
-        runtime::until(STEP_MAX, "a state rebuild", async || {
+        runtime::wait_until(STEP_MAX, "a state rebuild", async || {
             cluster.check_running()?;
             let status = cluster.status(LEADER).await;
             Ok(status.is_some_and(|s| !s.sealed && s.applied_index >= target))
         })
         .await?;
-        let took = from.elapsed();
+        let elapsed = from.elapsed();
         self.sampler.phase("rebuilt");
-        runtime::pause(AFTER).await;
+        runtime::sleep(AFTER_STEP).await;
         let samples = self.sampler.resident(LEADER, at);
-        growths.take("rebuild the state", cluster.name(LEADER), growths.rest[LEADER], &samples);
-        Ok(took)
+        let baseline_kib = growths.idle_kib[LEADER];
+        growths.record("rebuild the state", cluster.name(LEADER), baseline_kib, &samples);
+        Ok(elapsed)
     }
 
-    /// A node loses everything and joins again while writes go on at the full rate and snapshots
-    /// come, and cut the log, when they do in a user's cluster.
+    /// Repeats [`Self::reinstall`] under the full write load, with the default settings for
+    /// snapshots and log truncation.
     async fn catch_up(
         &self,
         cluster: &mut Cluster,
         growths: &mut Growths,
     ) -> anyhow::Result<Learner> {
         self.sampler.phase("defaults");
-        cluster.stop_all(self.sampler).await?;
+        cluster.stop_all(self.sampler)?;
         for node in 0..NODES {
-            cluster.unset_snapshot_rule(node)?;
+            cluster.set_snapshot_entries(node, None)?;
         }
         cluster.start_all(self.sampler).await?;
-        cluster.make_leader(LEADER).await?;
-        let client = cluster.patient_client(STEADY_CONNECTIONS).await?;
-        let steady = Steady::start(&client, self.arguments.rate);
-        runtime::pause(SETTLE).await;
-        let span = self.reinstall(cluster, growths).await?;
-        let service = steady.between(span.from, span.to);
+        cluster.transfer_leadership(LEADER).await?;
+        let client = cluster.cluster_client().await?;
+        let steady = SteadyWrites::start(&client, self.arguments.rate);
+        runtime::sleep(WARM_UP).await;
+        let period = self.reinstall(cluster, growths).await?;
+        let writes = steady.between(period.from, period.to);
         let (errors, skipped) = steady.stop().await?;
-        Ok(Learner { catch_up: span.to - span.from, service, errors, skipped })
+        Ok(Learner { catch_up: period.to - period.from, writes, errors, skipped })
     }
 }
 
-/// The longest that an entry has taken to be applied since their start, on the nodes that serve all the while.
+/// The longest time to apply one entry since start-up, on the nodes that are not wiped.
 async fn slowest_apply(cluster: &Cluster) -> anyhow::Result<Duration> {
     let mut slowest = Duration::ZERO;
     for node in (0..NODES).filter(|node| *node != WIPED) {
-        let client = cluster.client([cluster.api_addr(node).to_owned()], 1).await?;
+        let client = cluster.node_client(node).await?;
         let seconds = Metrics::of(&client).await?.sum("conclave_raft_apply_seconds_max");
         slowest = slowest.max(Duration::from_secs_f64(seconds.context("no entry was timed")?));
     }
     Ok(slowest)
 }
 
-/// What the steps took, and what every node has at rest, in KiB.
+/// The memory growth of the steps so far, and each node's idle memory in KiB.
 struct Growths {
-    rest: [u64; NODES],
-    found: Vec<Growth>,
+    idle_kib: [u64; NODES],
+    steps: Vec<Growth>,
 }
 
 impl Growths {
-    fn take(&mut self, step: &'static str, node: &str, level_kib: u64, samples: &[u64]) {
-        self.found.push(Growth::over(step, node, level_kib, samples));
+    fn record(&mut self, step: &'static str, node: &str, baseline_kib: u64, samples: &[u64]) {
+        self.steps.push(Growth::over(step, node, baseline_kib, samples));
     }
 }
 
@@ -329,19 +333,16 @@ fn median(mut samples: Vec<u64>) -> u64 {
     samples.get(samples.len() / 2).copied().unwrap_or(0)
 }
 
-/// Builds and sends the snapshot, and is rebuilt at the end.
+/// The node that builds and sends the snapshot, and then rebuilds its state.
 const LEADER: usize = 0;
-/// Loses its data.
+/// The node whose data is deleted.
 const WIPED: usize = NODES - 1;
-/// Entries behind a snapshot that the leader keeps, as by default.
-const KEEP_ENTRIES: u64 = 10_000;
+/// A snapshot threshold that no run reaches.
 const NEVER: u64 = 100_000_000;
-const FILL_CONNECTIONS: usize = 4;
-const STEADY_CONNECTIONS: usize = 4;
-/// The first of a baseline: connections open, caches fill.
-const SETTLE: Duration = Duration::from_secs(2);
+/// Excluded from the start of a baseline, while connections open and caches fill.
+const WARM_UP: Duration = Duration::from_secs(2);
 const IDLE: Duration = Duration::from_secs(3);
-const REST: Duration = Duration::from_secs(5);
-const AFTER: Duration = Duration::from_secs(2);
+const IDLE_SAMPLING: Duration = Duration::from_secs(5);
+const AFTER_STEP: Duration = Duration::from_secs(2);
 const STEP_MAX: Duration = Duration::from_secs(300);
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);

@@ -1,20 +1,20 @@
-//! What a run found, and whether it is within the limits.
+//! The results of a run, and their check against the limits.
 
 use std::time::Duration;
 
-use super::writers::Service;
+use super::writers::WriteStats;
 
 /// Growth of a node's resident memory over a step, in MiB.
 pub(crate) struct Growth {
     pub(crate) step: &'static str,
     pub(crate) node: String,
-    /// Without the step.
+    /// The baseline.
     pub(crate) from_mib: f64,
     pub(crate) peak_mib: f64,
 }
 
 impl Growth {
-    /// Of samples in KiB, against a level in KiB.
+    /// Compares the peak of `samples`, in KiB, with the baseline `from_kib`.
     pub(crate) fn over(step: &'static str, node: &str, from_kib: u64, samples: &[u64]) -> Self {
         let peak = samples.iter().copied().max().unwrap_or(from_kib);
         let mib = |kib: u64| kib as f64 / 1024.0;
@@ -29,20 +29,19 @@ impl Growth {
 /// A learner that caught up under the default snapshot settings.
 pub(crate) struct Learner {
     pub(crate) catch_up: Duration,
-    pub(crate) service: Service,
+    pub(crate) writes: WriteStats,
     pub(crate) errors: u64,
     pub(crate) skipped: u64,
 }
 
-/// Everything that is reported.
 pub(crate) struct Report {
-    /// The longest that one entry took to be applied.
+    /// The longest time to apply one entry.
     pub(crate) apply: Duration,
     pub(crate) growths: Vec<Growth>,
-    pub(crate) baseline: Service,
-    pub(crate) building: Service,
+    pub(crate) baseline: WriteStats,
+    pub(crate) building: WriteStats,
     pub(crate) build: Duration,
-    pub(crate) installing: Service,
+    pub(crate) installing: WriteStats,
     pub(crate) catch_up: Duration,
     pub(crate) rebuild: Duration,
     pub(crate) learner: Option<Learner>,
@@ -50,31 +49,30 @@ pub(crate) struct Report {
     pub(crate) skipped: u64,
 }
 
-/// What a run must keep to.
-pub(crate) struct Bounds {
+/// The limits that `--check` enforces.
+pub(crate) struct Limits {
     pub(crate) growth_mib: f64,
     pub(crate) cap_mib: f64,
-    /// Of an apply; and of writes, above their longest without a snapshot.
+    /// Limits the time to apply an entry, and how far a write gap may exceed the baseline's
+    /// longest.
     pub(crate) pause: Duration,
 }
 
 impl Report {
     pub(crate) fn print(&self) {
-        println!(
-            "\n| step | node | MiB without it | MiB at most | growth |\n|---|---|---|---|---|"
-        );
+        println!("\n| step | node | baseline MiB | peak MiB | growth |\n|---|---|---|---|---|");
         for growth in &self.growths {
             let Growth { step, node, from_mib, peak_mib } = growth;
             println!("| {step} | {node} | {from_mib:.0} | {peak_mib:.0} | {:.0} |", growth.mib());
         }
         println!(
-            "\n| while | writes/s | longest gap ms | after s | p99 ms |\n|---|---|---|---|---|"
+            "\n| during | writes/s | longest gap ms | gap ended at s | p99 ms |\n|---|---|---|---|---|"
         );
-        row("nothing else", &self.baseline);
-        row("the leader builds a snapshot", &self.building);
-        row("a node is sent one, installs it and catches up", &self.installing);
+        row("the baseline", &self.baseline);
+        row("the snapshot build", &self.building);
+        row("snapshot transfer, installation and catch-up", &self.installing);
         if let Some(learner) = &self.learner {
-            row("the same, default snapshot settings", &learner.service);
+            row("the same, default snapshot settings", &learner.writes);
         }
         println!(
             "\nbuilt in {:.1} s, caught up after {:.1} s, rebuilt in {:.1} s; {} writes failed, {} \
@@ -95,46 +93,46 @@ impl Report {
         }
     }
 
-    /// What is out of bounds, in words.
-    pub(crate) fn violations(&self, bounds: &Bounds) -> Vec<String> {
-        let mut found = Vec::new();
+    /// Describes each exceeded limit.
+    pub(crate) fn violations(&self, limits: &Limits) -> Vec<String> {
+        let mut violations = Vec::new();
         for growth in &self.growths {
             let Growth { step, node, peak_mib, .. } = growth;
-            if growth.mib() > bounds.growth_mib {
-                found.push(format!("{node} grew by {:.0} MiB during: {step}", growth.mib()));
+            if growth.mib() > limits.growth_mib {
+                violations.push(format!("{node} grew by {:.0} MiB during: {step}", growth.mib()));
             }
-            if *peak_mib > bounds.cap_mib {
-                found.push(format!("{node} took {peak_mib:.0} MiB during: {step}"));
-            }
-        }
-        let learner =
-            self.learner.as_ref().map(|learner| ("a learner caught up", &learner.service));
-        let spans = [("a snapshot was built", &self.building), ("one was sent", &self.installing)];
-        for (what, service) in spans.into_iter().chain(learner) {
-            let pause = service.gap.saturating_sub(self.baseline.gap);
-            if pause > bounds.pause {
-                found.push(format!("writes paused {pause:?} longer while {what}"));
+            if *peak_mib > limits.cap_mib {
+                violations.push(format!("{node} used {peak_mib:.0} MiB during: {step}"));
             }
         }
-        if self.apply > bounds.pause {
-            found.push(format!("an entry took {:.0?} to be applied", self.apply));
+        let learner = self.learner.as_ref().map(|learner| ("a learner caught up", &learner.writes));
+        let spans =
+            [("a snapshot was built", &self.building), ("a snapshot was sent", &self.installing)];
+        for (what, writes) in spans.into_iter().chain(learner) {
+            let pause = writes.gap.saturating_sub(self.baseline.gap);
+            if pause > limits.pause {
+                violations.push(format!("writes paused {pause:?} longer while {what}"));
+            }
+        }
+        if self.apply > limits.pause {
+            violations.push(format!("an entry took {:.0?} to be applied", self.apply));
         }
         let errors = self.errors + self.learner.as_ref().map_or(0, |learner| learner.errors);
         if errors > 0 {
-            found.push(format!("{errors} writes failed"));
+            violations.push(format!("{errors} writes failed"));
         }
-        found
+        violations
     }
 }
 
-fn row(what: &str, service: &Service) {
-    let ms = |span: Duration| span.as_secs_f64() * 1e3;
+fn row(what: &str, writes: &WriteStats) {
+    let ms = |duration: Duration| duration.as_secs_f64() * 1e3;
     println!(
         "| {what} | {:.0} | {:.0} | {:.1} | {:.0} |",
-        service.per_second,
-        ms(service.gap),
-        service.gap_end.as_secs_f64(),
-        ms(service.latency_p99)
+        writes.per_second,
+        ms(writes.gap),
+        writes.gap_end.as_secs_f64(),
+        ms(writes.latency_p99)
     );
 }
 
@@ -143,26 +141,26 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_out_of_bounds_is_told() {
-        let bounds =
-            Bounds { growth_mib: 128.0, cap_mib: 512.0, pause: Duration::from_millis(100) };
+    fn each_exceeded_limit_is_reported() {
+        let limits =
+            Limits { growth_mib: 128.0, cap_mib: 512.0, pause: Duration::from_millis(100) };
         let mut report = Report {
             apply: Duration::ZERO,
             growths: vec![Growth::over("build", "node-1", 102_400, &[110_000, 220_000])],
-            baseline: Service::default(),
-            building: Service { gap: Duration::from_millis(90), ..Service::default() },
+            baseline: WriteStats::default(),
+            building: WriteStats { gap: Duration::from_millis(90), ..WriteStats::default() },
             build: Duration::ZERO,
-            installing: Service::default(),
+            installing: WriteStats::default(),
             catch_up: Duration::ZERO,
             rebuild: Duration::ZERO,
             learner: None,
             errors: 0,
             skipped: 0,
         };
-        assert_eq!(report.violations(&bounds), Vec::<String>::new());
+        assert_eq!(report.violations(&limits), Vec::<String>::new());
         report.growths.push(Growth::over("build", "node-2", 0, &[132_000]));
         report.building.gap = Duration::from_millis(110);
         report.apply = Duration::from_millis(110);
-        assert_eq!(report.violations(&bounds).len(), 3);
+        assert_eq!(report.violations(&limits).len(), 3);
     }
 }

@@ -1,6 +1,6 @@
-//! Resident memory of the nodes over time.
+//! Samples the nodes' resident memory.
 //!
-//! A thread reads `/proc` ten times a second. The page cache is no part of it.
+//! A thread reads `/proc` ten times a second. The samples exclude the page cache.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -12,10 +12,9 @@ use std::time::{Duration, Instant};
 use crate::procfs::field_kib;
 use crate::runtime::now;
 
-/// Nodes in a cluster here.
 pub(crate) const NODES: usize = 3;
 
-/// One look at one process.
+/// One node's memory at one moment.
 #[derive(Clone)]
 pub(crate) struct Sample {
     pub(crate) at: Duration,
@@ -26,16 +25,16 @@ pub(crate) struct Sample {
     pub(crate) peak_kib: u64,
 }
 
-/// The running thread and what it wrote down.
+/// The sampling thread and its samples.
 pub(crate) struct Sampler {
     shared: Arc<Shared>,
     thread: Option<JoinHandle<()>>,
 }
 
 struct Shared {
-    begun: Instant,
-    ended: AtomicBool,
-    /// Process ids by node; 0 while it does not run.
+    started: Instant,
+    stopped: AtomicBool,
+    /// Each node's process ID; 0 while it is stopped.
     pids: [AtomicU32; NODES],
     state: Mutex<State>,
 }
@@ -49,36 +48,36 @@ struct State {
 impl Sampler {
     pub(crate) fn start() -> anyhow::Result<Self> {
         let shared = Arc::new(Shared {
-            begun: now(),
-            ended: AtomicBool::new(false),
+            started: now(),
+            stopped: AtomicBool::new(false),
             pids: Default::default(),
             state: Mutex::default(),
         });
         let owned = Arc::clone(&shared);
         let thread = std::thread::Builder::new().name("sampler".into()).spawn(move || {
-            while !owned.ended.load(Ordering::Acquire) {
-                owned.look();
+            while !owned.stopped.load(Ordering::Acquire) {
+                owned.sample();
                 std::thread::sleep(INTERVAL);
             }
         })?;
         Ok(Self { shared, thread: Some(thread) })
     }
 
-    /// From here on this is the process of node `node`; 0 for none.
+    /// Sets the process to sample for `node`; 0 for none.
     pub(crate) fn watch(&self, node: usize, pid: u32) {
         self.shared.pids[node].store(pid, Ordering::Release);
     }
 
-    /// Marks what follows. Returns the time of the mark.
+    /// Starts a new phase, and returns the time since the first sample.
     pub(crate) fn phase(&self, name: &'static str) -> Duration {
         println!("  {:>6.1} s  {name}", self.elapsed().as_secs_f64());
         self.shared.state().phase = name;
         self.elapsed()
     }
 
-    /// Since the first sample.
+    /// The time since the first sample.
     pub(crate) fn elapsed(&self) -> Duration {
-        self.shared.begun.elapsed()
+        self.shared.started.elapsed()
     }
 
     /// The resident memory of a node from `from` to now, in KiB.
@@ -109,7 +108,7 @@ impl Sampler {
 
 impl Drop for Sampler {
     fn drop(&mut self) {
-        self.shared.ended.store(true, Ordering::Release);
+        self.shared.stopped.store(true, Ordering::Release);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -121,14 +120,14 @@ impl Shared {
         self.state.lock().expect("nothing panics while it samples")
     }
 
-    fn look(&self) {
-        let at = self.begun.elapsed();
+    fn sample(&self) {
+        let at = self.started.elapsed();
         for (node, pid) in self.pids.iter().enumerate() {
             let pid = pid.load(Ordering::Acquire);
             let Ok(status) = std::fs::read_to_string(format!("/proc/{pid}/status")) else {
                 continue;
             };
-            // A process that is just ending has no memory lines.
+            // An exiting process has no memory fields.
             let Some(anonymous_kib) = field_kib(&status, "RssAnon:") else { continue };
             let mut state = self.state();
             let sample = Sample {

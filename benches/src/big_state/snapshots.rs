@@ -1,26 +1,25 @@
-//! What a node's snapshot folder shows from outside: whether one is being written, and up to which
-//! entry the newest reaches.
+//! Follows a node's snapshots by listing its `snapshots` directory.
 
 use std::path::Path;
 
-/// A folder `snapshots`, looked at once.
+/// The content of that directory at one moment.
 #[derive(Default)]
 pub(crate) struct Snapshots {
-    /// One is being written.
-    pub(crate) draft: bool,
-    /// The entry that the newest ends with; 0 where there is none.
+    /// A snapshot is being written.
+    pub(crate) in_progress: bool,
+    /// The last log index of the newest snapshot; 0 if there is none.
     pub(crate) newest: u64,
 }
 
 impl Snapshots {
-    /// Of this data directory.
+    /// Lists the snapshots in the data directory `data`.
     pub(crate) fn of(data: &Path) -> Self {
         let mut found = Self::default();
         let Ok(files) = std::fs::read_dir(data.join("snapshots")) else { return found };
         for file in files.flatten() {
             let name = file.file_name();
             let name = name.to_string_lossy();
-            found.draft |= name.ends_with(".tmp");
+            found.in_progress |= name.ends_with(".tmp");
             if let Some(index) = parse(&name) {
                 found.newest = found.newest.max(index);
             }
@@ -39,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_understood() {
+    fn the_newest_and_an_unfinished_snapshot_are_detected() {
         let data = tempfile::tempdir().expect("a folder");
         assert_eq!(Snapshots::of(data.path()).newest, 0);
         let folder = data.path().join("snapshots");
@@ -48,7 +47,7 @@ mod tests {
             std::fs::write(folder.join(name), "").expect("written");
         }
         let found = Snapshots::of(data.path());
-        assert!(found.draft);
+        assert!(found.in_progress);
         assert_eq!(found.newest, 42);
     }
 }

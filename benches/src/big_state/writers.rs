@@ -1,4 +1,4 @@
-//! Those who write: one that fills, one that keeps a steady rate.
+//! The write loads: the initial fill, and a steady background rate.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use crate::runtime;
 
-/// Writes `count` secrets of `value_bytes` below `folder`, many at a time.
+/// Writes `count` secrets of `value_bytes` below `folder`, concurrently.
 pub(crate) async fn fill(
     client: &Client,
     folder: &'static str,
@@ -24,13 +24,13 @@ pub(crate) async fn fill(
     let tasks: Vec<_> = (0..clients)
         .map(|_| {
             let (kv, next, value) = (client.kv("secret"), next.clone(), value.clone());
-            runtime::task(async move {
+            runtime::spawn(async move {
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
                     if number >= count as u64 {
                         return Ok::<_, conclave_sdk::Error>(());
                     }
-                    // Folders of a thousand, as people have them.
+                    // A thousand secrets per folder, as in a realistic layout.
                     let path = format!("{folder}/{}/{number}", number / 1_000);
                     kv.put(&path, value.clone().into_bytes(), None).await?;
                 }
@@ -43,18 +43,18 @@ pub(crate) async fn fill(
     Ok(())
 }
 
-/// An open loop: so many writes a second, whether or not the earlier ones were answered.
-pub(crate) struct Steady {
+/// An open-loop load: it sends writes at a fixed rate without waiting for responses.
+pub(crate) struct SteadyWrites {
     log: Arc<Log>,
     task: JoinHandle<()>,
 }
 
 #[derive(Default)]
 struct Log {
-    ended: AtomicBool,
+    stopped: AtomicBool,
     acknowledged: Mutex<Vec<Acknowledged>>,
     errors: AtomicU64,
-    /// Not sent, because too many were under way.
+    /// Writes that were not sent, because too many were in flight.
     skipped: AtomicU64,
 }
 
@@ -64,45 +64,45 @@ struct Acknowledged {
     latency: Duration,
 }
 
-/// What the writers saw over a span.
+/// The writes of one period.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Service {
+pub(crate) struct WriteStats {
     /// The longest time without an acknowledged write.
     pub(crate) gap: Duration,
-    /// When that ended, after the span began.
+    /// When that gap ended, from the start of the period.
     pub(crate) gap_end: Duration,
     pub(crate) latency_p99: Duration,
     pub(crate) per_second: f64,
 }
 
-impl Steady {
+impl SteadyWrites {
     pub(crate) fn start(client: &Client, per_second: u64) -> Self {
         let log = Arc::new(Log::default());
-        let task = runtime::task(drive(client.clone(), per_second, log.clone()));
+        let task = runtime::spawn(drive(client.clone(), per_second, log.clone()));
         Self { log, task }
     }
 
-    /// What was seen between two moments.
-    pub(crate) fn between(&self, from: Instant, to: Instant) -> Service {
-        let mut seen: Vec<_> = self.log.acknowledged.lock().expect("no panic").clone();
-        seen.retain(|one| one.at >= from && one.at <= to);
-        seen.sort_by_key(|one| one.at);
+    /// The statistics of the writes that were acknowledged between two instants.
+    pub(crate) fn between(&self, from: Instant, to: Instant) -> WriteStats {
+        let mut writes: Vec<_> = self.log.acknowledged.lock().expect("no panic").clone();
+        writes.retain(|write| write.at >= from && write.at <= to);
+        writes.sort_by_key(|write| write.at);
         let mut last = from;
         let (mut gap, mut gap_end) = (Duration::ZERO, Duration::ZERO);
-        for at in seen.iter().map(|one| one.at).chain([to]) {
+        for at in writes.iter().map(|write| write.at).chain([to]) {
             (gap, gap_end) = (gap, gap_end).max((at - last, at - from));
             last = at;
         }
-        let mut latencies: Vec<_> = seen.iter().map(|one| one.latency).collect();
+        let mut latencies: Vec<_> = writes.iter().map(|write| write.latency).collect();
         latencies.sort();
         let latency_p99 = latencies.get(latencies.len() * 99 / 100).copied().unwrap_or_default();
-        let per_second = seen.len() as f64 / (to - from).as_secs_f64();
-        Service { gap, gap_end, latency_p99, per_second }
+        let per_second = writes.len() as f64 / (to - from).as_secs_f64();
+        WriteStats { gap, gap_end, latency_p99, per_second }
     }
 
-    /// Ends the loop. Returns how many failed, and how many were not even sent.
+    /// Stops the load. Returns the numbers of failed and of skipped writes.
     pub(crate) async fn stop(self) -> anyhow::Result<(u64, u64)> {
-        self.log.ended.store(true, Ordering::Release);
+        self.log.stopped.store(true, Ordering::Release);
         self.task.await?;
         let of = |count: &AtomicU64| count.load(Ordering::Relaxed);
         Ok((of(&self.log.errors), of(&self.log.skipped)))
@@ -110,25 +110,25 @@ impl Steady {
 }
 
 async fn drive(client: Client, per_second: u64, log: Arc<Log>) {
-    let under_way = Arc::new(Semaphore::new(UNDER_WAY_MAX));
+    let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
     let value = json!({"v": "y".repeat(SMALL_VALUE_BYTES)}).to_string();
-    let begun = runtime::now();
+    let started = runtime::now();
     let mut sent = 0;
-    while !log.ended.load(Ordering::Acquire) {
-        let due = (begun.elapsed().as_secs_f64() * per_second as f64) as u64;
+    while !log.stopped.load(Ordering::Acquire) {
+        let due = (started.elapsed().as_secs_f64() * per_second as f64) as u64;
         for number in sent..due {
-            let Ok(permit) = under_way.clone().try_acquire_owned() else {
+            let Ok(permit) = in_flight.clone().try_acquire_owned() else {
                 log.skipped.fetch_add(1, Ordering::Relaxed);
                 continue;
             };
             let (kv, log, value) = (client.kv("secret"), log.clone(), value.clone());
-            drop(runtime::task(async move {
+            drop(runtime::spawn(async move {
                 let sent = runtime::now();
                 let path = format!("steady/{}", number % STEADY_KEYS);
                 match kv.put(&path, value.into_bytes(), None).await {
                     Ok(_) => {
-                        let one = Acknowledged { at: runtime::now(), latency: sent.elapsed() };
-                        log.acknowledged.lock().expect("no panic").push(one);
+                        let write = Acknowledged { at: runtime::now(), latency: sent.elapsed() };
+                        log.acknowledged.lock().expect("no panic").push(write);
                     }
                     Err(_) => {
                         log.errors.fetch_add(1, Ordering::Relaxed);
@@ -138,16 +138,16 @@ async fn drive(client: Client, per_second: u64, log: Arc<Log>) {
             }));
         }
         sent = due;
-        runtime::pause(TICK).await;
+        runtime::sleep(TICK).await;
     }
-    let _all = under_way.acquire_many(UNDER_WAY_MAX as u32).await;
+    let _all = in_flight.acquire_many(IN_FLIGHT_MAX as u32).await;
 }
 
-/// Of the many small secrets, and of what the steady writers write.
+/// The value size of the small secrets and of the steady writes.
 pub(crate) const SMALL_VALUE_BYTES: usize = 300;
 const LARGE_BYTES: usize = 16 << 10;
 const FILL_LARGE: usize = 16;
 const FILL_SMALL: usize = 64;
 const STEADY_KEYS: u64 = 100_000;
-const UNDER_WAY_MAX: usize = 4_096;
+const IN_FLIGHT_MAX: usize = 4_096;
 const TICK: Duration = Duration::from_millis(2);

@@ -1,17 +1,18 @@
-//! What etcd has of a service token with a policy of 20 rules: a user whose role has 20 permissions.
+//! etcd's equivalent of a service token with a 20-rule policy: a user whose role has 20
+//! permissions.
 
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 
 use super::{Empty, PUT, Put, call};
 
-/// Makes the user, and has etcd serve nobody without a token.
-pub(super) async fn require(channel: &Channel) -> anyhow::Result<()> {
-    // etcd wants a user `root` with the role of that name.
+/// Creates the user and enables authentication.
+pub(super) async fn enable(channel: &Channel) -> anyhow::Result<()> {
+    // etcd requires a user `root` with the role `root`.
     for name in ["root", USER] {
-        let Empty {} = call(channel, None, USER_ADD, Named::new(name, PASSWORD)).await?;
-        let Empty {} = call(channel, None, ROLE_ADD, Named::new(name, "")).await?;
-        let Empty {} = call(channel, None, USER_GRANT_ROLE, Named::new(name, name)).await?;
+        let Empty {} = call(channel, None, USER_ADD, NamePair::new(name, PASSWORD)).await?;
+        let Empty {} = call(channel, None, ROLE_ADD, NamePair::new(name, "")).await?;
+        let Empty {} = call(channel, None, USER_GRANT_ROLE, NamePair::new(name, name)).await?;
     }
     let others = (1..20).map(|number| (READ, format!("team-{number}")));
     for (kind, directory) in others.chain([(READ_WRITE, "bench".to_owned())]) {
@@ -27,24 +28,25 @@ pub(super) async fn require(channel: &Channel) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A token of the user. It ends five minutes after its last use.
+/// Returns a token of the user. It expires five minutes after its last use.
 pub(super) async fn log_in(channel: &Channel) -> anyhow::Result<AsciiMetadataValue> {
-    let LoggedIn { token } = call(channel, None, AUTHENTICATE, Named::new(USER, PASSWORD)).await?;
+    let AuthenticateResponse { token } =
+        call(channel, None, AUTHENTICATE, NamePair::new(USER, PASSWORD)).await?;
     Ok(token.parse()?)
 }
 
-/// A user with a password or a role, or a role alone.
+/// A request with a user and a password, a user and a role, or only a role.
 #[derive(Clone, PartialEq, prost::Message)]
-struct Named {
+struct NamePair {
     #[prost(string, tag = "1")]
     name: String,
     #[prost(string, tag = "2")]
-    with: String,
+    second: String,
 }
 
-impl Named {
-    fn new(name: &str, with: &str) -> Self {
-        Self { name: name.to_owned(), with: with.to_owned() }
+impl NamePair {
+    fn new(name: &str, second: &str) -> Self {
+        Self { name: name.to_owned(), second: second.to_owned() }
     }
 }
 
@@ -56,7 +58,7 @@ struct Grant {
     permission: Option<Permission>,
 }
 
-/// For the keys from `from` to before `to`.
+/// Covers the keys in `from..to`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Permission {
     #[prost(int32, tag = "1")]
@@ -68,7 +70,7 @@ struct Permission {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct LoggedIn {
+struct AuthenticateResponse {
     #[prost(string, tag = "2")]
     token: String,
 }

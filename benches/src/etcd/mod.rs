@@ -1,27 +1,27 @@
-//! Debian's etcd beside us in the same run: three members, TLS on clients and peers, the same
-//! client library (tonic), the same number of clients a connection.
+//! An etcd cluster to compare with: three members, with TLS for clients and peers. Its load uses
+//! the same gRPC library (tonic) and the same number of clients per connection as Conclave's.
 
 mod auth;
 mod watch;
 
-use std::process::Stdio;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Context;
+use conclave_testkit::Node;
 use prost::bytes::Bytes;
-use tokio::process::{Child, Command};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic_prost::ProstCodec;
 
-use crate::failover::Mortal;
-use crate::load::{self, FILLERS, Figures, Pace, Work};
-use crate::runtime::{until, within};
-use crate::tls_files::{TlsFiles, free_ports};
+use crate::failover::Killable;
+use crate::load::{self, FILL_CLIENTS, Measurement, Mode, Worker};
+use crate::runtime::{timeout, wait_until};
+use crate::tls_files::TlsFiles;
 
-/// What the clients do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Operation {
     /// Durable writes to the leader.
@@ -30,59 +30,57 @@ pub(crate) enum Operation {
     Get,
 }
 
-/// Three members and their files.
+/// Three members and their files. Dropping it kills them.
 pub(crate) struct Etcd {
-    members: Vec<Child>,
-    /// For clients, and for peers.
-    urls: [Vec<String>; 2],
+    /// Only for their ports and processes: etcd takes flags instead of a configuration file.
+    members: Vec<Node>,
     files: TlsFiles,
     leader: usize,
-    /// Whether it serves only who has logged in.
+    /// Whether requests need a token.
     has_auth: bool,
-    directory: tempfile::TempDir,
+    _directory: tempfile::TempDir,
 }
 
 impl Etcd {
-    /// Starts them on free ports; an error that says what to install where `etcd` is not there.
+    /// Starts the `etcd` on `PATH`, and waits for a leader.
     pub(crate) async fn start() -> anyhow::Result<Self> {
         let directory = tempfile::tempdir()?;
         let files = TlsFiles::make(directory.path())?;
-        let ports = free_ports(2 * MEMBERS)?;
-        let urls = [&ports[..MEMBERS], &ports[MEMBERS..]]
-            .map(|ports| ports.iter().map(|port| format!("https://127.0.0.1:{port}")).collect());
-        let mut etcd =
-            Self { members: Vec::new(), urls, files, leader: 0, has_auth: false, directory };
-        for number in 0..MEMBERS {
-            etcd.members.push(etcd.spawn(number)?);
-        }
-        etcd.leader = etcd.leader().await?;
+        let member = |number| {
+            let name = format!("m{number}");
+            Node::new(Path::new("etcd"), &directory.path().join(&name), &name)
+        };
+        let members = (0..MEMBERS).map(member).collect::<Result<_, _>>()?;
+        let mut etcd = Self { members, files, leader: 0, has_auth: false, _directory: directory };
+        (0..MEMBERS).try_for_each(|member| etcd.spawn(member))?;
+        etcd.leader = etcd.find_leader().await?;
         Ok(etcd)
     }
 
-    /// From now on its clients bring a token, as ours do, of a user with 20 permissions.
+    /// Requires a token from now on, as Conclave does. The clients log in as a user with 20
+    /// permissions.
     pub(crate) async fn enable_auth(&mut self) -> anyhow::Result<()> {
-        auth::require(&self.channel(self.leader).await?).await?;
+        auth::enable(&self.channel(self.leader).await?).await?;
         self.has_auth = true;
         Ok(())
     }
 
-    /// What tables call it.
+    /// Its label in tables.
     pub(crate) fn name(&self) -> &'static str {
         if self.has_auth { "etcd with auth" } else { "etcd" }
     }
 
-    fn spawn(&self, number: usize) -> anyhow::Result<Child> {
-        let place = self.directory.path().join(format!("m{number}"));
-        let [client, peer] = self.urls.each_ref().map(|urls| &urls[number]);
-        let cluster = self.urls[1].iter().enumerate().map(|(n, url)| format!("m{n}={url}"));
-        let cluster: Vec<_> = cluster.collect();
-        let mut command = Command::new("etcd");
+    fn spawn(&mut self, member: usize) -> anyhow::Result<()> {
+        let node = &self.members[member];
+        let (client, peer) = (client_url(node), peer_url(node));
+        let cluster = self.members.iter().map(|node| format!("{}={}", node.name, peer_url(node)));
+        let mut command = Command::new(&node.program);
         command
-            .args(["--name", &format!("m{number}"), "--data-dir"])
-            .arg(&place)
-            .args(["--listen-client-urls", client, "--advertise-client-urls", client])
-            .args(["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer])
-            .args(["--initial-cluster", &cluster.join(",")]);
+            .args(["--name", &node.name, "--data-dir"])
+            .arg(node.directory().join("data"))
+            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
+            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
+            .args(["--initial-cluster", &Vec::from_iter(cluster).join(",")]);
         for (option, file) in [
             ("--cert-file", &self.files.certificate),
             ("--key-file", &self.files.key),
@@ -92,96 +90,83 @@ impl Etcd {
         ] {
             command.arg(option).arg(file);
         }
-        command
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(std::fs::File::create(place.with_extension("log"))?)
-            .kill_on_drop(true)
-            .spawn()
-            .context("cannot start etcd; install it with `apt install etcd-server`")
+        let started = self.members[member].spawn(&mut command);
+        started.context("cannot start etcd; install it with `apt install etcd-server`")
     }
 
-    /// Processes of the members.
-    pub(crate) fn pids(&self) -> Vec<u32> {
-        self.members.iter().filter_map(Child::id).collect()
+    fn pids(&self) -> Vec<u32> {
+        self.members.iter().map(|member| member.pid).collect()
     }
 
-    /// The process of the first leader.
-    pub(crate) fn leader_pid(&self) -> anyhow::Result<u32> {
-        self.members[self.leader].id().context("it has exited")
+    /// The process ID of the first leader.
+    pub(crate) fn leader_pid(&self) -> u32 {
+        self.members[self.leader].pid
     }
 
-    /// Runs `clients` clients for `span`, on so many keys that are there.
+    /// Runs `clients` clients for `duration`, on `keys` existing keys.
     pub(crate) async fn run(
         &self,
         operation: Operation,
         clients: usize,
-        span: Duration,
+        duration: Duration,
         keys: usize,
         value_bytes: usize,
-    ) -> anyhow::Result<Figures> {
-        let works = self.works(operation, clients, keys, value_bytes).await?;
+    ) -> anyhow::Result<Measurement> {
+        let workers = self.workers(operation, clients, keys, value_bytes).await?;
         let name = match operation {
             Operation::Put => "durable put",
             Operation::Get => "linearizable get, leader",
         };
-        load::run(&format!("{}: {name}", self.name()), works, Pace::Closed, span, &self.pids())
-            .await
+        let label = format!("{}: {name}", self.name());
+        load::run(&label, workers, Mode::ClosedLoop, duration, &self.pids()).await
     }
 
-    /// Writes so many keys.
+    /// Writes `keys` keys.
     pub(crate) async fn fill(&self, keys: usize, value_bytes: usize) -> anyhow::Result<()> {
-        let works = self.works(Operation::Put, FILLERS, keys, value_bytes).await?;
-        load::each(works, keys).await
+        let workers = self.workers(Operation::Put, FILL_CLIENTS, keys, value_bytes).await?;
+        load::run_once_each(workers, keys).await
     }
 
-    /// Clients of the leader, which go through `keys` keys.
-    async fn works(
+    /// Clients of the leader that cycle through `keys` keys.
+    async fn workers(
         &self,
         operation: Operation,
         clients: usize,
         keys: usize,
         value_bytes: usize,
-    ) -> anyhow::Result<Vec<One>> {
+    ) -> anyhow::Result<Vec<KvClient>> {
         let value = Bytes::from("x".repeat(value_bytes));
         let mut channels = Vec::new();
         for _ in 0..clients.div_ceil(CLIENTS_PER_CONNECTION) {
             channels.push(self.channel(self.leader).await?);
         }
         let token = if self.has_auth { Some(auth::log_in(&channels[0]).await?) } else { None };
-        let one = |client: usize| {
+        let worker = |client: usize| {
             let channel = channels[client % channels.len()].clone();
-            One { channel, token: token.clone(), operation, keys, value: value.clone() }
+            KvClient { channel, token: token.clone(), operation, keys, value: value.clone() }
         };
-        Ok((0..clients).map(one).collect())
-    }
-
-    /// Ends the members.
-    pub(crate) async fn stop(mut self) -> anyhow::Result<()> {
-        for member in &mut self.members {
-            member.kill().await?;
-        }
-        Ok(())
+        Ok((0..clients).map(worker).collect())
     }
 
     async fn channel(&self, member: usize) -> anyhow::Result<Channel> {
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&self.files.ca_text));
-        let endpoint =
-            Endpoint::from_shared(self.urls[0][member].clone())?.tls_config(tls)?.tcp_nodelay(true);
+        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(&self.files.ca_pem));
+        let endpoint = Endpoint::from_shared(client_url(&self.members[member]))?
+            .tls_config(tls)?
+            .tcp_nodelay(true);
         Ok(endpoint.connect().await?)
     }
 }
 
-impl Mortal for Etcd {
-    async fn leader(&self) -> anyhow::Result<usize> {
+impl Killable for Etcd {
+    async fn find_leader(&self) -> anyhow::Result<usize> {
         let mut leader = 0;
-        until(START_MAX, "an etcd leader", async || {
+        wait_until(START_MAX, "an etcd leader", async || {
             for member in 0..MEMBERS {
                 let Ok(channel) = self.channel(member).await else { continue };
                 let status: Result<Status, _> = call(&channel, None, STATUS, Empty {}).await;
                 let Ok(status) = status else { continue };
-                let me = status.header.map(|header| header.member_id);
-                if status.leader != 0 && me == Some(status.leader) {
+                let own_id = status.header.map(|header| header.member_id);
+                if status.leader != 0 && own_id == Some(status.leader) {
                     leader = member;
                     return Ok(true);
                 }
@@ -192,24 +177,24 @@ impl Mortal for Etcd {
         Ok(leader)
     }
 
-    async fn write(&self, place: usize) -> anyhow::Result<()> {
-        let channel = self.channel(place).await?;
+    async fn write(&self, member: usize) -> anyhow::Result<()> {
+        let channel = self.channel(member).await?;
         let put = Put { key: "after".into(), value: "b".into() };
         call(&channel, None, PUT, put).await.map(|Empty {}| ())
     }
 
-    async fn kill(&mut self, place: usize) -> anyhow::Result<()> {
-        Ok(self.members[place].kill().await?)
+    fn kill(&mut self, member: usize) -> anyhow::Result<()> {
+        Ok(self.members[member].kill()?)
     }
 
-    async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
-        self.members[place] = self.spawn(place)?;
-        let serves = async || Ok(within(ANSWER_MAX, self.write(place)).await.is_ok());
-        until(START_MAX, "an etcd member's restart", serves).await
+    async fn restart(&mut self, member: usize) -> anyhow::Result<()> {
+        self.spawn(member)?;
+        let serves = async || Ok(timeout(RESPONSE_MAX, self.write(member)).await.is_ok());
+        wait_until(START_MAX, "an etcd member's restart", serves).await
     }
 }
 
-struct One {
+struct KvClient {
     channel: Channel,
     token: Option<AsciiMetadataValue>,
     operation: Operation,
@@ -217,9 +202,9 @@ struct One {
     value: Bytes,
 }
 
-impl Work for One {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
-        let key = Bytes::from(format!("bench/{}", turn % self.keys));
+impl Worker for KvClient {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
+        let key = Bytes::from(format!("bench/{}", index % self.keys));
         let (channel, token) = (&self.channel, self.token.as_ref());
         match self.operation {
             Operation::Put => {
@@ -227,7 +212,7 @@ impl Work for One {
                     call(channel, token, PUT, Put { key, value: self.value.clone() }).await?;
             }
             Operation::Get => {
-                let found: Found = call(channel, token, RANGE, Range { key }).await?;
+                let found: RangeResponse = call(channel, token, RANGE, Range { key }).await?;
                 anyhow::ensure!(found.count == 1, "a key is missing");
             }
         }
@@ -235,20 +220,28 @@ impl Work for One {
     }
 }
 
-/// One unary call.
-async fn call<Q, A>(
+fn client_url(member: &Node) -> String {
+    format!("https://{}", member.api.authority())
+}
+
+fn peer_url(member: &Node) -> String {
+    format!("https://{}", member.cluster_address)
+}
+
+/// Makes a unary gRPC call.
+async fn call<Request, Response>(
     channel: &Channel,
     token: Option<&AsciiMetadataValue>,
     path: &'static str,
-    message: Q,
-) -> anyhow::Result<A>
+    message: Request,
+) -> anyhow::Result<Response>
 where
-    Q: prost::Message + 'static,
-    A: prost::Message + Default + 'static,
+    Request: prost::Message + 'static,
+    Response: prost::Message + Default + 'static,
 {
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await?;
-    let codec = ProstCodec::<Q, A>::default();
+    let codec = ProstCodec::<Request, Response>::default();
     let path = PathAndQuery::from_static(path);
     let mut request = tonic::Request::new(message);
     if let Some(token) = token {
@@ -270,7 +263,7 @@ struct Put {
     value: Bytes,
 }
 
-/// One key, linearizable.
+/// A linearizable read of one key.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Range {
     #[prost(bytes = "bytes", tag = "1")]
@@ -278,7 +271,7 @@ struct Range {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct Found {
+struct RangeResponse {
     #[prost(int64, tag = "4")]
     count: i64,
 }
@@ -303,4 +296,4 @@ struct Status {
 const MEMBERS: usize = 3;
 const CLIENTS_PER_CONNECTION: usize = 8;
 const START_MAX: Duration = Duration::from_secs(30);
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_MAX: Duration = Duration::from_secs(1);

@@ -1,10 +1,5 @@
-//! Leases: how fast they are made, renewed and revoked, how long many of them take that end at once,
-//! what they cost at rest, and what a killed leader costs with and without them.
-//!
-//! ```text
-//! cargo build --release -p conclave-server -p conclave-benches --bins --example lender
-//! target/release/conclave-benches leases
-//! ```
+//! Leases: the rates of issuing, renewal and revocation, mass expiry, memory per idle lease, and
+//! failover time with and without leases.
 
 mod tokens;
 
@@ -16,10 +11,10 @@ use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
 use crate::failover;
-use crate::http::{Connection, Http};
-use crate::load::{self, Pace, TABLE_HEAD, Work};
+use crate::http::{Connection, HttpClient};
+use crate::load::{self, Mode, TABLE_HEADER, Worker};
 use crate::openbao::OpenBao;
-use crate::runtime::{now, pause, until};
+use crate::runtime::{now, sleep, wait_until};
 
 /// `conclave-benches leases`
 #[derive(clap::Args)]
@@ -44,35 +39,29 @@ pub(crate) struct Arguments {
     kills: usize,
 }
 
-/// Runs it.
-///
-/// # Errors
-/// The cluster fails, or does not come to what is waited for.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     if let Some(program) = &arguments.openbao {
-        let openbao = OpenBao::start(program, 1).await?;
-        let (root, count) = (openbao.door().nodes.remove(0), arguments.together / 5);
-        let ended = tokens::ended_per_second(&root, count, arguments.clients).await?;
-        println!("OpenBao: {count} tokens due in one second expired at {ended:.0}/s\n");
-        openbao.stop().await?;
+        let openbao = OpenBao::start(program, 1)?;
+        let (root, count) = (openbao.target().nodes.remove(0), arguments.together / 5);
+        let rate = tokens::expiry_rate(&root, count, arguments.clients).await?;
+        println!("OpenBao: {count} tokens due in one second expired at {rate:.0}/s\n");
     }
-    let mut cluster = Cluster::start_lenders().await?;
-    let root = leader(&cluster).await?;
-    let (status, body) = root.put("sys/mounts/lend", &json!({"type": "lender"})).await?;
-    ensure!(status == 204, "mounting the test engine: {status} {body:?}");
-    println!("{TABLE_HEAD}");
+    let mut cluster = Cluster::start_with_lease_engine()?;
+    cluster.leader().api.post("sys/mounts/lend", json!({"type": "lender"}));
+    println!("{TABLE_HEADER}");
     measure_rates(&cluster, &arguments).await?;
-    end_together(&cluster, &arguments).await?;
-    let without = failover::median(&mut cluster, arguments.kills).await?;
+    measure_mass_expiry(&cluster, &arguments).await?;
+    let without = failover::median_ms(&mut cluster, arguments.kills).await?;
 
-    let before = cluster.leader_mib().await?;
-    let made = lend(&cluster, &arguments, arguments.count, |_| "lend/for/2000000".into()).await?;
-    load::settle(&cluster.pids()).await?;
-    pause(REST).await;
-    let after = cluster.leader_mib().await?;
-    let with = failover::median(&mut cluster, arguments.kills).await?;
+    let before = cluster.leader_mib()?;
+    let issue_rate =
+        issue_many(&cluster, &arguments, arguments.count, |_| "lend/for/2000000".into()).await?;
+    load::wait_until_idle(&cluster.pids()).await?;
+    sleep(IDLE_WAIT).await;
+    let after = cluster.leader_mib()?;
+    let with = failover::median_ms(&mut cluster, arguments.kills).await?;
     println!(
-        "\n{} idle leases: created at {made:.0}/s; the leader had {before:.1} MiB and has \
+        "\n{} idle leases: created at {issue_rate:.0}/s; the leader had {before:.1} MiB and has \
          {after:.1}, {:.2} MiB more per 100,000",
         arguments.count,
         (after - before) / arguments.count as f64 * 1e5
@@ -83,59 +72,61 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         arguments.kills,
         with / without
     );
-    cluster.stop().await
+    cluster.stop()
 }
 
-/// Lending and renewing for some seconds each, then revoking one after the other.
+/// Measures each [`Operation`] for `--seconds`.
 async fn measure_rates(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let (root, span) = (leader(cluster).await?, Duration::from_secs(arguments.seconds));
-    for does in [Does::Lend, Does::Renew, Does::LendAndRevoke] {
-        let mut works = Vec::new();
+    let root = HttpClient::new(&cluster.leader().api)?;
+    let duration = Duration::from_secs(arguments.seconds);
+    for operation in [Operation::Issue, Operation::Renew, Operation::IssueAndRevoke] {
+        let mut workers = Vec::new();
         for _ in 0..arguments.clients {
             let mut connection = root.connect().await?;
-            let lease = borrow(&mut connection, FOR_AN_HOUR).await?;
-            works.push(Borrower { connection, lease, does });
+            let lease = issue_one(&mut connection, ONE_HOUR_LEASE).await?;
+            workers.push(LeaseClient { connection, lease, operation });
         }
-        let figures = load::run(does.name(), works, Pace::Closed, span, &cluster.pids()).await?;
-        println!("{}", figures.row());
+        let measurement =
+            load::run(operation.name(), workers, Mode::ClosedLoop, duration, &cluster.pids())
+                .await?;
+        println!("{}", measurement.row());
     }
     Ok(())
 }
 
 #[derive(Clone, Copy)]
-enum Does {
-    Lend,
+enum Operation {
+    Issue,
     Renew,
-    /// A revocation needs a lease: what it costs is what this costs beyond the first row.
-    LendAndRevoke,
+    /// Each revocation needs a new lease, so its cost is the difference from [`Self::Issue`].
+    IssueAndRevoke,
 }
 
-impl Does {
+impl Operation {
     fn name(self) -> &'static str {
         match self {
-            Self::Lend => "lease create",
+            Self::Issue => "lease create",
             Self::Renew => "lease renew",
-            Self::LendAndRevoke => "lease create, then revoke",
+            Self::IssueAndRevoke => "lease create, then revoke",
         }
     }
 }
 
-/// One client.
-struct Borrower {
+struct LeaseClient {
     connection: Connection,
     lease: String,
-    does: Does,
+    operation: Operation,
 }
 
-impl Work for Borrower {
-    async fn once(&mut self, _: usize) -> anyhow::Result<()> {
-        if !matches!(self.does, Does::Renew) {
-            self.lease = borrow(&mut self.connection, FOR_AN_HOUR).await?;
+impl Worker for LeaseClient {
+    async fn execute(&mut self, _: usize) -> anyhow::Result<()> {
+        if !matches!(self.operation, Operation::Renew) {
+            self.lease = issue_one(&mut self.connection, ONE_HOUR_LEASE).await?;
         }
-        let path = match self.does {
-            Does::Lend => return Ok(()),
-            Does::Renew => "sys/leases/renew",
-            Does::LendAndRevoke => "sys/leases/revoke",
+        let path = match self.operation {
+            Operation::Issue => return Ok(()),
+            Operation::Renew => "sys/leases/renew",
+            Operation::IssueAndRevoke => "sys/leases/revoke",
         };
         let body = json!({"lease_id": self.lease}).to_string();
         let (status, body) = self.connection.send("PUT", path, body.into()).await?;
@@ -144,103 +135,96 @@ impl Work for Borrower {
     }
 }
 
-/// The id of a new lease.
-async fn borrow(connection: &mut Connection, path: &str) -> anyhow::Result<String> {
-    let (status, body) = connection.send("GET", path, Bytes::new()).await?;
-    ensure!(status == 200, "{path}: {status} {body:?}");
-    let answer: Value = serde_json::from_slice(&body)?;
-    Ok(answer["lease_id"].as_str().context("no lease")?.to_owned())
+/// Returns the ID of a new lease.
+async fn issue_one(connection: &mut Connection, path: &str) -> anyhow::Result<String> {
+    let body = connection.ok("GET", path, Bytes::new()).await?;
+    let response: Value = serde_json::from_slice(&body)?;
+    Ok(response["lease_id"].as_str().context("no lease")?.to_owned())
 }
 
-/// Lets many leases end in the course of one second, while others write. Time counts from its end.
-async fn end_together(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<()> {
-    let root = leader(cluster).await?;
-    let (resting, returned) = (count(&root, LIVING).await?, count(&root, RETURNED).await?);
-    // Far enough that all of them are lent by then, whatever the machine.
-    let end = Duration::from_secs(wall()?.as_secs() + 5 + arguments.together as u64 / 500);
-    let path = move |turn| format!("lend/until/{}", end.as_millis() - turn as u128 % 1000);
-    lend(cluster, arguments, arguments.together, path).await?;
-    let lent = count(&root, LIVING).await? - resting;
-    ensure!(lent == arguments.together as u64, "they expired too early: {lent} are left");
-    pause(end.saturating_sub(wall()? + Duration::from_secs(1))).await;
-    let writers = root.clients(WRITERS, Writer).await?;
-    let pids = cluster.pids();
-    let writing = load::run("put meanwhile", writers, Pace::Closed, Duration::from_secs(4), &pids);
-    let ending = async {
-        let gone = async || Ok(count(&root, RETURNED).await? >= returned + lent);
-        until(END_MAX, "lease expiry", gone).await?;
-        Ok(wall()?.saturating_sub(end))
+/// Lets many leases expire within one second, while other clients write. The time to revoke them
+/// counts from the end of that second.
+async fn measure_mass_expiry(cluster: &Cluster, arguments: &Arguments) -> anyhow::Result<()> {
+    let root = HttpClient::new(&cluster.leader().api)?;
+    let (existing, revoked) = (count(&root, LIVE_COUNT).await?, count(&root, REVOKED_COUNT).await?);
+    // Late enough that even a slow machine has issued all leases by then.
+    let end = Duration::from_secs(unix_time()?.as_secs() + 5 + arguments.together as u64 / 500);
+    let path = move |index| format!("lend/until/{}", end.as_millis() - index as u128 % 1000);
+    issue_many(cluster, arguments, arguments.together, path).await?;
+    let issued = count(&root, LIVE_COUNT).await? - existing;
+    ensure!(issued == arguments.together as u64, "leases expired too early: {issued} are left");
+    sleep(end.saturating_sub(unix_time()? + Duration::from_secs(1))).await;
+    let writers = root.workers(WRITERS, Writer).await?;
+    let (pids, duration) = (cluster.pids(), Duration::from_secs(4));
+    let writing = load::run("put during the expiry", writers, Mode::ClosedLoop, duration, &pids);
+    let expiry = async {
+        let all_revoked = async || Ok(count(&root, REVOKED_COUNT).await? >= revoked + issued);
+        wait_until(EXPIRY_MAX, "lease expiry", all_revoked).await?;
+        Ok(unix_time()?.saturating_sub(end))
     };
-    let (written, took) = tokio::try_join!(writing, ending)?;
-    ensure!(count(&root, LIVING).await? == resting, "revoked leases are still counted");
+    let (written, elapsed) = tokio::try_join!(writing, expiry)?;
+    ensure!(count(&root, LIVE_COUNT).await? == existing, "revoked leases are still counted");
     println!("{}", written.row());
     println!(
-        "\n{lent} leases due in one second were revoked {} ms after it: {:.0}/s\n",
-        took.as_millis(),
-        lent as f64 / took.as_secs_f64()
+        "\n{issued} leases due in one second were revoked {} ms after it: {:.0}/s\n",
+        elapsed.as_millis(),
+        issued as f64 / elapsed.as_secs_f64()
     );
     Ok(())
 }
 
-/// Makes so many leases; how many a second.
-async fn lend(
+/// Issues `count` leases, and returns the rate per second.
+async fn issue_many(
     cluster: &Cluster,
     arguments: &Arguments,
     count: usize,
     path: impl Fn(usize) -> String + Copy + Send + 'static,
 ) -> anyhow::Result<f64> {
-    let (root, begun) = (leader(cluster).await?, now());
-    let lender = |connection| Lender { connection, path };
-    load::each(root.clients(arguments.clients, lender).await?, count).await?;
-    Ok(count as f64 / begun.elapsed().as_secs_f64())
+    let (root, started) = (HttpClient::new(&cluster.leader().api)?, now());
+    let issuer = |connection| Issuer { connection, path };
+    load::run_once_each(root.workers(arguments.clients, issuer).await?, count).await?;
+    Ok(count as f64 / started.elapsed().as_secs_f64())
 }
 
-/// Makes one lease after the other.
-struct Lender<P> {
+/// A client that only issues leases.
+struct Issuer<P> {
     connection: Connection,
-    /// Of a turn.
+    /// Maps an operation's index to its request path.
     path: P,
 }
 
-impl<P: Fn(usize) -> String + Send + 'static> Work for Lender<P> {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
-        borrow(&mut self.connection, &(self.path)(turn)).await.map(|_| ())
+impl<P: Fn(usize) -> String + Send + 'static> Worker for Issuer<P> {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
+        issue_one(&mut self.connection, &(self.path)(index)).await.map(|_| ())
     }
 }
 
-/// Somebody who has nothing to do with leases.
+/// A client whose writes are unrelated to leases.
 struct Writer(Connection);
 
-impl Work for Writer {
-    async fn once(&mut self, turn: usize) -> anyhow::Result<()> {
-        let path = format!("secret/data/{}", turn % 1000);
-        let (status, body) = self.0.send("PUT", &path, r#"{"data":{"a":"b"}}"#.into()).await?;
-        ensure!(status == 200, "{path}: {status} {body:?}");
+impl Worker for Writer {
+    async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
+        let path = format!("secret/data/{}", index % 1000);
+        self.0.ok("PUT", &path, r#"{"data":{"a":"b"}}"#.into()).await?;
         Ok(())
     }
 }
 
-async fn leader(cluster: &Cluster) -> anyhow::Result<Http> {
-    cluster.http(&cluster.address_of(true).await?)
+/// The `lease_count` that `path` returns.
+async fn count(root: &HttpClient, path: &str) -> anyhow::Result<u64> {
+    let response: Value = serde_json::from_slice(&root.get(path).await?)?;
+    response["data"]["lease_count"].as_u64().context("no lease count")
 }
 
-/// How many leases a path tells of.
-async fn count(root: &Http, path: &str) -> anyhow::Result<u64> {
-    let (status, body) = root.get(path).await?;
-    ensure!(status == 200, "the count of leases: {status} {body:?}");
-    let answer: Value = serde_json::from_slice(&body)?;
-    answer["data"]["lease_count"].as_u64().context("a number of leases")
-}
-
-/// The lender ends leases at a time of this clock.
-fn wall() -> anyhow::Result<Duration> {
+/// The Unix time, which the test engine's `until/` path takes.
+fn unix_time() -> anyhow::Result<Duration> {
     Ok(SystemTime::UNIX_EPOCH.elapsed()?)
 }
 
-const LIVING: &str = "sys/leases/count";
-const RETURNED: &str = "lend/returned";
-const FOR_AN_HOUR: &str = "lend/for/3600";
+const LIVE_COUNT: &str = "sys/leases/count";
+const REVOKED_COUNT: &str = "lend/returned";
+const ONE_HOUR_LEASE: &str = "lend/for/3600";
 const WRITERS: usize = 4;
-const END_MAX: Duration = Duration::from_secs(120);
-/// For what is written behind answers.
-const REST: Duration = Duration::from_secs(10);
+const EXPIRY_MAX: Duration = Duration::from_secs(120);
+/// Time for background writes to finish.
+const IDLE_WAIT: Duration = Duration::from_secs(10);

@@ -1,28 +1,28 @@
-//! What all plots share: size, fonts, colours, and a table read from CSV.
+//! The size, fonts and colors of all plots, and their CSV input.
 
 use std::path::Path;
 
 use anyhow::Context;
 use plotters::style::{RGBColor, TextStyle};
 
-/// Pixels.
+/// In pixels.
 pub(super) const SIZE: (u32, u32) = (960, 420);
-pub(super) const INK: RGBColor = RGBColor(60, 60, 60);
-pub(super) const FAINT: RGBColor = RGBColor(225, 225, 225);
+pub(super) const TEXT: RGBColor = RGBColor(60, 60, 60);
+pub(super) const GRID: RGBColor = RGBColor(225, 225, 225);
 pub(super) const BAND: RGBColor = RGBColor(240, 244, 250);
-/// A line each; told apart without colour vision too.
+/// One color per line, distinguishable with color blindness.
 pub(super) const LINES: [RGBColor; 3] =
     [RGBColor(0, 90, 181), RGBColor(220, 50, 32), RGBColor(0, 140, 100)];
 
 pub(super) fn caption() -> TextStyle<'static> {
-    TextStyle::from(("sans-serif", 16)).color(&INK)
+    TextStyle::from(("sans-serif", 16)).color(&TEXT)
 }
 
 pub(super) fn label() -> TextStyle<'static> {
-    TextStyle::from(("sans-serif", 11)).color(&INK)
+    TextStyle::from(("sans-serif", 11)).color(&TEXT)
 }
 
-/// Rows under a line of column names. No field holds a comma.
+/// A CSV table with a header row. Fields must not contain commas.
 pub(super) struct Table {
     columns: Vec<String>,
     rows: Vec<Vec<String>>,
@@ -45,7 +45,7 @@ impl Table {
     }
 
     /// The fields of one column.
-    pub(super) fn texts(&self, name: &str) -> anyhow::Result<Vec<&str>> {
+    pub(super) fn strings(&self, name: &str) -> anyhow::Result<Vec<&str>> {
         let at = self.columns.iter().position(|column| column == name);
         let at = at.with_context(|| format!("no column {name:?}"))?;
         Ok(self.rows.iter().map(|row| row[at].as_str()).collect())
@@ -53,8 +53,8 @@ impl Table {
 
     /// The numbers of one column.
     pub(super) fn numbers(&self, name: &str) -> anyhow::Result<Vec<f64>> {
-        let texts = self.texts(name)?;
-        let parsed: Result<_, _> = texts.iter().map(|text| text.parse::<f64>()).collect();
+        let strings = self.strings(name)?;
+        let parsed: Result<_, _> = strings.iter().map(|text| text.parse::<f64>()).collect();
         parsed.with_context(|| format!("column {name:?} is not numeric"))
     }
 }
@@ -64,12 +64,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_is_read() {
+    fn a_table_parses_and_rejects_invalid_input() {
         let table = Table::parse("# taken then\na,b\n1,x\n2.5,y\n").expect("a table");
         assert_eq!(table.numbers("a").expect("numbers"), [1.0, 2.5]);
-        assert_eq!(table.texts("b").expect("texts"), ["x", "y"]);
+        assert_eq!(table.strings("b").expect("texts"), ["x", "y"]);
         assert!(table.numbers("b").is_err());
-        assert!(table.texts("c").is_err());
+        assert!(table.strings("c").is_err());
         assert!(Table::parse("a,b\n1\n").is_err());
     }
 }

@@ -1,10 +1,10 @@
-//! From each kill of a leader to the first write that was acknowledged after it, as a distribution.
+//! The cumulative distribution of the time from a leader's kill to the next acknowledged write.
 
 use std::path::Path;
 
 use plotters::prelude::*;
 
-use super::canvas::{FAINT, INK, LINES, SIZE, Table, caption, label};
+use super::canvas::{GRID, LINES, SIZE, TEXT, Table, caption, label};
 
 /// Draws the times in `csv`.
 pub(super) fn draw(csv: &Path, svg: &Path) -> anyhow::Result<()> {
@@ -27,14 +27,14 @@ pub(super) fn draw(csv: &Path, svg: &Path) -> anyhow::Result<()> {
         .configure_mesh()
         .x_desc("milliseconds from the kill to the first acknowledged write")
         .y_desc("cumulative % of kills")
-        .axis_style(INK)
+        .axis_style(TEXT)
         .light_line_style(TRANSPARENT)
-        .bold_line_style(FAINT)
+        .bold_line_style(GRID)
         .label_style(label())
         .draw()?;
     chart.draw_series(LineSeries::new(steps, LINES[0].stroke_width(2)))?;
     for percent in [50.0, 99.0] {
-        let at = quantile(&ms, percent);
+        let at = percentile(&ms, percent);
         let line = [(at, 0.0), (at, percent)];
         chart.draw_series(LineSeries::new(line, LINES[1].stroke_width(1)))?;
         let text = format!("p{percent:.0} {at:.0} ms");
@@ -43,7 +43,7 @@ pub(super) fn draw(csv: &Path, svg: &Path) -> anyhow::Result<()> {
     Ok(area.present()?)
 }
 
-/// The corners of the distribution of sorted values.
+/// The corner points of the empirical distribution function.
 fn steps(sorted: &[f64]) -> Vec<(f64, f64)> {
     let share = |count: usize| 100.0 * count as f64 / sorted.len() as f64;
     let corners = sorted.iter().enumerate();
@@ -51,8 +51,8 @@ fn steps(sorted: &[f64]) -> Vec<(f64, f64)> {
     [(0.0, 0.0)].into_iter().chain(corners).collect()
 }
 
-/// The least value that so many percent do not exceed.
-fn quantile(sorted: &[f64], percent: f64) -> f64 {
+/// The nearest-rank percentile.
+fn percentile(sorted: &[f64], percent: f64) -> f64 {
     let rank = (percent / 100.0 * sorted.len() as f64).ceil() as usize;
     sorted[rank.clamp(1, sorted.len()) - 1]
 }
@@ -64,20 +64,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_ranks() {
+    fn percentiles_use_the_nearest_rank() {
         let sorted: Vec<f64> = (1..=50).map(f64::from).collect();
-        assert_eq!(quantile(&sorted, 50.0), 25.0);
-        assert_eq!(quantile(&sorted, 99.0), 50.0);
-        assert_eq!(quantile(&[7.0], 50.0), 7.0);
+        assert_eq!(percentile(&sorted, 50.0), 25.0);
+        assert_eq!(percentile(&sorted, 99.0), 50.0);
+        assert_eq!(percentile(&[7.0], 50.0), 7.0);
     }
 
     #[test]
-    fn a_plot_is_drawn() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let (csv, svg) = (folder.path().join("a.csv"), folder.path().join("a.svg"));
+    fn the_plot_has_a_title_axes_and_percentiles() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let (csv, svg) = (directory.path().join("a.csv"), directory.path().join("a.svg"));
         std::fs::write(&csv, format!("kill,{COLUMN}\n1,900\n2,1100.5\n")).expect("written");
         draw(&csv, &svg).expect("drawn");
         let drawn = std::fs::read_to_string(&svg).expect("read");
-        assert!(drawn.contains("p99 1100 ms"), "{drawn}");
+        for part in ["2 kills", "milliseconds", "% of kills", "p50 900 ms", "p99 1100 ms"] {
+            assert!(drawn.contains(part), "{part}: {drawn}");
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Curves as SVG, from the CSV files that measurements leave.
+//! Draws SVG plots from the CSV files of `big-state` and the fault tests.
 
 mod canvas;
 mod failover;
@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     into: PathBuf,
 }
 
-/// Draws what there is.
+/// Draws a plot for each input file that exists.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     std::fs::create_dir_all(&arguments.into)?;
     let mut drawn = 0;
@@ -38,6 +38,6 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         arguments.big_state.display(),
         arguments.failover.display()
     );
-    println!("{drawn} drawn in {}", arguments.into.display());
+    println!("wrote {drawn} plot(s) to {}", arguments.into.display());
     Ok(())
 }

@@ -89,6 +89,17 @@ impl Api {
         response
     }
 
+    /// Sends a request and returns the whole response body.
+    ///
+    /// # Panics
+    /// Unless the status is exactly `expected`.
+    #[track_caller]
+    pub fn expect(&self, expected: u16, method: &str, path: &str, body: Value) -> Value {
+        let (status, response) = self.request(method, path, body);
+        assert_eq!(status, expected, "{method} {path}: {response}");
+        response
+    }
+
     /// Returns the status and the JSON body; status 0 and the error if there was no response.
     pub fn request(&self, method: &str, path: &str, body: Value) -> (u16, Value) {
         match self.send(method, path, &body) {
@@ -109,13 +120,20 @@ impl Api {
         self.until("GET", path, Value::Null, |response| condition(&response.json())).json()
     }
 
+    /// Repeats a GET until its status is exactly `expected`. Returns the body.
+    #[track_caller]
+    pub fn wait_for_status(&self, path: &str, expected: u16) -> Value {
+        self.until("GET", path, Value::Null, |response| response.status == expected).json()
+    }
+
     /// Repeats a request until it succeeds, and returns the whole response body.
     #[track_caller]
     pub fn retry(&self, method: &str, path: &str, body: Value) -> Value {
         self.until(method, path, body, Response::is_success).json()
     }
 
-    /// Repeats a request until it gets a response that meets the condition.
+    /// Repeats a request until it gets a response that meets the condition. A request that gets no
+    /// response is repeated too.
     ///
     /// # Panics
     /// After two minutes, with the last response.

@@ -3,8 +3,6 @@
 use std::path::Path;
 use std::process::Command;
 
-use serde_json::Value;
-
 use crate::{Api, Service, free_port, program};
 
 /// Starts `vault server -dev` with its home and log in `directory`. Returns it and a root client.
@@ -20,6 +18,6 @@ pub fn start_vault(directory: &Path, root_token: &str) -> (Service, Api) {
     command.arg(format!("-dev-listen-address=127.0.0.1:{port}"));
     let service = Service::start(&mut command, port, &directory.join("vault.log"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), root_token, None);
-    api.retry("GET", "secret/config", Value::Null);
+    api.wait_for_status("secret/config", 200);
     (service, api)
 }

@@ -77,7 +77,7 @@ fn logins_renewals_and_revocations_hold_on_every_node() {
     output(&cluster, "conclave write auth/cert/crls/ca crl=@crl.pem");
     cluster.kill_leader();
     for node in &cluster.nodes {
-        node.api.retry("GET", "sys/mounts", Value::Null);
+        node.api.wait_for_status("sys/mounts", 200);
         assert!(post(&cluster, &node.api.address, "a", "auth/cert/login").contains("revoked"));
         assert!(post(&cluster, &node.api.address, "b", "auth/cert/login").contains("client_token"));
     }

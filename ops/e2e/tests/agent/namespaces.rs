@@ -32,7 +32,7 @@ fn namespaces_apply_as_with_vault_agent() {
             );
             let _proxy = Agent::new(&cluster, &program, "proxy", &config).spawn();
             let proxy = Api::new(&format!("http://{address}"), "", None);
-            proxy.retry("GET", through_proxy, Value::Null);
+            proxy.wait_for_status(through_proxy, 200);
         }
     }
 }

@@ -93,7 +93,7 @@ fn watchers_see_exactly_the_committed_writes_through_three_leader_kills() {
                 cluster.nodes[index].kill().unwrap();
                 watcher.at_least(watcher.events().len() + 30);
                 cluster.nodes[index].start().unwrap();
-                apis[index].retry("GET", "secret/data/app", Value::Null);
+                apis[index].wait_for_status("secret/data/app", 200);
             }
         });
         let outcome = kills.join();

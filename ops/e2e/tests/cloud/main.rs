@@ -71,7 +71,7 @@ fn an_issued_aws_key_logs_in_until_the_next_leader_revokes_it() {
     );
 
     cluster.kill_leader();
-    cluster.api().retry("GET", "aws/roles/app", Value::Null);
+    cluster.api().wait_for_status("aws/roles/app", 200);
     revoke(&cluster.api(), &issued);
     let refused = cluster.cli(&["login"]).args(arguments.split(' ')).envs(key).output().unwrap();
     assert!(

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use conclave_e2e::{Api, built};
 use conclave_testkit::Service;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{reserved_port, source, text, wait_for_members, yaml};
 
@@ -35,7 +35,7 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
     };
     let (nodes, _running): (Vec<_>, Vec<_>) = ports.iter().map(start).unzip();
     for node in &nodes {
-        node.retry("GET", "sys/health?standbyok=true", Value::Null);
+        node.wait_for_status("sys/health?standbyok=true", 200);
     }
 
     let login = nodes[0].post("auth/userpass/login/admin", json!({"password": "correct horse"}));

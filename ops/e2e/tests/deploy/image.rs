@@ -39,7 +39,7 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
     ];
     let _dev = Service::start(&mut container(&variables, &image["Cmd"]), port, &root.join("dev"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), "dev", None);
-    api.retry("GET", "secret/config", Value::Null);
+    api.wait_for_status("secret/config", 200);
     let put = json!(["vault", "kv", "put", "secret/app", "a=b"]);
     run(&mut container(&[format!("VAULT_ADDR={}", api.address)], &put));
     assert_eq!(api.get("secret/data/app")["data"]["data"]["a"], "b");

@@ -44,7 +44,7 @@ fn every_node_issues_and_reports_a_revocation_even_after_tidy_and_failover() {
     only_reading_an_issuer_is_public(&api);
     cluster.kill_leader();
     for node in &cluster.nodes {
-        node.api.retry("GET", "pki/cert/ca", Value::Null);
+        node.api.wait_for_status("pki/cert/ca", 200);
     }
     expect_revoked(&cluster);
     expiry_reports(&cluster, text(&kept["serial_number"]));

@@ -20,7 +20,7 @@ fn no_wrong_type_in_any_field_causes_a_server_error() -> anyhow::Result<()> {
     node.init(json!({}));
     node.wait_until_active();
     prepare(&node.api);
-    let document = node.api.get("sys/internal/specs/openapi");
+    let document = node.api.expect(200, "GET", "sys/internal/specs/openapi", Value::Null);
 
     let (mut connection, mut tally) =
         (Connection { api: &node.api, stream: None }, Tally::default());

@@ -117,7 +117,7 @@ impl Probe {
         node.wait_until_listening();
         let anonymous = node.api.clone();
         let shares = json!({"recovery_shares": 3, "recovery_threshold": 2});
-        let created = anonymous.ok("PUT", "sys/init", shares);
+        let created = anonymous.expect(200, "PUT", "sys/init", shares);
         let root = created["root_token"].as_str().context("a root token")?.to_owned();
         node.api = anonymous.with_token(&root);
         let mut secrets = vec![
@@ -200,7 +200,7 @@ impl Probe {
     }
 
     fn routes(&self) -> anyhow::Result<Vec<Route>> {
-        let document = self.node.api.get("sys/internal/specs/openapi");
+        let document = self.node.api.expect(200, "GET", "sys/internal/specs/openapi", Value::Null);
         let mut routes = Vec::new();
         for (path, item) in document["paths"].as_object().context("no paths")? {
             for (name, method) in METHODS {
@@ -279,7 +279,7 @@ impl Probe {
     /// headers.
     fn ceremonies(&mut self) -> anyhow::Result<()> {
         self.node.api.raw("DELETE", "sys/generate-root/attempt", &[], b"")?;
-        let begun = self.node.api.ok("PUT", "sys/generate-root/attempt", json!({}));
+        let begun = self.node.api.expect(200, "PUT", "sys/generate-root/attempt", json!({}));
         collect(&begun, "generate-root", &mut self.secrets);
         let nonce = begun["nonce"].as_str().context("a nonce")?.to_owned();
         let keys = self.secrets.iter().filter(|(name, _)| name.contains("keys_base64"));
@@ -288,7 +288,7 @@ impl Probe {
         let mut last = Value::Null;
         for key in keys {
             let body = json!({"key": key, "nonce": nonce});
-            last = self.anonymous.ok("PUT", "sys/generate-root/update", body);
+            last = self.anonymous.expect(200, "PUT", "sys/generate-root/update", body);
         }
         ensure!(last["complete"] == true, "{last}");
         collect(&last, "generate-root", &mut self.secrets);
@@ -346,14 +346,15 @@ impl Probe {
     }
 
     fn search_sinks(mut self) -> anyhow::Result<()> {
-        let metrics = self.node.api.metrics();
-        ensure!(metrics.contains("conclave_raft_term"), "{metrics}");
+        let metrics = self.node.api.raw("GET", "sys/metrics?format=prometheus", &[], b"")?;
+        ensure!(
+            metrics.status == 200 && metrics.text().contains("conclave_raft_term"),
+            "{metrics}"
+        );
         let backup = self.node.api.raw("GET", "sys/storage/raft/snapshot", &[], b"")?;
         ensure!(backup.status == 200 && backup.body.len() > 1000, "{}", backup.status);
-        let mut sinks = vec![
-            ("metrics".to_owned(), metrics.into_bytes()),
-            ("a backup".to_owned(), backup.body),
-        ];
+        let mut sinks =
+            vec![("metrics".to_owned(), metrics.body), ("a backup".to_owned(), backup.body)];
         read_below(self.node.directory(), &mut sinks)?;
         let events = std::fs::read_to_string(self.node.directory().join("events.log"))?;
         ensure!(events.contains("kv-v2/data-write"), "the watch delivered no write: {events}");

@@ -17,11 +17,11 @@ fn every_node_applies_the_rules_from_its_own_state() {
         assert!(response.status == 405 && !has(&response, "access-control-"), "{response:?}");
     }
     let rules = json!({"allowed_origins": ORIGIN, "allowed_headers": "X-Own"});
-    assert_eq!(cluster.nodes[0].api.request("POST", CONFIG, rules).0, 204);
+    cluster.nodes[0].api.expect(204, "POST", CONFIG, rules);
     let allows_origin = format!("access-control-allow-origin: {ORIGIN}");
     for node in &cluster.nodes {
         // A read returns only when the node has applied every earlier write.
-        node.api.get(CONFIG);
+        node.api.expect(200, "GET", CONFIG, Value::Null);
         let response = preflight(node, ORIGIN);
         assert!(response.status == 204 && has(&response, &allows_origin), "{response:?}");
         let allowed = response.header("access-control-allow-headers");
@@ -32,9 +32,9 @@ fn every_node_applies_the_rules_from_its_own_state() {
         let response = response.unwrap();
         assert!(has(&response, &allows_origin) && has(&response, "vary: Origin"), "{response:?}");
     }
-    assert_eq!(cluster.nodes[1].api.request("DELETE", CONFIG, Value::Null).0, 204);
+    cluster.nodes[1].api.expect(204, "DELETE", CONFIG, Value::Null);
     for node in &cluster.nodes {
-        node.api.get(CONFIG);
+        node.api.expect(200, "GET", CONFIG, Value::Null);
         assert_eq!(preflight(node, ORIGIN).status, 405);
     }
 }

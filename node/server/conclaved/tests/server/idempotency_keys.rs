@@ -1,7 +1,7 @@
 //! Requests with an `Idempotency-Key` on three nodes: repeated at several nodes, in sequence,
 //! concurrently, and after the leader is killed.
 
-use conclave_testkit::{Node, Response, Signal};
+use conclave_testkit::{Node, Response, Signal, wait_for};
 use serde_json::{Value, json};
 
 use crate::nodes::dev;
@@ -52,11 +52,13 @@ fn a_request_with_a_key_runs_once_in_the_whole_cluster() {
     assert_eq!(current_version(followers[1]), 6);
 }
 
-/// Writes the secret with an idempotency key, and retries after a 5xx as a client would.
+/// Writes the secret with an idempotency key, and retries after a 5xx as a client would. Every
+/// attempt must get a response.
 fn put(node: &Node, key: &str, value: u64) -> Response {
     let (api, body) =
         (node.api.with_header("idempotency-key", key), json!({"data": {"value": value}}));
-    api.until("POST", "secret/data/app", body, |response| response.status < 500)
+    let send = || api.send("POST", "secret/data/app", &body).unwrap();
+    wait_for("a leader", || Some(send()).filter(|response| response.status < 500))
 }
 
 /// The version that a write returned.
@@ -68,5 +70,5 @@ fn version(response: Response) -> u64 {
 }
 
 fn current_version(node: &Node) -> Value {
-    node.api.retry("GET", "secret/metadata/app", Value::Null)["data"]["current_version"].take()
+    node.api.wait_for_status("secret/metadata/app", 200)["data"]["current_version"].take()
 }

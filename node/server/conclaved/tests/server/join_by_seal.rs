@@ -1,5 +1,6 @@
 //! Three nodes form a cluster with only addresses and unseal shares: no join token or join secret.
 
+use std::fs;
 use std::path::Path;
 
 use anyhow::Context;
@@ -71,10 +72,14 @@ async fn nodes_join_with_the_shares_that_unseal_them() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts a node with the HCL `raft` in its storage block.
+/// Starts a node with the HCL `raft` in its storage block. `tls_disable` is a string, as in many
+/// configurations for Vault.
 fn start(base: &Path, name: &str, raft: &str) -> anyhow::Result<Node> {
     let mut node = nodes::prepare(base, name, &json!({}));
     node.configure_hcl(raft, "")?;
+    let config = fs::read_to_string(&node.config_file)?;
+    let (before, after) = config.split_once("tls_disable = true").context("a listener")?;
+    fs::write(&node.config_file, format!(r#"{before}tls_disable = "true"{after}"#))?;
     node.start()?;
     Ok(node)
 }

@@ -68,8 +68,8 @@ fn a_node_without_peers_joins_the_requested_address_with_its_own_secret() {
     let by_secret = json!({"seal": by_seal["seal"], "join_secret_file": file});
     for config in [by_seal, by_secret] {
         let base = tempfile::tempdir().unwrap();
-        let mut first = start(base.path(), "node-1", &config);
-        first.init(json!({}));
+        let first = start(base.path(), "node-1", &config);
+        first.api.expect(200, "POST", "sys/init", json!({}));
         first.api.wait_for("sys/leader", |leader| leader["is_self"] == true);
         let second = start(base.path(), "node-2", &config);
         let body = json!({"leader_cluster_addr": first.cluster_address});

@@ -2,7 +2,6 @@
 
 use anyhow::{Context, ensure};
 use conclave_proto::ErrorCode;
-
 use serde_json::{Value, json};
 
 use crate::grpc::{committed_index, connect, mount_secret, new_cluster};

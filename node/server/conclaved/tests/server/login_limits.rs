@@ -1,6 +1,6 @@
 //! User lockout and rate limit quotas on three nodes.
 
-use conclave_testkit::{Cluster, Node, Response};
+use conclave_testkit::{Cluster, Node, Response, wait_for};
 use serde_json::{Value, json};
 
 use crate::nodes::dev;
@@ -11,12 +11,10 @@ use crate::nodes::dev;
 fn limits_hold_on_every_node_and_after_a_failover() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = dev(directory.path());
-    let enabled = cluster.api().request("POST", "sys/auth/userpass", json!({"type": "userpass"}));
-    assert_eq!(enabled.0, 204, "{enabled:?}");
+    cluster.api().expect(204, "POST", "sys/auth/userpass", json!({"type": "userpass"}));
     for name in ["anna", "bob", "carl"] {
         let path = format!("auth/userpass/users/{name}");
-        let created = cluster.nodes[1].api.request("POST", &path, json!({"password": "right"}));
-        assert_eq!(created.0, 204, "{created:?}");
+        cluster.nodes[1].api.expect(204, "POST", &path, json!({"password": "right"}));
     }
     quotas_count_per_node(&cluster);
     existing_and_missing_users_get_the_same_responses(&cluster.nodes);
@@ -25,7 +23,7 @@ fn limits_hold_on_every_node_and_after_a_failover() {
 
 fn quotas_count_per_node(cluster: &Cluster) {
     let quota = json!({"rate": 1, "interval": "1h", "path": "secret/"});
-    assert_eq!(cluster.api().request("POST", "sys/quotas/rate-limit/q", quota).0, 204);
+    cluster.api().expect(204, "POST", "sys/quotas/rate-limit/q", quota);
     // The leader comes last: the writes that followers forward must not use up its own quota.
     for node in cluster.nodes.iter().cycle().skip(cluster.leader() + 1).take(3) {
         // A read returns only when the node has applied the quota.
@@ -69,8 +67,8 @@ fn the_failure_count_survives_the_leader(cluster: &mut Cluster) {
 /// Retries after a 5xx. The response has no `date` header, so that responses can be compared.
 fn log_in(node: &Node, name: &str, password: &str) -> Response {
     let (path, body) = (format!("auth/userpass/login/{name}"), json!({"password": password}));
-    let anonymous = node.api.with_token("");
-    let mut response = anonymous.until("POST", &path, body, |response| response.status < 500);
+    let send = || node.api.with_token("").send("POST", &path, &body).unwrap();
+    let mut response = wait_for("a leader", || Some(send()).filter(|one| one.status < 500));
     response.headers.retain(|line| !line.starts_with("date:"));
     response
 }

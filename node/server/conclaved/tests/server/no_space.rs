@@ -128,7 +128,7 @@ fn start(node: &mut Node) {
 /// Initializes the node, and mounts KV version 1 at `secret/`.
 fn init(node: &mut Node, request: Value) {
     node.init(request);
-    node.api.post("sys/mounts/secret", json!({"type": "kv"}));
+    node.api.expect(204, "POST", "sys/mounts/secret", json!({"type": "kv"}));
 }
 
 /// Empty if the node knows no leader.

@@ -38,7 +38,7 @@ fn browser_logins(world: &World<'_>) -> anyhow::Result<()> {
 
         let token = auth["client_token"].as_str().context("a token")?;
         let user = world.cluster.nodes[2 - node].api.with_token(token);
-        user.post("auth/token/renew-self", Value::Null);
+        user.expect(200, "POST", "auth/token/renew-self", Value::Null);
     }
     let declined = world.login(0, "decline", &["-method=oidc", "port=0"])?;
     assert!(errors_of(&declined).contains("access_denied"), "{declined:?}");
@@ -74,12 +74,12 @@ fn a_callback_works_once_after_a_failover(world: &World<'_>) -> anyhow::Result<(
     let (auth_url, body) = ("auth/oidc/oidc/auth_url", json!({"redirect_uri": REDIRECT}));
     let mut callbacks = Vec::new();
     for _ in 0..2 {
-        let url = first.post(auth_url, body.clone())["data"]["auth_url"].take();
+        let url = first.expect(200, "POST", auth_url, body.clone())["data"]["auth_url"].take();
         let query = world.provider.browse("stop", url.as_str().context("a URL")?);
         callbacks.push(format!("auth/oidc/oidc/callback?{query}"));
     }
     nodes[leader].signal(Signal::KILL)?;
-    first.retry("POST", auth_url, body);
+    first.until("POST", auth_url, body, |response| response.status == 200);
 
     // A second exchange of the code would fail with the provider's error instead.
     let responses = std::thread::scope(|scope| {
@@ -168,8 +168,8 @@ impl World<'_> {
             api.post(&format!("auth/{mount}/role/People"), role);
         }
         let group = json!({"name": "operators", "type": "external", "policies": ["operator"]});
-        let group = api.post("identity/group", group)["data"].take();
-        let mounts = api.get("sys/auth")["data"].take();
+        let group = api.expect(200, "POST", "identity/group", group)["data"].take();
+        let mounts = api.expect(200, "GET", "sys/auth", Value::Null)["data"].take();
         let alias = json!({
             "name": "operators", "canonical_id": group["id"], "mount_accessor": mounts["oidc/"]["accessor"],
         });

@@ -10,7 +10,6 @@ use conclave_mount::{
     Engine, EngineError, ErrorCode, Lease, MountOptions, NewLease, Operation, Request, Response,
     Route, Storage,
 };
-
 use futures::future::{BoxFuture, FutureExt};
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::json;

@@ -8,7 +8,7 @@ use crate::nodes::dev;
 fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = dev(directory.path());
-    cluster.api().ok("PUT", "secret/data/app", json!({"data": {"kept": "in the log"}}));
+    cluster.api().expect(200, "PUT", "secret/data/app", json!({"data": {"kept": "in the log"}}));
     let states = cluster.nodes.iter().map(|node| node.directory().join("data/state"));
     let states = Vec::from_iter(states);
     drop(cluster);
@@ -22,9 +22,9 @@ fn a_cluster_whose_states_were_deleted_comes_up_with_its_secrets() {
 fn a_node_that_was_sealed_on_purpose_comes_up_unsealed() {
     let directory = tempfile::tempdir().unwrap();
     let cluster = dev(directory.path());
-    assert_eq!(cluster.nodes[1].api.request("PUT", "sys/seal", Value::Null).0, 204);
+    cluster.nodes[1].api.expect(204, "PUT", "sys/seal", Value::Null);
     drop(cluster);
 
     let cluster = dev(directory.path());
-    cluster.nodes[1].api.get("sys/mounts");
+    cluster.nodes[1].api.expect(200, "GET", "sys/mounts", Value::Null);
 }

@@ -33,7 +33,7 @@ async fn a_missing_secret_differs_from_a_missing_mount_or_deleted_version() -> a
     Ok(())
 }
 
-/// The most keys and the longest values allowed, created of a character that JSON escapes.
+/// The most keys and the longest values allowed, made of a character that JSON escapes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_version_returns_the_largest_custom_metadata() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;

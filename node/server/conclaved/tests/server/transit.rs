@@ -125,7 +125,11 @@ fn transit_works_with_sops_and_cosign() -> std::io::Result<()> {
     let encrypted = fs::read_to_string(home.join("app.yaml"))?;
     assert!(encrypted.contains("vault:v1:") && !encrypted.contains("hunter2"), "{encrypted}");
     post(&cluster.api(), "keys/sops/rotate", json!({}));
-    assert_eq!(run(&mut client(1, "sops decrypt app.yaml")), "password: hunter2");
+    let decrypted = client(1, "sops decrypt app.yaml").output()?;
+    assert!(
+        decrypted.status.success() && decrypted.stdout == b"password: hunter2\n",
+        "{decrypted:?}"
+    );
 
     // An empty trusted root keeps cosign from contacting Sigstore's services.
     let root = json!({"mediaType": "application/vnd.dev.sigstore.trustedroot+json;version=0.1"});

@@ -14,7 +14,6 @@ pub(super) struct ApiServer {
     pub(super) port: u16,
     pub(super) url: String,
     pub(super) ca: String,
-
     _services: [Service; 2],
     directory: TempDir,
 }

@@ -60,7 +60,7 @@ pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Relea
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
     let token = read("token");
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
-    proxy.retry("GET", "secret/data/shop/database", Value::Null);
+    proxy.wait_for_status("secret/data/shop/database", 200);
     admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
     wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
 

@@ -62,7 +62,7 @@ impl Pod<'_> {
         for probe in container.values().filter_map(|field| field.get("httpGet")) {
             let port = self.port(text(&probe["port"]));
             let url = format!("{}://127.0.0.1:{port}", text(&probe["scheme"]).to_lowercase());
-            Api::new(&url, "", Some(&ca_file)).retry("GET", text(&probe["path"]), Value::Null);
+            Api::new(&url, "", Some(&ca_file)).wait_for_status(text(&probe["path"]), 200);
         }
     }
 

@@ -27,7 +27,12 @@ pub(crate) struct Arguments {
 /// A change to one of these affects every crate.
 const SHARED: [&str; 3] = ["Cargo.toml", "Cargo.lock", "rust-toolchain.toml"];
 
+/// The crates below these directories have the core's integration tests. Those start no process, so
+/// they run whenever unit tests do.
+const CORE: [&str; 2] = ["node/core", "node/auth/local"];
+
 /// Runs all tests of changed crates, and the unit tests of the crates that depend on them.
+/// Dependants in [`CORE`] also run their integration tests.
 ///
 /// # Errors
 /// A step fails.
@@ -42,7 +47,9 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let mut programs = Vec::new();
         report.step("build", || test_programs().map(|built| programs = built));
         for TestProgram { name, path, directory, is_unit } in programs {
-            if changed.contains(&directory) || (is_unit && affected.contains(&directory)) {
+            let is_quick =
+                is_unit || CORE.iter().any(|core| directory.starts_with(step::root().join(core)));
+            if changed.contains(&directory) || (is_quick && affected.contains(&directory)) {
                 let mut command = Command::new(path);
                 needs::permit(command.current_dir(directory).arg("--quiet"));
                 report.command(&format!("tests of {name}"), command);

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conclave_core::{Error, Request, Response, Standing, Token};
+use conclave_core::{Error, RateLimitStatus, Request, Response, Token};
 use conclave_gateway::{
     Gateway, GatewayConfig, InitRequest, InitResponse, JoinRequest, NodeStatus, Service,
     SnapshotBytes,
@@ -91,7 +91,7 @@ impl Service for Recorder {
         _: Option<IpAddr>,
         _: &dyn Fn() -> Option<Token>,
         _: &dyn Fn() -> bool,
-    ) -> Option<Standing> {
+    ) -> Option<RateLimitStatus> {
         None
     }
 

@@ -9,15 +9,7 @@ use crate::{needs, step};
 pub(crate) fn run() -> anyhow::Result<()> {
     needs::programs(&["redis-server"])?;
     // With `-p`, cargo would select other features and rebuild the dependencies.
-    let test = [
-        "test",
-        "--workspace",
-        "--locked",
-        "--test",
-        "server",
-        "--",
-        "--ignored",
-        "external_leases::",
-    ];
-    step::run("users of Redis", step::cargo(&test))
+    let mut test = step::cargo(&["test", "--workspace", "--locked", "--test", "server"]);
+    test.args(["--", "--ignored", "external_leases::"]);
+    step::run("users of Redis", test)
 }

@@ -86,7 +86,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         let seeds = format!("--seeds {SEEDS} --from {from}");
         report.program("simulation", "conclave-sim", &words(&seeds));
         for bug in INJECTED_BUGS {
-            let search = ["--seeds", "1000", "--plant", bug, "--expect-found"];
+            let search = ["--seeds", "1000", "--inject-bug", bug, "--expect-found"];
             report.program(&format!("injected bug {bug}"), "conclave-sim", &search);
         }
         report.finish()?;

@@ -232,6 +232,14 @@ impl Node {
         self.child.as_mut()?.try_wait().ok()?
     }
 
+    /// Whether the process is gone, even if `conclaved dev` started it. Does not wait.
+    pub fn has_exited(&mut self) -> bool {
+        if self.child.is_some() {
+            return self.exit_status().is_some();
+        }
+        !process::parse_pid(self.pid).is_ok_and(|pid| test_kill_process(pid).is_ok())
+    }
+
     /// The file with the output of all of this node's processes.
     pub fn log_file(&self) -> PathBuf {
         self.directory.join("node.log")
@@ -384,6 +392,7 @@ mod tests {
         node.wait_for_log("server --config");
         node.spawn(&mut node.command_under(&["sh", "-c", "echo second; exit 3"])).unwrap();
         assert_eq!(node.wait_for_exit().unwrap().and_then(|status| status.code()), Some(3));
+        assert!(node.has_exited());
         assert_eq!(node.log(), "second\n");
     }
 }

@@ -1,6 +1,6 @@
-/* Starts a program whose fdatasync calls obey a file: `ok`, `delay MILLISECONDS`, `hang` (until the
- * file says something else) or `fail` (EIO). It needs no privilege: a seccomp filter hands each call
- * to a supervisor, which is forked before the filter is installed and ends with the program.
+/* Runs a program whose fdatasync calls follow a control file: `ok`, `delay MILLISECONDS`, `hang`
+ * (until the file changes) or `fail` (EIO). It needs no privileges: a seccomp filter passes each call
+ * to a supervisor, which is forked before the filter is installed and exits with the program.
  *
  *     slow_disk CONTROL_FILE PROGRAM ARGUMENT...
  */
@@ -25,8 +25,8 @@ static int die(const char *what) {
     return 1;
 }
 
-/* One descriptor through a socket (unix(7), SCM_RIGHTS). */
-static int pass(int socket, int *descriptor, int sending) {
+/* Sends or receives a file descriptor over a socket (unix(7), SCM_RIGHTS). */
+static int pass_descriptor(int socket, int *descriptor, int sending) {
     char byte = 0;
     union {
         struct cmsghdr align;
@@ -49,8 +49,8 @@ static int pass(int socket, int *descriptor, int sending) {
     return 1;
 }
 
-/* What the file says now; the answer is 0 or an errno for the caller. */
-static int obey(const char *file) {
+/* Applies the control file to one call. Returns 0, or the errno that the call fails with. */
+static int apply_control(const char *file) {
     for (;;) {
         char text[64] = {0};
         int opened = open(file, O_RDONLY | O_CLOEXEC);
@@ -69,14 +69,14 @@ static int supervise(int listener, const char *file) {
         if (poll(&waiting, 1, -1) < 0 && errno != EINTR) return 1;
         if (waiting.revents & (POLLHUP | POLLERR)) return 0;
         struct seccomp_notif call;
-        struct seccomp_notif_resp answer;
+        struct seccomp_notif_resp response;
         memset(&call, 0, sizeof call);
-        memset(&answer, 0, sizeof answer);
+        memset(&response, 0, sizeof response);
         if (ioctl(listener, SECCOMP_IOCTL_NOTIF_RECV, &call)) continue;
-        answer.id = call.id;
-        answer.error = -obey(file);
-        if (!answer.error) answer.flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE;
-        ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &answer);
+        response.id = call.id;
+        response.error = -apply_control(file);
+        if (!response.error) response.flags = SECCOMP_USER_NOTIF_FLAG_CONTINUE;
+        ioctl(listener, SECCOMP_IOCTL_NOTIF_SEND, &response);
     }
 }
 
@@ -95,7 +95,7 @@ int main(int count, char **arguments) {
     if (supervisor < 0) return die("fork");
     if (!supervisor) {
         close(sockets[1]);
-        if (!pass(sockets[0], &listener, 0)) return die("no listener");
+        if (!pass_descriptor(sockets[0], &listener, 0)) return die("no listener");
         return supervise(listener, arguments[1]);
     }
     close(sockets[0]);
@@ -103,7 +103,7 @@ int main(int count, char **arguments) {
     listener = (int)syscall(SYS_seccomp, SECCOMP_SET_MODE_FILTER,
         SECCOMP_FILTER_FLAG_NEW_LISTENER, &program);
     if (listener < 0) return die("seccomp");
-    if (!pass(sockets[1], &listener, 1)) return die("sendmsg");
+    if (!pass_descriptor(sockets[1], &listener, 1)) return die("sendmsg");
     close(listener);
     execv(arguments[2], arguments + 2);
     return die(arguments[2]);

@@ -1,6 +1,5 @@
-/* Preloaded into a program, it makes the program's IPv4 connections come from one address of this
- * machine, as if the program had a machine of its own. All of 127.0.0.0/8 is there without privilege.
- * The program must not bind those sockets itself.
+/* An LD_PRELOAD library that binds outgoing IPv4 connections to SOURCE_ADDRESS. Any address in
+ * 127.0.0.0/8 works without privileges. The program must not bind those sockets itself.
  *
  *     LD_PRELOAD=source.so SOURCE_ADDRESS=127.0.0.2 PROGRAM ARGUMENT...
  */

@@ -6,14 +6,14 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Copies a directory recursively. The copies are sparse, because log segments are preallocated.
-pub(crate) fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
+pub(crate) fn copy_directory(from: &Path, to: &Path) -> std::io::Result<()> {
     std::fs::create_dir_all(to)?;
     std::fs::set_permissions(to, std::fs::metadata(from)?.permissions())?;
     for entry in std::fs::read_dir(from)? {
         let path = entry?.path();
         let target = to.join(path.file_name().unwrap_or_default());
         if path.is_dir() {
-            copy_folder(&path, &target)?;
+            copy_directory(&path, &target)?;
         } else {
             copy_file(&path, &target)?;
         }
@@ -26,38 +26,38 @@ pub(crate) fn copy_file(from: &Path, to: &Path) -> std::io::Result<()> {
     let (mut source, target) = (File::open(from)?, File::create(to)?);
     target.set_permissions(source.metadata()?.permissions())?;
     target.set_len(source.metadata()?.len())?;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; BUFFER_BYTES];
     let mut offset = 0;
     loop {
-        let n = source.read(&mut piece)?;
+        let n = source.read(&mut buffer)?;
         if n == 0 {
             return Ok(());
         }
-        if piece[..n].iter().any(|byte| *byte != 0) {
-            target.write_all_at(&piece[..n], offset)?;
+        if buffer[..n].iter().any(|byte| *byte != 0) {
+            target.write_all_at(&buffer[..n], offset)?;
         }
         offset += n as u64;
     }
 }
 
 /// Replaces `directory` with a copy of `copy`.
-pub(crate) fn replace_folder(folder: &Path, copy: &Path) -> std::io::Result<()> {
-    if folder.exists() {
-        std::fs::remove_dir_all(folder)?;
+pub(crate) fn replace_directory(directory: &Path, copy: &Path) -> std::io::Result<()> {
+    if directory.exists() {
+        std::fs::remove_dir_all(directory)?;
     }
-    copy_folder(copy, folder)
+    copy_directory(copy, directory)
 }
 
 /// Lists the files in a directory recursively, in sorted order.
-pub(crate) fn below(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
+pub(crate) fn list(directory: &Path) -> std::io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    if !folder.exists() {
+    if !directory.exists() {
         return Ok(found);
     }
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         if path.is_dir() {
-            found.extend(below(&path)?);
+            found.extend(list(&path)?);
         } else {
             found.push(path);
         }
@@ -67,8 +67,8 @@ pub(crate) fn below(folder: &Path) -> std::io::Result<Vec<PathBuf>> {
 }
 
 /// The disk usage of a directory, in bytes.
-pub(crate) fn bytes_below(folder: &Path) -> std::io::Result<u64> {
-    let found = below(folder)?.into_iter();
+pub(crate) fn disk_usage(directory: &Path) -> std::io::Result<u64> {
+    let found = list(directory)?.into_iter();
     // A running node may delete a file meanwhile.
     let found = found.filter_map(|path| std::fs::metadata(path).ok());
     Ok(found.map(|metadata| metadata.blocks() * BLOCK_BYTES).sum())
@@ -77,14 +77,14 @@ pub(crate) fn bytes_below(folder: &Path) -> std::io::Result<u64> {
 /// The length of a file without its trailing zeros.
 pub(crate) fn used_bytes(path: &Path) -> std::io::Result<u64> {
     let mut file = File::open(path)?;
-    let mut piece = vec![0; PIECE_BYTES];
+    let mut buffer = vec![0; BUFFER_BYTES];
     let mut end = file.metadata()?.len();
     while end > 0 {
-        let begin = end.saturating_sub(PIECE_BYTES as u64);
-        let length = usize::try_from(end - begin).unwrap_or(PIECE_BYTES);
+        let begin = end.saturating_sub(BUFFER_BYTES as u64);
+        let length = usize::try_from(end - begin).unwrap_or(BUFFER_BYTES);
         file.seek(SeekFrom::Start(begin))?;
-        file.read_exact(&mut piece[..length])?;
-        if let Some(last) = piece[..length].iter().rposition(|byte| *byte != 0) {
+        file.read_exact(&mut buffer[..length])?;
+        if let Some(last) = buffer[..length].iter().rposition(|byte| *byte != 0) {
             return Ok(begin + last as u64 + 1);
         }
         end = begin;
@@ -115,13 +115,13 @@ pub(crate) fn truncate(path: &Path, length: u64) -> std::io::Result<()> {
 
 /// Exchanges two files.
 pub(crate) fn swap(one: &Path, other: &Path) -> std::io::Result<()> {
-    let aside = one.with_extension("swapped");
-    std::fs::rename(one, &aside)?;
+    let temporary = one.with_extension("swapped");
+    std::fs::rename(one, &temporary)?;
     std::fs::rename(other, one)?;
-    std::fs::rename(aside, other)
+    std::fs::rename(temporary, other)
 }
 
-const PIECE_BYTES: usize = 1 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
 const PAGE_BYTES: u64 = 4096;
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;

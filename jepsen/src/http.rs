@@ -1,158 +1,274 @@
-//! Raw HTTP/1.1 over TLS: bytes in, status and body out, so that tests can send what no client
-//! library would.
+//! An asynchronous transport for the test kit's HTTP/1.1 requests and responses.
+//!
+//! Fault tests cancel requests, choose source addresses and generate load, which the test kit's
+//! blocking client cannot do. Nothing here retries a request or follows a redirect.
 
-use std::net::IpAddr;
-use std::path::Path;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context;
-use rustls::RootCertStore;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName};
+use anyhow::{Context, ensure};
+use conclave_testkit::{Api, Node, Response, tls_config};
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+use tokio_rustls::rustls::ClientConfig;
 
 use crate::time;
 
-/// What a node answered.
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    pub(crate) body: String,
+/// A client of one node. Its request methods each use a new connection.
+///
+/// A path is relative to `/v1/` unless it starts with a slash. It is sent without escaping.
+#[derive(Clone)]
+pub(crate) struct NodeClient {
+    /// The token to send; none if it is empty.
+    pub(crate) token: String,
+    pub(crate) info: Arc<NodeInfo>,
+    timeout: Duration,
 }
 
-/// Sends raw requests to one node.
-pub(crate) struct Raw {
-    connector: TlsConnector,
-    address: std::net::SocketAddr,
-    token: String,
+/// A node as it was when its client was created.
+pub(crate) struct NodeInfo {
+    /// The Raft ID.
+    pub(crate) id: u64,
+    pub(crate) pid: u32,
+    /// The directory with its configuration, logs and data.
+    pub(crate) directory: PathBuf,
+    pub(crate) api: Api,
+    pub(crate) api_address: SocketAddr,
+    pub(crate) peer_address: SocketAddr,
+    tls: Arc<ClientConfig>,
 }
 
-impl Raw {
-    pub(crate) fn new(ca_file: &Path, api_addr: &str, token: &str) -> anyhow::Result<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(ca_file)?)?;
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        let address = api_addr.strip_prefix("https://").context("api_addr")?.parse()?;
-        Ok(Self { connector: TlsConnector::from(Arc::new(config)), address, token: token.into() })
+impl NodeClient {
+    /// A client with the token of `node.api`.
+    pub(crate) fn new(node: &Node, id: u64) -> anyhow::Result<Self> {
+        let info = NodeInfo {
+            id,
+            pid: node.pid,
+            directory: node.directory().to_owned(),
+            api: node.api.clone(),
+            api_address: node.api.authority().parse()?,
+            peer_address: node.cluster_address.parse()?,
+            tls: Arc::new(tls_config(node.api.ca_file().context("the node has no CA")?)?),
+        };
+        Ok(Self { token: node.api.token().to_owned(), info: Arc::new(info), timeout: TIMEOUT })
     }
 
-    /// Sends a request with the token.
-    pub(crate) async fn send(
+    pub(crate) fn with_token(&self, token: &str) -> Self {
+        Self { token: token.to_owned(), ..self.clone() }
+    }
+
+    pub(crate) fn anonymous(&self) -> Self {
+        self.with_token("")
+    }
+
+    /// A client with the same token at another node.
+    pub(crate) fn at(&self, other: &Self) -> Self {
+        other.with_token(&self.token)
+    }
+
+    /// Replaces the limit for each of connecting, sending and receiving.
+    pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    pub(crate) async fn get(&self, path: &str) -> anyhow::Result<Response> {
+        self.call("GET", path, &[], b"").await
+    }
+
+    pub(crate) async fn list(&self, path: &str) -> anyhow::Result<Response> {
+        self.call("LIST", path, &[], b"").await
+    }
+
+    pub(crate) async fn delete(&self, path: &str) -> anyhow::Result<Response> {
+        self.call("DELETE", path, &[], b"").await
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: &Value) -> anyhow::Result<Response> {
+        self.call_json("POST", path, body).await
+    }
+
+    /// Sends a JSON body, or no body for `null`. That of a `PATCH` is a merge patch.
+    pub(crate) async fn call_json(
         &self,
         method: &str,
         path: &str,
-        body: &[u8],
-    ) -> anyhow::Result<Answer> {
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: node\r\nX-Vault-Token: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-            self.token,
-            body.len()
-        );
-        self.exchange(&[head.as_bytes(), body].concat()).await
+        body: &Value,
+    ) -> anyhow::Result<Response> {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let merge = [("Content-Type", "application/merge-patch+json")];
+        self.call(method, path, if method == "PATCH" { &merge } else { &[] }, body.as_bytes()).await
     }
 
-    /// The same, answering with the body's bytes as they are.
-    pub(crate) async fn send_for_bytes(
+    /// Sends any request. A redirect is an error, except from repeated slashes to the clean path
+    /// and from `/` to the console.
+    pub(crate) async fn call(
         &self,
         method: &str,
-        path: &str,
+        target: &str,
+        headers: &[(&str, &str)],
         body: &[u8],
-    ) -> anyhow::Result<(u16, Vec<u8>)> {
-        let head = format!(
-            "{method} {path} HTTP/1.1\r\nHost: node\r\nX-Vault-Token: {}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n",
-            self.token,
-            body.len()
+    ) -> anyhow::Result<Response> {
+        let request = Request { method, target, token: &self.token, headers, body };
+        let response = self.session().await?.exchange(&request, "close").await;
+        let response = response.with_context(|| format!("{method} {target}"))?;
+        let is_console = target == "/" && response.header("location") == Some("/ui/");
+        let is_expected = response.status == 307 && (target.contains("//") || is_console);
+        ensure!(
+            response.status / 100 != 3 || is_expected,
+            "{method} {target} was redirected: {response}"
         );
-        let answer = self.raw_exchange(&[head.as_bytes(), body].concat(), LONG_ANSWER_MAX).await?;
-        parse(&answer)
+        Ok(response)
     }
 
-    /// Sends these bytes and reads until the node closes, or until one whole answer is there.
-    pub(crate) async fn exchange(&self, bytes: &[u8]) -> anyhow::Result<Answer> {
-        let (status, body) = parse(&self.raw_exchange(bytes, ANSWER_MAX).await?)?;
-        Ok(Answer { status, body: String::from_utf8_lossy(&body).into_owned() })
+    /// A `GET` for a large body. It uses the blocking client, which parses the response only once.
+    pub(crate) async fn download(&self, path: &'static str) -> anyhow::Result<Response> {
+        let api = self.info.api.with_token(&self.token);
+        let download = tokio::task::spawn_blocking(move || api.raw("GET", path, &[], b""));
+        Ok(time::timeout(self.timeout, "a response", download).await???)
     }
 
-    /// A connection, from this address of the machine where one is given.
-    pub(crate) async fn connect(
+    /// Opens a connection for several requests.
+    pub(crate) async fn session(&self) -> anyhow::Result<Session> {
+        self.connect(None, self.info.tls.clone()).await
+    }
+
+    /// Like [`session`](Self::session), from another loopback address.
+    pub(crate) async fn session_from(&self, source: IpAddr) -> anyhow::Result<Session> {
+        self.connect(Some(source), self.info.tls.clone()).await
+    }
+
+    /// Opens a connection that has negotiated HTTP/2.
+    pub(crate) async fn http2(&self) -> anyhow::Result<TlsStream<TcpStream>> {
+        let mut tls = ClientConfig::clone(&self.info.tls);
+        tls.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(self.connect(None, Arc::new(tls)).await?.stream)
+    }
+
+    async fn connect(
         &self,
         source: Option<IpAddr>,
-    ) -> anyhow::Result<TlsStream<TcpStream>> {
-        let socket = TcpSocket::new_v4()?;
+        tls: Arc<ClientConfig>,
+    ) -> anyhow::Result<Session> {
+        let (socket, address) = (TcpSocket::new_v4()?, self.info.api_address);
         if let Some(source) = source {
             socket.bind((source, 0).into())?;
         }
-        let stream = socket.connect(self.address).await?;
-        let name = ServerName::from(self.address.ip());
-        Ok(self.connector.connect(name, stream).await?)
+        let connect = Box::pin(async {
+            let stream = socket.connect(address).await?;
+            TlsConnector::from(tls).connect(address.ip().into(), stream).await
+        });
+        let stream = time::timeout(self.timeout, "a connection", connect).await??;
+        Ok(Session { stream, unread: Vec::new(), info: self.info.clone(), timeout: self.timeout })
+    }
+}
+
+/// A request on a [`Session`].
+pub(crate) struct Request<'a> {
+    pub(crate) method: &'a str,
+    /// A path, as for [`NodeClient`].
+    pub(crate) target: &'a str,
+    pub(crate) token: &'a str,
+    pub(crate) headers: &'a [(&'a str, &'a str)],
+    pub(crate) body: &'a [u8],
+}
+
+impl<'a> Request<'a> {
+    pub(crate) fn get(target: &'a str, token: &'a str) -> Self {
+        Self { method: "GET", target, token, headers: &[], body: b"" }
     }
 
-    /// A connection for HTTP/2.
-    pub(crate) async fn connect_http2(&self) -> anyhow::Result<TlsStream<TcpStream>> {
-        let mut config = rustls::ClientConfig::clone(self.connector.config());
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        let stream = TcpStream::connect(self.address).await?;
-        let name = ServerName::from(self.address.ip());
-        Ok(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)
+    pub(crate) fn post(target: &'a str, token: &'a str, body: &'a [u8]) -> Self {
+        Self { method: "POST", target, token, headers: &[], body }
+    }
+}
+
+/// A keep-alive connection.
+pub(crate) struct Session {
+    stream: TlsStream<TcpStream>,
+    /// Bytes that were received after the last complete response.
+    unread: Vec<u8>,
+    info: Arc<NodeInfo>,
+    timeout: Duration,
+}
+
+impl Session {
+    /// Sends a request and waits for its response.
+    pub(crate) async fn send(&mut self, request: &Request<'_>) -> anyhow::Result<Response> {
+        self.exchange(request, "keep-alive").await
     }
 
-    async fn raw_exchange(&self, bytes: &[u8], limit: Duration) -> anyhow::Result<Vec<u8>> {
-        time::within(limit, "a response", async {
-            let mut stream = self.connect(None).await?;
-            // A node that refuses early may stop reading; its answer counts all the same.
-            let _ = stream.write_all(bytes).await;
-            let _ = stream.flush().await;
-            let mut answer = Vec::new();
-            let mut piece = vec![0; 64 << 10];
-            while let Ok(n) = stream.read(&mut piece).await {
-                answer.extend_from_slice(&piece[..n]);
-                if n == 0 || answer.len() > ANSWER_BYTES_MAX {
-                    break;
+    /// Writes raw bytes, and returns whether that succeeded. A failure is not an error, because a
+    /// node that refuses a request early may stop reading it.
+    pub(crate) async fn write(&mut self, bytes: &[u8]) -> bool {
+        self.stream.write_all(bytes).await.is_ok() && self.stream.flush().await.is_ok()
+    }
+
+    /// Waits for the next response.
+    pub(crate) async fn receive(&mut self) -> anyhow::Result<Response> {
+        time::timeout(self.timeout, "a response", self.read_response()).await?
+    }
+
+    /// Whether the node closes the connection within `limit`. Any response is discarded.
+    pub(crate) async fn closes_within(&mut self, limit: Duration) -> bool {
+        let mut buffer = [0; 1024];
+        let closed = async { while self.stream.read(&mut buffer).await.is_ok_and(|n| n > 0) {} };
+        time::timeout(limit, "connection close", closed).await.is_ok()
+    }
+
+    /// Resets the connection and frees its unsent data. Otherwise the node's reset would free it,
+    /// which on loopback is charged to the node's CPU time.
+    pub(crate) fn reset(self) -> anyhow::Result<()> {
+        Ok(self.stream.get_ref().0.set_zero_linger()?)
+    }
+
+    /// Hands an unused connection to an HTTP library.
+    pub(crate) fn into_stream(self) -> TlsStream<TcpStream> {
+        self.stream
+    }
+
+    async fn exchange(
+        &mut self,
+        request: &Request<'_>,
+        connection: &str,
+    ) -> anyhow::Result<Response> {
+        let Request { method, target, token, headers, body } = *request;
+        let headers = [headers, &[("connection", connection)]].concat();
+        let bytes = self.info.api.with_token(token).encode(method, target, &headers, body);
+        let _ = time::timeout(self.timeout, "a write", self.write(&bytes)).await;
+        self.receive().await
+    }
+
+    async fn read_response(&mut self) -> anyhow::Result<Response> {
+        let mut is_open = true;
+        loop {
+            let mut rest = self.unread.as_slice();
+            match Response::read(&mut rest) {
+                Ok(response) if is_framed(&response) || !is_open => {
+                    self.unread = rest.to_vec();
+                    return Ok(response);
                 }
+                Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error.into()),
+                _ => ensure!(is_open, "the connection closed without a response"),
             }
-            Ok(answer)
-        })
-        .await?
-    }
-}
-
-fn parse(answer: &[u8]) -> anyhow::Result<(u16, Vec<u8>)> {
-    let end = answer.windows(4).position(|four| four == b"\r\n\r\n").unwrap_or(answer.len());
-    let head = String::from_utf8_lossy(&answer[..end]).to_lowercase();
-    let status =
-        head.split(' ').nth(1).and_then(|status| status.parse().ok()).with_context(|| {
-            format!("not an HTTP response: {:?}", head.chars().take(80).collect::<String>())
-        })?;
-    let body = answer.get(end + 4..).unwrap_or_default();
-    let chunked = head.contains("transfer-encoding: chunked");
-    Ok((status, if chunked { dechunk(body)? } else { body.to_vec() }))
-}
-
-/// Joins the pieces of a chunked body (RFC 9112, section 7.1).
-fn dechunk(mut rest: &[u8]) -> anyhow::Result<Vec<u8>> {
-    let mut body = Vec::new();
-    loop {
-        let end = rest.windows(2).position(|two| two == b"\r\n").context("a truncated chunk")?;
-        let size = std::str::from_utf8(&rest[..end])?.split(';').next().unwrap_or_default();
-        let size = usize::from_str_radix(size.trim(), 16)?;
-        if size == 0 {
-            return Ok(body);
+            ensure!(self.unread.len() < RESPONSE_BYTES_MAX, "the response is too long");
+            self.unread.reserve(16 << 10);
+            // A reset counts as a close.
+            is_open = self.stream.read_buf(&mut self.unread).await.is_ok_and(|n| n > 0);
         }
-        let begin = end + 2;
-        body.extend_from_slice(rest.get(begin..begin + size).context("a truncated chunk")?);
-        rest = rest.get(begin + size + 2..).context("a truncated chunk")?;
     }
 }
 
-const ANSWER_MAX: Duration = Duration::from_secs(30);
-/// For a backup's bytes.
-const LONG_ANSWER_MAX: Duration = Duration::from_secs(120);
-const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Whether the response's head says where its body ends. Otherwise it ends with the connection.
+fn is_framed(response: &Response) -> bool {
+    let has = |name| response.header(name).is_some();
+    response.status == 204 || has("content-length") || has("transfer-encoding")
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const RESPONSE_BYTES_MAX: usize = 64 << 20;

@@ -6,24 +6,24 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use serde_json::{Value, json};
+use conclave_testkit::free_ports;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
-use crate::{ports, shim, time};
+use crate::{shim, task, time};
 
 /// The proxies in front of every node's peer port.
 pub(crate) struct Links {
     cuts: Arc<Cuts>,
     /// The `LD_PRELOAD` library that sets a node's source address.
-    preloaded: PathBuf,
+    library: PathBuf,
     accepting: Vec<JoinHandle<()>>,
 }
 
@@ -40,44 +40,42 @@ impl Links {
         cluster: &mut Cluster,
         client: &conclave_sdk::Client,
     ) -> anyhow::Result<Self> {
-        let nodes = cluster.ready.nodes.len();
+        let nodes = cluster.size();
         ensure!(nodes <= SOURCES.len(), "links support at most {} nodes", SOURCES.len());
         let (code, flags) = (include_str!("../shim/source.c"), ["-shared", "-fPIC"]);
-        let preloaded = shim::compile(cluster.directory.path(), "source.so", code, &flags).await?;
-        let mut links = Self { cuts: Arc::default(), preloaded, accepting: Vec::new() };
+        let library = shim::compile(cluster.directory(), "source.so", code, &flags).await?;
+        let mut links = Self { cuts: Arc::default(), library, accepting: Vec::new() };
         let index = cluster.committed(client).await;
         cluster.kill_all().await?;
-        for place in 0..nodes {
-            let known = peer_address(&cluster.ready.nodes[place].config)?;
-            let behind = SocketAddr::from(([127, 0, 0, 1], ports::take(1)?));
-            let listener = TcpListener::bind(known).await.context("where peers dial")?;
-            cluster.configure(place, |config| {
-                config["listener"]["tcp"]["cluster_address"] = json!(behind.to_string());
-            })?;
-            links.accepting.push(time::task(accept(listener, behind, place, links.cuts.clone())));
-            links.restart(cluster, place)?;
+        for node in 0..nodes {
+            let advertised: SocketAddr = cluster.node(node).cluster_address.parse()?;
+            let upstream = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
+            let listener = TcpListener::bind(advertised).await.context("the advertised address")?;
+            cluster.move_peer_listener(node, upstream)?;
+            links.accepting.push(task::spawn(accept(listener, upstream, node, links.cuts.clone())));
+            links.restart(cluster, node)?;
         }
         // A restarted node may report a stale leader. A new leader commits one more entry.
-        for place in 0..nodes {
+        for node in 0..nodes {
             cluster
-                .wait_caught_up(client, place, index + 1)
+                .wait_applied(client, node, index + 1)
                 .await
-                .with_context(|| cluster.words(place))?;
+                .with_context(|| cluster.log(node))?;
         }
         Ok(links)
     }
 
     /// Restarts a node with its source address, without which it reaches no peer.
-    pub(crate) fn restart(&self, cluster: &mut Cluster, place: usize) -> anyhow::Result<()> {
-        let preload = format!("LD_PRELOAD={}", self.preloaded.display());
-        let source = format!("SOURCE_ADDRESS={}", SOURCES[place]);
-        cluster.restart_through(place, &["env", &preload, &source].map(Path::new))
+    pub(crate) fn restart(&self, cluster: &mut Cluster, node: usize) -> anyhow::Result<()> {
+        let preload = format!("LD_PRELOAD={}", self.library.display());
+        let source = format!("SOURCE_ADDRESS={}", SOURCES[node]);
+        cluster.restart_under(node, &["env", &preload, &source])
     }
 
     /// Cuts a node off from all others, in both directions.
-    pub(crate) fn isolate(&self, place: usize) {
-        let others = (0..SOURCES.len()).filter(|other| *other != place);
-        self.cuts.lock().extend(others.flat_map(|other| [(place, other), (other, place)]));
+    pub(crate) fn isolate(&self, node: usize) {
+        let others = (0..SOURCES.len()).filter(|other| *other != node);
+        self.cuts.lock().extend(others.flat_map(|other| [(node, other), (other, node)]));
     }
 
     /// Holds back everything that one node sends to another, responses included.
@@ -100,7 +98,7 @@ impl Drop for Links {
 impl Cuts {
     async fn wait_until_healed(&self, link: Link) {
         while self.lock().contains(&link) {
-            time::pause(POLL).await;
+            time::sleep(POLL).await;
         }
     }
 
@@ -109,27 +107,21 @@ impl Cuts {
     }
 }
 
-fn peer_address(config: &Path) -> anyhow::Result<SocketAddr> {
-    let config: Value = serde_json::from_slice(&std::fs::read(config)?)?;
-    let address = config["listener"]["tcp"]["cluster_address"].as_str().context("no address")?;
-    address.parse().context("an address")
-}
-
-async fn accept(listener: TcpListener, behind: SocketAddr, place: usize, cuts: Arc<Cuts>) {
+async fn accept(listener: TcpListener, upstream: SocketAddr, node: usize, cuts: Arc<Cuts>) {
     while let Ok((peer, from)) = listener.accept().await {
         // Connections from other addresses are dropped, because they could bypass a cut.
-        if let Some(dialler) = SOURCES.iter().position(|source| from.ip() == *source) {
-            time::task(pass(peer, behind, (dialler, place), cuts.clone()));
+        if let Some(sender) = SOURCES.iter().position(|source| from.ip() == *source) {
+            task::spawn(relay(peer, upstream, (sender, node), cuts.clone()));
         }
     }
 }
 
-async fn pass(peer: TcpStream, behind: SocketAddr, link: Link, cuts: Arc<Cuts>) {
+async fn relay(peer: TcpStream, upstream: SocketAddr, link: Link, cuts: Arc<Cuts>) {
     cuts.wait_until_healed(link).await;
-    let Ok(node) = TcpStream::connect(behind).await else { return };
-    let _ = (peer.set_nodelay(true), node.set_nodelay(true));
+    let Ok(server) = TcpStream::connect(upstream).await else { return };
+    let _ = (peer.set_nodelay(true), server.set_nodelay(true));
     let ((mut from_peer, mut to_peer), (mut from_node, mut to_node)) =
-        (peer.into_split(), node.into_split());
+        (peer.into_split(), server.into_split());
     let back = (link.1, link.0);
     tokio::select! {
         () = copy(&mut from_peer, &mut to_node, link, &cuts) => {}
@@ -143,10 +135,10 @@ async fn copy(
     link: Link,
     cuts: &Cuts,
 ) {
-    let mut piece = vec![0; PIECE_BYTES];
-    while let Ok(n) = from.read(&mut piece).await {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    while let Ok(n) = from.read(&mut buffer).await {
         cuts.wait_until_healed(link).await;
-        if n == 0 || to.write_all(&piece[..n]).await.is_err() {
+        if n == 0 || to.write_all(&buffer[..n]).await.is_err() {
             return;
         }
     }
@@ -160,5 +152,5 @@ const SOURCES: [Ipv4Addr; 5] = [
     Ipv4Addr::new(127, 0, 0, 5),
     Ipv4Addr::new(127, 0, 0, 6),
 ];
-const PIECE_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 const POLL: Duration = Duration::from_millis(10);

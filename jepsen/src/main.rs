@@ -6,22 +6,26 @@
 //! [`workloads`] holds scripted scenarios. [`matrix`] combines any workload with any fault, records
 //! a history, and checks it for linearizability. [`security`] holds the security regression checks.
 
+mod matrix;
+mod security;
+mod workloads;
+
 mod cluster;
 mod failure_logs;
-mod files;
 mod http;
-mod links;
-mod matrix;
 mod members;
-mod ports;
+mod response;
+
+mod files;
+mod links;
 mod proxy;
-mod report;
-mod security;
-mod seed;
 mod shim;
-mod time;
 mod wall_clocks;
-mod workloads;
+
+mod report;
+mod seed;
+mod task;
+mod time;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -78,15 +82,14 @@ enum Selection {
     Timed,
     Untimed,
     All,
-    RowsAtScale,
+    SecurityAtScale,
     One(Workload),
 }
 
 fn parse_selection(text: &str) -> Result<Selection, String> {
-    let known = Workload::ALL.into_iter().chain(AtScale::ALL.map(Workload::Row));
-    let is_alias =
-        |workload: &Workload| matches!(workload, Workload::Row(row) if row.alias() == text);
-    let one = known.clone().find(|workload| workload.name() == text || is_alias(workload));
+    let known = Workload::ALL.into_iter().chain(AtScale::ALL.map(Workload::AtScale));
+    let is_named = |workload: &Workload| workload.name() == text || workload.alias() == Some(text);
+    let one = known.clone().find(is_named);
     match (text, one) {
         ("short", _) => Ok(Selection::Short),
         ("rolling-upgrade", _) => Ok(Selection::RollingUpgrade),
@@ -94,12 +97,12 @@ fn parse_selection(text: &str) -> Result<Selection, String> {
         ("timed", _) => Ok(Selection::Timed),
         ("untimed", _) => Ok(Selection::Untimed),
         ("all", _) => Ok(Selection::All),
-        ("rows-at-scale", _) => Ok(Selection::RowsAtScale),
+        ("security-at-scale" | "rows-at-scale", _) => Ok(Selection::SecurityAtScale),
         (_, Some(workload)) => Ok(Selection::One(workload)),
         _ => {
             let names = known.map(Workload::name).collect::<Vec<_>>().join(", ");
             Err(format!(
-                "expected short, ci, timed, untimed, all, rolling-upgrade, rows-at-scale or one of {names}"
+                "expected short, ci, timed, untimed, all, rolling-upgrade, security-at-scale or one of {names}"
             ))
         }
     }
@@ -112,9 +115,9 @@ impl Selection {
             Self::Short => all.filter(|workload| workload.is_short()).collect(),
             Self::RollingUpgrade => Vec::new(),
             Self::Ci | Self::All => all.collect(),
-            Self::Timed => all.filter(|workload| workload.judges_times()).collect(),
-            Self::Untimed => all.filter(|workload| !workload.judges_times()).collect(),
-            Self::RowsAtScale => AtScale::ALL.map(Workload::Row).into(),
+            Self::Timed => all.filter(|workload| workload.has_thresholds()).collect(),
+            Self::Untimed => all.filter(|workload| !workload.has_thresholds()).collect(),
+            Self::SecurityAtScale => AtScale::ALL.map(Workload::AtScale).into(),
             Self::One(one) => vec![one],
         }
     }
@@ -158,8 +161,7 @@ async fn main() -> ExitCode {
 
 /// Joins an error into one line, and elides the middle if it is long.
 fn one_line(error: &str) -> String {
-    let words: Vec<&str> = error.split_whitespace().collect();
-    let line = words.join(" ");
+    let line = Vec::from_iter(error.split_whitespace()).join(" ");
     let count = line.chars().count();
     if count <= LINE_CHARS_MAX {
         return line;
@@ -196,11 +198,11 @@ async fn run(
     work: impl Future<Output = anyhow::Result<Report>>,
 ) -> Result<(), String> {
     println!("-- {name}");
-    let begun = time::now();
-    let noted = |report: Report| report::note_rows(&report.rows).map(|()| report.figures);
-    match work.await.and_then(noted) {
-        Ok(figures) => {
-            println!("   ok: {name}: {figures} ({} s)", begun.elapsed().as_secs());
+    let start = time::now();
+    let record = |report: Report| report::record_faults(&report.faults).map(|()| report.summary);
+    match work.await.and_then(record) {
+        Ok(summary) => {
+            println!("   ok: {name}: {summary} ({} s)", start.elapsed().as_secs());
             Ok(())
         }
         Err(error) => {
@@ -225,7 +227,21 @@ mod tests {
     }
 
     #[test]
-    fn a_long_error_is_one_line_with_its_begin_and_its_end() {
+    fn aliases_select_the_same_workloads() {
+        for (alias, name) in [
+            ("rows", "security"),
+            ("crash-rows", "security-crashes"),
+            ("rows-at-scale", "security-at-scale"),
+            ("row-19", "logins-at-scale"),
+            ("membership-under-fire", "membership-under-load"),
+            ("once", "single-use"),
+        ] {
+            assert!(parse_selection(alias).unwrap() == parse_selection(name).unwrap(), "{alias}");
+        }
+    }
+
+    #[test]
+    fn a_long_error_keeps_its_start_and_end() {
         assert_eq!(one_line("a write:\n   it failed"), "a write: it failed");
         let long = format!("begin {} end", "ü\n".repeat(LINE_CHARS_MAX));
         let line = one_line(&long);

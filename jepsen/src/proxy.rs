@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::time;
+use crate::task;
 
 /// A running proxy in front of one node.
 pub(crate) struct Proxy {
@@ -38,7 +38,7 @@ impl Proxy {
             random: AtomicU64::new(u64::from(target.port())),
             dropped: AtomicU64::new(0),
         });
-        let accepting = time::task(accept(listener, shared.clone()));
+        let accepting = task::spawn(accept(listener, shared.clone()));
         Ok(Self { address, shared, accepting })
     }
 
@@ -56,15 +56,15 @@ impl Drop for Proxy {
 
 async fn accept(listener: TcpListener, shared: Arc<Shared>) {
     while let Ok((client, _)) = listener.accept().await {
-        time::task(pass(client, shared.clone()));
+        task::spawn(relay(client, shared.clone()));
     }
 }
 
-async fn pass(mut client: TcpStream, shared: Arc<Shared>) {
+async fn relay(mut client: TcpStream, shared: Arc<Shared>) {
     let Ok(mut node) = TcpStream::connect(shared.target).await else { return };
     let _ = (client.set_nodelay(true), node.set_nodelay(true));
-    let (mut up, mut down) = (vec![0; PIECE_BYTES], vec![0; PIECE_BYTES]);
-    let mut answers = 0;
+    let (mut up, mut down) = (vec![0; BUFFER_BYTES], vec![0; BUFFER_BYTES]);
+    let mut reads = 0;
     loop {
         tokio::select! {
             biased;
@@ -74,8 +74,8 @@ async fn pass(mut client: TcpStream, shared: Arc<Shared>) {
             },
             read = node.read(&mut down) => {
                 let Ok(n) = read else { return };
-                answers += 1;
-                if answers > HANDSHAKE_PIECES && shared.loses() {
+                reads += 1;
+                if reads > HANDSHAKE_READS && shared.should_drop() {
                     shared.dropped.fetch_add(1, Ordering::Relaxed);
                     return;
                 }
@@ -88,7 +88,7 @@ async fn pass(mut client: TcpStream, shared: Arc<Shared>) {
 }
 
 impl Shared {
-    fn loses(&self) -> bool {
+    fn should_drop(&self) -> bool {
         let before =
             self.random.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |x| Some(next(x)));
         // The low bits of a linear congruential generator have short periods.
@@ -102,6 +102,6 @@ fn next(state: u64) -> u64 {
     state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407)
 }
 
-const PIECE_BYTES: usize = 64 << 10;
+const BUFFER_BYTES: usize = 64 << 10;
 /// The reads that the TLS handshake takes. Dropping them would only waste time.
-const HANDSHAKE_PIECES: u32 = 2;
+const HANDSHAKE_READS: u32 = 2;

@@ -11,14 +11,14 @@ use serde::{Deserialize, Serialize};
 #[derive(Default)]
 pub(crate) struct Report {
     /// One line of results.
-    pub(crate) figures: String,
+    pub(crate) summary: String,
     /// Rows for the fault table in `summary.md`.
-    pub(crate) rows: Vec<(String, Row)>,
+    pub(crate) faults: Vec<(String, FaultCounts)>,
 }
 
 /// The outcomes of one kind of fault.
 #[derive(Debug, Default, Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Row {
+pub(crate) struct FaultCounts {
     pub(crate) runs: u64,
     /// Acknowledged writes that were lost.
     pub(crate) lost: u64,
@@ -30,7 +30,7 @@ pub(crate) struct Row {
     pub(crate) refused: u64,
 }
 
-impl Row {
+impl FaultCounts {
     pub(crate) fn healed(runs: u64) -> Self {
         Self { runs, healed: runs, ..Self::default() }
     }
@@ -38,51 +38,62 @@ impl Row {
     pub(crate) fn refused(runs: u64) -> Self {
         Self { runs, refused: runs, ..Self::default() }
     }
+
+    pub(crate) fn add(&mut self, other: Self) {
+        self.runs += other.runs;
+        self.lost += other.lost;
+        self.wrong += other.wrong;
+        self.healed += other.healed;
+        self.refused += other.refused;
+    }
 }
 
 impl From<String> for Report {
-    fn from(figures: String) -> Self {
-        Self { figures, rows: Vec::new() }
+    fn from(summary: String) -> Self {
+        Self { summary, faults: Vec::new() }
     }
 }
 
 impl Report {
     /// Adds a row to the fault table.
-    pub(crate) fn with_row(mut self, fault: impl Into<String>, row: Row) -> Self {
-        self.rows.push((fault.into(), row));
+    pub(crate) fn with_fault(mut self, fault: impl Into<String>, counts: FaultCounts) -> Self {
+        self.faults.push((fault.into(), counts));
         self
     }
 }
 
 /// The output directory, `target/jepsen`.
-pub(crate) fn folder() -> anyhow::Result<PathBuf> {
+pub(crate) fn directory() -> anyhow::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let target = program.ancestors().nth(2).context("the program is not in a target directory")?;
-    let folder = target.join("jepsen");
-    std::fs::create_dir_all(&folder)?;
-    Ok(folder)
+    let directory = target.join("jepsen");
+    std::fs::create_dir_all(&directory)?;
+    Ok(directory)
 }
 
-/// Merges `rows` into the results of earlier runs, and rewrites `summary.md`.
-pub(crate) fn note_rows(rows: &[(String, Row)]) -> anyhow::Result<()> {
-    let (folder, mut all) = (folder()?, BTreeMap::<String, Row>::new());
-    let kept = folder.join("summary.json");
-    if let Ok(text) = std::fs::read(&kept) {
+/// Merges `faults` into the results of earlier runs, and rewrites `summary.md`.
+pub(crate) fn record_faults(faults: &[(String, FaultCounts)]) -> anyhow::Result<()> {
+    let (directory, mut all) = (directory()?, BTreeMap::<String, FaultCounts>::new());
+    let file = directory.join("summary.json");
+    if let Ok(text) = std::fs::read(&file) {
         all = serde_json::from_slice(&text).unwrap_or_default();
     }
-    all.extend(rows.iter().cloned());
-    std::fs::write(kept, serde_json::to_vec_pretty(&all)?)?;
-    std::fs::write(folder.join("summary.md"), table("fault", all.iter()))?;
+    all.extend(faults.iter().cloned());
+    std::fs::write(file, serde_json::to_vec_pretty(&all)?)?;
+    std::fs::write(directory.join("summary.md"), table("fault", all.iter()))?;
     Ok(())
 }
 
 /// Formats a Markdown table whose first column is titled `what`.
-pub(crate) fn table<'a>(what: &str, rows: impl Iterator<Item = (&'a String, &'a Row)>) -> String {
+pub(crate) fn table<'a>(
+    what: &str,
+    faults: impl Iterator<Item = (&'a String, &'a FaultCounts)>,
+) -> String {
     let mut text = format!(
         "| {what} | runs | lost | wrong | self-healed | refused, then repaired |\n|---|---|---|---|---|---|\n"
     );
-    for (name, row) in rows {
-        let Row { runs, lost, wrong, healed, refused } = row;
+    for (name, counts) in faults {
+        let FaultCounts { runs, lost, wrong, healed, refused } = counts;
         let _ = writeln!(text, "| {name} | {runs} | {lost} | {wrong} | {healed} | {refused} |");
     }
     text

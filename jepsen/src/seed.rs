@@ -7,9 +7,9 @@ pub(crate) struct Seed(u64);
 impl Seed {
     /// Each `stream` of a seed is a separate sequence.
     pub(crate) fn new(seed: u64, stream: u64) -> Self {
-        let mut made = Self(seed ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        made.next();
-        made
+        let mut generator = Self(seed ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        generator.next();
+        generator
     }
 
     pub(crate) fn next(&mut self) -> u64 {

@@ -9,12 +9,12 @@ use tokio::process::Command;
 
 /// Compiles `source` to `directory/name`, and returns that path.
 pub(crate) async fn compile(
-    folder: &Path,
+    directory: &Path,
     name: &str,
     source: &str,
     flags: &[&str],
 ) -> anyhow::Result<PathBuf> {
-    let (built, file) = (folder.join(name), folder.join(name).with_extension("c"));
+    let (built, file) = (directory.join(name), directory.join(name).with_extension("c"));
     std::fs::write(&file, source)?;
     let status = Command::new("cc")
         .args(["-O1", "-Wall"])

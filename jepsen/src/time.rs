@@ -27,19 +27,19 @@ pub(crate) fn now() -> Instant {
 
 /// Unix time in seconds.
 #[expect(clippy::disallowed_methods, reason = "black-box tests measure real time")]
-pub(crate) fn wall_s() -> u64 {
+pub(crate) fn unix_seconds() -> u64 {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     now.map_or(0, |now| now.as_secs())
 }
 
 #[expect(clippy::disallowed_methods, reason = "black-box tests wait in real time")]
-pub(crate) async fn pause(duration: Duration) {
+pub(crate) async fn sleep(duration: Duration) {
     tokio::time::sleep(duration).await;
 }
 
 /// Runs `future` for at most `limit`. The error of a timeout names `what`.
 #[expect(clippy::disallowed_methods, reason = "black-box tests wait in real time")]
-pub(crate) async fn within<T>(
+pub(crate) async fn timeout<T>(
     limit: Duration,
     what: &str,
     future: impl Future<Output = T>,
@@ -52,40 +52,17 @@ pub(crate) async fn within<T>(
 }
 
 /// Polls `check` until it is true.
-pub(crate) async fn until(
+pub(crate) async fn wait_until(
     limit: Duration,
     what: &str,
     mut check: impl AsyncFnMut() -> bool,
 ) -> anyhow::Result<()> {
-    within(limit, what, async {
+    timeout(limit, what, async {
         while !check().await {
-            pause(POLL).await;
+            sleep(POLL).await;
         }
     })
     .await
-}
-
-/// Starts a task.
-#[expect(clippy::disallowed_methods, reason = "black-box tests run on tokio itself")]
-pub(crate) fn task<T: Send + 'static>(
-    future: impl Future<Output = T> + Send + 'static,
-) -> tokio::task::JoinHandle<T> {
-    tokio::spawn(future)
-}
-
-/// Runs `future` as if on another machine, on a thread and a runtime of its own: it has one core at most, and
-/// gives that up to whoever else wants it.
-pub(crate) async fn apart<T: Send + 'static>(
-    future: impl Future<Output = anyhow::Result<T>> + Send + 'static,
-) -> anyhow::Result<T> {
-    let (done, outcome) = tokio::sync::oneshot::channel();
-    let run = || {
-        // On Linux that is this thread's alone.
-        rustix::process::nice(19)?;
-        tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(future)
-    };
-    std::thread::Builder::new().spawn(move || drop(done.send(run())))?;
-    outcome.await?
 }
 
 const HANG_DETECTOR_MIN: Duration = Duration::from_secs(10);

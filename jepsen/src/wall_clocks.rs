@@ -2,43 +2,43 @@
 
 use std::fs::OpenOptions;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::cluster::Cluster;
 use crate::shim;
 
 /// The clocks of a cluster's nodes. A node uses its clock after [`WallClocks::restart`].
 pub(crate) struct WallClocks {
-    preloaded: PathBuf,
+    library: PathBuf,
     directory: PathBuf,
 }
 
 impl WallClocks {
     /// Compiles the `LD_PRELOAD` library that offsets the clock.
     pub(crate) async fn build(cluster: &Cluster) -> anyhow::Result<Self> {
-        let directory = cluster.directory.path().to_owned();
+        let directory = cluster.directory().to_owned();
         let source = include_str!("../shim/clock.c");
         let flags = ["-shared", "-fPIC"];
-        let preloaded = shim::compile(&directory, "clock.so", source, &flags).await?;
-        Ok(Self { preloaded, directory })
+        let library = shim::compile(&directory, "clock.so", source, &flags).await?;
+        Ok(Self { library, directory })
     }
 
     /// Sets a node's offset from the real time. The node may be running.
-    pub(crate) fn set(&self, place: usize, seconds: i64) -> anyhow::Result<()> {
+    pub(crate) fn set(&self, node: usize, seconds: i64) -> anyhow::Result<()> {
         // Written in place, because the node has mapped the file.
         let mut options = OpenOptions::new();
-        let file = options.write(true).create(true).truncate(false).open(self.file(place))?;
+        let file = options.write(true).create(true).truncate(false).open(self.file(node))?;
         Ok(file.write_all_at(&seconds.to_ne_bytes(), 0)?)
     }
 
     /// Restarts a node with its adjustable clock. Call [`set`](Self::set) first.
-    pub(crate) fn restart(&self, cluster: &mut Cluster, place: usize) -> anyhow::Result<()> {
-        let preload = format!("LD_PRELOAD={}", self.preloaded.display());
-        let file = format!("CLOCK_FILE={}", self.file(place).display());
-        cluster.restart_through(place, &["env", &preload, &file].map(Path::new))
+    pub(crate) fn restart(&self, cluster: &mut Cluster, node: usize) -> anyhow::Result<()> {
+        let preload = format!("LD_PRELOAD={}", self.library.display());
+        let file = format!("CLOCK_FILE={}", self.file(node).display());
+        cluster.restart_under(node, &["env", &preload, &file])
     }
 
-    fn file(&self, place: usize) -> PathBuf {
-        self.directory.join(format!("clock-{place}"))
+    fn file(&self, node: usize) -> PathBuf {
+        self.directory.join(format!("clock-{node}"))
     }
 }

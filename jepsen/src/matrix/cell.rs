@@ -76,7 +76,7 @@ impl Cell {
     /// Runs the cell, and writes its history, logs, report and summary to `directory`.
     pub(super) async fn run(self, old: Option<&Path>, directory: &Path) -> anyhow::Result<Summary> {
         reset(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-        let (current, history) = (cluster::conclaved()?, History::new());
+        let (current, history) = (cluster::conclaved(), History::new());
         let build = digest(&current)?;
         let program = old.filter(|_| self.nemesis == Nemesis::Upgrade).unwrap_or(&current);
         let completed = Box::pin(self.record(program, &history, directory)).await;
@@ -91,7 +91,7 @@ impl Cell {
             Verdict::Fail(errors.join("; "))
         };
         let summary = Summary::new(self, build, verdict, &events);
-        std::fs::write(directory.join("index.html"), report::cell(&summary, &events))?;
+        std::fs::write(directory.join("index.html"), report::cell(&summary, &events)?)?;
         summary.write(directory)?;
         Ok(summary)
     }
@@ -149,7 +149,7 @@ impl Cell {
     /// Lasts until the writer and the reader of every node have completed an operation.
     async fn healthy_period(self, history: &History, duration: Duration) -> anyhow::Result<()> {
         let start = history.now();
-        time::pause(duration.max(HEALTHY_MIN)).await;
+        time::sleep(duration.max(HEALTHY_MIN)).await;
         let all_served = async || {
             let events = history.since(start);
             let served =
@@ -215,7 +215,7 @@ fn reset(directory: &Path) -> std::io::Result<()> {
         Some(Verdict::Fail(_)) => {
             std::fs::rename(
                 directory,
-                directory.with_extension(format!("failed-{}", time::wall_s())),
+                directory.with_extension(format!("failed-{}", time::unix_seconds())),
             )?;
         }
         Some(_) => std::fs::remove_dir_all(directory)?,

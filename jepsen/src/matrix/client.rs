@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
+use conclave_testkit::Response;
 use serde_json::Value;
 
 use super::history::{Event, History, Kind, UNEXPECTED};
-use crate::security::{Caller, Reply, Request, Session};
+use crate::http::{NodeClient, Request, Session};
 use crate::seed::Seed;
 use crate::time;
 
@@ -63,27 +64,27 @@ impl Client<'_> {
         };
         self.uncertain_keys.extend(key.filter(|_| kind == Kind::Info && f != "decrypt"));
         self.history.record(Event { kind, error: Some(error), ..event });
-        time::pause(BACKOFF).await;
+        time::sleep(BACKOFF).await;
         None
     }
 }
 
 /// A keep-alive HTTP connection that reconnects on the request after a failure.
 pub(super) struct Connection {
-    pub(super) root: Caller,
+    pub(super) root: NodeClient,
     session: Option<Session>,
 }
 
 impl Connection {
-    pub(super) fn new(root: Caller) -> Self {
+    pub(super) fn new(root: NodeClient) -> Self {
         Self { root, session: None }
     }
 
-    pub(super) async fn get(&mut self, path: &str) -> Result<Reply, Failure> {
+    pub(super) async fn get(&mut self, path: &str) -> Result<Response, Failure> {
         self.send("GET", path, None, &[], &Value::Null).await
     }
 
-    pub(super) async fn post(&mut self, path: &str, body: &Value) -> Result<Reply, Failure> {
+    pub(super) async fn post(&mut self, path: &str, body: &Value) -> Result<Response, Failure> {
         self.send("POST", path, None, &[], body).await
     }
 
@@ -95,47 +96,46 @@ impl Connection {
         token: Option<&str>,
         headers: &[(&str, &str)],
         body: &Value,
-    ) -> Result<Reply, Failure> {
+    ) -> Result<Response, Failure> {
         let session = match self.session.take() {
             Some(session) => Ok(session),
-            None => time::within(TIMEOUT, "a connection", self.root.door.session()).await.flatten(),
+            None => time::timeout(TIMEOUT, "a connection", self.root.session()).await.flatten(),
         };
         let mut session = session.map_err(|error| Failure::Refused(error.to_string()))?;
         let body = if body.is_null() { String::new() } else { body.to_string() };
-        let (target, token) = (&format!("/v1/{path}"), token.unwrap_or(&self.root.token));
-        let request = Request { method, target, token, headers, body: body.as_bytes() };
-        let reply = time::within(TIMEOUT, "a response", session.ask(&request)).await.flatten();
-        let reply = reply.map_err(|error| Failure::Unknown(error.to_string()))?;
+        let token = token.unwrap_or(&self.root.token);
+        let request = Request { method, target: path, token, headers, body: body.as_bytes() };
+        let response = time::timeout(TIMEOUT, "a response", session.send(&request)).await.flatten();
+        let response = response.map_err(|error| Failure::Unknown(error.to_string()))?;
         self.session = Some(session);
-        classify(reply)
+        classify(response)
     }
 }
 
 /// Trusts the server's claim that a request was not executed. If it takes effect, the history
 /// becomes invalid.
-fn classify(reply: Reply) -> Result<Reply, Failure> {
-    let length = reply.header("content-length").and_then(|length| length.parse::<usize>().ok());
-    if length.is_some_and(|length| reply.body.len() < length) {
-        return Err(Failure::Unknown("truncated response".into()));
-    }
-    let refused = || NOT_EXECUTED.iter().any(|message| reply.body.contains(message));
-    match reply.status {
-        429 | 501 | 507 => Err(Failure::Refused(reply.to_string())),
-        503 if refused() => Err(Failure::Refused(reply.to_string())),
-        503 => Err(Failure::Unknown(reply.to_string())),
-        _ => Ok(reply),
+fn classify(response: Response) -> Result<Response, Failure> {
+    let refused = || NOT_EXECUTED.iter().any(|message| response.text().contains(message));
+    match response.status {
+        429 | 501 | 507 => Err(Failure::Refused(response.to_string())),
+        503 if refused() => Err(Failure::Refused(response.to_string())),
+        503 => Err(Failure::Unknown(response.to_string())),
+        _ => Ok(response),
     }
 }
 
 /// Repeats a set-up request until it succeeds, because a loaded machine causes elections.
-pub(super) async fn configure(root: &Caller, path: &str, body: Value) -> anyhow::Result<()> {
+pub(super) async fn configure(root: &NodeClient, path: &str, body: Value) -> anyhow::Result<()> {
     let mut last = Err(anyhow!("no response"));
-    let done = time::until(SET_UP_MAX, path, async || {
+    let done = time::wait_until(SET_UP_MAX, path, async || {
         last = root.post(path, &body).await;
-        last.as_ref().is_ok_and(|reply| reply.status < 300 || reply.body.contains("already in use"))
+        last.as_ref().is_ok_and(|response| {
+            response.status < 300 || response.text().contains("already in use")
+        })
     });
-    done.await
-        .with_context(|| last.map_or_else(|error| error.to_string(), |reply| reply.to_string()))
+    done.await.with_context(|| {
+        last.map_or_else(|error| error.to_string(), |response| response.to_string())
+    })
 }
 
 /// Over HTTP, only the message distinguishes a 503 that is safe to retry.

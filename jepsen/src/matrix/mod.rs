@@ -154,7 +154,7 @@ impl Matrix {
 impl Options {
     /// Reports missing programs before any cell starts. Returns the output directory.
     fn prepare(&self, cells: &[Cell]) -> anyhow::Result<PathBuf> {
-        let current = cell::digest(&cluster::conclaved()?)?;
+        let current = cell::digest(&cluster::conclaved())?;
         if cells.iter().any(|cell| cell.nemesis == Nemesis::Upgrade) {
             let old = self.old.as_ref().context("the upgrade nemesis needs --old PATH")?;
             ensure!(cell::digest(old)? != current, "--old is the same program as the new server");
@@ -163,7 +163,7 @@ impl Options {
         if cells.iter().any(|cell| cell.workload == Workload::Leases) {
             conclave_testkit::program("postgres");
         }
-        self.out.clone().map_or_else(|| Ok(crate::report::folder()?.join("matrix")), Ok)
+        self.out.clone().map_or_else(|| Ok(crate::report::directory()?.join("matrix")), Ok)
     }
 }
 

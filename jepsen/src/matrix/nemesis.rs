@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::ValueEnum;
-use rustix::process::Signal;
+use conclave_testkit::Signal;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::history::{Event, FAULT_EFFECT, FAULT_START, FAULT_STOP, History, operations};
 use super::testbed::{RECOVERY_MAX, Testbed, node_name, poll};
 use crate::links::Links;
+use crate::response::ResponseExt;
 use crate::seed::Seed;
 use crate::wall_clocks::WallClocks;
 use crate::workloads::disk_full;
@@ -86,7 +87,7 @@ impl<'a> Injector<'a> {
         }
         testbed.wait_healthy().await?;
         // A node of an older release is upgraded by its next restart.
-        testbed.cluster.program = cluster::conclaved()?;
+        testbed.cluster.set_program(&cluster::conclaved());
         Ok(Self { nemesis, testbed, random, links, clocks })
     }
 
@@ -114,7 +115,7 @@ impl<'a> Injector<'a> {
         if let Ok(effect) = poll(EFFECT_MAX, "an effect", effect).await {
             record(FAULT_EFFECT, &effect);
         }
-        time::pause(FAULT_DURATION).await;
+        time::sleep(FAULT_DURATION).await;
         self.heal(&fault).await.with_context(|| format!("after {description}"))?;
         record(FAULT_STOP, &description);
         self.testbed.wait_healthy().await.with_context(|| format!("after {description}"))?;
@@ -173,11 +174,11 @@ impl<'a> Injector<'a> {
                 }
                 Nemesis::Clock => self.clocks().set(node, JUMPS_S[(fault.round + index) % 2])?,
                 Nemesis::Membership => self.remove(&node_name(node)).await?,
-                Nemesis::DiskFull => disk_full::cap(cluster, node, true)?,
+                Nemesis::DiskFull => disk_full::set_full(cluster, node, true)?,
             }
         }
         if self.nemesis == Nemesis::Clock {
-            time::pause(FAULT_DURATION / 2).await;
+            time::sleep(FAULT_DURATION / 2).await;
             self.step_down().await;
         }
         Ok(())
@@ -190,8 +191,8 @@ impl<'a> Injector<'a> {
         match self.nemesis {
             Nemesis::Clock => {
                 let health = nodes[fault.targets[0]].get("sys/health").await.ok()?;
-                let time = health.at("/server_time_utc").ok()?.as_i64()?;
-                let skew = time - time::wall_s().cast_signed();
+                let time = health.field("/server_time_utc").ok()?.as_i64()?;
+                let skew = time - time::unix_seconds().cast_signed();
                 (skew.abs() > JUMPS_S[0] / 2).then(|| format!("{target} is off by {skew:+} s"))
             }
             Nemesis::Membership => {
@@ -224,7 +225,7 @@ impl<'a> Injector<'a> {
                 }
                 Nemesis::Clock => self.clocks().set(node, 0)?,
                 Nemesis::Membership => cluster.rejoin(node).await?,
-                Nemesis::DiskFull => disk_full::cap(cluster, node, false)?,
+                Nemesis::DiskFull => disk_full::set_full(cluster, node, false)?,
             }
         }
         Ok(())
@@ -253,7 +254,7 @@ impl<'a> Injector<'a> {
     }
 
     async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
-        self.testbed.cluster.wait_ended(node).await?;
+        self.testbed.cluster.wait_for_exit(node).await?;
         self.testbed.cluster.restart(node)
     }
 

@@ -8,15 +8,15 @@ use conclave_sdk::NodeStatus;
 use futures::future::join_all;
 use serde_json::json;
 
-use crate::cluster::Cluster;
-use crate::security::{Caller, Door};
+use crate::cluster::{Cluster, is_leader};
+use crate::http::NodeClient;
 use crate::time;
 
 pub(super) struct Testbed {
     pub(super) cluster: Cluster,
     pub(super) admin: conclave_sdk::Client,
     /// HTTP access to each node with the root token.
-    pub(super) nodes: Vec<Caller>,
+    pub(super) nodes: Vec<NodeClient>,
 }
 
 impl Testbed {
@@ -24,21 +24,16 @@ impl Testbed {
     pub(super) async fn start(program: &Path, nodes: usize) -> anyhow::Result<Self> {
         let arguments = ["--nodes", &nodes.to_string(), "--seal", "static"];
         let cluster = Cluster::start_with(program, &arguments).await?;
-        for node in 0..nodes {
-            cluster.configure(node, |config| {
-                config["storage"]["raft"]["snapshot_entries"] = json!(SNAPSHOT_ENTRIES);
-            })?;
-        }
-        let root = &cluster.ready.root_token;
-        let nodes = Door::all(&cluster)?.iter().map(|node| node.caller(root)).collect();
-        Ok(Self { admin: cluster.client().await?, cluster, nodes })
+        let patch = json!({"storage": {"raft": {"snapshot_entries": SNAPSHOT_ENTRIES}}});
+        (0..nodes).try_for_each(|node| cluster.node(node).configure(&patch))?;
+        Ok(Self { admin: cluster.client().await?, nodes: cluster.http_all()?, cluster })
     }
 
     /// The node that claims leadership in the highest term.
     pub(super) async fn leader(&self) -> Option<usize> {
-        let claims = self.statuses().await.into_iter().enumerate().filter_map(|(node, status)| {
-            status.filter(|s| s.node_id != 0 && s.leader_id == s.node_id).map(|s| (s.term, node))
-        });
+        let statuses = self.statuses().await.into_iter().enumerate();
+        let claims =
+            statuses.filter_map(|(node, status)| Some((status.filter(is_leader)?.term, node)));
         claims.max().map(|(_, node)| node)
     }
 
@@ -56,16 +51,17 @@ impl Testbed {
     }
 
     pub(super) fn copy_logs(&self, directory: &Path) -> anyhow::Result<()> {
-        for (index, node) in self.cluster.ready.nodes.iter().enumerate() {
-            std::fs::copy(node.log(), directory.join(node_name(index)).with_extension("log"))?;
+        for index in 0..self.cluster.size() {
+            let node = self.cluster.node(index);
+            std::fs::copy(node.log_file(), directory.join(&node.name).with_extension("log"))?;
         }
         Ok(())
     }
 
     /// A node that panics while it stops would otherwise go unnoticed.
     pub(super) fn check_for_panics(&self) -> anyhow::Result<()> {
-        for (index, node) in self.cluster.ready.nodes.iter().enumerate() {
-            let log = std::fs::read_to_string(node.log())?;
+        for index in 0..self.cluster.size() {
+            let log = std::fs::read_to_string(self.cluster.node(index).log_file())?;
             anyhow::ensure!(!log.contains("panicked at"), "{} panicked", node_name(index));
         }
         Ok(())
@@ -73,11 +69,11 @@ impl Testbed {
 
     async fn statuses(&self) -> Vec<Option<NodeStatus>> {
         let status = async |node| {
-            time::within(STATUS_MAX, "a status", self.cluster.status(&self.admin, node))
+            time::timeout(STATUS_MAX, "a status", self.cluster.status(&self.admin, node))
                 .await
                 .ok()?
         };
-        join_all(self.cluster.ready.nodes.iter().map(status)).await
+        join_all((0..self.cluster.size()).map(status)).await
     }
 }
 
@@ -97,7 +93,7 @@ pub(super) async fn poll<T>(
         if let Some(value) = probe().await {
             return Ok(value);
         }
-        time::pause(POLL).await;
+        time::sleep(POLL).await;
     }
     anyhow::bail!("timed out after {limit:?} waiting for {what}")
 }

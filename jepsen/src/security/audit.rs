@@ -6,112 +6,125 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
 
-use super::{API_LOGS, Caller, Cell};
+use super::{API_LOGS, TestCase};
+use crate::http::NodeClient;
+use crate::response::ResponseExt;
 use crate::time;
 
 /// CVE-2024-8365: tokens and accessors were logged in plaintext.
-pub(super) async fn row_067_no_token_or_accessor_stands_in_the_audit_log(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let body = json!({"policies": ["default"], "id": cell.canary("id")});
-    let made = cell.root().post("auth/token/create", &body).await?.done("a token")?;
-    let accessor = made.text("/auth/accessor")?;
-    let child = cell.token(json!({"policies": "default"})).await?;
-    let texts = [cell.canary("id"), accessor, child.token.clone()];
-    let root = cell.root();
+pub(super) async fn tokens_and_accessors_are_hashed(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    let body = json!({"policies": ["default"], "id": case.canary("id")});
+    let created = case.root().post("auth/token/create", &body).await?.check_ok("a token")?;
+    let accessor = created.string("/auth/accessor")?;
+    let child = case.token(json!({"policies": "default"})).await?;
+    let secrets = [case.canary("id"), accessor, child.token.clone()];
+    let root = case.root();
     for (path, body) in [
-        ("auth/token/lookup", json!({"token": texts[0]})),
-        ("auth/token/lookup-accessor", json!({"accessor": texts[1]})),
-        ("auth/token/renew-accessor", json!({"accessor": texts[1]})),
-        ("sys/capabilities", json!({"token": texts[2], "paths": ["x"]})),
-        ("sys/policies/explain", json!({"token": texts[2], "path": "x", "operation": "read"})),
+        ("auth/token/lookup", json!({"token": secrets[0]})),
+        ("auth/token/lookup-accessor", json!({"accessor": secrets[1]})),
+        ("auth/token/renew-accessor", json!({"accessor": secrets[1]})),
+        ("sys/capabilities", json!({"token": secrets[2], "paths": ["x"]})),
+        ("sys/policies/explain", json!({"token": secrets[2], "path": "x", "operation": "read"})),
     ] {
-        root.post(path, &body).await?.done(path)?;
+        root.post(path, &body).await?.check_ok(path)?;
     }
-    for token in [&texts[0], &texts[2]] {
+    for token in [&secrets[0], &secrets[2]] {
         let bearer = format!("Bearer {token}");
         let headers = [("Authorization", bearer.as_str())];
-        let used = cell.nobody().call("GET", "auth/token/lookup-self", &headers, b"").await?;
-        used.done("a bearer")?;
-        cell.node.caller(token).get(&format!("{mount}/data/x")).await?.is(&[403], "a read")?;
-    }
-    root.post("auth/token/revoke-accessor", &json!({"accessor": texts[1]}))
-        .await?
-        .done("an end")?;
-    root.post("auth/token/revoke", &json!({"token": texts[2]})).await?.done("an end")?;
-    for text in &texts {
-        cell.node
-            .caller(text)
+        let used = case.anonymous().call("GET", "auth/token/lookup-self", &headers, b"").await?;
+        used.check_ok("a bearer")?;
+        case.node
+            .with_token(token)
             .get(&format!("{mount}/data/x"))
             .await?
-            .is(&[403], "a revoked token")?;
+            .check(&[403], "a read")?;
     }
-    cell.is_audited(&mount).await?;
-    cell.are_in_no_log(texts.iter().chain([&cell.site.root_token]))
+    root.post("auth/token/revoke-accessor", &json!({"accessor": secrets[1]}))
+        .await?
+        .check_ok("a revocation")?;
+    root.post("auth/token/revoke", &json!({"token": secrets[2]}))
+        .await?
+        .check_ok("a revocation")?;
+    for token in &secrets {
+        case.node
+            .with_token(token)
+            .get(&format!("{mount}/data/x"))
+            .await?
+            .check(&[403], "a revoked token")?;
+    }
+    case.wait_audited(&mount).await?;
+    case.check_not_logged(secrets.iter().chain([&case.shared.root_token]))
 }
 
 /// CVE-2024-0831: `log_raw` on one device applied to all devices.
-pub(super) async fn row_068_a_raw_device_leaks_on_no_other(cell: &Cell) -> anyhow::Result<()> {
-    let (mount, canary) = (cell.kv().await?, cell.canary("raw"));
-    cell.put(&format!("{mount}/data/x"), json!({"key": canary})).await?;
-    cell.root().get(&format!("{mount}/data/x")).await?.done("a read")?;
-    let shown = async || {
-        cell.raw_audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(&canary)))
+pub(super) async fn raw_device_does_not_affect_others(case: &TestCase) -> anyhow::Result<()> {
+    let (mount, canary) = (case.kv().await?, case.canary("raw"));
+    case.put(&format!("{mount}/data/x"), json!({"key": canary})).await?;
+    case.root().get(&format!("{mount}/data/x")).await?.check_ok("a read")?;
+    let is_logged = async || {
+        case.raw_audit_logs().is_ok_and(|logs| logs.iter().any(|log| log.contains(&canary)))
     };
-    time::until(LOGGED_MAX, "the canary in the raw audit log", shown).await?;
-    cell.is_audited(&mount).await?;
-    cell.are_in_no_log([&canary])
+    time::wait_until(LOGGED_MAX, "the canary in the raw audit log", is_logged).await?;
+    case.wait_audited(&mount).await?;
+    case.check_not_logged([&canary])
 }
 
 /// CVE-2025-62513: byte arrays and raw bodies escaped redaction.
-pub(super) async fn row_069_values_of_every_type_are_hashed(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let canaries = writes_canaries(cell, &cell.root(), &mount).await?;
-    cell.is_audited(&format!("{mount}/data/x")).await?;
-    cell.are_in_no_log(&canaries)
+pub(super) async fn values_of_every_type_are_hashed(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    let canaries = write_canaries(case, &case.root(), &mount).await?;
+    case.wait_audited(&format!("{mount}/data/x")).await?;
+    case.check_not_logged(&canaries)
 }
 
 /// Writes and reads values of every JSON type. Returns the canaries, which no log may contain.
-async fn writes_canaries(cell: &Cell, caller: &Caller, mount: &str) -> anyhow::Result<Vec<String>> {
-    let text = |what: &str| cell.canary(what);
-    let number = 918_273_645_000_000_u64 + cell.name.bytes().map(u64::from).sum::<u64>();
+async fn write_canaries(
+    case: &TestCase,
+    caller: &NodeClient,
+    mount: &str,
+) -> anyhow::Result<Vec<String>> {
+    let canary = |what: &str| case.canary(what);
+    let number = 918_273_645_000_000_u64 + case.name.bytes().map(u64::from).sum::<u64>();
     let secret = json!({
-        "text": text("text"),
+        "text": canary("text"),
         "number": number,
         "fraction": 0.918_273_645_546,
         "flag": true,
-        text("name"): {text("inner"): null},
-        "list": [text("list"), [text("deep")], {"in": text("inlist")}],
-        "object": {"key": {"deeper": text("leaf")}},
-        "bytes": text("bytes").bytes().collect::<Vec<u8>>(),
+        canary("name"): {canary("inner"): null},
+        "list": [canary("list"), [canary("deep")], {"in": canary("inlist")}],
+        "object": {"key": {"deeper": canary("leaf")}},
+        "bytes": canary("bytes").bytes().collect::<Vec<u8>>(),
     });
     let path = format!("{mount}/data/x");
-    caller.post(&path, &json!({ "data": secret })).await?.done("a write")?;
-    caller.get(&path).await?.done("a read")?;
-    caller.patch(&path, &json!({"data": {"patched": text("patched")}})).await?.done("a patch")?;
-    caller.get(&format!("{mount}/subkeys/x")).await?.done("its keys")?;
-    let about = json!({"custom_metadata": {"k": text("meta")}});
-    caller.post(&format!("{mount}/metadata/x"), &about).await?.done("metadata")?;
-    caller.post("cubbyhole/x", &json!({"key": text("cub")})).await?.done("a cubbyhole")?;
-    caller.get("cubbyhole/x").await?.done("a cubbyhole")?;
-    let raw = text("rawbody");
-    caller.call("POST", &path, &[], raw.as_bytes()).await?.is(&[400], "a non-JSON body")?;
-    let query = format!("{path}?version={}", text("query"));
-    caller.get(&query).await?.is(&[400], "a non-numeric query")?;
+    caller.post(&path, &json!({ "data": secret })).await?.check_ok("a write")?;
+    caller.get(&path).await?.check_ok("a read")?;
+    caller
+        .call_json("PATCH", &path, &json!({"data": {"patched": canary("patched")}}))
+        .await?
+        .check_ok("a patch")?;
+    caller.get(&format!("{mount}/subkeys/x")).await?.check_ok("its keys")?;
+    let metadata = json!({"custom_metadata": {"k": canary("meta")}});
+    caller.post(&format!("{mount}/metadata/x"), &metadata).await?.check_ok("metadata")?;
+    caller.post("cubbyhole/x", &json!({"key": canary("cub")})).await?.check_ok("a cubbyhole")?;
+    caller.get("cubbyhole/x").await?.check_ok("a cubbyhole")?;
+    let raw = canary("rawbody");
+    caller.call("POST", &path, &[], raw.as_bytes()).await?.check(&[400], "a non-JSON body")?;
+    let query = format!("{path}?version={}", canary("query"));
+    caller.get(&query).await?.check(&[400], "a non-numeric query")?;
     let kinds = [
         "text", "list", "deep", "inlist", "leaf", "bytes", "patched", "meta", "cub", "rawbody",
         "query", "name", "inner",
     ];
-    let mut canaries: Vec<String> = kinds.into_iter().map(text).collect();
+    let mut canaries: Vec<String> = kinds.into_iter().map(canary).collect();
     canaries.push(number.to_string());
     canaries.push("918273645546".to_owned());
     Ok(canaries)
 }
 
 /// CVE-2026-46358: redaction was inverted, so authentication headers were logged in plaintext.
-pub(super) async fn row_070_no_header_of_authority_is_logged(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+pub(super) async fn authentication_headers_are_not_logged(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
     let names = [
         "X-Vault-Token",
         "Authorization",
@@ -125,39 +138,37 @@ pub(super) async fn row_070_no_header_of_authority_is_logged(cell: &Cell) -> any
     ];
     let rules = "sys/config/auditing/request-headers";
     for name in ["X-Vault-Token", "x-vault-token", "AUTHORIZATION", "Authorization"] {
-        let listed = cell.root().post(&format!("{rules}/{name}"), &json!({"hmac": false})).await?;
-        listed.is(&[400], &format!("{name} must be logged in clear"))?;
+        let listed = case.root().post(&format!("{rules}/{name}"), &json!({"hmac": false})).await?;
+        listed.check(&[400], &format!("{name} must be logged in clear"))?;
     }
-    let canary = |name: &str| cell.canary(&name.to_lowercase().replace('-', ""));
+    let canary = |name: &str| case.canary(&name.to_lowercase().replace('-', ""));
     for name in names {
         let (value, path) = (canary(name), format!("{mount}/data/x"));
         for value in [value.clone(), format!("Bearer {value}"), format!("Basic {value}")] {
             let headers = [(name, value.as_str())];
-            cell.nobody().call("GET", &path, &headers, b"").await?.refused(name)?;
+            case.anonymous().call("GET", &path, &headers, b"").await?.check_4xx(name)?;
         }
         let headers = [(name, value.as_str())];
         if name != "X-Vault-Token" {
-            cell.root().call("GET", &path, &headers, b"").await?.is(&[404, 400], name)?;
+            case.root().call("GET", &path, &headers, b"").await?.check(&[404, 400], name)?;
         }
     }
-    cell.is_audited(&mount).await?;
-    cell.are_in_no_log(&names.map(canary))
+    case.wait_audited(&mount).await?;
+    case.check_not_logged(&names.map(canary))
 }
 
 /// CVE-2025-4166: parse errors quoted the secret, which then reached the server and audit logs.
-pub(super) async fn row_071_a_refusal_repeats_nothing_that_was_sent(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let canary = cell.canary("malformed");
-    repeats_nothing(cell, &cell.root(), &mount, &canary).await?;
-    cell.is_audited(&mount).await?;
-    cell.are_in_no_log([&canary])
+pub(super) async fn errors_do_not_echo_the_request(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    let canary = case.canary("malformed");
+    check_no_echo(case, &case.root(), &mount, &canary).await?;
+    case.wait_audited(&mount).await?;
+    case.check_not_logged([&canary])
 }
 
-async fn repeats_nothing(
-    cell: &Cell,
-    caller: &Caller,
+async fn check_no_echo(
+    case: &TestCase,
+    caller: &NodeClient,
     mount: &str,
     canary: &str,
 ) -> anyhow::Result<()> {
@@ -173,14 +184,15 @@ async fn repeats_nothing(
         format!("[\"{canary}\"]"),
         canary.to_owned(),
     ];
-    let mut repeated = Vec::new();
+    let mut echoes = Vec::new();
     for body in &bodies {
-        let tried = caller.call("POST", &path, &[], body.as_bytes()).await?.is(&[400], body)?;
-        if tried.body.contains(canary) {
-            repeated.push(format!("{body}: {tried}"));
+        let response =
+            caller.call("POST", &path, &[], body.as_bytes()).await?.check(&[400], body)?;
+        if response.text().contains(canary) {
+            echoes.push(format!("{body}: {response}"));
         }
     }
-    let own = |path: &str| format!("{path}/{}", cell.named("bad"));
+    let own = |path: &str| format!("{path}/{}", case.named("bad"));
     for (path, fields) in [
         (format!("{mount}/config"), &["max_versions", "cas_required", "delete_version_after"][..]),
         (format!("{mount}/metadata/y"), &["max_versions", "cas_required", "custom_metadata"]),
@@ -207,56 +219,57 @@ async fn repeats_nothing(
             // Field names stay readable in the log, so the canary is only used as a value.
             for value in [json!(canary), json!([canary, 7]), json!({"b": {"a": canary}})] {
                 let body = json!({ *field: value });
-                let tried = caller.post(&path, &body).await?;
+                let response = caller.post(&path, &body).await?;
                 let what = format!("{path} with {field}, {}", value_kind(&value));
-                ensure!(tried.status < 500, "{what}: {tried}");
-                if tried.body.contains(canary) {
-                    repeated.push(format!("{what}: {tried}"));
+                ensure!(response.status < 500, "{what}: {response}");
+                if response.text().contains(canary) {
+                    echoes.push(format!("{what}: {response}"));
                 }
             }
         }
     }
-    ensure!(repeated.is_empty(), "responses echo the request: {}", repeated.join("; "));
+    ensure!(echoes.is_empty(), "responses echo the request: {}", echoes.join("; "));
     Ok(())
 }
 
 fn value_kind(value: &Value) -> &'static str {
     match value {
-        Value::String(_) => "a text",
+        Value::String(_) => "a string",
         Value::Array(_) => "a list",
         _ => "an object",
     }
 }
 
 /// CVE-2024-2877: a standby logged forwarded requests in plaintext.
-pub(super) async fn row_072_what_another_node_hands_on_is_hidden_as_well(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let malformed = cell.canary("handed");
+pub(super) async fn forwarded_requests_are_hashed(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    let malformed = case.canary("forwarded");
     let mut canaries = vec![malformed.clone()];
-    for door in cell.nodes.iter().rev() {
-        let caller = cell.token(json!({"policies": "root", "ttl": "1h"})).await?.at(door);
-        canaries.extend(writes_canaries(cell, &caller, &mount).await?);
-        repeats_nothing(cell, &caller, &mount, &malformed).await?;
+    for node in case.nodes.iter().rev() {
+        let caller = case.token(json!({"policies": "root", "ttl": "1h"})).await?.at(node);
+        canaries.extend(write_canaries(case, &caller, &mount).await?);
+        check_no_echo(case, &caller, &mount, &malformed).await?;
         let bearer = format!("Bearer {}", caller.token);
         let headers = [("Authorization", bearer.as_str())];
         let body = json!({"data": {"a": 1}}).to_string();
         let path = format!("{mount}/data/bearer");
-        door.nobody().call("POST", &path, &headers, body.as_bytes()).await?.done("a bearer")?;
+        node.anonymous()
+            .call("POST", &path, &headers, body.as_bytes())
+            .await?
+            .check_ok("a bearer")?;
         canaries.push(caller.token);
     }
-    cell.is_audited(&format!("{mount}/data/bearer")).await?;
-    cell.are_in_no_log(&canaries)
+    case.wait_audited(&format!("{mount}/data/bearer")).await?;
+    case.check_not_logged(&canaries)
 }
 
 /// CVE-2025-6000: a file device's path, prefix and mode could create an executable plugin.
-pub(super) async fn row_075_an_api_enables_only_files_in_the_allowed_directory(
-    cell: &Cell,
+pub(super) async fn api_devices_stay_in_the_allowed_directory(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    guards_audit_paths(cell, "dev075", |path| json!({ "file_path": path })).await?;
-    let inside = inside(cell, "fine.log")?;
-    for more in [
+    check_paths_rejected(case, |path| json!({ "file_path": path })).await?;
+    let inside = inside(case, "fine.log")?;
+    for extra in [
         json!({"prefix": "#!/bin/sh\n"}),
         json!({"prefix": "x"}),
         json!({"mode": "0755"}),
@@ -268,9 +281,9 @@ pub(super) async fn row_075_an_api_enables_only_files_in_the_allowed_directory(
         json!({"danger_log_raw": true}),
         json!({"format": "jsonx"}),
     ] {
-        let mut options = more.clone();
+        let mut options = extra.clone();
         options["file_path"] = json!(inside);
-        refuses(cell, "dev075", &json!({"type": "file", "options": options})).await?;
+        check_device_rejected(case, &json!({"type": "file", "options": options})).await?;
     }
     for (kind, options) in [
         ("socket", json!({"address": "127.0.0.1:9"})),
@@ -278,22 +291,20 @@ pub(super) async fn row_075_an_api_enables_only_files_in_the_allowed_directory(
         ("syslog", json!({})),
         ("pipe", json!({"file_path": inside})),
     ] {
-        refuses(cell, "dev075", &json!({"type": kind, "options": options})).await?;
+        check_device_rejected(case, &json!({"type": kind, "options": options})).await?;
     }
     ensure!(!Path::new(&inside).exists(), "a refused request created {inside}");
     Ok(())
 }
 
 /// CVE-2026-5051: the legacy option `path` bypassed the check of `file_path`.
-pub(super) async fn row_076_the_old_name_of_the_path_is_guarded_as_well(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    guards_audit_paths(cell, "dev076", |path| json!({ "path": path })).await?;
-    guards_audit_paths(cell, "dev076", |path| json!({"path": path, "file_path": path})).await?;
-    guards_audit_paths(cell, "dev076", |path| json!({"File_Path": path, "PATH": path})).await?;
-    let (inside, outside) = (inside(cell, "fine.log")?, cell.site.directory.join("outside.log"));
+pub(super) async fn legacy_path_option_is_restricted_too(case: &TestCase) -> anyhow::Result<()> {
+    check_paths_rejected(case, |path| json!({ "path": path })).await?;
+    check_paths_rejected(case, |path| json!({"path": path, "file_path": path})).await?;
+    check_paths_rejected(case, |path| json!({"File_Path": path, "PATH": path})).await?;
+    let (inside, outside) = (inside(case, "fine.log")?, case.shared.directory.join("outside.log"));
     for options in [json!({"file_path": outside, "path": inside}), json!({"file_path": ""})] {
-        refuses(cell, "dev076", &json!({"type": "file", "options": options})).await?;
+        check_device_rejected(case, &json!({"type": "file", "options": options})).await?;
     }
     ensure!(!outside.exists(), "a refused request created {}", outside.display());
     Ok(())
@@ -301,15 +312,14 @@ pub(super) async fn row_076_the_old_name_of_the_path_is_guarded_as_well(
 
 /// A path in this node's allowed directory. The leader checks the request against its own
 /// directory.
-fn inside(cell: &Cell, name: &str) -> anyhow::Result<String> {
-    let folder = cell.node.node.config.with_file_name(API_LOGS).canonicalize()?;
-    let name = cell.named(name);
-    folder.join(name).to_str().map(str::to_owned).context("a UTF-8 path")
+fn inside(case: &TestCase, name: &str) -> anyhow::Result<String> {
+    let directory = case.node.info.directory.join(API_LOGS).canonicalize()?;
+    let name = case.named(name);
+    directory.join(name).to_str().map(str::to_owned).context("a UTF-8 path")
 }
 
-async fn guards_audit_paths(
-    cell: &Cell,
-    device: &str,
+async fn check_paths_rejected(
+    case: &TestCase,
     options: impl Fn(&str) -> Value,
 ) -> anyhow::Result<()> {
     let mut paths: Vec<String> = [
@@ -326,12 +336,12 @@ async fn guards_audit_paths(
     ]
     .map(str::to_owned)
     .to_vec();
-    for door in &cell.nodes {
-        let allowed = door.node.config.with_file_name(API_LOGS);
-        let link = allowed.join(cell.named("link"));
+    for node in &case.nodes {
+        let allowed = node.info.directory.join(API_LOGS);
+        let link = allowed.join(case.named("link"));
         // An earlier call may have created the link.
         if !link.is_symlink() {
-            symlink(&cell.site.directory, &link)?;
+            symlink(&case.shared.directory, &link)?;
         }
         let allowed = allowed.display();
         let link = link.display();
@@ -347,17 +357,17 @@ async fn guards_audit_paths(
         ]);
     }
     for path in &paths {
-        refuses(cell, device, &json!({"type": "file", "options": options(path)})).await?;
+        check_device_rejected(case, &json!({"type": "file", "options": options(path)})).await?;
     }
-    ensure!(!cell.site.directory.join("x.log").exists(), "a refused request created a file");
+    ensure!(!case.shared.directory.join("x.log").exists(), "a refused request created a file");
     Ok(())
 }
 
-async fn refuses(cell: &Cell, device: &str, body: &Value) -> anyhow::Result<()> {
-    let path = format!("sys/audit/{}", cell.named(device));
-    cell.root().post(&path, body).await?.is(&[400], &format!("a device with {body}"))?;
-    let devices = cell.root().get("sys/audit").await?.done("the devices")?;
-    ensure!(!devices.body.contains(&cell.name), "the device was enabled anyway: {devices}");
+async fn check_device_rejected(case: &TestCase, body: &Value) -> anyhow::Result<()> {
+    let path = format!("sys/audit/{}", case.named("device"));
+    case.root().post(&path, body).await?.check(&[400], &format!("a device with {body}"))?;
+    let devices = case.root().get("sys/audit").await?.check_ok("the devices")?;
+    ensure!(!devices.text().contains(&case.name), "the device was enabled anyway: {devices}");
     Ok(())
 }
 

@@ -5,14 +5,15 @@ use std::time::Duration;
 use anyhow::ensure;
 use serde_json::{Value, json};
 
-use super::door::Request;
-use super::{Caller, Cell};
+use super::TestCase;
+use crate::http::{NodeClient, Request};
+use crate::response::ResponseExt;
 use crate::time;
 
 /// CVE-2025-6203: deep or wide JSON exhausted memory and CPU. The parser's own tests measure its
 /// cost.
-pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+pub(super) async fn hostile_json_is_rejected(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
     let path = format!("{mount}/data/x");
     let keys =
         |count: usize| (0..count).map(|n| format!("\"k{n}\":0")).collect::<Vec<_>>().join(",");
@@ -31,64 +32,55 @@ pub(super) async fn row_049_hostile_json_is_refused(cell: &Cell) -> anyhow::Resu
         ("an array", "[{\"data\":{}}]".to_owned()),
     ];
     for (what, body) in &bodies {
-        for caller in [cell.root(), cell.nobody()] {
-            let begun = time::now();
-            let tried = caller.call("POST", &path, &[], body.as_bytes()).await?;
-            tried.is(&[400], what)?;
-            ensure!(
-                begun.elapsed() < time::threshold(ANSWER_MAX),
-                "{what} took {:?}",
-                begun.elapsed()
-            );
+        for caller in [case.root(), case.anonymous()] {
+            let start = time::now();
+            let response = caller.call("POST", &path, &[], body.as_bytes()).await?;
+            response.check(&[400], what)?;
+            let took = start.elapsed();
+            ensure!(took < time::threshold(RESPONSE_MAX), "{what} took {took:?}");
         }
     }
-    for door in &cell.nodes {
-        cell.root().at(door).get(&path).await?.is(&[404], "nothing was stored")?;
+    for node in &case.nodes {
+        case.root().at(node).get(&path).await?.check(&[404], "nothing was stored")?;
     }
     Ok(())
 }
 
 /// OpenBao GH-512 and GH-887: a wrong JSON type caused a panic. Sends every type in every field.
-pub(super) async fn row_055_wrong_types_make_no_server_error(cell: &Cell) -> anyhow::Result<()> {
-    let (kv, up) = (cell.kv().await?, cell.userpass().await?);
-    cell.user(&up, "known", json!({"password": "right"})).await?;
-    cell.put(&format!("{kv}/data/known"), json!({})).await?;
-    let routes = routes(cell, &kv, &up);
-    let mut session = cell.node.session().await?;
-    let root = cell.root();
+pub(super) async fn wrong_json_types_cause_no_server_error(case: &TestCase) -> anyhow::Result<()> {
+    let (kv, userpass) = (case.kv().await?, case.userpass().await?);
+    case.user(&userpass, "known", json!({"password": "right"})).await?;
+    case.put(&format!("{kv}/data/known"), json!({})).await?;
+    let routes = routes(case, &kv, &userpass);
+    let mut session = case.node.session().await?;
+    let root = case.root();
     for (path, fields) in &routes {
         for field in *fields {
             for wrong in wrong_values() {
                 let target = format!("/v1/{path}");
-                let mut body = base(path, &kv);
+                let mut body = base_body(path, &kv);
                 body[*field] = wrong;
                 let body = body.to_string();
-                let request = Request {
-                    method: "POST",
-                    target: &target,
-                    token: &root.token,
-                    headers: &[],
-                    body: body.as_bytes(),
-                };
-                let reply = session.ask(&request).await?;
+                let request = Request::post(&target, &root.token, body.as_bytes());
+                let response = session.send(&request).await?;
                 let what = format!("{path} with {}", &body[..body.len().min(60)]);
-                ensure!(reply.status < 500, "{what}: {reply}");
+                ensure!(response.status < 500, "{what}: {response}");
             }
         }
     }
-    still_serves(&root, &kv).await
+    check_still_serving(&root, &kv).await
 }
 
-async fn still_serves(root: &Caller, kv: &str) -> anyhow::Result<()> {
+async fn check_still_serving(root: &NodeClient, kv: &str) -> anyhow::Result<()> {
     let put = root.post(&format!("{kv}/data/last"), &json!({"data": {"a": 1}})).await?;
-    put.is(&[200, 400], "a later write, unless the mount now requires check-and-set")?;
-    root.get("sys/mounts").await?.is(&[200], "a read afterwards")?;
+    put.check(&[200, 400], "a later write, unless the mount now requires check-and-set")?;
+    root.get("sys/mounts").await?.check(&[200], "a read afterwards")?;
     Ok(())
 }
 
 /// The other fields of a body. A quota gets a path, because a global one would disturb other
 /// checks.
-fn base(path: &str, kv: &str) -> Value {
+fn base_body(path: &str, kv: &str) -> Value {
     if path.contains("quotas") { json!({"path": format!("{kv}/fuzz/")}) } else { json!({}) }
 }
 
@@ -108,11 +100,11 @@ fn wrong_values() -> Vec<Value> {
 type Routes = Vec<(String, &'static [&'static str])>;
 
 /// Routes and their documented fields. They change only this test case's objects.
-fn routes(cell: &Cell, kv: &str, up: &str) -> Routes {
-    [routes_of_mounts(kv, up), routes_of_tokens(cell), routes_of_system(cell, kv, up)].concat()
+fn routes(case: &TestCase, kv: &str, userpass: &str) -> Routes {
+    [mount_routes(kv, userpass), token_routes(case), system_routes(case, kv, userpass)].concat()
 }
 
-fn routes_of_mounts(kv: &str, up: &str) -> Routes {
+fn mount_routes(kv: &str, userpass: &str) -> Routes {
     vec![
         (format!("{kv}/data/known"), &["data", "options"]),
         (format!("{kv}/delete/known"), &["versions"]),
@@ -125,9 +117,9 @@ fn routes_of_mounts(kv: &str, up: &str) -> Routes {
         (format!("{kv}/config"), &["max_versions", "cas_required", "delete_version_after"]),
         (format!("{kv}/move/known"), &["to", "destination", "mount"]),
         (format!("{kv}/copy/known"), &["to", "destination", "mount"]),
-        (format!("auth/{up}/login/known"), &["password"]),
+        (format!("auth/{userpass}/login/known"), &["password"]),
         (
-            format!("auth/{up}/users/other"),
+            format!("auth/{userpass}/users/other"),
             &[
                 "password",
                 "password_hash",
@@ -141,17 +133,17 @@ fn routes_of_mounts(kv: &str, up: &str) -> Routes {
                 "token_type",
             ],
         ),
-        (format!("auth/{up}/users/known/password"), &["password", "password_hash"]),
-        (format!("auth/{up}/users/known/policies"), &["policies", "token_policies"]),
+        (format!("auth/{userpass}/users/known/password"), &["password", "password_hash"]),
+        (format!("auth/{userpass}/users/known/policies"), &["policies", "token_policies"]),
     ]
 }
 
-fn routes_of_tokens(cell: &Cell) -> Routes {
+fn token_routes(case: &TestCase) -> Routes {
     vec![
         // These tokens are discarded with the cluster.
         ("auth/token/create".into(), &TOKEN_FIELDS),
         (
-            format!("auth/token/roles/{}", cell.named("fuzz")),
+            format!("auth/token/roles/{}", case.named("fuzz")),
             &[
                 "allowed_policies",
                 "disallowed_policies",
@@ -177,15 +169,18 @@ fn routes_of_tokens(cell: &Cell) -> Routes {
     ]
 }
 
-fn routes_of_system(cell: &Cell, kv: &str, up: &str) -> Routes {
-    let own = |path: &str| format!("{path}/{}", cell.named("fuzz"));
+fn system_routes(case: &TestCase, kv: &str, userpass: &str) -> Routes {
+    let own = |path: &str| format!("{path}/{}", case.named("fuzz"));
     vec![
         (own("sys/mounts"), &["type", "options", "config", "description", "local"]),
         (
             format!("sys/mounts/{kv}/tune"),
             &["default_lease_ttl", "max_lease_ttl", "listing_visibility", "options", "description"],
         ),
-        (format!("sys/auth/{up}/tune"), &["token_type", "user_lockout_config", "max_lease_ttl"]),
+        (
+            format!("sys/auth/{userpass}/tune"),
+            &["token_type", "user_lockout_config", "max_lease_ttl"],
+        ),
         (own("sys/policies/acl"), &["policy", "rules"]),
         (own("sys/policies/password"), &["policy"]),
         ("sys/policies/lint".into(), &["policy"]),
@@ -227,22 +222,22 @@ const TOKEN_FIELDS: [&str; 13] = [
 ];
 
 /// CVE-2026-39396: a decompression bomb.
-pub(super) async fn row_057_compressed_bodies_are_refused(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let before = cell.node.resident_kib()?;
+pub(super) async fn compressed_bodies_are_rejected(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    let before = case.node.resident_kib()?;
     for encoding in ["gzip", "br", "deflate", "zstd", "GZIP", "gzip, gzip", "identity, gzip"] {
         for path in [format!("{mount}/data/x"), "sys/storage/raft/join".to_owned()] {
             let headers = [("Content-Encoding", encoding)];
-            let tried = cell.root().call("POST", &path, &headers, BOMB).await?;
-            tried.is(&[415], &format!("{path} with the encoding {encoding}"))?;
+            let response = case.root().call("POST", &path, &headers, BOMB).await?;
+            response.check(&[415], &format!("{path} with the encoding {encoding}"))?;
         }
     }
     let te = [("TE", "gzip"), ("Accept-Encoding", "gzip, br")];
-    let plain = cell.root().call("GET", "sys/mounts", &te, b"").await?.done("a read")?;
-    ensure!(plain.header("content-encoding").is_none(), "compressed beside secrets: {plain}");
-    let snapshot = cell.root().call("POST", "sys/storage/raft/snapshot", &[], BOMB).await?;
-    snapshot.refused("a snapshot that is a gzip bomb")?;
-    let after = cell.node.resident_kib()?;
+    let plain = case.root().call("GET", "sys/mounts", &te, b"").await?.check_ok("a read")?;
+    ensure!(plain.header("content-encoding").is_none(), "a response is compressed: {plain}");
+    let snapshot = case.root().call("POST", "sys/storage/raft/snapshot", &[], BOMB).await?;
+    snapshot.check_4xx("a snapshot that is a gzip bomb")?;
+    let after = case.node.resident_kib()?;
     ensure!(after < before + (256 << 10), "{before} KiB became {after} KiB");
     Ok(())
 }
@@ -250,4 +245,4 @@ pub(super) async fn row_057_compressed_bodies_are_refused(cell: &Cell) -> anyhow
 /// A gzip header and the start of a deflate stream.
 const BOMB: &[u8] =
     &[0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 3, 0xed, 0xc1, 1, 1, 0, 0, 0, 0x82, 0x20, 0xff];
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_MAX: Duration = Duration::from_secs(10);

@@ -4,11 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use super::{Caller, Cell, Request};
-use crate::time;
+use super::TestCase;
+use crate::http::{NodeClient, Request};
+use crate::response::ResponseExt;
+use crate::{task, time};
 
 /// The measurements of one period.
-pub(super) struct Seen {
+pub(super) struct Samples {
     /// The latencies of the bystander's reads; never empty.
     times: Vec<Duration>,
     /// The node's resident memory at the start.
@@ -16,7 +18,7 @@ pub(super) struct Seen {
     peak_kib: u64,
 }
 
-impl Seen {
+impl Samples {
     /// Merges consecutive periods. Memory growth counts from the start of the first.
     pub(super) fn pooled(slices: Vec<Self>) -> Self {
         let join = |mut all: Self, next: Self| {
@@ -37,43 +39,46 @@ impl Seen {
 }
 
 /// Measures an idle node.
-pub(super) async fn at_rest(cell: &Cell) -> anyhow::Result<Seen> {
-    let rest = async {
-        time::pause(REST).await;
+pub(super) async fn idle(case: &TestCase) -> anyhow::Result<Samples> {
+    let wait = async {
+        time::sleep(IDLE_PERIOD).await;
         Ok(())
     };
-    Ok(during(cell, rest).await?.1)
+    Ok(during(case, wait).await?.1)
 }
 
 /// Measures the node while `work` runs. The bystander is a separate task, so that `work` does not
 /// delay it.
 pub(super) async fn during<T>(
-    cell: &Cell,
+    case: &TestCase,
     work: impl Future<Output = anyhow::Result<T>>,
-) -> anyhow::Result<(T, Seen)> {
-    let (before_kib, ended) = (cell.node.resident_kib()?, Arc::new(AtomicBool::new(false)));
-    let bystander = time::task(watch(cell.root(), before_kib, ended.clone()));
+) -> anyhow::Result<(T, Samples)> {
+    let (before_kib, ended) = (case.node.resident_kib()?, Arc::new(AtomicBool::new(false)));
+    let bystander = task::spawn(watch(case.root(), before_kib, ended.clone()));
     let outcome = work.await;
     ended.store(true, Ordering::Relaxed);
     Ok((outcome?, bystander.await??))
 }
 
-async fn watch(caller: Caller, before_kib: u64, ended: Arc<AtomicBool>) -> anyhow::Result<Seen> {
-    let mut session = caller.door.session().await?;
-    let (target, token) = ("/v1/sys/mounts", &caller.token);
-    let request = Request { method: "GET", target, token, headers: &[], body: b"" };
+async fn watch(
+    caller: NodeClient,
+    before_kib: u64,
+    ended: Arc<AtomicBool>,
+) -> anyhow::Result<Samples> {
+    let mut session = caller.session().await?;
+    let request = Request::get("sys/mounts", &caller.token);
     let (mut times, mut peak_kib) = (Vec::new(), before_kib);
     while times.is_empty() || !ended.load(Ordering::Relaxed) {
-        let begun = time::now();
-        session.ask(&request).await?.is(&[200], "a bystander's read")?;
-        times.push(begun.elapsed());
-        peak_kib = peak_kib.max(caller.door.resident_kib()?);
-        time::pause(BETWEEN_READS).await;
+        let start = time::now();
+        session.send(&request).await?.check(&[200], "a bystander's read")?;
+        times.push(start.elapsed());
+        peak_kib = peak_kib.max(caller.resident_kib()?);
+        time::sleep(BETWEEN_READS).await;
     }
-    Ok(Seen { times, before_kib, peak_kib })
+    Ok(Samples { times, before_kib, peak_kib })
 }
 
-const REST: Duration = Duration::from_secs(4);
+const IDLE_PERIOD: Duration = Duration::from_secs(4);
 const BETWEEN_READS: Duration = Duration::from_millis(2);
 
 #[cfg(test)]
@@ -81,14 +86,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slices_are_judged_as_one() {
-        let slice = |ms, count, before_kib, peak_kib| Seen {
+    fn pooled_samples_share_one_p99_and_one_baseline() {
+        let slice = |ms, count, before_kib, peak_kib| Samples {
             times: vec![Duration::from_millis(ms); count],
             before_kib,
             peak_kib,
         };
         let all =
-            Seen::pooled(vec![slice(9, 1, 10, 20), slice(1, 297, 20, 30), slice(5, 2, 25, 28)]);
+            Samples::pooled(vec![slice(9, 1, 10, 20), slice(1, 297, 20, 30), slice(5, 2, 25, 28)]);
         assert_eq!((all.p99(), all.growth_kib()), (Duration::from_millis(5), 20));
     }
 }

@@ -2,33 +2,33 @@
 
 use anyhow::{Context, ensure};
 use conclave_fakes::{Azure, Fake, Request};
+use conclave_testkit::Response;
 use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use super::{Cell, Reply};
+use super::TestCase;
+use crate::response::ResponseExt;
 
 /// CVE-2025-11621 and CVE-2025-59048: a role name was trusted without its account. CVE-2020-16250:
 /// a caller chose the STS action, and so the response. CVE-2025-3879: a caller chose the location.
-pub(super) async fn row_099_a_cloud_login_trusts_only_what_the_provider_confirms(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    aws(cell).await.context("AWS")?;
-    azure(cell).await.context("Azure")
+pub(super) async fn cloud_login_trusts_only_the_provider(case: &TestCase) -> anyhow::Result<()> {
+    aws(case).await.context("AWS")?;
+    azure(case).await.context("Azure")
 }
 
-async fn aws(cell: &Cell) -> anyhow::Result<()> {
+async fn aws(case: &TestCase) -> anyhow::Result<()> {
     let sts = Fake::start(Sts::default(), Sts::respond);
-    let mount = enable(cell, "aws").await?;
+    let mount = enable(case, "aws").await?;
     let config = json!({
         "access_key": "key", "secret_key": "secret", "max_retries": 0,
         "endpoint": sts.url, "iam_endpoint": sts.url, "sts_endpoint": sts.url,
     });
-    cell.arrange(&format!("{mount}/config/client"), &config).await?;
+    case.set_up(&format!("{mount}/config/client"), &config).await?;
     let role = json!({
         "auth_type": "iam", "resolve_aws_unique_ids": false,
         "bound_iam_principal_arn": format!("arn:aws:iam::{OWN_ACCOUNT}:role/app"),
     });
-    cell.arrange(&format!("{mount}/role/app"), &role).await?;
+    case.set_up(&format!("{mount}/role/app"), &role).await?;
     let log_in = async |account: &str, body: &str| {
         let authorization = format!(
             "AWS4-HMAC-SHA256 Credential={account}/20300101/us-east-1/sts/aws4_request, \
@@ -40,19 +40,19 @@ async fn aws(cell: &Cell) -> anyhow::Result<()> {
             "iam_request_body": BASE64.encode(body.as_bytes()),
             "iam_request_headers": {"Authorization": authorization},
         });
-        cell.nobody().post(&format!("{mount}/login"), &login).await
+        case.anonymous().post(&format!("{mount}/login"), &login).await
     };
-    log_in(OWN_ACCOUNT, IDENTIFY).await?.done("the bound role")?;
-    is_refused(log_in("222222222222", IDENTIFY).await?, "bound_iam_principal_arn")?;
+    log_in(OWN_ACCOUNT, IDENTIFY).await?.check_ok("the bound role")?;
+    check_refused(log_in("222222222222", IDENTIFY).await?, "bound_iam_principal_arn")?;
 
     let sent = sts.state().requests;
     for body in ["Action=AssumeRoleWithWebIdentity".into(), format!("{IDENTIFY}&Action=AssumeRole")]
     {
-        is_refused(log_in(OWN_ACCOUNT, &body).await?, "must be a GetCallerIdentity")?;
+        check_refused(log_in(OWN_ACCOUNT, &body).await?, "must be a GetCallerIdentity")?;
     }
     ensure!(sts.state().requests == sent, "another action was sent to STS");
     sts.state().nests_response = true;
-    is_refused(log_in(OWN_ACCOUNT, IDENTIFY).await?, "did not return a GetCallerIdentity")
+    check_refused(log_in(OWN_ACCOUNT, IDENTIFY).await?, "did not return a GetCallerIdentity")
 }
 
 /// Every caller is the role `app`, in the account that its access key names.
@@ -78,15 +78,15 @@ impl Sts {
     }
 }
 
-async fn azure(cell: &Cell) -> anyhow::Result<()> {
-    let azure = cell.site.azure.as_ref().context("the nodes have no Azure endpoint")?;
-    let mount = enable(cell, "azure").await?;
+async fn azure(case: &TestCase) -> anyhow::Result<()> {
+    let azure = case.shared.azure.as_ref().context("the nodes have no Azure endpoint")?;
+    let mount = enable(case, "azure").await?;
     let config = json!({
         "tenant_id": "tenant", "client_id": "root", "client_secret": "first-secret",
         "resource": "https://management.azure.com/",
     });
-    cell.arrange(&format!("{mount}/config"), &config).await?;
-    cell.arrange(&format!("{mount}/role/web"), &json!({"bound_locations": "westeurope"})).await?;
+    case.set_up(&format!("{mount}/config"), &config).await?;
+    case.set_up(&format!("{mount}/role/web"), &json!({"bound_locations": "westeurope"})).await?;
     let abroad = Azure::VM.replace("web", "abroad");
     let machine = json!({"location": "eastus", "identity": {"principalId": "web-id"}});
     azure.state().objects.insert(abroad[1..].into(), machine);
@@ -95,23 +95,26 @@ async fn azure(cell: &Cell) -> anyhow::Result<()> {
         claims["xms_az_rid"] = json!(resource);
         let jwt = azure.state().signer.sign(&claims);
         let login = json!({"role": "web", "jwt": jwt, "vm_name": vm_name});
-        cell.nobody().post(&format!("{mount}/login"), &login).await
+        case.anonymous().post(&format!("{mount}/login"), &login).await
     };
-    log_in(Azure::VM, "web").await?.done("a machine in the bound location")?;
-    is_refused(log_in(&abroad, "abroad").await?, "bound_locations")?;
-    is_refused(log_in(&abroad, "web").await?, "'vm_name' does not match")
+    log_in(Azure::VM, "web").await?.check_ok("a machine in the bound location")?;
+    check_refused(log_in(&abroad, "abroad").await?, "bound_locations")?;
+    check_refused(log_in(&abroad, "web").await?, "'vm_name' does not match")
 }
 
 /// Enables an auth method, and returns its path.
-async fn enable(cell: &Cell, kind: &str) -> anyhow::Result<String> {
-    let mount = format!("auth/{}", cell.named(kind));
-    cell.arrange(&format!("sys/{mount}"), &json!({"type": kind})).await?;
+async fn enable(case: &TestCase, kind: &str) -> anyhow::Result<String> {
+    let mount = format!("auth/{}", case.named(kind));
+    case.set_up(&format!("sys/{mount}"), &json!({"type": kind})).await?;
     Ok(mount)
 }
 
-fn is_refused(reply: Reply, cause: &str) -> anyhow::Result<()> {
-    let reply = reply.refused(cause)?;
-    ensure!(reply.body.contains(cause), "refused for another cause than {cause:?}: {reply}");
+fn check_refused(response: Response, cause: &str) -> anyhow::Result<()> {
+    let response = response.check_4xx(cause)?;
+    ensure!(
+        response.text().contains(cause),
+        "refused for another cause than {cause:?}: {response}"
+    );
     Ok(())
 }
 

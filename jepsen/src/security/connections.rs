@@ -4,19 +4,21 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use conclave_testkit::Response;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-use super::door::Request;
-use super::{Cell, Door, Reply, process};
+use super::{TestCase, process};
+use crate::http::Request;
+use crate::response::ResponseExt;
 use crate::time;
 
 /// CVE-2024-6468: one bad connection ended the accept loop.
-pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener(
-    cell: &Cell,
+pub(super) async fn listeners_survive_garbage_and_descriptor_exhaustion(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    let [api, peer] = addresses(&cell.node)?;
+    let (api, peer) = (case.node.info.api_address, case.node.info.peer_address);
     let garbage: [&[u8]; 7] = [
         b"PROXY TCP4 1.1.1.1 2.2.2.2 1 99999999\r\n",
         b"\r\n\r\n\0\r\nQUIT\n\x21\x11\xff\xff",
@@ -26,38 +28,38 @@ pub(super) async fn row_052_garbage_resets_and_a_lack_of_descriptors_end_no_list
         b"SSH-2.0-x\r\n",
         &[0; 4096],
     ];
-    let mut silent = Vec::new();
+    let mut idle = Vec::new();
     for address in [api, peer] {
         for bytes in garbage.iter().cycle().take(ROUNDS) {
             let mut stream = TcpStream::connect(address).await?;
             let _ = stream.write_all(bytes).await;
             reset(address).await?;
-            silent.push(stream);
+            idle.push(stream);
         }
         for _ in 0..ROUNDS {
-            silent.push(TcpStream::connect(address).await?);
+            idle.push(TcpStream::connect(address).await?);
         }
     }
-    for door in &cell.nodes {
-        let read = cell.root().at(door).get("sys/mounts").await?;
-        read.is(&[200], "a read while garbage and idle connections are open")?;
+    for node in &case.nodes {
+        let read = case.root().at(node).get("sys/mounts").await?;
+        read.check(&[200], "a read while garbage and idle connections are open")?;
     }
-    drop(silent);
-    both_ports_accept(cell).await.context("after garbage")?;
-    process::exhaust(&cell.node, [api, peer]).await?;
-    both_ports_accept(cell).await.context("after file descriptor exhaustion")?;
-    let mount = cell.kv().await?;
-    cell.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await
+    drop(idle);
+    check_ports_accept(case).await.context("after garbage")?;
+    process::exhaust_descriptors(&case.node).await?;
+    check_ports_accept(case).await.context("after file descriptor exhaustion")?;
+    let mount = case.kv().await?;
+    case.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await
 }
 
 /// A working cluster proves nothing about the peer port, because its connections are already open.
 /// Nor does `connect`, which the kernel completes. A TLS alert proves that the node accepted.
-async fn both_ports_accept(cell: &Cell) -> anyhow::Result<()> {
-    cell.root().get("sys/mounts").await?.is(&[200], "a read on a new connection")?;
-    let [_, peer] = addresses(&cell.node)?;
+async fn check_ports_accept(case: &TestCase) -> anyhow::Result<()> {
+    case.root().get("sys/mounts").await?.check(&[200], "a read on a new connection")?;
+    let peer = case.node.info.peer_address;
     let mut stream = TcpStream::connect(peer).await.context("the peer port")?;
     stream.write_all(SHORT_HELLO).await?;
-    let first = time::within(CUT_MAX, "a response on the peer port", stream.read_u8()).await??;
+    let first = time::timeout(CLOSE_MAX, "a response on the peer port", stream.read_u8()).await??;
     ensure!(first == ALERT, "the peer port responds with {first:#04x}");
     Ok(())
 }
@@ -70,25 +72,16 @@ async fn reset(address: SocketAddr) -> anyhow::Result<()> {
     Ok(())
 }
 
-pub(super) fn addresses(door: &Door) -> anyhow::Result<[SocketAddr; 2]> {
-    let config: Value = serde_json::from_slice(&std::fs::read(&door.node.config)?)?;
-    let address = |name: &str| {
-        let text = config["listener"]["tcp"][name].as_str().context("no address")?;
-        text.parse::<SocketAddr>().context("an address")
-    };
-    Ok([address("address")?, address("cluster_address")?])
-}
-
 /// CVE-2023-2121: HTML injection. CVE-2021-38554: secrets stayed in the browser's cache.
-pub(super) async fn row_101_answers_are_json_that_nobody_keeps(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+pub(super) async fn responses_are_uncacheable_json(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
     let script = "<script>alert(1)</script>";
-    cell.put(&format!("{mount}/data/x"), json!({"html": script})).await?;
-    let root = cell.root();
-    let mut replies = vec![
-        ("a secret", root.get(&format!("{mount}/data/x")).await?.is(&[200], "a secret")?),
-        ("an empty response", cell.root().delete(&format!("{mount}/data/x")).await?),
-        ("nobody", cell.nobody().get("sys/mounts").await?),
+    case.put(&format!("{mount}/data/x"), json!({"html": script})).await?;
+    let root = case.root();
+    let mut responses = vec![
+        ("a secret", root.get(&format!("{mount}/data/x")).await?.check(&[200], "a secret")?),
+        ("an empty response", case.root().delete(&format!("{mount}/data/x")).await?),
+        ("no token", case.anonymous().get("sys/mounts").await?),
         ("no such route", root.get("nowhere/x").await?),
         ("no such operation", root.call("PURGE", "sys/mounts", &[], b"").await?),
         ("script in the path", root.get("nowhere/%3Cscript%3Ealert(1)%3C/script%3E").await?),
@@ -99,62 +92,63 @@ pub(super) async fn row_101_answers_are_json_that_nobody_keeps(cell: &Cell) -> a
         ),
     ];
     for path in ["sys/health", "sys/seal-status", "sys/leader", "sys/init"] {
-        replies.push((path, cell.nobody().get(path).await?));
+        responses.push((path, case.anonymous().get(path).await?));
     }
     for target in ["/v1/", "/v1/ui/", "/v1/sys/health", "/index.html"] {
         let html = [("Accept", "text/html")];
-        replies.push((target, cell.nobody().call_at("GET", target, &html, b"").await?));
+        responses.push((target, case.anonymous().call("GET", target, &html, b"").await?));
     }
-    for (what, reply) in &replies {
-        is_json(reply, what)?;
+    for (what, response) in &responses {
+        check_json_headers(response, what)?;
     }
     let elsewhere = [("X-Forwarded-Host", "evil.example")];
-    let start = cell.nobody().call_at("GET", "/", &elsewhere, b"").await?.is(&[307], "the root")?;
-    ensure!(start.header("location") == Some("/ui/"), "the root leads elsewhere: {}", start.head);
+    let start =
+        case.anonymous().call("GET", "/", &elsewhere, b"").await?.check(&[307], "the root")?;
+    ensure!(start.header("location") == Some("/ui/"), "the root leads elsewhere: {start:?}");
     let evil = [("Origin", "https://evil.example"), ("Access-Control-Request-Method", "GET")];
     for method in ["GET", "OPTIONS"] {
-        let reply = cell.nobody().call(method, "sys/health", &evil, b"").await?;
-        let allowed = reply.header("access-control-allow-origin");
+        let response = case.anonymous().call(method, "sys/health", &evil, b"").await?;
+        let allowed = response.header("access-control-allow-origin");
         ensure!(allowed.is_none(), "another site may read {method} sys/health: {allowed:?}");
     }
     Ok(())
 }
 
-fn is_json(reply: &Reply, what: &str) -> anyhow::Result<()> {
-    let has = |name: &str, value: &str| reply.header(name).is_some_and(|found| found == value);
-    ensure!(has("cache-control", "no-store"), "{what} may be cached: {}", reply.head);
-    ensure!(has("x-content-type-options", "nosniff"), "{what} may be sniffed: {}", reply.head);
-    ensure!(reply.header("strict-transport-security").is_some(), "{what}: {}", reply.head);
-    if !reply.body.is_empty() {
-        ensure!(has("content-type", "application/json"), "{what} is not JSON: {}", reply.head);
-        reply.json().with_context(|| what.to_owned())?;
+fn check_json_headers(response: &Response, what: &str) -> anyhow::Result<()> {
+    let has = |name: &str, value: &str| response.header(name).is_some_and(|found| found == value);
+    ensure!(has("cache-control", "no-store"), "{what} may be cached: {response:?}");
+    ensure!(has("x-content-type-options", "nosniff"), "{what} may be sniffed: {response:?}");
+    ensure!(response.header("strict-transport-security").is_some(), "{what}: {response:?}");
+    if !response.body.is_empty() {
+        ensure!(has("content-type", "application/json"), "{what} is not JSON: {response:?}");
+        response.parse().with_context(|| what.to_owned())?;
     }
     Ok(())
 }
 
 /// Request smuggling (RUSTSEC-2021-0078 and RUSTSEC-2021-0079) and method overrides.
-pub(super) async fn row_108_a_request_has_one_length_and_one_method(
-    cell: &Cell,
+pub(super) async fn request_smuggling_and_method_overrides_fail(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+    let mount = case.kv().await?;
     let path = format!("{mount}/data/x");
-    cell.put(&path, json!({"kept": true})).await?;
-    for (what, message) in two_in_one(&mount, &cell.site.root_token) {
-        let mut session = cell.node.session().await?;
-        session.send(message.as_bytes()).await;
-        let first = session.reply().await.with_context(|| what.to_owned())?;
-        first.is(&[400], what)?;
-        ensure!(session.is_cut_within(CUT_MAX).await, "{what}: the connection stays open");
-        let kept = cell.root().get(&path).await?;
-        kept.is(&[200], &format!("the stored secret, after {what}"))?;
+    case.put(&path, json!({"kept": true})).await?;
+    for (what, message) in smuggling_requests(&mount, &case.shared.root_token) {
+        let mut session = case.node.session().await?;
+        session.write(message.as_bytes()).await;
+        let first = session.receive().await.with_context(|| what.to_owned())?;
+        first.check(&[400], what)?;
+        ensure!(session.closes_within(CLOSE_MAX).await, "{what}: the connection stays open");
+        let kept = case.root().get(&path).await?;
+        kept.check(&[200], &format!("the stored secret, after {what}"))?;
     }
-    methods_mean_one_thing(cell, &mount).await
+    check_method_equivalence(case, &mount).await
 }
 
 /// Requests with ambiguous framing, each followed by a smuggled `DELETE`.
-fn two_in_one(mount: &str, token: &str) -> Vec<(&'static str, String)> {
-    let authority = format!("Host: node\r\nX-Vault-Token: {token}\r\n");
-    let second = format!("DELETE /v1/{mount}/data/x HTTP/1.1\r\n{authority}\r\n");
+fn smuggling_requests(mount: &str, token: &str) -> Vec<(&'static str, String)> {
+    let common = format!("Host: node\r\nX-Vault-Token: {token}\r\n");
+    let second = format!("DELETE /v1/{mount}/data/x HTTP/1.1\r\n{common}\r\n");
     let length = second.len();
     let messages = [
         ("both lengths", "Content-Length: 4\r\nTransfer-Encoding: chunked\r\n", "0\r\n\r\n"),
@@ -168,26 +162,26 @@ fn two_in_one(mount: &str, token: &str) -> Vec<(&'static str, String)> {
         ("a chunk that is too long", "Transfer-Encoding: chunked\r\n", "fffffffffffffffff\r\n"),
         ("an unterminated chunk", "Transfer-Encoding: chunked\r\n", "2\r\n{}x0\r\n\r\n"),
     ];
-    let whole = |(what, headers, body): (&'static str, &str, &str)| {
+    let build = |(what, headers, body): (&'static str, &str, &str)| {
         let headers = headers.replace("{length}", &length.to_string());
-        let first = format!("POST /v1/{mount}/data/y HTTP/1.1\r\n{authority}{headers}\r\n{body}");
+        let first = format!("POST /v1/{mount}/data/y HTTP/1.1\r\n{common}{headers}\r\n{body}");
         (what, first + &second)
     };
-    messages.into_iter().map(whole).collect()
+    messages.into_iter().map(build).collect()
 }
 
 /// `POST` equals `PUT`, `GET` with `list` equals `LIST`, and no header overrides the method.
-async fn methods_mean_one_thing(cell: &Cell, mount: &str) -> anyhow::Result<()> {
+async fn check_method_equivalence(case: &TestCase, mount: &str) -> anyhow::Result<()> {
     let path = format!("{mount}/data/x");
     for name in ["X-HTTP-Method-Override", "X-HTTP-Method", "X-Method-Override"] {
         let header = [(name, "DELETE")];
         for method in ["GET", "POST"] {
             let body: &[u8] = if method == "POST" { b"{\"data\":{}}" } else { b"" };
             let path = format!("{path}?_method=DELETE");
-            cell.root().call(method, &path, &header, body).await?.is(&[200], name)?;
+            case.root().call(method, &path, &header, body).await?.check(&[200], name)?;
         }
     }
-    cell.root().get(&path).await?.is(&[200], "the stored secret, after overrides")?;
+    case.root().get(&path).await?.check(&[200], "the stored secret, after overrides")?;
     for (capability, write, list) in
         [("read", 403, 403), ("update", 200, 403), ("list", 403, 200), ("deny", 403, 403)]
     {
@@ -195,24 +189,23 @@ async fn methods_mean_one_thing(cell: &Cell, mount: &str) -> anyhow::Result<()> 
             "path \"{mount}/data/x\" {{ capabilities = [\"{capability}\"] }}\n\
              path \"{mount}/metadata/\" {{ capabilities = [\"{capability}\"] }}"
         );
-        let caller = cell.with_policy(capability, &rule).await?;
+        let caller = case.with_policy(capability, &rule).await?;
         for method in ["POST", "PUT"] {
-            let tried = caller.call(method, &path, &[], b"{\"data\":{}}").await?;
-            tried.is(&[write], &format!("{method} with {capability}"))?;
+            let response = caller.call(method, &path, &[], b"{\"data\":{}}").await?;
+            response.check(&[write], &format!("{method} with {capability}"))?;
         }
         for (method, tail) in [("LIST", ""), ("GET", "?list=true"), ("GET", "/?list=1")] {
-            let tried = caller.call(method, &format!("{mount}/metadata{tail}"), &[], b"").await?;
-            tried.is(&[list], &format!("{method} {tail} with {capability}"))?;
+            let response =
+                caller.call(method, &format!("{mount}/metadata{tail}"), &[], b"").await?;
+            response.check(&[list], &format!("{method} {tail} with {capability}"))?;
         }
     }
     Ok(())
 }
 
 /// Neither proxy headers nor internal forwarding headers change the client address that is audited.
-pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+pub(super) async fn headers_cannot_spoof_the_client_address(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
     let source = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 9));
     let headers = [
         ("X-Forwarded-For", "192.0.2.9"),
@@ -226,29 +219,30 @@ pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
         ("X-Conclave-Client", "192.0.2.9"),
     ];
     let target = format!("/v1/{mount}/data/x");
-    for door in &cell.nodes {
-        let mut session = door.session_from(source).await?;
+    for node in &case.nodes {
+        let mut session = node.session_from(source).await?;
         for (method, body) in [("POST", &b"{\"data\":{}}"[..]), ("GET", b"")] {
-            let token = &cell.site.root_token;
+            let token = &case.shared.root_token;
             let request = Request { method, target: &target, token, headers: &headers, body };
-            let reply = session.ask(&request).await?;
-            reply.is(&[200], &format!("{method} from {source} over node {}", door.node.id))?;
+            let response = session.send(&request).await?;
+            response
+                .check(&[200], &format!("{method} from {source} over node {}", node.info.id))?;
         }
     }
     let mut redirected = 0;
-    for door in &cell.nodes {
+    for node in &case.nodes {
         let (token, headers) =
-            (&cell.site.root_token, &[("X-Vault-No-Request-Forwarding", "true")]);
+            (&case.shared.root_token, &[("X-Vault-No-Request-Forwarding", "true")]);
         let target = &format!("/v1/{mount}/data/elsewhere");
         let request = Request { method: "POST", target, token, headers, body: b"{\"data\":{}}" };
-        let reply = door.session().await?.ask(&request).await?;
-        let reply = reply.is(&[200, 307], "a write with forwarding disabled")?;
-        redirected += usize::from(reply.status == 307);
+        let response = node.session().await?.send(&request).await?;
+        let response = response.check(&[200, 307], "a write with forwarding disabled")?;
+        redirected += usize::from(response.status == 307);
     }
-    ensure!(redirected == cell.nodes.len() - 1, "{redirected} nodes named the leader");
-    cell.is_audited(&format!("\"{mount}/data/x\"")).await?;
+    ensure!(redirected == case.nodes.len() - 1, "{redirected} nodes named the leader");
+    case.wait_audited(&format!("\"{mount}/data/x\"")).await?;
     let mut lines = 0;
-    for log in cell.audit_logs()? {
+    for log in case.audit_logs()? {
         for line in log.lines().filter(|line| line.contains(&mount) && line.contains("/data/x")) {
             let line: Value = serde_json::from_str(line).context("an audit record")?;
             let address = &line["request"]["remote_address"];
@@ -256,16 +250,14 @@ pub(super) async fn row_109_nobody_says_from_where_somebody_else_asks(
             lines += 1;
         }
     }
-    ensure!(lines >= 4 * cell.nodes.len(), "only {lines} audit records: invalid run");
+    ensure!(lines >= 4 * case.nodes.len(), "only {lines} audit records: invalid run");
     Ok(())
 }
 
 /// A peer without a member's certificate is disconnected before any message is read. The peer
 /// decoder's own tests cover hostile messages from members (RUSTSEC-2020-0002).
-pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let [_, peer] = addresses(&cell.node)?;
+pub(super) async fn unauthenticated_peer_is_disconnected(case: &TestCase) -> anyhow::Result<()> {
+    let peer = case.node.info.peer_address;
     let frames: [&[u8]; 4] = [
         &[0xff; 64],
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0",
@@ -275,25 +267,26 @@ pub(super) async fn row_110_a_stranger_at_the_peer_port_is_cut_off(
     for frame in frames {
         let mut stream = TcpStream::connect(peer).await?;
         // Sends 64 MiB, or as much as the node accepts.
-        let piece = frame.repeat((1 << 20) / frame.len());
-        let pour = async {
+        let buffer = frame.repeat((1 << 20) / frame.len());
+        let flood = async {
             for _ in 0..64 {
-                if stream.write_all(&piece).await.is_err() {
+                if stream.write_all(&buffer).await.is_err() {
                     break;
                 }
             }
-            let mut answer = Vec::new();
-            let _ = stream.read_to_end(&mut answer).await;
-            answer
+            let mut response = Vec::new();
+            let _ = stream.read_to_end(&mut response).await;
+            response
         };
-        let answer = time::within(CUT_MAX, "the close of an anonymous connection", pour).await?;
-        ensure!(answer.len() < 64, "an anonymous peer received {} bytes", answer.len());
+        let response =
+            time::timeout(CLOSE_MAX, "the close of an anonymous connection", flood).await?;
+        ensure!(response.len() < 64, "an anonymous peer received {} bytes", response.len());
     }
-    let mount = cell.kv().await?;
-    cell.put(&format!("{mount}/data/x"), json!({"after": "strangers"})).await?;
-    for door in &cell.nodes {
-        let read = cell.root().at(door).get(&format!("{mount}/data/x")).await?;
-        read.is(&[200], "the later write")?;
+    let mount = case.kv().await?;
+    case.put(&format!("{mount}/data/x"), json!({"after": "garbage"})).await?;
+    for node in &case.nodes {
+        let read = case.root().at(node).get(&format!("{mount}/data/x")).await?;
+        read.check(&[200], "the later write")?;
     }
     Ok(())
 }
@@ -303,4 +296,4 @@ const ROUNDS: usize = 14;
 const SHORT_HELLO: &[u8] = b"\x16\x03\x01\x00\x05\x01\x00\x00\x01\x00";
 /// The TLS record type of an alert (RFC 8446, section 5.1).
 const ALERT: u8 = 21;
-const CUT_MAX: Duration = Duration::from_secs(15);
+const CLOSE_MAX: Duration = Duration::from_secs(15);

@@ -7,28 +7,29 @@ use futures::future::join_all;
 use serde_json::json;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
-use super::door::{Request, Session};
-use super::{Caller, Cell, Door};
+use super::TestCase;
+use crate::http::{NodeClient, Request, Session};
+use crate::response::ResponseExt;
 use crate::time;
 
 /// CVE-2024-8185: the server stored a challenge for each unauthenticated join.
-pub(super) async fn row_047_joins_of_strangers_take_no_memory(cell: &Cell) -> anyhow::Result<()> {
-    let members = members(cell).await?;
-    let mut session = cell.node.session().await?;
-    let mut before = cell.node.resident_kib()?;
+pub(super) async fn anonymous_joins_use_no_memory(case: &TestCase) -> anyhow::Result<()> {
+    let members = members(case).await?;
+    let mut session = case.node.session().await?;
+    let mut before = case.node.resident_kib()?;
     for number in 0..JOINS {
         if number == JOINS / 4 {
-            before = cell.node.resident_kib()?;
+            before = case.node.resident_kib()?;
         }
-        join_as_stranger(&mut session, number).await?;
+        join_anonymously(&mut session, number).await?;
     }
-    let after = cell.node.resident_kib()?;
+    let after = case.node.resident_kib()?;
     ensure!(after < before + (16 << 10), "{before} KiB became {after} KiB");
-    ensure!(members == self::members(cell).await?, "the members changed");
+    ensure!(members == self::members(case).await?, "the members changed");
     Ok(())
 }
 
-pub(super) async fn join_as_stranger(session: &mut Session, number: usize) -> anyhow::Result<()> {
+pub(super) async fn join_anonymously(session: &mut Session, number: usize) -> anyhow::Result<()> {
     let body = json!({
         "server_id": format!("stranger-{number}"),
         "join_token": format!("{number}-{}", "t".repeat(2000)),
@@ -40,135 +41,132 @@ pub(super) async fn join_as_stranger(session: &mut Session, number: usize) -> an
         1 => "/v1/sys/storage/raft/bootstrap/answer",
         _ => "/v1/sys/storage/raft/join",
     };
-    let headers = &[];
-    let request = Request { method: "POST", target, token: "", headers, body: body.as_bytes() };
-    let (reply, what) = (session.ask(&request).await?, format!("anonymous {target}"));
+    let request = Request::post(target, "", body.as_bytes());
+    let (response, what) = (session.send(&request).await?, format!("anonymous {target}"));
     // A member ignores a request to join, and reports that it has joined.
     if target.ends_with("/join") {
-        reply.is(&[200, 400, 429], &what)?;
+        response.check(&[200, 400, 429], &what)?;
     } else {
-        reply.refused(&what)?;
+        response.check_4xx(&what)?;
     }
     Ok(())
 }
 
-pub(super) async fn members(cell: &Cell) -> anyhow::Result<Vec<String>> {
-    let shown = cell.root().get("sys/storage/raft/configuration").await?.done("the members")?;
-    let servers = shown.at("/data/config/servers")?;
+pub(super) async fn members(case: &TestCase) -> anyhow::Result<Vec<String>> {
+    let response =
+        case.root().get("sys/storage/raft/configuration").await?.check_ok("the members")?;
+    let servers = response.field("/data/config/servers")?;
     let servers = servers.as_array().context("servers are a list")?;
     Ok(servers.iter().map(|server| format!("{} {}", server["node_id"], server["voter"])).collect())
 }
 
 /// CVE-2023-6337: a body was read into memory before any limit applied.
-pub(super) async fn row_048_huge_and_endless_bodies_are_refused_early(
-    cell: &Cell,
+pub(super) async fn huge_and_endless_bodies_are_refused_early(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
     // The allocator retains memory after the first large body, which is not growth.
-    endless(&cell.node).await?;
-    let before = cell.node.resident_kib()?;
-    let heads = join_all((0..HUGE_BODIES).map(|_| announced(&cell.node))).await;
+    endless_body(&case.node).await?;
+    let before = case.node.resident_kib()?;
+    let heads = join_all((0..HUGE_BODIES).map(|_| oversized_body(&case.node))).await;
     heads.into_iter().collect::<anyhow::Result<()>>()?;
-    let bodies = join_all((0..ENDLESS_BODIES).map(|_| endless(&cell.node))).await;
+    let bodies = join_all((0..ENDLESS_BODIES).map(|_| endless_body(&case.node))).await;
     bodies.into_iter().collect::<anyhow::Result<Vec<_>>>()?;
-    let after = cell.node.resident_kib()?;
+    let after = case.node.resident_kib()?;
     ensure!(after < before + (64 << 10), "{before} KiB became {after} KiB");
-    cell.root().get("sys/mounts").await?.is(&[200], "a read afterwards")?;
+    case.root().get("sys/mounts").await?.check(&[200], "a read afterwards")?;
     Ok(())
 }
 
 /// Declares a body of 33 MiB and sends none. The node must reject it by its headers.
-pub(super) async fn announced(door: &Door) -> anyhow::Result<()> {
-    let mut session = door.session().await?;
+pub(super) async fn oversized_body(node: &NodeClient) -> anyhow::Result<()> {
+    let mut session = node.session().await?;
     let head = format!(
         "POST /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nContent-Length: {}\r\n\r\n",
         33 << 20
     );
-    session.send(head.as_bytes()).await;
-    session.reply().await?.is(&[413], "33 MiB without a token")?;
+    session.write(head.as_bytes()).await;
+    session.receive().await?.check(&[413], "33 MiB without a token")?;
     Ok(())
 }
 
 /// Sends an endless chunked body until the node stops reading, and returns the response's status.
-pub(super) async fn endless(door: &Door) -> anyhow::Result<u16> {
-    let mut session = door.session().await?;
+pub(super) async fn endless_body(node: &NodeClient) -> anyhow::Result<u16> {
+    let mut session = node.session().await?;
     let head =
         "POST /v1/secret/data/x HTTP/1.1\r\nHost: node\r\nTransfer-Encoding: chunked\r\n\r\n";
-    session.send(head.as_bytes()).await;
+    session.write(head.as_bytes()).await;
     let chunk = [format!("{:x}\r\n", 1 << 20).as_bytes(), &vec![b' '; 1 << 20], b"\r\n"].concat();
     for _ in 0..ENDLESS_MIB {
-        if !session.send(&chunk).await {
+        if !session.write(&chunk).await {
             break;
         }
     }
     // A 503 means that other requests have exhausted the memory budget for bodies.
-    Ok(session.reply().await?.is(&[413, 429, 503], "an endless body")?.status)
+    Ok(session.receive().await?.check(&[413, 429, 503], "an endless body")?.status)
 }
 
 /// CVE-2025-12044: JSON was parsed before the rate limit applied.
-pub(super) async fn row_050_a_quota_is_asked_before_the_body_is_read(
-    cell: &Cell,
+pub(super) async fn rate_limit_applies_before_the_body_is_read(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let quota = format!("sys/quotas/rate-limit/{}", cell.named("quota"));
+    let mount = case.kv().await?;
+    let quota = format!("sys/quotas/rate-limit/{}", case.named("quota"));
     let body = json!({"rate": 1, "interval": "1h", "path": format!("{mount}/")});
-    cell.root().post(&quota, &body).await?.done("a quota")?;
-    cell.root().get(&quota).await?.done("the quota, at this node")?;
+    case.root().post(&quota, &body).await?.check_ok("a quota")?;
+    case.root().get(&quota).await?.check_ok("the quota, at this node")?;
     let path = format!("{mount}/data/x");
-    cell.root().get(&path).await?.is(&[404], "the one request of the hour")?;
-    let begun = time::now();
-    for token in [cell.site.root_token.as_str(), "hvs.wrong", ""] {
+    case.root().get(&path).await?.check(&[404], "the one request of the hour")?;
+    let start = time::now();
+    for token in [case.shared.root_token.as_str(), "hvs.wrong", ""] {
         for _ in 0..QUOTA_TRIES {
-            let (mut session, asked) = (cell.node.session().await?, time::now());
+            let (mut session, sent) = (case.node.session().await?, time::now());
             let head = format!(
                 "POST /v1/{path} HTTP/1.1\r\nHost: node\r\nX-Vault-Token: {token}\r\n\
                  Content-Length: {}\r\n\r\n{{\"data\":",
                 1 << 20
             );
-            session.send(head.as_bytes()).await;
-            let refused = session.reply().await?.is(&[429], "a body that is never sent")?;
+            session.write(head.as_bytes()).await;
+            let refused = session.receive().await?.check(&[429], "a body that is never sent")?;
             ensure!(refused.header("retry-after").is_some(), "no Retry-After: {refused}");
             // A reset would discard the response of a client that reads only after it has sent its
             // body.
-            let stays_open = takes_bytes_for(&mut session, GOES_ON_SENDING).await;
-            ensure!(
-                stays_open || asked.elapsed() > LINGERS_MIN,
-                "the connection was reset at once"
-            );
+            let stays_open = stays_open_for(&mut session, SEND_AFTER_REFUSAL).await;
+            ensure!(stays_open || sent.elapsed() > LINGER_MIN, "the connection was reset at once");
         }
     }
+    let took = start.elapsed();
     ensure!(
-        begun.elapsed() < time::threshold(Duration::from_secs(15)),
-        "it waited: {:?}",
-        begun.elapsed()
+        took < time::threshold(Duration::from_secs(15)),
+        "the node waited for bodies: {took:?}"
     );
-    cell.root().delete(&quota).await?.done("the quota is gone")?;
+    case.root().delete(&quota).await?.check_ok("deleting the quota")?;
     Ok(())
 }
 
 /// Whether writes to the connection keep succeeding for `span`.
-async fn takes_bytes_for(session: &mut Session, span: Duration) -> bool {
-    let begun = time::now();
-    while session.send(b" ").await {
-        if begun.elapsed() > span {
+async fn stays_open_for(session: &mut Session, span: Duration) -> bool {
+    let start = time::now();
+    while session.write(b" ").await {
+        if start.elapsed() > span {
             return true;
         }
-        time::pause(span / 4).await;
+        time::sleep(span / 4).await;
     }
     false
 }
 
 /// CVE-2023-5954: policy checks leaked memory.
-pub(super) async fn row_051_deciding_takes_no_memory(cell: &Cell) -> anyhow::Result<()> {
-    let readers = Readers::arrange(cell).await?;
-    let mut session = cell.node.session().await?;
+pub(super) async fn policy_checks_leak_no_memory(case: &TestCase) -> anyhow::Result<()> {
+    let readers = Readers::set_up(case).await?;
+    let mut session = case.node.session().await?;
     let mut before = 0;
     for number in 0..DECISIONS {
         if number == DECISIONS / 3 {
-            before = cell.node.resident_kib()?;
+            before = case.node.resident_kib()?;
         }
         readers.read(&mut session, number).await?;
     }
-    let after = cell.node.resident_kib()?;
+    let after = case.node.resident_kib()?;
     ensure!(after < before + (10 << 10), "{before} KiB became {after} KiB");
     Ok(())
 }
@@ -176,23 +174,23 @@ pub(super) async fn row_051_deciding_takes_no_memory(cell: &Cell) -> anyhow::Res
 /// Tokens with many policies for one mount.
 pub(super) struct Readers {
     mount: String,
-    callers: Vec<Caller>,
+    callers: Vec<NodeClient>,
 }
 
 impl Readers {
-    pub(super) async fn arrange(cell: &Cell) -> anyhow::Result<Self> {
-        let mount = cell.kv().await?;
+    pub(super) async fn set_up(case: &TestCase) -> anyhow::Result<Self> {
+        let mount = case.kv().await?;
         let mut names = Vec::new();
         for number in 0..POLICIES {
             let text = format!(
                 "path \"{mount}/data/{number}/*\" {{ capabilities = [\"read\"] }}\n\
                  path \"{mount}/+/+/{number}\" {{ capabilities = [\"read\", \"list\"] }}"
             );
-            names.push(cell.policy(&format!("p{number}"), &text).await?);
+            names.push(case.policy(&format!("p{number}"), &text).await?);
         }
         let mut callers = Vec::new();
-        for few in names.chunks(5) {
-            callers.push(cell.token(json!({"policies": few})).await?);
+        for policies in names.chunks(5) {
+            callers.push(case.token(json!({"policies": policies})).await?);
         }
         Ok(Self { mount, callers })
     }
@@ -203,27 +201,27 @@ impl Readers {
         let caller = &callers[number % callers.len()];
         let target = format!("/v1/{mount}/data/{}/x{number}", number % POLICIES);
         let token = &caller.token;
-        let request = Request { method: "GET", target: &target, token, headers: &[], body: b"" };
-        session.ask(&request).await?.is(&[403, 404], "a read")?;
+        let request = Request::get(&target, token);
+        session.send(&request).await?.check(&[403, 404], "a read")?;
         Ok(())
     }
 }
 
 /// Slowloris, and HTTP/2 frame floods (RUSTSEC-2023-0034, RUSTSEC-2024-0332, RUSTSEC-2026-0258).
-pub(super) async fn row_056_a_head_that_trickles_is_cut_and_floods_of_frames_disturb_nobody(
-    cell: &Cell,
+pub(super) async fn slow_headers_and_http2_floods_are_contained(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    let (head_s, ()) = tokio::try_join!(trickle(&cell.node, HEAD), floods(cell))?;
+    let (head_s, ()) = tokio::try_join!(send_slowly(&case.node, PARTIAL_HEAD), floods(case))?;
     let limit = time::threshold(HEAD_MAX).min(CONNECTION_MAX);
     ensure!(head_s < limit.as_secs_f64(), "slow headers were read for {head_s:.1} s");
     Ok(())
 }
 
-async fn floods(cell: &Cell) -> anyhow::Result<()> {
+async fn floods(case: &TestCase) -> anyhow::Result<()> {
     for (what, bytes) in hostile_frames() {
         let bytes = [preface(), bytes].concat();
-        let flood = pour(cell.node.http2().await?, &bytes, true);
-        tokio::try_join!(flood, others(cell, what))?;
+        let flood = send_until_closed(case.node.http2().await?, &bytes, true);
+        tokio::try_join!(flood, check_other_client(case, what))?;
     }
     Ok(())
 }
@@ -258,45 +256,44 @@ pub(super) fn preface() -> Vec<u8> {
 
 /// Writes `bytes`, and returns once the node has closed the connection. With `shuts_down`, it
 /// closes the sending side afterwards.
-pub(super) async fn pour(
+pub(super) async fn send_until_closed(
     stream: impl AsyncRead + AsyncWrite,
     bytes: &[u8],
-    says_end: bool,
+    shuts_down: bool,
 ) -> anyhow::Result<()> {
     let (mut read, mut write) = tokio::io::split(stream);
     let sending = async {
         write.write_all(bytes).await?;
-        if says_end { write.shutdown().await } else { Ok(()) }
+        if shuts_down { write.shutdown().await } else { Ok(()) }
     };
-    let mut nowhere = tokio::io::sink();
-    let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut nowhere)) };
-    time::within(CONNECTION_MAX, "the close of a hostile connection", both).await.map(drop)
+    let mut sink = tokio::io::sink();
+    let both = async { tokio::try_join!(sending, tokio::io::copy(&mut read, &mut sink)) };
+    time::timeout(CONNECTION_MAX, "the close of a hostile connection", both).await.map(drop)
 }
 
 /// Sends `beginning`, and then one byte at a time. Returns the seconds until the node disconnects.
-pub(super) async fn trickle(door: &Door, beginning: &[u8]) -> anyhow::Result<f64> {
-    let mut session = door.session().await?;
-    let begun = time::now();
-    session.send(beginning).await;
-    while begun.elapsed() < CONNECTION_MAX && !session.is_cut_within(BETWEEN_BYTES).await {
-        session.send(b"a").await;
+pub(super) async fn send_slowly(node: &NodeClient, beginning: &[u8]) -> anyhow::Result<f64> {
+    let mut session = node.session().await?;
+    let start = time::now();
+    session.write(beginning).await;
+    while start.elapsed() < CONNECTION_MAX && !session.closes_within(BETWEEN_BYTES).await {
+        session.write(b"a").await;
     }
-    Ok(begun.elapsed().as_secs_f64())
+    Ok(start.elapsed().as_secs_f64())
 }
 
 /// Checks that another client is served promptly during a flood.
-async fn others(cell: &Cell, what: &str) -> anyhow::Result<()> {
-    let mut session: Session = cell.node.session().await?;
-    let token = &cell.site.root_token;
+async fn check_other_client(case: &TestCase, what: &str) -> anyhow::Result<()> {
+    let mut session = case.node.session().await?;
+    let token = &case.shared.root_token;
     for _ in 0..8 {
-        let begun = time::now();
-        let target = "/v1/sys/mounts";
-        let request = Request { method: "GET", target, token, headers: &[], body: b"" };
-        let reply = session.ask(&request).await.with_context(|| format!("during {what}"))?;
-        reply.is(&[200], &format!("a read during {what}"))?;
-        let took = begun.elapsed();
-        ensure!(took < time::threshold(OTHERS_MAX), "a read during {what} took {took:?}");
-        time::pause(Duration::from_millis(40)).await;
+        let start = time::now();
+        let request = Request::get("/v1/sys/mounts", token);
+        let response = session.send(&request).await.with_context(|| format!("during {what}"))?;
+        response.check(&[200], &format!("a read during {what}"))?;
+        let took = start.elapsed();
+        ensure!(took < time::threshold(OTHER_CLIENT_MAX), "a read during {what} took {took:?}");
+        time::sleep(Duration::from_millis(40)).await;
     }
     Ok(())
 }
@@ -323,19 +320,19 @@ const POST_HEAD: &[u8] = &[0x83, 0x84, 0x87, 0x01, 4, b'n', b'o', b'd', b'e'];
 const FRAMES: u32 = 2000;
 /// The longest that a hostile connection may last.
 const CONNECTION_MAX: Duration = Duration::from_secs(60);
-pub(super) const HEAD: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ";
+pub(super) const PARTIAL_HEAD: &[u8] = b"GET /v1/sys/health HTTP/1.1\r\nHost: node\r\nX-Slow: ";
 const BETWEEN_BYTES: Duration = Duration::from_millis(250);
 /// A node's header timeout is ten seconds.
 const HEAD_MAX: Duration = Duration::from_secs(16);
-const OTHERS_MAX: Duration = Duration::from_secs(2);
+const OTHER_CLIENT_MAX: Duration = Duration::from_secs(2);
 const JOINS: usize = 300;
 const HUGE_BODIES: usize = 20;
 const ENDLESS_BODIES: usize = 2;
 /// More than the body size limit.
 const ENDLESS_MIB: usize = 40;
 const QUOTA_TRIES: usize = 5;
-const GOES_ON_SENDING: Duration = Duration::from_millis(40);
+const SEND_AFTER_REFUSAL: Duration = Duration::from_millis(40);
 /// The node closes refused connections in batches, each after at least this long.
-const LINGERS_MIN: Duration = Duration::from_millis(500);
+const LINGER_MIN: Duration = Duration::from_millis(500);
 const POLICIES: usize = 20;
 const DECISIONS: usize = 900;

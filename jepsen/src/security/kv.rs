@@ -5,14 +5,15 @@ use std::collections::BTreeMap;
 use anyhow::ensure;
 use serde_json::{Value, json};
 
-use super::{Caller, Cell, Reply};
+use super::TestCase;
+use crate::response::ResponseExt;
 
 /// CVE-2021-45042: an oversized key crashed the storage backend.
-pub(super) async fn row_054_what_is_too_long_is_refused_and_no_node_dies(
-    cell: &Cell,
+pub(super) async fn oversized_input_is_rejected_without_a_crash(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let root = cell.root();
+    let mount = case.kv().await?;
+    let root = case.root();
     let names = [
         ("a name of 64 KiB", "k".repeat(64 << 10)),
         ("a name of 8 KiB", "k".repeat(8 << 10)),
@@ -25,45 +26,48 @@ pub(super) async fn row_054_what_is_too_long_is_refused_and_no_node_dies(
         {
             for head in ["data", "metadata"] {
                 let path = format!("{mount}/{head}/{name}");
-                let tried = root.call(method, &path, &[], body.as_bytes()).await?;
-                tried.is(&[400, 405, 413, 414, 431], &format!("{method} {head} of {what}"))?;
+                let response = root.call(method, &path, &[], body.as_bytes()).await?;
+                response
+                    .check(&[400, 405, 413, 414, 431], &format!("{method} {head} of {what}"))?;
             }
         }
     }
     let large = |bytes: usize| json!({"data": {"v": "x".repeat(bytes)}});
     root.post(&format!("{mount}/data/fits"), &large(1 << 20))
         .await?
-        .done("a value at the limit")?;
+        .check_ok("a value at the limit")?;
     for bytes in [(1 << 20) + 1, 2 << 20, 33 << 20] {
-        let tried = root.post(&format!("{mount}/data/large"), &large(bytes)).await?;
-        tried.is(&[400, 413], &format!("a value of {bytes} bytes"))?;
+        let response = root.post(&format!("{mount}/data/large"), &large(bytes)).await?;
+        response.check(&[400, 413], &format!("a value of {bytes} bytes"))?;
     }
     let long = json!({"custom_metadata": {"k": "v".repeat(1 << 16)}});
-    root.post(&format!("{mount}/metadata/long"), &long).await?.is(&[400, 413], "long metadata")?;
+    root.post(&format!("{mount}/metadata/long"), &long)
+        .await?
+        .check(&[400, 413], "long metadata")?;
     let metadata = json!({"policies": "default", "meta": {"k": "v".repeat(1 << 16)}});
-    root.post("auth/token/create", &metadata).await?.is(&[400, 413], "a token's metadata")?;
+    root.post("auth/token/create", &metadata).await?.check(&[400, 413], "a token's metadata")?;
     for (path, body) in [
         (format!("sys/policies/acl/{}", "p".repeat(600)), json!({"policy": "path \"x\" {}"})),
-        (cell.named("x").repeat(400), json!({"type": "kv"})),
+        (case.named("x").repeat(400), json!({"type": "kv"})),
     ] {
         let path = if path.starts_with("sys/") { path } else { format!("sys/mounts/{path}") };
-        root.post(&path, &body).await?.is(&[400, 414, 431], "a long name")?;
+        root.post(&path, &body).await?.check(&[400, 414, 431], "a long name")?;
     }
     let text = format!("path \"x\" {{ capabilities = [\"read\"] }} # {}", "c".repeat(600 << 10));
-    let path = format!("sys/policies/acl/{}", cell.named("long"));
-    root.post(&path, &json!({ "policy": text })).await?.is(&[400, 413], "a long policy")?;
-    for door in &cell.nodes {
-        let read = root.at(door).get(&format!("{mount}/data/fits")).await?;
-        read.is(&[200], &format!("node {} still serves", door.node.id))?;
+    let path = format!("sys/policies/acl/{}", case.named("long"));
+    root.post(&path, &json!({ "policy": text })).await?.check(&[400, 413], "a long policy")?;
+    for node in &case.nodes {
+        let read = root.at(node).get(&format!("{mount}/data/fits")).await?;
+        read.check(&[200], &format!("node {} still serves", node.info.id))?;
     }
     Ok(())
 }
 
 /// CVE-2023-0620: a configuration value was interpolated into a storage query.
-pub(super) async fn row_066_quotes_and_newlines_are_data(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    let root = cell.root();
-    cell.put(&format!("{mount}/data/neighbour"), json!({"is": "here"})).await?;
+pub(super) async fn quotes_and_newlines_are_data(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    let root = case.root();
+    case.put(&format!("{mount}/data/neighbour"), json!({"is": "here"})).await?;
     let texts = [
         "'; DROP TABLE x; --",
         "\" OR \"\"=\"",
@@ -75,72 +79,70 @@ pub(super) async fn row_066_quotes_and_newlines_are_data(cell: &Cell) -> anyhow:
     ];
     for (number, text) in texts.into_iter().enumerate() {
         let path = format!("{mount}/data/t{number}");
-        cell.put(&path, json!({ text: text })).await?;
-        let read = root.get(&path).await?.done("a secret")?.at("/data/data")?;
+        case.put(&path, json!({ text: text })).await?;
+        let read = root.get(&path).await?.check_ok("a secret")?.field("/data/data")?;
         ensure!(read == json!({ text: text }), "{text:?} came back as {read}");
-        let about = json!({"custom_metadata": {"note": text}});
+        let custom = json!({"custom_metadata": {"note": text}});
         let metadata = format!("{mount}/metadata/t{number}");
         // Custom metadata rejects unprintable characters.
-        let noted = root.post(&metadata, &about).await?.is(&[204, 400], "custom metadata")?;
-        if noted.status == 204 {
-            let read = root.get(&metadata).await?.text("/data/custom_metadata/note")?;
+        let response =
+            root.post(&metadata, &custom).await?.check(&[204, 400], "custom metadata")?;
+        if response.status == 204 {
+            let read = root.get(&metadata).await?.string("/data/custom_metadata/note")?;
             ensure!(read == text, "{text:?} came back as {read:?}");
         }
         let tuned = json!({ "description": text });
-        root.post(&format!("sys/mounts/{mount}/tune"), &tuned).await?.done("a description")?;
+        root.post(&format!("sys/mounts/{mount}/tune"), &tuned).await?.check_ok("a description")?;
         let read =
-            root.get(&format!("sys/mounts/{mount}/tune")).await?.text("/data/description")?;
+            root.get(&format!("sys/mounts/{mount}/tune")).await?.string("/data/description")?;
         ensure!(read == text, "{text:?} came back as {read:?}");
         let named = json!({"policies": "default", "meta": {"by": text}, "display_name": text});
-        let token = cell.token(named).await?;
-        let shown = token.get("auth/token/lookup-self").await?.text("/data/meta/by")?;
-        ensure!(shown == text, "{text:?} came back as {shown:?}");
+        let token = case.token(named).await?;
+        let read = token.get("auth/token/lookup-self").await?.string("/data/meta/by")?;
+        ensure!(read == text, "{text:?} came back as {read:?}");
     }
     for name in ["it's", "a;b", "%22q%22", "a%20--", "100%25", "%7Bx%7D", "*", "+"] {
         let path = format!("{mount}/data/odd/{name}");
-        cell.put(&path, json!({"name": name})).await?;
-        let read = root.get(&path).await?.done(name)?.text("/data/data/name")?;
+        case.put(&path, json!({"name": name})).await?;
+        let read = root.get(&path).await?.check_ok(name)?.string("/data/data/name")?;
         ensure!(read == name, "{name} came back as {read}");
     }
-    let keys = root.list(&format!("{mount}/metadata/odd")).await?.texts("/data/keys")?;
+    let keys = root.list(&format!("{mount}/metadata/odd")).await?.strings("/data/keys")?;
     ensure!(keys.len() == 8, "8 odd names were written, there are {keys:?}");
-    root.delete(&format!("{mount}/metadata/odd/*")).await?.done("one name")?;
-    let keys = root.list(&format!("{mount}/metadata/odd")).await?.texts("/data/keys")?;
+    root.delete(&format!("{mount}/metadata/odd/*")).await?.check_ok("one name")?;
+    let keys = root.list(&format!("{mount}/metadata/odd")).await?.strings("/data/keys")?;
     ensure!(keys.len() == 7, "one of 8 names was deleted, there are {keys:?}");
-    root.get(&format!("{mount}/data/neighbour")).await?.is(&[200], "the neighbour")?;
+    root.get(&format!("{mount}/data/neighbour")).await?.check(&[200], "the neighbour")?;
     Ok(())
 }
 
 /// Each operation is allowed by exactly one capability.
-pub(super) async fn row_106_each_route_of_kv_needs_its_own_capability(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+pub(super) async fn each_kv_operation_needs_its_capability(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
     for version in 0..3 {
-        cell.put(&format!("{mount}/data/x"), json!({"version": version, "a": 1})).await?;
+        case.put(&format!("{mount}/data/x"), json!({"version": version, "a": 1})).await?;
     }
     let mut callers = BTreeMap::new();
     for capability in CAPABILITIES {
         let rule = format!("path \"{mount}/*\" {{ capabilities = [\"{capability}\"] }}");
-        callers.insert(capability, cell.with_policy(capability, &rule).await?);
+        callers.insert(capability, case.with_policy(capability, &rule).await?);
     }
-    for (method, path, body, needed) in table() {
+    for (method, path, body, needed) in operations() {
         let path = format!("{mount}/{path}");
         for capability in CAPABILITIES.into_iter().filter(|capability| *capability != needed) {
-            let tried = ask(&callers[capability], method, &path, &body).await?;
-            tried.is(&[403], &format!("{method} {path} with {capability} alone"))?;
+            let response = callers[capability].call_json(method, &path, &body).await?;
+            response.check(&[403], &format!("{method} {path} with {capability} alone"))?;
         }
-        let tried = ask(&callers[needed], method, &path, &body).await?;
-        tried.is(&[200, 204], &format!("{method} {path} with {needed}"))?;
+        let response = callers[needed].call_json(method, &path, &body).await?;
+        response.check(&[200, 204], &format!("{method} {path} with {needed}"))?;
     }
-    destroyed_is_gone(cell, &mount).await
+    check_destroyed_version(case, &mount).await
 }
 
 const CAPABILITIES: [&str; 7] = ["create", "read", "update", "delete", "list", "patch", "sudo"];
 
-/// Each operation and the capability that it needs. Later rows depend on the effects of earlier
-/// ones.
-fn table() -> Vec<(&'static str, &'static str, Value, &'static str)> {
+/// Each operation and the capability that it needs. Later ones depend on the earlier ones.
+fn operations() -> Vec<(&'static str, &'static str, Value, &'static str)> {
     let versions = json!({"versions": [1]});
     let data = json!({"data": {"b": 2}});
     vec![
@@ -166,27 +168,22 @@ fn table() -> Vec<(&'static str, &'static str, Value, &'static str)> {
     ]
 }
 
-async fn ask(caller: &Caller, method: &str, path: &str, body: &Value) -> anyhow::Result<Reply> {
-    match method {
-        "PATCH" => caller.patch(path, body).await,
-        "POST" => caller.post(path, body).await,
-        _ => caller.call(method, path, &[], b"").await,
-    }
-}
-
 /// Checks that the destroyed version 1 is unreadable through every route and node.
-async fn destroyed_is_gone(cell: &Cell, mount: &str) -> anyhow::Result<()> {
+async fn check_destroyed_version(case: &TestCase, mount: &str) -> anyhow::Result<()> {
     let versions = json!({"versions": [1]});
-    let undeleted = cell.root().post(&format!("{mount}/undelete/x"), &versions).await?;
-    undeleted.is(&[200, 204, 400], "undelete of a destroyed version")?;
+    let undeleted = case.root().post(&format!("{mount}/undelete/x"), &versions).await?;
+    undeleted.check(&[200, 204, 400], "undelete of a destroyed version")?;
     let copied = json!({"to": "copy"});
-    cell.root().post(&format!("{mount}/copy/x"), &copied).await?.is(&[200, 204, 400], "a copy")?;
-    for door in &cell.nodes {
-        let root = cell.root().at(door);
+    case.root()
+        .post(&format!("{mount}/copy/x"), &copied)
+        .await?
+        .check(&[200, 204, 400], "a copy")?;
+    for node in &case.nodes {
+        let root = case.root().at(node);
         for path in ["data/x", "subkeys/x", "data/copy"] {
             let read = root.get(&format!("{mount}/{path}?version=1")).await?;
-            let read = read.is(&[404], &format!("{path}, destroyed"))?;
-            ensure!(!read.body.contains("\"a\""), "{path} shows it: {read}");
+            let read = read.check(&[404], &format!("{path}, destroyed"))?;
+            ensure!(!read.text().contains("\"a\""), "{path} shows it: {read}");
         }
     }
     Ok(())

@@ -1,19 +1,22 @@
 //! Information leaks in responses and logs.
 
 use anyhow::ensure;
+use conclave_testkit::Response;
 use serde_json::json;
 
-use super::{Caller, Cell, Reply};
+use super::TestCase;
+use crate::http::NodeClient;
+use crate::response::ResponseExt;
 
 /// CVE-2026-4525: the bearer token was passed through to plugins.
-pub(super) async fn row_035_no_token_header_reaches_an_engine(cell: &Cell) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
+pub(super) async fn token_headers_reach_no_engine(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
     let pass = json!({"passthrough_request_headers": ["Authorization", "X-Vault-Token"]});
-    let tuned = cell.root().post(&format!("sys/mounts/{mount}/tune"), &pass).await?;
-    tuned.is(&[200, 400], "passing authorization headers through")?;
+    let tuned = case.root().post(&format!("sys/mounts/{mount}/tune"), &pass).await?;
+    tuned.check(&[200, 400], "passing authorization headers through")?;
     let rule =
         format!("path \"{mount}/*\" {{ capabilities = [\"create\", \"update\", \"read\"] }}");
-    let caller = cell.with_policy("bearer", &rule).await?;
+    let caller = case.with_policy("bearer", &rule).await?;
     let bearer = format!("Bearer {}", caller.token);
     let path = format!("{mount}/data/x");
     for headers in [
@@ -21,26 +24,26 @@ pub(super) async fn row_035_no_token_header_reaches_an_engine(cell: &Cell) -> an
         vec![("X-Vault-Token", caller.token.as_str())],
         vec![("X-Vault-Token", caller.token.as_str()), ("Authorization", bearer.as_str())],
     ] {
-        for door in &cell.nodes {
-            let nobody = door.nobody();
-            let put = nobody.call("POST", &path, &headers, b"{\"data\":{\"a\":1}}").await?;
-            let get = nobody.call("GET", &path, &headers, b"").await?.done("a read")?;
-            let about = cell.root().get(&format!("{mount}/metadata/x")).await?;
-            for reply in [put.done("a write")?, get, about.done("what is kept beside it")?] {
-                let all = [reply.head, reply.body].concat();
-                ensure!(!all.contains(&caller.token), "a response holds the token: {all}");
+        for node in &case.nodes {
+            let anonymous = node.anonymous();
+            let put = anonymous.call("POST", &path, &headers, b"{\"data\":{\"a\":1}}").await?;
+            let get = anonymous.call("GET", &path, &headers, b"").await?.check_ok("a read")?;
+            let metadata = case.root().get(&format!("{mount}/metadata/x")).await?;
+            for response in [put.check_ok("a write")?, get, metadata.check_ok("its metadata")?] {
+                ensure!(
+                    !response.mentions(&caller.token),
+                    "a response holds the token: {response:?}"
+                );
             }
         }
     }
-    cell.are_in_no_log([&caller.token])
+    case.check_not_logged([&caller.token])
 }
 
 /// CVE-2021-3024: unauthenticated responses revealed internal addresses.
-pub(super) async fn row_059_an_answer_to_strangers_names_no_place(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let nobody = cell.nobody();
-    let mut replies = Vec::new();
+pub(super) async fn anonymous_responses_reveal_no_internals(case: &TestCase) -> anyhow::Result<()> {
+    let anonymous = case.anonymous();
+    let mut responses = Vec::new();
     for (method, path, body) in [
         ("GET", "sys/mounts", ""),
         ("GET", "nowhere/x", ""),
@@ -67,30 +70,29 @@ pub(super) async fn row_059_an_answer_to_strangers_names_no_place(
         ("GET", "sys/seal-status", ""),
         ("GET", "sys/init", ""),
     ] {
-        let reply = nobody.call(method, path, &[], body.as_bytes()).await?;
-        replies.push((format!("{method} {path}"), reply));
+        let response = anonymous.call(method, path, &[], body.as_bytes()).await?;
+        responses.push((format!("{method} {path}"), response));
     }
     for target in ["/", "/v2/x", "/metrics", "/debug/pprof", "/.git/config", "/v1"] {
-        let reply = nobody.call_at("GET", target, &[], b"").await?;
-        replies.push((target.to_owned(), reply));
+        let response = anonymous.call("GET", target, &[], b"").await?;
+        responses.push((target.to_owned(), response));
     }
-    for (what, reply) in &replies {
-        names_no_place(cell, what, reply)?;
+    for (what, response) in &responses {
+        check_no_internals(case, what, response)?;
     }
     let large = "x".repeat(70 << 10);
     let headers = [("X-Large", large.as_str())];
-    let reply = nobody.call("GET", "sys/health", &headers, b"").await?;
-    names_no_place(cell, "a large header", &reply.refused("a large header")?)
+    let response = anonymous.call("GET", "sys/health", &headers, b"").await?;
+    check_no_internals(case, "a large header", &response.check_4xx("a large header")?)
 }
 
-fn names_no_place(cell: &Cell, what: &str, reply: &Reply) -> anyhow::Result<()> {
+fn check_no_internals(case: &TestCase, what: &str, response: &Response) -> anyhow::Result<()> {
     let documented =
         ["sys/health", "sys/seal-status", "sys/unseal"].iter().any(|path| what.ends_with(path));
-    ensure!(reply.status < 500, "{what}: {reply}");
-    let all = [reply.head.as_str(), &reply.body].concat();
-    let directory = cell.site.directory.display().to_string();
+    ensure!(response.status < 500, "{what}: {response}");
+    let directory = case.shared.directory.display().to_string();
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
-    let mut places = vec![
+    let mut details = vec![
         "127.0.0.1",
         ".rs:",
         "panicked",
@@ -104,39 +106,35 @@ fn names_no_place(cell: &Cell, what: &str, reply: &Reply) -> anyhow::Result<()> 
         "openraft",
         "hyper",
     ];
-    places.push(&directory);
+    details.push(&directory);
     // A short host name could be an ordinary word.
     if host.trim().len() > 5 {
-        places.push(host.trim());
+        details.push(host.trim());
     }
     if !documented {
-        places.extend(["conclave.0", "1.17.0", "node-1", "node-2", "node-3"]);
+        details.extend(["conclave.0", "1.17.0", "node-1", "node-2", "node-3"]);
     }
-    for place in places {
-        ensure!(!all.contains(place), "{what} names {place}: {all}");
+    for detail in details {
+        ensure!(!response.mentions(detail), "{what} names {detail}: {response:?}");
     }
-    ensure!(reply.header("server").is_none(), "{what} names the server software: {all}");
+    ensure!(response.header("server").is_none(), "{what} names the server software: {response:?}");
     Ok(())
 }
 
 /// CVE-2020-13223: proxy credentials were logged. The nodes log at trace level.
-pub(super) async fn row_073_secrets_of_environment_and_configuration_are_in_no_log(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let logs = cell.process_logs()?;
-    let says_all = logs.iter().any(|(_, text)| text.contains("DEBUG") || text.contains("TRACE"));
-    ensure!(says_all, "no log holds a debug message: invalid run");
-    let site = &cell.site;
-    cell.are_in_no_log(site.secrets.iter().chain(&site.shares).chain([&site.root_token]))
+pub(super) async fn configuration_secrets_are_not_logged(case: &TestCase) -> anyhow::Result<()> {
+    let logs = case.process_logs()?;
+    let is_verbose = logs.iter().any(|(_, text)| text.contains("DEBUG") || text.contains("TRACE"));
+    ensure!(is_verbose, "no log holds a debug message: invalid run");
+    let shared = &case.shared;
+    case.check_not_logged(shared.secrets.iter().chain(&shared.shares).chain([&shared.root_token]))
 }
 
 /// CVE-2026-115363: `sys/config/state/sanitized` returned a secret.
-pub(super) async fn row_074_secrets_of_the_configuration_are_in_no_answer(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let rights = "path \"*\" { capabilities = [\"read\", \"list\", \"update\", \"sudo\"] }";
-    let sudo = cell.with_policy("all", rights).await?;
-    for (path, must) in [
+pub(super) async fn configuration_secrets_are_not_returned(case: &TestCase) -> anyhow::Result<()> {
+    let rules = "path \"*\" { capabilities = [\"read\", \"list\", \"update\", \"sudo\"] }";
+    let sudo = case.with_policy("all", rules).await?;
+    for (path, must_exist) in [
         ("sys/metrics?format=prometheus", true),
         ("sys/mounts", true),
         ("sys/auth", true),
@@ -157,19 +155,24 @@ pub(super) async fn row_074_secrets_of_the_configuration_are_in_no_answer(
         ("sys/loggers", false),
         ("sys/raw/core/keyring", false),
     ] {
-        let reply = sudo.get(path).await?;
-        ensure!(!must || reply.status == 200, "{path}: {reply}");
-        holds_no_secret(cell, &sudo, path, &reply)?;
+        let response = sudo.get(path).await?;
+        ensure!(!must_exist || response.status == 200, "{path}: {response}");
+        check_no_secret(case, &sudo, path, &response)?;
     }
     Ok(())
 }
 
-fn holds_no_secret(cell: &Cell, caller: &Caller, path: &str, reply: &Reply) -> anyhow::Result<()> {
-    let site = &cell.site;
-    let secrets = site.secrets.iter().chain(&site.shares).chain([&site.root_token, &caller.token]);
+fn check_no_secret(
+    case: &TestCase,
+    caller: &NodeClient,
+    path: &str,
+    response: &Response,
+) -> anyhow::Result<()> {
+    let shared = &case.shared;
+    let secrets =
+        shared.secrets.iter().chain(&shared.shares).chain([&shared.root_token, &caller.token]);
     for secret in secrets {
-        let all = [reply.head.as_str(), &reply.body].concat();
-        ensure!(!all.contains(secret.as_str()), "{path} shows {secret}");
+        ensure!(!response.mentions(secret.as_str()), "{path} shows {secret}");
     }
     Ok(())
 }

@@ -5,15 +5,15 @@
 //! Properties that only show inside a process, such as a parser's cost, are tested in their own
 //! crate. The checks here cover the visible part: the input is rejected and the node keeps serving.
 
+mod results;
+mod test_case;
+
 mod approle;
-mod at_scale;
 mod audit;
 mod bodies;
-mod bystander;
 mod ceremonies;
 mod cloud_logins;
 mod connections;
-mod door;
 mod floods;
 mod identity;
 mod kv;
@@ -24,140 +24,140 @@ mod namespaces;
 mod nodes;
 mod paths;
 mod policies;
-mod process;
-mod results;
-mod test_case;
 mod timing;
 mod tokens;
 mod wrapping;
 
+mod at_scale;
+mod bystander;
+mod process;
+
 use futures::future::LocalBoxFuture;
 
 pub(crate) use at_scale::AtScale;
-pub(crate) use door::{Caller, Door, Reply, Request, Session};
-pub(crate) use mfa::the_code_is_demanded_after;
-pub(crate) use results::{Matrix, Place};
-pub(crate) use test_case::{API_LOGS, Cell, HASHED_LOG, RAW_LOG, Site};
+pub(crate) use mfa::check_enforced_after;
+pub(crate) use results::{Position, Results};
+pub(crate) use test_case::{API_LOGS, HASHED_LOG, RAW_LOG, Shared, TestCase};
 
 /// A security regression check.
 #[derive(Clone, Copy)]
-pub(crate) struct Row {
+pub(crate) struct Check {
     /// The name of its function.
     pub(crate) name: &'static str,
-    pub(crate) run: for<'a> fn(&'a Cell) -> LocalBoxFuture<'a, anyhow::Result<()>>,
+    pub(crate) run: for<'a> fn(&'a TestCase) -> LocalBoxFuture<'a, anyhow::Result<()>>,
 }
 
-impl Row {
-    pub(crate) fn number(self) -> u16 {
-        let digits = self.name.strip_prefix("row_").and_then(|rest| rest.get(..3));
-        digits.and_then(|digits| digits.parse().ok()).expect("a row is named row_NNN_…")
+impl Check {
+    /// Its index in [`all`], which makes the names of its test cases unique.
+    pub(crate) fn number(self) -> usize {
+        all().position(|check| check.name == self.name).expect("every check is listed")
     }
 }
 
-macro_rules! rows {
-    ($($module:ident :: $row:ident),* $(,)?) => {
-        &[$(Row {
-            name: stringify!($row),
-            run: |cell| Box::pin($module::$row(cell)),
+macro_rules! checks {
+    ($($module:ident :: $check:ident),* $(,)?) => {
+        &[$(Check {
+            name: stringify!($check),
+            run: |case| Box::pin($module::$check(case)),
         }),*]
     };
 }
 
 /// Checks that can run concurrently.
-pub(crate) const TOGETHER: &[Row] = rows![
+pub(crate) const CONCURRENT: &[Check] = checks![
     // The slow checks start first. They mostly wait.
-    floods::row_056_a_head_that_trickles_is_cut_and_floods_of_frames_disturb_nobody,
-    tokens::row_029_a_renewal_at_the_end_prolongs_nothing,
-    tokens::row_028_a_batch_token_ends_on_time_at_every_node,
-    paths::row_001_no_spelling_of_dots_reaches_another_secret,
-    policies::row_002_a_denied_name_is_denied_in_every_spelling,
-    policies::row_003_no_kind_of_list_slips_past_a_deny,
-    policies::row_004_no_page_is_longer_than_the_policy_allows,
-    paths::row_005_what_decoders_disagree_about_is_refused_or_one_key,
-    paths::row_006_doubled_and_trailing_slashes_are_refused,
-    namespaces::row_007_a_policy_covers_a_namespace_created_later,
-    identity::row_008_a_slash_in_metadata_adds_no_segment,
-    identity::row_009_a_wildcard_in_metadata_opens_nothing,
-    policies::row_010_a_deny_whose_template_cannot_be_rendered_denies,
-    identity::row_011_a_template_means_the_alias_of_its_mount,
-    identity::row_012_no_entity_has_the_policy_root,
-    tokens::row_013_no_spelling_of_root_gives_root,
-    identity::row_014_no_group_has_the_policy_root,
-    identity::row_015_an_alias_moves_onto_nobody_who_has_one,
-    identity::row_016_aliases_of_one_name_keep_their_own_metadata,
-    identity::row_017_who_left_a_group_has_lost_its_rights_at_every_node,
-    logins::row_018_spellings_share_one_count_of_failures_at_all_nodes,
-    logins::row_020_a_lock_tells_nothing_about_a_user,
-    logins::row_021_whatever_is_wrong_with_a_login_has_one_answer,
-    logins::row_022_an_empty_password_is_none,
-    logins::row_023_long_passwords_differ_and_foreign_hashes_are_refused,
-    identity::row_024_no_spelling_of_a_name_is_somebody_new,
-    mfa::row_025_no_spelling_of_a_used_code_counts,
-    mfa::row_026_wrong_codes_share_one_count_at_all_nodes,
-    mfa::row_027_every_node_demands_the_code_at_once,
-    tokens::row_030_a_batch_token_cannot_be_more_than_it_is,
-    logins::row_031_a_failed_login_leaves_no_token,
-    logins::row_032_no_method_and_no_header_means_another_operation,
-    leaks::row_035_no_token_header_reaches_an_engine,
-    namespaces::row_036_an_accessor_does_nothing_in_another_namespace,
-    namespaces::row_037_no_lease_is_reached_from_another_namespace,
-    namespaces::row_038_a_deleted_namespace_is_gone_at_once_and_for_good,
-    namespaces::row_039_a_namespace_is_what_it_says_or_refused,
-    namespaces::row_040_no_policys_name_leads_into_another_namespace,
-    namespaces::row_041_no_entity_is_reached_from_another_namespace,
-    namespaces::row_042_what_is_the_clusters_is_refused_to_tenants,
-    namespaces::row_043_a_policy_decides_in_its_own_namespace_alone,
-    namespaces::row_044_what_cannot_be_stored_is_not_there_and_the_next_try_makes_it,
-    ceremonies::row_045_cancelling_a_rekey_asks_for_a_token_and_the_nonce,
-    ceremonies::row_046_a_ceremony_completes_while_strangers_try_to_start_and_cancel,
-    bodies::row_049_hostile_json_is_refused,
-    floods::row_050_a_quota_is_asked_before_the_body_is_read,
-    kv::row_054_what_is_too_long_is_refused_and_no_node_dies,
-    bodies::row_055_wrong_types_make_no_server_error,
-    bodies::row_057_compressed_bodies_are_refused,
-    leaks::row_059_an_answer_to_strangers_names_no_place,
-    nodes::row_060_no_member_is_moved_without_a_token,
-    nodes::row_061_a_join_in_an_existing_name_changes_no_voter,
-    nodes::row_062_every_file_is_private_whatever_the_umask,
-    nodes::row_063_a_forged_backup_is_refused_at_every_node,
-    kv::row_066_quotes_and_newlines_are_data,
-    audit::row_067_no_token_or_accessor_stands_in_the_audit_log,
-    audit::row_068_a_raw_device_leaks_on_no_other,
-    audit::row_069_values_of_every_type_are_hashed,
-    audit::row_070_no_header_of_authority_is_logged,
-    audit::row_071_a_refusal_repeats_nothing_that_was_sent,
-    audit::row_072_what_another_node_hands_on_is_hidden_as_well,
-    leaks::row_073_secrets_of_environment_and_configuration_are_in_no_log,
-    leaks::row_074_secrets_of_the_configuration_are_in_no_answer,
-    audit::row_075_an_api_enables_only_files_in_the_allowed_directory,
-    audit::row_076_the_old_name_of_the_path_is_guarded_as_well,
-    approle::row_085_a_role_reaches_no_secret_id_of_another,
-    tokens::row_086_a_token_of_a_network_works_from_there_alone,
-    approle::row_087_a_secret_id_for_k_logins_yields_k_tokens,
-    cloud_logins::row_099_a_cloud_login_trusts_only_what_the_provider_confirms,
-    connections::row_101_answers_are_json_that_nobody_keeps,
-    policies::row_105_the_value_that_is_judged_is_the_value_that_is_used,
-    kv::row_106_each_route_of_kv_needs_its_own_capability,
-    tokens::row_107_no_child_has_more_than_its_parent,
-    connections::row_108_a_request_has_one_length_and_one_method,
-    connections::row_109_nobody_says_from_where_somebody_else_asks,
-    connections::row_110_a_stranger_at_the_peer_port_is_cut_off,
-    wrapping::row_112_only_what_was_wrapped_opens_and_only_once,
+    floods::slow_headers_and_http2_floods_are_contained,
+    tokens::late_renewal_cannot_exceed_the_max_ttl,
+    tokens::batch_token_and_its_leases_expire_on_time,
+    paths::dot_segments_are_rejected,
+    policies::deny_applies_to_every_name_variant,
+    policies::deny_applies_to_every_form_of_list,
+    policies::pagination_limit_cannot_be_bypassed,
+    paths::ambiguous_path_encodings_are_rejected,
+    paths::extra_slashes_are_redirected_or_rejected,
+    namespaces::policy_covers_a_namespace_created_later,
+    identity::slash_in_metadata_adds_no_path_segment,
+    identity::wildcard_in_metadata_widens_no_rule,
+    policies::failed_deny_template_denies_access,
+    identity::template_uses_the_alias_of_its_mount,
+    identity::entity_cannot_have_the_root_policy,
+    tokens::no_variant_of_root_grants_root,
+    identity::group_cannot_have_the_root_policy,
+    identity::alias_update_cannot_merge_entities,
+    identity::aliases_with_one_name_keep_separate_metadata,
+    identity::leaving_a_group_revokes_access_at_every_node,
+    logins::username_variants_share_one_lockout_counter,
+    logins::lockout_does_not_reveal_users,
+    logins::login_errors_are_identical,
+    logins::empty_passwords_are_rejected,
+    logins::bad_hashes_and_long_passwords_are_handled,
+    identity::username_variants_share_one_entity,
+    mfa::used_totp_code_cannot_be_replayed,
+    mfa::wrong_totp_codes_share_one_limit,
+    mfa::mfa_is_enforced_at_once_at_every_node,
+    tokens::batch_token_cannot_be_forged_or_extended,
+    logins::failed_login_creates_no_token,
+    logins::internal_operations_are_unreachable,
+    leaks::token_headers_reach_no_engine,
+    namespaces::accessors_do_not_cross_namespaces,
+    namespaces::leases_do_not_cross_namespaces,
+    namespaces::deleted_namespace_leaves_nothing,
+    namespaces::namespace_header_is_exact_or_rejected,
+    namespaces::policy_names_cannot_traverse_namespaces,
+    namespaces::entities_do_not_cross_namespaces,
+    namespaces::cluster_endpoints_are_denied_to_tenants,
+    namespaces::policies_do_not_affect_sibling_namespaces,
+    namespaces::failed_mount_leaves_nothing_and_can_be_retried,
+    ceremonies::cancelling_a_rekey_needs_a_token_and_the_nonce,
+    ceremonies::anonymous_requests_cannot_block_a_ceremony,
+    bodies::hostile_json_is_rejected,
+    floods::rate_limit_applies_before_the_body_is_read,
+    kv::oversized_input_is_rejected_without_a_crash,
+    bodies::wrong_json_types_cause_no_server_error,
+    bodies::compressed_bodies_are_rejected,
+    leaks::anonymous_responses_reveal_no_internals,
+    nodes::operator_endpoints_need_authorization_in_every_role,
+    nodes::join_request_cannot_demote_a_voter,
+    nodes::files_are_private_despite_the_umask,
+    nodes::forged_backup_is_rejected_at_every_node,
+    kv::quotes_and_newlines_are_data,
+    audit::tokens_and_accessors_are_hashed,
+    audit::raw_device_does_not_affect_others,
+    audit::values_of_every_type_are_hashed,
+    audit::authentication_headers_are_not_logged,
+    audit::errors_do_not_echo_the_request,
+    audit::forwarded_requests_are_hashed,
+    leaks::configuration_secrets_are_not_logged,
+    leaks::configuration_secrets_are_not_returned,
+    audit::api_devices_stay_in_the_allowed_directory,
+    audit::legacy_path_option_is_restricted_too,
+    approle::roles_cannot_reach_other_secret_ids,
+    tokens::cidr_bindings_apply_to_every_use,
+    approle::use_limits_hold_under_concurrency,
+    cloud_logins::cloud_login_trusts_only_the_provider,
+    connections::responses_are_uncacheable_json,
+    policies::parameter_constraints_cannot_be_bypassed,
+    kv::each_kv_operation_needs_its_capability,
+    tokens::child_token_cannot_exceed_its_parent,
+    connections::request_smuggling_and_method_overrides_fail,
+    connections::headers_cannot_spoof_the_client_address,
+    connections::unauthenticated_peer_is_disconnected,
+    wrapping::wrapping_tokens_are_unforgeable_and_single_use,
 ];
 
 /// Checks that measure time or memory, or starve a node. They run last, one at a time.
-pub(crate) const ALONE: &[Row] = rows![
-    timing::row_019_a_missing_user_costs_a_whole_password_hash,
-    timing::row_034_a_token_that_is_nearly_right_takes_as_long,
-    timing::row_058_mounts_cannot_be_told_apart_without_a_token,
-    floods::row_047_joins_of_strangers_take_no_memory,
-    floods::row_048_huge_and_endless_bodies_are_refused_early,
-    floods::row_051_deciding_takes_no_memory,
-    connections::row_052_garbage_resets_and_a_lack_of_descriptors_end_no_listener,
+pub(crate) const EXCLUSIVE: &[Check] = checks![
+    timing::unknown_user_costs_a_full_password_hash,
+    timing::token_lookup_time_ignores_matching_prefixes,
+    timing::mounts_cannot_be_enumerated,
+    floods::anonymous_joins_use_no_memory,
+    floods::huge_and_endless_bodies_are_refused_early,
+    floods::policy_checks_leak_no_memory,
+    connections::listeners_survive_garbage_and_descriptor_exhaustion,
 ];
 
-pub(crate) fn all() -> impl Iterator<Item = Row> {
-    TOGETHER.iter().chain(ALONE).copied()
+pub(crate) fn all() -> impl Iterator<Item = Check> {
+    CONCURRENT.iter().chain(EXCLUSIVE).copied()
 }
 
 #[cfg(test)]
@@ -166,15 +166,9 @@ mod tests {
 
     use super::*;
 
-    fn asked_for() -> BTreeSet<u16> {
-        let ranges = [1..=32, 34..=52, 54..=63, 66..=76, 85..=87, 99..=99, 101..=101];
-        ranges.into_iter().flatten().chain(105..=110).chain([112]).collect()
-    }
-
     #[test]
-    fn every_row_has_one_check() {
-        let shown: BTreeSet<u16> = all().map(Row::number).collect();
-        assert_eq!(shown.len(), all().count(), "a row has one function");
-        assert_eq!(shown, asked_for());
+    fn every_check_is_listed_once() {
+        let names: BTreeSet<&str> = all().map(|check| check.name).collect();
+        assert_eq!((names.len(), all().count()), (84, 84));
     }
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::{Row, all};
+use super::{Check, all};
 
 /// The role of the node under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum Position {
     Leader,
     Follower,
     /// The leader after the first one was killed.
@@ -16,7 +16,7 @@ pub(crate) enum Place {
     NewFollower,
 }
 
-impl Place {
+impl Position {
     pub(crate) const ALL: [Self; 4] =
         [Self::Leader, Self::Follower, Self::NewLeader, Self::NewFollower];
 
@@ -44,61 +44,57 @@ impl Place {
 }
 
 /// The outcomes by check name and position.
-pub(crate) struct Matrix {
-    pub(crate) places: &'static [Place],
-    cells: BTreeMap<(u16, Place), Result<(), String>>,
+pub(crate) struct Results {
+    pub(crate) positions: &'static [Position],
+    outcomes: BTreeMap<(&'static str, Position), Result<(), String>>,
 }
 
-impl Matrix {
-    pub(crate) fn new(places: &'static [Place]) -> Self {
-        Self { places, cells: BTreeMap::new() }
+impl Results {
+    pub(crate) fn new(positions: &'static [Position]) -> Self {
+        Self { positions, outcomes: BTreeMap::new() }
     }
 
-    pub(crate) fn note(&mut self, row: Row, place: Place, outcome: Result<(), String>) {
-        self.cells.insert((row.number(), place), outcome);
+    pub(crate) fn record(&mut self, check: Check, position: Position, outcome: Result<(), String>) {
+        self.outcomes.insert((check.name, position), outcome);
     }
 
     /// Describes each failed or missing result.
-    pub(crate) fn faults(&self) -> Vec<String> {
-        let mut faults = Vec::new();
-        for row in sorted() {
-            for &place in self.places {
-                let seen = match self.cells.get(&(row.number(), place)) {
+    pub(crate) fn failures(&self) -> Vec<String> {
+        let mut failures = Vec::new();
+        for check in all() {
+            for &position in self.positions {
+                let error = match self.outcomes.get(&(check.name, position)) {
                     Some(Ok(())) => continue,
-                    Some(Err(seen)) => seen.as_str(),
+                    Some(Err(error)) => error.as_str(),
                     None => "missing: it did not run",
                 };
-                faults.push(format!("{} at the {}: {seen}", title(row), place.title()));
+                failures.push(format!("{} at the {}: {error}", title(check), position.title()));
             }
         }
-        faults
+        failures
     }
 
     /// The results as a Markdown table.
     pub(crate) fn table(&self) -> String {
-        let titles = Vec::from_iter(self.places.iter().map(|place| place.title())).join(" | ");
-        let mut text = format!("| check | {titles} |\n|---|{}\n", "---|".repeat(self.places.len()));
-        for row in sorted() {
-            let cell = |&place: &Place| match self.cells.get(&(row.number(), place)) {
+        let titles =
+            Vec::from_iter(self.positions.iter().map(|position| position.title())).join(" | ");
+        let mut text =
+            format!("| check | {titles} |\n|---|{}\n", "---|".repeat(self.positions.len()));
+        for check in all() {
+            let label = |&position: &Position| match self.outcomes.get(&(check.name, position)) {
                 Some(Ok(())) => "ok",
                 Some(Err(_)) => "FAILED",
                 None => "MISSING",
             };
-            let cells = Vec::from_iter(self.places.iter().map(cell)).join(" | ");
-            let _ = writeln!(text, "| {} | {cells} |", title(row));
+            let outcomes = Vec::from_iter(self.positions.iter().map(label)).join(" | ");
+            let _ = writeln!(text, "| {} | {outcomes} |", title(check));
         }
         text
     }
 }
 
-fn title(row: Row) -> String {
-    row.name[8..].replace('_', " ")
-}
-
-fn sorted() -> Vec<Row> {
-    let mut rows: Vec<Row> = all().collect();
-    rows.sort_by_key(|row| row.number());
-    rows
+fn title(check: Check) -> String {
+    check.name.replace('_', " ")
 }
 
 #[cfg(test)]
@@ -106,19 +102,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_did_not_run_is_a_fault() {
-        let mut matrix = Matrix::new(&Place::ALL);
-        let rows = sorted();
-        assert_eq!(matrix.faults().len(), rows.len() * Place::ALL.len());
-        for row in &rows {
-            for place in Place::ALL {
-                matrix.note(*row, place, Ok(()));
+    fn a_missing_result_is_a_failure() {
+        let mut results = Results::new(&Position::ALL);
+        let checks = Vec::from_iter(all());
+        assert_eq!(results.failures().len(), checks.len() * Position::ALL.len());
+        for check in &checks {
+            for position in Position::ALL {
+                results.record(*check, position, Ok(()));
             }
         }
-        assert!(matrix.faults().is_empty());
-        assert!(!matrix.table().contains("MISSING"));
-        matrix.note(rows[0], Place::Leader, Err("seen".into()));
-        assert_eq!(matrix.faults(), [format!("{} at the leader: seen", title(rows[0]))]);
-        assert!(matrix.table().contains("FAILED"));
+        assert!(results.failures().is_empty());
+        assert!(!results.table().contains("MISSING"));
+        results.record(checks[0], Position::Leader, Err("seen".into()));
+        assert_eq!(results.failures(), [format!("{} at the leader: seen", title(checks[0]))]);
+        assert!(results.table().contains("FAILED"));
     }
 }

@@ -4,70 +4,65 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use conclave_testkit::Response;
 use serde_json::json;
 
-use super::Cell;
-use super::door::{Reply, Request, Session};
+use super::TestCase;
+use crate::http::{Request, Session};
+use crate::response::ResponseExt;
 use crate::time;
 
 /// CVE-2025-6011: a login of an unknown user skipped the password hash.
-pub(super) async fn row_019_a_missing_user_costs_a_whole_password_hash(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.userpass().await?;
-    let off = json!({"user_lockout_config": {"lockout_disable": true}});
-    cell.root().post(&format!("sys/auth/{mount}/tune"), &off).await?.done("no lock-out")?;
-    cell.user(&mount, "anna", json!({"password": "right"})).await?;
-    let mut session = cell.node.session().await?;
+pub(super) async fn unknown_user_costs_a_full_password_hash(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.userpass().await?;
+    case.disable_lockout(&mount).await?;
+    case.user(&mount, "anna", json!({"password": "right"})).await?;
+    let mut session = case.node.session().await?;
     let mut samples = Samples::new(["anna", "nobody", "an%20na"]);
     for _ in 0..if time::has_thresholds() { LOGINS } else { 1 } {
         for number in 0..samples.names.len() {
             let target = format!("/v1/auth/{mount}/login/{}", samples.names[number]);
             let body = br#"{"password":"wrong"}"#;
-            let headers = &[];
-            let request = Request { method: "POST", target: &target, token: "", headers, body };
-            samples.take(number, &mut session, &request).await?.is(&[400], "a failed login")?;
+            let request = Request::post(&target, "", body);
+            samples.take(number, &mut session, &request).await?.check(&[400], "a failed login")?;
         }
     }
-    samples.are_alike(0.5, Duration::from_millis(5))
+    samples.check_alike(0.5, Duration::from_millis(5))
 }
 
 /// GHSA-34fc-gh42-pj53: a token was compared in variable time.
-pub(super) async fn row_034_a_token_that_is_nearly_right_takes_as_long(
-    cell: &Cell,
+pub(super) async fn token_lookup_time_ignores_matching_prefixes(
+    case: &TestCase,
 ) -> anyhow::Result<()> {
-    let token = cell.token(json!({"policies": "default"})).await?.token;
-    let forged = |right: usize| {
+    let token = case.token(json!({"policies": "default"})).await?.token;
+    let forged = |correct: usize| {
         let wrong = |letter: char| if letter == 'x' { 'y' } else { 'x' };
         let forged = token.chars().enumerate();
-        forged.map(|(at, c)| if at < right { c } else { wrong(c) }).collect::<String>()
+        forged.map(|(index, c)| if index < correct { c } else { wrong(c) }).collect::<String>()
     };
     let tries = [4, 8, 16, token.len() - 1].map(forged);
-    let mut session = cell.node.session().await?;
+    let mut session = case.node.session().await?;
     let mut samples = Samples::new(["4 right", "8 right", "16 right", "all but one right"]);
-    let mut first: Option<Reply> = None;
+    let mut first: Option<Response> = None;
     for _ in 0..LOOKUPS {
         for (number, token) in tries.iter().enumerate() {
-            let target = "/v1/auth/token/lookup-self";
-            let request = Request { method: "GET", target, token, headers: &[], body: b"" };
-            let reply = samples.take(number, &mut session, &request).await?;
-            let reply = reply.is(&[403], "a forged token")?.shown();
-            let first = first.get_or_insert_with(|| reply.clone());
-            ensure!(reply == *first, "{reply:?}, not {first:?}");
+            let request = Request::get("/v1/auth/token/lookup-self", token);
+            let response = samples.take(number, &mut session, &request).await?;
+            let response = response.check(&[403], "a forged token")?.normalized();
+            let first = first.get_or_insert_with(|| response.clone());
+            ensure!(response == *first, "{response:?}, not {first:?}");
         }
     }
-    samples.are_alike(0.3, Duration::from_millis(1))
+    samples.check_alike(0.3, Duration::from_millis(1))
 }
 
 /// CVE-2020-25594: mounts could be enumerated without a token.
-pub(super) async fn row_058_mounts_cannot_be_told_apart_without_a_token(
-    cell: &Cell,
-) -> anyhow::Result<()> {
-    let mount = cell.kv().await?;
-    cell.put(&format!("{mount}/data/x"), json!({})).await?;
-    let auth = cell.userpass().await?;
-    let absent = cell.named("no");
-    let known = cell.with_policy("none", "path \"x\" { capabilities = [\"read\"] }").await?;
+pub(super) async fn mounts_cannot_be_enumerated(case: &TestCase) -> anyhow::Result<()> {
+    let mount = case.kv().await?;
+    case.put(&format!("{mount}/data/x"), json!({})).await?;
+    let auth = case.userpass().await?;
+    let absent = case.named("no");
+    let unprivileged = case.unprivileged().await?;
     let pairs = [
         (format!("{mount}/data/x"), format!("{absent}/data/x")),
         (format!("{mount}/config"), format!("{absent}/config")),
@@ -77,37 +72,36 @@ pub(super) async fn row_058_mounts_cannot_be_told_apart_without_a_token(
         (format!("sys/auth/{auth}"), format!("sys/auth/{absent}")),
         (format!("sys/internal/ui/mounts/{mount}"), format!("sys/internal/ui/mounts/{absent}")),
     ];
-    for (there, not) in &pairs {
+    for (existing, missing) in &pairs {
         for method in ["GET", "LIST", "POST", "DELETE", "SCAN"] {
-            for caller in [cell.nobody(), cell.node.caller("hvs.wrong"), known.clone()] {
+            for caller in
+                [case.anonymous(), case.node.with_token("hvs.wrong"), unprivileged.clone()]
+            {
                 let body: &[u8] = if method == "POST" { b"{\"type\":\"kv\"}" } else { b"" };
-                let is = caller.call(method, there, &[], body).await?.shown();
-                let other = caller.call(method, not, &[], body).await?.shown();
-                let named = |text: &str| text.replace(&absent, &mount);
-                let other = Reply { body: named(&other.body), ..other };
+                let what = format!("{method} {existing}");
+                let one = caller.call(method, existing, &[], body).await?.check(&[403], &what)?;
+                let other = caller.call(method, missing, &[], body).await?.check(&[403], &what)?;
                 ensure!(
-                    is.body == other.body && is.status == other.status,
-                    "{method} {there}: {is}, not {other}"
+                    one.text() == other.text().replace(&absent, &mount),
+                    "{what}: {one}, not {other}"
                 );
-                ensure!(is.status == 403, "{method} {there}: {is}");
             }
         }
     }
-    takes_as_long(cell, &pairs[0].0, &pairs[0].1).await
+    check_equal_times(case, &pairs[0].0, &pairs[0].1).await
 }
 
-async fn takes_as_long(cell: &Cell, there: &str, not: &str) -> anyhow::Result<()> {
-    let mut session = cell.node.session().await?;
-    let mut samples = Samples::new(["there", "not there"]);
+async fn check_equal_times(case: &TestCase, existing: &str, missing: &str) -> anyhow::Result<()> {
+    let mut session = case.node.session().await?;
+    let mut samples = Samples::new(["existing", "missing"]);
     for _ in 0..LOOKUPS {
-        for (number, path) in [there, not].into_iter().enumerate() {
+        for (number, path) in [existing, missing].into_iter().enumerate() {
             let target = format!("/v1/{path}");
-            let request =
-                Request { method: "GET", target: &target, token: "", headers: &[], body: b"" };
-            samples.take(number, &mut session, &request).await?.is(&[403], path)?;
+            let request = Request::get(&target, "");
+            samples.take(number, &mut session, &request).await?.check(&[403], path)?;
         }
     }
-    samples.are_alike(0.3, Duration::from_millis(1))
+    samples.check_alike(0.3, Duration::from_millis(1))
 }
 
 /// Response times of several variants of a request.
@@ -127,19 +121,19 @@ impl<const N: usize> Samples<N> {
         number: usize,
         session: &mut Session,
         request: &Request<'_>,
-    ) -> anyhow::Result<Reply> {
-        let begun = time::now();
-        let reply = session.ask(request).await?;
-        self.taken[number].push(begun.elapsed());
-        Ok(reply)
+    ) -> anyhow::Result<Response> {
+        let start = time::now();
+        let response = session.send(request).await?;
+        self.taken[number].push(start.elapsed());
+        Ok(response)
     }
 
     /// Checks that the minimum of each variant is close to that of the first: within `fraction` of
     /// it, or within `noise`. A run without thresholds compares nothing.
-    fn are_alike(self, part: f64, unrest: Duration) -> anyhow::Result<()> {
+    fn check_alike(self, fraction: f64, noise: Duration) -> anyhow::Result<()> {
         let shortest = self.taken.map(|samples| samples.into_iter().min().unwrap_or_default());
-        let most = shortest[0].mul_f64(part).max(unrest);
-        let alike = shortest.iter().all(|other| shortest[0].abs_diff(*other) <= most);
+        let tolerance = shortest[0].mul_f64(fraction).max(noise);
+        let alike = shortest.iter().all(|other| shortest[0].abs_diff(*other) <= tolerance);
         ensure!(
             alike || !time::has_thresholds(),
             "the shortest of {:?} are {shortest:?}",

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::ensure;
 
 use crate::cluster::Cluster;
-use crate::http::Raw;
+use crate::response::ResponseExt;
 use crate::time;
 
 /// One request and the status it must get.
@@ -21,31 +21,18 @@ struct Case {
 pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let mut sent = 0;
-    for node in &cluster.ready.nodes {
-        let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
-        for case in cases() {
-            let begun = time::now();
-            let answer = raw.send(case.method, case.path, &case.body).await?;
-            let name = case.name;
-            ensure!(
-                answer.status == case.status,
-                "{name}: {} instead of {}: {}",
-                answer.status,
-                case.status,
-                answer.body
-            );
-            ensure!(answer.body.contains("errors"), "{name}: no errors in {:?}", answer.body);
-            ensure!(
-                begun.elapsed() < time::threshold(ANSWER_MAX),
-                "{name} took {:?}",
-                begun.elapsed()
-            );
+    for root in cluster.http_all()? {
+        for Case { name, method, path, body, status } in cases() {
+            let start = time::now();
+            let response = root.call(method, path, &[], &body).await?.check(&[status], name)?;
+            ensure!(response.text().contains("errors"), "{name}: no errors in {response}");
+            let took = start.elapsed();
+            ensure!(took < time::threshold(RESPONSE_MAX), "{name} took {took:?}");
             sent += 1;
         }
-        let nobody = Raw::new(&cluster.ready.ca_file, &node.api_addr, "hvs.nobody")?;
-        let answer = nobody.send("GET", "/v1/secret/data/x", b"").await?;
-        ensure!(answer.status == 403, "a bad token: {}", answer.status);
-        ensure!(answer.body.contains("permission denied"), "a bad token: {}", answer.body);
+        let response = root.with_token("hvs.nobody").get("secret/data/x").await?;
+        let response = response.check(&[403], "a bad token")?;
+        ensure!(response.text().contains("permission denied"), "a bad token: {response}");
         sent += 1;
     }
     let no_quorum = without_quorum(&mut cluster).await?;
@@ -88,7 +75,7 @@ fn cases() -> Vec<Case> {
             b"{\"data\":{},\"options\":{\"cas\":[]}}",
             400,
         ),
-        case("doubled key", "POST", "/v1/secret/data/a", b"{\"data\":{},\"data\":{}}", 400),
+        case("duplicate key", "POST", "/v1/secret/data/a", b"{\"data\":{},\"data\":{}}", 400),
         case("deep JSON", "POST", "/v1/secret/data/a", &deep, 400),
         case("wide JSON", "POST", "/v1/secret/data/a", &wide, 400),
         case("large value", "POST", "/v1/secret/data/a", &large, 413),
@@ -119,27 +106,21 @@ fn cases() -> Vec<Case> {
 async fn without_quorum(cluster: &mut Cluster) -> anyhow::Result<u128> {
     cluster.kill(1).await?;
     cluster.kill(2).await?;
-    let node = &cluster.ready.nodes[0];
-    let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
-    let begun = time::now();
+    let root = cluster.http(0)?;
+    let start = time::now();
     for (method, body) in [("GET", &b""[..]), ("POST", b"{\"data\":{\"a\":1}}")] {
-        let answer = raw.send(method, "/v1/secret/data/a", body).await?;
-        ensure!(
-            answer.status == 503,
-            "{method} without a quorum: {} {}",
-            answer.status,
-            answer.body
-        );
-        ensure!(answer.body.contains("errors"), "{method} without a quorum: {}", answer.body);
+        let what = format!("{method} without a quorum");
+        let response = root.call(method, "secret/data/a", &[], body).await?.check(&[503], &what)?;
+        ensure!(response.text().contains("errors"), "{what}: {response}");
     }
-    let took = begun.elapsed().as_millis();
+    let took = start.elapsed().as_millis();
     // A load balancer must learn that this node cannot serve.
-    time::until(time::threshold(ANSWER_MAX), "an unhealthy health", async || {
-        let health = raw.send("GET", "/v1/sys/health", b"").await;
-        health.is_ok_and(|answer| answer.status != 200 && answer.status != 429)
+    time::wait_until(time::threshold(RESPONSE_MAX), "an unhealthy status", async || {
+        let health = root.get("sys/health").await;
+        health.is_ok_and(|response| response.status != 200 && response.status != 429)
     })
     .await?;
     Ok(took)
 }
 
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_MAX: Duration = Duration::from_secs(10);

@@ -8,8 +8,8 @@ use conclave_sdk::Client;
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::http::Raw;
-use crate::time;
+use crate::response::ResponseExt;
+use crate::{files, time};
 
 /// Writes a canary string as a path, key and value through every node, over gRPC and HTTP. Makes
 /// the nodes forward requests, restart, and build and stream snapshots. Then searches for the
@@ -21,9 +21,8 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     snapshot_often(&mut cluster, &client).await?;
     write_everywhere(&cluster).await?;
     let missed = stream_snapshot(&mut cluster, &client).await?;
-    let frames = recorded_frames(cluster.directory.path())?;
-    let mut searched = Searched::default();
-    search(cluster.directory.path(), &mut searched)?;
+    let frames = recorded_frames(cluster.directory())?;
+    let searched = search(cluster.directory())?;
     ensure!(searched.snapshots >= 3, "only {} snapshots: invalid run", searched.snapshots);
     ensure!(searched.hits.is_empty(), "the canary appears in {:?}", searched.hits);
     cluster.stop().await?;
@@ -38,47 +37,34 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 }
 
 async fn write_everywhere(cluster: &Cluster) -> anyhow::Result<()> {
-    for (i, node) in cluster.ready.nodes.iter().enumerate() {
+    for node in 0..cluster.size() {
         let direct = cluster.client_of(node).await?;
-        let path = format!("{CANARY}-path-{i}/{CANARY}-leaf");
+        let path = format!("{CANARY}-path-{node}/{CANARY}-leaf");
         let mut data = serde_json::Map::new();
         data.insert(format!("{CANARY}-key"), json!(format!("{CANARY}-value")));
         for _ in 0..WRITES_EACH {
             direct.kv("secret").put(&path, json!(data), None).await?;
         }
         ensure!(direct.kv("secret").get(&path, None).await?.is_some(), "a write is missing");
-        let raw = Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)?;
-        let body = format!(r#"{{"data":{{"{CANARY}-key":"{CANARY}-value"}}}}"#);
-        let written = raw.send("POST", &format!("/v1/secret/data/{path}"), body.as_bytes()).await?;
-        ensure!(written.status == 200, "HTTP write: {}", written.status);
+        let (root, path) = (cluster.http(node)?, format!("secret/data/{path}"));
+        let body = json!({"data": data});
+        root.post(&path, &body).await?.check(&[200], "an HTTP write")?;
         // Malformed input must not be echoed into a log either.
         let broken = format!(r#"{{"data":{{"{CANARY}-key":"{CANARY}-value""#);
         let refused =
-            raw.send("POST", &format!("/v1/secret/data/{path}"), broken.as_bytes()).await?;
-        ensure!(refused.status == 400, "broken JSON: {}", refused.status);
-        ensure!(!refused.body.contains(CANARY), "the canary appears in an error");
-        let metrics = raw.send("GET", "/v1/sys/metrics?format=prometheus", b"").await?;
-        ensure!(metrics.status == 200, "metrics: {}", metrics.status);
-        ensure!(!metrics.body.contains(CANARY), "the canary appears in a metric");
-        ensure!(metrics.body.contains("conclave_raft_term"), "the metrics lack the term");
+            root.call("POST", &path, &[], broken.as_bytes()).await?.check(&[400], "broken JSON")?;
+        ensure!(!refused.text().contains(CANARY), "the canary appears in an error");
+        let metrics = root.get(METRICS).await?.check(&[200], "the metrics")?;
+        ensure!(!metrics.text().contains(CANARY), "the canary appears in a metric");
+        ensure!(metrics.text().contains("conclave_raft_term"), "the metrics lack the term");
     }
     Ok(())
 }
 
 /// Restarts each node with trace logging, frequent snapshots and no trailing log entries.
 async fn snapshot_often(cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
-    for place in 0..cluster.ready.nodes.len() {
-        let file = cluster.ready.nodes[place].config.clone();
-        let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(&file)?)?;
-        config["log_level"] = json!("trace");
-        config["storage"]["raft"]["snapshot_entries"] = json!(16);
-        config["storage"]["raft"]["trailing_logs"] = json!(0);
-        std::fs::write(&file, config.to_string())?;
-        cluster.kill(place).await?;
-        cluster.restart(place)?;
-        cluster.wait_caught_up(client, place, 1).await?;
-    }
-    Ok(())
+    let raft = json!({"snapshot_entries": 16, "trailing_logs": 0});
+    cluster.reconfigure(client, &json!({"log_level": "trace", "storage": {"raft": raft}})).await
 }
 
 /// Makes a follower miss so many writes that it needs a snapshot, and returns their number. Fails
@@ -86,17 +72,17 @@ async fn snapshot_often(cluster: &mut Cluster, client: &Client) -> anyhow::Resul
 async fn stream_snapshot(cluster: &mut Cluster, client: &Client) -> anyhow::Result<u64> {
     for _ in 0..TRIES_MAX {
         let leader = cluster.leader(client).await?;
-        let follower = (leader + 1) % cluster.ready.nodes.len();
+        let follower = (leader + 1) % cluster.size();
         cluster.kill(follower).await?;
         let (missed, last) = miss_writes(cluster, client).await?;
-        let led_on = cluster.leader(client).await? == leader;
+        let same_leader = cluster.leader(client).await? == leader;
         cluster.restart(follower)?;
-        cluster.wait_caught_up(client, follower, last).await?;
-        if cluster.words(follower).contains("snapshot received") {
+        cluster.wait_applied(client, follower, last).await?;
+        if cluster.log(follower).contains("snapshot received") {
             return Ok(missed);
         }
         // A new leader may still have the entries that the old one purged.
-        ensure!(!led_on, "a follower caught up without the snapshot that it needed");
+        ensure!(!same_leader, "a follower caught up without the snapshot that it needed");
     }
     anyhow::bail!("the leader changed each time that a follower was to be sent a snapshot")
 }
@@ -109,14 +95,14 @@ async fn miss_writes(cluster: &Cluster, client: &Client) -> anyhow::Result<(u64,
     let writing = async {
         let (mut missed, mut last) = (1, first);
         while purged(cluster, client).await? < first {
-            for _ in 0..MISSED_AT_ONCE {
+            for _ in 0..WRITES_PER_POLL {
                 last = write_missed(client, missed).await?;
                 missed += 1;
             }
         }
         anyhow::Ok((missed, last))
     };
-    time::within(CUT_MAX, "the leader's log compaction", writing).await?
+    time::timeout(PURGE_MAX, "the leader's log compaction", writing).await?
 }
 
 /// Returns the write's log index.
@@ -129,9 +115,8 @@ async fn write_missed(client: &Client, number: u64) -> anyhow::Result<u64> {
 
 /// The highest index that the leader has purged from its log.
 async fn purged(cluster: &Cluster, client: &Client) -> anyhow::Result<u64> {
-    let leader = &cluster.ready.nodes[cluster.leader(client).await?];
-    let raw = Raw::new(&cluster.ready.ca_file, &leader.api_addr, &cluster.ready.root_token)?;
-    let page = raw.send("GET", "/v1/sys/metrics?format=prometheus", b"").await?.body;
+    let metrics = cluster.http(cluster.leader(client).await?)?.get(METRICS).await?;
+    let page = metrics.text();
     let mut lines = page.lines();
     let value = lines.find_map(|line| line.strip_prefix("conclave_raft_purged_index "));
     let value = value.context("the metrics lack the purged index")?;
@@ -147,13 +132,9 @@ struct Searched {
 }
 
 /// Searches every file below `directory` for the canary.
-fn search(folder: &Path, searched: &mut Searched) -> anyhow::Result<()> {
-    for entry in std::fs::read_dir(folder)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            search(&path, searched)?;
-            continue;
-        }
+fn search(directory: &Path) -> anyhow::Result<Searched> {
+    let mut searched = Searched::default();
+    for path in files::list(directory)? {
         // A file may vanish meanwhile: segments roll over, and snapshots are renamed.
         let Ok(bytes) = std::fs::read(&path) else { continue };
         searched.files += 1;
@@ -163,15 +144,15 @@ fn search(folder: &Path, searched: &mut Searched) -> anyhow::Result<()> {
             searched.hits.push(path.display().to_string());
         }
     }
-    Ok(())
+    Ok(searched)
 }
 
 /// Returns the size of the recorded peer frames. Each recording must contain a node name, which
 /// proves that it was taken above TLS.
-fn recorded_frames(folder: &Path) -> anyhow::Result<u64> {
+fn recorded_frames(directory: &Path) -> anyhow::Result<u64> {
     let mut total = 0;
     for node in ["node-1", "node-2", "node-3"] {
-        let file = folder.join("cluster").join(node).join("peer-frames.bin");
+        let file = directory.join("cluster").join(node).join("peer-frames.bin");
         let bytes = std::fs::read(file).context("no peer frame was recorded: invalid run")?;
         let readable = bytes.windows(NAME.len()).any(|window| window == NAME);
         ensure!(readable, "cannot read the recording of {node}: invalid run");
@@ -180,10 +161,11 @@ fn recorded_frames(folder: &Path) -> anyhow::Result<u64> {
     Ok(total)
 }
 
+const METRICS: &str = "sys/metrics?format=prometheus";
 const CANARY: &str = "KanarienvogelZ7Q4";
 const NAME: &[u8] = b"node-2";
 const WRITES_EACH: usize = 20;
 const TRIES_MAX: u32 = 3;
-const MISSED_AT_ONCE: u64 = 16;
+const WRITES_PER_POLL: u64 = 16;
 /// Far longer than a snapshot and a few attempts to reach a dead node take.
-const CUT_MAX: Duration = Duration::from_secs(30);
+const PURGE_MAX: Duration = Duration::from_secs(30);

@@ -4,10 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use data_encoding::BASE64_NOPAD;
 use serde_json::{Value, json};
 
-use super::shares::{self, ask};
+use super::shares::{self, request};
 use crate::cluster::Cluster;
+use crate::members::wait_seal_status;
+use crate::response::ResponseExt;
 use crate::time;
 
 /// Rekeys a cluster twice.
@@ -15,63 +18,63 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let client = cluster.client().await?;
     client.kv("secret").put("kept", json!({"n": 1}), None).await?;
-    let first = cluster.ready.unseal_keys.clone();
+    let first = cluster.unseal_keys();
 
     let five = rekey(&cluster, &[0, 1, 2], &first, (5, 3), false).await?;
     let token = generate_root(&cluster, &five[1..4]).await?;
-    let everybody = shares::callers(&cluster)?;
-    for node in &everybody {
-        let key = ask(node, "GET", "sys/key-status", &Value::Null).await?;
+    let nodes = cluster.http_all()?;
+    for node in &nodes {
+        let key = request(node, "GET", "sys/key-status", &Value::Null).await?;
         ensure!(key["data"]["term"] == 2, "the keyring under the new root key: {key}");
-        let alone = node.post("sys/rotate/root", &json!({})).await?;
-        alone.is(&[400], "a root key that the shares would not open")?;
+        let rotated = node.post("sys/rotate/root", &json!({})).await?;
+        rotated.check(&[400], "a root key rotation without new shares")?;
     }
-    let holder = everybody[2].door.caller(&token);
-    let own = ask(&holder, "GET", "auth/token/lookup-self", &Value::Null).await?;
+    let generated = nodes[2].with_token(&token);
+    let own = request(&generated, "GET", "auth/token/lookup-self", &Value::Null).await?;
     ensure!(own["data"]["policies"] == json!(["root"]), "the generated root token: {own}");
 
     // Killing the leader cancels the attempt and changes nothing else.
     let plan = json!({"secret_shares": 3, "secret_threshold": 2});
-    let started = ask(&everybody[0], "PUT", "sys/rekey/init", &plan).await?;
+    let started = request(&nodes[0], "PUT", "sys/rekey/init", &plan).await?;
     for share in &five[..2] {
-        let give = json!({"key": share, "nonce": started["nonce"]});
-        ask(&everybody[1], "PUT", "sys/rekey/update", &give).await?;
+        let body = json!({"key": share, "nonce": started["nonce"]});
+        request(&nodes[1], "PUT", "sys/rekey/update", &body).await?;
     }
     let leader = cluster.leader(&client).await?;
-    cluster.end(leader).await?;
+    cluster.kill(leader).await?;
     let other = (leader + 1) % 3;
-    time::until(SETTLE_MAX, "another leader", async || {
-        let asked = ask(&everybody[other], "GET", "sys/rekey/init", &Value::Null).await;
-        asked.is_ok_and(|status| status["started"] == false && status["required"] == 3)
+    time::wait_until(SETTLE_MAX, "another leader", async || {
+        let status = request(&nodes[other], "GET", "sys/rekey/init", &Value::Null).await;
+        status.is_ok_and(|status| status["started"] == false && status["required"] == 3)
     })
     .await?;
     cluster.restart(leader)?;
-    serve(&cluster, &client, &[0, 1, 2]).await?;
+    wait_seal_status(&cluster, &client, false).await?;
 
     // A sealed node is down during the rekey.
-    let away = (cluster.leader(&client).await? + 1) % 3;
-    client.operator().seal(&cluster.ready.nodes[away].api_addr).await?;
-    cluster.end(away).await?;
-    let here: Vec<usize> = (0..3).filter(|place| *place != away).collect();
-    let three = rekey(&cluster, &here, &five, (3, 2), true).await?;
-    cluster.restart(away)?;
-    reachable(&cluster, &client, away).await?;
-    open(&cluster, away, &five, false).await?;
-    open(&cluster, away, &three[1..], true).await?;
+    let down = (cluster.leader(&client).await? + 1) % 3;
+    client.operator().seal(&cluster.node(down).api.address).await?;
+    cluster.kill(down).await?;
+    let running: Vec<usize> = (0..3).filter(|node| *node != down).collect();
+    let three = rekey(&cluster, &running, &five, (3, 2), true).await?;
+    cluster.restart(down)?;
+    wait_for_leader(&cluster, &client, down).await?;
+    unseal(&cluster, down, &five, false).await?;
+    unseal(&cluster, down, &three[1..], true).await?;
 
-    for place in 0..3 {
-        client.operator().seal(&cluster.ready.nodes[place].api_addr).await?;
+    for node in 0..3 {
+        client.operator().seal(&cluster.node(node).api.address).await?;
     }
-    for place in 0..3 {
-        open(&cluster, place, &five, false).await?;
-        open(&cluster, place, &first, false).await?;
+    for node in 0..3 {
+        unseal(&cluster, node, &five, false).await?;
+        unseal(&cluster, node, &first, false).await?;
     }
-    for (place, shares) in [&three[..2], &three[1..], &three[..2]].into_iter().enumerate() {
-        open(&cluster, place, shares, true).await?;
+    for (node, shares) in [&three[..2], &three[1..], &three[..2]].into_iter().enumerate() {
+        unseal(&cluster, node, shares, true).await?;
     }
-    serve(&cluster, &client, &[0, 1, 2]).await?;
-    for node in cluster.ready.nodes.clone() {
-        let read = cluster.client_of(&node).await?.kv("secret").get("kept", None).await?;
+    wait_seal_status(&cluster, &client, false).await?;
+    for node in 0..3 {
+        let read = cluster.client_of(node).await?.kv("secret").get("kept", None).await?;
         ensure!(read.is_some(), "an earlier write is lost");
     }
     cluster.stop().await?;
@@ -81,89 +84,58 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 /// Rekeys with each step on the next of `nodes`, and returns the new shares.
 async fn rekey(
     cluster: &Cluster,
-    places: &[usize],
+    nodes: &[usize],
     shares: &[String],
     plan: (u8, u8),
     verify: bool,
 ) -> anyhow::Result<Vec<String>> {
-    let all = shares::callers(cluster)?;
-    let nodes: Vec<_> = places.iter().map(|place| all[*place].clone()).collect();
-    let new = shares::make_new(&nodes, "sys/rekey", shares, plan, verify).await?;
+    let all = cluster.http_all()?;
+    let clients: Vec<_> = nodes.iter().map(|node| all[*node].clone()).collect();
+    let new = shares::rekey(&clients, "sys/rekey", shares, plan, verify).await?;
     if verify {
-        shares::give_back(&nodes, "sys/rekey", &new).await?;
+        shares::verify_rekey(&clients, "sys/rekey", &new).await?;
     }
     Ok(new.shares)
 }
 
 /// Generates a root token, with each step on another node.
 async fn generate_root(cluster: &Cluster, shares: &[String]) -> anyhow::Result<String> {
-    let all = shares::callers(cluster)?;
-    let started = ask(&all[1], "PUT", "sys/generate-root/attempt", &json!({})).await?;
+    let all = cluster.http_all()?;
+    let started = request(&all[1], "PUT", "sys/generate-root/attempt", &json!({})).await?;
     let mut done = Value::Null;
     for (share, node) in shares.iter().zip(&all) {
-        let give = json!({"key": share, "nonce": started["nonce"]});
-        done = ask(node, "PUT", "sys/generate-root/update", &give).await?;
+        let body = json!({"key": share, "nonce": started["nonce"]});
+        done = request(node, "PUT", "sys/generate-root/update", &body).await?;
     }
-    ensure!(done["complete"] == true, "enough shares were given");
-    let hidden = decode_base64(done["encoded_token"].as_str().context("a token")?)?;
+    ensure!(done["complete"] == true, "the threshold of shares generated no token");
+    let encoded =
+        BASE64_NOPAD.decode(done["encoded_token"].as_str().context("no token")?.as_bytes())?;
     let pad = started["otp"].as_str().context("a pad")?.bytes();
-    Ok(hidden.iter().zip(pad).map(|(hidden, pad)| char::from(hidden ^ pad)).collect())
+    Ok(encoded.iter().zip(pad).map(|(encoded, pad)| char::from(encoded ^ pad)).collect())
 }
 
 /// Submits shares to a sealed node, and checks whether they unseal it.
-async fn open(
+async fn unseal(
     cluster: &Cluster,
-    place: usize,
+    node: usize,
     shares: &[String],
-    opens: bool,
+    expected: bool,
 ) -> anyhow::Result<()> {
-    let opened = shares::open(&shares::callers(cluster)?[place], shares).await?;
-    ensure!(opened == opens, "node {place}: expected unsealed {opens}, was {opened}");
+    let unsealed = shares::unseal(&cluster.http(node)?, shares).await?;
+    ensure!(unsealed == expected, "node {node}: expected unsealed {expected}, was {unsealed}");
     Ok(())
 }
 
-async fn serve(
+async fn wait_for_leader(
     cluster: &Cluster,
     client: &conclave_sdk::Client,
-    places: &[usize],
+    node: usize,
 ) -> anyhow::Result<()> {
-    time::until(SETTLE_MAX, "serving nodes", async || {
-        for place in places {
-            let status = cluster.status(client, &cluster.ready.nodes[*place]).await;
-            if !status.is_some_and(|status| !status.sealed && status.leader_id != 0) {
-                return false;
-            }
-        }
-        true
-    })
-    .await
-}
-
-async fn reachable(
-    cluster: &Cluster,
-    client: &conclave_sdk::Client,
-    place: usize,
-) -> anyhow::Result<()> {
-    time::until(SETTLE_MAX, "a running node", async || {
-        let status = cluster.status(client, &cluster.ready.nodes[place]).await;
+    time::wait_until(SETTLE_MAX, "a running node", async || {
+        let status = cluster.status(client, node).await;
         status.is_some_and(|status| status.leader_id != 0)
     })
     .await
 }
 
-fn decode_base64(text: &str) -> anyhow::Result<Vec<u8>> {
-    let (mut bits, mut held, mut out) = (0_u32, 0, Vec::new());
-    for byte in text.bytes() {
-        let value = ALPHABET.iter().position(|character| *character == byte);
-        bits = (bits << 6 | u32::try_from(value.context("not base64")?)?) & 0xffff;
-        held += 6;
-        if held >= 8 {
-            held -= 8;
-            out.push(u8::try_from((bits >> held) & 0xff)?);
-        }
-    }
-    Ok(out)
-}
-
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 const SETTLE_MAX: Duration = Duration::from_secs(30);

@@ -9,7 +9,7 @@ use conclave_sdk::Client;
 use super::Effort;
 use super::writers::Writers;
 use crate::cluster::Cluster;
-use crate::report::{self, Report, Row};
+use crate::report::{self, FaultCounts, Report};
 use crate::time;
 
 /// Kills the leader repeatedly while 16 clients write. Writes the outages to `failover.csv`.
@@ -18,11 +18,11 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let observer = cluster.client().await?;
     let writers = Writers::on(&cluster, CLIENTS, PAUSE).await?;
-    time::pause(BETWEEN).await;
+    time::sleep(BETWEEN).await;
     let mut killed = Vec::new();
     for _ in 0..kills {
         killed.push(kill_leader(&mut cluster, &observer).await?);
-        time::pause(BETWEEN).await;
+        time::sleep(BETWEEN).await;
     }
     let history = writers.stop().await?;
     history.check(&cluster, &[0, 1, 2]).await?;
@@ -32,7 +32,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let longest = *times.last().context("no leader was killed")?;
     ensure!(longest < time::threshold(OUTAGE_MAX), "writes stopped for {longest:?}");
     cluster.stop().await?;
-    let figures = format!(
+    let summary = format!(
         "{kills} leader kills: first acknowledged write after p50 {} ms, p99 {} ms, max {} ms; {} \
          acknowledged, 0 lost, 0 wrong, {} unknown",
         quantile(&times, 50).as_millis(),
@@ -41,19 +41,19 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         history.acknowledged.len(),
         history.unknown,
     );
-    Ok(Report::from(figures).with_row("kill -9 of the leader under load", Row::healed(kills)))
+    Ok(Report::from(summary)
+        .with_fault("kill -9 of the leader under load", FaultCounts::healed(kills)))
 }
 
 /// Kills the leader, waits for a new one, and restarts the old one. Returns the time of the kill.
 async fn kill_leader(cluster: &mut Cluster, observer: &Client) -> anyhow::Result<Instant> {
-    let place = cluster.leader(observer).await?;
+    let leader = cluster.leader(observer).await?;
     let killed = time::now();
-    cluster.end(place).await?;
+    cluster.kill(leader).await?;
     cluster.leader(observer).await.context("after a kill")?;
-    time::pause(BETWEEN).await;
-    cluster.restart(place)?;
-    let index = cluster.committed(observer).await;
-    cluster.wait_caught_up(observer, place, index).await?;
+    time::sleep(BETWEEN).await;
+    cluster.restart(leader)?;
+    cluster.catch_up(observer, leader).await?;
     Ok(killed)
 }
 
@@ -76,8 +76,8 @@ fn outages(killed: &[Instant], acknowledged: &[Instant]) -> anyhow::Result<Vec<D
 }
 
 fn quantile(sorted: &[Duration], percent: usize) -> Duration {
-    let place = (sorted.len() * percent).div_ceil(100).max(1) - 1;
-    sorted[place]
+    let index = (sorted.len() * percent).div_ceil(100).max(1) - 1;
+    sorted[index]
 }
 
 fn write_csv(times: &[Duration]) -> anyhow::Result<()> {
@@ -85,7 +85,7 @@ fn write_csv(times: &[Duration]) -> anyhow::Result<()> {
     for (number, time) in times.iter().enumerate() {
         let _ = writeln!(text, "{},{:.1}", number + 1, time.as_secs_f64() * 1e3);
     }
-    std::fs::write(report::folder()?.join("failover.csv"), text)?;
+    std::fs::write(report::directory()?.join("failover.csv"), text)?;
     Ok(())
 }
 

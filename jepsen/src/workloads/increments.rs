@@ -1,6 +1,5 @@
 //! Counters must stay exact although responses are lost and leaders are killed.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -10,7 +9,7 @@ use serde_json::json;
 use super::Effort;
 use crate::cluster::Cluster;
 use crate::proxy::Proxy;
-use crate::time;
+use crate::{task, time};
 
 /// Increments with check-and-set through proxies that drop a tenth of the responses.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
@@ -22,16 +21,16 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     let mut tasks = Vec::new();
     for counter in 0..CLIENTS {
         let client = Client::connect(config.clone()).await?;
-        tasks.push(time::task(count(client, counter % COUNTERS, each)));
+        tasks.push(task::spawn(increment(client, counter % COUNTERS, each)));
     }
     let kills = if effort.short { 1 } else { KILLS };
     for _ in 0..kills {
-        time::pause(BETWEEN_KILLS).await;
-        let place = cluster.leader(&observer).await?;
-        cluster.kill(place).await?;
-        time::pause(BETWEEN_KILLS).await;
-        cluster.restart(place)?;
-        cluster.wait_caught_up(&observer, place, 1).await?;
+        time::sleep(BETWEEN_KILLS).await;
+        let node = cluster.leader(&observer).await?;
+        cluster.kill(node).await?;
+        time::sleep(BETWEEN_KILLS).await;
+        cluster.restart(node)?;
+        cluster.wait_applied(&observer, node, 1).await?;
     }
     for task in tasks {
         task.await??;
@@ -49,7 +48,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<String> {
     Ok(format!("{total} of {expected} increments, {dropped} responses lost, {kills} leader kills"))
 }
 
-async fn count(client: Client, counter: u64, times: u64) -> anyhow::Result<()> {
+async fn increment(client: Client, counter: u64, times: u64) -> anyhow::Result<()> {
     let kv = client.kv("secret");
     for _ in 0..times {
         kv.update(&format!("counter-{counter}"), |old| {
@@ -64,11 +63,11 @@ async fn count(client: Client, counter: u64, times: u64) -> anyhow::Result<()> {
 async fn through_proxies(cluster: &Cluster) -> anyhow::Result<(Vec<Proxy>, conclave_sdk::Config)> {
     let mut config = cluster.config();
     let mut proxies = Vec::new();
-    for node in &cluster.ready.nodes {
-        let target: SocketAddr = node.api_addr.trim_start_matches("https://").parse()?;
-        let proxy = Proxy::start(target, LOSS_PERCENT).await?;
+    for node in 0..cluster.size() {
+        let api = &cluster.node(node).api;
+        let proxy = Proxy::start(api.authority().parse()?, LOSS_PERCENT).await?;
         let front = format!("https://{}", proxy.address);
-        config.address_overrides.insert(node.api_addr.clone(), front);
+        config.address_overrides.insert(api.address.clone(), front);
         proxies.push(proxy);
     }
     config.timeouts.attempt = Duration::from_secs(3);

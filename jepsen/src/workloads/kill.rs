@@ -15,26 +15,25 @@ pub(crate) async fn leader(scale: u32) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3"]).await?;
     let observer = cluster.client().await?;
     let writers = Writers::on(&cluster, CLIENTS, Duration::ZERO).await?;
-    time::pause(WARM_UP * scale).await;
+    time::sleep(WARM_UP * scale).await;
 
-    let place = cluster.leader(&observer).await?;
+    let node = cluster.leader(&observer).await?;
     // Idle connections to the followers' peer ports must not delay the failover.
     let mut idle = Vec::new();
-    for follower in [(place + 1) % 3, (place + 2) % 3] {
-        let [_, peer] = cluster.ready.nodes[follower].addresses()?;
+    for follower in [(node + 1) % 3, (node + 2) % 3] {
+        let peer = &cluster.node(follower).cluster_address;
         for _ in 0..IDLE_CONNECTIONS {
             idle.push(TcpStream::connect(peer).await?);
         }
     }
-    cluster.kill(place).await?;
-    time::pause(AFTER_KILL * scale).await;
+    cluster.kill(node).await?;
+    time::sleep(AFTER_KILL * scale).await;
     let history = writers.stop().await?;
     drop(idle);
 
     let outage = history.longest_gap();
-    cluster.restart(place)?;
-    let index = cluster.committed(&observer).await;
-    cluster.wait_caught_up(&observer, place, index).await?;
+    cluster.restart(node)?;
+    cluster.catch_up(&observer, node).await?;
     history.check(&cluster, &[0, 1, 2]).await?;
     ensure!(
         outage <= time::threshold(OUTAGE_MAX),
@@ -54,18 +53,18 @@ pub(crate) async fn all(scale: u32) -> anyhow::Result<String> {
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let observer = cluster.client().await?;
     let writers = Writers::on(&cluster, CLIENTS, Duration::ZERO).await?;
-    time::pause(WARM_UP * scale).await;
+    time::sleep(WARM_UP * scale).await;
 
     cluster.kill_all().await?;
-    for place in 0..cluster.ready.nodes.len() {
-        cluster.restart(place)?;
+    for node in 0..cluster.size() {
+        cluster.restart(node)?;
     }
     let killed = time::now();
-    for place in 0..cluster.ready.nodes.len() {
-        cluster.wait_caught_up(&observer, place, 1).await?;
+    for node in 0..cluster.size() {
+        cluster.wait_applied(&observer, node, 1).await?;
     }
     let serving = killed.elapsed();
-    time::pause(AFTER_KILL * scale).await;
+    time::sleep(AFTER_KILL * scale).await;
     let history = writers.stop().await?;
     history.check(&cluster, &[0, 1, 2]).await?;
     cluster.stop().await?;

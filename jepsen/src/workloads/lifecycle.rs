@@ -2,16 +2,15 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::Stdio;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use rustix::process::Signal;
+use conclave_testkit::Signal;
 use serde_json::json;
-use tokio::process::Command;
 
 use super::writers::Writers;
-use crate::cluster::{Cluster, conclaved};
+use crate::cluster::{Cluster, conclaved, output};
 use crate::time;
 
 /// Checks the data directory's lock and file modes, a reload by `SIGHUP`, the leadership transfer
@@ -21,105 +20,92 @@ pub(crate) async fn run() -> anyhow::Result<String> {
     let client = cluster.client().await?;
     client.kv("secret").put("kept", json!({"value": 1}), None).await?;
 
-    second_process_is_refused(&cluster).await?;
-    let files = everything_is_private(cluster.directory.path().join("cluster").as_path())?;
+    check_directory_lock(&cluster).await?;
+    let files = check_private(&cluster.directory().join("cluster"))?;
     reload(&cluster).await?;
-    let gap = hand_over(&mut cluster).await?;
+    let gap = stop_leader(&mut cluster).await?;
 
     let directory = cluster.halt().await?;
-    let again = Cluster::start_in(directory, &["--nodes", "3"]).await?;
-    let client = again.client().await?;
+    let restarted = Cluster::start_in(directory, &conclaved(), &["--nodes", "3"]).await?;
+    let client = restarted.client().await?;
     let kept = client.kv("secret").get("kept", None).await?.context("the write is lost")?;
     ensure!(kept.value()?["value"] == json!(1), "the value changed over a restart");
-    again.stop().await?;
+    restarted.stop().await?;
     Ok(format!(
-        "{files} private files and folders; SIGTERM of the leader stopped writes for {} ms; a kept directory starts again",
+        "{files} private files and directories; SIGTERM of the leader stopped writes for {} ms; a kept directory starts again",
         gap.as_millis()
     ))
 }
 
-async fn second_process_is_refused(cluster: &Cluster) -> anyhow::Result<()> {
+async fn check_directory_lock(cluster: &Cluster) -> anyhow::Result<()> {
     // Other ports, so that only the directory lock can stop it.
-    let original = &cluster.ready.nodes[0].config;
-    let mut config: serde_json::Value = serde_json::from_slice(&std::fs::read(original)?)?;
+    let mut config = cluster.node(0).config()?;
     config["listener"]["tcp"]["address"] = json!("127.0.0.1:0");
     config["listener"]["tcp"]["cluster_address"] = json!("127.0.0.1:0");
-    let copy = original.with_file_name("second.json");
+    let copy = cluster.node(0).directory().join("second.json");
     std::fs::write(&copy, config.to_string())?;
-    let second = Command::new(conclaved()?)
-        .args(["server", "--config"])
-        .arg(&copy)
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output();
-    let output = time::within(Duration::from_secs(20), "the refusal", second).await??;
-    let words = String::from_utf8_lossy(&output.stderr);
+    let mut second = Command::new(conclaved());
+    second.args(["server", "--config"]).arg(&copy);
+    let output = output(second, Duration::from_secs(20)).await?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success(), "a second process runs on the same directory");
-    ensure!(words.contains("in use"), "the error gives no reason: {words}");
+    ensure!(stderr.contains("in use"), "the error gives no reason: {stderr}");
     std::fs::remove_file(copy)?;
     Ok(())
 }
 
 /// Checks that no file or directory has group or world permissions, and returns their number.
-fn everything_is_private(folder: &Path) -> anyhow::Result<u64> {
-    let mut seen = 0;
-    for entry in std::fs::read_dir(folder)? {
+fn check_private(directory: &Path) -> anyhow::Result<u64> {
+    let mut count = 0;
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         // A running node may delete a file meanwhile.
         let Ok(metadata) = std::fs::metadata(&path) else { continue };
         let mode = metadata.permissions().mode() & 0o777;
         ensure!(mode & 0o077 == 0, "{} has mode {mode:o}", path.display());
-        seen += 1;
+        count += 1;
         if metadata.is_dir() {
-            seen += everything_is_private(&path)?;
+            count += check_private(&path)?;
         }
     }
-    Ok(seen)
+    Ok(count)
 }
 
 /// Checks that a reload applies a new log level, and that the node keeps serving.
 async fn reload(cluster: &Cluster) -> anyhow::Result<()> {
-    let node = &cluster.ready.nodes[0];
-    let text = std::fs::read_to_string(&node.config)?;
-    std::fs::write(&node.config, text.replace("\"info\"", "\"debug\""))?;
+    cluster.node(0).configure(&json!({"log_level": "debug"}))?;
     cluster.signal(0, Signal::HUP)?;
-    let log = node.log();
-    time::until(Duration::from_secs(10), "the reload", async || {
-        std::fs::read_to_string(&log).is_ok_and(|text| {
-            text.contains("reloaded the TLS certificate") && text.contains("level=Debug")
-        })
+    time::wait_until(Duration::from_secs(10), "the reload", async || {
+        let log = cluster.log(0);
+        log.contains("reloaded the TLS certificate") && log.contains("level=Debug")
     })
     .await?;
-    let client = cluster.client_of(node).await?;
+    let client = cluster.client_of(0).await?;
     ensure!(client.kv("secret").get("kept", None).await?.is_some(), "a reload broke the node");
     Ok(())
 }
 
 /// Stops the leader gracefully while clients write, and returns the longest gap between writes.
-async fn hand_over(cluster: &mut Cluster) -> anyhow::Result<Duration> {
+async fn stop_leader(cluster: &mut Cluster) -> anyhow::Result<Duration> {
     let observer = cluster.client().await?;
-    let mut clients = Vec::new();
-    for _ in 0..4 {
-        clients.push(cluster.client().await?);
-    }
-    let writers = Writers::start(clients);
-    time::pause(Duration::from_secs(1)).await;
+    let writers = Writers::on(cluster, 4, Duration::ZERO).await?;
+    time::sleep(Duration::from_secs(1)).await;
     let leader = cluster.leader(&observer).await?;
     cluster.signal(leader, Signal::TERM)?;
-    time::pause(Duration::from_secs(2)).await;
+    time::sleep(Duration::from_secs(2)).await;
     let history = writers.stop().await?;
     let gap = history.longest_gap();
     ensure!(
-        gap < time::threshold(HAND_OVER_MAX),
+        gap < time::threshold(TRANSFER_MAX),
         "a planned stop of the leader stopped writes for {gap:?}"
     );
-    cluster.wait_ended(leader).await?;
+    cluster.wait_for_exit(leader).await?;
     cluster.restart(leader)?;
-    cluster.wait_caught_up(&observer, leader, 1).await?;
+    cluster.wait_applied(&observer, leader, 1).await?;
     let (lost, wrong) = history.compare(&observer).await?;
     ensure!(lost == 0 && wrong == 0, "{lost} lost, {wrong} wrong");
     Ok(gap)
 }
 
 /// Shorter than an election, which takes at least 1.2 s.
-const HAND_OVER_MAX: Duration = Duration::from_millis(1000);
+const TRANSFER_MAX: Duration = Duration::from_millis(1000);

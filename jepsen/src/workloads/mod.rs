@@ -69,7 +69,7 @@ pub(crate) enum Workload {
     Membership,
     Lifecycle,
     Failover,
-    MembershipUnderFire,
+    MembershipUnderLoad,
     Damage,
     Rollback,
     DiskFull,
@@ -77,12 +77,12 @@ pub(crate) enum Workload {
     Scrub,
     Recover,
     Backup,
-    Rows,
+    Security,
     /// These need a release build, so they are not in [`Self::ALL`].
-    Row(AtScale),
-    CrashRows,
+    AtScale(AtScale),
+    SecurityCrashes,
     Revocation,
-    Once,
+    SingleUse,
     Clocks,
     Rotation,
 }
@@ -99,7 +99,7 @@ impl Workload {
         Self::Membership,
         Self::Lifecycle,
         Self::Failover,
-        Self::MembershipUnderFire,
+        Self::MembershipUnderLoad,
         Self::Damage,
         Self::Rollback,
         Self::DiskFull,
@@ -107,10 +107,10 @@ impl Workload {
         Self::Scrub,
         Self::Recover,
         Self::Backup,
-        Self::Rows,
-        Self::CrashRows,
+        Self::Security,
+        Self::SecurityCrashes,
         Self::Revocation,
-        Self::Once,
+        Self::SingleUse,
         Self::Clocks,
         Self::Rotation,
     ];
@@ -128,7 +128,7 @@ impl Workload {
             Self::Membership => "membership",
             Self::Lifecycle => "lifecycle",
             Self::Failover => "failover",
-            Self::MembershipUnderFire => "membership-under-fire",
+            Self::MembershipUnderLoad => "membership-under-load",
             Self::Damage => "damage",
             Self::Rollback => "rollback",
             Self::DiskFull => "disk-full",
@@ -136,25 +136,37 @@ impl Workload {
             Self::Scrub => "scrub",
             Self::Recover => "recover",
             Self::Backup => "backup",
-            Self::Rows => "rows",
-            Self::Row(row) => row.name(),
-            Self::CrashRows => "crash-rows",
+            Self::Security => "security",
+            Self::AtScale(scenario) => scenario.name(),
+            Self::SecurityCrashes => "security-crashes",
             Self::Revocation => "revocation",
-            Self::Once => "once",
+            Self::SingleUse => "single-use",
             Self::Clocks => "clocks",
             Self::Rotation => "rotation",
         }
     }
 
+    /// Another name that the command line accepts.
+    pub(crate) fn alias(self) -> Option<&'static str> {
+        match self {
+            Self::MembershipUnderLoad => Some("membership-under-fire"),
+            Self::Security => Some("rows"),
+            Self::AtScale(scenario) => Some(scenario.alias()),
+            Self::SecurityCrashes => Some("crash-rows"),
+            Self::SingleUse => Some("once"),
+            _ => None,
+        }
+    }
+
     /// Whether it has wall-clock thresholds, and so needs an idle machine.
-    pub(crate) fn judges_times(self) -> bool {
+    pub(crate) fn has_thresholds(self) -> bool {
         matches!(
             self,
             Self::KillLeader
                 | Self::Membership
                 | Self::Lifecycle
                 | Self::Failover
-                | Self::MembershipUnderFire
+                | Self::MembershipUnderLoad
                 | Self::DiskFull
                 | Self::SlowDisk
                 | Self::Clocks
@@ -168,12 +180,12 @@ impl Workload {
         !matches!(
             self,
             Self::Failover
-                | Self::MembershipUnderFire
-                | Self::Once
+                | Self::MembershipUnderLoad
+                | Self::SingleUse
                 | Self::Rotation
-                | Self::Rows
-                | Self::Row(_)
-                | Self::CrashRows
+                | Self::Security
+                | Self::AtScale(_)
+                | Self::SecurityCrashes
         )
     }
 
@@ -190,7 +202,7 @@ impl Workload {
             Self::Membership => membership::run().await.map(Report::from),
             Self::Lifecycle => lifecycle::run().await.map(Report::from),
             Self::Failover => failover::run(effort).await,
-            Self::MembershipUnderFire => membership_under_load::run(effort).await,
+            Self::MembershipUnderLoad => membership_under_load::run(effort).await,
             Self::Damage => damage::run(effort).await,
             Self::Rollback => rollback::run(effort).await,
             Self::DiskFull => disk_full::run(effort).await,
@@ -198,11 +210,13 @@ impl Workload {
             Self::Scrub => scrub::run(effort).await,
             Self::Recover => recover::run(effort).await,
             Self::Backup => backup::run(effort).await,
-            Self::Rows => security::run(effort).await.map(Report::from),
-            Self::Row(row) => security::run_at_scale(row, effort).await.map(Report::from),
-            Self::CrashRows => security_crashes::run().await.map(Report::from),
+            Self::Security => security::run(effort).await.map(Report::from),
+            Self::AtScale(scenario) => {
+                security::run_at_scale(scenario, effort).await.map(Report::from)
+            }
+            Self::SecurityCrashes => security_crashes::run().await.map(Report::from),
             Self::Revocation => revocation::run(effort).await,
-            Self::Once => single_use::run(effort).await,
+            Self::SingleUse => single_use::run(effort).await,
             Self::Clocks => clocks::run(effort).await,
             Self::Rotation => rotation::run(effort).await,
         }

@@ -42,7 +42,7 @@ impl Model {
                     anyhow::Ok((path, value))
                 }
             })
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .try_collect()
             .await?;
         self.values.extend(written);
@@ -51,8 +51,8 @@ impl Model {
 
     fn data(&self, value: u64) -> Value {
         // Values differ throughout, so no fragment of one can pass for another's.
-        let word = format!("{:016x}", value.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        json!({"value": value, "fill": word.repeat(self.bytes / word.len())})
+        let pattern = format!("{:016x}", value.wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        json!({"value": value, "fill": pattern.repeat(self.bytes / pattern.len())})
     }
 
     /// Continues the sequence numbers after those of `other`, so that none is used twice.
@@ -62,13 +62,13 @@ impl Model {
     }
 
     /// Counts the keys that exist in the cluster although only `other` has them.
-    pub(crate) async fn strays(&self, other: &Self, client: &Client) -> anyhow::Result<u64> {
+    pub(crate) async fn extra_keys(&self, other: &Self, client: &Client) -> anyhow::Result<u64> {
         let kv = client.kv("secret");
-        let mut strays = 0;
+        let mut extra_keys = 0;
         for path in other.values.keys().filter(|path| !self.values.contains_key(*path)) {
-            strays += u64::from(kv.get(path, None).await?.is_some());
+            extra_keys += u64::from(kv.get(path, None).await?.is_some());
         }
-        Ok(strays)
+        Ok(extra_keys)
     }
 
     /// The number of keys.
@@ -93,22 +93,29 @@ impl Model {
                     anyhow::Ok((0, u64::from(found.value()? != self.data(*value))))
                 }
             })
-            .buffer_unordered(AT_ONCE)
+            .buffer_unordered(CONCURRENCY)
             .try_fold((unlisted, 0), |sum, one| async move { Ok((sum.0 + one.0, sum.1 + one.1)) })
             .await
     }
 
     /// Checks that each of these nodes returns every value.
-    pub(crate) async fn check(&self, cluster: &Cluster, places: &[usize]) -> anyhow::Result<()> {
+    pub(crate) async fn check(&self, cluster: &Cluster, nodes: &[usize]) -> anyhow::Result<()> {
         ensure!(!self.values.is_empty(), "nothing was written: invalid run");
-        for place in places {
-            let node = &cluster.ready.nodes[*place];
-            let client = cluster.client_of(node).await?;
-            let (lost, wrong) = self.compare(&client).await?;
-            ensure!(lost == 0 && wrong == 0, "{}: {lost} lost, {wrong} wrong", node.api_addr);
-        }
-        Ok(())
+        check_nodes(cluster, nodes, async |client| self.compare(client).await).await
     }
 }
 
-const AT_ONCE: usize = 16;
+/// Checks that `compare` finds no lost or wrong value through a client of each of these nodes.
+pub(super) async fn check_nodes(
+    cluster: &Cluster,
+    nodes: &[usize],
+    compare: impl AsyncFn(&Client) -> anyhow::Result<(u64, u64)>,
+) -> anyhow::Result<()> {
+    for &node in nodes {
+        let (lost, wrong) = compare(&cluster.client_of(node).await?).await?;
+        ensure!(lost == 0 && wrong == 0, "node {node}: {lost} lost, {wrong} wrong");
+    }
+    Ok(())
+}
+
+const CONCURRENCY: usize = 16;

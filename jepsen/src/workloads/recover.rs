@@ -8,28 +8,30 @@ use serde_json::{Value, json};
 
 use super::Effort;
 use super::backup::epoch;
-use super::membership_under_load::{serves_nothing, wait_words};
 use super::model::Model;
-use crate::cluster::{Cluster, Node};
-use crate::members::{wait_equal, wait_rejoined, wait_voters};
-use crate::report::{Report, Row};
+use crate::cluster::{Cluster, is_leader};
+use crate::members::{wait_equal, wait_quarantined, wait_rejoined, wait_voters};
+use crate::report::{FaultCounts, Report};
 use crate::{files, time};
 
 /// Destroys two of three nodes, recovers with the third, and then starts the two from old copies.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(1, ROUNDS_ALL);
-    let mut held = 0;
+    let mut kept = 0;
     for _ in 0..rounds {
-        held += round().await?;
+        kept += round().await?;
     }
-    let figures = format!(
+    let summary = format!(
         "{rounds} × two of three nodes permanently lost: `conclaved recover` shows and confirms, \
-         {held} acknowledged values kept, both old nodes are refused and rejoin, epoch 2 \
+         {kept} acknowledged values kept, both old nodes are refused and rejoin, epoch 2 \
          everywhere"
     );
-    Ok(Report::from(figures)
-        .with_row("permanent quorum loss", Row::refused(rounds))
-        .with_row("an old majority comes back after a recovery", Row::refused(2 * rounds)))
+    Ok(Report::from(summary)
+        .with_fault("permanent quorum loss", FaultCounts::refused(rounds))
+        .with_fault(
+            "an old majority comes back after a recovery",
+            FaultCounts::refused(2 * rounds),
+        ))
 }
 
 async fn round() -> anyhow::Result<usize> {
@@ -40,46 +42,46 @@ async fn round() -> anyhow::Result<usize> {
     let survivor = lose_two(&mut cluster, &client).await?;
     recover(&mut cluster, &client, survivor).await?;
     model.check(&cluster, &[survivor]).await?;
-    let alone = cluster.client_of(&cluster.ready.nodes[survivor]).await?;
-    model.write(&alone, 0..KEYS / 2).await?;
-    old_majority_is_refused(&mut cluster, survivor).await?;
+    let direct = cluster.client_of(survivor).await?;
+    model.write(&direct, 0..KEYS / 2).await?;
+    check_old_majority_refused(&mut cluster, survivor).await?;
     model.check(&cluster, &[survivor]).await?;
-    for place in (0..3).filter(|place| *place != survivor) {
-        let old = cluster.ready.nodes[place].id;
-        cluster.rejoin(place).await?;
-        wait_rejoined(&mut cluster, &alone, place, old).await?;
+    for node in (0..3).filter(|node| *node != survivor) {
+        let old = cluster.node_ids[node];
+        cluster.rejoin(node).await?;
+        wait_rejoined(&mut cluster, &direct, node, old).await?;
     }
-    wait_voters(&alone, &["node-1", "node-2", "node-3"]).await?;
-    model.write(&alone, 0..KEYS / 4).await?;
-    wait_equal(&alone, 3).await?;
+    wait_voters(&direct, &["node-1", "node-2", "node-3"]).await?;
+    model.write(&direct, 0..KEYS / 4).await?;
+    wait_equal(&direct, 3).await?;
     model.check(&cluster, &[0, 1, 2]).await?;
-    for place in 0..3 {
-        let epoch = epoch(&cluster, place).await?;
-        ensure!(epoch == 2, "node {place} is in epoch {epoch}");
+    for node in 0..3 {
+        let epoch = epoch(&cluster, node).await?;
+        ensure!(epoch == 2, "node {node} is in epoch {epoch}");
     }
     cluster.stop().await?;
     Ok(model.len())
 }
 
-fn aside(cluster: &Cluster, place: usize) -> std::path::PathBuf {
-    cluster.directory.path().join(format!("lost-{place}"))
+fn copy_of(cluster: &Cluster, node: usize) -> std::path::PathBuf {
+    cluster.directory().join(format!("lost-{node}"))
 }
 
 /// Kills all nodes, and moves away the data of all but the one with the highest applied index.
 /// Returns that survivor.
 async fn lose_two(cluster: &mut Cluster, client: &Client) -> anyhow::Result<usize> {
     let mut highest = (0, 0);
-    for (place, node) in cluster.ready.nodes.iter().enumerate() {
+    for node in 0..cluster.size() {
         let status = cluster.status(client, node).await.context("a node does not respond")?;
-        highest = highest.max((status.applied_index, place));
+        highest = highest.max((status.applied_index, node));
     }
     let survivor = highest.1;
-    for place in 0..3 {
-        cluster.end(place).await?;
+    for node in 0..3 {
+        cluster.kill(node).await?;
     }
-    for place in (0..3).filter(|place| *place != survivor) {
-        let data = cluster.ready.nodes[place].data();
-        files::copy_folder(&data, &aside(cluster, place))?;
+    for node in (0..3).filter(|node| *node != survivor) {
+        let data = cluster.data_directory(node);
+        files::copy_directory(&data, &copy_of(cluster, node))?;
         std::fs::remove_dir_all(&data)?;
     }
     Ok(survivor)
@@ -87,58 +89,53 @@ async fn lose_two(cluster: &mut Cluster, client: &Client) -> anyhow::Result<usiz
 
 /// Runs `conclaved recover` as a preview and then with `--confirm`, and starts the survivor.
 async fn recover(cluster: &mut Cluster, client: &Client, survivor: usize) -> anyhow::Result<()> {
-    let node = cluster.ready.nodes[survivor].clone();
-    cluster.configure(survivor, |config| {
-        config["audit"] = json!({"file": {"options": {"file_path": AUDIT_LOG}}});
-    })?;
-    let (right, shown) = cluster.command(survivor, "recover", &[]).await?;
-    ensure!(right, "recover shows nothing: {shown}");
-    for word in ["index", "term", "epoch", "--confirm"] {
-        ensure!(shown.contains(word), "`conclaved recover` shows no {word}: {shown}");
+    let audit = json!({"audit": {"file": {"options": {"file_path": AUDIT_LOG}}}});
+    cluster.node(survivor).configure(&audit)?;
+    let preview = cluster.run_offline(survivor, "recover", &[]).await?;
+    for expected in ["index", "term", "epoch", "--confirm"] {
+        ensure!(preview.contains(expected), "`conclaved recover` shows no {expected}: {preview}");
     }
-    let (right, done) = cluster.command(survivor, "recover", &["--confirm"]).await?;
-    ensure!(right, "recover --confirm: {done}");
-    is_recorded(&node)?;
+    cluster.run_offline(survivor, "recover", &["--confirm"]).await?;
+    check_recorded(cluster, survivor)?;
     cluster.restart(survivor)?;
-    time::until(SERVES_MAX, "the survivor's service", async || {
-        let status = cluster.status(client, &node).await;
-        status.is_some_and(|s| !s.sealed && s.leader_id != 0 && s.leader_id == s.node_id)
+    time::wait_until(SERVING_MAX, "the survivor's service", async || {
+        let status = cluster.status(client, survivor).await;
+        status.is_some_and(|status| !status.sealed && is_leader(&status))
     })
     .await
-    .with_context(|| cluster.words(survivor))?;
-    let members = cluster.client_of(&node).await?.operator().members().await?;
+    .with_context(|| cluster.log(survivor))?;
+    let members = cluster.client_of(survivor).await?.operator().members().await?;
     ensure!(members.len() == 1, "{} members after a recovery", members.len());
     Ok(())
 }
 
 /// Checks that the recovery is recorded once in the data directory, and in the audit log.
-fn is_recorded(node: &Node) -> anyhow::Result<()> {
-    let records = std::fs::read_to_string(node.data().join("node/recoveries"))?;
+fn check_recorded(cluster: &Cluster, node: usize) -> anyhow::Result<()> {
+    let records = std::fs::read_to_string(cluster.data_directory(node).join("node/recoveries"))?;
     let record: Value = serde_json::from_str(&records)
         .with_context(|| format!("expected one recovery record: {records}"))?;
     ensure!(record["old_epoch"] == 1 && record["new_epoch"] == 2, "a wrong record: {record}");
-    let log = std::fs::read_to_string(node.config.with_file_name(AUDIT_LOG))?;
+    let log = std::fs::read_to_string(cluster.node(node).directory().join(AUDIT_LOG))?;
     let lines = log.lines().map(serde_json::from_str).collect::<Result<Vec<Value>, _>>()?;
-    let told = lines.iter().filter(|line| line["request"]["path"] == "sys/recover");
-    let kinds: Vec<_> = told.map(|line| &line["type"]).collect();
+    let recovery = lines.iter().filter(|line| line["request"]["path"] == "sys/recover");
+    let kinds: Vec<_> = recovery.map(|line| &line["type"]).collect();
     ensure!(kinds == ["request", "response"], "the audit log records no recovery: {log}");
     Ok(())
 }
 
 /// Starts both lost nodes from their copies. They are a majority of the old cluster, but must
 /// quarantine themselves and leave the survivor undisturbed.
-async fn old_majority_is_refused(cluster: &mut Cluster, survivor: usize) -> anyhow::Result<()> {
-    let others: Vec<usize> = (0..3).filter(|place| *place != survivor).collect();
-    for place in &others {
-        files::copy_folder(&aside(cluster, *place), &cluster.ready.nodes[*place].data())?;
-        cluster.restart(*place)?;
+async fn check_old_majority_refused(cluster: &mut Cluster, survivor: usize) -> anyhow::Result<()> {
+    let others: Vec<usize> = (0..3).filter(|node| *node != survivor).collect();
+    for node in &others {
+        files::copy_directory(&copy_of(cluster, *node), &cluster.data_directory(*node))?;
+        cluster.restart(*node)?;
     }
-    for place in &others {
-        wait_words(cluster, *place, &["conclaved rejoin"]).await?;
-        serves_nothing(cluster, *place).await?;
+    for node in &others {
+        wait_quarantined(cluster, *node, "").await?;
     }
-    for place in others {
-        cluster.end(place).await?;
+    for node in others {
+        cluster.kill(node).await?;
     }
     Ok(())
 }
@@ -147,4 +144,4 @@ const ROUNDS_ALL: u64 = 5;
 const KEYS: u64 = 200;
 const VALUE_BYTES: usize = 1 << 10;
 const AUDIT_LOG: &str = "audit.log";
-const SERVES_MAX: Duration = Duration::from_secs(60);
+const SERVING_MAX: Duration = Duration::from_secs(60);

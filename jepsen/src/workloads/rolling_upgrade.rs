@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_sdk::Client;
-use rustix::process::Signal;
+use conclave_testkit::Signal;
 use serde_json::json;
 
 use super::writers::Writers;
 use crate::cluster::{Cluster, conclaved};
 use crate::members::wait_equal;
-use crate::report::{Report, Row};
+use crate::report::{FaultCounts, Report};
 use crate::time;
 
 /// After each node, leadership moves from an old node to a new one and back, and a leader is killed.
 /// Every acknowledged write must be on every node in the end, and all states must be equal.
 pub(crate) async fn run(old: &Path) -> anyhow::Result<Report> {
-    let new = conclaved()?;
+    let new = conclaved();
     let mut cluster = Cluster::start_with(old, &["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let writers = Writers::on(&cluster, WRITERS, PAUSE).await?;
     for upgraded in 0..NODES {
-        time::pause(BETWEEN).await;
+        time::sleep(BETWEEN).await;
         cluster.signal(upgraded, Signal::TERM)?;
-        cluster.wait_ended(upgraded).await?;
+        cluster.wait_for_exit(upgraded).await?;
         restart(&mut cluster, &client, upgraded, &new).await?;
         // With the third node stopped, the transfer needs a vote across versions.
         for leader in [NODES - 1, 0, NODES - 1, 0] {
@@ -40,49 +40,47 @@ pub(crate) async fn run(old: &Path) -> anyhow::Result<Report> {
     history.check(&cluster, &[0, 1, 2]).await?;
     wait_equal(&client, NODES).await?;
     cluster.stop().await?;
-    let figures = format!(
+    let summary = format!(
         "{NODES} nodes upgraded: {} acknowledged, 0 lost, 0 wrong, {} unknown; writes stopped for \
          at most {} ms",
         history.acknowledged.len(),
         history.unknown,
         history.longest_gap().as_millis()
     );
-    Ok(Report::from(figures).with_row("rolling upgrade under load", Row::healed(1)))
+    Ok(Report::from(summary).with_fault("rolling upgrade under load", FaultCounts::healed(1)))
 }
 
 async fn restart(
     cluster: &mut Cluster,
     client: &Client,
-    place: usize,
+    node: usize,
     program: &Path,
 ) -> anyhow::Result<()> {
-    program.clone_into(&mut cluster.program);
-    cluster.restart(place)?;
-    let index = cluster.committed(client).await;
-    cluster.wait_caught_up(client, place, index).await.with_context(|| cluster.words(place))
+    cluster.set_program(program);
+    cluster.restart(node)?;
+    cluster.catch_up(client, node).await.with_context(|| cluster.log(node))
 }
 
 /// Makes leaders step down until `node` leads, and then writes.
-async fn make_leader(cluster: &Cluster, client: &Client, place: usize) -> anyhow::Result<()> {
+async fn make_leader(cluster: &Cluster, client: &Client, node: usize) -> anyhow::Result<()> {
     for _ in 0..TRANSFERS_MAX {
         let leader = cluster.leader(client).await?;
-        if leader == place {
+        if leader == node {
             return write(client).await;
         }
-        let (direct, third) =
-            (cluster.client_of(&cluster.ready.nodes[leader]).await?, NODES - leader - place);
+        let (direct, third) = (cluster.client_of(leader).await?, NODES - leader - node);
         cluster.signal(third, Signal::STOP)?;
         // It is refused while the successor lags; the next round tries again.
         let _ = direct.operator().step_down().await;
         cluster.signal(third, Signal::CONT)?;
-        time::pause(TRANSFER_PAUSE).await;
+        time::sleep(TRANSFER_PAUSE).await;
     }
-    anyhow::bail!("node {place} did not become the leader")
+    anyhow::bail!("node {node} did not become the leader")
 }
 
 async fn write(client: &Client) -> anyhow::Result<()> {
     let written = async || client.kv("secret").put("probe", json!({"n": 1}), None).await.is_ok();
-    time::until(WRITE_MAX, "a write", written).await
+    time::wait_until(WRITE_MAX, "a write", written).await
 }
 
 const NODES: usize = 3;

@@ -11,7 +11,7 @@ use super::Effort;
 use super::model::Model;
 use crate::cluster::Cluster;
 use crate::members::wait_equal;
-use crate::report::{Report, Row};
+use crate::report::{FaultCounts, Report};
 use crate::seed::Seed;
 use crate::{files, time};
 
@@ -23,13 +23,13 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     for _ in 0..rounds {
         found = found.max(round(&mut seed).await?);
     }
-    let figures = format!(
+    let summary = format!(
         "{rounds} × bits flipped in the state of a running node: detected within {} s, the node \
          exited, the next start rebuilt it, equal hash",
         found.as_secs()
     );
-    Ok(Report::from(figures)
-        .with_row("bit flip in the state of a running node", Row::healed(rounds)))
+    Ok(Report::from(summary)
+        .with_fault("bit flip in the state of a running node", FaultCounts::healed(rounds)))
 }
 
 async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
@@ -37,26 +37,22 @@ async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
     let client = cluster.client().await?;
     let mut model = Model::new(VALUE_BYTES);
     model.write(&client, 0..KEYS).await?;
-    cluster
-        .reconfigure(&client, |config| {
-            config["storage"]["raft"]["scrub_mib_per_s"] = json!(SCRUB_MIB_PER_S);
-        })
-        .await?;
-    let place = seed.below(3);
-    let begun = time::now();
-    flip_state(&cluster.ready.nodes[place].data().join("state"), seed)?;
-    time::until(FOUND_MAX, "the exit of a node with damaged state", async || {
-        cluster.exited(place).is_some()
+    let patch = json!({"storage": {"raft": {"scrub_mib_per_s": SCRUB_MIB_PER_S}}});
+    cluster.reconfigure(&client, &patch).await?;
+    let node = seed.below(3);
+    let start = time::now();
+    flip_state(&cluster.data_directory(node).join("state"), seed)?;
+    time::wait_until(DETECTION_MAX, "the exit of a node with damaged state", async || {
+        cluster.exit_status(node).is_some()
     })
     .await?;
-    let took = begun.elapsed();
-    let words = cluster.words(place);
-    ensure!(words.contains("state"), "the exit message gives no reason: {words}");
+    let took = start.elapsed();
+    let log = cluster.log(node);
+    ensure!(log.contains("state"), "the exit message gives no reason: {log}");
     model.write(&client, 0..KEYS / 8).await?;
-    cluster.restart(place)?;
-    let index = cluster.committed(&client).await;
-    cluster.wait_caught_up(&client, place, index).await.context("after the scrub found damage")?;
-    model.check(&cluster, &[place]).await?;
+    cluster.restart(node)?;
+    cluster.catch_up(&client, node).await.context("after the scrub found damage")?;
+    model.check(&cluster, &[node]).await?;
     wait_equal(&client, 3).await?;
     cluster.stop().await?;
     Ok(took)
@@ -65,16 +61,16 @@ async fn round(seed: &mut Seed) -> anyhow::Result<Duration> {
 /// Flips many bits in the largest file, because a single one might hit unused space.
 fn flip_state(state: &Path, seed: &mut Seed) -> anyhow::Result<()> {
     let length = |path: &PathBuf| std::fs::metadata(path).map_or(0, |found| found.len());
-    let largest = files::below(state)?.into_iter().max_by_key(length);
+    let largest = files::list(state)?.into_iter().max_by_key(length);
     let file = largest.context("the state has no files")?;
     let used = files::used_bytes(&file)?;
     ensure!(used > STATE_BYTES_MIN, "only {used} bytes of state on disk: invalid run");
     let opened = std::fs::OpenOptions::new().read(true).write(true).open(&file)?;
     for _ in 0..FLIPS {
-        let at = seed.next() % used;
+        let offset = seed.next() % used;
         let mut byte = [0];
-        opened.read_exact_at(&mut byte, at)?;
-        opened.write_all_at(&[byte[0] ^ (1 << seed.below(8))], at)?;
+        opened.read_exact_at(&mut byte, offset)?;
+        opened.write_all_at(&[byte[0] ^ (1 << seed.below(8))], offset)?;
     }
     Ok(())
 }
@@ -85,4 +81,4 @@ const VALUE_BYTES: usize = 16 << 10;
 const STATE_BYTES_MIN: u64 = 1 << 20;
 const FLIPS: u32 = 64;
 const SCRUB_MIB_PER_S: u64 = 64;
-const FOUND_MAX: Duration = Duration::from_secs(60);
+const DETECTION_MAX: Duration = Duration::from_secs(60);

@@ -10,8 +10,9 @@ use serde_json::{Value, json};
 
 use super::Effort;
 use crate::cluster::Cluster;
-use crate::report::{Report, Row};
-use crate::security::Door;
+use crate::http::NodeClient;
+use crate::report::{FaultCounts, Report};
+use crate::response::ResponseExt;
 use crate::seed::Seed;
 use crate::time;
 
@@ -21,79 +22,81 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count_or(Kind::ALL.len() as u64, ROUNDS_CI, ROUNDS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
-    let doors = Door::all(&cluster)?;
-    let root_token = cluster.ready.root_token.clone();
-    prepare(&doors[0], &root_token).await?;
+    let nodes = cluster.http_all()?;
+    prepare(&nodes[0]).await?;
     let (mut seed, mut all) = (Seed::new(effort.seed, 1), Tally::default());
-    let (mut things, mut secret_ids) = (0, 0);
+    let (mut issued, mut secret_ids) = (0, 0);
     for round in 0..rounds {
         let kind = Kind::ALL[usize::try_from(round)? % Kind::ALL.len()];
         for attempt in 1.. {
-            let thing = kind.make(&doors[0], &root_token).await?;
-            things += 1;
+            let credential = kind.issue(&nodes[0]).await?;
+            issued += 1;
             secret_ids += usize::from(matches!(kind, Kind::SecretId));
             let delay = Duration::from_millis(seed.next() % KILL_DELAY_MS_MAX * attempt);
-            let tally = tries_over_a_kill(&mut cluster, &client, &thing, delay).await?;
+            let tally = race_during_kill(&mut cluster, &client, &credential, delay).await?;
             all.add(&tally);
             if tally.granted == 1 {
                 break;
             }
             ensure!(
-                tally.granted == 0 && tally.unanswered > 0 && attempt < ATTEMPTS_MAX,
+                tally.granted == 0 && tally.unknown > 0 && attempt < ATTEMPTS_MAX,
                 "round {round}, attempt {attempt}, after {delay:?}: {kind:?} was granted {} times",
                 tally.granted
             );
         }
     }
     // Each login leaves a token, even if its response was lost.
-    let listed = doors[0].caller(&root_token).list("sys/leases/lookup/auth/approle/login").await?;
-    let tokens = listed.done("the tokens of logins")?.texts("/data/keys")?.len();
-    ensure!(tokens == secret_ids, "{secret_ids} secret ids have yielded {tokens} tokens");
-    ensure!(all.unanswered > 0 || !time::has_thresholds(), "no kill was in time: invalid run");
+    let listed = nodes[0].list("sys/leases/lookup/auth/approle/login").await?;
+    let tokens = listed.check_ok("the tokens of logins")?.strings("/data/keys")?.len();
+    ensure!(tokens == secret_ids, "{secret_ids} secret IDs yielded {tokens} tokens");
+    ensure!(
+        all.unknown > 0 || !time::has_thresholds(),
+        "no kill interrupted a request: invalid run"
+    );
     cluster.stop().await?;
-    let Tally { granted, refused, unanswered } = all;
-    let figures = format!(
-        "{things} single-use secret IDs, tokens and wrapped responses, {AT_ONCE} attempts each \
-         across a leader kill: {granted} granted, {refused} refused, {unanswered} without \
+    let Tally { granted, refused, unknown } = all;
+    let summary = format!(
+        "{issued} single-use secret IDs, tokens and wrapped responses, {CONCURRENCY} attempts each \
+         across a leader kill: {granted} granted, {refused} refused, {unknown} without \
          response, none granted twice"
     );
-    Ok(Report::from(figures).with_row("concurrent single use, leader killed", Row::healed(rounds)))
+    Ok(Report::from(summary)
+        .with_fault("concurrent single use, leader killed", FaultCounts::healed(rounds)))
 }
 
 /// Races for a credential and kills the leader after `delay`. Then keeps using the credential until
 /// every node responds.
-async fn tries_over_a_kill(
+async fn race_during_kill(
     cluster: &mut Cluster,
     client: &Client,
-    thing: &Thing,
+    credential: &Credential,
     delay: Duration,
 ) -> anyhow::Result<Tally> {
-    let (doors, leader) = (Door::all(cluster)?, cluster.leader(client).await?);
+    let (nodes, leader) = (cluster.http_all()?, cluster.leader(client).await?);
     let kill = async {
-        time::pause(delay).await;
+        time::sleep(delay).await;
         cluster.kill(leader).await
     };
-    let (mut tally, killed) = join(thing.tries(&doors, AT_ONCE), kill).await;
+    let (mut tally, killed) = join(credential.attempt(&nodes, CONCURRENCY), kill).await;
     killed?;
     cluster.restart(leader)?;
-    cluster.wait_caught_up(client, leader, cluster.committed(client).await).await?;
-    time::until(HEALED_MAX, "a response from every node", async || {
-        let late = thing.tries(&doors, doors.len()).await;
+    cluster.catch_up(client, leader).await?;
+    time::wait_until(RECOVERY_MAX, "a response from every node", async || {
+        let late = credential.attempt(&nodes, nodes.len()).await;
         tally.add(&late);
-        late.unanswered == 0
+        late.unknown == 0
     })
     .await?;
     Ok(tally)
 }
 
 /// Creates the AppRole role that [`Kind::SecretId`] needs.
-pub(super) async fn prepare(door: &Door, root_token: &str) -> anyhow::Result<()> {
-    let root = door.caller(root_token);
+pub(super) async fn prepare(root: &NodeClient) -> anyhow::Result<()> {
     for (path, body) in [
         ("sys/auth/approle", json!({"type": "approle"})),
         ("auth/approle/role/once", json!({"role_id": ROLE_ID, "secret_id_num_uses": 1})),
     ] {
-        root.post(path, &body).await?.done(path)?;
+        root.post(path, &body).await?.check_ok(path)?;
     }
     Ok(())
 }
@@ -103,11 +106,11 @@ pub(super) async fn prepare(door: &Door, root_token: &str) -> anyhow::Result<()>
 pub(super) enum Kind {
     SecretId,
     Token,
-    WrappedAnswer,
+    WrappedResponse,
 }
 
 /// A single-use credential, as the request that uses it.
-pub(super) struct Thing {
+pub(super) struct Credential {
     method: &'static str,
     path: &'static str,
     token: String,
@@ -115,48 +118,62 @@ pub(super) struct Thing {
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 3] = [Self::SecretId, Self::Token, Self::WrappedAnswer];
+    pub(super) const ALL: [Self; 3] = [Self::SecretId, Self::Token, Self::WrappedResponse];
 
-    pub(super) async fn make(self, door: &Door, root_token: &str) -> anyhow::Result<Thing> {
-        let root = door.caller(root_token);
+    pub(super) async fn issue(self, root: &NodeClient) -> anyhow::Result<Credential> {
         match self {
             Self::SecretId => {
-                let made = root.post("auth/approle/role/once/secret-id", &json!({})).await?;
-                let secret_id = made.done("a secret id")?.text("/data/secret_id")?;
+                let created = root.post("auth/approle/role/once/secret-id", &json!({})).await?;
+                let secret_id = created.check_ok("a secret id")?.string("/data/secret_id")?;
                 let body = json!({"role_id": ROLE_ID, "secret_id": secret_id});
-                Ok(Thing { method: "POST", path: "auth/approle/login", token: String::new(), body })
+                Ok(Credential {
+                    method: "POST",
+                    path: "auth/approle/login",
+                    token: String::new(),
+                    body,
+                })
             }
             Self::Token => {
                 let body = json!({"policies": ["default"], "num_uses": 1});
-                let made = root.post("auth/token/create", &body).await?.done("a token")?;
-                let token = made.text("/auth/client_token")?;
-                Ok(Thing { method: "GET", path: "auth/token/lookup-self", token, body: json!({}) })
+                let created = root.post("auth/token/create", &body).await?.check_ok("a token")?;
+                let token = created.string("/auth/client_token")?;
+                Ok(Credential {
+                    method: "GET",
+                    path: "auth/token/lookup-self",
+                    token,
+                    body: Value::Null,
+                })
             }
-            Self::WrappedAnswer => {
+            Self::WrappedResponse => {
                 let ttl = [("X-Vault-Wrap-TTL", "10m")];
-                let made = root.call("POST", "sys/wrapping/wrap", &ttl, b"{\"a\":\"b\"}").await?;
-                let token = made.done("a wrapped response")?.text("/wrap_info/token")?;
-                Ok(Thing { method: "POST", path: "sys/wrapping/unwrap", token, body: json!({}) })
+                let created =
+                    root.call("POST", "sys/wrapping/wrap", &ttl, b"{\"a\":\"b\"}").await?;
+                let token = created.check_ok("a wrapped response")?.string("/wrap_info/token")?;
+                Ok(Credential {
+                    method: "POST",
+                    path: "sys/wrapping/unwrap",
+                    token,
+                    body: json!({}),
+                })
             }
         }
     }
 }
 
-impl Thing {
+impl Credential {
     /// Sends the request `count` times concurrently, spread over `nodes`.
-    pub(super) async fn tries(&self, doors: &[Door], count: usize) -> Tally {
+    pub(super) async fn attempt(&self, nodes: &[NodeClient], count: usize) -> Tally {
         let one = |number: usize| async move {
-            let caller = doors[number % doors.len()].caller(&self.token);
-            let body = if self.method == "GET" { String::new() } else { self.body.to_string() };
-            let call = caller.call(self.method, self.path, &[], body.as_bytes());
-            time::within(TRY_MAX, self.path, call).await.and_then(|reply| reply)
+            let caller = nodes[number % nodes.len()].with_token(&self.token);
+            let call = caller.call_json(self.method, self.path, &self.body);
+            time::timeout(REQUEST_MAX, self.path, call).await.flatten()
         };
         let mut tally = Tally::default();
-        for reply in join_all((0..count).map(one)).await {
-            match reply.map(|reply| reply.status) {
+        for response in join_all((0..count).map(one)).await {
+            match response.map(|response| response.status) {
                 Ok(200) => tally.granted += 1,
                 Ok(400 | 403) => tally.refused += 1,
-                _ => tally.unanswered += 1,
+                _ => tally.unknown += 1,
             }
         }
         tally
@@ -169,14 +186,14 @@ pub(super) struct Tally {
     pub(super) granted: usize,
     pub(super) refused: usize,
     /// Connection failures, timeouts and statuses that leave the outcome unknown.
-    unanswered: usize,
+    unknown: usize,
 }
 
 impl Tally {
     fn add(&mut self, more: &Self) {
         self.granted += more.granted;
         self.refused += more.refused;
-        self.unanswered += more.unanswered;
+        self.unknown += more.unknown;
     }
 }
 
@@ -185,7 +202,7 @@ const ROUNDS_CI: u64 = 6;
 const ROUNDS_ALL: u64 = 200;
 /// Attempts in one round. Later attempts tend to kill later.
 const ATTEMPTS_MAX: u64 = 12;
-const AT_ONCE: usize = 64;
+const CONCURRENCY: usize = 64;
 const KILL_DELAY_MS_MAX: u64 = 100;
-const TRY_MAX: Duration = Duration::from_secs(20);
-const HEALED_MAX: Duration = Duration::from_secs(60);
+const REQUEST_MAX: Duration = Duration::from_secs(20);
+const RECOVERY_MAX: Duration = Duration::from_secs(60);

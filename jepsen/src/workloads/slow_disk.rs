@@ -8,9 +8,9 @@ use conclave_sdk::Client;
 
 use super::Effort;
 use super::writers::Writers;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_leader};
 use crate::members::{wait_equal, wait_unfit};
-use crate::report::{Report, Row};
+use crate::report::{FaultCounts, Report};
 use crate::{shim, time};
 
 /// Injects each fault into one node at a time, under load.
@@ -23,7 +23,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         hung = hung.max(round.hung);
         acknowledged += round.acknowledged;
     }
-    let figures = format!(
+    let summary = format!(
         "{rounds} × 200 ms per fsync on a follower (no leader change), on the leader (one \
          transfer, within {} ms), a hung fsync on the leader (new leader within {} ms), a failed \
          fsync on a follower and on the leader (the process exits, a restart loses nothing); \
@@ -31,11 +31,11 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
         slow.as_millis(),
         hung.as_millis()
     );
-    Ok(Report::from(figures)
-        .with_row("200 ms per fsync on a follower", Row::healed(rounds))
-        .with_row("200 ms per fsync on the leader", Row::healed(rounds))
-        .with_row("hung sync on the leader", Row::healed(rounds))
-        .with_row("failed sync", Row::healed(2 * rounds)))
+    Ok(Report::from(summary)
+        .with_fault("200 ms per fsync on a follower", FaultCounts::healed(rounds))
+        .with_fault("200 ms per fsync on the leader", FaultCounts::healed(rounds))
+        .with_fault("hung sync on the leader", FaultCounts::healed(rounds))
+        .with_fault("failed sync", FaultCounts::healed(2 * rounds)))
 }
 
 struct Round {
@@ -45,80 +45,79 @@ struct Round {
 }
 
 async fn round() -> anyhow::Result<Round> {
-    let mut slow = Slow::start().await?;
-    let writers = Writers::on(&slow.cluster, WRITERS, PAUSE).await?;
-    time::pause(Duration::from_secs(1)).await;
-    slow.follower().await?;
-    let took = slow.leader().await?;
-    let hung = slow.hung().await?;
+    let mut scenario = Scenario::start().await?;
+    let writers = Writers::on(&scenario.cluster, WRITERS, PAUSE).await?;
+    time::sleep(Duration::from_secs(1)).await;
+    scenario.slow_follower().await?;
+    let took = scenario.slow_leader().await?;
+    let hung = scenario.hang_leader().await?;
     for of_leader in [false, true] {
-        slow.failed(of_leader).await?;
+        scenario.fail_sync(of_leader).await?;
     }
     let history = writers.stop().await?;
     let gap = history.longest_gap();
     ensure!(gap < time::threshold(GAP_MAX), "writes stopped for {gap:?}");
-    history.check(&slow.cluster, &[0, 1, 2]).await?;
-    wait_equal(&slow.client, 3).await?;
-    slow.cluster.stop().await?;
+    history.check(&scenario.cluster, &[0, 1, 2]).await?;
+    wait_equal(&scenario.client, 3).await?;
+    scenario.cluster.stop().await?;
     Ok(Round { slow: took, hung, acknowledged: history.acknowledged.len() })
 }
 
 /// A cluster whose nodes run under the `slow_disk` shim.
-struct Slow {
+struct Scenario {
     cluster: Cluster,
     client: Client,
-    launcher: PathBuf,
+    shim_program: PathBuf,
 }
 
-impl Slow {
+impl Scenario {
     async fn start() -> anyhow::Result<Self> {
         let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
         let client = cluster.client().await?;
-        let launcher = compile(&cluster).await?;
-        let mut slow = Self { cluster, client, launcher };
-        for place in 0..3 {
-            slow.cluster.end(place).await?;
-            slow.set(place, "ok")?;
-            slow.restart(place).await?;
+        let shim_program = compile(&cluster).await?;
+        let mut scenario = Self { cluster, client, shim_program };
+        for node in 0..3 {
+            scenario.cluster.kill(node).await?;
+            scenario.set(node, "ok")?;
+            scenario.restart(node).await?;
         }
-        Ok(slow)
+        Ok(scenario)
     }
 
-    fn control(&self, place: usize) -> PathBuf {
-        self.cluster.directory.path().join(format!("disk-{place}"))
+    fn control(&self, node: usize) -> PathBuf {
+        self.cluster.directory().join(format!("disk-{node}"))
     }
 
     /// Replaces a node's control file atomically, so that the shim never reads a partial command.
-    fn set(&self, place: usize, what: &str) -> anyhow::Result<()> {
-        let fresh = self.control(place).with_extension("new");
-        std::fs::write(&fresh, what)?;
-        std::fs::rename(fresh, self.control(place))?;
+    fn set(&self, node: usize, command: &str) -> anyhow::Result<()> {
+        let temporary = self.control(node).with_extension("new");
+        std::fs::write(&temporary, command)?;
+        std::fs::rename(temporary, self.control(node))?;
         Ok(())
     }
 
-    async fn restart(&mut self, place: usize) -> anyhow::Result<()> {
-        let control = self.control(place);
-        self.cluster.restart_through(place, &[&self.launcher, &control])?;
-        let index = self.cluster.committed(&self.client).await;
-        self.cluster.wait_caught_up(&self.client, place, index).await
+    async fn restart(&mut self, node: usize) -> anyhow::Result<()> {
+        let control = self.control(node);
+        self.cluster.restart_under(node, &[&self.shim_program, &control])?;
+        self.cluster.catch_up(&self.client, node).await
     }
 
     /// The successive leaders during this period.
     async fn leaders(&self, during: Duration) -> anyhow::Result<Vec<usize>> {
         let mut seen = Vec::new();
-        let begun = time::now();
+        let start = time::now();
         let during = if time::has_thresholds() { during } else { during / 6 };
-        while begun.elapsed() < during {
+        while start.elapsed() < during {
             let leader = self.cluster.leader(&self.client).await?;
             if seen.last() != Some(&leader) {
                 seen.push(leader);
             }
-            time::pause(Duration::from_millis(50)).await;
+            time::sleep(Duration::from_millis(50)).await;
         }
         Ok(seen)
     }
 
-    async fn follower(&self) -> anyhow::Result<()> {
+    async fn slow_follower(&self) -> anyhow::Result<()> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set((leader + 1) % 3, SLOW)?;
         let seen = self.leaders(WATCH).await?;
@@ -131,10 +130,10 @@ impl Slow {
     }
 
     /// Slows the leader's disk, and returns the time until another node leads.
-    async fn leader(&self) -> anyhow::Result<Duration> {
+    async fn slow_leader(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, SLOW)?;
-        let took = self.until_another_leads(leader, time::threshold(SLOW_HAND_OVER_MAX)).await?;
+        let took = self.wait_for_successor(leader, time::threshold(SLOW_TRANSFER_MAX)).await?;
         let after = self.cluster.leader(&self.client).await?;
         let seen = self.leaders(WATCH).await?;
         ensure!(
@@ -147,53 +146,51 @@ impl Slow {
         Ok(took)
     }
 
-    async fn hung(&self) -> anyhow::Result<Duration> {
+    async fn hang_leader(&self) -> anyhow::Result<Duration> {
         let leader = self.cluster.leader(&self.client).await?;
         self.set(leader, "hang")?;
-        let took = self.until_another_leads(leader, time::threshold(HUNG_HAND_OVER_MAX)).await?;
-        time::pause(Duration::from_secs(2)).await;
+        let took = self.wait_for_successor(leader, time::threshold(HUNG_TRANSFER_MAX)).await?;
+        time::sleep(Duration::from_secs(2)).await;
         self.set(leader, "ok")?;
-        let index = self.cluster.committed(&self.client).await;
-        self.cluster.wait_caught_up(&self.client, leader, index).await?;
+        self.cluster.catch_up(&self.client, leader).await?;
         Ok(took)
     }
 
-    async fn until_another_leads(&self, old: usize, limit: Duration) -> anyhow::Result<Duration> {
-        let begun = time::now();
-        time::until(limit, "another leader", async || {
-            for (place, node) in self.cluster.ready.nodes.iter().enumerate() {
+    async fn wait_for_successor(&self, old: usize, limit: Duration) -> anyhow::Result<Duration> {
+        let start = time::now();
+        time::wait_until(limit, "another leader", async || {
+            for node in 0..self.cluster.size() {
                 let status = self.cluster.status(&self.client, node).await;
-                let leads = status.is_some_and(|s| s.node_id != 0 && s.node_id == s.leader_id);
-                if leads && place != old {
+                if status.as_ref().is_some_and(is_leader) && node != old {
                     return true;
                 }
             }
             false
         })
         .await?;
-        Ok(begun.elapsed())
+        Ok(start.elapsed())
     }
 
     /// A node must exit and log the error. After a restart on a healthy disk, it must catch up.
-    async fn failed(&mut self, of_leader: bool) -> anyhow::Result<()> {
+    async fn fail_sync(&mut self, of_leader: bool) -> anyhow::Result<()> {
         let leader = self.cluster.leader(&self.client).await?;
-        let place = if of_leader { leader } else { (leader + 1) % 3 };
-        self.set(place, "fail")?;
-        time::until(ENDED_MAX, "the exit of a node whose fsync failed", async || {
-            self.cluster.exited(place).is_some()
+        let node = if of_leader { leader } else { (leader + 1) % 3 };
+        self.set(node, "fail")?;
+        time::wait_until(EXIT_MAX, "the exit of a node whose fsync failed", async || {
+            self.cluster.exit_status(node).is_some()
         })
         .await?;
-        let words = self.cluster.words(place);
-        ensure!(words.contains("os error 5"), "the exit message gives no reason: {words}");
-        self.set(place, "ok")?;
-        self.restart(place).await.with_context(|| self.cluster.words(place))
+        let log = self.cluster.log(node);
+        ensure!(log.contains("os error 5"), "the exit message gives no reason: {log}");
+        self.set(node, "ok")?;
+        self.restart(node).await.with_context(|| self.cluster.log(node))
     }
 }
 
 /// Compiles the shim.
 async fn compile(cluster: &Cluster) -> anyhow::Result<PathBuf> {
     let source = include_str!("../../shim/slow_disk.c");
-    shim::compile(cluster.directory.path(), "slow_disk", source, &[]).await
+    shim::compile(cluster.directory(), "slow_disk", source, &[]).await
 }
 
 const ROUNDS_ALL: u64 = 10;
@@ -201,8 +198,8 @@ const WRITERS: usize = 4;
 const PAUSE: Duration = Duration::from_millis(5);
 const SLOW: &str = "delay 200";
 const WATCH: Duration = Duration::from_secs(6);
-const SLOW_HAND_OVER_MAX: Duration = Duration::from_secs(15);
+const SLOW_TRANSFER_MAX: Duration = Duration::from_secs(15);
 /// Twice the longest election timeout, plus the time to poll all nodes.
-const HUNG_HAND_OVER_MAX: Duration = Duration::from_millis(2 * 800 + 200);
-const ENDED_MAX: Duration = Duration::from_secs(20);
+const HUNG_TRANSFER_MAX: Duration = Duration::from_millis(2 * 800 + 200);
+const EXIT_MAX: Duration = Duration::from_secs(20);
 const GAP_MAX: Duration = Duration::from_secs(6);

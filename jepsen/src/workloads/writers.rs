@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use conclave_sdk::Client;
+use futures::stream::{StreamExt, TryStreamExt};
 use serde_json::json;
 
+use super::model::check_nodes;
 use crate::cluster::Cluster;
-use crate::time;
+use crate::{task, time};
 
 /// The paths, values and times of acknowledged writes, and the number of failed ones.
 #[derive(Default)]
@@ -27,17 +29,13 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
-    pub(crate) fn start(clients: Vec<Client>) -> Self {
-        Self::start_paced(clients, Duration::ZERO)
-    }
-
     /// Starts one writer for each client. It writes new keys, and sleeps for `pause` after each.
-    pub(crate) fn start_paced(clients: Vec<Client>, pause: Duration) -> Self {
+    pub(crate) fn start(clients: Vec<Client>, pause: Duration) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let tasks = clients
             .into_iter()
             .enumerate()
-            .map(|(number, client)| time::task(write(number, client, pause, stop.clone())))
+            .map(|(number, client)| task::spawn(write(number, client, pause, stop.clone())))
             .collect();
         Self { stop, tasks }
     }
@@ -52,7 +50,7 @@ impl Writers {
         for _ in 0..count {
             clients.push(cluster.client().await?);
         }
-        Ok(Self::start_paced(clients, pause))
+        Ok(Self::start(clients, pause))
     }
 
     /// Stops the writers and merges their histories.
@@ -86,7 +84,7 @@ async fn write(number: usize, client: Client, pause: Duration, stop: Arc<AtomicB
             Err(_) => history.unknown += 1,
         }
         if !pause.is_zero() {
-            time::pause(pause).await;
+            time::sleep(pause).await;
         }
     }
     history
@@ -105,28 +103,21 @@ impl History {
     }
 
     /// Checks that each of these nodes returns every acknowledged write.
-    pub(crate) async fn check(&self, cluster: &Cluster, places: &[usize]) -> anyhow::Result<()> {
+    pub(crate) async fn check(&self, cluster: &Cluster, nodes: &[usize]) -> anyhow::Result<()> {
         ensure!(!self.acknowledged.is_empty(), "nothing was written: invalid run");
-        for place in places {
-            let node = &cluster.ready.nodes[*place];
-            let client = cluster.client_of(node).await?;
-            let (lost, wrong) = self.compare(&client).await?;
-            ensure!(lost == 0 && wrong == 0, "{}: {lost} lost, {wrong} wrong", node.api_addr);
-        }
-        Ok(())
+        check_nodes(cluster, nodes, async |client| self.compare(client).await).await
     }
 
     /// Reads every acknowledged write. Returns the numbers of lost and of wrong values.
     pub(crate) async fn compare(&self, client: &Client) -> anyhow::Result<(u64, u64)> {
-        use futures::stream::{StreamExt, TryStreamExt};
         let kv = client.kv("secret");
         futures::stream::iter(&self.acknowledged)
             .map(|(path, value)| {
                 let kv = kv.clone();
                 async move {
                     let Some(found) = kv.get(path, None).await? else { return Ok((1, 0)) };
-                    let right = found.value()?["value"] == json!(value);
-                    anyhow::Ok((0, u64::from(!right)))
+                    let is_correct = found.value()?["value"] == json!(value);
+                    anyhow::Ok((0, u64::from(!is_correct)))
                 }
             })
             .buffer_unordered(32)

@@ -26,11 +26,12 @@ pub(super) fn index(summaries: &[Summary]) -> String {
 }
 
 /// A cell's verdict, a latency plot for each operation, the faults and the errors.
-pub(super) fn cell(summary: &Summary, events: &[Event]) -> String {
+pub(super) fn cell(summary: &Summary, events: &[Event]) -> anyhow::Result<String> {
     let Cell { workload, nemesis, nodes, .. } = summary.cell;
     let logs: String =
         (1..=nodes).map(|n| format!(r#" · <a href="node-{n}.log">node-{n}.log</a>"#)).collect();
-    let plots: String = workload.operations().iter().map(|f| plot::latency(events, f)).collect();
+    let plots = workload.operations().iter().map(|f| plot::latency(events, f));
+    let plots = plots.collect::<anyhow::Result<String>>()?;
     let body = format!(
         r#"<p class="{}">{}</p>
 <p><a href="history.jsonl">history.jsonl</a>{logs}</p>
@@ -43,7 +44,7 @@ pub(super) fn cell(summary: &Summary, events: &[Event]) -> String {
         faults(events),
         errors(events),
     );
-    page(&format!("{} under {}, {nodes} nodes", name(&workload), name(&nemesis)), &body)
+    Ok(page(&format!("{} under {}, {nodes} nodes", name(&workload), name(&nemesis)), &body))
 }
 
 fn grid(summaries: &[Summary], show: impl Fn(&Summary) -> String) -> Vec<Vec<String>> {
@@ -136,10 +137,8 @@ th, td { border-bottom: 1px solid #d8dee4; padding: 4px 8px; text-align: left }
 td:first-child { white-space: nowrap }
 h3 { margin: 0; font-size: 15px }
 span { padding: 2px 8px }
-text { font-size: 12px; fill: #59636e }
-line { stroke: #d1d9e0 }
-circle { fill: currentColor; opacity: 0.7 }
-.band { fill: #ebe7f5; background: #ebe7f5 }
+svg { max-width: 100%; height: auto }
+.band { background: #ebe7f5 }
 .pass { color: #1a7f37 }
 .ok { color: #0969da }
 .info, .void { color: #bf8700 }

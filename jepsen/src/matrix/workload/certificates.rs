@@ -3,8 +3,9 @@
 use serde_json::{Value, json};
 
 use super::credentials::Issuer;
+use crate::http::NodeClient;
 use crate::matrix::client::{Connection, Failure, configure};
-use crate::security::Caller;
+use crate::response::ResponseExt;
 
 pub(super) struct Certificates;
 
@@ -12,7 +13,7 @@ impl Issuer for Certificates {
     /// The serial number.
     type Credential = String;
 
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()> {
         configure(root, "sys/mounts/pki", json!({"type": "pki"})).await?;
         // Validity follows the wall clock, so it extends beyond a clock jump in both directions.
         let ca = json!({"common_name": "Test CA", "key_type": "ec", "ttl": "720h", "not_before_duration": "24h"});
@@ -23,7 +24,7 @@ impl Issuer for Certificates {
 
     async fn issue(&self, http: &mut Connection, key: usize) -> Result<String, Failure> {
         let body = json!({"common_name": format!("host-{key}.test")});
-        Ok(http.post("pki/issue/any", &body).await?.text("/data/serial_number")?)
+        Ok(http.post("pki/issue/any", &body).await?.string("/data/serial_number")?)
     }
 
     async fn is_valid(
@@ -33,14 +34,14 @@ impl Issuer for Certificates {
         by_crl: bool,
     ) -> Result<bool, Failure> {
         if by_crl {
-            let crl = http.get("pki/crl/pem").await?.done("the CRL")?;
-            return Ok(!is_listed(&crl.body, serial)?);
+            let crl = http.get("pki/crl/pem").await?.check_ok("the CRL")?;
+            return Ok(!is_listed(&crl.text(), serial)?);
         }
-        Ok(http.get(&format!("pki/cert/{serial}")).await?.at("/data/revocation_time")? == 0)
+        Ok(http.get(&format!("pki/cert/{serial}")).await?.field("/data/revocation_time")? == 0)
     }
 
     async fn invalidate(&self, http: &mut Connection, serial: &String) -> Result<Value, Failure> {
-        http.post("pki/revoke", &json!({"serial_number": serial})).await?.done("revocation")?;
+        http.post("pki/revoke", &json!({"serial_number": serial})).await?.check_ok("revocation")?;
         Ok(Value::Null)
     }
 }

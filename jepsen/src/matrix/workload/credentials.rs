@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use super::driver::Generator;
+use crate::http::NodeClient;
 use crate::matrix::client::{Client, Connection, Failure};
-use crate::security::Caller;
 
 /// One kind of credential.
 pub(super) trait Issuer {
@@ -16,7 +16,7 @@ pub(super) trait Issuer {
     /// The name of [`Self::invalidate`] in the history.
     const INVALIDATE: &str = "revoke";
 
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()>;
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()>;
 
     async fn issue(&self, http: &mut Connection, key: usize) -> Result<Self::Credential, Failure>;
 
@@ -75,7 +75,7 @@ impl<I: Issuer> Credentials<I> {
 }
 
 impl<I: Issuer> Generator for Credentials<I> {
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()> {
         self.issuer.set_up(root).await
     }
 

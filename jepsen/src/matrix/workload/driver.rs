@@ -10,17 +10,17 @@ use std::time::Duration;
 use futures::future::{join_all, join4, try_join_all};
 use tokio::sync::watch;
 
+use crate::http::NodeClient;
 use crate::matrix::client::{Client, Connection};
 use crate::matrix::history::History;
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::security::Caller;
 use crate::seed::Seed;
 use crate::time;
 
 /// The operations of a workload.
 pub(super) trait Generator {
     /// Creates mounts, roles and the like.
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()>;
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()>;
 
     /// Performs one operation of a writer. Returns its key if it completed.
     async fn write(&self, client: &mut Client<'_>) -> Option<usize>;
@@ -41,7 +41,7 @@ pub(super) trait Generator {
 }
 
 pub(in crate::matrix) struct Driver<'a> {
-    pub(in crate::matrix) nodes: Vec<Caller>,
+    pub(in crate::matrix) nodes: Vec<NodeClient>,
     pub(in crate::matrix) history: &'a History,
     /// Operations per second, over all writers and readers.
     pub(in crate::matrix) rate: u64,
@@ -111,7 +111,7 @@ impl<'a> Driver<'a> {
         mut written: watch::Receiver<usize>,
     ) {
         let _ =
-            time::within(Duration::from_nanos(self.period_ns() / 2), "a write", written.changed())
+            time::timeout(Duration::from_nanos(self.period_ns() / 2), "a write", written.changed())
                 .await;
         let (keys, latest) = (generator.keys(), *written.borrow());
         if keys.contains(&latest) {
@@ -122,7 +122,7 @@ impl<'a> Driver<'a> {
 
     async fn tick(&self) {
         let period = self.period_ns();
-        time::pause(Duration::from_nanos(period - self.history.now() % period)).await;
+        time::sleep(Duration::from_nanos(period - self.history.now() % period)).await;
     }
 
     fn period_ns(&self) -> u64 {

@@ -5,12 +5,14 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 
 use anyhow::Context;
+use conclave_testkit::Response;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::driver::Generator;
+use crate::http::NodeClient;
 use crate::matrix::client::{Client, Connection, Failure, configure};
-use crate::security::{Caller, Reply};
+use crate::response::ResponseExt;
 
 #[derive(Default)]
 pub(super) struct Kv {
@@ -69,7 +71,7 @@ impl Kv {
 }
 
 impl Generator for Kv {
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()> {
         if self.group_size == 1 {
             return Ok(());
         }
@@ -120,15 +122,15 @@ async fn single(http: &mut Connection, key: usize, access: &Access) -> Result<Va
     let path = format!("{}/data/{}/{key}", MOUNTS[access.register], access.register);
     let (version, data) = if let Some(value) = access.write {
         let options = access.cas.map_or(json!({}), |cas| json!({"cas": cas}));
-        let reply = http.post(&path, &json!({"data": {"n": value}, "options": options})).await?;
-        if is_conflict(&reply) {
+        let response = http.post(&path, &json!({"data": {"n": value}, "options": options})).await?;
+        if is_conflict(&response) {
             return Ok(json!({"conflict": true}));
         }
-        (reply.at("/data/version")?, Value::Null)
+        (response.field("/data/version")?, Value::Null)
     } else {
         match http.get(&path).await? {
-            Reply { status: 404, .. } => (json!(0), Value::Null),
-            reply => (reply.at("/data/metadata/version")?, reply.at("/data/data")?),
+            Response { status: 404, .. } => (json!(0), Value::Null),
+            response => (response.field("/data/metadata/version")?, response.field("/data/data")?),
         }
     };
     Ok(json!({"results": [access.result(&version, &data)]}))
@@ -149,19 +151,20 @@ async fn transaction(
             (None, _) => json!({"op": "read", "path": path}),
         }
     });
-    let reply = http.post("sys/txn", &json!({"operations": Value::from_iter(operations)})).await?;
-    if is_conflict(&reply) {
+    let response =
+        http.post("sys/txn", &json!({"operations": Value::from_iter(operations)})).await?;
+    if is_conflict(&response) {
         return Ok(json!({"conflict": true}));
     }
-    let results = reply.at("/data/results")?;
+    let results = response.field("/data/results")?;
     let results = accesses.iter().zip(results.as_array().context("the results are not a list")?);
     let results =
         results.map(|(access, result)| access.result(&result["version"], &result["data"]));
     Ok(json!({"results": Value::from_iter(results)}))
 }
 
-fn is_conflict(reply: &Reply) -> bool {
-    reply.status == 400 && reply.body.contains("check-and-set parameter did not match")
+fn is_conflict(response: &Response) -> bool {
+    response.status == 400 && response.text().contains("check-and-set parameter did not match")
 }
 
 /// The mount of each register of a group. A secret's path is `MOUNT/REGISTER/KEY`.

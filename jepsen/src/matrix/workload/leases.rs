@@ -5,10 +5,11 @@ use conclave_testkit::Postgres;
 use serde_json::{Value, json};
 
 use super::credentials::{Issuer, TTL};
+use crate::http::NodeClient;
 use crate::matrix::client::{Client, Connection, Failure, configure};
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::security::Caller;
-use crate::time;
+use crate::response::ResponseExt;
+use crate::task;
 
 pub(super) struct Leases {
     sql: tokio_postgres::Client,
@@ -29,7 +30,7 @@ impl Leases {
         config.host("127.0.0.1").port(server.port);
         config.user(Postgres::SUPERUSER).password(Postgres::PASSWORD);
         let (sql, connection) = config.connect(tokio_postgres::NoTls).await?;
-        time::task(connection);
+        task::spawn(connection);
         Ok(Self { sql, server })
     }
 
@@ -42,7 +43,7 @@ impl Leases {
 impl Issuer for Leases {
     type Credential = Lease;
 
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()> {
         configure(root, "sys/mounts/database", json!({"type": "database"})).await?;
         let connection = json!({
             "plugin_name": "postgresql-database-plugin",
@@ -63,10 +64,13 @@ impl Issuer for Leases {
 
     async fn issue(&self, http: &mut Connection, key: usize) -> Result<Lease, Failure> {
         if key.is_multiple_of(EXPIRING_INTERVAL) {
-            http.get("database/creds/short").await?.done("a short lease")?;
+            http.get("database/creds/short").await?.check_ok("a short lease")?;
         }
-        let reply = http.get("database/creds/long").await?;
-        Ok(Lease { id: reply.text("/lease_id")?, username: reply.text("/data/username")? })
+        let response = http.get("database/creds/long").await?;
+        Ok(Lease {
+            id: response.string("/lease_id")?,
+            username: response.string("/data/username")?,
+        })
     }
 
     async fn is_valid(&self, _: &mut Connection, lease: &Lease, _: bool) -> Result<bool, Failure> {
@@ -76,7 +80,7 @@ impl Issuer for Leases {
 
     async fn invalidate(&self, http: &mut Connection, lease: &Lease) -> Result<Value, Failure> {
         let body = json!({"lease_id": lease.id, "sync": true});
-        http.post("sys/leases/revoke", &body).await?.done("revocation")?;
+        http.post("sys/leases/revoke", &body).await?.check_ok("revocation")?;
         Ok(Value::Null)
     }
 

@@ -7,9 +7,10 @@ use anyhow::Context;
 use serde_json::{Value, json};
 
 use super::driver::Generator;
+use crate::http::NodeClient;
 use crate::matrix::client::{Client, Connection, configure};
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::security::Caller;
+use crate::response::ResponseExt;
 
 #[derive(Default)]
 pub(super) struct Transit {
@@ -25,7 +26,7 @@ struct Message {
 }
 
 impl Generator for Transit {
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()> {
         configure(root, "sys/mounts/transit", json!({"type": "transit"})).await?;
         for key in self.keys() {
             configure(root, &format!("transit/keys/k{key}"), json!({})).await?;
@@ -37,8 +38,9 @@ impl Generator for Transit {
         let key = client.random.below(KEYS);
         if client.random.below(2) == 0 && !client.uncertain_keys.contains(&key) {
             let rotate = async |http: &mut Connection| {
-                let reply = http.post(&format!("transit/keys/k{key}/rotate"), &json!({})).await?;
-                Ok(json!({"version": reply.at("/data/latest_version")?}))
+                let response =
+                    http.post(&format!("transit/keys/k{key}/rotate"), &json!({})).await?;
+                Ok(json!({"version": response.field("/data/latest_version")?}))
             };
             return client.invoke("rotate", Some(key), Value::Null, rotate).await.map(|_| key);
         }
@@ -51,9 +53,11 @@ impl Generator for Transit {
         let plaintext = format!("{:016x}", client.random.next());
         let body = json!({"plaintext": plaintext});
         let encrypt = async |http: &mut Connection| {
-            let reply = http.post(&format!("transit/encrypt/k{key}"), &body).await?;
-            let version = reply.at("/data/key_version")?.as_u64().context("no key version")?;
-            let message = Message { key, plaintext, ciphertext: reply.text("/data/ciphertext")? };
+            let response = http.post(&format!("transit/encrypt/k{key}"), &body).await?;
+            let version =
+                response.field("/data/key_version")?.as_u64().context("no key version")?;
+            let message =
+                Message { key, plaintext, ciphertext: response.string("/data/ciphertext")? };
             self.messages.borrow_mut().entry((key, version)).or_insert(message);
             Ok(json!({"version": version}))
         };
@@ -77,8 +81,8 @@ async fn decrypt(client: &mut Client<'_>, message: &Message) -> Option<()> {
     let Message { key, plaintext, ciphertext } = message;
     let decrypt = async |http: &mut Connection| {
         let body = json!({"ciphertext": ciphertext});
-        let reply = http.post(&format!("transit/decrypt/k{key}"), &body).await?;
-        Ok(json!({"plaintext": reply.text("/data/plaintext")?}))
+        let response = http.post(&format!("transit/decrypt/k{key}"), &body).await?;
+        Ok(json!({"plaintext": response.string("/data/plaintext")?}))
     };
     client.invoke("decrypt", Some(*key), json!({"plaintext": plaintext}), decrypt).await.map(drop)
 }

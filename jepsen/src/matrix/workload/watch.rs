@@ -14,10 +14,10 @@ use serde_json::{Value, json};
 
 use super::driver::{Driver, Generator};
 use super::kv::Kv;
+use crate::http::NodeClient;
 use crate::matrix::client::{Client, Connection, Failure, configure};
 use crate::matrix::testbed::{RECOVERY_MAX, poll};
-use crate::security::Caller;
-use crate::time;
+use crate::{task, time};
 
 pub(super) struct Watch<'a> {
     registers: Kv,
@@ -26,7 +26,7 @@ pub(super) struct Watch<'a> {
 
 struct Watcher<'a> {
     client: Client<'a>,
-    nodes: &'a [Caller],
+    nodes: &'a [NodeClient],
     stream: Option<Stream>,
     /// The query parameters that resume after the last batch.
     cursor: String,
@@ -44,7 +44,7 @@ impl<'a> Watch<'a> {
 }
 
 impl Generator for Watch<'_> {
-    async fn set_up(&self, root: &Caller) -> anyhow::Result<()> {
+    async fn set_up(&self, root: &NodeClient) -> anyhow::Result<()> {
         // Waits for the feature level after an upgrade.
         poll(RECOVERY_MAX, "the watch feature", async || Stream::open(root, "").await.ok()).await?;
         for mut watcher in self.watchers.take() {
@@ -84,7 +84,7 @@ impl Generator for Watch<'_> {
         };
         for mut watcher in self.watchers.take() {
             let drained = async { while !watcher.next_batch().await.is_some_and(has_marker) {} };
-            time::within(RECOVERY_MAX, "a watcher to catch up", Box::pin(drained)).await?;
+            time::timeout(RECOVERY_MAX, "a watcher to catch up", Box::pin(drained)).await?;
         }
         Ok(())
     }
@@ -101,7 +101,7 @@ impl Watcher<'_> {
             stream.next_batch().await
         });
         let receive = async |_: &mut Connection| {
-            let batch = time::within(SILENCE_MAX, "a batch", receive).await.flatten();
+            let batch = time::timeout(SILENCE_MAX, "a batch", receive).await.flatten();
             batch.map_err(|error| {
                 let invalid = error.is::<serde_json::Error>();
                 match error.downcast_ref::<StatusCode>().map(StatusCode::as_u16) {
@@ -131,10 +131,10 @@ struct Stream {
 }
 
 impl Stream {
-    async fn open(root: &Caller, cursor: &str) -> anyhow::Result<Self> {
-        let socket = TokioIo::new(root.door.session().await?.into_stream());
+    async fn open(root: &NodeClient, cursor: &str) -> anyhow::Result<Self> {
+        let socket = TokioIo::new(root.session().await?.into_stream());
         let (mut sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
-        time::task(connection);
+        task::spawn(connection);
         let request =
             hyper::Request::get(format!("/v1/sys/events/subscribe/*?prefix=secret/0/{cursor}"))
                 .header("Host", "node")

@@ -8,68 +8,76 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use conclave_proto::v1::SnapshotChunk;
 use conclave_sdk::Client;
+use conclave_testkit::{Response, Signal};
 use prost::Message;
-use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::Effort;
+use super::membership::Newcomer;
 use super::model::Model;
 use super::writers::{History, Writers};
 use crate::cluster::Cluster;
-use crate::http::{Answer, Raw};
 use crate::members::wait_equal;
-use crate::report::{Report, Row};
+use crate::report::{FaultCounts, Report};
+use crate::response::ResponseExt;
 use crate::seed::Seed;
 use crate::time;
-use single_use::Rights;
+use single_use::Credentials;
 use tamper::Archive;
 
 /// Saves and restores through followers, both over HTTP and with `conclave operator snapshot`.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let kills = effort.count_or(1, KILLS_CI, KILLS_ALL);
     let mut seed = Seed::new(effort.seed, 0xba);
-    let mut saved = Saved::start().await?;
-    let loaded = saved.save_under_load().await?;
-    let rights = Rights::make(&saved.cluster).await?;
-    saved.save_by_command().await?;
-    rights.spend().await?;
-    let refused = tamper::refuse_all(&saved, &mut seed).await?;
-    saved.restore_by_command().await?;
-    rights.are_gone().await?;
-    let (old, new) = saved.restore_under_kills(kills, &mut seed).await?;
-    wait_equal(&saved.client, 3).await?;
-    saved.cluster.stop().await?;
-    let figures = format!(
+    let mut scenario = Scenario::start().await?;
+    let loaded = scenario.save_under_load().await?;
+    let credentials = Credentials::issue(&scenario.cluster).await?;
+    scenario.save_by_command().await?;
+    credentials.consume().await?;
+    let refused = tamper::check_all_rejected(&scenario, &mut seed).await?;
+    scenario.restore_by_command().await?;
+    credentials.check_rejected().await?;
+    let (old, new) = scenario.restore_under_kills(kills, &mut seed).await?;
+    wait_equal(&scenario.client, 3).await?;
+    scenario.cluster.stop().await?;
+    let summary = format!(
         "saved on a follower during {loaded} writes, {refused} tampered backups refused with \
          nothing changed, restored through a follower, equal on all nodes, used single-use \
          credentials stay used; {kills} leader kills during restores left {old} × the old and \
          {new} × the new state, 0 mixed"
     );
-    Ok(Report::from(figures)
-        .with_row("backup restored", Row::healed(1))
-        .with_row("tampered backup", Row::refused(refused))
-        .with_row("kill -9 of the leader during a restore", Row::healed(kills)))
+    Ok(Report::from(summary)
+        .with_fault("backup restored", FaultCounts::healed(1))
+        .with_fault("tampered backup", FaultCounts::refused(refused))
+        .with_fault("kill -9 of the leader during a restore", FaultCounts::healed(kills)))
 }
 
 /// A cluster and a backup of it.
-pub(super) struct Saved {
+pub(super) struct Scenario {
     cluster: Cluster,
     client: Client,
     /// The expected content of the cluster.
-    now: Model,
+    current: Model,
     /// The expected content of the backup.
-    then: Model,
+    backed_up: Model,
     backup: Vec<u8>,
     epoch: u64,
 }
 
-impl Saved {
+impl Scenario {
     async fn start() -> anyhow::Result<Self> {
         let cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
         let client = cluster.client().await?;
-        let mut now = Model::new(VALUE_BYTES);
-        now.write(&client, 0..KEYS).await?;
-        Ok(Self { cluster, client, then: now.clone(), now, backup: Vec::new(), epoch: 1 })
+        let mut current = Model::new(VALUE_BYTES);
+        current.write(&client, 0..KEYS).await?;
+        Ok(Self {
+            cluster,
+            client,
+            backed_up: current.clone(),
+            current,
+            backup: Vec::new(),
+            epoch: 1,
+        })
     }
 
     /// Saves and restores a backup while clients write. Each writer writes its keys in order, so
@@ -77,17 +85,20 @@ impl Saved {
     async fn save_under_load(&mut self) -> anyhow::Result<usize> {
         let follower = (self.cluster.leader(&self.client).await? + 1) % 3;
         let writers = Writers::on(&self.cluster, WRITERS, Duration::ZERO).await?;
-        time::pause(Duration::from_millis(500)).await;
+        time::sleep(Duration::from_millis(500)).await;
         self.backup = save(&self.cluster, follower).await?;
-        time::pause(Duration::from_millis(500)).await;
+        time::sleep(Duration::from_millis(500)).await;
         let history = writers.stop().await?;
-        self.send(follower, &self.backup).await?.expect_done()?;
+        self.restore(follower, &self.backup).await?.check(&[204], "a restore")?;
         self.epoch += 1;
-        wait_service(&self.cluster, &self.client).await?;
-        let held = self.unbroken(&history).await?;
-        ensure!(held > 0, "no write before the backup: invalid run");
-        ensure!(held < history.acknowledged.len(), "no write after the backup: invalid run");
-        self.now.check(&self.cluster, &[0, 1, 2]).await?;
+        wait_serving(&self.cluster, &self.client).await?;
+        let restored_keys = self.count_restored(&history).await?;
+        ensure!(restored_keys > 0, "no write before the backup: invalid run");
+        ensure!(
+            restored_keys < history.acknowledged.len(),
+            "no write after the backup: invalid run"
+        );
+        self.current.check(&self.cluster, &[0, 1, 2]).await?;
         Ok(history.acknowledged.len())
     }
 
@@ -99,42 +110,45 @@ impl Saved {
         let key = saved["backup_key"].as_str().context("no key")?;
         let verified = self.snapshot(follower, &["verify", "--key", key, &file]).await?;
         let inspected = self.snapshot(follower, &["inspect", &file]).await?;
-        for (said, is_verified) in [(&saved, true), (&verified, true), (&inspected, false)] {
-            let is_right = said["epoch"] == self.epoch && said["verified"] == is_verified;
-            ensure!(is_right, "a backup of epoch {}: {said}", self.epoch);
+        for (output, is_verified) in [(&saved, true), (&verified, true), (&inspected, false)] {
+            let is_correct = output["epoch"] == self.epoch && output["verified"] == is_verified;
+            ensure!(is_correct, "a backup of epoch {}: {output}", self.epoch);
         }
-        self.then = self.now.clone();
+        self.backed_up = self.current.clone();
         self.backup = std::fs::read(file)?;
-        self.now.write(&self.client, KEYS / 2..KEYS * 2).await
+        self.current.write(&self.client, KEYS / 2..KEYS * 2).await
     }
 
     /// The backup file of the CLI commands.
     fn file(&self) -> String {
-        self.cluster.directory.path().join("backup.tar.gz").display().to_string()
+        self.cluster.directory().join("backup.tar.gz").display().to_string()
     }
 
-    async fn snapshot(&self, place: usize, words: &[&str]) -> anyhow::Result<Value> {
-        self.cluster.conclave(place, &[&["operator", "snapshot"][..], words].concat()).await
+    async fn snapshot(&self, node: usize, arguments: &[&str]) -> anyhow::Result<Value> {
+        self.cluster.cli(node, &[&["operator", "snapshot"][..], arguments].concat()).await
     }
 
     /// Counts the writers' keys that were restored, and checks that they form a prefix.
-    async fn unbroken(&self, history: &History) -> anyhow::Result<usize> {
+    async fn count_restored(&self, history: &History) -> anyhow::Result<usize> {
         let kv = self.client.kv("secret");
-        let mut held = 0;
+        let mut restored_keys = 0;
         for writer in 0..WRITERS {
-            let mut ended = false;
+            let mut has_gap = false;
             for value in 0.. {
                 let path = format!("writer-{writer}/key-{value}");
                 if !history.acknowledged.contains_key(&path) {
                     break;
                 }
-                let there = kv.get(&path, None).await?.is_some();
-                ensure!(!(there && ended), "{path} is in the backup and an earlier write is not");
-                ended |= !there;
-                held += usize::from(there);
+                let exists = kv.get(&path, None).await?.is_some();
+                ensure!(
+                    !(exists && has_gap),
+                    "{path} is in the backup and an earlier write is not"
+                );
+                has_gap |= !exists;
+                restored_keys += usize::from(exists);
             }
         }
-        Ok(held)
+        Ok(restored_keys)
     }
 
     /// Restores through a follower. Every node must have the backup's state and a higher epoch, and
@@ -145,31 +159,31 @@ impl Saved {
         self.epoch += 1;
         let restored = self.snapshot(follower, &["restore", &self.file()]).await?;
         ensure!(restored["epoch"] == self.epoch, "restored into epoch {}: {restored}", self.epoch);
-        self.is_restored().await?;
-        token_is_dead(&self.cluster, &self.client, &token).await?;
-        self.then.write(&self.client, 0..KEYS / 4).await?;
-        self.then.check(&self.cluster, &[0, 1, 2]).await?;
-        self.now = self.then.clone();
+        self.check_restored().await?;
+        check_join_token_rejected(&self.cluster, &self.client, &token).await?;
+        self.backed_up.write(&self.client, 0..KEYS / 4).await?;
+        self.backed_up.check(&self.cluster, &[0, 1, 2]).await?;
+        self.current = self.backed_up.clone();
         wait_equal(&self.client, 3).await
     }
 
-    async fn is_restored(&mut self) -> anyhow::Result<()> {
-        wait_service(&self.cluster, &self.client).await?;
-        let then = self.then.clone().numbered_after(&self.now);
-        for node in &self.cluster.ready.nodes {
+    async fn check_restored(&mut self) -> anyhow::Result<()> {
+        wait_serving(&self.cluster, &self.client).await?;
+        let backed_up = self.backed_up.clone().numbered_after(&self.current);
+        for node in 0..self.cluster.size() {
             let direct = self.cluster.client_of(node).await?;
-            let strays = then.strays(&self.now, &direct).await?;
-            ensure!(strays == 0, "{strays} keys survived a restore on {}", node.api_addr);
+            let extra_keys = backed_up.extra_keys(&self.current, &direct).await?;
+            ensure!(extra_keys == 0, "{extra_keys} newer keys survived a restore on node {node}");
         }
-        then.check(&self.cluster, &[0, 1, 2]).await?;
-        (self.now, self.then) = (then.clone(), then);
-        self.epochs_are(self.epoch).await
+        backed_up.check(&self.cluster, &[0, 1, 2]).await?;
+        (self.current, self.backed_up) = (backed_up.clone(), backed_up);
+        self.check_epoch(self.epoch).await
     }
 
-    async fn epochs_are(&self, wanted: u64) -> anyhow::Result<()> {
-        for place in 0..3 {
-            let found = epoch(&self.cluster, place).await?;
-            ensure!(found == wanted, "node {place} is in epoch {found} instead of {wanted}");
+    async fn check_epoch(&self, wanted: u64) -> anyhow::Result<()> {
+        for node in 0..3 {
+            let found = epoch(&self.cluster, node).await?;
+            ensure!(found == wanted, "node {node} is in epoch {found} instead of {wanted}");
         }
         Ok(())
     }
@@ -183,29 +197,29 @@ impl Saved {
         let (mut old, mut new) = (0, 0);
         self.backup = save(&self.cluster, 0).await?;
         for _ in 0..kills {
-            self.now.write(&self.client, KEYS / 2..KEYS * 2).await?;
+            self.current.write(&self.client, KEYS / 2..KEYS * 2).await?;
             let leader = self.cluster.leader(&self.client).await?;
             let through = (leader + 1) % 3;
             let delay = Duration::from_millis(seed.next() % KILL_AFTER_MS_MAX);
-            let sent = self.send(through, &self.backup);
+            let sent = self.restore(through, &self.backup);
             let killed = async {
-                time::pause(delay).await;
+                time::sleep(delay).await;
                 self.cluster.signal(leader, Signal::KILL)
             };
-            let (answer, killed) = futures::future::join(sent, killed).await;
+            let (response, killed) = futures::future::join(sent, killed).await;
             killed?;
-            let answer = answer.map_or(0, |answer| answer.0.status);
-            self.cluster.end(leader).await?;
+            let status = response.map_or(0, |response| response.status);
+            self.cluster.wait_for_exit(leader).await?;
             self.cluster.restart(leader)?;
-            wait_service(&self.cluster, &self.client).await?;
-            match self.which().await? {
-                Which::Old => {
-                    ensure!(answer != 204, "a restore was acknowledged and undone");
+            wait_serving(&self.cluster, &self.client).await?;
+            match self.state().await? {
+                State::Old => {
+                    ensure!(status != 204, "a restore was acknowledged and undone");
                     old += 1;
                 }
-                Which::New => {
-                    let then = self.then.clone().numbered_after(&self.now);
-                    (self.now, self.then) = (then.clone(), then);
+                State::New => {
+                    let backed_up = self.backed_up.clone().numbered_after(&self.current);
+                    (self.current, self.backed_up) = (backed_up.clone(), backed_up);
                     new += 1;
                 }
             }
@@ -214,75 +228,62 @@ impl Saved {
     }
 
     /// Checks that all nodes hold the same one of the two states, with nothing of the other.
-    async fn which(&self) -> anyhow::Result<Which> {
+    async fn state(&self) -> anyhow::Result<State> {
         let mut found = Vec::new();
-        for node in &self.cluster.ready.nodes {
+        for node in 0..self.cluster.size() {
             let direct = self.cluster.client_of(node).await?;
-            let old = self.now.compare(&direct).await?;
-            let new = self.then.compare(&direct).await?;
-            let strays = self.then.strays(&self.now, &direct).await?;
-            let (is_old, is_new) = (old == (0, 0), new == (0, 0) && strays == 0);
+            let old = self.current.compare(&direct).await?;
+            let new = self.backed_up.compare(&direct).await?;
+            let extra_keys = self.backed_up.extra_keys(&self.current, &direct).await?;
+            let (is_old, is_new) = (old == (0, 0), new == (0, 0) && extra_keys == 0);
             ensure!(
                 is_old != is_new,
-                "{} holds a mix of two states: {old:?} lost and wrong of the old, {new:?} of the new \
-                 and {strays} strays",
-                node.api_addr
+                "node {node} holds a mix of two states: {old:?} lost and wrong of the old, {new:?} of \
+                 the new, and {extra_keys} extra keys"
             );
-            found.push(if is_old { Which::Old } else { Which::New });
+            found.push(if is_old { State::Old } else { State::New });
         }
-        ensure!(found.iter().all(|which| *which == found[0]), "the nodes hold {found:?}");
+        ensure!(found.iter().all(|state| *state == found[0]), "the nodes hold {found:?}");
         Ok(found[0])
     }
 
-    async fn send(&self, place: usize, backup: &[u8]) -> anyhow::Result<Restored> {
-        let raw = raw(&self.cluster, place)?;
-        let (status, body) = raw.send_for_bytes("POST", SNAPSHOT, backup).await?;
-        Ok(Restored(Answer { status, body: String::from_utf8_lossy(&body).into_owned() }))
+    async fn restore(&self, node: usize, backup: &[u8]) -> anyhow::Result<Response> {
+        let http = self.cluster.http(node)?.with_timeout(TRANSFER_MAX);
+        http.call("POST", SNAPSHOT, &[], backup).await
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Which {
+enum State {
     Old,
     New,
 }
 
-pub(super) struct Restored(pub(super) Answer);
-
-impl Restored {
-    fn expect_done(self) -> anyhow::Result<()> {
-        ensure!(self.0.status == 204, "a restore: {} {}", self.0.status, self.0.body);
-        Ok(())
-    }
-}
-
-fn raw(cluster: &Cluster, place: usize) -> anyhow::Result<Raw> {
-    let node = &cluster.ready.nodes[place];
-    Raw::new(&cluster.ready.ca_file, &node.api_addr, &cluster.ready.root_token)
-}
-
 /// Downloads a backup from a node.
-pub(super) async fn save(cluster: &Cluster, place: usize) -> anyhow::Result<Vec<u8>> {
-    let (status, bytes) = raw(cluster, place)?.send_for_bytes("GET", SNAPSHOT, b"").await?;
-    let text = || String::from_utf8_lossy(&bytes[..bytes.len().min(300)]).into_owned();
-    ensure!(status == 200, "a backup: {status} {}", text());
-    ensure!(bytes.starts_with(&[0x1f, 0x8b]), "a backup is not a gzip file: {}", text());
+pub(super) async fn save(cluster: &Cluster, node: usize) -> anyhow::Result<Vec<u8>> {
+    let response = cluster.http(node)?.with_timeout(TRANSFER_MAX).download(SNAPSHOT).await?;
+    let bytes = response.check(&[200], "a backup")?.body;
+    ensure!(
+        bytes.starts_with(&[0x1f, 0x8b]),
+        "a backup is not a gzip file: {:.300}",
+        String::from_utf8_lossy(&bytes)
+    );
     Ok(bytes)
 }
 
 /// Makes a backup with a modified state and matching checksums.
 pub(super) async fn forge(cluster: &Cluster) -> anyhow::Result<Vec<u8>> {
-    let folder = tempfile::tempdir()?;
+    let directory = tempfile::tempdir()?;
     let backup = save(cluster, 0).await?;
-    let archive = Archive::open(&folder.path().join("forged"), &backup).await?;
+    let archive = Archive::open(&directory.path().join("forged"), &backup).await?;
     archive.forged(&mut Seed::new(1, 1)).await
 }
 
 /// The number and the bytes of the records in a node's backup, without the watch history.
-pub(super) async fn records(cluster: &Cluster, place: usize) -> anyhow::Result<(u64, Vec<u8>)> {
-    let folder = tempfile::tempdir()?;
-    let unpacked = folder.path().join("unpacked");
-    Archive::open(&unpacked, &save(cluster, place).await?).await?;
+pub(super) async fn records(cluster: &Cluster, node: usize) -> anyhow::Result<(u64, Vec<u8>)> {
+    let directory = tempfile::tempdir()?;
+    let unpacked = directory.path().join("unpacked");
+    Archive::open(&unpacked, &save(cluster, node).await?).await?;
     let file = std::fs::read(unpacked.join("state.bin"))?;
     // The format is described in the store's `snapshot::frame`.
     let mut frames = file.get(16..).context("truncated snapshot")?;
@@ -305,48 +306,32 @@ pub(super) async fn records(cluster: &Cluster, place: usize) -> anyhow::Result<(
 }
 
 /// The epoch that one node reports.
-pub(crate) async fn epoch(cluster: &Cluster, place: usize) -> anyhow::Result<u64> {
-    let answer =
-        raw(cluster, place)?.send("GET", "/v1/sys/storage/raft/configuration", b"").await?;
-    let body: Value = serde_json::from_str(&answer.body)?;
-    let epoch = body["data"]["config"]["epoch"].as_u64();
-    epoch.with_context(|| format!("no epoch in {}", answer.body))
+pub(crate) async fn epoch(cluster: &Cluster, node: usize) -> anyhow::Result<u64> {
+    let response = cluster.http(node)?.get("sys/storage/raft/configuration").await?;
+    response.field("/data/config/epoch")?.as_u64().context("the epoch is not a number")
 }
 
 /// Waits for a leader, and until every node has caught up.
-async fn wait_service(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
+async fn wait_serving(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
     cluster.leader(client).await?;
-    let index = cluster.committed(client).await;
-    for place in 0..3 {
-        cluster.wait_caught_up(client, place, index).await?;
-    }
-    Ok(())
+    cluster.catch_up_all(client).await
 }
 
 /// Checks that a join token from before the restore is rejected.
-async fn token_is_dead(cluster: &Cluster, client: &Client, token: &str) -> anyhow::Result<()> {
-    let (api, config) = super::membership::write_newcomer(cluster)?;
-    let mut newcomer = tokio::process::Command::new(crate::cluster::conclaved()?)
-        .args(["server", "--config"])
-        .arg(&config)
-        .stdin(std::process::Stdio::null())
-        .stderr(std::process::Stdio::null())
-        .kill_on_drop(true)
-        .spawn()?;
-    time::until(Duration::from_secs(30), "the new node's start", async || {
-        client.operator().status(Some(&api)).await.is_ok()
-    })
-    .await?;
-    let raw = Raw::new(&cluster.ready.ca_file, &api, &cluster.ready.root_token)?;
-    let body = json!({"join_token": token}).to_string();
-    let refused = raw.send("POST", "/v1/sys/storage/raft/join", body.as_bytes()).await?;
-    let denied = refused.status == 403 && refused.body.contains("join token");
-    ensure!(denied, "a token of an older epoch: {} {}", refused.status, refused.body);
-    newcomer.kill().await?;
+async fn check_join_token_rejected(
+    cluster: &Cluster,
+    client: &Client,
+    token: &str,
+) -> anyhow::Result<()> {
+    let mut newcomer = Newcomer::start(cluster, client).await?;
+    let refused = newcomer.join(token).await?.check(&[403], "a token of an older epoch")?;
+    ensure!(refused.text().contains("join token"), "a token of an older epoch: {refused}");
+    newcomer.process.kill()?;
     Ok(())
 }
 
-const SNAPSHOT: &str = "/v1/sys/storage/raft/snapshot";
+const SNAPSHOT: &str = "sys/storage/raft/snapshot";
+const TRANSFER_MAX: Duration = Duration::from_secs(120);
 const KILLS_CI: u64 = 3;
 const KILLS_ALL: u64 = 30;
 const KEYS: u64 = 128;

@@ -3,40 +3,40 @@
 use anyhow::ensure;
 
 use crate::cluster::Cluster;
-use crate::security::Door;
-use crate::workloads::single_use::{self, Kind, Thing};
+use crate::http::NodeClient;
+use crate::workloads::single_use::{self, Credential, Kind};
 
 /// One credential of each kind.
-pub(super) struct Rights {
-    doors: Vec<Door>,
-    things: Vec<(Kind, Thing)>,
+pub(super) struct Credentials {
+    nodes: Vec<NodeClient>,
+    credentials: Vec<(Kind, Credential)>,
 }
 
-impl Rights {
+impl Credentials {
     /// Issues the credentials, so that the next backup contains them.
-    pub(super) async fn make(cluster: &Cluster) -> anyhow::Result<Self> {
-        let (doors, root_token) = (Door::all(cluster)?, &cluster.ready.root_token);
-        single_use::prepare(&doors[0], root_token).await?;
-        let mut things = Vec::new();
+    pub(super) async fn issue(cluster: &Cluster) -> anyhow::Result<Self> {
+        let nodes = cluster.http_all()?;
+        single_use::prepare(&nodes[0]).await?;
+        let mut credentials = Vec::new();
         for kind in Kind::ALL {
-            things.push((kind, kind.make(&doors[0], root_token).await?));
+            credentials.push((kind, kind.issue(&nodes[0]).await?));
         }
-        Ok(Self { doors, things })
+        Ok(Self { nodes, credentials })
     }
 
-    pub(super) async fn spend(&self) -> anyhow::Result<()> {
-        for (kind, thing) in &self.things {
-            let used = thing.tries(&self.doors, 1).await;
-            ensure!(used.granted == 1, "{kind:?} was refused before its first use");
+    pub(super) async fn consume(&self) -> anyhow::Result<()> {
+        for (kind, credential) in &self.credentials {
+            let tally = credential.attempt(&self.nodes, 1).await;
+            ensure!(tally.granted == 1, "{kind:?} was refused before its first use");
         }
         Ok(())
     }
 
     /// Checks that no node accepts any of them.
-    pub(super) async fn are_gone(&self) -> anyhow::Result<()> {
-        for (kind, thing) in &self.things {
-            let tried = thing.tries(&self.doors, self.doors.len()).await;
-            let (all, refused, granted) = (self.doors.len(), tried.refused, tried.granted);
+    pub(super) async fn check_rejected(&self) -> anyhow::Result<()> {
+        for (kind, credential) in &self.credentials {
+            let tally = credential.attempt(&self.nodes, self.nodes.len()).await;
+            let (all, refused, granted) = (self.nodes.len(), tally.refused, tally.granted);
             ensure!(
                 refused == all,
                 "{kind:?} was used before a restore; afterwards {granted} of {all} nodes accepted \

@@ -6,57 +6,61 @@ use std::process::Stdio;
 use anyhow::{Context, ensure};
 use tokio::process::Command;
 
-use super::{Saved, save};
+use super::{Scenario, save};
 use crate::cluster::Cluster;
+use crate::response::ResponseExt;
 use crate::seed::Seed;
 
 /// Sends each tampered backup to a random node, and checks that it is rejected and changes nothing.
 /// Returns the number of backups.
-pub(super) async fn refuse_all(saved: &Saved, seed: &mut Seed) -> anyhow::Result<u64> {
+pub(super) async fn check_all_rejected(
+    scenario: &Scenario,
+    seed: &mut Seed,
+) -> anyhow::Result<u64> {
     let mut refused = 0;
-    for (what, bytes) in tampered(saved, seed).await? {
-        let place = seed.below(3);
-        let answer = saved.send(place, &bytes).await.with_context(|| what.clone())?.0;
-        let status = answer.status;
-        ensure!((400..500).contains(&status), "{what}: {status} {}", answer.body);
-        ensure!(answer.body.contains("errors"), "{what}: {}", answer.body);
+    for (what, bytes) in tampered(scenario, seed).await? {
+        let node = seed.below(3);
+        let response =
+            scenario.restore(node, &bytes).await.with_context(|| what.clone())?.check_4xx(&what)?;
+        ensure!(response.text().contains("errors"), "{what}: {response}");
         refused += 1;
     }
-    saved.now.check(&saved.cluster, &[0, 1, 2]).await?;
-    saved.epochs_are(saved.epoch).await?;
+    scenario.current.check(&scenario.cluster, &[0, 1, 2]).await?;
+    scenario.check_epoch(scenario.epoch).await?;
     Ok(refused)
 }
 
-async fn tampered(saved: &Saved, seed: &mut Seed) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
-    let backup = &saved.backup;
-    let mut made = Vec::new();
+async fn tampered(scenario: &Scenario, seed: &mut Seed) -> anyhow::Result<Vec<(String, Vec<u8>)>> {
+    let backup = &scenario.backup;
+    let mut backups = Vec::new();
     for _ in 0..FLIPS {
         // The gzip header holds a timestamp and other fields that nothing verifies.
-        let at = GZIP_HEAD_BYTES + seed.below(backup.len() - GZIP_HEAD_BYTES);
+        let offset = GZIP_HEADER_BYTES + seed.below(backup.len() - GZIP_HEADER_BYTES);
         let bit = seed.below(8);
         let mut bytes = backup.clone();
-        bytes[at] ^= 1 << bit;
-        made.push((format!("bit {bit} of byte {at} flipped"), bytes));
+        bytes[offset] ^= 1 << bit;
+        backups.push((format!("bit {bit} of byte {offset} flipped"), bytes));
     }
-    for _ in 0..CUTS {
-        let at = seed.below(backup.len());
-        made.push((format!("cut at {at} of {}", backup.len()), backup[..at].to_vec()));
+    for _ in 0..TRUNCATIONS {
+        let offset = seed.below(backup.len());
+        backups.push((format!("cut at {offset} of {}", backup.len()), backup[..offset].to_vec()));
     }
-    let folder = saved.cluster.directory.path().join("tampered");
-    let later = save(&saved.cluster, 1).await?;
-    let (one, other) = (Archive::open(&folder.join("one"), backup).await?, folder.join("other"));
+    let directory = scenario.cluster.directory().join("tampered");
+    let later = save(&scenario.cluster, 1).await?;
+    let (one, other) =
+        (Archive::open(&directory.join("one"), backup).await?, directory.join("other"));
     let other = Archive::open(&other, &later).await?;
     for file in ["meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed"] {
-        made.push((format!("{file} of another backup"), one.with(file, &other).await?));
-        made.push((format!("without {file}"), one.without(file).await?));
+        backups.push((format!("{file} of another backup"), one.with(file, &other).await?));
+        backups.push((format!("without {file}"), one.without(file).await?));
     }
-    made.push(("flips inside the archive, sums recomputed".into(), one.forged(seed).await?));
+    backups.push(("flips inside the archive, sums recomputed".into(), one.forged(seed).await?));
     let half = backup.len() / 2;
     let spliced = [&backup[..half], &later[half.min(later.len())..]].concat();
-    made.push(("the halves of two backups".into(), spliced));
-    made.push(("another cluster's backup".into(), foreign().await?));
-    made.push(("no archive at all".into(), b"{\"data\":{}}".to_vec()));
-    Ok(made)
+    backups.push(("the halves of two backups".into(), spliced));
+    backups.push(("another cluster's backup".into(), foreign().await?));
+    backups.push(("no archive at all".into(), b"{\"data\":{}}".to_vec()));
+    Ok(backups)
 }
 
 async fn foreign() -> anyhow::Result<Vec<u8>> {
@@ -68,62 +72,61 @@ async fn foreign() -> anyhow::Result<Vec<u8>> {
 
 /// An unpacked backup. Unpacking needs no key.
 pub(super) struct Archive {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 impl Archive {
-    pub(super) async fn open(folder: &Path, backup: &[u8]) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(folder)?;
-        let packed = folder.with_extension("tgz");
+    pub(super) async fn open(directory: &Path, backup: &[u8]) -> anyhow::Result<Self> {
+        std::fs::create_dir_all(directory)?;
+        let packed = directory.with_extension("tgz");
         std::fs::write(&packed, backup)?;
-        run("tar", &["xzf", text(&packed)?, "-C", text(folder)?]).await?;
-        Ok(Self { folder: folder.to_owned() })
+        run("tar", &["xzf", utf8(&packed)?, "-C", utf8(directory)?]).await?;
+        Ok(Self { directory: directory.to_owned() })
     }
 
-    async fn pack(&self, folder: &Path) -> anyhow::Result<Vec<u8>> {
-        let packed = folder.with_extension("tgz");
-        let mut arguments = vec!["czf", text(&packed)?, "-C", text(folder)?];
-        let there = FILES.into_iter().filter(|file| folder.join(file).exists());
-        arguments.extend(there);
+    async fn pack(&self, directory: &Path) -> anyhow::Result<Vec<u8>> {
+        let packed = directory.with_extension("tgz");
+        let mut arguments = vec!["czf", utf8(&packed)?, "-C", utf8(directory)?];
+        arguments.extend(FILES.into_iter().filter(|file| directory.join(file).exists()));
         run("tar", &arguments).await?;
         Ok(std::fs::read(packed)?)
     }
 
     fn copy(&self) -> anyhow::Result<PathBuf> {
-        let folder = self.folder.with_extension("changed");
-        if folder.exists() {
-            std::fs::remove_dir_all(&folder)?;
+        let directory = self.directory.with_extension("changed");
+        if directory.exists() {
+            std::fs::remove_dir_all(&directory)?;
         }
-        crate::files::copy_folder(&self.folder, &folder)?;
-        Ok(folder)
+        crate::files::copy_directory(&self.directory, &directory)?;
+        Ok(directory)
     }
 
     async fn with(&self, file: &str, other: &Self) -> anyhow::Result<Vec<u8>> {
-        let folder = self.copy()?;
-        std::fs::copy(other.folder.join(file), folder.join(file))?;
-        self.pack(&folder).await
+        let directory = self.copy()?;
+        std::fs::copy(other.directory.join(file), directory.join(file))?;
+        self.pack(&directory).await
     }
 
     async fn without(&self, file: &str) -> anyhow::Result<Vec<u8>> {
-        let folder = self.copy()?;
-        std::fs::remove_file(folder.join(file))?;
-        self.pack(&folder).await
+        let directory = self.copy()?;
+        std::fs::remove_file(directory.join(file))?;
+        self.pack(&directory).await
     }
 
     /// Flips a bit of the state and recomputes the checksums. Only their signature needs a key.
     pub(super) async fn forged(&self, seed: &mut Seed) -> anyhow::Result<Vec<u8>> {
-        let folder = self.copy()?;
-        let state = folder.join("state.bin");
-        let at = seed.next() % std::fs::metadata(&state)?.len();
-        crate::files::flip_bit(&state, at, 3)?;
+        let directory = self.copy()?;
+        let state = directory.join("state.bin");
+        let offset = seed.next() % std::fs::metadata(&state)?.len();
+        crate::files::flip_bit(&state, offset, 3)?;
         let sums =
-            format!("cd '{}' && sha256sum meta.json state.bin > SHA256SUMS", folder.display());
+            format!("cd '{}' && sha256sum meta.json state.bin > SHA256SUMS", directory.display());
         run("sh", &["-c", &sums]).await?;
-        self.pack(&folder).await
+        self.pack(&directory).await
     }
 }
 
-fn text(path: &Path) -> anyhow::Result<&str> {
+fn utf8(path: &Path) -> anyhow::Result<&str> {
     path.to_str().context("a path is not UTF-8")
 }
 
@@ -135,6 +138,6 @@ async fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
 }
 
 const FILES: [&str; 4] = ["meta.json", "state.bin", "SHA256SUMS", "SHA256SUMS.sealed"];
-const GZIP_HEAD_BYTES: usize = 10;
+const GZIP_HEADER_BYTES: usize = 10;
 const FLIPS: u64 = 50;
-const CUTS: u64 = 10;
+const TRUNCATIONS: u64 = 10;

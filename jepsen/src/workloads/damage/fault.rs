@@ -52,7 +52,7 @@ impl Fault {
 
     /// Corrupts a random file of `target` in `data`, and returns a description. `older` is an
     /// earlier copy of `data`.
-    pub(super) fn befall(
+    pub(super) fn apply(
         self,
         target: Target,
         data: &Path,
@@ -60,21 +60,21 @@ impl Fault {
         seed: &mut Seed,
     ) -> anyhow::Result<String> {
         if matches!(self, Self::Deleted | Self::OldCopy) && seed.below(3) == 0 {
-            return self.befall_folder(target, data, older, seed);
+            return self.apply_to_directory(target, data, older, seed);
         }
         let found = target.files(data)?;
         anyhow::ensure!(!found.is_empty(), "no file of {target:?}: invalid run");
         let file = seed.pick(&found);
         let name = file.strip_prefix(data)?.display().to_string();
         let used = files::used_bytes(file)?.max(1);
-        let at = seed.next() % used;
+        let offset = seed.next() % used;
         match self {
-            Self::BitFlip => files::flip_bit(file, at, u32::try_from(seed.next() % 8)?)?,
-            Self::ZeroedPage => files::zero_page(file, at)?,
-            Self::Truncation => files::truncate(file, at)?,
+            Self::BitFlip => files::flip_bit(file, offset, u32::try_from(seed.next() % 8)?)?,
+            Self::ZeroedPage => files::zero_page(file, offset)?,
+            Self::Truncation => files::truncate(file, offset)?,
             Self::Deleted => std::fs::remove_file(file)?,
             Self::Swapped => {
-                let other = partner(file, data, seed)?;
+                let other = pick_other(file, data, seed)?;
                 files::swap(file, &other)?;
                 return Ok(format!("{name} swapped with {}", other.strip_prefix(data)?.display()));
             }
@@ -87,25 +87,25 @@ impl Fault {
                 }
             }
         }
-        Ok(format!("{} of {name} at {at} of {used}", self.name()))
+        Ok(format!("{} of {name} at {offset} of {used}", self.name()))
     }
 
     /// Deletes or rolls back a whole directory.
-    fn befall_folder(
+    fn apply_to_directory(
         self,
         target: Target,
         data: &Path,
         older: &Path,
         seed: &mut Seed,
     ) -> anyhow::Result<String> {
-        let folder = seed.pick(target.folders());
-        let place = data.join(folder);
-        if self == Self::OldCopy && older.join(folder).exists() {
-            files::replace_folder(&place, &older.join(folder))?;
-        } else if place.exists() {
-            std::fs::remove_dir_all(&place)?;
+        let directory = seed.pick(target.directories());
+        let path = data.join(directory);
+        if self == Self::OldCopy && older.join(directory).exists() {
+            files::replace_directory(&path, &older.join(directory))?;
+        } else if path.exists() {
+            std::fs::remove_dir_all(&path)?;
         }
-        Ok(format!("{} of the folder {folder}/", self.name()))
+        Ok(format!("{} of the directory {directory}/", self.name()))
     }
 }
 
@@ -123,7 +123,7 @@ impl Target {
         }
     }
 
-    fn folders(self) -> &'static [&'static str] {
+    fn directories(self) -> &'static [&'static str] {
         match self {
             Self::Log | Self::Mark => &["log"],
             Self::State => &["state"],
@@ -134,8 +134,8 @@ impl Target {
 
     fn files(self, data: &Path) -> anyhow::Result<Vec<PathBuf>> {
         let mut found = Vec::new();
-        for folder in self.folders() {
-            for path in files::below(&data.join(folder))? {
+        for directory in self.directories() {
+            for path in files::list(&data.join(directory))? {
                 let is_mark = path.file_name().is_some_and(|name| name == "mark");
                 let used = files::used_bytes(&path)? > 0;
                 let fits = match self {
@@ -154,12 +154,12 @@ impl Target {
 }
 
 /// Picks another file to swap with, from the same directory if possible.
-fn partner(file: &Path, data: &Path, seed: &mut Seed) -> anyhow::Result<PathBuf> {
-    let others = |folder: &Path| -> anyhow::Result<Vec<PathBuf>> {
-        let found = files::below(folder)?.into_iter();
+fn pick_other(file: &Path, data: &Path, seed: &mut Seed) -> anyhow::Result<PathBuf> {
+    let others = |directory: &Path| -> anyhow::Result<Vec<PathBuf>> {
+        let found = files::list(directory)?.into_iter();
         Ok(found.filter(|other| other != file && !other.ends_with("lock")).collect())
     };
-    let near = others(file.parent().context("a folder")?)?;
+    let near = others(file.parent().context("the file has no directory")?)?;
     let all = if near.is_empty() { others(data)? } else { near };
     Ok(seed.pick(&all).clone())
 }

@@ -11,61 +11,63 @@ use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
 use crate::cluster::Cluster;
-use crate::security::Caller;
-use crate::time;
+use crate::http::NodeClient;
+use crate::response::ResponseExt;
 use crate::workloads::writers::{History, Writers};
+use crate::{task, time};
 
 /// The running writers and readers.
-pub(super) struct Crowd {
+pub(super) struct Load {
     writers: [Writers; 2],
-    readers: Vec<JoinHandle<anyhow::Result<Seen>>>,
+    readers: Vec<JoinHandle<anyhow::Result<Reads>>>,
     stop: Arc<AtomicBool>,
 }
 
 /// The results of one reader.
 #[derive(Default)]
-struct Seen {
-    right: u64,
+struct Reads {
+    correct: u64,
     /// The longest period in which its node returned only 429 or 503.
-    put_off: Duration,
+    unavailable: Duration,
 }
 
 /// The results of all writers and readers.
-pub(super) struct Told {
+pub(super) struct Results {
     histories: [History; 2],
     pub(super) reads: u64,
-    pub(super) put_off: Duration,
+    pub(super) unavailable: Duration,
 }
 
-impl Crowd {
-    pub(super) async fn start(cluster: &Cluster, nodes: &[Caller]) -> anyhow::Result<Self> {
+impl Load {
+    pub(super) async fn start(cluster: &Cluster, nodes: &[NodeClient]) -> anyhow::Result<Self> {
         let [root, tenant] = NAMESPACES.map(|namespace| writers_in(cluster, namespace));
         let writers = [root.await?, tenant.await?];
         let stop = Arc::<AtomicBool>::default();
         let reader =
-            |node: &Caller, path: String| time::task(read(node.clone(), path, stop.clone()));
-        let of_node =
-            |node| [KEPT.to_owned(), format!("{TENANT}/{KEPT}")].map(|path| reader(node, path));
-        let readers = nodes.iter().flat_map(of_node).collect();
+            |node: &NodeClient, path: String| task::spawn(read(node.clone(), path, stop.clone()));
+        let readers_of = |node| {
+            [OLD_SECRET.to_owned(), format!("{TENANT}/{OLD_SECRET}")].map(|path| reader(node, path))
+        };
+        let readers = nodes.iter().flat_map(readers_of).collect();
         Ok(Self { writers, readers, stop })
     }
 
     /// Fails if a reader received a wrong response.
-    pub(super) async fn stop(self) -> anyhow::Result<Told> {
+    pub(super) async fn stop(self) -> anyhow::Result<Results> {
         self.stop.store(true, Ordering::Relaxed);
         let [root, tenant] = self.writers;
         let histories = [root.stop().await?, tenant.stop().await?];
-        let mut told = Told { histories, reads: 0, put_off: Duration::ZERO };
+        let mut results = Results { histories, reads: 0, unavailable: Duration::ZERO };
         for reader in self.readers {
-            let seen = reader.await??;
-            told.reads += seen.right;
-            told.put_off = told.put_off.max(seen.put_off);
+            let reads = reader.await??;
+            results.reads += reads.correct;
+            results.unavailable = results.unavailable.max(reads.unavailable);
         }
-        Ok(told)
+        Ok(results)
     }
 }
 
-impl Told {
+impl Results {
     pub(super) fn acknowledged(&self) -> usize {
         self.histories.iter().map(|history| history.acknowledged.len()).sum()
     }
@@ -91,7 +93,7 @@ async fn writers_in(cluster: &Cluster, namespace: &str) -> anyhow::Result<Writer
     for _ in 0..WRITERS {
         clients.push(client_in(cluster, namespace).await?);
     }
-    Ok(Writers::start_paced(clients, WRITE_PAUSE))
+    Ok(Writers::start(clients, WRITE_PAUSE))
 }
 
 async fn client_in(cluster: &Cluster, namespace: &str) -> anyhow::Result<Client> {
@@ -101,35 +103,35 @@ async fn client_in(cluster: &Cluster, namespace: &str) -> anyhow::Result<Client>
 }
 
 /// Reads one secret at one node until `stop` is set. The node may be down, or return 429 or 503.
-async fn read(node: Caller, path: String, stop: Arc<AtomicBool>) -> anyhow::Result<Seen> {
-    let (mut seen, mut put_off_since) = (Seen::default(), None);
+async fn read(node: NodeClient, path: String, stop: Arc<AtomicBool>) -> anyhow::Result<Reads> {
+    let (mut reads, mut unavailable_since) = (Reads::default(), None);
     while !stop.load(Ordering::Relaxed) {
-        let begun = time::now();
-        match time::within(ANSWER_MAX, &path, node.get(&path)).await? {
-            Ok(reply) if matches!(reply.status, 429 | 503) => {
-                let since = put_off_since.get_or_insert(begun);
-                seen.put_off = seen.put_off.max(since.elapsed());
+        let start = time::now();
+        match time::timeout(RESPONSE_MAX, &path, node.get(&path)).await? {
+            Ok(response) if matches!(response.status, 429 | 503) => {
+                let since = unavailable_since.get_or_insert(start);
+                reads.unavailable = reads.unavailable.max(since.elapsed());
             }
-            Ok(reply) => {
-                let value = reply.is(&[200], &path)?.at("/data/data")?;
-                ensure!(value == kept(), "{path} at node {}: {value}", node.door.node.id);
-                seen.right += 1;
-                put_off_since = None;
+            Ok(response) => {
+                let value = response.check(&[200], &path)?.field("/data/data")?;
+                ensure!(value == old_value(), "{path} at node {}: {value}", node.info.id);
+                reads.correct += 1;
+                unavailable_since = None;
             }
-            Err(_) => put_off_since = None,
+            Err(_) => unavailable_since = None,
         }
-        time::pause(READ_PAUSE).await;
+        time::sleep(READ_PAUSE).await;
     }
-    Ok(seen)
+    Ok(reads)
 }
 
 /// The value of [`OLD_SECRET`].
-pub(super) fn kept() -> Value {
+pub(super) fn old_value() -> Value {
     json!({"written": "under the first keys"})
 }
 
 /// A secret that is written to each namespace before the first rotation.
-pub(super) const KEPT: &str = "secret/data/kept";
+pub(super) const OLD_SECRET: &str = "secret/data/kept";
 /// A namespace without its own seal.
 pub(super) const TENANT: &str = "tenant";
 const NAMESPACES: [&str; 2] = ["", TENANT];
@@ -137,4 +139,4 @@ const NAMESPACES: [&str; 2] = ["", TENANT];
 const WRITERS: usize = 2;
 const WRITE_PAUSE: Duration = Duration::from_millis(20);
 const READ_PAUSE: Duration = Duration::from_millis(100);
-const ANSWER_MAX: Duration = Duration::from_secs(10);
+const RESPONSE_MAX: Duration = Duration::from_secs(10);

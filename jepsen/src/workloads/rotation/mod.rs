@@ -12,48 +12,52 @@ use serde_json::json;
 
 use super::{Effort, shares};
 use crate::cluster::Cluster;
-use crate::members::wait_equal;
-use crate::report::{Report, Row};
-use crate::security::Caller;
+use crate::http::NodeClient;
+use crate::members::{wait_equal, wait_seal_status};
+use crate::report::{FaultCounts, Report};
+use crate::response::ResponseExt;
 use crate::seed::Seed;
 use crate::time;
 use crate::wall_clocks::WallClocks;
-use load::{Crowd, KEPT, TENANT, Told, kept};
-use steps::Turn;
+use load::{Load, OLD_SECRET, Results, TENANT, old_value};
+use steps::Step;
 
 /// Each round rotates every kind of key, and then restarts all nodes. Only one path-key rotation
 /// can run at a time, so the second round rotates just one mount's path key.
 pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let clusters = effort.count(1, CLUSTERS_ALL);
-    let days = Effort { scale: 1, ..effort }.count_or(1, 2, DAYS_ALL);
+    let rounds = Effort { scale: 1, ..effort }.count_or(1, 2, ROUNDS_ALL);
     let (mut kills, mut acknowledged, mut reads) = (0, 0, 0);
-    let (mut gap, mut put_off) = (Duration::ZERO, Duration::ZERO);
+    let (mut gap, mut unavailable) = (Duration::ZERO, Duration::ZERO);
     for number in 0..clusters {
         let seal = SEALS[usize::try_from(number)? % SEALS.len()];
-        let mut rotation = Rotation::start(seal, Seed::new(effort.seed, number)).await?;
-        for day in 0..days {
-            let turns: &[Turn] = if day == 1 { &[Turn::NamesOfMount] } else { &Turn::ALL };
-            let told = rotation.day(turns).await;
-            let told = told.with_context(|| format!("{} seal {number}, day {day}", seal.name))?;
-            acknowledged += told.acknowledged();
-            reads += told.reads;
-            (gap, put_off) = (gap.max(told.longest_gap()), put_off.max(told.put_off));
+        let mut scenario = Scenario::start(seal, Seed::new(effort.seed, number)).await?;
+        for round in 0..rounds {
+            let steps: &[Step] = if round == 1 { &[Step::MountPathKey] } else { &Step::ALL };
+            let results = scenario.round(steps).await;
+            let results =
+                results.with_context(|| format!("{} seal {number}, round {round}", seal.name))?;
+            acknowledged += results.acknowledged();
+            reads += results.reads;
+            (gap, unavailable) =
+                (gap.max(results.longest_gap()), unavailable.max(results.unavailable));
         }
-        kills += rotation.kills;
-        rotation.cluster.stop().await?;
+        kills += scenario.kills;
+        scenario.cluster.stop().await?;
     }
     ensure!(gap <= time::threshold(OUTAGE_MAX), "writes stopped for {gap:?}");
-    ensure!(put_off <= time::threshold(OUTAGE_MAX), "a node delayed reads for {put_off:?}");
-    let figures = format!(
-        "{kills} leader kills during rotations of data keys, name keys, the root key with its \
+    ensure!(unavailable <= time::threshold(OUTAGE_MAX), "a node delayed reads for {unavailable:?}");
+    let summary = format!(
+        "{kills} leader kills during rotations of data keys, path keys, the root key with its \
          shares, a namespace's shares and its seal, {} full restarts: {acknowledged} acknowledged, \
          0 lost, 0 wrong, {reads} correct reads of old values; writes stopped for at most {} ms, \
          reads delayed for at most {} ms",
-        clusters * days,
+        clusters * rounds,
         gap.as_millis(),
-        put_off.as_millis(),
+        unavailable.as_millis(),
     );
-    Ok(Report::from(figures).with_row("leader killed during key rotation", Row::healed(kills)))
+    Ok(Report::from(summary)
+        .with_fault("leader killed during key rotation", FaultCounts::healed(kills)))
 }
 
 /// A kind of seal, and its rekey endpoint.
@@ -68,11 +72,11 @@ const SEALS: [Seal; 2] = [
     Seal { name: "shamir", rekey: "sys/rekey" },
 ];
 
-struct Rotation {
+struct Scenario {
     cluster: Cluster,
     client: Client,
     /// A root client of each node.
-    nodes: Vec<Caller>,
+    nodes: Vec<NodeClient>,
     wall_clocks: WallClocks,
     seal: Seal,
     /// The current unseal or recovery shares.
@@ -80,106 +84,100 @@ struct Rotation {
     /// The shares before the last rekey.
     old_shares: Vec<String>,
     /// The shares of the namespace [`SEALABLE`].
-    tenant_shares: Vec<String>,
+    namespace_shares: Vec<String>,
     seed: Seed,
     /// The node that was killed last.
     killed: usize,
     kills: u64,
-    nights: i64,
+    restarts: i64,
 }
 
-impl Rotation {
+impl Scenario {
     async fn start(seal: Seal, seed: Seed) -> anyhow::Result<Self> {
         let cluster = Cluster::start(&["--nodes", "3", "--seal", seal.name]).await?;
-        let (client, nodes) = (cluster.client().await?, shares::callers(&cluster)?);
+        let (client, nodes) = (cluster.client().await?, cluster.http_all()?);
         let root = &nodes[0];
         let own_seal = json!({"seal": "seal \"shamir\" { shares = 3 threshold = 2 }"});
-        let made = root.post(&format!("sys/namespaces/{SEALABLE}"), &own_seal).await?;
-        let tenant_shares = made.done("a namespace with a seal")?.texts("/data/key_shares")?;
-        root.post(&format!("sys/namespaces/{TENANT}"), &json!({})).await?.done("a namespace")?;
+        let created = root.post(&format!("sys/namespaces/{SEALABLE}"), &own_seal).await?;
+        let namespace_shares =
+            created.check_ok("a namespace with a seal")?.strings("/data/key_shares")?;
+        root.post(&format!("sys/namespaces/{TENANT}"), &json!({}))
+            .await?
+            .check_ok("a namespace")?;
         for namespace in [SEALABLE, TENANT] {
             let mount = format!("{namespace}/sys/mounts/secret");
-            root.post(&mount, &json!({"type": "kv-v2"})).await?.done(&mount)?;
+            root.post(&mount, &json!({"type": "kv-v2"})).await?.check_ok(&mount)?;
         }
-        for path in [KEPT.to_owned(), format!("{SEALABLE}/{KEPT}"), format!("{TENANT}/{KEPT}")] {
-            root.post(&path, &json!({"data": kept()})).await?.done(&path)?;
+        for path in [
+            OLD_SECRET.to_owned(),
+            format!("{SEALABLE}/{OLD_SECRET}"),
+            format!("{TENANT}/{OLD_SECRET}"),
+        ] {
+            root.post(&path, &json!({"data": old_value()})).await?.check_ok(&path)?;
         }
         Ok(Self {
             wall_clocks: WallClocks::build(&cluster).await?,
-            shares: cluster.ready.unseal_keys.clone(),
+            shares: cluster.unseal_keys(),
             old_shares: Vec::new(),
             cluster,
             client,
             nodes,
             seal,
-            tenant_shares,
+            namespace_shares,
             seed,
             killed: 0,
             kills: 0,
-            nights: 0,
+            restarts: 0,
         })
     }
 
-    async fn day(&mut self, turns: &[Turn]) -> anyhow::Result<Told> {
-        let crowd = Crowd::start(&self.cluster, &self.nodes).await?;
-        let taken = self.take_turns(turns).await;
-        let told = crowd.stop().await;
-        taken?;
-        let told = told?;
-        self.night().await.context("the full restart")?;
-        told.check(&self.cluster).await?;
+    async fn round(&mut self, steps: &[Step]) -> anyhow::Result<Results> {
+        let load = Load::start(&self.cluster, &self.nodes).await?;
+        let outcome = self.run_steps(steps).await;
+        let results = load.stop().await;
+        outcome?;
+        let results = results?;
+        self.restart_all().await.context("the full restart")?;
+        results.check(&self.cluster).await?;
         wait_equal(&self.client, self.nodes.len()).await?;
-        Ok(told)
+        Ok(results)
     }
 
-    async fn take_turns(&mut self, turns: &[Turn]) -> anyhow::Result<()> {
-        for &turn in turns {
-            self.take(turn).await.with_context(|| format!("{turn:?}"))?;
+    async fn run_steps(&mut self, steps: &[Step]) -> anyhow::Result<()> {
+        for &step in steps {
+            self.run(step).await.with_context(|| format!("{step:?}"))?;
         }
         Ok(())
     }
 
     /// Kills all nodes, and restarts them with their clocks past the retention of the old path key.
     /// Only the current shares may unseal them.
-    async fn night(&mut self) -> anyhow::Result<()> {
-        self.nights += 1;
+    async fn restart_all(&mut self) -> anyhow::Result<()> {
+        self.restarts += 1;
         self.cluster.kill_all().await?;
-        for place in 0..self.nodes.len() {
-            self.wall_clocks.set(place, self.nights * NIGHT_S)?;
-            self.wall_clocks.restart(&mut self.cluster, place)?;
+        for node in 0..self.nodes.len() {
+            self.wall_clocks.set(node, self.restarts * CLOCK_ADVANCE_S)?;
+            self.wall_clocks.restart(&mut self.cluster, node)?;
         }
         if self.seal.name == "static" {
-            self.wait_for("auto-unseal", false).await?;
+            wait_seal_status(&self.cluster, &self.client, false).await?;
             for node in &self.nodes {
-                self.client.operator().seal(&node.door.node.api_addr).await?;
+                self.client.operator().seal(&node.info.api.address).await?;
             }
         }
-        self.wait_for("a leader of sealed nodes", true).await?;
+        wait_seal_status(&self.cluster, &self.client, true).await?;
         for node in &self.nodes {
-            let opened = shares::open(node, &self.old_shares).await?;
-            ensure!(!opened, "replaced shares unseal node {}", node.door.node.id);
+            let unsealed = shares::unseal(node, &self.old_shares).await?;
+            ensure!(!unsealed, "replaced shares unseal node {}", node.info.id);
         }
         for node in &self.nodes {
-            let opened = shares::open(node, &self.shares).await?;
-            ensure!(opened, "the current shares do not unseal node {}", node.door.node.id);
+            let unsealed = shares::unseal(node, &self.shares).await?;
+            ensure!(unsealed, "the current shares do not unseal node {}", node.info.id);
         }
-        self.wait_for("serving nodes", false).await?;
-        time::until(NAMES_MAX, "name re-encryption", async || {
+        wait_seal_status(&self.cluster, &self.client, false).await?;
+        time::wait_until(REENCRYPTION_MAX, "path re-encryption", async || {
             let status = self.nodes[0].get("sys/rotate/names").await;
-            status.is_ok_and(|status| status.at("/data/in_progress").is_ok_and(|on| on == false))
-        })
-        .await
-    }
-
-    async fn wait_for(&self, what: &str, sealed: bool) -> anyhow::Result<()> {
-        time::until(SETTLE_MAX, what, async || {
-            for node in &self.cluster.ready.nodes {
-                let status = self.cluster.status(&self.client, node).await;
-                if !status.is_some_and(|now| now.leader_id != 0 && now.sealed == sealed) {
-                    return false;
-                }
-            }
-            true
+            status.is_ok_and(|status| status.field("/data/in_progress").is_ok_and(|on| on == false))
         })
         .await
     }
@@ -188,10 +186,9 @@ impl Rotation {
 /// A namespace with its own seal.
 const SEALABLE: &str = "sealable";
 const CLUSTERS_ALL: u64 = 10;
-const DAYS_ALL: u64 = 4;
+const ROUNDS_ALL: u64 = 4;
 /// An old path key is kept for ten minutes after a rotation.
-const NIGHT_S: i64 = 660;
-const SETTLE_MAX: Duration = Duration::from_secs(30);
-const NAMES_MAX: Duration = Duration::from_secs(60);
+const CLOCK_ADVANCE_S: i64 = 660;
+const REENCRYPTION_MAX: Duration = Duration::from_secs(60);
 /// Two elections in a row on a busy machine.
 const OUTAGE_MAX: Duration = Duration::from_secs(6);

@@ -20,17 +20,18 @@ pub(super) enum Parsed {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Parsed {
-    // The header is optional, and the library reports its absence like a malformed one.
-    let (bytes, can_complete) = if bytes.starts_with(V1) {
+    // The library cannot tell a missing header from a malformed one, and waits for more bytes after
+    // a header that is complete but too short for its addresses.
+    let (bytes, is_complete) = if bytes.starts_with(V1) {
         let line = &bytes[..bytes.len().min(V1_BYTES_MAX)];
-        (line, !line.contains(&b'\n'))
-    } else if let Some(rest) = bytes.strip_prefix(V2) {
-        if matches!(rest, &[_, _, high, low, ..] if u16::from_be_bytes([high, low]) > V2_LENGTH_MAX)
-        {
+        (line, line.contains(&b'\n'))
+    } else if let Some([_, _, high, low, body @ ..]) = bytes.strip_prefix(V2) {
+        let length = usize::from(u16::from_be_bytes([*high, *low]));
+        if length > V2_BODY_BYTES_MAX {
             return Parsed::Invalid;
         }
-        (bytes, true)
-    } else if V1.starts_with(bytes) || V2.starts_with(bytes) {
+        (bytes, body.len() >= length)
+    } else if V1.starts_with(bytes) || V2.starts_with(bytes) || bytes.starts_with(V2) {
         return Parsed::Incomplete;
     } else {
         return Parsed::Absent;
@@ -40,7 +41,7 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
             let client = header.proxied_address().map(|address| address.source.ip());
             Parsed::Header { length, client }
         }
-        Err(Error::BufferTooShort) if can_complete => Parsed::Incomplete,
+        Err(Error::BufferTooShort) if !is_complete => Parsed::Incomplete,
         Err(_) => Parsed::Invalid,
     }
 }
@@ -48,8 +49,8 @@ pub(super) fn parse(bytes: &[u8]) -> Parsed {
 const V1: &[u8] = b"PROXY ";
 const V1_BYTES_MAX: usize = 107;
 const V2: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
-/// Bounds the length field, and so the memory that an unfinished header can occupy.
-const V2_LENGTH_MAX: u16 = 16 << 10;
+/// Bounds the memory that an unfinished header can occupy.
+const V2_BODY_BYTES_MAX: usize = 16 << 10;
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use conclave_ports::Spawn;
 use conclave_proto::v1;
-use conclave_raft::StaysOut;
+use conclave_raft::Quarantined;
 use conclave_store::disk::MemoryDisk;
 use conclave_store::identity::{Identity, IdentityStore, QuarantineReason};
 use conclave_store::log::LogWriter;
@@ -531,7 +531,7 @@ impl Machine {
         }
     }
 
-    fn record_exclusion(&self, out: &StaysOut) {
+    fn record_exclusion(&self, out: &Quarantined) {
         self.world.event(format_args!("{} is excluded: {out}", self.name()));
         self.lock().start_status = StartStatus::Excluded;
         if !self.may_fail() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_core::{Error, ErrorCode};
 use conclave_ports::Clock;
-use conclave_runtime::node::restore::restore;
+use conclave_runtime::restore::restore;
 use conclave_store::disk::MemoryDisk;
 use conclave_store::snapshot::{SnapshotReader, SnapshotStore};
 

@@ -11,7 +11,7 @@ use conclave_barrier::{Barrier, BarrierError, RootKey};
 use conclave_core::{Access, Core, CoreParts, EngineRegistry, ErrorCode};
 use conclave_engines::{Cubbyhole, Kv};
 use conclave_memory::SecretKey;
-use conclave_mount::testing::{Inline, Lender};
+use conclave_mount::testing::{Inline, LeasingEngine};
 use conclave_ports::{Ports, Spawn};
 use conclave_raft::{Raft, Readiness};
 use conclave_runtime::ledger::RaftLedger;
@@ -139,11 +139,14 @@ impl Running {
                 Arc::new(Kv::new()),
                 Arc::new(Cubbyhole::new()),
                 Arc::new(AppRole::new()),
-                Arc::new(Lender { kind: "lender", outside: Some(self.world.external.clone()) }),
+                Arc::new(LeasingEngine {
+                    kind: "lender",
+                    outside: Some(self.world.external.clone()),
+                }),
                 Arc::new(Userpass::new(Arc::new(Inline))),
             ]),
             operator: Arc::new(SimOperator),
-            audit_places: Arc::new(conclave_core::NoAuditPlaces),
+            audit_places: Arc::new(conclave_core::NoAuditSinks),
             ports: self.ports.clone(),
             workers: Arc::new(Inline),
         })?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_ports::{Ports, Spawn};
 use conclave_proto::v1;
-use conclave_raft::{Greeter, RaftConfig, RaftParts, StaysOut};
+use conclave_raft::{Quarantined, RaftConfig, RaftParts, StartupHandshake};
 use conclave_store::disk::Disk;
 use conclave_store::high_water::HighWaterStore;
 use conclave_store::identity::IdentityStore;
@@ -49,7 +49,7 @@ pub(crate) struct OpenError(pub(crate) String);
 pub(crate) enum StartError {
     Failed(OpenError),
     /// The start-up handshake excluded the node.
-    Excluded(StaysOut),
+    Excluded(Quarantined),
 }
 
 /// The environment in which a process starts.
@@ -72,7 +72,7 @@ pub(crate) struct ProcessParts {
 pub(crate) struct Opened {
     pub(super) parts: ProcessParts,
     pub(super) files: Files,
-    pub(crate) handshake: Greeter,
+    pub(crate) handshake: StartupHandshake,
     raft_parts: RaftParts,
 }
 
@@ -93,7 +93,7 @@ impl Opened {
             transport: parts.network.transport(files.node_id, parts.process.clone()),
             ports: parts.ports.clone(),
         };
-        let handshake = Greeter::new(&raft_config(&files), &raft_parts);
+        let handshake = StartupHandshake::new(&raft_config(&files), &raft_parts);
         Ok(Self { parts, files, handshake, raft_parts })
     }
 
@@ -110,7 +110,7 @@ impl Opened {
     pub(crate) async fn start_raft(self) -> Result<Arc<Running>, StartError> {
         // This bug skips the handshake, which would notice that the ID had another disk before.
         if self.parts.bug != Some(InjectedBug::ReusedId) {
-            self.handshake.greet().await.map_err(StartError::Excluded)?;
+            self.handshake.run().await.map_err(StartError::Excluded)?;
         }
         let config = raft_config(&self.files);
         self.parts.world.event(format_args!("node {} completed its handshake", self.files.node_id));

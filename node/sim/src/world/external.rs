@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use conclave_mount::testing::Outside;
+use conclave_mount::testing;
 use conclave_mount::{EngineError, ErrorCode};
 use conclave_ports::Clock;
 use futures::FutureExt;
@@ -70,7 +70,7 @@ impl ExternalSystem {
     }
 }
 
-impl Outside for ExternalSystem {
+impl testing::ExternalSystem for ExternalSystem {
     fn take(self: Arc<Self>, key: String) -> BoxFuture<'static, Result<(), EngineError>> {
         async move {
             self.transmit().await?;

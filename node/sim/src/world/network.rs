@@ -14,7 +14,9 @@ use std::time::Duration;
 use conclave_core::ErrorCode;
 use conclave_ports::{Clock, Spawn};
 use conclave_proto::v1;
-use conclave_raft::{Greeter, PeerError, PeerTransport, Raft, SnapshotParts, Target, was_removed};
+use conclave_raft::{
+    PeerError, PeerTransport, Raft, SnapshotParts, StartupHandshake, Target, was_removed,
+};
 use futures::future::{BoxFuture, Either};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
@@ -75,7 +77,7 @@ struct Inner {
 pub(crate) struct Endpoint {
     pub(crate) process: Process,
     pub(crate) node_id: u64,
-    pub(crate) handshake: Greeter,
+    pub(crate) handshake: StartupHandshake,
     /// Empty until the node has started Raft.
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
 }
@@ -288,7 +290,7 @@ impl Network {
         let route = self.route(from, to)?;
         self.transmit(route.0, route.1).await?;
         let Endpoint { process, handshake, .. } = self.endpoint(to)?;
-        let response = process.run(async move { handshake.on_greet(&request) }).await;
+        let response = process.run(async move { handshake.respond(&request) }).await;
         let response = response.ok_or_else(|| unreachable(to, "it died"))?;
         self.world.count(|coverage| coverage.greetings += 1);
         self.transmit(route.1, route.0).await?;
@@ -492,7 +494,7 @@ impl PeerTransport for Transport {
             let result = process.run(async move {
                 let parts = handshake.on_fetch_snapshot(&request);
                 if parts.is_err()
-                    && handshake.owes_snapshot(&request)
+                    && handshake.needs_new_snapshot(&request)
                     && let Some(running) = running.get()
                 {
                     // The caller retries, and then finds this snapshot.

@@ -14,7 +14,7 @@ use crate::time;
 
 pub(super) struct Client<'a> {
     pub(super) process: usize,
-    /// The index of its node.
+    /// The index of the node to which this client sends its requests.
     pub(super) node: usize,
     pub(super) random: Seed,
     pub(super) http: Connection,

@@ -285,7 +285,8 @@ pub(super) async fn records(cluster: &Cluster, node: usize) -> anyhow::Result<(u
     let unpacked = directory.path().join("unpacked");
     Archive::open(&unpacked, &save(cluster, node).await?).await?;
     let file = std::fs::read(unpacked.join("state.bin"))?;
-    // The format is described in the store's `snapshot::frame`.
+    // Skip the 16-byte file header. Each frame is `length u32 | checksum u32 | kind u8 | body`, as
+    // in the store's `snapshot::frame`.
     let mut frames = file.get(16..).context("truncated snapshot")?;
     let (mut count, mut bytes) = (0, Vec::new());
     while let Some((header, rest)) = frames.split_first_chunk::<9>() {

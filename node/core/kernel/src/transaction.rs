@@ -1,4 +1,4 @@
-//! Transactions that the kernel runs outside a request's own.
+//! Runs and retries the kernel's own transactions, which are separate from that of a request.
 
 use std::sync::Arc;
 use std::task::Poll;

@@ -1,4 +1,5 @@
-//! Expensive results that are shared by all attempts at one request.
+//! Expensive results that are shared by all attempts at one request. An *attempt* is one run of the
+//! handler, which runs again if its commit conflicts.
 
 use std::any::Any;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

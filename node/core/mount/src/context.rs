@@ -1,4 +1,6 @@
 //! Everything that a handler can use.
+//!
+//! A handler runs again if its commit conflicts. Each run is an *attempt*.
 
 use std::any::Any;
 use std::sync::Arc;
@@ -316,7 +318,8 @@ impl<'a> Context<'a> {
     }
 
     /// Runs CPU-heavy `work`, such as RSA key generation, on a worker thread. Wrap it in
-    /// [`once`](Self::once) to keep the result across attempts. Fails with `Busy` if the queue is full.
+    /// [`once`](Self::once) to keep the result across attempts. Fails with `Busy` if the queue is
+    /// full.
     pub fn blocking<T, F>(
         &self,
         work: F,
@@ -429,7 +432,7 @@ impl<'a> Context<'a> {
         self.backend.host().refuse_on_copy()
     }
 
-    /// Outbound connections, within the share of the mount's namespace.
+    /// Outbound connections, within the connection limits of the mount's namespace.
     pub fn network(&self) -> &'a Arc<dyn Network> {
         let Backend::Node(host, Services { network, .. }) = &self.backend else {
             panic!("a storage-only context has no network")

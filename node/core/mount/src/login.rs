@@ -57,9 +57,9 @@ pub struct Login {
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct LoginDetails {
-    /// See [`Context::set_alias_metadata`].
+    /// The entity alias's metadata, from [`Context::set_alias_metadata`].
     pub alias_metadata: Option<BTreeMap<String, String>>,
-    /// See [`Context::keep_with_token`].
+    /// Data that only the renewal hook can read, from [`Context::keep_with_token`].
     pub private: Bytes,
 }
 
@@ -67,7 +67,7 @@ pub struct LoginDetails {
 pub struct IssuedLogin {
     /// Its [`Login::metadata`].
     pub metadata: BTreeMap<String, String>,
-    /// See [`Context::keep_with_token`].
+    /// Data that only the renewal hook can read, from [`Context::keep_with_token`].
     pub private: Bytes,
 }
 

@@ -1,4 +1,8 @@
 //! The barrier of an unsealed node: its current keys and the ledger that they protect.
+//!
+//! A *view* is a snapshot of the *ledger*, the replicated map that stores the ciphertext. A *term*
+//! is the number of a data key, and is unrelated to Raft's term. The *epoch* rises with each
+//! restore and quorum recovery.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -36,8 +40,8 @@ pub struct Barrier {
     /// The current keyring and root key. Only [`Self::refresh_keys`] replaces them, and only with a
     /// newer revision.
     current_keys: RwLock<(Arc<Keyring>, Arc<Root>)>,
-    /// The highest core revision at which the keyring row was checked for changes. The keyring is a
-    /// core row, so it cannot change unless the core revision does.
+    /// The highest core revision at which the keyring row was checked for changes. The core
+    /// revision rises with every write to the reserved core mount, which holds that row.
     checked_core_revision: AtomicU64,
     pub(crate) nonces: NonceSource,
     peer_cipher: PeerCipher,

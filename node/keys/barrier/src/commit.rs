@@ -1,4 +1,7 @@
 //! Encrypts a transaction's writes and commits them as one log entry.
+//!
+//! The entry is a *batch* for the *ledger*, the replicated map below the barrier. Whatever the
+//! transaction read from its *view*, a snapshot of the ledger, becomes a condition of the batch.
 
 use std::sync::Arc;
 
@@ -108,7 +111,7 @@ impl Transaction {
     }
 
     /// Encrypts the transaction into a batch. This releases the view, which would otherwise keep
-    /// the store's undo records alive.
+    /// old versions of rows in the store's memory.
     pub(crate) fn into_batch(self, keyring: &Keyring, tag: Option<&RequestTag>) -> Batch {
         let Self {
             barrier,

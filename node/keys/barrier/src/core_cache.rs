@@ -1,7 +1,8 @@
 //! A cache of the revisions of core rows (decision 0019).
 //!
 //! Every request checks the same few rows under [`MountId::CORE`](crate::MountId::CORE): the mount
-//! table, its token and its policies. Their revisions stay valid until any core row is written.
+//! table, its token and its policies. Their revisions stay valid until any core row is written,
+//! which raises the *core revision*.
 
 use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock};

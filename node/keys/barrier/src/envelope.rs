@@ -13,9 +13,10 @@
 //!   and for a reply, of its request:  · salt 16 · counter u64 BE
 //! ```
 //!
-//! A node draws a random salt each time it unseals, and counts from 0. Nonces therefore never
-//! repeat under a key, need no reservation through the log, and are unaffected by data key
-//! rotation. Envelopes are never stored.
+//! The *hash secret* is a secret in the keyring that is never rotated. A node draws a random salt
+//! each time it unseals, and counts from 0. Nonces therefore never repeat under a key, need no
+//! reservation through the log, and are unaffected by data key rotation. Envelopes are never
+//! stored.
 //!
 //! Envelopes do not prevent replay. TLS and the request's own ID do.
 

@@ -7,6 +7,9 @@
 //!
 //! A key is rotated before its next block would exceed the limit. It is also rotated in a new
 //! epoch, because a restore may have brought back an older count.
+//!
+//! A *term* is the number of a data key, and is unrelated to Raft's term. The *epoch* rises with
+//! each restore and quorum recovery.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 

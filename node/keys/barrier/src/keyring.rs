@@ -1,4 +1,8 @@
 //! The decrypted keyring: the data keys, path secrets and hash keys of one revision.
+//!
+//! Data keys encrypt values. Each is numbered by its *term*, which is unrelated to Raft's term. A
+//! *path secret* yields one *path key* per mount, which encrypts names. The *hash secret* yields
+//! the keys of all keyed hashes.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -76,8 +80,8 @@ impl HashPurpose {
     }
 }
 
-/// The key, derived from the root key, that encrypts the keyring, message counts and handover
-/// links.
+/// The key, derived from the root key, that encrypts the keyring, the data keys' message counts,
+/// and the next root key when it is rotated.
 pub(crate) struct KeyringKey(AeadKey);
 
 impl KeyringKey {

@@ -22,7 +22,8 @@ pub struct NewBarrier {
 }
 
 impl NewBarrier {
-    /// Generates the keys of a new cluster, and wraps the root key for each recipient.
+    /// Generates the keys of a new cluster, and wraps the root key for each *recipient*, a seal
+    /// that can then unseal the cluster.
     ///
     /// # Errors
     /// `AlreadyInitialized`, `Ledger`.

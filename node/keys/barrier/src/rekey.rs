@@ -6,6 +6,8 @@
 //! message count  of that data key; the counts of earlier terms are never read again
 //! handover       the new root key encrypted with the old one, kept for two minutes
 //! ```
+//!
+//! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
 use std::sync::Arc;
 

@@ -1,4 +1,6 @@
 //! Seal key rotation, which keeps the root key, and inspection of a backup's seal.
+//!
+//! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
 use bytes::Bytes;
 
@@ -13,7 +15,8 @@ use crate::system_rows;
 pub struct BackupSeal {
     /// The seal record that a restore would install.
     pub record: SealRecord,
-    /// Whether unsealed nodes hold the backup's root key, and so stay unsealed until they restart.
+    /// Whether the backup's root key is this cluster's current one or a former one. If so, unsealed
+    /// nodes stay unsealed after the restore, until they restart.
     pub root_key_known: bool,
 }
 

@@ -1,5 +1,6 @@
-//! The current root key, and how a node finds the root key of another view. A newer key comes from
-//! the handover record, and an older one from the former keys in the keyring.
+//! The current root key, and how a node finds the root key of a *view*, a snapshot of the stored
+//! rows. A newer key comes from the *handover record*, which holds it encrypted with its
+//! predecessor. An older one comes from the former keys in the keyring.
 
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ pub(crate) struct Root {
 }
 
 impl Root {
-    /// `keyring` must be a keyring that was encrypted with `key`.
+    /// Takes the former root keys from `keyring`, which must have been encrypted with `key`.
     pub(crate) fn new(
         key: RootKey,
         keyring: &KeyringRow,

@@ -20,8 +20,8 @@ pub struct ScanCursor {
 }
 
 impl Transaction {
-    /// Up to `limit` names of a directory's children, in arbitrary order. It also works on flat
-    /// directories.
+    /// Up to `limit` names of a directory's children, in arbitrary order. It also works on
+    /// [flat](Path::flat) directories, which have no revision.
     ///
     /// The scan adds no condition to the commit, and does not see the transaction's own writes.
     ///

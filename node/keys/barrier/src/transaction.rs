@@ -1,5 +1,8 @@
 //! Optimistic transactions: snapshot reads, buffered writes, and the read set that the commit
 //! validates.
+//!
+//! A *view* is a snapshot of the *ledger*, the replicated map that stores the ciphertext. During a
+//! *path-key rotation*, rows move from the paths that an old secret encrypts to those of a new one.
 
 mod list;
 
@@ -241,8 +244,8 @@ impl Transaction {
     }
 
     /// Deletes up to `limit` rows of a namespace at commit, without needing its keys. Returns their
-    /// number; fewer than `limit` means that none remain. Flat rows are skipped, but only the root
-    /// namespace has any.
+    /// number; fewer than `limit` means that none remain. [Flat](Path::flat) rows are skipped, but
+    /// only the root namespace has any.
     ///
     /// # Errors
     /// `Ledger`.
@@ -270,8 +273,9 @@ impl Transaction {
         Ok(found)
     }
 
-    /// Opens a session at commit. A transaction opens or closes at most one session; the last call
-    /// wins.
+    /// Opens an idempotency session at commit. The ledger remembers a session's request IDs, so
+    /// that a retry is not applied twice. A transaction opens or closes at most one session; the
+    /// last call wins.
     pub fn open_session(&mut self, session: Bytes, owner: [u8; 32], ttl_ms: u64) {
         let owner = Bytes::copy_from_slice(&owner);
         self.session = Some(SessionChange::Open { session, owner, ttl_ms });

@@ -1,4 +1,6 @@
 //! One automatic seal: a static key or a key service.
+//!
+//! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -9,6 +9,8 @@
 //! verification, the new shares are returned only after they are installed, and a lost response
 //! loses them permanently. With verification, they are returned first and installed once a
 //! threshold of them has been submitted back.
+//!
+//! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
 use conclave_barrier::{NewRoot, Recipient, RootKey, SealRecord, make_recipient};
 use conclave_memory::SecretBytes;

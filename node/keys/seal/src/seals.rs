@@ -1,4 +1,6 @@
 //! All seals of a node, and how they combine.
+//!
+//! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
 
 use conclave_barrier::{NewRecipient, Recipient, RootKey, SealRecord};
 use conclave_ports::Ports;

@@ -1,8 +1,8 @@
 //! Reports the skew between this node's wall clock and the cluster time.
 //!
-//! The cluster time never decreases and ignores clock adjustments, so that leases keep their
-//! lengths. If a cluster starts with wrong clocks, the skew therefore persists after they are
-//! corrected.
+//! The cluster time is the clock that the leader stamps into commands. It never decreases and
+//! ignores clock adjustments, so that leases keep their lengths. If a cluster starts with wrong
+//! clocks, the skew therefore persists after they are corrected.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -56,7 +56,8 @@ async fn build_if_due<R: AsyncRuntime>(node: &Node<R>, schedule: &mut SnapshotSc
     let is_due = |urgency| schedule.is_due(applied, log_bytes, urgency);
     let is_due = is_due(urgency(node))
         || is_due(Urgency::Full) && free_bytes(node).await < schedule.space_needed(log_bytes);
-    // A snapshot cannot be built while a restore is staged, because it would omit the staged data.
+    // A snapshot cannot be built while a backup is being restored, because it would omit the
+    // records that the restore has staged beside the live state.
     if is_due && !node.state.is_restoring() {
         // This is a no-op during a build. It fails only if Raft has stopped, which is reported
         // elsewhere.

@@ -1,4 +1,9 @@
 //! The public interface of the crate: [`Consensus`] with its configuration, status and errors.
+//!
+//! The *cluster time* is the leader's clock, which it stamps into each command so that all replicas
+//! agree on expiry. The *state hash* covers the whole state machine, and replicas compare it to
+//! detect divergence. A *quorum recovery* turns one survivor into a new cluster. A *pin* is the
+//! hash of a member's TLS key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -161,7 +166,7 @@ pub struct RaftStatus {
     pub term: u64,
     /// The current leader, if known.
     pub leader_id: Option<u64>,
-    /// Whether this node is the leader, even if it is sealed or unfit.
+    /// Whether this node is the leader, even if it is sealed or its disk is full or slow.
     pub is_leader: bool,
     /// On the leader, whether a quorum responded recently. On others, whether a leader is known.
     pub has_quorum: bool,

@@ -27,7 +27,8 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     }
 }
 
-/// The leader that this node follows, or `None` if there is none or this node is not fit to lead.
+/// The leader that this node follows, or `None` if there is none or this node is not fit to lead:
+/// it is sealed, or its disk is full or slow.
 fn followed_leader<R: AsyncRuntime>(node: &Node<R>) -> Option<Target> {
     match leader::<R>(&node.metrics, node.config.node_id) {
         Leader::Peer(leader) if node.flags.fit() => Some(leader),

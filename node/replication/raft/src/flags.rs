@@ -11,9 +11,9 @@ use crate::progress::Progress;
 pub(crate) struct Flags {
     /// The [`Readiness`], which the server sets on seal, on unseal and when disk space changes.
     readiness: AtomicU8,
-    /// The disk watch has found the log's syncs too slow.
+    /// The log's syncs are too slow for a leader.
     slow_disk: AtomicBool,
-    /// The state hash differs from the majority's. Never cleared.
+    /// The hash of this node's state machine differs from the majority's. Never cleared.
     quarantined: AtomicBool,
     /// A peer reported that this node is no longer a member. Never cleared.
     fenced: AtomicBool,
@@ -21,7 +21,8 @@ pub(crate) struct Flags {
     rolled_back: AtomicBool,
     /// openraft's core task exited although no shutdown was requested.
     died: AtomicBool,
-    /// Rises from 0 to 1 when the node stops: on shutdown, quarantine, fencing or rollback.
+    /// Rises from 0 to 1 when the node stops: on shutdown, or because it is `quarantined`, `fenced`
+    /// or `rolled_back`.
     stopped: Progress,
     /// The monotonic time, in milliseconds, of the last message from a leader or vote granted.
     last_contact_ms: AtomicU64,

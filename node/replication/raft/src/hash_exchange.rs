@@ -2,7 +2,8 @@
 //!
 //! Applying entries is deterministic, so replicas have equal state hashes at equal indexes unless a
 //! disk fault, memory fault or bug changed one. Each node compares the hash at its latest
-//! checkpoint with its peers', and quarantines itself if a majority has another.
+//! checkpoint (a multiple of a fixed number of entries) with its peers', and quarantines itself if
+//! a majority has another.
 //!
 //! A node also stops if a peer reports that it is no longer a member. The responses update the
 //! peers' high-water marks (see [`crate::high_water_marks`]).

@@ -4,13 +4,16 @@
 //! That leader needs the votes of a quorum, and any two quorums intersect. It is therefore enough
 //! that a quorum reports, after the read arrived, that it has not voted in a later term.
 //!
-//! A vote counts only once it is on disk, so each node reports its term from an in-memory counter,
-//! without involving openraft. A follower includes its own term in its ReadIndex request. With
-//! three voters, that follower and the leader are already a quorum.
+//! A vote counts only once it is on disk. Each node keeps the term of its latest such vote in
+//! memory, and reports it without involving openraft. A follower includes its own term in its
+//! ReadIndex request. With three voters, that follower and the leader are already a quorum.
 //!
 //! The read index is the higher of the leader's applied index and the highest commit index that it
 //! has sent. The first covers every acknowledged write. The second covers everything that a
 //! follower may have applied and served.
+//!
+//! A *read point* is the read index together with the *cluster time*, the leader's clock against
+//! which reads check expiry.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

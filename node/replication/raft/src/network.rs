@@ -269,8 +269,8 @@ impl<R: AsyncRuntime> Client<R> {
         input.map(move |request| encode::append_request(from, &request)).boxed()
     }
 
-    /// Counts outgoing requests for the response timeout, and adds the cluster time and latest
-    /// recovery to each.
+    /// Counts outgoing requests for the response timeout, and adds the cluster time and the log ID
+    /// of the latest quorum recovery to each.
     ///
     /// The commit index is recorded before it is sent, because the follower may serve reads at that
     /// index before the leader has applied it.

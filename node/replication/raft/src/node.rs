@@ -83,8 +83,8 @@ impl<R: AsyncRuntime> Node<R> {
         let _ = self.ports.within(duration, self.flags.stopped()).await;
     }
 
-    /// Enables openraft's election timer only if this node is fit to lead, and signals a status
-    /// change.
+    /// Enables openraft's election timer only if this node is unsealed and its disk is healthy, and
+    /// signals a status change.
     pub(crate) fn update_fitness(&self) {
         self.raft.runtime_config().elect(self.flags.fit());
         self.changes.bump();

@@ -4,6 +4,9 @@
 //! round that *started after the read arrived*. Confirmation is the expensive step, so all reads
 //! that are waiting when a round starts share it. A read that arrives during a round waits for the
 //! next one.
+//!
+//! A *read point* is the read index together with the *cluster time*, the leader's clock against
+//! which reads check expiry.
 
 use std::pin::pin;
 use std::sync::Arc;

@@ -87,8 +87,8 @@ impl<R: AsyncRuntime> Node<R> {
         let request = self.decoded_vote(&wire).map_err(|error| self.refused(&error))?;
         let log = self.log.state();
         if log.last.is_none() && log.purged.is_none() {
-            // Every voter once caught up, so a node without a log has lost its data and its earlier
-            // votes.
+            // A node becomes a voter only after it has caught up, so a voter without a log has lost
+            // its data and its earlier votes.
             return Err(self.refused(&"it has no log, so it cannot be a voter"));
         }
         let reply = if wire.pre_vote {
@@ -138,7 +138,7 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Handles a ReadIndex request. The leader responds at once if it forms a quorum with the
-    /// requester, and otherwise after its next confirmation round.
+    /// requester, and otherwise once a quorum has confirmed that it is still the leader.
     pub(crate) async fn receive_read_index(
         &self,
         request: v1::ReadIndexRequest,
@@ -150,8 +150,8 @@ impl<R: AsyncRuntime> Node<R> {
         let report = TermReport { node_id: request.from, term: request.term };
         let round = match self.leadership.point(&[report]) {
             Some(point) => Ok(point),
-            // Skip the round if the requester has voted in a later term. It may be the new leader,
-            // which needs only this node's term.
+            // Skip that confirmation if the requester has voted in a later term. It may be the new
+            // leader, which needs only this node's term.
             None if request.term <= self.vote_saved.get() && self.is_leader() => {
                 self.leader_queue.join().await
             }

@@ -99,8 +99,8 @@ async fn reconcile_log<R: AsyncRuntime>(config: &RaftConfig, parts: &RaftParts) 
         return Ok(());
     }
     if parts.state.is_restoring() {
-        // A snapshot built now would omit the staged restore. Revert the state to an existing
-        // snapshot instead, and let the leader resend the later entries.
+        // A snapshot built now would omit the records of the unfinished restore of a backup. Revert
+        // the state to an existing snapshot instead, and let the leader resend the later entries.
         revert_to_snapshot::<R>(config, parts).await?;
         if log_contains_applied(parts)? {
             return Ok(());

@@ -1,4 +1,5 @@
-//! Rollback detection: compares this node's disk with the high-water mark that a peer recorded.
+//! Rollback detection: compares this node's disk with its *high-water mark*, the furthest durable
+//! progress that a peer recorded for it.
 
 use conclave_proto::v1;
 use conclave_proto::v1::LogId;

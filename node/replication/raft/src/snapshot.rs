@@ -43,7 +43,7 @@ pub(crate) fn served_parts(
     permit: OwnedSemaphorePermit,
 ) -> SnapshotParts {
     let header = Some(reader.header().clone());
-    // The requester ignores the vote and the recovery, so they stay unset.
+    // The requester ignores the vote and the ID of the latest quorum recovery, so they stay unset.
     let start = v1::SnapshotStart { from: node_id, header, ..v1::SnapshotStart::default() };
     let chunks = futures::stream::unfold(Some((reader, store, permit)), move |rest| async move {
         let (mut reader, store, permit) = rest?;
@@ -97,8 +97,9 @@ impl<R> SnapshotBuilder<R> {
 impl<R: AsyncRuntime> RaftSnapshotBuilder<TypeConfig<R>> for SnapshotBuilder<R> {
     type SnapshotData = StoredSnapshot;
 
-    /// Builds the snapshot, and retries while the disk is full or a restore is staged, because an
-    /// error would stop Raft. Each attempt fills up a nearly full disk, so the retries back off.
+    /// Builds the snapshot, and retries while the disk is full or a backup is being restored,
+    /// because an error would stop Raft. Each attempt fills up a nearly full disk, so the retries
+    /// back off.
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let mut intervals = 1;
         loop {

@@ -110,8 +110,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         result.and(published)
     }
 
-    /// Declines while a restore is staged, because a snapshot would omit the staged data that later
-    /// entries need. openraft tries again after more entries.
+    /// Declines while a backup is being restored, because a snapshot would omit the records
+    /// received so far, which later entries need. openraft tries again after more entries.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder<R>> {
         (force || !self.state.is_restoring()).then(|| self.builder())
     }

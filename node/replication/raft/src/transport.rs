@@ -13,7 +13,7 @@ pub type SnapshotParts = BoxStream<'static, Result<v1::SnapshotPart, PeerError>>
 pub struct Target {
     /// The peer's Raft ID.
     pub node_id: u64,
-    /// The peer's membership record, with its address and the pin of its TLS key.
+    /// The peer's membership record, with its address and the pin (hash) of its TLS key.
     pub member: v1::Member,
 }
 
@@ -71,14 +71,15 @@ pub trait PeerTransport: Send + Sync + 'static {
         request: v1::TransferRequest,
     ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>>;
 
-    /// Requests a read point from the leader, or the term of any other member.
+    /// Requests a read index and the cluster time from the leader, or the term of any other member.
     fn read_index(
         &self,
         target: &Target,
         request: v1::ReadIndexRequest,
     ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>>;
 
-    /// Sends the start-up handshake request, to which the peer returns this node's high-water mark.
+    /// Sends the start-up handshake request, to which the peer returns this node's high-water mark:
+    /// the furthest durable progress that the peer has recorded for it.
     fn greet(
         &self,
         target: &Target,
@@ -95,7 +96,8 @@ pub trait PeerTransport: Send + Sync + 'static {
         std::future::ready(Err(PeerError::Refused { node_id, reason })).boxed()
     }
 
-    /// Requests the peer's progress, clocks and state hash.
+    /// Requests the peer's log progress, its clocks, and the hash of its state machine, which
+    /// replicas compare to detect divergence.
     fn status(
         &self,
         target: &Target,

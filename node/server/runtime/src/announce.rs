@@ -16,7 +16,8 @@ use crate::base::Base;
 use crate::peer::{TonicTransport, seal_challenge};
 use crate::seal_migration::SealMigrator;
 
-/// Sends and receives announcements, which also carry the trial of a seal migration.
+/// Sends and receives announcements, which also carry the *trial* of a seal migration: a check that
+/// each member can decrypt with the new seals.
 pub(crate) struct Announcer {
     base: Arc<Base>,
     transport: Arc<TonicTransport>,

@@ -6,7 +6,7 @@ use conclave_proto::v1;
 /// Joins a cluster.
 ///
 /// # Errors
-/// See [`conclave_peer::join()`].
+/// Requests admission to a cluster; see [`conclave_peer::join()`].
 pub async fn join(params: &JoinParams) -> Result<v1::JoinReply, JoinError> {
     conclave_peer::join(params, conclave_core::FEATURE_LEVEL).await
 }

@@ -32,7 +32,8 @@ pub struct AuditDevices {
     /// Opens devices.
     pub places: Arc<dyn AuditSinks>,
     newest: RwLock<Option<Arc<OpenDevices>>>,
-    /// The core revision that [`Self::applied`] last checked.
+    /// The core revision that [`Self::applied`] last checked. It rises with every write to the
+    /// core's rows.
     checked_revision: AtomicU64,
 }
 

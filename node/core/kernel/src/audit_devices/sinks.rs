@@ -49,7 +49,8 @@ impl WantedDevice {
 
 /// Opens a node's audit devices. The node owns them, so they outlive the core.
 pub trait AuditSinks: Send + Sync + 'static {
-    /// The node name under which anchors are stored. `None` disables anchoring.
+    /// The node name under which *anchors*, the heads of its audit logs, are committed. `None`
+    /// disables anchoring.
     fn node(&self) -> Option<&str>;
 
     /// The devices in the node's configuration.

@@ -26,12 +26,12 @@ pub trait Indexed: Message + Default {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key(Vec<String>);
 
-/// The key of an entity or a group.
+/// The index key of an entity's or a group's name.
 pub fn name_key(name: &str) -> Key {
     Key(vec![digest(&fold_name(name))])
 }
 
-/// The key of an alias.
+/// The index key of an alias's name, within the mount that has this accessor.
 pub fn alias_key(accessor: &str, name: &str) -> Key {
     Key(vec![digest(accessor), digest(&fold_name(name))])
 }

@@ -22,7 +22,7 @@ impl<'a> MountStorage<'a> {
         Self { tx, mount: mount.id(), owner }
     }
 
-    /// See [`conclave_mount::Host::revision`].
+    /// A row's revision, without decrypting it; see [`conclave_mount::Host::revision`].
     pub fn revision(&mut self, path: &str) -> Result<u64, StorageError> {
         self.tx.revision_of(&self.path(path)).map_err(into_storage_error)
     }

@@ -44,6 +44,7 @@ pub struct Namespaces {
     /// Namespaces whose decrypted names may be cached on this node.
     opened: Mutex<BTreeSet<NamespaceId>>,
     /// The core revision at which all of `opened` were last checked, or 0 if one was added since.
+    /// The *core revision* rises with every write to the core's rows.
     checked: AtomicU64,
     /// Unseal and rekey attempts, held by the current leader.
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,

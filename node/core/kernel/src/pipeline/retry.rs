@@ -23,7 +23,8 @@ impl From<Error> for Interrupt {
     }
 }
 
-/// Runs attempts until one has an outcome: a speculative one if possible, then behind a read barrier.
+/// Runs attempts until one has an outcome: first without a read barrier (speculatively) if
+/// possible, then behind one.
 pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
     let mut lock = WriteLock(None);
     if let Some(start) = Start::speculate(run)

@@ -163,7 +163,8 @@ pub struct RateLimitStatus {
 /// This node's cached quotas and counters.
 #[derive(Default)]
 pub struct Quotas {
-    /// Cached with the core revision at which they were last checked; initially 0.
+    /// Cached with the core revision at which they were last checked; initially 0. The *core
+    /// revision* rises with every write to the core's rows.
     rules: RwLock<(u64, Arc<Rules>)>,
     limiter: Limiter,
 }

@@ -28,7 +28,7 @@ pub enum Target {
     Mount {
         /// The engine that serves the mount.
         engine: Arc<dyn Engine>,
-        /// The mount to which it is confined.
+        /// The mount to which the engine's storage is confined.
         mount: Arc<MountRecord>,
         /// The mount settings that it can see.
         view: Arc<MountView>,

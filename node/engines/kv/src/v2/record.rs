@@ -278,7 +278,8 @@ impl SecretRecord {
         Ok(storage.put(&self.data_path(number)?, row.into())?)
     }
 
-    /// Assigns the `index`th object ID of this request.
+    /// Derives the object ID from the request's random bytes, `unique`. `index` distinguishes the
+    /// secrets that one request creates.
     pub(super) fn assign_object_id(&mut self, unique: &[u8; 16], index: u16) {
         let mut id = [0; OBJECT_ID_BYTES];
         id.copy_from_slice(&unique[..OBJECT_ID_BYTES]);

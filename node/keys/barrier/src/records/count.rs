@@ -1,4 +1,4 @@
-//! The stored message count of a data key.
+//! The stored message count of a data key, which keeps the key within AES-GCM's usage limit.
 
 /// ```text
 /// protobuf, encrypted with a key derived from the root key; one row per data key:

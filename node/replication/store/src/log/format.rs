@@ -1,4 +1,5 @@
-//! The byte layout of log batches and their records.
+//! The byte layout of log batches and their records. A *batch* is what one write appends to a
+//! *segment*, which is one file of the log.
 //!
 //! ```text
 //! batch    magic "CBAT" | checksum u32 | number u64 | body length u32 | record count u32 | body
@@ -22,7 +23,7 @@ pub(super) const BATCH_HEADER_BYTES: usize = 24;
 pub(super) const RECORD_HEADER_BYTES: usize = 9;
 /// Batches start at offsets that are multiples of this.
 pub(super) const ALIGNMENT: usize = 8;
-/// Buffer capacity that a batch keeps for reuse. It is enough for any group.
+/// Buffer capacity that a batch keeps for reuse. It is twice the size limit of a group commit.
 const BUFFER_BYTES_MAX: usize = 2 * super::GROUP_BYTES_MAX;
 
 /// The type of a record.

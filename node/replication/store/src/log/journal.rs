@@ -1,4 +1,8 @@
 //! Appends batches to the active segment, and rotates segments.
+//!
+//! The *journal* is the log's records on disk, split into *segment* files. A *group* is the queued
+//! operations that are committed together. It is written as one or more *batches*, each with one
+//! write and one sync. The *sync mark* is a small file that names the last synced batch.
 
 use std::collections::VecDeque;
 use std::io;

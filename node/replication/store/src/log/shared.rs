@@ -1,4 +1,7 @@
 //! State shared by the log's handles and its writer: the queue, the cache and the index.
+//!
+//! Handles queue *operations*: appends, votes, truncations and purges. The writer commits several
+//! at once, as a *group*.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,5 @@
-//! The summary of a journal: the log's bounds and the vote, without the entries.
+//! The summary of a journal, which is the log's records on disk: the log's bounds and the vote,
+//! without the entries.
 
 use prost::Message;
 

@@ -1,4 +1,7 @@
 //! Verifies a snapshot's chunks: their numbering, digest chain, record count and state hash.
+//!
+//! Each chunk's *digest* covers its records and the previous digest. The *state hash* in the header
+//! is an order-independent hash of all records.
 
 use super::frame::Trailer;
 use crate::state::{CHUNK_DIGEST_FIRST, ChunkDigest, SetHash, derive_chunk_digest};

@@ -33,7 +33,8 @@ pub(super) struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
-    /// Creates the file. Reading it back checks the state hash, so `verifier` need not.
+    /// Creates the file. Reading it back checks the hash of all records (the state hash), so
+    /// `verifier` need not.
     pub(super) fn begin(
         store: &SnapshotStore,
         header: SnapshotHeader,

@@ -58,8 +58,9 @@ impl Shared {
         }
     }
 
-    /// Applies backpressure: flushes a full overlay and spills a full undo buffer. The work is
-    /// proportional to what entries add.
+    /// Applies backpressure: when the buffer of unflushed changes (the overlay) or of old record
+    /// versions (the undo buffer) is full, moves some of it to the engine. The work is proportional
+    /// to what entries add.
     fn make_room(&self) -> Result<(), StateError> {
         let (is_active_full, is_full, must_spill) = {
             let memory = self.read();
@@ -177,8 +178,9 @@ impl Shared {
         memory.record_checkpoint();
     }
 
-    /// Atomically makes a restored generation the live state. The next flush writes its metadata,
-    /// and only then deletes the old generation.
+    /// Atomically makes a restored backup the live state. Its records are already in the engine,
+    /// under their own key prefix (generation). The next flush writes its metadata, and only then
+    /// deletes the old generation.
     fn install_replacement(
         &self,
         id: LogId,

@@ -76,7 +76,8 @@ impl<'a> Changes<'a> {
     }
 
     /// Collects the changes in key order, updates the state hash and record count, and updates the
-    /// revision cache. `scrubbed` is the cursor of the running scrub, if any.
+    /// revision cache. `scrubbed` is the cursor of the running scrub (the background check of all
+    /// records), if any.
     pub(crate) fn finish(
         self,
         revisions: &mut RevisionCache,

@@ -1,4 +1,7 @@
 //! Applies cluster changes: a quorum recovery, and the steps of a restore.
+//!
+//! A restore stages a backup's records in a new *generation*, a separate key prefix in the engine.
+//! Both kinds of change raise the *epoch*, which distinguishes the histories before and after them.
 
 use std::sync::Arc;
 

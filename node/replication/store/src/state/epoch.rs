@@ -19,7 +19,7 @@ pub(crate) const EPOCH_FIRST: u64 = 1;
 /// How many of the newest epoch changes are kept.
 pub const EPOCH_CHANGES_MAX: usize = 64;
 
-/// Reads the epoch stored in a generation.
+/// Reads the epoch from the records under one key prefix (generation) of the engine.
 pub(crate) fn load(engine: &dyn StateEngine, generation: Generation) -> Result<u64, StateError> {
     let record = generation.load(engine, &key::epoch())?;
     Ok(newest(&decode(record.as_ref())?))

@@ -30,7 +30,8 @@ pub struct Export {
     ready: VecDeque<(Bytes, Scanned)>,
     number: u64,
     digest: ChunkDigest,
-    /// The next key filter. An export visits every key, so it fills the filter as a side effect.
+    /// The next Bloom filter over the state's keys. An export visits every key, so it fills the
+    /// filter as a side effect.
     filter: Arc<KeyFilter>,
 }
 
@@ -140,5 +141,6 @@ impl Export {
 
 /// A chunk is closed once its records take this much.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Records per page. Their heads take at most 512 KiB of memory.
+/// Records per page. A scan reads only the start of each value, so a page takes at most 512 KiB of
+/// memory.
 const PAGE_RECORDS: usize = 128;

@@ -2,6 +2,11 @@
 //!
 //! Each batch includes the metadata of its last entry. After a crash, the engine therefore knows
 //! which entry it reflects, and Raft replays the rest.
+//!
+//! The *overlay* buffers applied changes in memory: an *active* layer, and *frozen* batches that
+//! wait to be written. The *undo buffer* holds the old record versions (*before-images*) that open
+//! views need. A *generation* is a key prefix under which the engine holds one complete set of
+//! records. Generations that are no longer used are *garbage*.
 
 use super::engine::Writes;
 use super::overlay::Frozen;

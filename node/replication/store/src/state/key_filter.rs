@@ -2,8 +2,8 @@
 //!
 //! Many writes create new rows, and searching the engine for an absent key costs as much as finding
 //! one. The filter has no false negatives, so it lets apply skip most of those searches. Keys
-//! cannot be removed from it, so each export builds a fresh filter. A scrub builds one if there is
-//! none.
+//! cannot be removed from it, so each snapshot export builds a fresh filter. The scrub, a
+//! background check of all records, builds one if there is none.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -214,8 +214,8 @@ impl State {
         self.shared.read().position.restore.is_some()
     }
 
-    /// Runs one step of a scrub, and returns true when the round is complete. Its reads do not
-    /// block [`State::apply`].
+    /// Runs one step of a scrub, the background check for corruption, and returns true when the
+    /// round is complete. Its reads do not block [`State::apply`].
     ///
     /// A step verifies the checksums of up to `records_max` records, and up to 512 KiB of the
     /// engine's files. The last step of a round also verifies the state hash.

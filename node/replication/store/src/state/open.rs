@@ -1,4 +1,7 @@
 //! Loads the state's metadata from the engine and verifies the records.
+//!
+//! A *generation* is a key prefix under which the engine holds one complete set of records. A
+//! snapshot import or a restore *stages* its records in a new generation, beside the live one.
 
 use std::ops::Range;
 use std::sync::Arc;

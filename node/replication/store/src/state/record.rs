@@ -102,7 +102,7 @@ impl Generation {
         engine_key
     }
 
-    /// Strips the prefix from a head's engine key, leaving the logical key.
+    /// Strips the prefix from a head's engine key, leaving the record's own key.
     pub(crate) fn logical(engine_key: Vec<u8>) -> Bytes {
         Bytes::from(engine_key).slice(2..)
     }
@@ -264,8 +264,8 @@ pub const SNAPSHOT_FORMAT: u32 = 1;
 pub(crate) const GENERATION_FIRST: Generation = Generation(1);
 /// The highest generation that holds a state. Numbers wrap around and are reused.
 pub(crate) const GENERATION_MAX: u8 = 250;
-/// Generations from here to [`SPILL_GENERATION_LAST`] hold before-images spilled for running
-/// exports.
+/// Generations from here to [`SPILL_GENERATION_LAST`] hold the old record versions that running
+/// snapshot exports need, once memory is short.
 pub(crate) const SPILL_GENERATION_FIRST: u8 = 251;
 pub(crate) const SPILL_GENERATION_LAST: u8 = 253;
 

@@ -1,8 +1,8 @@
 //! Restores a backup through the Raft log.
 //!
-//! The backup's records are staged in a separate generation, and the commit entry makes that
-//! generation live. The progress, [`Restore`], is part of the metadata, so it is written atomically
-//! with each batch.
+//! The backup's records are staged in a separate *generation* (a key prefix in the engine), and the
+//! commit entry makes that generation live. The progress, [`Restore`], is part of the metadata, so
+//! it is written atomically with each batch.
 //!
 //! A chunk's records are written to the engine **before** its entry counts as applied. After a
 //! crash, the metadata therefore never refers to a missing record. Records beyond the metadata are

@@ -1,8 +1,8 @@
 //! A cache of recently used records' revisions and hashes, for applying entries.
 //!
 //! Nearly every entry has conditions on the same few rows: the mount table, the caller's token and
-//! its policies. A condition needs only the revision, so a hit avoids reading the overlay and the
-//! engine. The cached hash avoids rehashing a record's old value when it is overwritten.
+//! its policies. A condition needs only the revision, so a hit avoids reading the write buffer and
+//! the engine. The cached hash avoids rehashing a record's old value when it is overwritten.
 
 use bytes::Bytes;
 

@@ -6,7 +6,7 @@
 //! Entries are applied concurrently, and never wait for the scrub's reads. Between two entries, the
 //! scrub moves its cursor past the next range and opens a view. It sums the range as that view
 //! shows it, and apply adds every later change below the cursor to the sum. Unflushed records are
-//! read from the overlay, because the engine's copies are about to be replaced.
+//! read from the write buffer (the overlay), because the engine's copies are about to be replaced.
 //!
 //! An engine's cache can hide corruption on disk, so its files are also verified directly
 //! ([`StateEngine::verify`](super::StateEngine::verify)).
@@ -40,7 +40,7 @@ pub(crate) struct Round {
     number: u64,
     pub(crate) cursor: Bytes,
     pub(crate) sum: SetHash,
-    /// A key filter that the round builds if the state has none.
+    /// A Bloom filter over all keys, which the round builds if the state has none.
     filter: Option<Arc<KeyFilter>>,
 }
 

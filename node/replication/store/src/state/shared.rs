@@ -2,6 +2,15 @@
 //!
 //! The lock order is `apply_lock`, `flush_lock`, `memory`. The `memory` lock is held briefly, and
 //! never across an engine call.
+//!
+//! The layers are the *undo buffer*, with the old record versions (*before-images*) that open views
+//! need; the *overlay*, with changes that are not flushed yet; and the engine on disk. A snapshot
+//! export's before-images may be *spilled* from memory to the engine.
+//!
+//! The engine stores a record as a *head*, with its revision and the start of its value, and
+//! further *parts* if the value is long. A *generation* is a key prefix under which the engine
+//! holds one complete set of records. A *read point* is the revision at which a reader sees the
+//! state.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};

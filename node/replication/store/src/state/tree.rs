@@ -3,6 +3,9 @@
 //! A directory exists while it has a child. Its record is stored under its parent and holds the
 //! number of children. Its revision is that of the last entry that added or removed a direct child.
 //! Overwriting a row therefore changes no directory.
+//!
+//! A *flat* row is the exception: its directory does not count it, so adding or removing it changes
+//! no directory either.
 
 use std::collections::BTreeMap;
 

@@ -8,9 +8,10 @@
 //! Each before-image is owned by the newest view that needs it. When that view closes, the next
 //! older one that needs it inherits it. Otherwise it is dropped.
 //!
-//! Above the size limit, the oldest views expire. An export's before-images are spilled to the
-//! engine first. An export therefore completes under any write load, unless another open view
-//! retains enough to fill the buffer.
+//! Above the size limit, the oldest views expire. The before-images of a snapshot *export* are
+//! first *spilled*: moved to the engine, under a key prefix (*generation*) of their own. An export
+//! therefore completes under any write load, unless another open view retains enough to fill the
+//! buffer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;

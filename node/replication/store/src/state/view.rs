@@ -27,8 +27,8 @@ impl View {
         Self::open_as(shared, false)
     }
 
-    /// Opens a view for an export. Its before-images may be spilled to the engine, so write volume
-    /// alone does not expire it.
+    /// Opens a view for exporting a snapshot. The old record versions that it needs may be moved
+    /// from memory to the engine, so write volume alone does not expire it.
     pub(crate) fn open_for_export(shared: &Arc<Shared>) -> Self {
         Self::open_as(shared, true)
     }
@@ -120,7 +120,8 @@ impl View {
         Ok(children)
     }
 
-    /// At most `limit` names of flat rows of a directory after `after`, in order.
+    /// At most `limit` names of flat rows of a directory after `after`, in order. A *flat* row is
+    /// one that its directory does not count, and that never changes the directory's revision.
     ///
     /// # Errors
     /// As [`View::get`].
@@ -169,7 +170,8 @@ impl View {
     pub(crate) fn complete(&self, key: &[u8], found: Scanned) -> Result<Record, StateError> {
         match found {
             Scanned::Record(record) => Ok(record),
-            // Read it again, because its other parts may have been replaced since the scan.
+            // The scan returned only the start of a long value. Read the whole record again,
+            // because the rest may have been replaced since.
             Scanned::Head(head) if head.is_long() => self
                 .record(key)?
                 .ok_or_else(|| StateError::Damaged("a large record is missing".into())),
@@ -177,7 +179,7 @@ impl View {
         }
     }
 
-    /// A whole record, by its logical key.
+    /// Reads a record of any type, such as a row, directory or session, by its encoded key.
     pub(crate) fn record(&self, key: &[u8]) -> Result<Option<Record>, StateError> {
         self.shared.record_at(self.read_point, key)
     }

@@ -46,7 +46,7 @@ pub(super) struct CoreCall {
     pub(super) read_level: Option<v1::ReadLevel>,
     /// Whether the response message can carry a wrapped response.
     pub(super) supports_wrapping: bool,
-    /// See [`core::Request::kv_mount`].
+    /// The path prefix that must be a KV version 2 mount; see [`core::Request::kv_mount`].
     pub(super) kv_mount: String,
 }
 

@@ -50,7 +50,7 @@ impl Handshake {
         Ok(Some(Self { response, upgrade: hyper::upgrade::on(request), namespace }))
     }
 
-    /// The response, and the session that follows it.
+    /// Returns the upgrade response, and a future that then streams `batches` over the WebSocket.
     pub(super) fn accept(
         self,
         batches: WatchStream,

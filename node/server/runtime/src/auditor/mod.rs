@@ -1,4 +1,5 @@
-//! Auditing outside the request pipeline: records of init, unseal and join, and audit log anchors.
+//! Auditing outside the request pipeline: records of init, unseal and join, and *anchors*, the
+//! heads of the audit logs that a node commits to the cluster.
 
 mod anchors;
 

@@ -29,7 +29,8 @@ use audited_stream::AuditedStream;
 
 pub(crate) use schedule::BackupScheduler;
 
-/// Owns the spool directory, and limits how many saves and restores run at once.
+/// Owns the spool directory, which holds backups' temporary files, and limits how many saves and
+/// restores run at once.
 pub(crate) struct Backups {
     base: Arc<Base>,
     disk: Arc<dyn Disk>,

@@ -140,7 +140,7 @@ impl BackupScheduler {
     /// Writes a backup to `path`, verifies it as a restore would, and returns its size.
     async fn write_verified(&self, running: Arc<Running>, path: &Path) -> anyhow::Result<u64> {
         let _writing = self.writing.lock().await;
-        // The archive, and one unpacked copy at a time.
+        // Require room for the archive and for one unpacked copy, each about the size of the state.
         self.backups.require_free_bytes(running.state.engine_bytes().saturating_mul(2))?;
         let writer = self.backups.begin_backup(&running, self.base.core()?.as_ref(), 0).await;
         let mut writer = writer.map_err(with_detail)?;

@@ -121,7 +121,8 @@ impl Initializer {
         Ok(())
     }
 
-    /// Sends `path`, `data` and `token` of `fields` through the usual pipeline, audit included.
+    /// Builds a request from `path`, `data` and `token` in `fields`, and runs it on this node like
+    /// a client's, including the audit. The token defaults to `root_token`.
     async fn send_locally(
         &self,
         operation: Operation,

@@ -11,7 +11,7 @@ use crate::peer::JoinError;
 pub(super) enum JoinTargets {
     /// The `retry_join` peers, whatever the request specifies.
     Configured(Vec<String>),
-    /// Without `retry_join`, the addresses in the request.
+    /// The addresses in the request, because the configuration has no `retry_join`.
     Open,
 }
 

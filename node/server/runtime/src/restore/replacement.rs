@@ -7,7 +7,8 @@ use conclave_proto::v1::{SnapshotHeader, SnapshotRecord};
 use conclave_store::snapshot::SnapshotReader;
 use conclave_store::state::{SetHash, StateHash, row_record_key};
 
-/// A flat row that the restored state has, whether or not the backup does.
+/// A row that the restored state has, whether or not the backup does. It is *flat*: no directory
+/// counts it.
 pub(crate) struct Replacement(SnapshotRecord);
 
 impl Replacement {

@@ -65,7 +65,8 @@ impl Scheduler {
         })
     }
 
-    /// [`Core::handle`], within the share of the request's namespace.
+    /// Runs [`Core::handle`] within the limits of the request's namespace on CPU time, concurrent
+    /// requests and body bytes.
     pub(crate) async fn handle(
         &self,
         core: &Arc<Core>,

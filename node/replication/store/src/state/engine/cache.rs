@@ -14,8 +14,9 @@ use super::{EngineError, StateEngine, Verified, Writes};
 
 /// An engine wrapper that caches small records, and also the absence of a record.
 ///
-/// Invariant: once a write has returned, no read returns the previous value. The later parts of a
-/// large value are never cached, because the scrub reads them here and must see the stored bytes.
+/// Invariant: once a write has returned, no read returns the previous value. A large value is
+/// stored in several parts. The later ones are never cached, because the background check for
+/// corruption (the scrub) reads them here and must see the stored bytes.
 pub(crate) struct CachedEngine {
     engine: Arc<dyn StateEngine>,
     /// Direct-mapped: a key's hash selects its slot, and the latest read replaces the occupant.
@@ -126,7 +127,7 @@ impl StateEngine for CachedEngine {
 /// With [`VALUE_BYTES_MAX`], this bounds the cache to 8 MiB.
 const SLOTS: usize = 2048;
 /// Admits every record stored as a single part, such as a small secret with all its versions. The
-/// head of a multi-part record is larger, and rarely hot.
+/// first part of a multi-part record is larger, and rarely hot.
 const VALUE_BYTES_MAX: usize = record::PART_BYTES - 1;
 
 #[cfg(test)]

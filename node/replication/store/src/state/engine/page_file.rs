@@ -2,7 +2,8 @@
 //!
 //! redb verifies its checksums when it opens a file, but not on each read. This wrapper keeps a
 //! CRC-32 of every page in memory, taken when the page is written or first read, and checks it on
-//! each later read. The scrub also rereads all pages from disk, bypassing caches.
+//! each later read. A background check (the scrub) also rereads all pages from disk, bypassing
+//! caches.
 
 use std::fs::File;
 use std::io;

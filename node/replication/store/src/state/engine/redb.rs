@@ -42,7 +42,7 @@ pub(crate) struct RedbEngine {
     tree_verified: AtomicBool,
 }
 
-/// Pairs to commit. `None` is a deletion.
+/// Key-value pairs to commit. `None` is a deletion.
 type Pairs = BTreeMap<Vec<u8>, Option<StoredValue>>;
 
 /// State guarded by the write lock.

@@ -188,7 +188,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const FILE: &str = "db";
 /// sled's default segment size. It is set explicitly because [`SledFiles`] parses the segments.
 pub(super) const SEGMENT_BYTES: usize = 512 << 10;
-/// Bytes per extra access. One part of a large value is about four times this size.
+/// Bytes per extra access. Large values are stored in parts, each about four times this size.
 const TOUCH_BYTES: usize = 1 << 10;
 /// Writing a smaller value needs no extra access, because a write already accesses its leaf twice
 /// (a read does so once).

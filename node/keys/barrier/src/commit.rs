@@ -88,8 +88,8 @@ impl Transaction {
             messages => barrier.take_messages(messages).await?,
         };
         if keyring.path_secrets.last_rotation != rotation {
-            // The path secrets changed after the view was taken, so the reads may have missed rows
-            // at their new encrypted paths.
+            // The secrets that encrypt paths changed after the view was taken, so the reads may
+            // have missed rows at their new encrypted paths.
             return Ok(CommitOutcome::ConditionFailed);
         }
         let mut batch = self.into_batch(&keyring, tag);

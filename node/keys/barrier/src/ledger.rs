@@ -2,6 +2,8 @@
 //! to encrypted values.
 //!
 //! The node implements it with Raft and the store. A *revision* is the index of a log entry.
+//!
+//! The *cluster time* is the clock that the leader stamps into log entries.
 
 use std::future::Future;
 use std::pin::Pin;

@@ -1,7 +1,8 @@
 //! Establishes the cluster time on a leader that has received none since it started.
 //!
-//! The leader polls the voters. If any of them knows the cluster time, the leader continues from
-//! it. Otherwise the whole cluster has restarted, and the leader uses the median wall clock of a
+//! The *cluster time* is the clock that the leader stamps into log entries. To establish it, the
+//! leader polls the voters. If any of them knows the cluster time, the leader continues from it.
+//! Otherwise the whole cluster has restarted, and the leader uses the median wall clock of a
 //! majority of voters whose clocks agree.
 //!
 //! Without such a majority there is no cluster time. Reads and writes then fail until an operator

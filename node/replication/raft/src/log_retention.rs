@@ -23,7 +23,7 @@ const RETAINED_BYTES_MIN: u64 = 512 * 1024 * 1024;
 /// about a second.
 pub(crate) const LAGGING_ENTRIES: u64 = 1_024;
 
-/// The log reservations of snapshot receivers, by node ID.
+/// Each snapshot receiver's *reservation*, by node ID: its claim on the entries after its snapshot.
 #[derive(Debug, Default)]
 pub(crate) struct LogRetention {
     reservations: Mutex<BTreeMap<u64, Reservation>>,

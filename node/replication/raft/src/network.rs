@@ -2,6 +2,10 @@
 //!
 //! openraft keeps three clients per peer: for replication, for heartbeats and votes, and for
 //! snapshots. One type serves all three, because the transport chooses the connection.
+//!
+//! Append requests also carry the leader's clock (the *cluster time*) and the ID of the latest
+//! *quorum recovery*, which turned one survivor into a new cluster. Peers use that ID to reject the
+//! old cluster.
 
 use std::marker::PhantomData;
 use std::sync::Arc;

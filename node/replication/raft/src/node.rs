@@ -1,4 +1,6 @@
 //! The implementation of [`Consensus`], which connects openraft, storage and the transport.
+//!
+//! The *cluster time* is the clock that the leader stamps into log entries.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -9,6 +9,8 @@
 //!
 //! Nothing here reads a clock or a random source, so every replica computes the same outcome and
 //! state hash. An entry that this version does not fully understand stops the node.
+//!
+//! The *cluster time* is the clock that the leader stamps into log entries.
 
 use bytes::Bytes;
 use prost::Message;

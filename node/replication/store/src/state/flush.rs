@@ -184,8 +184,9 @@ impl Shared {
         Ok(None)
     }
 
-    /// Deletes one batch from a generation that is not live, staged or used for spilling. Returns
-    /// true if it deleted anything.
+    /// Deletes one batch from a generation that is not the live state, is not being filled by an
+    /// import or restore, and holds no running export's before-images. Returns true if it deleted
+    /// anything.
     pub(crate) fn collect_garbage(&self) -> Result<bool, StateError> {
         // Imports start and end under the flush lock, so this set stays valid during the deletion.
         let kept = {

@@ -66,7 +66,8 @@ pub enum InvalidCommand {
         /// The invalid field.
         part: &'static str,
     },
-    /// A cluster change is combined with other operations, or has a missing or invalid field.
+    /// A cluster change (a quorum recovery or a step of a restore) is combined with other
+    /// operations, or has a missing or invalid field.
     #[error("the cluster change's {part}; see the limits in its schema")]
     Cluster {
         /// What is wrong with it.

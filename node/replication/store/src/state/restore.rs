@@ -11,6 +11,8 @@
 //! Two hashes are accumulated. One covers the records as received, and must match the backup's
 //! header. The other covers the staged rows and directories at their new revision, and becomes the
 //! state hash.
+//!
+//! The *cluster time* is the clock that the leader stamps into log entries.
 
 use std::sync::Arc;
 

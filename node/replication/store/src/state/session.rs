@@ -1,7 +1,8 @@
 //! Idempotency sessions, which store request results so that a retry is not executed twice.
 //!
-//! A session is opened through the log, and each use extends its TTL, measured in cluster time. It
-//! stores each executed request's response until the client's low-water mark passes it.
+//! A session is opened through the log, and each use extends its TTL, measured in the time that the
+//! leader stamps into commands. It stores each executed request's response until the client's
+//! low-water mark passes it.
 //!
 //! An expiry index schedules each session's next check. Using a session does not update the index,
 //! so a request rewrites only the session's record. The sweep reschedules sessions that turn out to

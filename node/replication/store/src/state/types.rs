@@ -1,4 +1,6 @@
 //! The types of the state machine's public interface.
+//!
+//! The *cluster time* is the clock that the leader stamps into log entries.
 
 use bytes::Bytes;
 
@@ -57,7 +59,8 @@ pub enum Outcome {
     /// The session does not exist, has expired, or has discarded this sequence number's result.
     /// Whether the request was executed earlier is unknown.
     SessionUnknown,
-    /// The owner has too many sessions, or the session has too many stored results.
+    /// The client has too many open idempotency sessions, or its session stores too many results
+    /// for retries.
     SessionLimit,
     /// No such restore is in progress, or its data is invalid and it was aborted. The live state is
     /// unchanged.

@@ -8,8 +8,9 @@
 //!   name = each encrypted segment below the mount as  length u32 BE │ bytes
 //! ```
 //!
-//! The term in the header selects the key, and is authenticated as associated data. Term 0 means a
-//! key derived from the root key or a seal key. Any other term is a data key in the keyring.
+//! The *term* in the header is a key number, unrelated to Raft's term. It selects the key, and is
+//! authenticated as associated data. Term 0 means a key derived from the root key or a seal key.
+//! Any other term is a data key in the keyring.
 //!
 //! GCM is not key-committing, so a reader must not try one key after another. Root keys are the one
 //! exception, because they have no terms. That is safe: the cluster generated each of them at
@@ -41,14 +42,14 @@ pub(crate) type NonceBytes = [u8; NONCE_BYTES];
 pub(crate) enum RecordKind {
     /// An ordinary row.
     Row = 1,
-    /// A row in a directory without a revision. It may have the same path as an ordinary row.
+    /// A row that its directory does not track. It may have the same path as an ordinary row.
     FlatRow = 2,
     /// The stored response of an idempotent request, named by session, sequence number and
     /// fingerprint.
     Reply = 3,
     /// The keyring.
     Keyring = 4,
-    /// The number of messages reserved for one data key.
+    /// An upper bound on the messages that one data key has encrypted.
     Count = 5,
     /// The root key wrapped with a seal key, named by the seal's kind, share count and threshold.
     RootKey = 6,

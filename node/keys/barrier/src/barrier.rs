@@ -1,8 +1,9 @@
 //! The barrier of an unsealed node: its current keys and the ledger that they protect.
 //!
 //! A *view* is a snapshot of the *ledger*, the replicated map that stores the ciphertext. A *term*
-//! is the number of a data key, and is unrelated to Raft's term. The *epoch* rises with each
-//! restore and quorum recovery.
+//! is the number of a data key, and is unrelated to Raft's term. The *keyring* is the row that
+//! holds all keys, encrypted with the root key. The *epoch* rises with each restore and quorum
+//! recovery.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -75,7 +76,8 @@ impl Barrier {
     /// Unseals: decrypts the ledger's newest applied keyring with the root key.
     ///
     /// # Errors
-    /// `NotInitialized`, `WrongKey`, `Damaged`, `Ledger`.
+    /// `WrongKey` if `root_key` does not decrypt the keyring, `NotInitialized` if there is none,
+    /// `Damaged` if it or the seal record is malformed, `Ledger` if a read fails.
     pub fn open(
         ledger: Arc<dyn Ledger>,
         ports: Ports,
@@ -93,7 +95,8 @@ impl Barrier {
     }
 
     /// Like [`Self::open`], for a root key that the node retained while it was not applying the
-    /// log. If the root key was rotated meanwhile, the handover record supplies the new one.
+    /// log. If the root key was rotated meanwhile, it reads the new one, which is stored for a
+    /// short time encrypted with the old.
     ///
     /// # Errors
     /// As [`Self::open`].
@@ -141,7 +144,7 @@ impl Barrier {
     /// Overrides the safe message limits, so that a test reaches a rotation without 2³¹ messages.
     ///
     /// # Panics
-    /// If one block of messages exceeds the limit per key.
+    /// If `block_messages` exceeds `messages_per_key_max`.
     #[must_use]
     pub fn danger_message_limits(mut self, limits: MessageLimits) -> Self {
         assert!(limits.block_messages <= limits.messages_per_key_max, "a block is above the limit");
@@ -156,8 +159,9 @@ impl Barrier {
     /// starts a new epoch and may bring back an older keyring.
     ///
     /// # Errors
-    /// `WrongKey` if this node cannot obtain the view's root key; it must then seal itself. Also
-    /// `Damaged`, `NotInitialized`, `Ledger`.
+    /// `WrongKey` if this node cannot obtain the view's root key; it must then seal itself.
+    /// `Damaged` if the keyring is malformed or was rolled back, `NotInitialized` if there is none,
+    /// `Ledger` if a read fails.
     pub fn refresh_keys(&self, view: &dyn LedgerView) -> Result<(), BarrierError> {
         let row = view.get(&system_rows::keyring())?.ok_or(BarrierError::NotInitialized)?;
         let known = self.keyring();
@@ -232,7 +236,7 @@ impl Barrier {
         self.current_keys.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The keyring as of `view`, which has the path secrets for that view's rows.
+    /// The keyring as of `view`, which has the secrets that encrypt that view's paths.
     pub(crate) fn keyring_at(&self, view: &dyn LedgerView) -> Result<Arc<Keyring>, BarrierError> {
         let (known, revision) = (self.keyring(), view.revision());
         // During initialization, the keyring is not in the ledger yet.

@@ -1,7 +1,9 @@
 //! Encrypts a transaction's writes and commits them as one log entry.
 //!
 //! The entry is a *batch* for the *ledger*, the replicated map below the barrier. Whatever the
-//! transaction read from its *view*, a snapshot of the ledger, becomes a condition of the batch.
+//! transaction read from its *view*, a snapshot of the ledger, becomes a *condition*: the batch
+//! applies only if that is unchanged. A *session* stores a client's responses, so that a retry is
+//! not applied twice.
 
 use std::sync::Arc;
 
@@ -59,7 +61,7 @@ pub enum CommitOutcome {
     RequestConflict,
     /// The session is unknown or has ended, so the ledger cannot tell whether this is a retry.
     SessionUnknown,
-    /// The session's owner has too many open sessions.
+    /// The client has too many open sessions, or its session stores too many responses.
     SessionLimit,
 }
 
@@ -71,8 +73,8 @@ impl Transaction {
     /// only the ledger can tell whether the request is a retry.
     ///
     /// # Errors
-    /// `Ledger`, including `TooLarge` before anything is encrypted; `Damaged` if a replayed
-    /// response cannot be decrypted.
+    /// `Ledger` if the commit fails, or with `TooLarge` if the writes exceed one entry. `Damaged`
+    /// if a replayed response cannot be decrypted.
     pub async fn commit(self, tag: Option<RequestTag>) -> Result<CommitOutcome, BarrierError> {
         if self.is_empty() && tag.is_none() {
             return Ok(CommitOutcome::Applied { revision: self.view.revision() });
@@ -80,8 +82,9 @@ impl Transaction {
         let tag = tag.as_ref();
         self.check_size(tag)?;
         let barrier = Arc::clone(&self.barrier);
-        // Loading the view's keyring also refreshes the barrier's keys, which a restore may have
-        // replaced. If the view is older than a restore, the transaction's conditions fail.
+        // Loading the view's keys (its keyring) also refreshes the barrier's keys, which a restore
+        // may have replaced. If the view is older than a restore, the transaction's conditions
+        // fail.
         let rotation = self.keyring()?.path_secrets.last_rotation;
         let keyring = match self.messages(tag) {
             0 => barrier.keyring(),
@@ -93,8 +96,9 @@ impl Transaction {
             return Ok(CommitOutcome::ConditionFailed);
         }
         let mut batch = self.into_batch(&keyring, tag);
-        // The keyring must be unchanged when the entry is applied. Otherwise a path-key rotation
-        // may have started, or a restore may have removed the data key that encrypts this batch.
+        // The keyring must be unchanged when the entry is applied. Otherwise the secret that
+        // encrypts paths may have changed, or a restore may have removed the data key that encrypts
+        // this batch.
         let key = system_rows::keyring();
         batch.conditions.push(Condition::Key { key, revision: keyring.revision });
         drop(keyring);
@@ -102,7 +106,8 @@ impl Transaction {
         barrier.outcome(committed, tag)
     }
 
-    /// How many messages [`Self::into_batch`] will encrypt. They must be reserved first.
+    /// How many messages [`Self::into_batch`] will encrypt. They must first be counted against the
+    /// data key's AES-GCM usage limit.
     pub(crate) fn messages(&self, tag: Option<&RequestTag>) -> u64 {
         let puts = self.writes.values().filter(|pending| pending.value.is_some()).count();
         puts as u64
@@ -150,7 +155,7 @@ impl Transaction {
     /// Checks that the writes fit into one log entry.
     ///
     /// # Errors
-    /// `Ledger`, with `TooLarge`.
+    /// `Ledger`, with `TooLarge`, if they do not.
     pub fn check_size(&self, tag: Option<&RequestTag>) -> Result<(), BarrierError> {
         let writes = self.writes.iter().map(|(key, pending)| {
             name_bytes(key) + pending.value.as_ref().map_or(0, |value| value.len() + OVERHEAD_BYTES)

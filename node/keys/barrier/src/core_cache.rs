@@ -1,4 +1,5 @@
-//! A cache of the revisions of core rows (decision 0019).
+//! A cache of the revisions of *core rows*, the server's own. A row's *revision* is the index of
+//! the log entry that wrote it. See decision 0019.
 //!
 //! Every request checks the same few rows under [`MountId::CORE`](crate::MountId::CORE): the mount
 //! table, its token and its policies. Their revisions stay valid until any core row is written,
@@ -13,7 +14,7 @@ use crate::path::Path;
 /// The cache is cleared when it reaches this size.
 const ROWS_MAX: usize = 4096;
 
-/// Maps the paths of core rows in the root namespace to their ledger keys and revisions.
+/// Maps the paths of core rows in the root namespace to their encrypted paths and revisions.
 #[derive(Default)]
 pub(crate) struct CoreCache(RwLock<Entries>);
 

@@ -1,5 +1,5 @@
-//! Encrypts requests and replies between unsealed nodes. Reading one requires the keyring, even
-//! with access to the inside of the TLS connection.
+//! Encrypts requests and replies between unsealed nodes into *envelopes*. Reading one requires the
+//! cluster's keyring, even with access to the inside of the TLS connection.
 //!
 //! ```text
 //! envelope:  format 1 │ salt 16 │ counter u64 BE │ ciphertext │ tag 16
@@ -15,8 +15,7 @@
 //!
 //! The *hash secret* is a secret in the keyring that is never rotated. A node draws a random salt
 //! each time it unseals, and counts from 0. Nonces therefore never repeat under a key, need no
-//! reservation through the log, and are unaffected by data key rotation. Envelopes are never
-//! stored.
+//! coordination between nodes, and are unaffected by key rotation. Envelopes are never stored.
 //!
 //! Envelopes do not prevent replay. TLS and the request's own ID do.
 
@@ -60,7 +59,8 @@ pub struct EnvelopeId {
 /// An envelope could not be encrypted or decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EnvelopeError {
-    /// Decryption failed: the envelope was modified, or is for another cluster, route or purpose.
+    /// The envelope cannot be decrypted: it was modified, or is for another cluster, route or
+    /// purpose.
     #[error("cannot decrypt a peer message; check that both nodes belong to this cluster")]
     Unopened,
     /// This node's key has reached its message limit.
@@ -99,7 +99,7 @@ impl PeerCipher {
     /// Encrypts a request. The returned ID is needed to decrypt the reply.
     ///
     /// # Errors
-    /// `Exhausted`.
+    /// `Exhausted` if this node's key has reached its message limit.
     pub fn encrypt_request(
         &self,
         route: Route,
@@ -112,7 +112,8 @@ impl PeerCipher {
     /// reply.
     ///
     /// # Errors
-    /// `Unopened`.
+    /// `Unopened` if decryption fails: the envelope was modified, or is for another cluster or
+    /// route.
     pub fn decrypt_request(
         &self,
         route: Route,
@@ -124,7 +125,7 @@ impl PeerCipher {
     /// Encrypts a reply and binds it to `request`.
     ///
     /// # Errors
-    /// `Exhausted`.
+    /// `Exhausted` if this node's key has reached its message limit.
     pub fn encrypt_reply(
         &self,
         route: Route,
@@ -138,7 +139,8 @@ impl PeerCipher {
     /// Decrypts the reply to `request`.
     ///
     /// # Errors
-    /// `Unopened`, also for the reply to another request.
+    /// `Unopened` if decryption fails: the envelope was modified, or is for another cluster, route
+    /// or request.
     pub fn decrypt_reply(
         &self,
         route: Route,

@@ -5,16 +5,16 @@ use crate::ledger::LedgerError;
 /// A barrier operation failed. No variant contains a name, a value or a key.
 #[derive(Debug, thiserror::Error)]
 pub enum BarrierError {
-    /// The ledger failed or rejected the operation.
+    /// The replicated storage below the barrier failed or rejected the operation.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     /// The key does not decrypt the root key or the keyring.
     #[error("the key does not unseal this cluster")]
     WrongKey,
-    /// There is no seal record yet.
+    /// The cluster has no stored root key or keyring yet.
     #[error("this cluster is not initialized")]
     NotInitialized,
-    /// The ledger already has a seal record or other data.
+    /// The storage already holds a root key or other data.
     #[error("this cluster is already initialized")]
     AlreadyInitialized,
     /// A record cannot be decrypted or parsed: it was moved, corrupted or encrypted with a lost

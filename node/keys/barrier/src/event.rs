@@ -1,4 +1,4 @@
-//! The encrypted event that a commit adds to the change history.
+//! The encrypted *event* that describes a commit's changes, for clients that watch for them.
 //!
 //! ```text
 //! namespace 16 │ record, encrypted with that namespace's data key
@@ -40,7 +40,7 @@ impl Transaction {
     /// Decrypts a stored event of the transaction's current namespace.
     ///
     /// # Errors
-    /// `Damaged`, also for an event of another namespace.
+    /// `Damaged` if it is corrupt or belongs to another namespace.
     pub fn decrypt_event(&self, event: &[u8]) -> Result<Bytes, BarrierError> {
         let record = event.get(size_of::<NamespaceId>()..).unwrap_or_default();
         let context = context(&self.barrier, self.namespace());

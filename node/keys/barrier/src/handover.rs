@@ -1,7 +1,9 @@
 //! The handover record, which lets unsealed nodes stay unsealed when the root key is rotated.
 //!
-//! For two minutes after a rotation, the ledger stores the new root key encrypted with the previous
-//! one. A node that does not read it in time must seal itself (decision 0022).
+//! For two minutes after a rotation, the record holds a *link*: the new root key encrypted with the
+//! previous one. A node that does not read it in time must seal itself (decision 0022).
+//!
+//! A *view* is a snapshot of the stored rows.
 
 use prost::Message;
 

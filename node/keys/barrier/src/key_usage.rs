@@ -2,14 +2,15 @@
 //!
 //! GCM with random nonces allows 2³² messages per key (SP 800-38D §8.3). Logging every message
 //! would be too slow, so a node reserves a block of messages with one log entry, which raises the
-//! key's count row. The unused part of a block is lost in a crash. The count is therefore an upper
-//! bound on the key's use, whichever nodes led or crashed.
+//! key's stored count (its *count row*). The unused part of a block is lost in a crash. The count
+//! is therefore an upper bound on the key's use, whichever nodes led or crashed.
 //!
 //! A key is rotated before its next block would exceed the limit. It is also rotated in a new
 //! epoch, because a restore may have brought back an older count.
 //!
 //! A *term* is the number of a data key, and is unrelated to Raft's term. The *epoch* rises with
-//! each restore and quorum recovery.
+//! each restore and quorum recovery. The *keyring* is the row that holds all data keys, and a
+//! *view* is a snapshot of the stored rows.
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 
@@ -52,7 +53,7 @@ impl Default for MessageLimits {
 pub struct KeyStatus {
     /// The key's term.
     pub term: u32,
-    /// The cluster time at which the key was generated.
+    /// When the key was generated, in Unix milliseconds on the leader's clock.
     pub installed_ms: u64,
     /// An upper bound on the messages that it has encrypted: all reservations, minus this node's
     /// unused part.
@@ -98,7 +99,8 @@ impl Barrier {
     /// Generates a new active data key in one log entry, and returns its term.
     ///
     /// # Errors
-    /// `Ledger`, with `Busy` if every attempt conflicts; `WrongKey`, `Damaged`.
+    /// `Ledger` if a read or the commit fails, with `Busy` if every attempt conflicts. `WrongKey`
+    /// if this node cannot decrypt the keyring, `Damaged` if it is malformed.
     pub async fn rotate(&self) -> Result<u32, BarrierError> {
         for _ in 0..ATTEMPTS_MAX {
             let view = self.ledger.view();
@@ -110,8 +112,8 @@ impl Barrier {
     }
 
     /// The leader's periodic key maintenance. It reserves messages before a write has to wait for
-    /// them, rotates a data key that is near its limit or from an earlier epoch, and deletes an
-    /// expired root key handover.
+    /// them, rotates a data key that is near its limit or from an earlier epoch, and deletes the
+    /// expired record that passed a rotated root key to other nodes.
     ///
     /// # Errors
     /// As [`Self::rotate`].
@@ -130,7 +132,8 @@ impl Barrier {
     /// The status of the data key that is active in `view`.
     ///
     /// # Errors
-    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
+    /// `WrongKey` if this node cannot decrypt the keyring, `NotInitialized` if there is none,
+    /// `Damaged` if it or the count is malformed, `Ledger` if a read fails.
     pub fn key_status(&self, view: &dyn LedgerView) -> Result<KeyStatus, BarrierError> {
         let DecryptedKeyring { record, root, .. } = self.decrypt_keyring(view)?;
         let newest = record.data_keys.iter().max_by_key(|key| key.term);
@@ -192,8 +195,8 @@ impl Barrier {
         self.add_term(view, keyring, Batch::default()).await
     }
 
-    /// Like [`Self::rotate_once`], for a keyring already decrypted from `view`. `batch` is
-    /// committed in the same log entry.
+    /// Like [`Self::rotate_once`], for a keyring already decrypted from `view`. The conditions and
+    /// writes in `batch` are committed in the same log entry.
     pub(crate) async fn add_term(
         &self,
         view: Arc<dyn LedgerView>,
@@ -223,8 +226,9 @@ impl Barrier {
             return Ok(None);
         }
         self.reservation().add((epoch, term), self.limits.block_messages);
-        // The entry is committed, so report success even if the refresh fails: a rekey returns its
-        // new shares only on success. The next write refreshes the keys again and gets the error.
+        // The entry is committed, so report success even if the refresh fails: a root key rotation
+        // returns its new unseal shares only on success. The next write refreshes the keys again
+        // and gets the error.
         drop(self.refresh_keys(&*self.ledger.view()));
         Ok(Some(term))
     }
@@ -283,12 +287,13 @@ fn key_id(keyring: &Keyring) -> KeyId {
     (keyring.key_epoch, keyring.term)
 }
 
-/// Whether the batch was applied; false if a condition failed.
+/// Whether the log entry was applied; false after a conflict.
 fn applied(committed: Committed) -> Result<bool, BarrierError> {
     match committed {
         Committed::Applied { .. } => Ok(true),
         Committed::ConditionFailed => Ok(false),
-        // These outcomes require a request ID or a session, and the batch has neither.
+        // These outcomes require an idempotent request or a session change, and the entry has
+        // neither.
         Committed::Replayed { .. }
         | Committed::RequestConflict
         | Committed::SessionUnknown

@@ -32,8 +32,8 @@ use crate::system_rows;
 /// The most derived path keys to cache. Each takes a locked page.
 const PATH_KEYS_MAX: usize = 512;
 
-/// The keyring format with scoped path secrets. It locks out older versions, which would use the
-/// secret with the highest ID for every mount.
+/// The keyring format in which a namespace or mount can have its own path secret. It locks out
+/// older versions, which would use the secret with the highest ID for every mount.
 const FORMAT_SCOPES: u32 = 2;
 
 /// The purpose of a keyed hash. Each purpose has its own key.
@@ -45,7 +45,7 @@ pub enum HashPurpose {
     Accessor,
     /// Hiding values in the audit log.
     Audit,
-    /// The IDs and owners of sessions.
+    /// The IDs and owners of idempotency sessions.
     Session,
     /// The fingerprint of an idempotent request.
     Fingerprint,
@@ -91,7 +91,7 @@ impl KeyringKey {
         Self(AeadKey::new(&key))
     }
 
-    /// `AES-256-GCM(K, N, A = the row's context, P)`, for the system row at `key`.
+    /// `AES-256-GCM(K, N, A = the row's context, P)`, for one of the barrier's own rows, at `key`.
     pub(crate) fn encrypt(
         &self,
         cluster_id: &[u8; 16],
@@ -126,7 +126,8 @@ impl DataKey {
 
     /// `AES-256-GCM(K, N, A = context and term, P)`.
     ///
-    /// **The message must already be deducted from this node's reservation for the term.**
+    /// **The message must already be counted against the key's usage limit**, by
+    /// [`Barrier::take_messages`](crate::Barrier::take_messages).
     pub(crate) fn encrypt(
         &self,
         term: u32,
@@ -154,7 +155,7 @@ pub(crate) struct Keyring {
     pub(crate) revision: u64,
     /// The term of the active data key, which encrypts new records.
     pub(crate) term: u32,
-    /// The epoch in which the active data key was generated.
+    /// The [epoch](Self::epoch) in which the active data key was generated.
     pub(crate) key_epoch: u64,
     /// The cluster's epoch when the row was read. A restore or a quorum recovery increments it.
     pub(crate) epoch: u64,
@@ -205,8 +206,8 @@ impl Keyring {
         })
     }
 
-    /// Whether the active data key is from an earlier epoch. A restore may have lowered its message
-    /// count, so it must not encrypt any more.
+    /// Whether the active data key is from an earlier epoch. A restore may have lowered the stored
+    /// count of its messages, so it must not encrypt any more.
     pub(crate) fn is_outdated(&self) -> bool {
         self.key_epoch < self.epoch
     }

@@ -1,7 +1,8 @@
-//! The interface to the storage below the barrier: a replicated, ordered map from encrypted paths
-//! to encrypted values.
+//! The interface to the *ledger*, the storage below the barrier: a replicated, ordered map from
+//! encrypted paths to encrypted values.
 //!
-//! The node implements it with Raft and the store. A *revision* is the index of a log entry.
+//! The node implements it with Raft and the store. A *revision* is the index of a log entry. A
+//! *view* is a snapshot at one revision, and a [`Batch`] is one atomic update.
 //!
 //! The *cluster time* is the clock that the leader stamps into log entries.
 
@@ -19,8 +20,8 @@ pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub struct Key {
     /// The namespace ID, the mount ID, and then the encrypted segments, outermost first.
     pub segments: Arc<[Bytes]>,
-    /// Whether the row's directory has no revision. Such a directory cannot be a condition, and its
-    /// rows are distinct from ordinary rows with the same segments.
+    /// Whether the row is *flat*: adding or removing it does not change its directory's revision,
+    /// so no condition can detect that. It is distinct from an ordinary row with the same segments.
     pub flat: bool,
 }
 
@@ -33,7 +34,8 @@ pub struct Row {
     pub revision: u64,
 }
 
-/// Consecutive events of the change history.
+/// Consecutive events of the *change history*, the recent events kept for clients that watch for
+/// changes.
 #[derive(Debug)]
 pub struct EventPage {
     /// Each [`Batch::event`] with the revision of its batch, oldest first.
@@ -151,7 +153,7 @@ pub enum Committed {
     RequestConflict,
     /// The session is unknown or has ended, so the ledger cannot tell whether this is a retry.
     SessionUnknown,
-    /// The session's owner has too many open sessions.
+    /// The client has too many open sessions, or its session stores too many responses.
     SessionLimit,
 }
 
@@ -241,8 +243,9 @@ pub trait LedgerView: Send + Sync {
     /// The revision of the snapshot.
     fn revision(&self) -> u64;
 
-    /// A revision at or after the last write under [`MountId::CORE`](crate::MountId::CORE). Views
-    /// with the same core revision have identical core rows, so it can validate a cache of them.
+    /// A revision at or after the last write to a *core row*, such as a token or policy, under
+    /// [`MountId::CORE`](crate::MountId::CORE). Views with the same core revision have identical
+    /// core rows, so it can validate a cache of them.
     fn core_revision(&self) -> u64 {
         self.revision()
     }
@@ -256,20 +259,20 @@ pub trait LedgerView: Send + Sync {
     /// Reads a row.
     ///
     /// # Errors
-    /// `ViewExpired`, `Damaged`.
+    /// `ViewExpired` if this revision is no longer retained, `Damaged` if storage is corrupt.
     fn get(&self, key: &Key) -> Result<Option<Row>, LedgerError>;
 
     /// The revision at which a child of `directory` was last added or removed; 0 if it is empty.
     ///
     /// # Errors
-    /// `ViewExpired`, `Damaged`.
+    /// As [`Self::get`].
     fn directory_revision(&self, directory: &[Bytes]) -> Result<u64, LedgerError>;
 
     /// Up to `limit` encrypted names of the [flat](Key::flat) rows in `directory`, in order,
     /// starting after `after`.
     ///
     /// # Errors
-    /// `ViewExpired`, `Damaged`.
+    /// As [`Self::get`].
     fn flat_names(
         &self,
         directory: &[Bytes],
@@ -280,7 +283,7 @@ pub trait LedgerView: Send + Sync {
     /// Up to `limit` children of `directory`, ordered by encrypted name, starting after `after`.
     ///
     /// # Errors
-    /// `ViewExpired`, `Damaged`.
+    /// As [`Self::get`].
     fn children(
         &self,
         directory: &[Bytes],
@@ -291,7 +294,7 @@ pub trait LedgerView: Send + Sync {
     /// Roughly `bytes_max` bytes of the events after a revision; `None` if the history lacks them.
     ///
     /// # Errors
-    /// `ViewExpired`, `Damaged`.
+    /// As [`Self::get`].
     fn events(&self, _after: u64, _bytes_max: usize) -> Result<Option<EventPage>, LedgerError> {
         Ok(None)
     }
@@ -300,7 +303,7 @@ pub trait LedgerView: Send + Sync {
     /// The default lists all children; the real ledger stores the count.
     ///
     /// # Errors
-    /// `ViewExpired`, `Damaged`.
+    /// As [`Self::get`].
     fn tally(&self, directory: &[Bytes]) -> Result<(u64, Vec<Bytes>), LedgerError> {
         let children = self.children(directory, None, usize::MAX)?;
         let (directories, rows): (Vec<_>, Vec<_>) =

@@ -9,7 +9,8 @@ use crate::path::NamespaceId;
 
 /// The size limit of the listing cache. It is lower in unit tests, which then need fewer rows.
 const LISTING_BYTES_MAX: usize = if cfg!(test) { 4 << 20 } else { 64 << 20 };
-/// One directory may fill half of the cache. For a larger one, the cache keeps a window of names.
+/// One directory may fill half of the cache. For a larger one, the cache keeps only a consecutive
+/// range of names (a *window*).
 pub(crate) const DIRECTORY_BYTES_MAX: usize = LISTING_BYTES_MAX / 2;
 /// The memory that a name takes beyond its bytes: the `String` and its allocation.
 const NAME_OVERHEAD_BYTES: usize = 40;
@@ -32,7 +33,7 @@ fn name_bytes(name: &str) -> usize {
 pub(crate) struct Selection<'a> {
     after: Option<&'a str>,
     limit: usize,
-    /// A set, because a path-key rotation can yield the same name under two keys.
+    /// A set, because a name can occur under both the old and new key while paths are re-encrypted.
     smallest: BTreeSet<String>,
     more: bool,
 }

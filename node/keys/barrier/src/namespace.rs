@@ -1,14 +1,16 @@
 //! The keys of a child namespace.
 //!
 //! ```text
-//! S = 32 random bytes, which the kernel stores in a row of the parent namespace
+//! S = 32 random bytes, which the caller stores in a row of the parent namespace
 //!
 //! data key = HKDF(cluster's data key ‖ S, "conclave v1 namespace data", namespace)
 //! path key = HKDF(path secret ‖ S, "conclave v1 names", id · namespace · mount)
 //! ```
 //!
-//! Rotating the cluster's keys therefore rotates those of every namespace. Nothing in a namespace
-//! can be decrypted without `S`, so deleting that row erases the namespace cryptographically.
+//! A *data key* encrypts values, and a *path key* encrypts one mount's names. Both derive from the
+//! cluster's keyring. Rotating the cluster's keys therefore rotates those of every namespace.
+//! Nothing in a namespace can be decrypted without `S`, so deleting that row erases the namespace
+//! cryptographically.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};

@@ -1,4 +1,7 @@
 //! Cluster initialization: generates the first keys and commits them in one log entry.
+//!
+//! The *ledger* is the replicated map that stores the ciphertext. The *seal record* holds the
+//! wrapped root key, and the *keyring* holds all other keys.
 
 use std::sync::Arc;
 
@@ -26,7 +29,7 @@ impl NewBarrier {
     /// that can then unseal the cluster.
     ///
     /// # Errors
-    /// `AlreadyInitialized`, `Ledger`.
+    /// `AlreadyInitialized` if a seal record exists, `Ledger` if reading it fails.
     ///
     /// # Panics
     /// If there is no recipient, because the root key would be lost.
@@ -47,7 +50,7 @@ impl NewBarrier {
     /// that key.**
     ///
     /// # Errors
-    /// `AlreadyInitialized`, `Ledger`.
+    /// As [`Self::make`].
     pub fn with_root_key(
         ledger: Arc<dyn Ledger>,
         ports: Ports,
@@ -75,8 +78,7 @@ impl NewBarrier {
         &self.barrier
     }
 
-    /// Sets the installation time of the first data key. An empty ledger has no cluster time to
-    /// use.
+    /// Sets the installation time of the first data key. An empty ledger has no timestamp to use.
     pub fn begins_at(&mut self, now_ms: u64) {
         self.keyring.data_keys.iter_mut().for_each(|key| key.installed_ms = now_ms);
     }
@@ -90,8 +92,8 @@ impl NewBarrier {
     /// ledger is empty.
     ///
     /// # Errors
-    /// `AlreadyInitialized`; `Ledger`. After `OutcomeUnknown`, the cluster may or may not have
-    /// these keys.
+    /// `AlreadyInitialized` if it is not empty, `Ledger` if the commit fails. After
+    /// `OutcomeUnknown`, the cluster may or may not have these keys.
     pub async fn commit(self, first: Transaction) -> Result<Arc<Barrier>, BarrierError> {
         let Self { barrier, seal_row, keyring: row } = self;
         let row = keyring::encode(&row);

@@ -38,8 +38,9 @@ pub struct Path {
     pub mount: MountId,
     /// The names below the mount. Empty only for the mount's root directory.
     pub segments: Vec<String>,
-    /// Whether the row's directory has no revision. Such a directory can be scanned, but not listed
-    /// with [`Transaction::list`](crate::Transaction::list).
+    /// Whether the row is *flat*: its directory does not track additions and removals, so a commit
+    /// cannot detect them. Such a directory can be scanned, but not listed with
+    /// [`Transaction::list`](crate::Transaction::list).
     pub flat: bool,
 }
 

@@ -18,7 +18,7 @@ const SLOTS: usize = 1 << 12;
 /// Longer encrypted paths are not cached, because they are rarely hot.
 const PATH_BYTES_MAX: usize = 512;
 
-/// The segments of a ledger key: the namespace ID, the mount ID and the encrypted names.
+/// The segments of a stored row's key: the namespace ID, the mount ID and the encrypted names.
 pub(crate) type EncryptedPath = Arc<[Bytes]>;
 
 /// A direct-mapped cache from plaintext paths to encrypted paths.

@@ -8,8 +8,10 @@
 //! ```
 //!
 //! Equal names encrypt to equal segments only in the same directory of the same mount. The
-//! ciphertext reveals a path's depth, its number of siblings and the padded length of each name.
-//! Key IDs start at 1, which reserves segments that start with byte 0 for the barrier's own rows.
+//! ciphertext reveals a path's depth, its number of siblings and the padded length of each name. A
+//! *key ID* names the *path secret*, the secret in the keyring from which each mount's key is
+//! derived. IDs start at 1, which reserves segments that start with byte 0 for the barrier's own
+//! rows.
 
 use aes_siv::KeyInit;
 use aes_siv::siv::Aes256Siv;

@@ -9,7 +9,8 @@
 //! both paths: a write deletes the old path in the same entry, and a transaction that started
 //! before the rotation must retry.
 //!
-//! A rotation covers the cluster, one namespace or one mount. Only one runs at a time.
+//! A rotation covers the cluster, one namespace or one mount. Only one runs at a time. The
+//! *keyring* is the row that holds the secrets, and a *view* is a snapshot of the stored rows.
 
 use bytes::Bytes;
 
@@ -39,7 +40,7 @@ const SCOPED_SECRETS_MAX: usize = 250;
 pub enum RotationStart {
     /// The rotation has started, and writes use the new secret.
     Begun,
-    /// Another rotation is in progress.
+    /// Another rotation is still in progress, so this one did not start.
     AnotherGoesOn,
     /// Too many namespaces and mounts have their own secret. A cluster-wide rotation removes them
     /// all.
@@ -51,7 +52,7 @@ pub enum RotationStart {
 pub struct PathKeyRotation {
     /// The paths that it re-encrypts.
     pub scope: NameScope,
-    /// The cluster time at which it started.
+    /// When it started, in Unix milliseconds on the leader's clock.
     pub since_ms: u64,
     keyring_revision: u64,
 }
@@ -68,7 +69,8 @@ impl Barrier {
     /// [`Transaction::reencrypt_paths`], and finishes with [`Self::danger_end_path_key_rotation`].
     ///
     /// # Errors
-    /// `Ledger`, `WrongKey`, `Damaged`.
+    /// `Ledger` if a read or the commit fails, `WrongKey` if this node cannot decrypt the keyring,
+    /// `Damaged` if it is malformed.
     pub async fn begin_path_key_rotation(
         &self,
         scope: NameScope,
@@ -95,7 +97,7 @@ impl Barrier {
     /// may have brought back such rows, or another rotation may have started.
     ///
     /// # Errors
-    /// `Ledger`, `WrongKey`, `Damaged`.
+    /// As [`Self::begin_path_key_rotation`].
     pub async fn danger_end_path_key_rotation(
         &self,
         rotation: PathKeyRotation,
@@ -113,7 +115,7 @@ impl Barrier {
     }
 
     /// Applies `change` to the keyring's path secrets and commits the result, unless `change`
-    /// fails. `change` also receives the keyring's revision and the cluster time.
+    /// fails. `change` also receives the keyring's revision and the view's timestamp.
     async fn update_path_secrets<Refusal>(
         &self,
         change: impl Fn(&mut Vec<PathKeyRow>, u64, u64) -> Result<(), Refusal>,
@@ -150,7 +152,8 @@ impl Transaction {
     /// The path-key rotation that is in progress in this transaction's view, if any.
     ///
     /// # Errors
-    /// `Ledger`, `WrongKey`, `Damaged`.
+    /// `WrongKey` if this node cannot decrypt the keyring, `Damaged` if it is malformed, `Ledger`
+    /// if a read fails.
     pub fn path_key_rotation(&self) -> Result<Option<PathKeyRotation>, BarrierError> {
         let keyring = self.keyring()?;
         let rotation = keyring.path_secrets.last_rotation;
@@ -163,7 +166,8 @@ impl Transaction {
     /// at commit. Returns their number, which is 0 once none remain.
     ///
     /// # Errors
-    /// `BadName`, `Damaged`, `Ledger`.
+    /// `BadName` if the path is invalid, `Damaged` if a name or row cannot be decrypted, `Ledger`
+    /// if a read fails.
     pub fn reencrypt_paths(
         &mut self,
         directory: &Path,

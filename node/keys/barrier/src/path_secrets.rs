@@ -1,4 +1,5 @@
-//! The secrets from which path keys are derived, and which of them a mount uses.
+//! The *path secrets*, from which the keys that encrypt paths are derived, and which of them a
+//! mount uses.
 //!
 //! The cluster has one path secret. A namespace or mount that was rotated separately has its own,
 //! and the narrowest scope wins. During a rotation there is one incoming secret, which will replace
@@ -45,7 +46,7 @@ impl NameScope {
     }
 }
 
-/// The path secrets of one keyring revision.
+/// The path secrets in one version of the keyring, the row that stores all keys.
 pub(crate) struct PathSecrets {
     cluster: PathSecret,
     scoped: BTreeMap<NameScope, PathSecret>,

@@ -3,7 +3,7 @@
 //! ```text
 //! seal record    the new root key, wrapped for every seal
 //! keyring        encrypted with the new root key, with a data key that the old one never protected
-//! message count  of that data key; the counts of earlier terms are never read again
+//! message count  of that data key; the counts of earlier data keys are never read again
 //! handover       the new root key encrypted with the old one, kept for two minutes
 //! ```
 //!
@@ -21,7 +21,7 @@ use crate::root::Root;
 use crate::seal_record::{self, Recipient, RootKey, SealRecord, seal_record};
 use crate::system_rows;
 
-/// How many former root keys the keyring keeps, to read older views and backups.
+/// How many former root keys the keyring keeps, to read backups and older snapshots of the rows.
 const FORMER_KEYS_MAX: usize = 16;
 
 /// A root key to install.
@@ -39,7 +39,7 @@ pub struct NewRoot {
 pub enum Rekeyed {
     /// The new root key is installed.
     InForce,
-    /// The seal record was replaced concurrently. Nothing changed.
+    /// Another change replaced the seal record first. Nothing changed.
     Overtaken,
     /// The new recipients omit the seal of this kind, which would be locked out. Nothing changed.
     Lacks(String),
@@ -52,15 +52,17 @@ impl Barrier {
     /// The call is idempotent: it succeeds if the key is already installed.
     ///
     /// # Errors
-    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`. After `OutcomeUnknown`, either key may be
-    /// the current one.
+    /// `WrongKey` if this node cannot decrypt the keyring, `NotInitialized` if there is none,
+    /// `Damaged` if a record is malformed, `Ledger` if a read or the commit fails. After
+    /// `OutcomeUnknown`, either key may be the current one.
     pub async fn replace_root_key(&self, new: &NewRoot) -> Result<Rekeyed, BarrierError> {
         for _ in 0..ATTEMPTS_MAX {
             match self.replace_once(new).await {
                 Ok(Some(outcome)) => return Ok(outcome),
                 Ok(None) => {}
                 // A new leader may have committed the entry. Find out behind a read barrier,
-                // because the new shares must not be lost if they are the only ones that unseal.
+                // because the new unseal shares must not be lost if they are the only ones that
+                // unseal.
                 Err(BarrierError::Ledger(LedgerError::OutcomeUnknown)) => {
                     let confirmed = self.ledger.read_barrier().await;
                     confirmed.map_err(|_| LedgerError::OutcomeUnknown)?;
@@ -82,7 +84,8 @@ impl Barrier {
         if let Some(outcome) = new.outcome(&seal) {
             return Ok(Some(outcome));
         }
-        // The view's timestamp does not advance in an idle cluster, so get the leader's time.
+        // The last log entry's timestamp does not advance in an idle cluster, so get the leader's
+        // time.
         let now_ms = self.ledger.read_barrier().await?.leader_ms;
         let mut keyring = self.decrypt_keyring(&*view)?;
         let row = seal_record::encode(&seal.cluster_id, &seal.cluster_name, new.recipients.clone());

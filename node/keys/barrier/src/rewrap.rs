@@ -1,6 +1,7 @@
 //! Seal key rotation, which keeps the root key, and inspection of a backup's seal.
 //!
-//! A *recipient* is one copy of the root key in the seal record, wrapped with one seal's key.
+//! The *seal record* stores one copy of the root key per seal: a *recipient*, wrapped with that
+//! seal's key. The root key encrypts the *keyring*, which holds all other keys.
 
 use bytes::Bytes;
 
@@ -32,7 +33,7 @@ impl Barrier {
     /// changes nothing, if the seal record no longer has this `revision`.
     ///
     /// # Errors
-    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
+    /// As [`Self::current_seal`], or `Ledger` if the commit fails.
     pub async fn rewrap_root_key(
         &self,
         new: &NewRecipient,
@@ -48,10 +49,11 @@ impl Barrier {
         self.replace_seal(seal).await
     }
 
-    /// The seal record and the root key that it wraps, both from one view.
+    /// The seal record and the root key that it wraps, read at the same revision.
     ///
     /// # Errors
-    /// `Ledger`, `NotInitialized`, `WrongKey`, `Damaged`.
+    /// `NotInitialized` if there is no seal record, `WrongKey` if this node cannot decrypt the
+    /// keyring, `Damaged` if either is malformed, `Ledger` if a read fails.
     pub fn current_seal(&self) -> Result<(SealRecord, RootKey), BarrierError> {
         let view = self.ledger.view();
         let seal = seal_record(&*view)?.ok_or(BarrierError::NotInitialized)?;
@@ -62,7 +64,7 @@ impl Barrier {
     /// longer has `seal.revision`. **The recipients must wrap the root key of that revision.**
     ///
     /// # Errors
-    /// `Ledger`.
+    /// `Ledger` if the commit fails.
     pub async fn replace_seal(&self, seal: SealRecord) -> Result<bool, BarrierError> {
         assert!(!seal.recipients.is_empty(), "a root key needs at least one recipient");
         let revision = seal.revision;
@@ -78,7 +80,7 @@ impl Barrier {
     /// Reads a backup's seal from the values of [`BackupSeal::rows`].
     ///
     /// # Errors
-    /// `Damaged` if the first is not a seal record.
+    /// `Damaged` if the first value is not a seal record.
     pub fn backup_seal(&self, [seal, keyring]: [Bytes; 2]) -> Result<BackupSeal, BarrierError> {
         let (id, root) = (&self.cluster_id, self.current_keys().1);
         let row = Row { value: keyring, revision: 0 };

@@ -13,7 +13,7 @@ use crate::records::keyring::KeyringRow;
 use crate::seal_record::{RootKey, root_key};
 use crate::system_rows;
 
-/// A root key, the keyring key derived from it, and its predecessors.
+/// A root key, the key derived from it to encrypt the keyring, and its predecessors.
 pub(crate) struct Root {
     pub(crate) key: RootKey,
     pub(crate) keyring_key: KeyringKey,
@@ -39,7 +39,8 @@ pub(crate) struct DecryptedKeyring {
     pub(crate) record: KeyringRow,
     /// The revision of the keyring row.
     pub(crate) revision: u64,
-    /// The root key that encrypts the keyring and the active data key's message count.
+    /// The root key that encrypts the keyring and the count of messages that the active data key
+    /// has encrypted.
     pub(crate) root: Arc<Root>,
 }
 

@@ -1,5 +1,8 @@
 //! Directory scans and counts, for display and cleanup. Unlike a listing, a scan is unsorted and
-//! adds no condition to the commit.
+//! adds no *condition*: a concurrent change to the directory does not fail the commit.
+//!
+//! A *path secret* encrypts names. During a *path-key rotation*, names move from an old secret to a
+//! new one. A *view* is a snapshot of the stored rows.
 
 use bytes::Bytes;
 
@@ -21,12 +24,13 @@ pub struct ScanCursor {
 
 impl Transaction {
     /// Up to `limit` names of a directory's children, in arbitrary order. It also works on
-    /// [flat](Path::flat) directories, which have no revision.
+    /// [flat](Path::flat) directories, which cannot be listed.
     ///
     /// The scan adds no condition to the commit, and does not see the transaction's own writes.
     ///
     /// # Errors
-    /// `BadName`, `Damaged`, `Ledger`.
+    /// `BadName` if the path is invalid, `Damaged` if a name cannot be decrypted, `Ledger` if a
+    /// read fails.
     pub fn scan(&self, directory: &Path, limit: usize) -> Result<Names, BarrierError> {
         let (mut names, mut cursor) = (Vec::new(), None);
         while names.len() < limit {
@@ -51,7 +55,7 @@ impl Transaction {
     /// one.
     ///
     /// # Errors
-    /// `BadName`, `Damaged`, `Ledger`.
+    /// As [`Self::scan`].
     pub fn scan_page(
         &self,
         directory: &Path,
@@ -110,7 +114,7 @@ impl Transaction {
     /// added or removed meanwhile.
     ///
     /// # Errors
-    /// `BadName`, `Ledger`.
+    /// `BadName` if the path is invalid, `Ledger` if a read fails.
     pub fn count(&mut self, directory: &Path, exactly: bool) -> Result<u64, BarrierError> {
         let mut count = 0;
         let paths = self.encrypted_paths(directory)?.into_iter();
@@ -130,7 +134,7 @@ impl Transaction {
     /// adds no condition to the commit.
     ///
     /// # Errors
-    /// `BadName`, `Ledger`.
+    /// `BadName` if the path is invalid, `Ledger` if a read fails.
     pub fn changed_at(&self, directory: &Path) -> Result<u64, BarrierError> {
         let mut newest = 0;
         for (_, segments) in self.encrypted_paths(directory)? {

@@ -1,4 +1,4 @@
-//! The seal record, and the wrapping of the root key with seal keys.
+//! The *seal record*, the row that stores the root key, wrapped once with each seal's key.
 
 use bytes::Bytes;
 use conclave_memory::SecretKey;
@@ -14,7 +14,8 @@ use crate::path::{MountId, NamespaceId};
 use crate::records::seal::{RecipientRow, SealRow};
 use crate::system_rows;
 
-/// The 256-bit key that protects the keyring. Only unsealed nodes know it.
+/// The 256-bit key that encrypts the keyring, which holds all other keys. Only unsealed nodes know
+/// it.
 ///
 /// ```compile_fail
 /// fn printable<T: std::fmt::Debug>() {}
@@ -128,7 +129,7 @@ pub struct NewRecipient {
 /// Reads the seal record, which needs no key. Returns `None` if the cluster is not initialized.
 ///
 /// # Errors
-/// `Ledger`; `Damaged` if the row is malformed or has an unknown format.
+/// `Ledger` if the read fails, `Damaged` if the row is malformed or has an unknown format.
 pub fn seal_record(view: &dyn LedgerView) -> Result<Option<SealRecord>, BarrierError> {
     view.get(&system_rows::seal())?.map(|row| decode(&row.value, row.revision)).transpose()
 }

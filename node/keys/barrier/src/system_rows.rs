@@ -40,7 +40,8 @@ pub(crate) fn handover() -> Key {
     key(Bytes::from_static(HANDOVER))
 }
 
-/// The number of messages reserved for the data key of `term`, encrypted with the root key.
+/// An upper bound on the messages that data key number `term` has encrypted. The root key encrypts
+/// this row.
 pub(crate) fn count(term: u32) -> Key {
     key([COUNT, &term.to_be_bytes()].concat().into())
 }
@@ -50,7 +51,7 @@ pub(crate) fn is_system(segment: &[u8]) -> bool {
     segment.first() == Some(&0)
 }
 
-/// The context that binds the ciphertext of a system row to its path.
+/// The associated data that binds the ciphertext of one of these rows to its path.
 pub(crate) fn context<'a>(
     cluster_id: &'a [u8; 16],
     key: &'a Key,

@@ -1,7 +1,8 @@
 //! Optimistic transactions: snapshot reads, buffered writes, and the read set that the commit
 //! validates.
 //!
-//! A *view* is a snapshot of the *ledger*, the replicated map that stores the ciphertext. During a
+//! A *view* is a snapshot of the *ledger*, the replicated map that stores the ciphertext. A
+//! *condition* makes the commit fail if a row or directory has changed since the view. During a
 //! *path-key rotation*, rows move from the paths that an old secret encrypts to those of a new one.
 
 mod list;
@@ -88,7 +89,8 @@ pub struct Transaction {
     /// The read set. Its first [`CACHED_READS_MAX`] entries also serve as a cache, because a
     /// request reads its first rows, such as its token, more than once.
     pub(crate) rows: Vec<ReadRow>,
-    /// Further rows of the read set, whose revisions came from the cache of core rows.
+    /// Further rows of the read set: the server's own (core) rows, whose revisions came from a
+    /// cache.
     pub(crate) core_reads: Vec<(Key, u64)>,
     /// The directories that were listed, with their revisions.
     pub(crate) directories: BTreeMap<Vec<Bytes>, u64>,
@@ -139,7 +141,8 @@ impl Transaction {
     /// Reads a row: the transaction's own write if there is one, and otherwise the view's row.
     ///
     /// # Errors
-    /// `BadName`; `Damaged` if the row cannot be decrypted; `WrongKey`; `Ledger`.
+    /// `BadName` if the path is invalid, `Damaged` if the row cannot be decrypted, `WrongKey` if
+    /// this node cannot decrypt the view's keyring, `Ledger` if a read fails.
     pub fn get(&mut self, path: &Path) -> Result<Option<Plain>, BarrierError> {
         let key = self.row_key(path)?;
         if let Some(pending) = self.writes.get(&key) {
@@ -168,7 +171,7 @@ impl Transaction {
     /// wrote.
     ///
     /// # Errors
-    /// `BadName`; `Ledger`.
+    /// `BadName` if the path is invalid, `Ledger` if a read fails.
     pub fn revision_of(&mut self, path: &Path) -> Result<u64, BarrierError> {
         let is_core_row = path.mount == MountId::CORE && self.keys_for(path).is_none();
         let core_revision = self.view.core_revision();
@@ -227,7 +230,7 @@ impl Transaction {
     /// write.
     ///
     /// # Errors
-    /// `BadName`, `TooLarge`.
+    /// `BadName` if the path is invalid, `TooLarge` if the value exceeds [`VALUE_BYTES_MAX`].
     pub fn put(&mut self, path: &Path, value: Bytes) -> Result<(), BarrierError> {
         if value.len() > VALUE_BYTES_MAX {
             return Err(BarrierError::TooLarge { bytes: value.len(), bytes_max: VALUE_BYTES_MAX });
@@ -238,7 +241,7 @@ impl Transaction {
     /// Buffers the deletion of a row, whether or not the row exists.
     ///
     /// # Errors
-    /// `BadName`.
+    /// `BadName` if the path is invalid.
     pub fn delete(&mut self, path: &Path) -> Result<(), BarrierError> {
         self.write(path, None)
     }
@@ -248,7 +251,7 @@ impl Transaction {
     /// only the root namespace has any.
     ///
     /// # Errors
-    /// `Ledger`.
+    /// `Ledger` if a read fails.
     ///
     /// # Panics
     /// If `namespace` is the root.
@@ -377,7 +380,7 @@ impl Transaction {
     }
 }
 
-/// The context that binds a row's ciphertext to its path.
+/// The associated data that binds a row's ciphertext to its path.
 pub(crate) fn row_context<'a>(
     cluster_id: &'a [u8; 16],
     namespace: NamespaceId,

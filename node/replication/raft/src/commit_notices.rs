@@ -1,7 +1,7 @@
 //! Delays commit notices, so that the commit index travels with the next entries.
 //!
 //! A commit notice is an append request without entries that only advances the commit index.
-//! openraft sends one to each follower after every batch, which doubles the number of messages. A
+//! openraft sends one to each follower after every commit, which doubles the number of messages. A
 //! follower needs the commit index only to serve a read, so a notice waits for the next entries, a
 //! follower's read or a short timeout.
 
@@ -25,7 +25,7 @@ const DELAY_MAX: Duration = Duration::from_millis(10);
 pub(crate) struct CommitNotices {
     /// The highest commit index sent to any follower.
     pub(crate) committed: Progress,
-    /// The highest read index given to any follower, which must apply it before it can read.
+    /// The highest index that a follower was told to apply before it serves a read (ReadIndex).
     pub(crate) read_index: Progress,
 }
 

@@ -23,13 +23,14 @@ const LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
 /// D. Ongaro, *Consensus: Bridging Theory and Practice*, §5.1.2.
 const EXPANSION_FACTOR: u64 = 4;
 const EXPANDED_LOG_BYTES_MAX: u64 = 1024 * 1024 * 1024;
-/// A large snapshot is also due after this multiple of `snapshot_entries`, however small the
-/// entries are. This bounds the log replay when the state is rebuilt.
+/// A large snapshot is also due after this multiple of the configured entry count
+/// (`snapshot_entries`), however small the entries are. This bounds the log replay when the state
+/// is rebuilt.
 const ENTRIES_FACTOR_MAX: u64 = 64;
 /// Importing this many snapshot bytes takes about as long as applying one entry. A very large
 /// snapshot raises the entry limit by this ratio.
 const BYTES_PER_ENTRY: u64 = 4 * 1024;
-/// Deferring a large snapshot multiplies its byte and entry thresholds by this factor.
+/// Under [`Urgency::Deferred`], a large snapshot's byte and entry thresholds grow by this factor.
 const DEFERRAL_FACTOR: u64 = 4;
 
 /// Checks at every heartbeat interval whether to build a snapshot or purge the log.
@@ -57,7 +58,7 @@ async fn build_if_due<R: AsyncRuntime>(node: &Node<R>, schedule: &mut SnapshotSc
     let is_due = is_due(urgency(node))
         || is_due(Urgency::Full) && free_bytes(node).await < schedule.space_needed(log_bytes);
     // A snapshot cannot be built while a backup is being restored, because it would omit the
-    // records that the restore has staged beside the live state.
+    // backup's records, which are not yet part of the live state.
     if is_due && !node.state.is_restoring() {
         // This is a no-op during a build. It fails only if Raft has stopped, which is reported
         // elsewhere.
@@ -101,7 +102,7 @@ async fn purge<R: AsyncRuntime>(node: &Node<R>, requested: &mut Option<u64>) {
     let Some(through) = purge_limit(node) else { return };
     if requested.is_none_or(|before| before < through) {
         *requested = Some(through);
-        // This fails only if Raft has stopped, which the observer task reports.
+        // This fails only if Raft has stopped, which is reported elsewhere.
         drop(node.raft.trigger().purge_log(through).await);
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! The *cluster time* is the leader's clock, which it stamps into each command so that all replicas
 //! agree on expiry. The *state hash* covers the whole state machine, and replicas compare it to
-//! detect divergence. A *quorum recovery* turns one survivor into a new cluster. A *pin* is the
-//! hash of a member's TLS key.
+//! detect divergence. A *quorum recovery* turns one surviving node into a new cluster. A *pin* is
+//! the hash of a member's TLS key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub struct RaftParts {
     pub state: State,
     /// The snapshots on disk.
     pub snapshots: SnapshotStore,
-    /// The peers' high-water marks: the furthest durable progress observed for each peer.
+    /// The furthest durable progress seen from each peer, used to detect a rolled-back disk.
     pub seen: HighWaterStore,
     /// The number of times that this node has started, including this start.
     pub boot_counter: u64,
@@ -64,14 +64,14 @@ pub struct RaftParts {
     pub ports: Ports,
 }
 
-/// Whether a node can serve as a full leader. Only a `Ready` node has normal election priority.
+/// Whether a node can accept all commands as leader. Elections prefer `Ready` nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
     /// The node has no keys. It votes and replicates, accepts no commands, and leads only if no
     /// other node does.
     Sealed,
-    /// The node is unsealed, but its free disk space is down to the reserve. It leads only if no
-    /// other node does, and then accepts only commands that free space.
+    /// The node is unsealed, but its free disk space is down to the reserved minimum. It leads only
+    /// if no other node does, and then accepts only commands that free space.
     Full,
     /// The node is unsealed and has disk space.
     Ready,
@@ -186,7 +186,7 @@ pub struct RaftStatus {
     pub fenced: bool,
     /// The node stopped because its disk has lost data that a peer recorded for it.
     pub rolled_back: bool,
-    /// The node's disk is full or too slow for a leader.
+    /// The node's disk is full or too slow for a leader. Being sealed does not set this.
     pub unfit: bool,
     /// The epoch of the applied state. Each restore and quorum recovery starts a new epoch.
     pub epoch: u64,
@@ -227,8 +227,8 @@ pub trait Consensus: Send + Sync + 'static {
     /// The applied index and cluster time at which to start a write, without a network round trip.
     /// `None` unless this node is the leader and a quorum responded recently.
     ///
-    /// Another leader may exist nevertheless. Data read at this point is valid only once an entry
-    /// with those reads as its conditions has committed.
+    /// Another leader may exist nevertheless. Data read at this point is valid only once a command
+    /// that requires it to be unchanged has been applied.
     fn write_point(&self) -> Option<v1::ReadPoint>;
 
     /// The node's current status. Does not block.

@@ -2,8 +2,8 @@
 //!
 //! A leader with a slow or hung disk stays in office: heartbeats need no disk, and the followers'
 //! disks form a quorum. But whatever needs the leader's disk is delayed, and if a follower fails,
-//! every write is. This task measures the log's sync latency and sets a flag, on which
-//! [`crate::election_priority`] acts.
+//! every write is. This task measures the log's sync latency and flags a slow disk, so that
+//! [`crate::election_priority`] moves leadership to another node.
 
 use std::sync::Arc;
 use std::time::Duration;

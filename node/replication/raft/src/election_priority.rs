@@ -1,12 +1,12 @@
-//! Low election priority for unfit nodes: those that are sealed, or whose disk is full or slow.
+//! Low election priority for a node that is sealed (has no keys), or whose disk is full or slow.
 //!
-//! An unfit node votes and replicates, but leads only if no other node does. openraft's election
-//! timer is disabled on it. Instead, this task starts a pre-vote after three election timeouts
-//! without a leader.
+//! Such a *low-priority* node votes and replicates, but leads only if no other node does.
+//! openraft's election timer is disabled on it. Instead, this task starts a pre-vote after three
+//! election timeouts without a leader.
 //!
 //! A sealed leader commits, applies and serves ReadIndex, but accepts no commands. A leader with a
-//! full disk accepts only commands that free space. An unfit leader transfers leadership as soon as
-//! it finds a fitter voter.
+//! full disk accepts only commands that free space. A low-priority leader transfers leadership as
+//! soon as it finds a healthier voter.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use openraft::AsyncRuntime;
 
 use crate::node::Node;
 
-/// Election timeouts without a leader before an unfit node starts an election.
+/// Election timeouts without a leader before a low-priority node starts an election.
 const ELECTION_DELAY_ELECTIONS: u32 = 3;
-/// Heartbeat intervals between an unfit leader's attempts to transfer leadership.
+/// Heartbeat intervals between a low-priority leader's attempts to transfer leadership.
 const TRANSFER_RETRY_HEARTBEATS: u32 = 5;
 
-/// While this node is unfit, starts its elections and transfers its leadership away.
+/// While this node has low priority, starts its elections and transfers its leadership away.
 pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
     let clock = node.ports.clock.clone();
     let heartbeat = node.config.heartbeat;
@@ -70,7 +70,7 @@ async fn start_election<R: AsyncRuntime>(node: &Node<R>) {
         return;
     }
     tracing::info!("no leader; this sealed or degraded node starts an election");
-    // This fails only if Raft has stopped, which the observer task reports.
+    // This fails only if Raft has stopped, which is reported elsewhere.
     drop(node.raft.trigger().elect(true).await);
 }
 

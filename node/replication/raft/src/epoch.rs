@@ -1,4 +1,5 @@
-//! Tracks the epoch, and rejects messages from the old cluster after a quorum recovery.
+//! Tracks the *epoch*, a counter of restores and quorum recoveries, and rejects messages from the
+//! old cluster after a recovery.
 //!
 //! A quorum recovery (`conclaved recover`) turns one survivor into a new single-node cluster. The
 //! other nodes may keep running as the old cluster, and admit nodes that the survivor does not
@@ -12,9 +13,9 @@
 //! The epoch number cannot serve as this ID, because a restore also starts an epoch. The old
 //! cluster may have restored a backup, and a node of the new cluster may lag behind a restore.
 //!
-//! A joining node receives the recovery's log ID with its node ID. The old cluster may have
-//! admitted it too, in a response that was lost, and any entries applied from there would stay in
-//! its state.
+//! A joining node receives the recovery's log ID with its node ID. It must reject the old cluster
+//! from the start: that cluster may have admitted it too, in a response that was lost, and entries
+//! applied from there would stay in its state.
 
 use std::io;
 use std::sync::Arc;

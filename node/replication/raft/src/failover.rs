@@ -1,8 +1,9 @@
 //! Fast failover: starts an election as soon as an unreachable leader's lease expires.
 //!
-//! openraft waits one more election timeout after the lease, in case the leader is only slow. That
-//! wait is pointless if connections to the leader fail. The election starts with a pre-vote, so it
-//! does not disrupt a leader that a majority can still reach.
+//! The *lease* is the time after a leader's last message during which followers reject other
+//! candidates. openraft waits one more election timeout after the lease, in case the leader is only
+//! slow. That wait is pointless if connections to the leader fail. The election starts with a
+//! pre-vote, so it does not disrupt a leader that a majority can still reach.
 
 use std::sync::Arc;
 
@@ -68,7 +69,7 @@ async fn elect_after_lease<R: AsyncRuntime>(node: &Node<R>, old_leader: u64) {
     let follows_it = followed_leader(node).is_some_and(|leader| leader.node_id == old_leader);
     if follows_it && silence > node.config.election_timeout_max {
         tracing::debug!(leader = old_leader, "the leader is unreachable; starting an election");
-        // This fails only if Raft has stopped, which the observer task reports.
+        // This fails only if Raft has stopped, which is reported elsewhere.
         drop(node.raft.trigger().elect(true).await);
         node.pause(node.config.election_timeout_max).await;
     }

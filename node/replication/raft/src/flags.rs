@@ -17,7 +17,7 @@ pub(crate) struct Flags {
     quarantined: AtomicBool,
     /// A peer reported that this node is no longer a member. Never cleared.
     fenced: AtomicBool,
-    /// A peer recorded more progress than this node's disk holds. Never cleared.
+    /// This node's disk has lost votes, entries or starts that a peer saw. Never cleared.
     rolled_back: AtomicBool,
     /// openraft's core task exited although no shutdown was requested.
     died: AtomicBool,
@@ -65,7 +65,8 @@ impl Flags {
         self.readiness() == Readiness::Sealed
     }
 
-    /// Whether the disk is full or slow. A sealed node is not `unfit`, but is not `fit` either.
+    /// Whether the disk is full or slow. This is not `!fit()`: a sealed node with a healthy disk is
+    /// neither.
     pub(crate) fn unfit(&self) -> bool {
         self.slow_disk.load(Ordering::Acquire) || self.readiness() == Readiness::Full
     }

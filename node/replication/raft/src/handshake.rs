@@ -1,16 +1,16 @@
 //! The start-up handshake, which keeps a node with a rolled-back disk out of the cluster.
 //!
 //! A disk restored from an older image is consistent, so the node cannot tell that it has lost
-//! votes and acknowledged entries. Its peers can. A starting node requests the high-water mark that
-//! each peer recorded for it. It participates only after a quorum of voters, itself included, has
-//! reported nothing that its disk lacks. Every quorum contains a peer that recorded any given
-//! acknowledgement, at most a few seconds late.
+//! votes and acknowledged entries. Its peers can. A starting node requests its *high-water mark*
+//! from each peer: the furthest durable progress that the peer saw it make. It participates only
+//! after a quorum of voters, itself included, has reported nothing that its disk lacks. Every
+//! quorum contains a peer that recorded any given acknowledgement, at most a few seconds late.
 //!
 //! # What is compared
 //!
 //! A high-water mark has three values that never decrease on a sound disk:
 //!
-//! - the boot counter;
+//! - the boot counter, which counts the node's starts;
 //! - the highest term in which the node voted;
 //! - the latest entry that the node had synced and that was known to be committed.
 //!
@@ -217,7 +217,8 @@ impl StartupHandshake {
 }
 
 /// Whether a node at `epoch` and `applied` is at least as far as another node at `their_epoch` and
-/// `their_last`. Only then can it report the other as removed: a lagging node may just not have
+/// `their_last`. The epoch rises with each restore and quorum recovery, and is compared first. Only
+/// a node that is this far can report the other as removed: a lagging node may just not have
 /// applied the other's addition.
 pub(crate) fn is_ahead(
     epoch: u64,

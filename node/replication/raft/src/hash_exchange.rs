@@ -1,12 +1,12 @@
 //! Periodic status exchange between members, which detects divergence and removal.
 //!
-//! Applying entries is deterministic, so replicas have equal state hashes at equal indexes unless a
-//! disk fault, memory fault or bug changed one. Each node compares the hash at its latest
-//! checkpoint (a multiple of a fixed number of entries) with its peers', and quarantines itself if
-//! a majority has another.
+//! Applying entries is deterministic, so replicas have equal *state hashes* (of the whole state
+//! machine) at equal indexes unless a disk fault, memory fault or bug changed one. Each node
+//! compares the hash at its latest checkpoint (a multiple of a fixed number of entries) with its
+//! peers', and stops for good (*quarantines* itself) if a majority has another.
 //!
 //! A node also stops if a peer reports that it is no longer a member. The responses update the
-//! peers' high-water marks (see [`crate::high_water_marks`]).
+//! record of each peer's durable progress (see [`crate::high_water_marks`]).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -69,7 +69,8 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
 enum PeerReport {
     /// The peer's state hash at the requested index, if it has one.
     Status { node_id: u64, hash: Option<StateHash> },
-    /// The peer is at least as far as this node, or in a later epoch, and does not list this node.
+    /// The peer does not list this node as a member, and is not merely lagging: it has applied this
+    /// node's membership, or a later restore or quorum recovery.
     Removed { node_id: u64, epoch: u64 },
 }
 
@@ -88,8 +89,8 @@ async fn poll_peers<R: AsyncRuntime>(node: &Node<R>, index: u64) -> Vec<PeerRepo
         let request = v1::StatusRequest {
             from: node.config.node_id,
             hash_index: index,
-            // Lets the peer detect a rollback that erased its membership, and so bypassed its
-            // start-up handshake.
+            // The progress recorded for the peer, so that it can detect a rolled-back disk. Its
+            // check at start-up misses a rollback that also erased its list of peers.
             seen: node.seen.get(node_id),
         };
         let response = node.transport.status(&target, request);
@@ -109,8 +110,8 @@ async fn poll_peers<R: AsyncRuntime>(node: &Node<R>, index: u64) -> Vec<PeerRepo
                 node.record_peer(node_id, &status);
                 Some(PeerReport::Status { node_id, hash: hash(&status.state_hash) })
             }
-            // The peer may have removed this node. Unlike a status request, a handshake is accepted
-            // from former members.
+            // The peer may have removed this node. Unlike a status request, a start-up handshake
+            // (`greet`) is accepted from former members.
             Err(PeerError::Refused { .. }) => check_removal(node, &target).await,
             Err(PeerError::Unreachable { .. }) => None,
         }

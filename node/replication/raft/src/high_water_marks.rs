@@ -2,8 +2,8 @@
 //!
 //! The start-up handshake returns the mark to a restarted peer, which uses it to detect a
 //! rolled-back disk (see [`crate::handshake`]). A mark therefore has only values that never
-//! decrease on a sound disk: the boot counter, the term of a synced vote, and an entry that is both
-//! synced and committed.
+//! decrease on a sound disk: the number of starts (boot counter), the term of a synced vote, and an
+//! entry that is both synced and committed.
 
 use std::cmp::min_by_key;
 use std::sync::Arc;

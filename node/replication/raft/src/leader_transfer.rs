@@ -1,7 +1,7 @@
 //! Leadership transfer, and the choice of a successor.
 //!
-//! The successor is the fittest voter that has just responded and is caught up. A transfer to a
-//! dead node would take longer than an election.
+//! The successor is the voter with the best [`Fitness`] that has just responded and is caught up. A
+//! transfer to a dead node would take longer than an election.
 
 use conclave_ports::Elapsed;
 use conclave_proto::v1;

@@ -47,8 +47,8 @@ pub(crate) struct Leadership<R: AsyncRuntime> {
     pub(crate) ports: Ports,
     /// How long to wait for a voter's term.
     pub(crate) response_timeout: Duration,
-    /// Voters whose last response was missing or had another term, most recent last. They are
-    /// contacted after all others.
+    /// Voters that did not confirm this leader's term when last contacted, most recent last. They
+    /// are contacted after all others.
     pub(crate) unconfirmed: Mutex<Vec<u64>>,
 }
 

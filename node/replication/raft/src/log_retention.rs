@@ -2,7 +2,7 @@
 //!
 //! A transfer can take minutes. Meanwhile, a busy leader builds newer snapshots and purges its log.
 //! The follower would then need another snapshot, and might never catch up. The leader therefore
-//! retains the entries after a snapshot until its receiver has caught up.
+//! retains the entries after a snapshot (a *reservation*) until its receiver has caught up.
 //!
 //! Retention also ends if the receiver is removed, stalls or keeps falling behind, or if the disk
 //! is full. That receiver then gets another snapshot.
@@ -23,7 +23,7 @@ const RETAINED_BYTES_MIN: u64 = 512 * 1024 * 1024;
 /// about a second.
 pub(crate) const LAGGING_ENTRIES: u64 = 1_024;
 
-/// Each snapshot receiver's *reservation*, by node ID: its claim on the entries after its snapshot.
+/// Each snapshot receiver's reservation, by node ID.
 #[derive(Debug, Default)]
 pub(crate) struct LogRetention {
     reservations: Mutex<BTreeMap<u64, Reservation>>,

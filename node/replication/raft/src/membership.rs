@@ -85,9 +85,9 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Adds a learner under a new ID. After success, every future leader knows the member.
     ///
-    /// The ID is the log index of an empty command, so it is unique. The lock keeps other changes
-    /// from committing between that command and the addition. Otherwise a lagging node would
-    /// consider the member removed ([`was_removed`]) and reject it, even as leader.
+    /// The ID is the log index of an empty command, so it is unique. `membership_lock` keeps other
+    /// changes from committing between that command and the addition. Otherwise a lagging node
+    /// would consider the member removed ([`was_removed`]) and reject it, even as leader.
     pub(crate) async fn admit(&self, newcomer: Newcomer<'_>) -> ChangeResult<v1::Member> {
         let admitting = async {
             let _permit =
@@ -143,7 +143,8 @@ impl<R: AsyncRuntime> Node<R> {
         others.any(|(_, other)| other.name == info.name || other.spki_pin == info.spki_pin)
     }
 
-    /// Waits until the effective membership is committed. Until then, a new leader may not have it.
+    /// Waits until the latest membership in the log is committed. Until then, a new leader may not
+    /// have it.
     async fn wait_until_committed(&self) -> ChangeResult<()> {
         let settled =
             |metrics: &MetricsOf<R>| is_committed(metrics) || metrics.state != ServerState::Leader;
@@ -191,8 +192,8 @@ impl<R: AsyncRuntime> Node<R> {
             return self.change(Change::RemoveNodes(ids)).await;
         }
         self.check_removable(node_id).await?;
-        // If the change is interrupted, this flag tells the next leader that it is a removal and
-        // not a demotion.
+        // If the change is interrupted, `voter_wanted` tells the next leader that it is a removal
+        // and not a demotion.
         self.set_voter_wanted(node_id, &record.info, true).await?;
         self.change(Change::RemoveVoters(ids)).await
     }

@@ -130,7 +130,8 @@ impl<R: AsyncRuntime> Node<R> {
         }
         match self.flags.readiness() {
             Readiness::Ready => {}
-            // A sealed leader keeps the cluster running, but cannot audit clients' commands.
+            // A sealed leader keeps the cluster running, but has no keys to audit clients'
+            // commands.
             Readiness::Sealed => return Err(ProposeError::NotLeader),
             Readiness::Full if !self.is_leader() => return Err(ProposeError::NotLeader),
             Readiness::Full if frees_space(&command) => {}

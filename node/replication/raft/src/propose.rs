@@ -1,6 +1,6 @@
 //! Proposals: a bounded queue, and one task that submits its commands to openraft in batches.
 //!
-//! Each command of a batch gets its own log entry, so its revision is its log index.
+//! Each command of a batch gets its own log entry, whose index is the command's *revision*.
 //!
 //! A batch has a fixed cost: one sync on every node and one round trip to each follower. While one
 //! batch is in flight, the next therefore accumulates, for a few milliseconds at most. Load
@@ -162,8 +162,8 @@ pub(crate) async fn run_proposer<R: AsyncRuntime>(
 /// openraft's result for one command.
 type CommandResult<R> = Result<WriteResult<TypeConfig<R>>, Fatal<TypeConfig<R>>>;
 
-/// The caller of a pending command. It holds the command's slot until the result is known, so the
-/// limits also cover commands that are waiting for the disk or a quorum.
+/// The caller of a pending command. It holds the command's [`Slot`] until the result is known, so
+/// the limits also cover commands that are waiting for the disk or a quorum.
 struct Waiter {
     responder: oneshot::Sender<Result<Proposed, ProposeError>>,
     _slot: Slot,

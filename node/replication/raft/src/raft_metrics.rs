@@ -43,13 +43,13 @@ pub(crate) fn current_leader_id<R: AsyncRuntime>(metrics: &MetricsOf<R>) -> Opti
     metrics.current_leader.filter(reachable)
 }
 
-/// The ID of the member whose TLS key has this pin.
+/// The ID of the member whose TLS key has this hash (`pin`).
 pub(crate) fn member_by_pin<R: AsyncRuntime>(metrics: &MetricsOf<R>, pin: &[u8]) -> Option<u64> {
     let mut members = metrics.membership_config.membership().nodes();
     members.find(|(_, info)| info.spki_pin == pin).map(|(id, _)| *id)
 }
 
-/// A member's address and key pin, or `None` if it is not in `members`.
+/// A member's address and TLS key hash, or `None` if it is not in `members`.
 pub(crate) fn target(members: &Membership, node_id: u64) -> Option<Target> {
     let info = members.get_node(&node_id)?;
     Some(Target { node_id, member: encode::member(node_id, info) })

@@ -1,9 +1,9 @@
 //! The read barrier: batches linearizable reads into ReadIndex rounds.
 //!
-//! A read is linearizable once this node has applied a read index that the leader confirmed in a
-//! round that *started after the read arrived*. Confirmation is the expensive step, so all reads
-//! that are waiting when a round starts share it. A read that arrives during a round waits for the
-//! next one.
+//! A read is linearizable once this node has applied a *read index*, a committed log index that the
+//! leader confirmed in a round that *started after the read arrived*. Confirmation is the expensive
+//! step, so all reads that are waiting when a round starts share it. A read that arrives during a
+//! round waits for the next one.
 //!
 //! A *read point* is the read index together with the *cluster time*, the leader's clock against
 //! which reads check expiry.
@@ -29,7 +29,7 @@ use crate::{ReadError, Target};
 /// The maximum number of reads waiting for a round. More fail as unavailable.
 const READS_WAITING_MAX: usize = 65_536;
 
-/// A round stops lingering once it has this many reads, because more would save little.
+/// A round waits for at most this many reads before it starts, because more would save little.
 const READS_EXPECTED_MAX: usize = 8;
 
 /// The result of a ReadIndex round.
@@ -72,7 +72,7 @@ impl RoundQueue {
 /// Runs one round at a time for the queued reads, until the queue is closed.
 ///
 /// A round waits up to `linger` for as many reads as were pending when the previous round ended,
-/// because those clients are likely to read again. A reader that is left alone therefore lingers
+/// because those clients are likely to read again. A single remaining client is therefore delayed
 /// only once.
 pub(crate) async fn run_rounds(
     mut waiting: QueuedReads,

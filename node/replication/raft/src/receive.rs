@@ -205,9 +205,8 @@ impl<R: AsyncRuntime> Node<R> {
         })
     }
 
-    /// Stops this node if the requester recorded more progress than its disk holds. A node that was
-    /// rolled back to before it knew any peers passes the start-up handshake, so this check also
-    /// runs later.
+    /// Stops this node if the requester saw it make progress that its disk has lost. The same check
+    /// runs at start-up, but misses a disk that was rolled back to before it knew any peers.
     async fn check_rollback(&self, request: &v1::StatusRequest) -> RpcResult<()> {
         let seen = request.seen.filter(|seen| seen.node_id == self.config.node_id);
         let Some(missing) = seen.and_then(|seen| self.on_disk().missing(&seen)) else {

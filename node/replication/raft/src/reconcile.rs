@@ -70,8 +70,8 @@ async fn fetch_and_import<R: AsyncRuntime>(
 }
 
 /// Raises the vote to the term of the last applied entry. The vote can be lower if a snapshot was
-/// the first message of its term. A vote for itself is harmless in a term that already has a
-/// leader, whose next message overrides it.
+/// the first message of its term. The node votes for itself, which is harmless in a term that
+/// already has a leader, whose next message overrides it.
 async fn reconcile_vote<R: AsyncRuntime>(
     config: &RaftConfig,
     parts: &RaftParts,

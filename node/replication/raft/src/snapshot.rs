@@ -43,7 +43,7 @@ pub(crate) fn served_parts(
     permit: OwnedSemaphorePermit,
 ) -> SnapshotParts {
     let header = Some(reader.header().clone());
-    // The requester ignores the vote and the ID of the latest quorum recovery, so they stay unset.
+    // A starting node ignores the `vote` and `recovery` fields, so they stay unset.
     let start = v1::SnapshotStart { from: node_id, header, ..v1::SnapshotStart::default() };
     let chunks = futures::stream::unfold(Some((reader, store, permit)), move |rest| async move {
         let (mut reader, store, permit) = rest?;
@@ -137,7 +137,8 @@ async fn back_off<R: AsyncRuntime>(intervals: u32, alive: &Weak<()>) -> io::Resu
     Ok(())
 }
 
-/// Whether a retry can succeed: the disk was full, or the state was replaced during the export.
+/// Whether a retry can succeed: the disk was full, or the state was replaced while it was being
+/// copied.
 fn is_transient(error: &SnapshotError) -> bool {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
     match error {
@@ -162,7 +163,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum backoff in retry intervals, which is 30 seconds.
 const RETRY_INTERVALS_MAX: u32 = 60;
 
-/// Stores an export of the state as a snapshot, and opens it.
+/// Stores a point-in-time copy of the state as a snapshot, and opens it.
 pub(crate) fn save(
     snapshots: &SnapshotStore,
     export: Export,

@@ -9,7 +9,7 @@
 //! without participating, until a peer has a recent enough one.
 //!
 //! The snapshot is verified like one from a leader: each chunk is checked, the file is read back,
-//! and its state hash is compared with the header's. Mutual TLS authenticates the header.
+//! and the hash of its records is compared with the header's. Mutual TLS authenticates the header.
 
 use std::io;
 use std::time::Duration;

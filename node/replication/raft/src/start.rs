@@ -247,12 +247,13 @@ fn openraft_config(config: &RaftConfig) -> Result<Arc<Config>, MembershipError> 
         cluster_name: "conclave".to_owned(),
         heartbeat_interval: millis(config.heartbeat),
         // Skip the heartbeat to a peer that has just acknowledged an append. Keep this short: the
-        // next heartbeat is a full interval later, and a leader doubts its quorum after two
-        // intervals without a response.
+        // next heartbeat is a full interval later, and a leader no longer assumes that it has a
+        // quorum after two intervals without a response.
         heartbeat_min_interval: Some(millis(config.heartbeat / 4)),
         election_timeout_min: millis(config.election_timeout_min),
         election_timeout_max: millis(config.election_timeout_max),
-        // The node starts sealed, so `election_priority` decides when it starts an election.
+        // The node starts sealed (without keys), so it should lead only if no other node does. The
+        // `election_priority` task starts its elections.
         enable_elect: false,
         enable_pre_vote: Some(true),
         // A restarted leader is sealed, so it must not resume leadership without an election.

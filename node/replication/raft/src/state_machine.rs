@@ -57,8 +57,8 @@ impl<R: AsyncRuntime> StateMachine<R> {
         Ok(())
     }
 
-    /// Publishes the applied index, timestamp and epoch. Called after each batch and before a
-    /// pause.
+    /// Publishes the applied index, the leader's latest timestamp and the epoch (which counts
+    /// restores and quorum recoveries). Called after each run of entries and before a pause.
     fn publish(&self) -> io::Result<()> {
         let (stamped_ms, epoch) = self.state.time_and_epoch();
         self.time.observe_applied(stamped_ms);
@@ -93,7 +93,8 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine<R> {
         let mut result = Ok(());
         while let Some(item) = entries.next().await {
             match item.and_then(|item| self.apply_one(item)) {
-                // Apply backpressure with short async sleeps, before the engine blocks the thread.
+                // Apply backpressure with short async sleeps, before the storage engine blocks the
+                // thread.
                 Ok(()) if self.state.is_congested() => {
                     self.publish()?;
                     R::sleep(CONGESTED_PAUSE).await;

@@ -71,7 +71,8 @@ pub trait PeerTransport: Send + Sync + 'static {
         request: v1::TransferRequest,
     ) -> BoxFuture<'static, Result<v1::TransferReply, PeerError>>;
 
-    /// Requests a read index and the cluster time from the leader, or the term of any other member.
+    /// Sends a ReadIndex request. The leader returns a read index and its clock; any other member
+    /// returns its Raft term.
     fn read_index(
         &self,
         target: &Target,

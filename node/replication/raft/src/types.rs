@@ -83,8 +83,8 @@ pub(crate) struct MemberInfo {
     pub(crate) spki_pin: Bytes,
     /// Whether any leader should promote this member to voter once it has caught up.
     pub(crate) voter_wanted: bool,
-    /// Whether an operator admitted this node, as the founder or with a join token, rather than by
-    /// the shared join secret alone.
+    /// Whether an operator admitted this node, as the cluster's first node or with a join token,
+    /// rather than by the shared join secret alone.
     pub(crate) approved: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Small durable files: the node's identity, its boot counter, and its quarantine and seal flags.
+//! Small durable files: the node's identity, its boot counter (the number of starts), and its
+//! quarantine and seal flags. A *quarantined* node is excluded from its cluster.
 //!
 //! ```text
 //! node/identity            frame "CONCIDT1": Identity
@@ -53,11 +54,12 @@ pub struct Identity {
     /// The format of the data directory. [`IdentityStore::save`] sets it.
     #[prost(uint32, tag = "4")]
     pub format_version: u32,
-    /// The membership when the node joined. The start-up handshake contacts these members if the
-    /// rest of the node's data is lost.
+    /// The membership when the node joined. A starting node contacts these members if the rest of
+    /// the node's data is lost.
     #[prost(message, optional, tag = "5")]
     pub joined: Option<crate::v1::Membership>,
-    /// The log entry of the cluster's latest quorum recovery before the node joined, if any.
+    /// The log entry of the cluster's latest quorum recovery (`conclaved recover`) before the node
+    /// joined, if any.
     #[prost(message, optional, tag = "6")]
     pub recovery: Option<crate::v1::LogId>,
 }
@@ -84,7 +86,7 @@ pub enum QuarantineReason {
     Quarantined,
     /// Its disk was rolled back: peers have observed more progress than it has.
     RolledBack,
-    /// It missed a quorum recovery, a restore or a membership change.
+    /// It is no longer a member: it was removed, or the cluster was recovered without it.
     Fenced,
 }
 

@@ -14,7 +14,8 @@
 //!
 //! Invariant: after any crash or power cut, data that was acknowledged as durable either reads back
 //! unchanged or is reported as corrupt. The one exception is a rollback to a valid earlier state,
-//! such as an old copy of the directory. Only peers can detect that, from their high-water marks.
+//! such as an old copy of the directory. Only peers can detect that, from the progress that they
+//! recorded for this node.
 //!
 //! This crate sees only ciphertext. It knows no encryption key, no consensus library and no
 //! network.

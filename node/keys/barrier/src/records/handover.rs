@@ -2,7 +2,7 @@
 
 /// ```text
 /// protobuf, not encrypted:
-///   1 made_ms  uint64, the cluster time of the last rotation
+///   1 made_ms  uint64, the leader's clock at the last rotation
 ///   2 links    repeated AES-GCM record of 65 bytes, oldest first: a root key, encrypted with a key
 ///              derived from the previous root key
 /// ```

@@ -1,5 +1,8 @@
-//! The plaintext format of the keyring. It contains secrets, so the types have no `Debug` and are
-//! wiped on drop.
+//! The plaintext format of the *keyring*, the row that holds the cluster's keys. The types have no
+//! `Debug` and are wiped on drop.
+//!
+//! A *data key* encrypts values, and its *term* is its number. A *path secret* yields the keys that
+//! encrypt paths. The *epoch* rises with each restore and quorum recovery. Times are the leader's.
 
 use zeroize::Zeroize;
 
@@ -29,7 +32,7 @@ pub(crate) struct KeyringRow {
 /// ```text
 ///   1 term          uint32, from 1
 ///   2 key           32 bytes, AES-256-GCM
-///   3 installed_ms  uint64, the cluster time at which the key was generated
+///   3 installed_ms  uint64, the time at which the key was generated
 ///   4 epoch         uint64, the cluster's epoch at that time; in later epochs the key only decrypts
 /// ```
 #[derive(prost::Message)]
@@ -48,7 +51,7 @@ pub(crate) struct DataKeyRow {
 /// ```text
 ///   1 id            uint32, 1..=255
 ///   2 secret        32 bytes, from which the path keys of all mounts in the scope are derived
-///   3 installed_ms  uint64, the cluster time at which it was generated; 0 for the first secret
+///   3 installed_ms  uint64, the time at which it was generated; 0 for the first secret
 ///   4 scope         empty for the cluster; a namespace ID; or a namespace ID and a mount ID
 ///   5 settled       bool, all rows in the scope use this secret; implied if it is the only secret
 /// ```

@@ -1,4 +1,7 @@
 //! Sorted directory listings that include a transaction's buffered writes.
+//!
+//! A *view* is the snapshot that the transaction reads. Each listed directory becomes a
+//! *condition*: the commit fails if a child was added or removed since the view.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -18,8 +21,8 @@ impl Transaction {
     /// writes. Names are sorted bytewise, a subdirectory's with its trailing `/`.
     ///
     /// # Errors
-    /// `BadName`, also for a flat directory, which has no revision to use as a condition;
-    /// `Damaged`; `Ledger`.
+    /// `BadName` if the path is invalid or [flat](Path::flat), `Damaged` if a name cannot be
+    /// decrypted, `Ledger` if a read fails.
     pub fn list(
         &mut self,
         directory: &Path,

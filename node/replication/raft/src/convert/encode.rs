@@ -65,7 +65,8 @@ where
         prev: log_id_option(request.prev_log_id.as_ref()),
         committed: log_id_option(request.leader_commit.as_ref()),
         entries: request.entries.iter().map(entry).collect(),
-        // The replication stream sets these two fields when it sends the request.
+        // The replication stream fills in the leader's clock and the latest quorum recovery's ID
+        // when it sends the request.
         leader_ms: 0,
         recovery: None,
     }

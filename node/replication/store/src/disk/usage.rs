@@ -1,7 +1,7 @@
 //! Measures and limits the disk usage of a data directory.
 //!
-//! The state engine writes its files directly, so usage is measured by walking the directory, at
-//! most once per [`WALK_MS_MIN`]. Between walks, growth through [`Disk`](super::Disk) is added but
+//! The state machine's database bypasses [`Disk`](super::Disk), so usage is measured by walking the
+//! directory, at most once per [`WALK_MS_MIN`]. Between walks, growth through `Disk` is added but
 //! deletions are not subtracted, so the estimate errs on the high side.
 
 use std::fs;

@@ -17,7 +17,7 @@ struct Cached {
     entry: Entry,
     index: u64,
     bytes: usize,
-    /// The append operation that added the entry.
+    /// The sequence number of the append operation that added the entry.
     operation_id: u64,
 }
 
@@ -49,8 +49,8 @@ impl Cache {
         }
     }
 
-    /// Evicts the oldest entries until the cache fits `bytes_max`. Entries added after the
-    /// operation `written` stay, because they are not on disk yet.
+    /// Evicts the oldest entries until the cache fits `bytes_max`. Entries added after operation
+    /// number `written` stay, because they are not on disk yet.
     pub(super) fn evict(&mut self, bytes_max: usize, written: u64) {
         while self.bytes > bytes_max {
             let Some(first) = self.entries.pop_front_if(|cached| cached.operation_id <= written)

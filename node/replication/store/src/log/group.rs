@@ -1,4 +1,5 @@
-//! A group commit: operations that are written together.
+//! A *group*: log operations (appends, votes, truncations and purges) that are committed together
+//! to the *journal*, the log's segment files.
 
 use std::io;
 

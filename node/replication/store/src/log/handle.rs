@@ -12,8 +12,8 @@ use super::{Done, LogConfig, LogError, LogState};
 use crate::disk::Disk;
 use crate::v1::{Entry, LogId, Vote};
 
-/// A clonable handle that reads the log and queues operations, in order, for the writer. Dropping
-/// the last handle closes the log.
+/// A clonable handle that reads the log and queues *operations* (appends, votes, truncations and
+/// purges), in order, for the [`LogWriter`]. Dropping the last handle closes the log.
 #[derive(Clone)]
 pub struct Log {
     closer: Arc<Closer>,

@@ -1,7 +1,7 @@
 //! The in-memory index from log index to position on disk.
 //!
-//! A *run* is a sequence of consecutive entries in one segment. Each run has a table of offsets,
-//! which costs four bytes per entry.
+//! A *run* is a sequence of consecutive entries in one *segment*, a file of the log. Each run has a
+//! table of offsets, which costs four bytes per entry.
 
 use std::collections::VecDeque;
 use std::io;

@@ -1,4 +1,7 @@
 //! The log's events, progress and metrics.
+//!
+//! An *operation* is an append, vote, truncation or purge. The writer commits queued operations as
+//! a *group*, in one or more *batches*. A batch is one write and sync to a *segment* file.
 
 use crate::v1::LogId;
 
@@ -36,10 +39,10 @@ pub struct LogProgress {
     pub last: Option<LogId>,
     /// The newest durable entry, as [`super::Log::synced`] returns it.
     pub synced: Option<LogId>,
-    /// Operations of any kind submitted since the log was opened.
+    /// The number of operations submitted since the log was opened.
     pub asked: u64,
-    /// Operations completed. They complete in order, a group at a time. While this count stays
-    /// below `asked`, the disk is busy, hung or full.
+    /// The number of submitted operations that have completed. They complete in order, a group at a
+    /// time. While this count stays below `asked`, the disk is busy, hung or full.
     pub answered: u64,
     /// Whether the writer is waiting for disk space.
     pub full: bool,

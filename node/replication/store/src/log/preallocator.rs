@@ -1,4 +1,4 @@
-//! Preallocates the next log segment and deletes old ones.
+//! Preallocates the next *segment* (a file of the log) and deletes old ones.
 //!
 //! Zero-filling a segment on demand would stall all writes, so a background thread does it in
 //! advance. Without that thread, as in the simulator, the writer does the same work inline.
@@ -91,7 +91,8 @@ impl Preallocator {
         prepare(self.disk.as_ref(), bytes.max(self.segment_bytes))
     }
 
-    /// Requests the next file. Call it after the previous one was renamed to succeed `closed`.
+    /// Requests the next file. Call it once the previous file has become the segment after
+    /// `closed`.
     pub(super) fn begin_next(&mut self, closed: Weak<Segment>) -> io::Result<()> {
         let Some(worker) = &mut self.worker else { return Ok(()) };
         worker.jobs.send(Job::Prepare(closed)).map_err(|_| worker_stopped())?;

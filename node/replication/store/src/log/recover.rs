@@ -1,8 +1,8 @@
 //! Crash recovery: replays the segments, discards a torn tail, and rejects a corrupt log.
 //!
-//! A *batch* is one synced write to a segment file, and a *torn tail* is what a crash left of an
-//! unfinished one. The *sync mark* is a small file that names the last synced batch. The [parent
-//! module](super) states the rules.
+//! The *journal* is the log's *segment* files. A *batch* is one synced write to a segment, and a
+//! *torn tail* is what a crash left of an unfinished one. The *sync mark* is a small file that
+//! names the last synced batch. The [parent module](super) states the rules.
 
 use std::collections::VecDeque;
 use std::io;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! offset 0    "CONCLOG1" | version u32 | body length u32 | checksum u32 | body | zeros
-//! offset 512  batches
+//! offset 512  batches, each a group of records that was written and synced at once
 //! ```
 //!
 //! The body is a [`SegmentHeader`]. The checksum is a CRC-32 over version, length and body.
@@ -33,7 +33,7 @@ pub(super) struct Segment {
     pub(super) file: Arc<dyn File>,
 }
 
-/// Identifies a segment and summarizes the journal before it.
+/// Identifies a segment and records the log's bounds and the vote at its start.
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct SegmentHeader {
     #[prost(uint64, tag = "1")]

@@ -1,4 +1,5 @@
-//! State shared by the log's handles and its writer: the queue, the cache and the index.
+//! State shared by the log's handles and its writer: the queue, the cache of recent entries, and
+//! the index of entries on disk.
 //!
 //! Handles queue *operations*: appends, votes, truncations and purges. The writer commits several
 //! at once, as a *group*.
@@ -85,7 +86,7 @@ struct State {
     metrics: LogMetrics,
 }
 
-/// The sources of a read: spans on disk, followed by entries from the cache.
+/// The sources of a read: byte ranges on disk, followed by entries from the cache.
 pub(super) struct ReadPlan {
     pub(super) spans: Vec<Span>,
     pub(super) cached: Vec<Entry>,

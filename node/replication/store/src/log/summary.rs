@@ -15,8 +15,8 @@ pub(super) enum Step {
     Vote(Vote),
 }
 
-/// The result of all records so far. Each segment's header stores it, so that older segments can be
-/// deleted.
+/// The result of all records so far. The header of each log file (segment) stores it, so that older
+/// segments can be deleted.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Summary {
     /// The newest entry that was purged.

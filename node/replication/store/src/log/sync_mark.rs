@@ -1,4 +1,5 @@
-//! The sync mark: a small file that records the last synced batch of the log.
+//! The sync mark: a small file that records the log's last synced *batch*, which is one write to a
+//! *segment* file. Recovery uses it to detect lost data.
 //!
 //! ```text
 //! offset 0 and 512, alternating   "CMRK" | checksum u32 | body length u32 | body

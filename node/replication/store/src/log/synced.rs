@@ -1,4 +1,6 @@
 //! Tracks the newest durable entry of the log.
+//!
+//! An *operation* is a queued append, vote, truncation or purge. Operation IDs rise in queue order.
 
 use std::collections::VecDeque;
 

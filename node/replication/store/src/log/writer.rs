@@ -1,4 +1,5 @@
-//! The log's single writer, which performs group commits.
+//! The log's single writer. It takes queued *operations* (appends, votes, truncations and purges),
+//! and writes and syncs several at once as a *group*.
 
 use std::io;
 use std::sync::Arc;
@@ -78,8 +79,8 @@ impl LogWriter {
         self.journal.stop_thread();
     }
 
-    /// Whether a group is blocked by a full disk. The waker is not called when space becomes free,
-    /// so a caller of [`Self::drain`] must retry on a timer.
+    /// Whether a group is blocked by a full disk. The [waker](Self::set_waker) is not called when
+    /// space becomes free, so a caller of [`Self::drain`] must retry on a timer.
     #[must_use]
     pub fn waits_for_space(&self) -> bool {
         self.waiting.is_some()

@@ -39,7 +39,7 @@ pub(super) struct Trailer {
     pub(super) chunks: u64,
     #[prost(uint64, tag = "2")]
     pub(super) records: u64,
-    /// The digest of the last chunk.
+    /// The last chunk's digest, which is chained over all chunks.
     #[prost(bytes = "vec", tag = "3")]
     pub(super) digest: Vec<u8>,
 }

@@ -125,7 +125,8 @@ impl SnapshotStore {
         Ok(Self { disk, catalogue: Arc::new(Mutex::new(catalogue)) })
     }
 
-    /// Writes an export as a snapshot, verifies it, and returns a reader for it.
+    /// Writes an [`Export`] of the state machine as a snapshot, verifies it, and returns a reader
+    /// for it.
     ///
     /// # Errors
     /// An I/O or export error, or [`SnapshotError::Damaged`] if verification fails. The existing

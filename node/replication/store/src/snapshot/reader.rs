@@ -1,4 +1,5 @@
-//! Reading a snapshot file.
+//! Reads a snapshot file: a header, *chunks* of records and a trailer, each in a checksummed
+//! *frame*. A chunk's *digest* covers its records and the previous chunk's digest.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,7 +106,7 @@ impl SnapshotReader {
         Ok(found.map(|record| (record.key, record.value)).collect())
     }
 
-    /// [`Self::find_values`] with the records' revisions.
+    /// [`Self::find_values`] with each record's revision, the index of the log entry that wrote it.
     ///
     /// # Errors
     /// As [`Self::find_values`].
@@ -128,7 +129,7 @@ impl SnapshotReader {
     }
 
     /// Rewinds the reader and stops checking chunk digests. The caller must check them itself, as
-    /// an import does.
+    /// [`crate::state::Import`] does.
     #[must_use]
     pub fn danger_unchecked(self) -> Self {
         self.with_verifier(ChunkVerifier::without_state_hash().trusting_digests())

@@ -28,7 +28,7 @@ impl ChunkVerifier {
     }
 
     /// Trusts the chunks' digests. **The caller must have just computed or checked them, or check
-    /// them next.** Frame checksums protect them on disk.
+    /// them next.** The file's own checksums protect them on disk.
     pub(super) fn trusting_digests(self) -> Self {
         Self { checks_digests: false, ..self }
     }

@@ -131,8 +131,8 @@ impl SnapshotReceiver {
         self.writer.push(&chunk)
     }
 
-    /// Syncs the file, verifies its record count and state hash, and adds it to the store. It
-    /// becomes the newest snapshot unless another has a higher index.
+    /// Syncs the file, verifies its record count and the hash of its records, and adds it to the
+    /// store. It becomes the newest snapshot unless another has a higher index.
     ///
     /// # Errors
     /// [`SnapshotError::Damaged`] if it is incomplete or corrupt, or any I/O error. The existing

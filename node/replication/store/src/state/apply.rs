@@ -2,8 +2,10 @@
 //!
 //! A command is applied in this order:
 //!
-//! 1. Advance the cluster time, abort an idle restore, and expire sessions.
-//! 2. Check the request ID for a retry, then check the conditions.
+//! 1. Advance the cluster time, abort a stalled restore of a backup, and expire idempotency
+//!    sessions.
+//! 2. Check the request ID for a retry, then check the *conditions*: the revisions that rows and
+//!    directories must still have.
 //! 3. Apply the session change and the writes.
 //! 4. Store the request's result for retries.
 //!
@@ -61,8 +63,8 @@ impl Shared {
     }
 
     /// Applies backpressure: when the buffer of unflushed changes (the overlay) or of old record
-    /// versions (the undo buffer) is full, moves some of it to the engine. The work is proportional
-    /// to what entries add.
+    /// versions (the undo buffer) is full, moves some of it to the storage engine. The work is
+    /// proportional to what entries add.
     fn make_room(&self) -> Result<(), StateError> {
         let (is_active_full, is_full, must_spill) = {
             let memory = self.read();
@@ -146,8 +148,8 @@ impl Shared {
             |restore: &ActiveRestore| restore.as_ref().map(|restore| restore.generation());
         let before = generation(&self.read().position.restore);
         let aborted = before.filter(|before| generation(&effect.restore) != Some(*before));
-        // Lock out the flusher. It must not delete an aborted restore's records before it has
-        // written metadata that no longer refers to them.
+        // Block flushes. A flush must not delete an aborted restore's records before it has written
+        // metadata that no longer refers to them.
         let _flusher = aborted.map(|_| self.flush_lock());
         let mut memory = self.write();
         if let Some(generation) = aborted {
@@ -180,9 +182,9 @@ impl Shared {
         memory.record_checkpoint();
     }
 
-    /// Atomically makes a restored backup the live state. Its records are already in the engine,
-    /// under their own key prefix (generation). The next flush writes its metadata, and only then
-    /// deletes the old generation.
+    /// Atomically makes a restored backup the live state. Its records are already in the storage
+    /// engine, under their own key prefix (generation). The next flush writes its metadata, and
+    /// only then deletes the old generation.
     fn install_replacement(
         &self,
         id: LogId,

@@ -1,4 +1,7 @@
-//! Buffers one entry's changes until they are installed together.
+//! Buffers one log entry's changes to records until they become visible together.
+//!
+//! A record's *revision* is the index of the entry that wrote it. The *state hash* is the sum of
+//! all records' hashes.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry as Slot;
@@ -27,7 +30,7 @@ pub(crate) struct Change {
 }
 
 impl<'a> Changes<'a> {
-    /// **The caller must hold the apply lock.**
+    /// **The caller must hold [`Shared::apply_lock`].**
     pub(crate) fn new(shared: &'a Shared, revision: u64) -> Self {
         Self { shared, revision, records: BTreeMap::new() }
     }

@@ -1,7 +1,9 @@
-//! Applies cluster changes: a quorum recovery, and the steps of a restore.
+//! Applies cluster changes: a quorum recovery, which makes one surviving node a new cluster, and
+//! the steps of restoring a backup.
 //!
-//! A restore stages a backup's records in a new *generation*, a separate key prefix in the engine.
-//! Both kinds of change raise the *epoch*, which distinguishes the histories before and after them.
+//! A restore stages a backup's records in a new *generation*, a separate key prefix in the storage
+//! engine. Both kinds of change raise the *epoch*, which distinguishes the histories before and
+//! after them.
 
 use std::sync::Arc;
 
@@ -26,7 +28,8 @@ pub(crate) struct Effect {
     pub(crate) outcome: Outcome,
     /// The restore in progress after the entry.
     pub(crate) restore: ActiveRestore,
-    /// Whether the entry may have written one of the core's rows, such as namespaces and quotas.
+    /// Whether the entry may have written one of the server's own (core) rows, such as tokens and
+    /// policies.
     pub(crate) writes_core: bool,
     /// The new epoch, if the entry raised it.
     pub(crate) epoch: Option<u64>,
@@ -34,7 +37,8 @@ pub(crate) struct Effect {
     pub(crate) replacement: Option<Replacement>,
 }
 
-/// A restored generation that becomes the live state. The epoch record is added separately.
+/// A restored generation that becomes the live state. The backup's list of epochs is not staged:
+/// `epochs` takes its place.
 pub(crate) struct Replacement {
     pub(crate) generation: Generation,
     pub(crate) hash: SetHash,

@@ -1,9 +1,10 @@
 //! Opens the state machine's directory so that corruption cannot prevent a node from starting.
 //!
-//! Corrupt files can make an engine panic or hang. A marker file therefore exists while the state
-//! is opened and verified, and a watchdog exits the process if that takes too long. If a start
-//! finds the marker, the previous start failed there. In that case, as after any other failure, the
-//! directory is moved aside and replaced by an empty state. A snapshot and the log rebuild it.
+//! Corrupt files can make the storage *engine* (redb or sled) panic or hang. A marker file
+//! therefore exists while the state is opened and verified, and a watchdog exits the process if
+//! that takes too long. If a start finds the marker, the previous start failed there. In that case,
+//! as after any other failure, the directory is moved aside and replaced by an empty state. A
+//! snapshot and the log rebuild it.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -112,7 +113,7 @@ fn parent(directory: &Path) -> &Path {
     directory.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
 }
 
-/// The timeout for opening and verifying the state: 40 times what a healthy disk needed.
+/// The timeout for opening and verifying the state: 40 times the time measured on a healthy disk.
 fn opening_time_max(directory: &Path) -> Duration {
     let files = fs::read_dir(directory).into_iter().flatten().flatten();
     let bytes: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();

@@ -1,4 +1,5 @@
-//! The interface to the ordered key-value store that holds the state on disk.
+//! The interface to the *engine*: the ordered key-value database that holds the state machine on
+//! disk. A *batch* is the key-value *pairs* of one atomic write.
 
 pub(super) mod cache;
 #[cfg(test)]
@@ -57,7 +58,7 @@ pub trait StateEngine: Send + Sync + 'static {
     }
 
     /// Like [`StateEngine::write`], but in several batches and so not atomic. Use it for bulk data
-    /// that no metadata refers to yet.
+    /// that is not yet part of the live state.
     ///
     /// # Errors
     /// As [`StateEngine::write`].
@@ -162,7 +163,8 @@ impl EngineKind {
 
 /// The default batch size, which is small enough for every engine.
 const BATCH_BYTES: usize = 128 << 10;
-/// Minimum weight of a pair in a batch. A deletion has few bytes, but still takes time.
+/// A pair counts as at least this many bytes of a batch. A deletion has few bytes, but still takes
+/// time.
 const PAIR_BYTES: usize = 512;
 
 /// The result of one [`StateEngine::verify`] step.

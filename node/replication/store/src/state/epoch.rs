@@ -2,7 +2,7 @@
 //! recovery.
 //!
 //! Each of those events raises the epoch. It is stored as a record of the state, so all replicas
-//! and snapshots agree on it, and nodes from an older epoch can be detected and fenced.
+//! and snapshots agree on it, and nodes from an older epoch can be detected and excluded.
 
 use bytes::Bytes;
 use prost::Message;
@@ -19,7 +19,7 @@ pub(crate) const EPOCH_FIRST: u64 = 1;
 /// How many of the newest epoch changes are kept.
 pub const EPOCH_CHANGES_MAX: usize = 64;
 
-/// Reads the epoch from the records under one key prefix (generation) of the engine.
+/// Reads the epoch from the records under one key prefix (generation) of the storage engine.
 pub(crate) fn load(engine: &dyn StateEngine, generation: Generation) -> Result<u64, StateError> {
     let record = generation.load(engine, &key::epoch())?;
     Ok(newest(&decode(record.as_ref())?))

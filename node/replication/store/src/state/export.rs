@@ -1,8 +1,8 @@
 //! Exports a consistent copy of the state while entries continue to be applied.
 //!
-//! An export reads every record from one view, in key order. Its chunks form a hash chain:
-//! `digest(n) = SHA-256(digest(n - 1) ‖ record ‖ …)`. Each record is length-prefixed, and the chain
-//! starts with 32 zero bytes.
+//! An export reads every record from one [`View`], fixed at one log index, in key order. Its chunks
+//! form a hash chain: `digest(n) = SHA-256(digest(n - 1) ‖ record ‖ …)`. Each record is
+//! length-prefixed, and the chain starts with 32 zero bytes.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -59,7 +59,7 @@ pub fn derive_chunk_digest(previous: &ChunkDigest, records: &[SnapshotRecord]) -
 
 impl Export {
     pub(crate) fn begin(shared: &Arc<Shared>) -> Result<Self, StateError> {
-        // Block applies, so that the view and the header describe the same revision.
+        // Block applies, so that the view and the header describe the same log index.
         let _applier = shared.apply_lock();
         if shared.read().position.restore.is_some() {
             return Err(StateError::Restoring);
@@ -101,8 +101,8 @@ impl Export {
     /// The next chunk of about 256 KiB, or `None` at the end.
     ///
     /// # Errors
-    /// [`StateError::ViewExpired`] if the export's view has expired, in which case start a new
-    /// export. Otherwise an engine read error or corruption.
+    /// [`StateError::ViewExpired`] if the old record versions that it needs were discarded, in
+    /// which case start a new export. Otherwise a read error or corruption.
     pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>, StateError> {
         let mut records = Vec::new();
         let mut bytes = 0;
@@ -141,6 +141,6 @@ impl Export {
 
 /// A chunk is closed once its records take this much.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Records per page. A scan reads only the start of each value, so a page takes at most 512 KiB of
-/// memory.
+/// Records fetched per scan. A scan reads only the start of each value, so its result takes at most
+/// 512 KiB of memory.
 const PAGE_RECORDS: usize = 128;

@@ -1,11 +1,13 @@
-//! Flushes the overlay to the engine, in batches that end at entry boundaries.
+//! Flushes applied changes to the storage *engine* (redb or sled), in atomic batches that each hold
+//! whole log entries.
 //!
 //! Each batch includes the metadata of its last entry. After a crash, the engine therefore knows
 //! which entry it reflects, and Raft replays the rest.
 //!
 //! The *overlay* buffers applied changes in memory: an *active* layer, and *frozen* batches that
 //! wait to be written. The *undo buffer* holds the old record versions (*before-images*) that open
-//! views need. A *generation* is a key prefix under which the engine holds one complete set of
+//! readers need. A snapshot *export* reads for long, so its before-images may be *spilled*: moved
+//! to the engine. A *generation* is a key prefix under which the engine holds one complete set of
 //! records. Generations that are no longer used are *garbage*.
 
 use super::engine::Writes;
@@ -60,8 +62,8 @@ impl Shared {
         frozen.map_or(Ok(()), |frozen| self.write_frozen(flusher, &frozen))
     }
 
-    /// Runs a step of maintenance: spilling, garbage collection, syncing and pruning. Returns true
-    /// if more work is ready.
+    /// Runs a step of maintenance: spills, deletes garbage, syncs, and drops unneeded
+    /// before-images. Returns true if more work is ready.
     fn maintain(&self, flusher: &mut FlushState) -> Result<bool, StateError> {
         let spilled = self.spill(Undo::is_half_full)?;
         let swept = self.collect_garbage()?;
@@ -171,7 +173,7 @@ impl Shared {
         Ok(is_open)
     }
 
-    /// Finds an unused, empty spill generation.
+    /// Finds an unused, empty generation to spill before-images to.
     fn free_spill_generation(&self) -> Result<Option<Generation>, StateError> {
         let taken = self.read().undo.spill_generations();
         for number in SPILL_GENERATION_FIRST..=SPILL_GENERATION_LAST {

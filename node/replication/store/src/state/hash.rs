@@ -7,7 +7,7 @@
 //! It detects accidental faults: lost, torn, stale or diverging records collide with probability
 //! 2^-512. It does not resist an attacker who chooses records. Finding a set with a given sum is a
 //! generalized birthday problem, which takes about 2^45 time and memory at 512 bits (D. Wagner,
-//! CRYPTO 2002). The barrier's authenticated encryption protects against such attackers.
+//! CRYPTO 2002). The authenticated encryption of stored values protects against such attackers.
 
 use ring::digest;
 

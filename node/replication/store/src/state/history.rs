@@ -1,7 +1,8 @@
-//! The change history: the encrypted events of the most recent commands, for watchers.
+//! The change history: the encrypted *events* that describe the most recent commands' writes, for
+//! clients that watch for changes. An event's *revision* is its command's log index.
 //!
 //! Events are records of the state, so all replicas and snapshots have the same ones. They are
-//! numbered when they are applied, which keeps them out of every command's conditions. A restore
+//! numbered when they are applied, so concurrent commands never conflict over a number. A restore
 //! discards them.
 
 use bytes::Bytes;
@@ -13,7 +14,7 @@ use super::record::Record;
 use super::types::{Row, StateError};
 use super::view::View;
 
-/// The range of stored events. Tags are never reused.
+/// The range of stored events. Protobuf tags are never reused.
 #[derive(Message)]
 struct Bounds {
     /// The sequence number of the oldest event.
@@ -55,8 +56,8 @@ pub(crate) fn append(changes: &mut Changes<'_>, event: &[u8]) -> Result<(), Stat
 
 impl View {
     /// The events after a revision, oldest first, until they reach `bytes_max`, and the revision up
-    /// to which they are complete. `None` if some were discarded, or if `after` is not a revision
-    /// of the current epoch.
+    /// to which they are complete. `None` if some were discarded, or if `after` is in the future or
+    /// precedes the last restore or quorum recovery.
     ///
     /// # Errors
     /// As [`View::get`].

@@ -1,8 +1,8 @@
 //! Replaces the state with a snapshot.
 //!
-//! Chunks are staged in a separate generation (a key prefix in the engine) beside the live state.
-//! Memory stays bounded, and a crash, error or cancellation leaves the live state unchanged. After
-//! verification, one metadata write switches generations. Later flushes delete the old one.
+//! Chunks are staged in a separate generation (a key prefix in the storage engine) beside the live
+//! state. Memory stays bounded, and a crash, error or cancellation leaves the live state unchanged.
+//! After verification, one metadata write switches generations. Later flushes delete the old one.
 
 use std::sync::Arc;
 
@@ -31,9 +31,9 @@ pub struct Import {
     next_number: u64,
     digest: ChunkDigest,
     last_key: Bytes,
-    /// The epoch according to the imported records.
+    /// The epoch, which counts restores and quorum recoveries, according to the imported records.
     epoch: u64,
-    /// The key filter for the imported state.
+    /// A Bloom filter over the imported keys.
     filter: Arc<KeyFilter>,
 }
 
@@ -84,7 +84,8 @@ impl Import {
         Ok(())
     }
 
-    /// Verifies the record count, state hash and epoch, then replaces the state. Open views expire.
+    /// Verifies the records' count, hash and epoch against the header, then replaces the state.
+    /// Open [`View`](super::View)s expire.
     ///
     /// # Errors
     /// [`StateError::Snapshot`] if the records do not match the header. The state is then

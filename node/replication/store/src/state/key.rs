@@ -1,4 +1,5 @@
-//! Logical keys: the layout of all record types in the state's single ordered key space.
+//! The *logical key* of each type of record, in the state's single ordered key space. The storage
+//! engine's keys add a prefix.
 //!
 //! ```text
 //! 0x01 ‖ directory id (16) ‖ 0x01 ‖ name        row
@@ -17,6 +18,10 @@
 //! The directory ID is the first half of `SHA-256("conclave/directory/1" ‖ len32(segment) ‖ segment
 //! ‖ …)` over the directory's path. A directory's children are thus contiguous, and a key's length
 //! does not depend on its depth. Integers are big-endian.
+//!
+//! A *session* stores a client's request results, so that a retry is not executed twice; its
+//! *owner* identifies the client. An *epoch* begins with each restore and quorum recovery. The
+//! *change history* holds recent events for clients that watch for changes.
 
 use std::cell::RefCell;
 use std::ops::Range;
@@ -138,8 +143,9 @@ pub(crate) fn row_at(segments: &[Bytes], flat: bool) -> Option<Bytes> {
     Some(DirectoryId::derive(directory).child(kind, name))
 }
 
-/// Whether a write may affect one of the core's rows, such as namespaces and quotas. Their second
-/// path segment is all zeros. A path without a second segment is conservatively included.
+/// Whether a write may affect one of the server's own (core) rows, such as tokens and policies.
+/// Their second path segment, the mount ID, is all zeros. A path without a second segment is
+/// conservatively included.
 pub(crate) fn may_write_core(write: &Write) -> bool {
     let segment = write.key.as_ref().and_then(|key| key.segments.get(1));
     segment.is_none_or(|segment| segment.iter().all(|byte| *byte == 0))

@@ -1,9 +1,9 @@
 //! A Bloom filter over the state's keys, at two bytes per key.
 //!
-//! Many writes create new rows, and searching the engine for an absent key costs as much as finding
-//! one. The filter has no false negatives, so it lets apply skip most of those searches. Keys
-//! cannot be removed from it, so each snapshot export builds a fresh filter. The scrub, a
-//! background check of all records, builds one if there is none.
+//! Many writes create new rows, and searching the storage engine for an absent key costs as much as
+//! finding one. The filter has no false negatives, so it avoids most of those searches. Keys cannot
+//! be removed from it, so each snapshot export builds a fresh filter. The scrub, a background check
+//! of all records, builds one if there is none.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -40,7 +40,7 @@ impl KeyFilter {
 }
 
 const KEYS_PER_WORD: u64 = 4;
-/// 512 KiB, which leaves room for a small state to grow between two exports.
+/// 512 KiB, which leaves room for a small state to grow between two snapshots.
 const WORDS_MIN: u64 = 1 << 16;
 /// 32 MiB. With more keys, false positives increase until the filter costs more than it saves.
 const WORDS_MAX: u64 = 1 << 22;

@@ -1,7 +1,11 @@
 //! Validates a command against its limits before it is proposed.
 //!
-//! Apply validates it again. An invalid command that was committed anyway does not stop the node.
-//! Its outcome is [`Outcome::ConditionFailed`](super::Outcome) on every replica.
+//! It is validated again when it is applied. An invalid command that was committed anyway does not
+//! stop the node. Its outcome is [`Outcome::ConditionFailed`](super::Outcome) on every replica.
+//!
+//! A *segment* is one name in a row's path. A *session* stores a client's replies, so that a retry
+//! is not executed twice. Its *owner* identifies the client, and a *fingerprint* is a hash of a
+//! request.
 
 use std::collections::BTreeSet;
 

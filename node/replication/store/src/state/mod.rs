@@ -1,5 +1,5 @@
 //! The replicated state machine: rows, directories and idempotency sessions, stored as *records* in
-//! an ordered key-value engine.
+//! the *engine*, an ordered key-value database (redb or sled).
 //!
 //! The state is derived data. A snapshot and the log can rebuild whatever the engine loses, so no
 //! acknowledgement waits for the engine to sync. A record's *revision* is the index of the entry
@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //!
-//! - After the same entries, every replica has the same state hash.
+//! - After the same entries, every replica has the same *state hash*, which covers all records.
 //! - A [`View`] shows exactly the entries up to its revision, whatever is applied, flushed or
 //!   exported concurrently.
 //! - Applying an entry uses no encryption key, plaintext, clock, randomness or consensus library.
@@ -18,7 +18,7 @@
 //! 1. [`State::apply`] computes an entry's changes and installs them atomically in the *overlay*,
 //!    an in-memory write buffer.
 //! 2. Replaced versions that open views still need (*before-images*) go to the *undo buffer*.
-//! 3. [`State::flush`] writes the overlay to the engine.
+//! 3. [`State::flush`] writes the overlay to the engine in *batches*, each an atomic write.
 //!
 //! A read checks the undo buffer, the overlay and the engine, in that order.
 
@@ -117,7 +117,8 @@ impl State {
         self.shared.close()
     }
 
-    /// The newest applied entry, with the membership, cluster time, state hash and epoch after it.
+    /// The newest applied entry, with the membership, cluster time, state hash and
+    /// [epoch](Applied::epoch) after it.
     #[must_use]
     pub fn applied(&self) -> Applied {
         self.shared.read().position.applied()
@@ -129,14 +130,16 @@ impl State {
         self.shared.read().position.log_id
     }
 
-    /// The cluster time in milliseconds and the epoch, as of the newest applied entry.
+    /// The cluster time in milliseconds and the [epoch](Applied::epoch), as of the newest applied
+    /// entry.
     #[must_use]
     pub fn time_and_epoch(&self) -> (u64, u64) {
         let memory = self.shared.read();
         (memory.position.stamped_ms, memory.position.epoch())
     }
 
-    /// The current [`View::core_revision`], without opening a view.
+    /// The index of the newest entry that may have written the server's own rows, such as tokens
+    /// and policies. Equals [`View::core_revision`], without opening a view.
     #[must_use]
     pub fn core_revision(&self) -> u64 {
         self.shared.read().core_revision
@@ -199,7 +202,7 @@ impl State {
         checkpoints.find(|(at, _)| *at == index).map(|(_, hash)| *hash)
     }
 
-    /// The cluster's last 64 epoch changes, oldest first. The first epoch has none.
+    /// The cluster's last 64 restores and quorum recoveries, oldest first. Each began a new epoch.
     ///
     /// # Errors
     /// An engine read error.
@@ -208,7 +211,7 @@ impl State {
         Ok(epoch::decode(record.as_ref())?.changes)
     }
 
-    /// Whether a restore is in progress. No snapshot can be taken until it ends.
+    /// Whether a backup is being restored. No snapshot can be taken until it ends.
     #[must_use]
     pub fn is_restoring(&self) -> bool {
         self.shared.read().position.restore.is_some()

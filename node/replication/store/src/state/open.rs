@@ -1,4 +1,4 @@
-//! Loads the state's metadata from the engine and verifies the records.
+//! Loads the state's metadata from the storage *engine* (redb or sled) and verifies the records.
 //!
 //! A *generation* is a key prefix under which the engine holds one complete set of records. A
 //! snapshot import or a restore *stages* its records in a new generation, beside the live one.
@@ -17,8 +17,8 @@ use super::restore::Restore;
 use super::shared::{Position, Shared};
 use super::types::{StateConfig, StateError};
 
-/// Opens a state. Unless it was closed cleanly during this boot, every record is verified and the
-/// state hash is compared with the one in the metadata.
+/// Opens a state. Unless it was closed cleanly during this boot of the machine, every record is
+/// verified and the hash of all records is compared with the one in the metadata.
 pub(crate) fn open(
     engine: Arc<dyn StateEngine>,
     config: StateConfig,
@@ -28,7 +28,7 @@ pub(crate) fn open(
         if !engine.range(&[0], &[GENERATION_FIRST.0 + 1], 1)?.is_empty() {
             return Err(StateError::Damaged("records without metadata".into()));
         }
-        // An import or a restore may have been staged before the first batch was written.
+        // An import or a restore may have been staged before any metadata was written.
         let garbage = has_garbage(&*engine, GENERATION_FIRST)?;
         let position = Position::default();
         return Ok(Shared::new(engine, config, boot_id, GENERATION_FIRST, position, garbage));
@@ -75,8 +75,8 @@ fn parse(meta: &Meta) -> Result<(Generation, Position), StateError> {
 }
 
 /// Verifies an unfinished restore's staged records, and deletes those beyond its last key.
-/// Replaying the log stages later chunks again. Without the deletion, records that a torn batch
-/// left from entries after the restore would become part of the backup.
+/// Replaying the log stages later chunks again. Without the deletion, stray records that later
+/// entries left in a partly written flush would become part of the restored state.
 fn recover_staged(engine: &dyn StateEngine, restore: &Restore) -> Result<(), StateError> {
     let damaged = || StateError::Damaged("the metadata has invalid restore progress".into());
     let (count, hash, last_key) = restore.staged().ok_or_else(damaged)?;

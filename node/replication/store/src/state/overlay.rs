@@ -1,9 +1,10 @@
-//! The overlay: an in-memory buffer of applied changes that the engine does not hold yet.
+//! The overlay: an in-memory buffer of applied changes that the storage *engine* (redb or sled)
+//! does not hold yet.
 //!
-//! Changes go to the *active* layer. At an entry boundary, that layer is *frozen* into a batch for
-//! the engine. Freezing is a swap, so neither apply nor readers wait for the engine, and a record
-//! stays readable here until it is written. Batches are bounded, so apply never waits long when the
-//! overlay is full.
+//! Changes go to the *active* layer. Between two log entries, that layer is *frozen* into a
+//! *batch*, which the engine writes atomically. Freezing is a swap, so neither the applying thread
+//! nor readers wait for the engine, and a record stays readable here until it is written. Batches
+//! are bounded, so applying never waits long when the overlay is full.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -23,7 +24,7 @@ pub(crate) struct Pending {
 
 pub(crate) type Layer = BTreeMap<Bytes, Pending>;
 
-/// A batch that ends at an entry boundary, and the metadata of that boundary.
+/// A batch of whole entries' changes, and the state's metadata after its last entry.
 pub(crate) struct Frozen {
     pub(crate) layer: Layer,
     pub(crate) generation: Generation,

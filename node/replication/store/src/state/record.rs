@@ -1,4 +1,5 @@
-//! The layout of records and metadata in the engine.
+//! The layout of records and metadata in the storage *engine* (redb or sled). The first byte of a
+//! record's key is its [`Generation`].
 //!
 //! ```text
 //! 0x00 ‖ "meta"                                         metadata: crc32 ‖ protobuf
@@ -8,10 +9,10 @@
 //!
 //! Integers are big-endian. The CRC-32 covers `len32(key) ‖ key ‖ revision64 ‖ value`.
 //!
-//! Values are split into parts so that each pair fits a 4 KiB page: at most [`HEAD_PART_BYTES`] in
-//! the head, and [`PART_BYTES`] in each later part. Later parts have their own key range, so a
-//! directory scan reads one pair per child. Their keys include the revision, so a reader never
-//! combines parts of two versions.
+//! Values are split into parts so that each key-value pair fits a 4 KiB page: at most
+//! [`HEAD_PART_BYTES`] in the head, and [`PART_BYTES`] in each later part. Later parts have their
+//! own key range, so a directory scan reads one pair per child. Their keys include the revision, so
+//! a reader never combines parts of two versions.
 
 use bytes::Bytes;
 use prost::Message;
@@ -43,7 +44,7 @@ impl Record {
         Stored { revision: self.revision, bytes: self.value.len() }
     }
 
-    /// The record's contribution to the state hash.
+    /// The record's hash. The state hash is the sum of these over all records.
     pub(crate) fn hash_term(&self, key: &[u8]) -> SetHash {
         SetHash::of(key, self.revision, &self.value)
     }
@@ -224,7 +225,7 @@ pub(crate) struct Meta {
     pub(crate) state_hash: Bytes,
     #[prost(uint64, tag = "7")]
     pub(crate) record_count: u64,
-    /// The boot ID at the last clean shutdown. Absent while the state is open.
+    /// The machine's boot ID at the last clean shutdown. Absent while the state is open.
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub(crate) closed_in_boot: Option<Bytes>,
     /// The restore in progress, if any.

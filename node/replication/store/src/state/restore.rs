@@ -1,12 +1,12 @@
 //! Restores a backup through the Raft log.
 //!
-//! The backup's records are staged in a separate *generation* (a key prefix in the engine), and the
-//! commit entry makes that generation live. The progress, [`Restore`], is part of the metadata, so
-//! it is written atomically with each batch.
+//! The backup's records are staged in a separate *generation* (a key prefix in the storage engine),
+//! and the restore's last entry makes that generation live. The progress, [`Restore`], is part of
+//! the state's metadata, so every flush writes it atomically with the records.
 //!
 //! A chunk's records are written to the engine **before** its entry counts as applied. After a
-//! crash, the metadata therefore never refers to a missing record. Records beyond the metadata are
-//! deleted at the next start, and staged again when the log is replayed.
+//! crash, the metadata therefore never refers to a missing record. Records beyond the recorded
+//! progress are deleted at the next start, and staged again when the log is replayed.
 //!
 //! Two hashes are accumulated. One covers the records as received, and must match the backup's
 //! header. The other covers the staged rows and directories at their new revision, and becomes the
@@ -28,7 +28,7 @@ use super::record::{GENERATION_MAX, Generation, Record};
 use super::types::StateError;
 use crate::v1::{RestoreBegin, SnapshotChunk, SnapshotRecord};
 
-/// A restore is aborted after this much cluster time without a step.
+/// A restore is aborted after this much cluster time without one of its entries.
 pub const RESTORE_IDLE_MS_MAX: u64 = 60_000;
 
 /// The progress of a restore.
@@ -41,7 +41,7 @@ pub(crate) struct Restore {
     /// The index of the restore's first entry, which becomes the revision of every staged record.
     #[prost(uint64, tag = "3")]
     begin_index: u64,
-    /// Cluster time of the last step.
+    /// The cluster time of the restore's latest entry.
     #[prost(uint64, tag = "4")]
     last_step_ms: u64,
     #[prost(uint64, tag = "5")]

@@ -1,8 +1,10 @@
-//! A cache of recently used records' revisions and hashes, for applying entries.
+//! A cache of recently used records' revisions and hashes, for applying entries. A *revision* is
+//! the index of the entry that last wrote a record.
 //!
-//! Nearly every entry has conditions on the same few rows: the mount table, the caller's token and
-//! its policies. A condition needs only the revision, so a hit avoids reading the write buffer and
-//! the engine. The cached hash avoids rehashing a record's old value when it is overwritten.
+//! Nearly every entry requires the same few rows to be unchanged: the mount table, the caller's
+//! token and its policies. That check needs only the revision, so a hit avoids reading the write
+//! buffer and the disk. The cached hash avoids rehashing a record's old value when it is
+//! overwritten.
 
 use bytes::Bytes;
 
@@ -18,7 +20,7 @@ struct Cached {
     key: Bytes,
     /// 0 if the record is absent.
     revision: u64,
-    /// The record's contribution to the state hash, if it has been computed.
+    /// The record's hash, a summand of the whole state's hash, if it has been computed.
     hash_term: Option<SetHash>,
 }
 
@@ -28,7 +30,7 @@ impl RevisionCache {
         self.cached(key).map(|cached| cached.revision)
     }
 
-    /// The cached contribution to the state hash of the record at `revision`.
+    /// The cached hash of the record at `revision`.
     pub(crate) fn hash_term(&self, key: &[u8], revision: u64) -> Option<SetHash> {
         self.cached(key).filter(|cached| cached.revision == revision)?.hash_term
     }

@@ -1,12 +1,15 @@
-//! The scrub: a background check that the engine's data is not corrupt.
+//! The scrub: a background check that the data in the storage *engine* (redb or sled) is not
+//! corrupt.
 //!
 //! A *round* reads all records in key order, one range at a time. It verifies their checksums and
-//! sums their hashes, and the total must equal the state hash.
+//! sums their hashes, and the total must equal the *state hash*, which is updated as entries are
+//! applied.
 //!
 //! Entries are applied concurrently, and never wait for the scrub's reads. Between two entries, the
-//! scrub moves its cursor past the next range and opens a view. It sums the range as that view
-//! shows it, and apply adds every later change below the cursor to the sum. Unflushed records are
-//! read from the write buffer (the overlay), because the engine's copies are about to be replaced.
+//! scrub moves its cursor past the next range and opens a point-in-time [`View`]. It sums the range
+//! as that view shows it, and each later entry adds its changes below the cursor to the sum.
+//! Unflushed records are read from the write buffer (the overlay), because the engine's copies are
+//! about to be replaced.
 //!
 //! An engine's cache can hide corruption on disk, so its files are also verified directly
 //! ([`StateEngine::verify`](super::StateEngine::verify)).

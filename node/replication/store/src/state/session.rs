@@ -2,11 +2,11 @@
 //!
 //! A session is opened through the log, and each use extends its TTL, measured in the time that the
 //! leader stamps into commands. It stores each executed request's response until the client's
-//! low-water mark passes it.
+//! *low-water mark*, the lowest sequence number that it may still retry, passes it.
 //!
 //! An expiry index schedules each session's next check. Using a session does not update the index,
-//! so a request rewrites only the session's record. The sweep reschedules sessions that turn out to
-//! have been extended.
+//! so a request rewrites only the session's record. The *sweep*, which deletes expired sessions as
+//! commands are applied, reschedules sessions that turn out to have been extended.
 
 use bytes::Bytes;
 use prost::Message;

@@ -1,16 +1,18 @@
-//! State shared by apply, flush and readers, and the read path across its layers.
+//! State shared by the threads that apply entries, flush changes and read, and the read path across
+//! its layers.
 //!
 //! The lock order is `apply_lock`, `flush_lock`, `memory`. The `memory` lock is held briefly, and
 //! never across an engine call.
 //!
 //! The layers are the *undo buffer*, with the old record versions (*before-images*) that open views
-//! need; the *overlay*, with changes that are not flushed yet; and the engine on disk. A snapshot
-//! export's before-images may be *spilled* from memory to the engine.
+//! need; the *overlay*, with changes that are not flushed yet; and the storage *engine* (redb or
+//! sled). A snapshot export's before-images may be *spilled* from memory to the engine.
 //!
 //! The engine stores a record as a *head*, with its revision and the start of its value, and
 //! further *parts* if the value is long. A *generation* is a key prefix under which the engine
-//! holds one complete set of records. A *read point* is the revision at which a reader sees the
-//! state.
+//! holds one complete set of records. A *revision* is a log index. A *read point* is the revision
+//! at which a reader, or *view*, sees the state. The *scrub* is the background check of all
+//! records.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
@@ -44,7 +46,7 @@ pub(crate) struct Shared {
 /// State guarded by the apply lock.
 #[derive(Default)]
 pub(crate) struct ApplyState {
-    /// No session expires before this cluster time. 0 forces a check.
+    /// No idempotency session expires before this time on the leader's clock. 0 forces a check.
     pub(crate) next_expiry_ms: u64,
     pub(crate) revisions: RevisionCache,
 }
@@ -60,10 +62,10 @@ pub(crate) struct Memory {
     pub(crate) replaced: u64,
     pub(crate) generation: Generation,
     pub(crate) position: Position,
-    /// The newest entry that may have written one of the core's rows, such as namespaces and
-    /// quotas.
+    /// The newest entry that may have written one of the server's own (core) rows, such as tokens
+    /// and policies.
     pub(crate) core_revision: u64,
-    /// Whether something was applied since the overlay was last frozen.
+    /// Whether something was applied since the last [`Memory::freeze`].
     pub(crate) unflushed: bool,
     pub(crate) overlay: Overlay,
     /// A Bloom filter over all keys. After a restart, it is `None` until an export or scrub
@@ -92,7 +94,8 @@ pub(crate) struct Position {
     pub(crate) stamped_ms: u64,
     pub(crate) hash: SetHash,
     pub(crate) record_count: u64,
-    /// The cluster's epoch. 0 means the first epoch.
+    /// The cluster's epoch, which rises with each restore and quorum recovery. 0 means the first
+    /// epoch.
     pub(crate) epoch: u64,
     pub(crate) restore: ActiveRestore,
 }
@@ -131,7 +134,7 @@ impl Position {
     }
 }
 
-/// The revision at which a reader sees the state.
+/// The revision at which a reader sees the state. It is local, and unrelated to Raft's ReadIndex.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadPoint {
     pub(crate) replaced: u64,
@@ -208,8 +211,9 @@ impl Shared {
         self.flush_lock.lock().expect("the lock is not poisoned")
     }
 
-    /// Takes the flush lock for an apply that needs room. Returns `None` as soon as the flusher has
-    /// made room. It polls, because a lagging flusher holds the lock across many batches.
+    /// Takes the flush lock while a buffer is too full to apply an entry. Returns `None` as soon as
+    /// another thread's flush has made room. It polls, because that flush may hold the lock for
+    /// many writes.
     pub(crate) fn flush_lock_while(
         &self,
         is_full: impl Fn(&Memory) -> bool,
@@ -243,7 +247,7 @@ impl Shared {
             }
             memory.generation
         };
-        // Only apply adds to the overlay, so the engine's version is the newest.
+        // Only the apply lock's holder adds to the overlay, so the engine's version is the newest.
         generation.load(&*self.engine, key)
     }
 
@@ -350,7 +354,7 @@ impl Shared {
                 self.write().staging.insert(free);
                 return Ok(free);
             }
-            // No generation is empty. Delete the garbage of replaced states, and retry.
+            // No generation is empty. Delete obsolete generations, and retry.
             if !self.read().garbage {
                 return Err(StateError::Snapshot("too many imports are in progress".into()));
             }
@@ -479,7 +483,7 @@ impl Memory {
         self.overlay.put(key, before, after);
     }
 
-    /// Starts a new key filter, to which the caller must add every existing key. Keys that are
+    /// Starts a new Bloom filter, to which the caller must add every existing key. Keys that are
     /// created concurrently are added automatically.
     pub(crate) fn begin_filter(&mut self) -> Arc<KeyFilter> {
         let filter = Arc::new(KeyFilter::with_capacity(self.position.record_count));
@@ -494,7 +498,8 @@ impl Memory {
         }
     }
 
-    /// Freezes the overlay's active layer into a batch that ends with the newest entry.
+    /// Sets the overlay's latest changes aside as one atomic write to the engine, which ends with
+    /// the newest entry.
     pub(crate) fn freeze(&mut self) {
         if std::mem::take(&mut self.unflushed) {
             self.overlay.freeze(self.generation, self.position.meta(self.generation));
@@ -534,5 +539,5 @@ impl Memory {
 /// Default interval, in entries, at which replicas compare state hashes. Simulations use less.
 pub const CHECKPOINT_ENTRIES: u64 = 1_024;
 const CHECKPOINTS_MAX: usize = 64;
-/// Polling interval while apply waits for the flusher to make room.
+/// Polling interval while applying waits for a flush to make room.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(1);

@@ -1,11 +1,14 @@
 //! Rows and their implicit directories.
 //!
 //! A directory exists while it has a child. Its record is stored under its parent and holds the
-//! number of children. Its revision is that of the last entry that added or removed a direct child.
-//! Overwriting a row therefore changes no directory.
+//! number of children. Its *revision* is the index of the last entry that added or removed a direct
+//! child. Overwriting a row therefore changes no directory.
 //!
 //! A *flat* row is the exception: its directory does not count it, so adding or removing it changes
 //! no directory either.
+//!
+//! A *condition* makes a command apply only if a row or directory still has a given revision. A
+//! row's revision is the index of the entry that wrote it.
 
 use std::collections::BTreeMap;
 

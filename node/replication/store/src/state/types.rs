@@ -1,6 +1,8 @@
 //! The types of the state machine's public interface.
 //!
-//! The *cluster time* is the clock that the leader stamps into log entries.
+//! The *cluster time* is the clock that the leader stamps into log entries. The *engine* is the
+//! key-value database (redb or sled) that stores the state. A *view* reads the state as of one log
+//! index.
 
 use bytes::Bytes;
 
@@ -44,8 +46,8 @@ pub enum Outcome {
         /// The entry's index, which is the revision of everything that it wrote.
         revision: u64,
     },
-    /// A condition failed, or [`validate`](super::validate) rejected the command. Nothing was
-    /// written.
+    /// A row or directory changed after the proposer read it, or [`validate`](super::validate)
+    /// rejected the command. Nothing was written.
     ConditionFailed,
     /// The command is a retry of a request that was already executed.
     Replayed {
@@ -56,8 +58,8 @@ pub enum Outcome {
     },
     /// This request id was used for another request.
     RequestConflict,
-    /// The session does not exist, has expired, or has discarded this sequence number's result.
-    /// Whether the request was executed earlier is unknown.
+    /// The client's idempotency session does not exist, has expired, or has discarded this sequence
+    /// number's result. Whether the request was executed earlier is unknown.
     SessionUnknown,
     /// The client has too many open idempotency sessions, or its session stores too many results
     /// for retries.
@@ -89,7 +91,8 @@ pub enum StateError {
     /// The old record versions that this view needs have been discarded.
     #[error("the view is too old; open a new one")]
     ViewExpired,
-    /// A restore is in progress. A snapshot would lack the staged records that later entries need.
+    /// A restore is in progress. A snapshot would lack the backup's records received so far, which
+    /// later entries need.
     #[error("a restore is in progress; try again when it has finished")]
     Restoring,
     /// A snapshot's header or chunk is invalid.

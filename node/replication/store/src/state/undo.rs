@@ -1,4 +1,5 @@
-//! The undo buffer: old record versions (*before-images*) that open views still need.
+//! The undo buffer: old record versions (*before-images*) that open views still need. A *view*
+//! reads the state as of one *revision*, a log index.
 //!
 //! A version is visible from the revision that wrote it until the one that replaces or deletes it.
 //! It is retained while a view in that range is open. A view that finds no before-image reads the
@@ -9,9 +10,9 @@
 //! older one that needs it inherits it. Otherwise it is dropped.
 //!
 //! Above the size limit, the oldest views expire. The before-images of a snapshot *export* are
-//! first *spilled*: moved to the engine, under a key prefix (*generation*) of their own. An export
-//! therefore completes under any write load, unless another open view retains enough to fill the
-//! buffer.
+//! first *spilled*: moved to the storage engine, under a key prefix (*generation*) of their own. An
+//! export therefore completes under any write load, unless another open view retains enough to fill
+//! the buffer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
@@ -135,8 +136,8 @@ impl Undo {
             .filter_map(move |(key, images)| Some((key, visible_at(images, revision)?)))
     }
 
-    /// Prunes a bounded number of closed views' before-images, because apply is blocked meanwhile.
-    /// Returns true if more remain.
+    /// Prunes a bounded number of closed views' before-images, because no entry can be applied
+    /// meanwhile. Returns true if more remain.
     pub(crate) fn prune_some(&mut self) -> bool {
         self.prune(PRUNE_BATCH)
     }
@@ -171,12 +172,12 @@ impl Undo {
         visible.contains(newest).then_some(views)
     }
 
-    /// Whether the flusher should spill before-images to the engine.
+    /// Whether a background flush should spill before-images to the engine.
     pub(crate) fn is_half_full(&self) -> bool {
         self.bytes > self.bytes_max / 2
     }
 
-    /// Whether apply must wait until before-images are spilled.
+    /// Whether the next entry must wait until before-images are spilled.
     pub(crate) fn must_spill(&self) -> bool {
         self.bytes > self.bytes_max / 4 * 3 && self.exports().next().is_some()
     }

@@ -1,4 +1,4 @@
-//! Consistent reads at one revision, while entries continue to be applied.
+//! Consistent reads at one *revision* (a log index), while entries continue to be applied.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -28,7 +28,7 @@ impl View {
     }
 
     /// Opens a view for exporting a snapshot. The old record versions that it needs may be moved
-    /// from memory to the engine, so write volume alone does not expire it.
+    /// from memory to disk, so write volume alone does not expire it.
     pub(crate) fn open_for_export(shared: &Arc<Shared>) -> Self {
         Self::open_as(shared, true)
     }
@@ -49,15 +49,15 @@ impl View {
         self.read_point.revision
     }
 
-    /// The newest entry in this view that may have written one of the core's rows, such as
-    /// namespaces and quotas. Those rows have an all-zero second path segment. Views with the same
-    /// core revision have the same core rows, so callers can use it to validate caches.
+    /// The newest entry in this view that may have written a *core row*: one of the server's own,
+    /// such as a token or policy. Those rows have an all-zero second path segment. Views with the
+    /// same core revision have the same core rows, so callers can use it to validate caches.
     #[must_use]
     pub fn core_revision(&self) -> u64 {
         self.core_revision
     }
 
-    /// The cluster time at the view's revision.
+    /// The time that the leader had stamped into the log by this revision, in Unix milliseconds.
     #[must_use]
     pub fn stamped_ms(&self) -> u64 {
         self.stamped_ms
@@ -66,7 +66,8 @@ impl View {
     /// Reads a row.
     ///
     /// # Errors
-    /// [`StateError::ViewExpired`], an engine read error, or corruption.
+    /// [`StateError::ViewExpired`] if the old versions that this view needs were discarded, a read
+    /// error, or corruption.
     pub fn get(&self, key: &Key) -> Result<Option<Row>, StateError> {
         self.get_at(&key.segments, key.flat)
     }

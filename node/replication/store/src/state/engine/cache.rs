@@ -1,7 +1,8 @@
-//! A read cache in front of the state engine.
+//! A read cache in front of the *engine*, the state machine's key-value database.
 //!
 //! Every request reads the same few records: the mount table, its token and its policies. Every
-//! node reads them again to check the entry's conditions. The cache saves a tree search for each.
+//! node reads them again when it applies the request's entry, to check that they are unchanged. The
+//! cache saves a tree search for each.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,5 @@
-//! The simulator's in-memory engine, with deterministic data loss and corruption.
+//! The simulator's in-memory key-value database (*engine*), with deterministic data loss and
+//! corruption. A *batch* is one call of [`StateEngine::write`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};

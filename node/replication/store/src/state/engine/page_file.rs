@@ -19,7 +19,7 @@ use super::Verified;
 /// Invariant: a read never returns a page that has changed on disk since this process wrote or
 /// first read it.
 ///
-/// **The engine must not read a page while it writes that page.** Reads then need not wait for
+/// **The caller must not read a page while it writes that page.** Reads then need not wait for
 /// writes that are blocked on the disk.
 #[derive(Debug)]
 pub(super) struct PageFile {

@@ -1,14 +1,15 @@
-//! The default engine: a redb B-tree, with large values in a separate value log.
+//! The default storage engine: a redb B-tree, with large values in a separate value log.
 //!
-//! A copy-on-write B-tree copies a page for each changed pair. With large values inline, nearly
-//! every pair has its own page, and few pages fit in memory. Large values are therefore appended to
-//! a [`value_log`], and the [`tree`] stores pointers to them (L. Lu et al., *WiscKey*, FAST 2016).
-//! While many large values arrive, batches are buffered in memory and committed together, so that
-//! several pointers share one page copy.
+//! A copy-on-write B-tree copies a page for each changed key-value pair. With large values inline,
+//! nearly every pair has its own page, and few pages fit in memory. Large values are therefore
+//! appended to a [`value_log`], and the [`tree`] stores pointers to them (L. Lu et al., *WiscKey*,
+//! FAST 2016). The value log is split into *segment* files. While many large values arrive,
+//! *batches* (calls of `write`) are buffered in memory and committed together, so that several
+//! pointers share one page copy.
 //!
-//! The state is derived data, so nothing relies on a sync. A killed process loses the buffered
-//! batches, which leaves the engine at an earlier batch boundary. After a machine crash, opening
-//! the state verifies every record against the state hash.
+//! A snapshot and the Raft log can rebuild the state, so nothing relies on a sync. A killed process
+//! loses the buffered batches, which leaves the engine at an earlier batch boundary. After a
+//! machine crash, opening the state verifies every record against the stored hash of all records.
 
 mod stored_value;
 mod tree;
@@ -69,8 +70,8 @@ impl RedbEngine {
     /// tree's cache holds up to `cache_bytes`.
     ///
     /// # Errors
-    /// If the files are corrupt. Corrupt files can also make redb panic, which the caller must
-    /// detect with a marker file.
+    /// If the files are corrupt. Corrupt files can also make redb panic, so the caller must detect
+    /// a crash during this call at the next start.
     pub(crate) fn open(directory: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
         let engine = Self {
             tree: Tree::open(directory, cache_bytes)?,
@@ -346,8 +347,8 @@ const BUFFERED_BYTES_MAX: usize = 3 << 20;
 const BUFFERED_OVERHEAD_BYTES: usize = 96;
 /// Bytes that compaction moves per byte appended. It must outrun the appends.
 const COMPACTION_FACTOR: usize = 2;
-/// The compaction budget charged for scanning one page of keys. At this rate, 64 bytes per pair are
-/// appended during a full scan.
+/// The compaction budget charged for one step of the tree scan. At this rate, writers append 64
+/// bytes per stored pair during a full scan.
 const SCAN_COST_BYTES: usize = 128 << 10;
 /// Limit of unsynced data. The kernel would otherwise buffer 30 seconds of writes, and then stall
 /// the Raft log while it writes them back.

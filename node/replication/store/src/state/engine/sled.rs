@@ -1,8 +1,8 @@
-//! The optional sled engine.
+//! The optional sled storage engine.
 //!
 //! sled's `flush` is not an fsync, and a power cut can tear its data. Opening the state therefore
-//! verifies it against the state hash, and the log is never purged because sled has flushed. sled
-//! runs in its default mode, because its crash behavior was measured in that mode.
+//! verifies it against the stored hash of all records, and a sled flush never justifies purging the
+//! Raft log. sled runs in its default mode, because its crash behavior was measured in that mode.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -21,7 +21,7 @@ pub(crate) struct SledEngine {
     db: sled::Db,
     files: SledFiles,
     watchdog: SledWatchdog,
-    /// Serializes batches, to avoid a deadlock in sled's thread pool.
+    /// Serializes writes, to avoid a deadlock in sled's thread pool.
     write_lock: Mutex<()>,
     /// Set once a page fails sled's own checksum.
     corrupted: AtomicBool,
@@ -33,7 +33,7 @@ impl SledEngine {
     ///
     /// # Errors
     /// If sled fails or, in a build that unwinds, panics. Corrupt files can also make it hang, so
-    /// the caller needs a timeout and a marker file.
+    /// the caller needs a timeout, and must detect a crash during this call at the next start.
     pub(crate) fn open(path: &Path, cache_bytes: u64) -> Result<Self, EngineError> {
         let config = sled::Config::new()
             .path(path)
@@ -148,7 +148,7 @@ impl StateEngine for SledEngine {
         let _guard = self.write_lock.lock().expect("sled's panics end the process");
         let _writing = self.watchdog.writing();
         self.db.apply_batch(batch).map_err(|error| self.failure(&error))?;
-        // Flush, so that sled's thread pool is idle before the next batch.
+        // Flush, so that sled's thread pool is idle before the next write.
         self.db.flush().map_err(|error| self.failure(&error))?;
         touches.into_iter().try_for_each(|(key, mut bytes)| self.touch(&key, &mut bytes))
     }
@@ -188,10 +188,11 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) const FILE: &str = "db";
 /// sled's default segment size. It is set explicitly because [`SledFiles`] parses the segments.
 pub(super) const SEGMENT_BYTES: usize = 512 << 10;
-/// Bytes per extra access. Large values are stored in parts, each about four times this size.
+/// Bytes per extra read in [`SledEngine::touch`]. Large values are stored in parts, each about four
+/// times this size.
 const TOUCH_BYTES: usize = 1 << 10;
-/// Writing a smaller value needs no extra access, because a write already accesses its leaf twice
-/// (a read does so once).
+/// Writing a smaller value needs no [`SledEngine::touch`], because a write already accesses its
+/// tree leaf twice (a read does so once).
 const SHORT_BYTES: usize = 2 * TOUCH_BYTES;
 const LOCK_TRIES_MAX: u32 = 100;
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -14,7 +14,8 @@
 //! if:
 //!
 //! - its LSN decreases, or it loses valid messages at the same LSN; or
-//! - it has an invalid message although it was entirely stable when a later segment began.
+//! - it has an invalid message although it was entirely on disk (below the *stable* LSN) when a
+//!   later segment began.
 //!
 //! sled writes the parts of a segment in any order, possibly the header last. A suspect segment is
 //! therefore reread after a flush. It counts as corrupt only if two reads return the same bytes.

@@ -1,4 +1,5 @@
-//! The encoding of a value in the redb tree.
+//! The encoding of a value in the redb tree. Large values are kept outside it, in the *segment*
+//! files of an append-only *value log*.
 //!
 //! ```text
 //! 0x00 ‖ value                                       an inline value

@@ -1,4 +1,5 @@
-//! The redb tree, which maps each key to an inline value or a pointer into the value log.
+//! The redb tree, which maps each key to an inline value or a pointer into the *value log*, the
+//! append-only files that hold large values.
 //!
 //! redb is a copy-on-write B-tree in one file. Its memory use is bounded by its cache size. Commits
 //! are not synced, so they survive a process crash but not necessarily a power cut.

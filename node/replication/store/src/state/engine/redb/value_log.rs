@@ -1,9 +1,9 @@
 //! The value log: append-only storage for large values.
 //!
 //! A *segment* is a file named `<number>.values`. It contains only values, padded with zeros to a
-//! page boundary after each append. Their keys and offsets are stored in the tree. A value is
-//! *live* while the tree points to it. Appends go to the newest segment, and any other segment is
-//! deleted once it has no live value.
+//! page boundary after each append. Their keys and offsets are stored in the redb *tree*. A value
+//! is *live* while the tree points to it. Appends go to the newest segment, and any other segment
+//! is deleted once it has no live value.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -128,8 +128,8 @@ impl ValueLog {
         Ok(())
     }
 
-    /// Selects the segments that are cheapest to compact, or none if at least half of the log is
-    /// live.
+    /// Selects the segments that are cheapest to *compact* (empty by appending their live values
+    /// again), or none if at least half of the log is live.
     pub(super) fn sparsest(&self) -> BTreeSet<u32> {
         let mut closed = self.closed();
         let is_sparse = |live_bytes: u64, bytes| 2 * live_bytes < bytes;

@@ -31,14 +31,16 @@ impl Context<'_> {
         host.mount_key()
     }
 
-    /// See [`Host::namespace_path`](crate::Host::namespace_path).
+    /// The path of the mount's namespace, such as `sales/eu/`; empty for the root namespace. It may
+    /// be stale, so it must not be used for access control.
     pub fn namespace_path(&self) -> String {
         let Backend::Node(host, _) = &self.backend else { return String::new() };
         host.namespace_path()
     }
 }
 
-/// The epoch and revision of the row that a value was built from.
+/// The version of the row that a value was built from: the cluster's epoch, which rises with each
+/// restore, and the row's revision.
 pub(crate) type Version = (u64, u64);
 
 /// One node's cache. A value is returned only for the row version it was built from, so it is never

@@ -28,7 +28,7 @@ const LIST_NAMES_MAX: usize = 100_000;
 /// A handler's access to its request, its mount's rows and the node's services.
 ///
 /// Writes and scheduled jobs are committed together after the handler returns `Ok`. If that commit
-/// has a conflict, the handler runs again. So a handler reads other systems through
+/// has a conflict, the handler runs again. So a handler reads external systems through
 /// [`once`](Self::once), and changes them only in a job or in [`NewLease::after`](crate::NewLease).
 pub struct Context<'a> {
     /// The request. In a job or a lease hook, it has only a path, the time and the mount.
@@ -40,7 +40,7 @@ pub struct Context<'a> {
     pub(crate) rendered: Rendered,
 }
 
-/// What a [`Context`] can reach.
+/// What backs a [`Context`]: the node's transaction and services, or only storage and workers.
 pub(crate) enum Backend<'a> {
     Node(&'a mut dyn Host, &'a Services),
     StorageOnly(&'a mut dyn Storage, Option<&'a dyn Workers>),
@@ -130,7 +130,7 @@ pub trait Host: Storage {
         String::new()
     }
 
-    /// Where the details of a login are collected, if this host grants logins.
+    /// The alias metadata and private data for a login; `None` if this host does not handle logins.
     fn login_details(&mut self) -> Option<&mut LoginDetails> {
         None
     }
@@ -303,7 +303,7 @@ impl<'a> Context<'a> {
     }
 
     /// Awaits `work` at most once for this request. Later attempts with an equal `key` get the same
-    /// result or error. `key` must hold whatever `work` takes from storage.
+    /// result or error. `key` must include every stored value that `work` depends on.
     pub fn once<K, T, F>(
         &self,
         key: K,
@@ -350,10 +350,10 @@ impl<'a> Context<'a> {
         self.backend.host().plan(job, Plan::After(delay))
     }
 
-    /// Changes another system in a way that survives a crash. The handler's writes, its intent, are
-    /// committed first. Then `job` runs, and its own writes are committed. The caller gets the
-    /// handler's response if the job succeeded, and the job's error otherwise. After a failure or a
-    /// crash the leader runs the job again, so it must be idempotent.
+    /// Changes an external system in a way that survives a crash. The handler's writes are
+    /// committed first, as a record of intent. Then `job` runs, and its own writes are committed.
+    /// The caller gets the handler's response if the job succeeded, and the job's error otherwise.
+    /// After a failure or a crash the leader runs the job again, so it must be idempotent.
     ///
     /// A job may call this too: its writes are committed, and `job` runs next.
     ///
@@ -363,8 +363,9 @@ impl<'a> Context<'a> {
         self.backend.host().plan(job, Plan::Effect)
     }
 
-    /// In a job that runs as an [`effect`](Self::effect), replaces the `data` of the waiting request's
-    /// response, unless that is wrapped. A background run has no caller, so do not rely on delivery.
+    /// In a job started by [`effect`](Self::effect), replaces the `data` of the waiting request's
+    /// response, unless it uses response wrapping. A background retry has no client, so the data
+    /// may never be delivered.
     ///
     /// # Errors
     /// The data cannot be serialised.
@@ -389,8 +390,8 @@ impl<'a> Context<'a> {
         self.backend.host().plan(job, Plan::Cancel)
     }
 
-    /// Commits the writes even if the handler returns an error: to spend a single-use value, or to
-    /// undo an intent. A job that calls this is not retried.
+    /// Commits the writes even if the handler returns an error, for example to consume a single-use
+    /// value or to delete a record of intent. A job that calls this is not retried.
     pub fn commit_on_error(&mut self) {
         self.backend.host().commit_on_error();
     }
@@ -423,11 +424,12 @@ impl<'a> Context<'a> {
         self.backend.host().restored_ms()
     }
 
-    /// Call it before leasing an existing account whose revocation changes its password. The original
-    /// cluster may be using that account.
+    /// Fails on a cluster that was restored from another cluster's backup and is still paused. Call
+    /// it before leasing an existing account whose revocation changes its password, because the
+    /// original cluster may be using that account.
     ///
     /// # Errors
-    /// `InvalidRequest` if the cluster is a paused copy of another one.
+    /// `InvalidRequest` on such a cluster.
     pub fn refuse_on_copy(&mut self) -> Result<(), EngineError> {
         self.backend.host().refuse_on_copy()
     }

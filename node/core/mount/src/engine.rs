@@ -110,8 +110,8 @@ pub trait Engine: Send + Sync + 'static {
     /// The type's name in the mount table, such as `kv`.
     fn kind(&self) -> &'static str;
 
-    /// The feature level that introduced the type. It cannot be mounted until every member of the
-    /// cluster has that level.
+    /// The cluster feature level (the version of the data formats) that introduced this type. It
+    /// cannot be mounted until every member supports that level.
     fn feature_level(&self) -> u32 {
         0
     }
@@ -128,7 +128,8 @@ pub trait Engine: Send + Sync + 'static {
         &[]
     }
 
-    /// Whether a mount with these options serves the API of KV version 2, which typed calls use.
+    /// Whether a mount with these options serves the KV version 2 API, which the gRPC KV service
+    /// requires.
     fn serves_versioned_secrets(&self, _options: &MountOptions) -> bool {
         false
     }
@@ -251,20 +252,21 @@ pub trait Engine: Send + Sync + 'static {
         self.handle(cx.request, cx.into_storage())
     }
 
-    /// Whether its handlers use nothing but storage. Only then may the leader start a write before it
-    /// has confirmed its leadership, and repeat the work if that write commits nothing.
+    /// Whether its handlers use only storage. If so, the leader may run a write before it has
+    /// confirmed its leadership with a quorum, and run it again if it commits nothing.
     fn is_storage_only(&self) -> bool {
         true
     }
 
-    /// The path with its names in lower case, if the engine ignores their case; also if that changes
-    /// nothing. Policies are checked against the result.
+    /// The path in lower case, even if it already was; `None` if the path is case-sensitive.
+    /// Policies are checked against the result.
     fn fold_case(&self, _path: &str) -> Option<String> {
         None
     }
 
-    /// The path as the engine's handlers get it. An engine that has stored mixed-case names
-    /// overrides this to find them. It is called before the policy check and must only read.
+    /// The path to pass to the handlers; `None` leaves it unchanged. An engine that has stored
+    /// mixed-case names overrides this to find them. It is called before the policy check and must
+    /// only read.
     ///
     /// # Errors
     /// As a read.
@@ -286,7 +288,7 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
-    /// How the mount's secrets take part in transactions; `None` if they cannot.
+    /// The mount's adapter for `sys/txn`; `None` if it does not support transactions.
     fn transactional(&self, _options: &MountOptions) -> Option<&'static dyn crate::Transactional> {
         None
     }

@@ -21,7 +21,7 @@ pub enum ErrorCode {
     NotFound = 4,
     /// The path exists, the operation does not.
     UnsupportedOperation = 5,
-    /// The request id was used for another request.
+    /// The idempotency ID was already used for a different request.
     Conflict = 6,
     /// A size limit is exceeded.
     TooLarge = 7,
@@ -43,7 +43,7 @@ pub enum ErrorCode {
     Quarantined = 16,
     /// An internal server error.
     Internal = 17,
-    /// The session of the request id is unknown or expired; this attempt was not executed.
+    /// The client's idempotency session is unknown or expired; this attempt was not executed.
     SessionUnknown = 18,
     /// No node that could lead has disk space left. Nothing was executed; reads still work.
     DiskFull = 19,

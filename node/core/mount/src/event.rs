@@ -7,9 +7,10 @@ pub struct Event<'a> {
     pub event_type: &'a str,
     /// The secret's name within the mount.
     pub name: &'a str,
-    /// What precedes the name in the API path that changed the secret, such as `destroy/`.
+    /// The prefix of the API path that changed the secret, such as `destroy/`.
     pub route: &'a str,
-    /// What precedes the name in the API path that reads the secret. Its readers see the event.
+    /// The prefix of the API path that reads the secret, such as `data/`. Watchers who may read
+    /// that path receive the event.
     pub data_route: &'a str,
     /// The current version after the change; 0 if there is none.
     pub version: u64,

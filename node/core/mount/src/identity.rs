@@ -1,4 +1,4 @@
-//! The identities that an engine can use: its caller's, in templates, and its own, in tokens.
+//! Identity templates, filled from the caller's entity, and workload identity tokens for the mount.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::{Context, EngineError};
 
 const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(3600);
 
-/// For all identity templates of one request together.
+/// The most placeholders in all identity templates of one request together.
 const PLACEHOLDERS_MAX: usize = 4096;
 const VALUE_BYTES_MAX: usize = 256 << 10;
 
-/// What identity templates have used in one attempt at a request.
+/// The placeholders and bytes that identity templates have used in one run of a handler.
 #[derive(Default)]
 pub(crate) struct Rendered {
     placeholders: usize,

@@ -20,7 +20,7 @@ pub struct Issued<T> {
     pub ttl_ms: Option<u64>,
 }
 
-/// Receives the serialised result once the lease's effect has succeeded.
+/// Receives the serialised [`Issued`] once the action that creates the credential has succeeded.
 pub type PendingIssue = oneshot::Receiver<Issued<Bytes>>;
 
 impl<T> Issued<T> {
@@ -29,7 +29,7 @@ impl<T> Issued<T> {
         Self { data, private: None, ttl_ms: None }
     }
 
-    /// Replaces what the renewal and revocation hooks get.
+    /// Replaces the lease's private data, which the renewal and revocation hooks receive.
     pub fn with_private(self, private: impl Into<Bytes>) -> Self {
         Self { private: Some(private.into()), ..self }
     }

@@ -115,7 +115,8 @@ impl Credential {
 }
 
 impl Context<'_> {
-    /// Call this before deleting the settings of a [`Credential::connection`].
+    /// Checks that no lease still needs a [`Credential::connection`]. Call it before deleting that
+    /// connection's settings.
     ///
     /// # Errors
     /// `InvalidRequest` while leases need the connection for their revocation.

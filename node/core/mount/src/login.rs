@@ -71,7 +71,8 @@ pub struct IssuedLogin {
     pub private: Bytes,
 }
 
-/// What the same login would get now. A token that has other policies is not renewed.
+/// The settings that a token's login would get now. The token is not renewed if its policies differ
+/// from these.
 #[derive(Debug, Clone, Default)]
 pub struct Renewal {
     /// The current token settings, with all policies that the login would get.

@@ -10,7 +10,9 @@ use ipnet::IpNet;
 
 use crate::EngineError;
 
-/// The node's access to other servers. It applies the node's outbound address rule.
+/// The node's access to other servers. It enforces the *address rule*: the node's restrictions on
+/// the IP addresses that engines may connect to. Each namespace has a *share*: a quota of
+/// connections and response memory.
 pub trait Network: Send + Sync + 'static {
     /// Resolves `host` to the addresses that an engine may connect to. Connect to these, not to the
     /// name, which may resolve differently a second time.
@@ -27,8 +29,9 @@ pub trait Network: Send + Sync + 'static {
         tls: &'a TlsOptions,
     ) -> BoxFuture<'a, Result<http::Response<Bytes>, EngineError>>;
 
-    /// Sends a request to the machine's own credential service, without the address rule, a proxy or
-    /// redirects. **The address must come from the node's environment, never from a mount or a caller.**
+    /// Sends a request to the machine's own credential service, such as cloud instance metadata,
+    /// without the address rule, a proxy or redirects. **The address must come from the node's
+    /// environment, never from a mount or a caller.**
     fn metadata(
         &self,
         _request: http::Request<Bytes>,
@@ -36,8 +39,9 @@ pub trait Network: Send + Sync + 'static {
         ready(Err(offline())).boxed()
     }
 
-    /// Fetches a URL that an unauthenticated caller chose, for ACME's http-01. The stricter rule applies
-    /// to every hop: ports 80 and 443 only, and no loopback. Certificates are not verified.
+    /// Fetches a URL that an unauthenticated caller chose, for ACME's http-01. A stricter address
+    /// rule applies, also to each redirect: ports 80 and 443 only, and no loopback. Certificates
+    /// are not verified.
     fn validation_get<'a>(
         &'a self,
         _url: &'a str,
@@ -47,7 +51,7 @@ pub trait Network: Send + Sync + 'static {
     }
 
     /// Returns the unverified certificate chain that port 443 of `host` presents for the protocol
-    /// `alpn`, in DER. The rule is that of [`Network::validation_get`].
+    /// `alpn`, in DER. Addresses are restricted as in [`Network::validation_get`].
     fn validation_tls<'a>(
         &'a self,
         _host: &'a str,
@@ -67,13 +71,13 @@ pub trait Network: Send + Sync + 'static {
         ready(Err(offline())).boxed()
     }
 
-    /// Waits for room in the namespace's share of connections. An engine that opens a socket itself
-    /// keeps the reservation until it closes the socket.
+    /// Waits until the namespace is below its connection quota, and reserves one connection. An
+    /// engine that opens a socket itself keeps the reservation until it closes the socket.
     fn reserve(&self) -> BoxFuture<'_, Result<Box<dyn Reservation>, EngineError>> {
         ready(Ok(Box::new(Unlimited) as Box<dyn Reservation>)).boxed()
     }
 
-    /// Counts a response that is cached beyond its request against the namespace's share of memory.
+    /// Counts a response that is cached beyond its request against the namespace's memory quota.
     ///
     /// # Errors
     /// As [`Reservation::add_bytes`].
@@ -81,19 +85,19 @@ pub trait Network: Send + Sync + 'static {
         Ok(Box::new(Unlimited))
     }
 
-    /// This network, confined to the share of the namespace at `path`, such as `sales/eu/`. The root
-    /// namespace's path is empty. `None` if this network has no shares.
+    /// This network, limited by the quotas of the namespace at `path`, such as `sales/eu/`. The
+    /// root namespace's path is empty. `None` if this network has no quotas.
     fn for_namespace(&self, _path: &str) -> Option<Arc<dyn Network>> {
         None
     }
 }
 
-/// A part of a namespace's share. Dropping it returns that part.
+/// A connection or memory that counts against a namespace's quota until this is dropped.
 pub trait Reservation: Send + Sync {
-    /// Accounts for `bytes` more memory that holds responses.
+    /// Reserves `bytes` more memory for responses.
     ///
     /// # Errors
-    /// `Busy` if the namespace has used up its share.
+    /// `Busy` if the namespace's quota is exhausted.
     fn add_bytes(&mut self, bytes: usize) -> Result<(), EngineError>;
 }
 
@@ -113,7 +117,7 @@ pub(crate) struct NamespaceNetwork(pub(crate) OnceLock<Arc<dyn Network>>);
 impl UnwindSafe for NamespaceNetwork {}
 impl RefUnwindSafe for NamespaceNetwork {}
 
-/// A mount's settings for ACME validation. They can only narrow the node's rule.
+/// A mount's settings for ACME validation. They can only narrow the addresses that the node allows.
 #[derive(Debug, Clone, Default)]
 pub struct Validation {
     /// Replaces the system's name servers.

@@ -4,7 +4,7 @@
 /// The longest path.
 pub const PATH_BYTES_MAX: usize = 4096;
 
-/// The longest segment. It fits in one encrypted name.
+/// The longest segment. Each segment is encrypted separately in storage, which limits its size.
 pub const SEGMENT_BYTES_MAX: usize = 1000;
 
 /// The deepest path. Storage allows twice as many segments, which leaves room for engines'
@@ -57,7 +57,6 @@ pub fn is_plain(value: &str) -> bool {
 
 /// Control and invisible characters would let two different names look the same.
 fn is_forbidden(c: char) -> bool {
-    // A fast path for the common case.
     if c.is_ascii() {
         return c.is_ascii_control();
     }

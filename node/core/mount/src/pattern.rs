@@ -7,8 +7,8 @@ use crate::EngineError;
 /// The most bytes that matching one list against another may read.
 const COMPARED_BYTES_MAX: usize = 256 << 20;
 
-/// Whether `path` matches. `:name` matches one segment. `*name` matches the segments that the rest
-/// of the pattern leaves; at the end of a pattern, it also matches the empty segment of a LIST.
+/// Whether `path` matches. `:name` matches one segment. `*name` matches one or more, up to the rest
+/// of the pattern. At the end of a pattern, it also matches the empty last segment of a LIST.
 pub fn matches(pattern: &str, path: &str) -> bool {
     let (mut parts, mut segments) = (pattern.split('/'), path.split('/'));
     while let Some(part) = parts.next() {

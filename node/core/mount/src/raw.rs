@@ -90,15 +90,15 @@ impl Raw {
         Self::decode(response.status, response.data.as_deref())
     }
 
-    /// [`Raw::of`] from a response's parts. Stored secrets are returned without a status, so a user
-    /// cannot make one pass for a raw response.
+    /// Like [`Raw::of`], given a response's status and data. It requires a status, which a stored
+    /// secret never has, so a user cannot forge a raw response by storing one.
     pub fn decode(status: Option<u16>, data: Option<&[u8]>) -> Option<Self> {
         let status = status?;
         let encoded: Encoded<'_> = serde_json::from_slice(data?).ok()?;
         Some(Self { status, body: encoded.body()?, headers: encoded.http_headers })
     }
 
-    /// The [`Request::body`] that carries a binary body.
+    /// Encodes a binary body as the JSON object that [`Request::body`] holds.
     pub fn request_body(body: &[u8]) -> Bytes {
         serde_json::to_vec(&Encoded::new(body, Vec::new())).unwrap_or_default().into()
     }

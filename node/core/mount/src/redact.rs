@@ -43,10 +43,10 @@ pub fn redact(text: &str, credentials: impl IntoIterator<Item = impl AsRef<[u8]>
 /// Decoded bytes, each with the offset in the text that it came from.
 type View = Vec<(u8, usize)>;
 
-/// The ranges of the text in which `view` has a block of `credential`.
+/// The ranges of the text in which `view` contains a block of `credential`.
 ///
-/// Blocks lie at fixed offsets. With a sliding window, a caller whose input the service repeats could
-/// extend a known prefix one byte at a time, by watching what is redacted.
+/// The credential is split into blocks at fixed offsets. With a sliding window, an attacker whose
+/// input the service echoes could guess it one byte at a time, by watching what is redacted.
 fn matches<'a>(view: &'a View, credential: &'a [u8]) -> impl Iterator<Item = Range<usize>> + 'a {
     let length = credential.len().clamp(1, BLOCK_BYTES);
     let mut blocks: Vec<&[u8]> = credential.chunks_exact(length).collect();
@@ -62,7 +62,7 @@ fn matches<'a>(view: &'a View, credential: &'a [u8]) -> impl Iterator<Item = Ran
     })
 }
 
-/// Every way to read the text: as it is, unescaped, and as hexadecimal or base64 at each alignment.
+/// All decodings of the text: literal, unescaped, and hexadecimal or base64 at each alignment.
 fn views(text: &[u8]) -> Vec<View> {
     let (literal, unescaped): (View, View) =
         (text.iter().copied().zip(0..).collect(), unescape(text));
@@ -143,14 +143,15 @@ fn escape(text: &[u8]) -> Option<(Vec<u8>, usize)> {
     }
 }
 
-/// Forms encode a space as `+`, and servers change the case of what they take for a name.
+/// Normalizes a byte for comparison. Form encoding turns a space into `+`, and servers may change
+/// the case of a credential that they mistake for a name.
 fn fold(byte: u8) -> u8 {
     if byte == b'+' { b' ' } else { byte.to_ascii_lowercase() }
 }
 
 const REDACTED: &str = "[redacted]";
 const TEXT_BYTES_MAX: usize = 1024;
-/// Enough for an escaped block that the cut divides.
+/// How far matching reads past [`TEXT_BYTES_MAX`], to find an escaped block that spans the cut.
 const LOOKAHEAD_BYTES: usize = 128;
 const BLOCK_BYTES: usize = 8;
 /// A shorter credential matches only as a word of its own.

@@ -67,19 +67,19 @@ pub trait Rights: Send + Sync {
     /// Whether the caller's policies allow `operation` on `path`, relative to the mount.
     fn may(&self, operation: Operation, path: &str) -> bool;
 
-    /// Whether they allow a write that creates `path`. For a write, [`Rights::may`] checks
+    /// Whether the policies allow a write that creates `path`. For a write, [`Rights::may`] checks
     /// `update`.
     fn may_create(&self, path: &str) -> bool;
 
-    /// Whether they allow a write to `path` whose body has exactly these fields.
+    /// Whether the policies allow a write to `path` whose body has exactly these fields.
     fn may_send(&self, path: &str, fields: &[(&str, &str)]) -> bool;
 
-    /// Whether they deny `path` explicitly, as opposed to granting nothing on it. No other path may
-    /// then reveal its contents.
+    /// Whether the policies deny `path` explicitly, as opposed to granting nothing on it. The
+    /// engine must then not reveal its contents through another path.
     fn is_denied(&self, path: &str) -> bool;
 
-    /// Whether they constrain the parameters of `path`. No other request may then act on its
-    /// behalf, because there would be no body to check against the constraints.
+    /// Whether the policies constrain the parameters of `path`. The engine must then not perform
+    /// that operation through another path, which would bypass the constraints.
     fn are_parameters_ruled(&self, path: &str) -> bool;
 }
 
@@ -135,10 +135,10 @@ pub struct Request {
     pub page: Page,
     /// The cluster time in Unix milliseconds. Engines use it for the timestamps in their records.
     pub now_ms: u64,
-    /// Random bytes from which an engine derives new IDs. They are unique to the request, and the
-    /// same in each attempt at it.
+    /// Random bytes from which an engine derives new IDs. They are unique to the request, and stay
+    /// the same if it is retried after a write conflict.
     pub unique: [u8; 16],
-    /// Results that are shared by all attempts at this request.
+    /// Expensive results, kept in case the request is retried after a write conflict.
     pub computed: Computed,
     /// The caller.
     pub caller: Caller,

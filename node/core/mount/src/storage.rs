@@ -12,7 +12,7 @@ use crate::{EngineError, Event};
 pub struct Entry {
     /// The stored bytes.
     pub value: Bytes,
-    /// The revision of the write.
+    /// The row's revision: the index of the log entry that wrote it.
     pub revision: u64,
 }
 
@@ -28,10 +28,10 @@ pub struct ListPage {
 /// Why a row could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
-    /// The request's revision is no longer retained.
+    /// The snapshot of the state that the request reads is too old, and has been released.
     #[error("the view is too old")]
     Busy,
-    /// The value is above the limit; nothing was proposed.
+    /// The value exceeds the size limit; nothing was written.
     #[error("the value has {bytes} bytes, the limit is {bytes_max}")]
     TooLarge {
         /// The value's size.
@@ -47,11 +47,12 @@ pub enum StorageError {
     Damaged(String),
 }
 
-/// One request's transaction on its mount's rows.
+/// One request's transaction on its mount's *rows*, each of which is one value at one path.
 ///
-/// Reads see one revision plus the request's own writes. Every row and directory that is read
-/// becomes a condition of the commit, so a request never acts on stale data. Paths are canonical
-/// and slash-separated, without a leading or trailing slash. The barrier encrypts their segments.
+/// Reads see one snapshot of the state, plus the request's own writes. The commit fails if any row
+/// or directory that was read has changed since, so a request never acts on stale data. Paths are
+/// canonical and slash-separated, without a leading or trailing slash. Their segments are stored
+/// encrypted.
 pub trait Storage: Send {
     /// The cluster's epoch, which changes with each restore. A restore resets use counts to those
     /// of the backup, so a limited-use credential must be accepted only in the epoch that issued

@@ -326,7 +326,8 @@ fn json(response: &Response) -> Value {
     data.map_or(Value::Null, |data| serde_json::from_slice(data).expect("a response is JSON"))
 }
 
-/// [`Rights`] that a function decides. It gets `None` as the operation for `create`.
+/// [`Rights`] backed by a function of the operation and path. For the `create` capability, the
+/// operation is `None`.
 pub struct May<F>(pub F);
 
 impl<F: Fn(Option<Operation>, &str) -> bool + Send + Sync> Rights for May<F> {
@@ -362,7 +363,7 @@ impl Workers for Inline {
     }
 }
 
-/// Like [`Inline`], and counts the work.
+/// Like [`Inline`], and counts the work items.
 #[derive(Debug, Default)]
 pub struct Counted(pub AtomicUsize);
 

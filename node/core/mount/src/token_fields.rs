@@ -207,7 +207,8 @@ impl TokenFields {
         }
     }
 
-    /// The login of an authenticated user who connects from `address`.
+    /// Builds the [`Login`] with these settings for an authenticated user who connects from
+    /// `address`.
     ///
     /// # Errors
     /// `PermissionDenied` if the address is outside the bound CIDR blocks.

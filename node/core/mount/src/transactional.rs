@@ -1,4 +1,4 @@
-//! How an engine's secrets take part in transactions.
+//! Lets an engine's secrets be read and written in multi-secret transactions (`sys/txn`).
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use crate::{EngineError, Storage};
 
 /// Translates the operations of `sys/txn` into an engine's ordinary requests, which the core then
-/// authorizes, audits and runs on one shared view. Their handlers must use nothing but storage.
+/// authorizes, audits and runs in one storage transaction. Their handlers must use only storage.
 pub trait Transactional: Sync {
     /// The API path within the mount that reads, writes, patches and deletes a secret.
     fn path(&self, name: &str) -> String;
@@ -14,7 +14,7 @@ pub trait Transactional: Sync {
     /// The body that writes or patches `data`, with the caller's version precondition.
     fn body(&self, data: &RawValue, cas: Option<u64>) -> Bytes;
 
-    /// The secret within the response to a read.
+    /// Extracts the secret's data from the response to a read.
     ///
     /// # Errors
     /// The response is not that of a read.

@@ -1,4 +1,5 @@
-//! The changes that a restore undoes although they had an effect outside the cluster.
+//! Reports the changes that a restore rolls back in the cluster but not in external systems, such
+//! as rotated passwords.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,7 @@ pub struct UndoneChanges {
     changes: BTreeMap<Change, Names>,
 }
 
-/// A kind of change.
+/// A kind of change. Each variant describes the consequence of undoing it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -103,5 +104,5 @@ impl UndoneChanges {
     }
 }
 
-/// Names listed for each kind of change. The rest are only counted.
+/// The most names listed for each kind of change. The rest are only counted.
 const NAMES_MAX: usize = 1000;

@@ -15,8 +15,8 @@ pub trait Workers: Send + Sync + 'static {
     /// if its request's client disconnects first.
     fn start(&self, work: Box<dyn FnOnce() + Send>) -> bool;
 
-    /// Moves the current request to a worker thread from its next poll on. Returns false if there is
-    /// nothing to move.
+    /// Moves the current request to a worker thread from its next poll on. Returns false if there
+    /// is no current request, or it was already moved.
     fn offload(&self) -> bool {
         false
     }
@@ -24,8 +24,8 @@ pub trait Workers: Send + Sync + 'static {
 
 impl Context<'_> {
     /// Continues the request on a worker thread. Call it before synchronous work of several
-    /// milliseconds, such as building a CRL. It does not wait behind key generation. In a job it does
-    /// nothing; use [`blocking`](Self::blocking) there.
+    /// milliseconds, such as building a CRL. Key generation uses other threads and does not delay
+    /// it. In a job it does nothing; use [`blocking`](Self::blocking) there.
     pub fn offload(&self) -> impl Future<Output = ()> + use<> {
         let is_moving = self.workers().offload();
         async move {

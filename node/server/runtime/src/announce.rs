@@ -2,7 +2,7 @@
 //!
 //! Every member dials the address that a peer announced last, so a member that moved is reachable
 //! again even without a quorum. The leader also stores the addresses in the membership. A member is
-//! identified by its pinned key, whatever its address.
+//! identified by its pinned TLS key, whatever its address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::base::Base;
 use crate::peer::{TonicTransport, seal_challenge};
 use crate::seal_migration::SealMigrator;
 
-/// Sends and receives announcements, which also carry the *trial* of a seal migration: a check that
-/// each member can decrypt with the new seals.
+/// Sends and receives announcements. During a seal migration they also carry a *trial*: a test
+/// record that each member must decrypt with the new seals before the leader commits the migration.
 pub(crate) struct Announcer {
     base: Arc<Base>,
     transport: Arc<TonicTransport>,
@@ -27,7 +27,8 @@ pub(crate) struct Announcer {
 /// The progress of a seal migration's trial, kept between rounds.
 #[derive(Default)]
 struct TrialProgress {
-    /// Consecutive rounds in which no member held up the migration.
+    /// Consecutive rounds of announcements in which every reachable member had decrypted the test
+    /// record.
     agreed_rounds: u32,
     warning_due: Duration,
 }
@@ -66,7 +67,8 @@ impl Announcer {
         }
     }
 
-    /// Returns the names of the members that hold up a seal migration. If none does, commits it.
+    /// Announces this node's addresses to every member. Returns the names of those that block a
+    /// pending seal migration, and commits the migration if there are none.
     async fn announce_to_all(&self, agreed_rounds: &mut u32) -> Vec<String> {
         let agreed_before = std::mem::take(agreed_rounds);
         let phase = self.base.phase();
@@ -87,7 +89,7 @@ impl Announcer {
             wants_seal_key_fingerprint: false,
             seal_trial: migration.as_ref().map(|one| seal_challenge::into_reply(one.trial.clone())),
         };
-        // The phase holds the keys and the open files, which must not wait for slow peers.
+        // `phase` keeps the keys and open files alive, so release it before waiting for peers.
         drop(phase);
         let sent = members.iter().map(|member| self.announce_to(member, &request, is_cut_off));
         let replies = join_all(sent).await;
@@ -97,7 +99,7 @@ impl Announcer {
         let Some(migration) = migration else { return Vec::new() };
         let differs = |reply: &Result<v1::AnnounceReply, PeerError>| match reply {
             Ok(reply) => reply.seal_key_fingerprint[..] != migration.trial.cluster_id,
-            // An older version, which knows no previous key.
+            // A version too old for this check refuses the call, and blocks the migration.
             Err(PeerError::Refused { .. }) => true,
             Err(PeerError::Unreachable { .. }) => false,
         };
@@ -113,8 +115,8 @@ impl Announcer {
         lagging
     }
 
-    /// With `search`, a member that is unreachable is also looked for at the `retry_join` addresses:
-    /// if all members moved at once, nothing else knows where they are.
+    /// Sends one announcement. If the member is unreachable and `search` is set, also tries the
+    /// `retry_join` addresses, the only way to find it after all members have moved at once.
     async fn announce_to(
         &self,
         member: &v1::Member,
@@ -132,7 +134,7 @@ impl Announcer {
         reply
     }
 
-    /// Handles the announcement of a member whose key the connection has proven.
+    /// Handles an announcement from an authenticated member.
     pub(crate) fn on_announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {
         self.transport.set_address(request.from, &request.cluster_addr);
         let phase = self.base.phase();
@@ -140,7 +142,8 @@ impl Announcer {
             Some(trial) => {
                 seal_challenge::from_reply(trial).and_then(|trial| self.migrator.on_trial(trial))
             }
-            // A leader of an older version compares static keys instead.
+            // An older leader sends no test record, and requests the static key's fingerprint
+            // instead.
             None => {
                 phase.store().filter(|_| request.wants_seal_key_fingerprint).and_then(|store| {
                     let own = static_recipient(&self.base.config.seal.to_provider()).ok()?;
@@ -175,9 +178,11 @@ async fn store_addresses(raft: &Raft, announced: &v1::AnnounceRequest) {
     }
 }
 
-/// A member that misses fewer announcements may be running with the old key, and only be slow.
+/// A seal migration waits this many rounds for an unreachable member, which may only be slow and
+/// still use the old seal.
 const ROUNDS_UNTIL_DOWN: u32 = 10;
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// Members decrypt a seal trial in the background, so their first replies are no cause for a warning.
+/// The delay before a warning about a blocked seal migration. Members need time to decrypt the test
+/// record in the background.
 const TRIAL_GRACE: Duration = Duration::from_secs(4);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);

@@ -69,14 +69,15 @@ impl AuditDevices {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Resolves a device from the configuration, or else from its API options.
+    /// The settings of a device: from the node's configuration, or else from the options given
+    /// through the API.
     fn destination(&self, wanted: &WantedDevice) -> Result<Destination, DeviceConfigError> {
         let own = self.config.devices.iter().find(|device| id(device) == wanted.id);
         if let Some(config) = own {
             return Ok(Destination { config: config.clone(), from_api: None });
         }
         let config = DeviceConfig::new(raw(wanted), Path::new(""), &mut Vec::new())?;
-        // A file is checked each time it is opened.
+        // A file device's permission check runs each time the file is opened, so skip it here.
         if !matches!(config.target, Target::File { .. }) {
             config.check_allowed(&self.config)?;
         }
@@ -162,8 +163,9 @@ fn raw(wanted: &WantedDevice) -> RawDevice {
     }
 }
 
-/// Describes an operation that bypasses the request pipeline. `member` is empty for a client.
-/// `request` is logged as it is, so it must contain no secret.
+/// Builds the audit description of an operation that bypasses the request pipeline, such as unseal.
+/// `member` names the requesting node, and is empty for a client. `request` is logged unhashed, so
+/// it must contain no secret.
 pub(crate) fn ceremony(member: &str, path: &'static str, request: Value) -> Ceremony {
     Ceremony {
         path,

@@ -1,4 +1,5 @@
-//! What every service of a node shares: the configuration, the ports and the phase.
+//! What every service of a node shares: the configuration, the *ports* (clock, randomness and task
+//! spawner) and the lifecycle phase.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
@@ -26,7 +27,8 @@ pub(crate) struct Base {
     fatal_error: watch::Sender<Option<String>>,
 }
 
-/// The guard of the transition lock. A function that takes one runs under that lock.
+/// The guard of the lock that serializes phase changes. A function with such a parameter runs under
+/// that lock.
 pub(crate) type Transition<'a> = MutexGuard<'a, ()>;
 
 impl Base {
@@ -59,12 +61,14 @@ impl Base {
         self.phase.read().expect("no code panics while it holds the phase").clone()
     }
 
-    /// The core of an unsealed node. Background tasks hold it briefly, so that sealing drops it.
+    /// The core of an unsealed node. Hold it only briefly: it keeps the keys in memory after
+    /// sealing.
     pub(crate) fn core(&self) -> Result<Arc<Core>, Error> {
         Ok(self.phase().serving()?.1.clone())
     }
 
-    /// The applied pause state, which a sealed node can read too. `None` if it is unavailable.
+    /// Whether revocations, rotations and scheduled backups are paused. A sealed node can read this
+    /// too. `None` if Raft is not running or the read fails.
     pub(crate) fn pause(&self) -> Option<Pause> {
         Pause::load(self.phase().running()?.ledger.view().as_ref()).ok()
     }
@@ -78,7 +82,8 @@ impl Base {
         self.transition.try_lock().ok()
     }
 
-    /// The caller holds the transition lock, unless the node is being opened or closed.
+    /// Changes the phase. The caller holds [`Self::lock_transition`], unless the node is being
+    /// opened or closed.
     pub(crate) fn set_phase(&self, phase: Phase) {
         *self.phase.write().expect("no code panics while it holds the phase") = phase;
         self.phase_changed.send_replace(());
@@ -89,7 +94,8 @@ impl Base {
         let _ = self.phase_changed.subscribe().wait_for(|()| is_reached(&self.phase())).await;
     }
 
-    /// Lets an operator's request wait briefly for the start-up handshake.
+    /// Waits up to [`HANDSHAKE_WAIT_MAX`] for the node to finish its start-up check with its peers
+    /// and leave [`Phase::Starting`].
     pub(crate) async fn wait_for_handshake(&self) {
         let finished = self.wait_for_phase(|phase| !matches!(phase, Phase::Starting(_)));
         let _ = self.ports.within(HANDSHAKE_WAIT_MAX, finished).await;
@@ -99,7 +105,8 @@ impl Base {
         self.initializing.store(initializing, Ordering::Release);
     }
 
-    /// Refuses clients and peers while a restart would discard this node's data.
+    /// Fails while the `initialize` requests run. A restart would then discard this node's data, so
+    /// it must serve no client or peer.
     pub(crate) fn check_not_initializing(&self) -> Result<(), Error> {
         if self.initializing.load(Ordering::Acquire) {
             let message = "this node is running its `initialize` requests; try again";

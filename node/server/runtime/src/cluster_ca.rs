@@ -1,5 +1,5 @@
-//! The cluster's certificate authority, which is stored in two cluster secrets and signs the
-//! certificates of the members.
+//! The cluster's certificate authority, which signs the members' certificates. Its key and
+//! certificate are *cluster secrets*: internal values in the encrypted, replicated state.
 
 use conclave_core::{Core, Error};
 use zeroize::Zeroizing;

@@ -1,4 +1,4 @@
-//! The last step of every unseal: starts the request core on an open barrier.
+//! The last step of every unseal: starts the request core on the unsealed barrier.
 
 use std::sync::{Arc, Weak};
 

@@ -22,7 +22,7 @@ pub(crate) fn sealed() -> Error {
     Error::new(ErrorCode::Sealed, "Vault is sealed")
 }
 
-/// Clients treat a starting node as sealed. Only the message differs.
+/// The error of a node that is starting. It has the code `Sealed`, so clients treat it as sealed.
 pub(crate) fn starting() -> Error {
     Error::new(
         ErrorCode::Sealed,
@@ -37,7 +37,7 @@ pub(crate) fn halted() -> Error {
     )
 }
 
-/// The request was certainly not executed.
+/// The error for a request that reached no leader, and so was certainly not executed.
 pub(crate) fn no_leader() -> Error {
     Error::new(
         ErrorCode::NoLeader,
@@ -45,7 +45,7 @@ pub(crate) fn no_leader() -> Error {
     )
 }
 
-/// The leader may have executed the request.
+/// The error for a request whose response was lost. The leader may have executed it.
 pub(crate) fn outcome_unknown() -> Error {
     Error::new(
         ErrorCode::OutcomeUnknown,

@@ -10,7 +10,8 @@ use conclave_core::Error;
 pub(crate) struct FailureStreak(u32);
 
 impl FailureStreak {
-    /// Records an attempt at `work`, and logs it if it starts or ends a streak.
+    /// Records the outcome of one run of `work`. Logs the first failure, and the first success
+    /// after it.
     pub(crate) fn report<T>(&mut self, work: &str, outcome: &Result<T, Error>) {
         if !self.record(outcome.is_err()) {
             return;
@@ -34,7 +35,7 @@ impl FailureStreak {
     }
 }
 
-/// Bounds how late a recovery is noticed.
+/// The longest backoff, which bounds how late a recovery is noticed.
 const DELAY_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

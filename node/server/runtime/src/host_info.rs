@@ -1,11 +1,11 @@
-//! Facts about this machine for `sys/host-info`, under the field names that Vault uses.
+//! CPU, memory, disk and OS details for `sys/host-info`, under Vault's field names.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
-/// Collects the facts. Those that the system does not provide are empty or zero.
+/// Builds the response. Values that the system does not provide are empty or zero.
 pub(crate) fn collect(data_directory: &Path, now_ms: u64) -> Value {
     let system = rustix::system::uname();
     let text = |name: &std::ffi::CStr| name.to_string_lossy().into_owned();
@@ -39,7 +39,7 @@ fn cpu(block: &str) -> Option<Value> {
     }))
 }
 
-/// Seconds in each state, from a line such as `cpu0 344 4 58 …`.
+/// The seconds that a CPU spent in each state, from a `/proc/stat` line such as `cpu0 344 4 58 …`.
 fn cpu_times(line: &str) -> Option<Value> {
     let (name, ticks) = line.split_once(' ')?;
     name.strip_prefix("cpu")?.parse::<u32>().ok()?;

@@ -1,4 +1,4 @@
-//! Root token generation and rekeying, which share holders perform on the leader.
+//! Root token generation and rekeying, for which operators submit key shares to the leader.
 //!
 //! Submitted shares are kept in locked memory, and only while this node stays the leader and
 //! unsealed. They are never stored. A rekey takes effect with one log entry.
@@ -24,7 +24,7 @@ use crate::config::Seal;
 use crate::errors::{from_barrier, from_seal, no_leader, outcome_unknown};
 use crate::seal_migration::SealMigrator;
 
-/// Owns the attempts in progress.
+/// Holds the root token generation and the rekey that are in progress.
 pub(crate) struct Ceremonies {
     base: Arc<Base>,
     seals: Arc<Seals>,
@@ -70,7 +70,8 @@ impl KeyCeremonies for Ceremonies {
         }
         let progress = attempts.root_progress(leadership);
         let required = required(&record);
-        // A granted attempt has already discarded its shares.
+        // Once the threshold is reached the shares are discarded, so report the threshold as the
+        // count.
         let given = if granted.is_some() { required } else { progress.given };
         Ok(RootProgress { nonce: progress.nonce, given, required, granted })
     }
@@ -160,8 +161,8 @@ impl Ceremonies {
         }
     }
 
-    /// Wraps the new root key for the automatic seals too, and commits it. If the outcome is
-    /// unknown, the last share can be submitted again.
+    /// Wraps the new root key for the configured seals, and commits it. If the commit's outcome is
+    /// unknown, the operator can submit the last share again.
     async fn commit_root_key(&self, mut new: NewRoot, record: &SealRecord) -> Result<(), Error> {
         new.recipients = self.wrap_new_root(&new.key, new.recipients.pop(), record).await?;
         let phase = self.base.phase();
@@ -181,8 +182,9 @@ impl Ceremonies {
         }
     }
 
-    /// The recipients of a new root key. Its seals must be the record's: others would lock out the
-    /// members that do not have them yet.
+    /// Wraps a new root key for each seal, and appends the copy wrapped for `shares`. The seals
+    /// must be those in `record`: newer ones would lock out members that are not configured with
+    /// them yet.
     async fn wrap_new_root(
         &self,
         key: &RootKey,
@@ -194,7 +196,8 @@ impl Ceremonies {
         let has_shares_only = record.recipients.iter().all(|one| one.kind == "shamir");
         let is_single = !matches!(self.base.config.seal, Seal::Blocks(_));
         if has_shares_only || is_single && self.seals.has_layout_of(record) {
-            // During a static key rotation, this is the previous key.
+            // During a static key rotation, this selects the previous key, which `record` still
+            // uses.
             let own = static_recipient_of(&self.base.config.seal.to_provider(), record)
                 .map_err(failed)?;
             let own = own.map(|own| make_recipient(key, id, &own, rng));
@@ -210,7 +213,7 @@ impl Ceremonies {
         Ok(keys.wrap(key, id, shares, rng))
     }
 
-    /// Applies a step to the attempt in memory. Returns the work that remains, and the progress.
+    /// Applies a step to the rekey in memory. Returns the next action and the rekey's progress.
     fn apply_rekey_step(
         &self,
         leadership: Leadership<'_>,
@@ -240,7 +243,7 @@ impl Ceremonies {
         Ok((next.map_err(from_seal)?, attempts.rekey_status(leadership)))
     }
 
-    /// The term in which this node leads, and the current seal record.
+    /// The current Raft term and seal record. Fails unless this node is the unsealed leader.
     fn leader_state(&self) -> Result<(u64, SealRecord), Error> {
         let phase = self.base.phase();
         let (running, core) = phase.serving()?;
@@ -256,7 +259,8 @@ impl Ceremonies {
     }
 }
 
-/// The seal record of an unsealed node, in the form that shares decrypt.
+/// The seal record of an unsealed node, with any additional seal's encryption removed, so that key
+/// shares alone can decrypt it.
 pub(crate) fn unmasked_record(core: &Core) -> Result<SealRecord, Error> {
     let (record, root_key) = core.barrier().current_seal().map_err(from_barrier)?;
     Ok(conclave_seal::unmasked(record, &root_key))
@@ -274,7 +278,8 @@ fn from_rekey_error(error: BarrierError) -> Error {
     }
 }
 
-/// With auto-unseal, the cluster's shares are recovery shares.
+/// Checks that `set` names the cluster's type of shares: recovery shares with auto-unseal, and
+/// otherwise unseal shares.
 fn check_set(set: ShareSet, record: &SealRecord) -> Result<(), Error> {
     match (set, is_automatic(record)) {
         (ShareSet::Unseal, false) | (ShareSet::Recovery, true) => Ok(()),

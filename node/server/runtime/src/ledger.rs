@@ -1,8 +1,8 @@
-//! Implements the barrier's [`Ledger`] on Raft and the store. It is the only link between the
-//! plaintext and ciphertext halves of a node, and it only converts types.
+//! Implements [`Ledger`], the barrier's storage interface, on Raft and the store. It is the only
+//! link between the plaintext and ciphertext halves of a node, and it only converts types.
 //!
-//! Requests call into Raft and the store here. A panic below must stop the node, not just the
-//! request, so each call that does more than read a field runs under `panics::critical`.
+//! A panic in Raft or the store must stop the node, not just the calling request. So each call that
+//! does more than read a field runs under `panics::critical`.
 
 use std::sync::Arc;
 

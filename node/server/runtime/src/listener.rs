@@ -62,7 +62,7 @@ pub struct PublicListener {
     /// `None` without TLS.
     acceptor: Option<TlsAcceptor>,
     proxy_protocol: Option<ProxyProtocol>,
-    /// HTTP proxies. Each carries many clients, so flood control never delays it.
+    /// The configured HTTP proxies. Each carries many clients, so flood control never delays them.
     proxies: Networks,
     ports: Ports,
     connections: Arc<Connections>,
@@ -74,7 +74,7 @@ pub struct PublicListener {
 /// A connection that has sent its first bytes.
 struct Accepted {
     socket: Box<dyn Socket>,
-    /// Those bytes, after any PROXY header. Never empty.
+    /// The first bytes received, after any PROXY header. Never empty.
     first: Vec<u8>,
     client: IpAddr,
     /// Whether `client` is a configured proxy.
@@ -113,7 +113,7 @@ impl PublicListener {
         .with_certificate_header(listener.certificate_header.clone());
         let (version_min, policy) = (listener.tls_version_min, &listener.tls_policy);
         let tls = tls.map(|tls| tls.server_config_with(version_min, policy)).transpose()?;
-        // The other half of the file descriptors is for storage and peers.
+        // Connections may use half of the file descriptors. The rest are for storage and peers.
         let files = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
         Ok(Self {
             node,
@@ -139,7 +139,7 @@ impl PublicListener {
     pub(crate) async fn serve_bound(self, listener: Bound, mut stop: watch::Receiver<bool>) {
         let this = Arc::new(self);
         loop {
-            // Dropping the sender closes the connections accepted meanwhile, gracefully.
+            // Dropping the sender gracefully closes the connections accepted in this iteration.
             let (_keep_open, close) = watch::channel(false);
             tokio::select! {
                 biased;
@@ -152,8 +152,9 @@ impl PublicListener {
         this.connections.drained().await;
     }
 
-    /// An open connection keeps its last request in its buffers, and a sealed node must hold no
-    /// secrets. The delay spares the client that seals and sends its next request at once.
+    /// Completes shortly after the node is next sealed. Open connections must then be closed,
+    /// because their buffers may hold secrets. The delay lets the client that sealed the node send
+    /// its next request.
     async fn after_next_seal(&self) {
         self.node.wait_until_sealed(false).await;
         self.node.wait_until_sealed(true).await;
@@ -220,7 +221,8 @@ impl PublicListener {
         }
     }
 
-    /// Reads the PROXY header, if any, and the first bytes after it. `None` if there are none.
+    /// Reads the PROXY header, if any, and the first bytes after it. `None` if the client closes
+    /// the connection first.
     async fn open(
         &self,
         mut socket: Box<dyn Socket>,
@@ -304,7 +306,8 @@ impl PublicListener {
 const PLAIN_HTTP_RESPONSE: &[u8] = b"HTTP/1.0 400 Bad Request\r\nContent-Type: text/plain\r\n\r\n\
     Client sent an HTTP request to an HTTPS server.\n";
 const CONNECTIONS_MAX: usize = 16_384;
-/// Delayed connections. Further ones are served at once, so that a flood cannot fill the listener.
+/// The most connections that flood control delays at once. Further ones are served immediately, so
+/// that delayed connections cannot fill the listener.
 const WAITING_MAX: usize = 512;
 const FIRST_READ_BYTES: usize = 512;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
-//! The node's log: on standard error, in an optional file and for monitors, with levels that can
-//! change while the process runs.
+//! The server log. It goes to standard error, an optional file and `sys/monitor` clients, and its
+//! levels can change at run time.
 //!
 //! Only Conclave's crates follow the configured level. Third-party crates stay at `warn`, because
 //! their debug output prints frames and headers, which may contain secrets.
@@ -28,7 +28,7 @@ pub enum LoggingError {
     /// Something else in this process installed a subscriber before.
     #[error("logging is already installed")]
     Installed,
-    /// The subscriber is gone.
+    /// The `tracing` subscriber has been dropped.
     #[error("the log level can no longer be changed")]
     Gone,
 }
@@ -36,7 +36,7 @@ pub enum LoggingError {
 /// Changes the level of the installed logs.
 #[derive(Clone)]
 pub struct LogControl {
-    /// Lets through what the most verbose output needs; each output then filters for itself.
+    /// The global filter, set to the most verbose level of any output. Each output filters further.
     filter: reload::Handle<EnvFilter, Registry>,
     outputs: Outputs,
 }
@@ -47,7 +47,7 @@ struct Outputs(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     configured: LogLevel,
-    /// Set through `sys/loggers`.
+    /// The levels of individual loggers, set through `sys/loggers`.
     overrides: BTreeMap<&'static str, LogLevel>,
     file: Option<Arc<File>>,
     monitors: Vec<monitor::Monitor>,
@@ -102,13 +102,13 @@ impl LogControl {
         Ok(())
     }
 
-    /// Streams log lines from now on, at a level of their own.
+    /// Streams future log lines at `level`, regardless of the configured level.
     pub(crate) fn monitor(&self, level: LogLevel, format: LogFormat) -> BoxStream<'static, Bytes> {
         monitor::start(self, level, format)
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) -> Result<(), LoggingError> {
-        // Reloading evaluates the filter but emits no event, so the lock is not taken again.
+        // Holding the lock cannot deadlock, because reloading the filter logs nothing.
         let mut state = self.outputs.lock();
         change(&mut state);
         let monitors = state.monitors.iter().map(|monitor| monitor.level);
@@ -174,7 +174,8 @@ fn filter_for(level: LogLevel) -> EnvFilter {
     EnvFilter::new(format!("warn,openraft=error,h2=error,conclave={}", level.name()))
 }
 
-/// `raft` for the target `conclave_raft::node`, and `runtime` for crates without a logger.
+/// The logger name for a `tracing` target: `raft` for `conclave_raft::node`, and `runtime` for
+/// crates without a logger of their own.
 fn logger_of(target: &str) -> &'static str {
     let name = target.split("::").next().and_then(|name| name.strip_prefix("conclave_"));
     let is_core =

@@ -11,7 +11,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 #[error("cannot install the metrics recorder: {0}")]
 pub struct MetricsError(String);
 
-/// Renders what was recorded.
+/// A handle to the global metrics recorder.
 #[derive(Clone)]
 pub struct Metrics {
     handle: PrometheusHandle,
@@ -134,7 +134,7 @@ const HISTOGRAMS: &[Description] = &[
     ("conclave_http_request_seconds", Unit::Seconds, "Duration of an API request"),
 ];
 
-/// 50 microseconds to 10 seconds: from one fsync of a good disk to a request's time limit.
+/// Histogram buckets for durations, from a fast fsync (50 microseconds) to a request's time limit.
 const SECONDS: [f64; 16] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
     1.0, 2.5, 10.0,

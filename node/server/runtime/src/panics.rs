@@ -44,7 +44,8 @@ pub(crate) fn critical_future<'a, T>(
     Box::pin(AssertUnwindSafe(work).catch_unwind().map(|ended| ended.unwrap_or_else(|_| abort())))
 }
 
-/// Makes a panic abort the process if it ends a task that was not spawned as contained.
+/// Wraps `ports` so that a panic in a spawned task aborts the process, unless the task was started
+/// with `spawn_contained`.
 pub(crate) fn with_critical_tasks(ports: Ports) -> Ports {
     Ports { spawn: Arc::new(CriticalTasks(ports.spawn)), ..ports }
 }
@@ -65,8 +66,8 @@ impl Spawn for CriticalTasks {
     }
 }
 
-/// A formatted message may quote a secret, as the one for slicing a string does. Only a constant
-/// message is logged.
+/// Logs and counts a panic. Its message is logged only if it is a constant: a formatted one may
+/// quote a secret, as the panic for an invalid string slice does.
 fn report(panic: &PanicHookInfo<'_>) {
     metrics::counter!(PANICS).increment(1);
     let location = panic.location().map(ToString::to_string).unwrap_or_default();
@@ -74,7 +75,7 @@ fn report(panic: &PanicHookInfo<'_>) {
     tracing::error!(cause, "panicked at {location}");
 }
 
-/// Does not use the log, whose lock the panicking thread may hold.
+/// Writes directly to standard error, because the panicking thread may hold the logger's lock.
 fn abort() -> ! {
     use std::io::Write;
     let message = b"conclaved: stopping, because a part that the node depends on panicked\n";
@@ -82,7 +83,8 @@ fn abort() -> ! {
     std::process::abort()
 }
 
-/// Parts of the source paths of our crates, and of the libraries that hold replicated state.
+/// A panic aborts the process if its source path contains one of these: Raft, the store, the
+/// barrier and the libraries that hold replicated state.
 const CRITICAL_SOURCES: [&str; 6] = [
     "node/replication/raft/src/",
     "node/replication/store/src/",

@@ -1,4 +1,5 @@
-//! Peer unseal: a sealed member obtains the root key from the leader, encrypted to a key of its own.
+//! Peer unseal: a sealed member obtains the root key from the leader, encrypted to an ephemeral
+//! HPKE key of the member.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,17 +16,18 @@ use crate::base::Base;
 use crate::peer::{TonicTransport, UnsealContext, UnsealKey, seal_root_key};
 use crate::running::Running;
 
-/// Both ends of peer unseal.
+/// Requests the root key on a sealed member, and serves such requests on the leader.
 pub(crate) struct PeerUnsealer {
     base: Arc<Base>,
     transport: Arc<TonicTransport>,
     auditor: Arc<Auditor>,
-    /// Random, so that the leader can tell a restarted member from one that repeats its request.
+    /// A random ID for this process, by which the leader distinguishes a restart from a retry.
     process_id: [u8; 16],
     /// The key pair for this node's requests. The leader accepts one per process, so it is reused
     /// for every retry until the node is unsealed.
     request_key: Mutex<Option<Arc<UnsealKey>>>,
-    /// The latest grant to each member, by node ID.
+    /// For each member that was sent the root key, by node ID: the process and public key of its
+    /// latest request.
     grants: Mutex<BTreeMap<u64, Grant>>,
 }
 
@@ -87,7 +89,8 @@ impl PeerUnsealer {
         *self.request_key() = None;
     }
 
-    /// Sends the root key to a member, once per start of that member, if the configuration allows.
+    /// Sends the root key to a member, if the configuration allows. Each process of the member may
+    /// request it for only one public key.
     pub(crate) async fn serve(
         &self,
         request: v1::PeerUnsealRequest,
@@ -137,8 +140,9 @@ impl PeerUnsealer {
         Ok(reply)
     }
 
-    /// Allows one public key for each start of a member. The same key may be used again, because
-    /// the reply may have been lost.
+    /// Records that a member was sent the root key. Fails if the same process has already used
+    /// another public key. A retry with the same key is allowed, because the reply may have been
+    /// lost.
     fn record_grant(&self, node_id: u64, grant: Grant) -> Result<(), Error> {
         let mut grants = self.grants.lock().expect("no code panics while it holds this");
         if let Some(last) = grants.get(&node_id)

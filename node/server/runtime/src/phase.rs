@@ -1,4 +1,4 @@
-//! The phases of a node. [`crate::node`] shows the transitions between them.
+//! The phases of a node's lifecycle. [`crate::node`] has the state diagram.
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ pub(crate) enum Phase {
     /// Runs the start-up handshake, which checks that no peer has seen more progress than this
     /// node's disk has. It responds to other nodes' handshakes, but accepts no entry and never votes.
     Starting(Arc<MemberStore>),
-    /// Excluded from its cluster, because its data contradicts its peers'.
+    /// Excluded from its cluster, because it has diverged, lost data or been removed.
     Quarantined(Arc<Quarantine>),
     /// Has closed its store after a failed write, and waits for disk space.
     Halted(Halted),
-    /// Replicates and votes, without a core.
+    /// Replicates and votes, but has no keys and cannot serve secrets.
     Sealed(Arc<Running>),
     /// Serves requests.
     Unsealed(Arc<Running>, Arc<Core>),
@@ -61,7 +61,8 @@ impl Phase {
         }
     }
 
-    /// The parts of an unsealed node. In any other phase, the error for a client's request.
+    /// The Raft node and core of an unsealed node. In any other phase, the error to return to a
+    /// client.
     pub(crate) fn serving(&self) -> Result<(&Arc<Running>, &Arc<Core>), Error> {
         match self {
             Self::Uninitialized => Err(not_initialized()),
@@ -84,7 +85,7 @@ impl Phase {
 }
 
 impl Quarantine {
-    /// The response to every request.
+    /// The error that a quarantined node returns for every request.
     pub(crate) fn error(&self) -> Error {
         Error::new(ErrorCode::Quarantined, self.message.clone())
     }

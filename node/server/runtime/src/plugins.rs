@@ -1,4 +1,4 @@
-//! What the program that embeds the runtime adds to it.
+//! Extension points: the engines, KMS clients and other parts that the embedding program supplies.
 
 use std::sync::Arc;
 
@@ -11,24 +11,25 @@ use conclave_ports::Ports;
 #[derive(Clone, Default)]
 #[non_exhaustive]
 pub struct Plugins {
-    /// Creates the storage-only engines for each unseal. The default is KV, cubbyhole, userpass and
-    /// AppRole.
+    /// Creates, at each unseal, the engines that use only storage. The default is KV, cubbyhole,
+    /// userpass and AppRole.
     pub storage_engines: Option<StorageEngineFactory>,
     /// All other secrets engines and auth methods.
     pub engines: Vec<Arc<dyn Engine>>,
     /// The web console, which the node serves if its configuration sets `ui`.
     pub console: Option<Console>,
-    /// Without this, only the Shamir and static seals are available.
+    /// Creates the KMS clients for auto-unseal. Without it, only the Shamir and static seals work.
     pub key_services: Option<KeyServiceFactory>,
-    /// Without this, scheduled backups can go only to a directory.
+    /// Creates the S3 client. Without it, scheduled backups can go only to a directory.
     pub s3_store: Option<S3StoreFactory>,
 }
 
-/// Creates engines. One that hashes passwords does so on the given threads.
+/// Creates engines, given the worker threads on which they hash passwords.
 pub type StorageEngineFactory = fn(Arc<dyn Workers>) -> Vec<Arc<dyn Engine>>;
 
-/// Responds to a GET of a path with these headers, or leaves the request to the API.
+/// Serves a GET of the web console, given its path and headers. `None` passes the request to the
+/// API.
 pub(crate) type Console = fn(&str, &http::HeaderMap) -> Option<http::Response<&'static str>>;
 
-/// Creates the store for a bucket. The runtime has no S3 client of its own.
+/// Creates the backup store for an S3 bucket. The runtime has no S3 client of its own.
 pub type S3StoreFactory = fn(&S3Location, Arc<dyn Network>, Ports) -> Box<dyn BackupStore>;

@@ -1,4 +1,5 @@
-//! Reports to Raft whether an unsealed node has the space to lead.
+//! Reports to Raft whether an unsealed node is fit to be leader. It is not if its disk is full or
+//! its audit log is blocked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +35,7 @@ impl ReadinessReporter {
         if self.reported_full.load(Ordering::Acquire) == full {
             return;
         }
-        // A transition in progress reports the readiness itself, or the next call does.
+        // If a phase change holds the lock, either it or the next call reports the readiness.
         let Some(transition) = self.base.try_lock_transition() else { return };
         if matches!(self.base.phase(), Phase::Unsealed(now, _) if Arc::ptr_eq(&now, running)) {
             self.report(&transition, running);

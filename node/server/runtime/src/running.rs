@@ -40,7 +40,7 @@ impl Running {
         self.store.close();
     }
 
-    /// The leader, if it is known and is another node.
+    /// The leader, if it is known and is not this node.
     pub(crate) fn remote_leader(&self) -> Option<Target> {
         let status = self.raft.status();
         let leader_id = status.leader_id?;
@@ -69,8 +69,8 @@ impl Running {
         })
     }
 
-    /// Whether this node started to create a cluster, and stopped before the entry that initializes
-    /// it. No shares or tokens were issued, so initialization may start again.
+    /// Whether this node began to create a cluster, but stopped before it committed the
+    /// initializing log entry. No shares or tokens were issued, so initialization may start again.
     pub(crate) fn is_half_initialized(&self) -> bool {
         self.node_id == FIRST_NODE_ID
             && self.raft.status().members.len() <= 1

@@ -1,12 +1,15 @@
 //! Seal migration and seal key rotation: the leader re-wraps the root key for the configured seals.
 //!
-//! 1. Every unsealed node compares the seal record with its configuration, and prepares a
-//!    [`Migration`] if they differ.
-//! 2. A configuration may be a mistake, so it needs approval. Between automatic seals, it is enough
-//!    that the old seal is still configured. Otherwise share holders approve with `unseal -migrate`.
-//! 3. The leader announces a trial: a random key under the new seals. It waits until every running
-//!    member has decrypted it, so a rolling restart never leaves a member that cannot unseal.
-//! 4. One log entry replaces the record. Nothing is stored before, so a crash needs no recovery.
+//! 1. Every unsealed node compares the *seal record*, which stores the wrapped copies of the root
+//!    key, with its configured seals. If they differ, it prepares a [`Migration`].
+//! 2. The new configuration may be a mistake, so it needs approval. Between two auto-unseal seals,
+//!    it is enough that the old one is still configured. Otherwise operators approve by submitting
+//!    key shares with `unseal -migrate`.
+//! 3. The leader sends the members a *trial*: a test record that wraps a random key with the new
+//!    seals. It waits until every running member has decrypted it, so a rolling restart never
+//!    leaves a member that cannot unseal.
+//! 4. One log entry replaces the seal record. Nothing is stored before, so a crash needs no
+//!    recovery.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -27,16 +30,18 @@ pub(crate) struct SealMigrator {
     state: Mutex<State>,
 }
 
-/// New seal keys for a seal record.
+/// A prepared migration: the seal record to replace, and the keys of the new seals.
 pub(crate) struct Migration {
     from: SealRecord,
     keys: SealKeys,
-    /// Its random `cluster_id` identifies it.
+    /// The test record that members must decrypt first. Its `cluster_id` is random, and serves as
+    /// its ID.
     pub(crate) trial: SealRecord,
 }
 
-/// What share holders approved. It is not tied to one record, because a node that has just restarted
-/// may check their shares before it has applied the latest.
+/// What operators approved by submitting key shares: only a static key rotation, or (with
+/// `migrate`) any seal migration. The approval is not tied to one seal record, because a restarted
+/// node may verify the shares before it has applied the latest record.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Consent {
     StaticKey,
@@ -46,13 +51,13 @@ enum Consent {
 #[derive(Default)]
 struct State {
     prepared: Option<Arc<Migration>>,
-    /// The recipients of the record that may be replaced.
+    /// Identifies, by its wrapped root keys, the seal record whose replacement is approved.
     approved: Vec<Recipient>,
-    /// Lasts until the record matches the configuration.
+    /// The operators' approval. It is cleared once the seal record matches the configuration.
     consent: Option<Consent>,
     /// Whether the shares of the current unseal attempt were submitted with `migrate`.
     attempt_migrates: bool,
-    /// The record that was compared last, and when to compare it again.
+    /// The seal record that was last compared with the configuration, and when to compare it again.
     checked: Option<(SealRecord, Duration)>,
     received_trial: Option<SealRecord>,
     passed_trial: Option<[u8; 16]>,
@@ -64,7 +69,8 @@ impl SealMigrator {
         Arc::new(Self { base: base.clone(), seals: seals.clone(), state: Mutex::default() })
     }
 
-    /// Periodically decrypts any received trial, and checks the seals.
+    /// Spawns the periodic task that decrypts the leader's test record, if any, and compares the
+    /// seal record with the configuration.
     pub(crate) fn spawn(self: &Arc<Self>) {
         self.base.spawn_periodic("seal checks", self, POLL_INTERVAL, (), |this, ()| {
             Box::pin(async move {
@@ -74,19 +80,19 @@ impl SealMigrator {
         });
     }
 
-    /// Makes the next round compare the record with the configuration.
+    /// Makes the periodic task compare the seal record with the configuration on its next run.
     pub(crate) fn check_soon(&self) {
         self.state().checked = None;
     }
 
-    /// Drops the prepared keys, and has the seals checked again.
+    /// Discards the prepared migration and its keys, and forces a new check of the seals.
     pub(crate) fn reset(&self) {
         let mut state = self.state();
         (state.prepared, state.checked) = (None, None);
     }
 
-    /// Requires all shares of an unseal attempt to agree on `migrate`, because every share holder
-    /// who takes part must approve a migration.
+    /// Requires all shares of an unseal attempt to have the same `migrate` flag, so that everyone
+    /// who submits one has approved the migration.
     pub(crate) fn check_intent(&self, migrate: bool, attempt_has_begun: bool) -> Result<(), Error> {
         let mut state = self.state();
         if attempt_has_begun && state.attempt_migrates != migrate {
@@ -98,31 +104,33 @@ impl SealMigrator {
         Ok(())
     }
 
-    /// Records that enough valid shares were submitted, with or without `migrate`.
+    /// Records the operators' approval, once a threshold of valid shares has been submitted.
     pub(crate) fn record_consent(&self, migrate: bool) {
         self.state().consent = Some(if migrate { Consent::Migration } else { Consent::StaticKey });
         self.check_soon();
     }
 
-    /// Whether the node's status reports a migration. A node without automatic seals never does.
+    /// Whether `sys/seal-status` reports a migration. Always false if only key shares are
+    /// configured.
     pub(crate) fn reports_migration(&self, record: &SealRecord) -> bool {
         !self.seals.all().is_empty() && self.is_migrating(record)
     }
 
-    /// Whether the record is known to differ from the configured seals.
+    /// Whether the seal record is known to differ from the configured seals.
     pub(crate) fn is_migrating(&self, record: &SealRecord) -> bool {
         !self.seals.has_layout_of(record)
             || self.state().prepared.as_ref().is_some_and(|one| one.from == *record)
     }
 
-    /// Allows the leader to replace this record.
+    /// Allows this node, as leader, to replace this seal record.
     fn approve_migration(&self, record: &SealRecord) {
         let mut state = self.state();
         state.approved.clone_from(&record.recipients);
         state.checked = None;
     }
 
-    /// A forced restore approves the migration from the backup's automatic seal.
+    /// After a forced restore, approves migrating from the backup's seal to the configured one, if
+    /// both use auto-unseal.
     pub(crate) fn approve_after_restore(&self, running: &Running) {
         let record = running.seal_record().ok().filter(is_automatic);
         if let Some(record) = record.filter(|_| self.seals.is_automatic()) {
@@ -137,7 +145,7 @@ impl SealMigrator {
             && self.seals.has_layout_of(record)
     }
 
-    /// The approved migration that this node is to commit as leader.
+    /// The prepared migration, if it is approved and this node is the leader.
     pub(crate) fn pending(&self) -> Option<Arc<Migration>> {
         let leads =
             matches!(self.base.phase(), Phase::Unsealed(running, _) if running.raft.leads());
@@ -170,7 +178,8 @@ impl SealMigrator {
         }
     }
 
-    /// Returns the trial's ID if this node has passed it, and otherwise queues the trial.
+    /// Handles the leader's test record. Returns its ID if this node has already accepted it, and
+    /// otherwise queues it for decryption in the background.
     pub(crate) fn on_trial(&self, trial: SealRecord) -> Option<[u8; 16]> {
         let mut state = self.state();
         let passed = state.passed_trial.filter(|id| *id == trial.cluster_id);
@@ -181,7 +190,7 @@ impl SealMigrator {
     async fn take_trial(&self) {
         let Some(trial) = self.state().received_trial.take() else { return };
         let record = self.base.phase().running().and_then(|running| running.seal_record().ok());
-        // A member without seals does not use the cluster's automatic seal, before or after.
+        // A member with no seal configured is unaffected by a change between auto-unseal seals.
         let is_unaffected = self.seals.all().is_empty()
             && is_automatic(&trial)
             && record.as_ref().is_some_and(is_automatic);
@@ -198,8 +207,8 @@ impl SealMigrator {
         }
     }
 
-    /// Compares the record with the configuration when either may have changed. This is also the
-    /// health check of the key services.
+    /// Compares the seal record with the configured seals, when it changes and at intervals. This
+    /// is also the KMS health check.
     async fn check_seals(&self) {
         let record = match self.base.phase() {
             Phase::Unsealed(running, _) => running.seal_record().ok(),
@@ -251,7 +260,7 @@ impl SealMigrator {
                 "seal migration awaits approval; run `conclave operator unseal -migrate` on the leader",
             );
         }
-        // Members may have passed the earlier trial already.
+        // Reuse the prepared migration, whose test record members may have decrypted already.
         let earlier = self.state().prepared.clone().filter(|one| one.from == *record);
         if let Some(earlier) = earlier
             && self.seals.is_current(&earlier.trial, &keys).await?
@@ -262,7 +271,8 @@ impl SealMigrator {
         Ok(Some(Arc::new(Migration { from: record.clone(), keys, trial })))
     }
 
-    /// A migration that starts or stops requiring shares always needs their holders.
+    /// Whether the migration needs no operator approval, because the old seals are still configured
+    /// and work. A change between key shares and auto-unseal always needs approval.
     async fn approves_itself(&self, record: &SealRecord) -> bool {
         match (self.seals.is_automatic(), is_automatic(record)) {
             (true, true) => self.seals.unseal(record).await.is_ok(),
@@ -275,7 +285,7 @@ impl SealMigrator {
 
     fn make_trial(&self, keys: &SealKeys) -> SealRecord {
         let (rng, cluster_id) = (&*self.base.ports.rng, self.base.ports.random());
-        // A record needs a recipient, even where no automatic seal remains.
+        // A placeholder Shamir entry keeps the record from being empty if only key shares remain.
         let (kind, wrapped_root_key) = ("shamir".to_owned(), Bytes::new());
         let shares = Recipient { kind, shares: 1, threshold: 1, wrapped_root_key };
         let recipients = keys.wrap(&RootKey::make(rng), &cluster_id, Some(shares), rng);
@@ -295,7 +305,7 @@ impl SealMigrator {
     }
 }
 
-/// Whether a static key alone decrypts the record.
+/// Whether a static key alone decrypts the root key in `record`.
 pub(crate) fn has_static_key(record: &SealRecord) -> bool {
     record.recipients.iter().any(|recipient| recipient.kind == "static")
 }

@@ -10,7 +10,7 @@ use rustix::time::{ClockId, clock_gettime};
 /// Names the service manager's socket.
 pub(crate) const SOCKET_VARIABLE: &str = "NOTIFY_SOCKET";
 
-/// The listeners accept connections. The node may still be sealed.
+/// Reports that the listeners accept connections. The node may still be sealed.
 pub(crate) fn notify_ready() {
     notify("READY=1");
 }

@@ -23,7 +23,8 @@ pub(crate) struct StatusReporter {
     unsealer: Arc<Unsealer>,
     joiner: Arc<Joiner>,
     migrator: Arc<SealMigrator>,
-    /// The term in which this node leads, and the Unix time in milliseconds when it noticed.
+    /// While this node is the leader: the Raft term, and the Unix time in milliseconds at which its
+    /// leadership was first observed.
     leadership: Mutex<Option<(u64, u64)>>,
 }
 
@@ -83,8 +84,8 @@ impl StatusReporter {
         status
     }
 
-    /// Returns the Unix time in milliseconds since which this node leads. Housekeeping calls this
-    /// too, so the time is accurate to about a second.
+    /// Returns the Unix time in milliseconds at which this node became leader; `None` on a
+    /// follower. A periodic task calls this too, so the time is accurate to about a second.
     pub(crate) fn observe_leadership(&self, raft: &RaftStatus) -> Option<u64> {
         let mut known = self.leadership.lock().expect("no code panics while it holds this");
         let before = known.filter(|(term, _)| *term == raft.term);
@@ -93,7 +94,8 @@ impl StatusReporter {
         known.map(|(_, since_ms)| since_ms)
     }
 
-    /// A node that waits for shares in order to join looks like a sealed member of that cluster.
+    /// Reports a node that waits for key shares to join a cluster as a sealed member of that
+    /// cluster.
     fn describe_pending_join(&self, status: &mut NodeStatus) {
         let Some(record) = self.joiner.pending_record() else { return };
         describe_identity(record.cluster_id, 0, status);

@@ -1,7 +1,7 @@
-//! Threads for long computations, which must not delay the tasks that serve requests.
+//! Worker threads for CPU-heavy work, which must not delay the tasks that serve requests.
 //!
-//! Namespaces share them fairly. The root namespace has threads of its own. Those of the other
-//! namespaces and of background jobs have a lower priority than the serving threads.
+//! The root namespace has its own threads. The other namespaces and background jobs share theirs
+//! fairly, at a lower OS priority than the async runtime's threads.
 
 mod meter;
 mod pool;
@@ -18,25 +18,26 @@ use conclave_mount::Workers;
 use pool::{Pool, Priority, Work};
 pub(crate) use scheduler::Scheduler;
 
-/// Threads for one kind of work. They end with the last handle, once their queues are empty.
+/// Thread pools for one kind of work, such as key generation. The threads exit once the last clone
+/// is dropped and the queues are empty.
 #[derive(Clone)]
 pub struct WorkerThreads {
     root: Arc<Pool>,
     tenants: Arc<Pool>,
 }
 
-/// The request for which work is started.
+/// The request on whose behalf work is queued.
 #[derive(Default)]
 struct Requester {
     /// The namespace's path; empty for the root namespace.
     namespace: String,
     hangup: Hangup,
-    /// Whether the request runs on a worker even if its owner is not slow.
+    /// Whether the request runs on a worker thread regardless of its measured CPU use.
     is_offloaded: AtomicBool,
 }
 
 tokio::task_local! {
-    /// The [`Scheduler`] sets it for each request. A background job has none.
+    /// The current request, set by the [`Scheduler`]. It is unset in a background job.
     static REQUESTER: Arc<Requester>;
 }
 
@@ -85,7 +86,8 @@ fn tenant_share() -> usize {
     cores().div_ceil(2)
 }
 
-/// The owner of all background jobs. No tenant's path is empty.
+/// The queue name of all background jobs. It cannot collide with a tenant's namespace path, which
+/// is never empty.
 const JOBS: &str = "";
 
 #[cfg(test)]

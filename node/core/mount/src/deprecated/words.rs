@@ -107,7 +107,7 @@ fn shape<T: Deserialize<'static>>() -> Vec<(&'static str, Kind)> {
     let names = Cell::new(&[][..]);
     let read = |field| {
         let kind = Cell::new(Kind::Any);
-        // It always fails; only the recorded calls matter.
+        // The probe always returns an error; only the calls that it records matter.
         drop(T::deserialize(Probe { names: &names, field, kind: &kind }));
         kind.get()
     };

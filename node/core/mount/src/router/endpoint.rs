@@ -1,4 +1,4 @@
-//! One row of a route table.
+//! One entry of a route table, and its builder methods.
 
 use schemars::JsonSchema;
 use serde_json::Value;
@@ -53,7 +53,8 @@ macro_rules! endpoint_constructors {
             @each $api => $endpoint;
             /// GET, served by any node. The handler's body is parsed from the query.
             get: Read;
-            /// LIST, served by any node. Only an engine's pattern ends in a slash: `keys/`.
+            /// LIST, served by any node. The pattern ends in a slash (`keys/`) in an engine, but
+            /// not in a system route.
             list: List;
             /// SCAN, a recursive LIST.
             scan: Scan;
@@ -92,7 +93,7 @@ impl<A: Api> Endpoint<A> {
         (self.handler)(Argument(cx))
     }
 
-    /// Serves it without a token.
+    /// Serves the route without a token.
     pub fn public(self) -> Self {
         Self { route: self.route.public(), ..self }
     }
@@ -102,12 +103,14 @@ impl<A: Api> Endpoint<A> {
         Self { route: self.route.sudo(), ..self }
     }
 
-    /// Lets writes to one path run concurrently, because each writes its own rows: logins and leases.
+    /// Lets writes to one path run concurrently. Use it where each writes its own rows, as logins
+    /// do.
     pub fn concurrent(self) -> Self {
         Self { route: self.route.concurrent(), ..self }
     }
 
-    /// Documents a body that the handler parses itself: to borrow from it, or after other checks.
+    /// Documents the body type of a handler that parses the body itself, to borrow from it or to
+    /// run other checks first.
     pub fn body<T: JsonSchema>(self) -> Self {
         Self { route: self.route.body::<T>(), ..self }
     }
@@ -120,7 +123,8 @@ impl<A: Api> Endpoint<A> {
 }
 
 impl Endpoint {
-    /// Serves it on any node. If the handler writes after all, the request runs again on the leader.
+    /// Serves the route on any node. If the handler writes after all, the request runs again on the
+    /// leader.
     pub fn read_only(self) -> Self {
         Self { access: Access::Read, ..self }
     }
@@ -135,12 +139,13 @@ impl Endpoint {
         Self { head: true, ..self }
     }
 
-    /// Requires `create` instead of `update` while `row`, such as `keys/:name`, does not exist.
+    /// Requires the `create` capability instead of `update` while the storage path `row`, such as
+    /// `keys/:name`, does not exist.
     pub fn creates(self, row: &'static str) -> Self {
         Self { route: self.route.creates(), creates: Some(Existence::Row(row)), ..self }
     }
 
-    /// Requires `create` instead of `update` unless `exists` returns true.
+    /// Requires the `create` capability instead of `update` unless `exists` returns true.
     pub fn creates_unless(self, exists: ExistsHook) -> Self {
         Self { route: self.route.creates(), creates: Some(Existence::Hook(exists)), ..self }
     }
@@ -167,7 +172,8 @@ impl Endpoint {
         Ok(storage.contains(&segments.collect::<Vec<_>>().join("/"))?)
     }
 
-    /// The route with its schemas resolved, so that requests take no lock. They are never freed.
+    /// The route with its body schemas generated in advance, so that requests take no lock. The
+    /// schemas are never freed.
     pub(super) fn describe(&self) -> Route {
         let bodies: Vec<_> = self.route.bodies.iter().map(|body| body.resolve()).collect();
         Route { bodies: bodies.leak(), ..self.route }

@@ -91,7 +91,8 @@ impl Router {
         Self { class: Class::Auth, ..Self::secrets(kind) }
     }
 
-    /// Sets the feature level that introduced this type. See [`Engine::feature_level`].
+    /// Prevents mounting this type until every member supports `feature_level`. See
+    /// [`Engine::feature_level`].
     pub fn since_level(self, feature_level: u32) -> Self {
         Self { feature_level, ..self }
     }
@@ -140,12 +141,14 @@ impl Router {
         Self { revokes_locally: true, ..self.on_revoke(hook) }
     }
 
-    /// Sets how a lease's external name and connection are found. See [`Engine::credential`].
+    /// Sets the function that returns a leased credential's external name and connection. See
+    /// [`Engine::credential`].
     pub fn with_credential(self, credential: fn(&Lease) -> Option<Credential>) -> Self {
         Self { credential, ..self }
     }
 
-    /// Lists the route patterns whose settings revocation needs. See [`Engine::is_repairable`].
+    /// Lists the routes that configure revocation, which operators can still reach after the mount
+    /// is disabled. See [`Engine::is_repairable`].
     pub fn repairable(self, patterns: &'static [&'static str]) -> Self {
         Self { repairable: patterns, ..self }
     }

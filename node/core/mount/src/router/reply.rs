@@ -11,7 +11,7 @@ use crate::{EngineError, Login, NewLease, Response, schema};
 /// A handler's result: `()` for 204, [`Json`], [`Reply`], [`Login`], [`Raw`](crate::Raw) or an
 /// untyped [`Response`]. `T` is the response type of its [`Api`](super::Api).
 pub trait IntoResponse<T = Response>: 'static {
-    /// Converts it.
+    /// Converts the handler's result into a response.
     ///
     /// # Errors
     /// The data cannot be serialised.
@@ -39,7 +39,8 @@ impl<T: Serialize> Reply<T> {
         Ok(Self(Response::json(data)?, PhantomData))
     }
 
-    /// A response whose data comes from the lease's effect.
+    /// A response without data yet. The action that creates the leased credential supplies it
+    /// later.
     pub(crate) fn pending(lease: NewLease) -> Self {
         Self(Response::empty().with_lease(lease), PhantomData)
     }

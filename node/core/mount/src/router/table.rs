@@ -4,13 +4,13 @@ use crate::{Operation, Route, pattern};
 
 /// An ordered list of routes, in which the first match wins.
 pub trait RouteTable<Row> {
-    /// The row that serves `operation` on `path`.
+    /// The route that serves `operation` on `path`.
     fn find_route(&self, operation: Operation, path: &str) -> Option<&Row>;
 
-    /// The first row that matches `path`, with any operation.
+    /// The first route that matches `path`, with any operation.
     fn find_path(&self, path: &str) -> Option<&Row>;
 
-    /// The row that was declared with this operation and pattern.
+    /// The route that was declared with this operation and pattern.
     fn find_pattern(&self, operation: Operation, pattern: &str) -> Option<&Row>;
 }
 

@@ -20,12 +20,13 @@ use crate::{
     Request, Response, RowCache, Services, Storage, StorageError,
 };
 
-/// Runs an engine as the core does: it commits on success, then runs effects. Time moves only in
-/// [`Harness::advance`]. The caller's executor drives it, so handlers may use real servers.
+/// Runs an engine as the core does: it commits on success, then runs any job started with
+/// [`Context::effect`]. Time moves only in [`Harness::advance`]. The caller's executor drives it,
+/// so handlers may use real servers.
 pub struct Harness<E> {
     /// The engine, its rows, the caller and the cluster time.
     pub mount: Mount<E>,
-    /// Replace `network` or `ports` to reach real servers.
+    /// The node's services. Replace `network` or `ports` to reach real servers.
     pub services: Services,
     /// Scheduled jobs and their due times.
     pub jobs: BTreeMap<String, u64>,
@@ -33,7 +34,7 @@ pub struct Harness<E> {
     pub passwords: BTreeMap<String, String>,
     /// Runs each handler twice and discards the first attempt, as after a write conflict.
     pub lose_races: bool,
-    /// Simulates a crash at this commit, counted from now: the commit is lost.
+    /// Simulates a crash at the nth commit from now, starting at 1. That commit is lost.
     pub crash_at_commit: Option<u32>,
     /// The headers, method and certificates of the next requests.
     pub client: Client,
@@ -41,7 +42,7 @@ pub struct Harness<E> {
     pub identity: BTreeMap<String, String>,
     /// Whether the mount is outside the root namespace.
     pub is_tenant: bool,
-    /// The details of the last login.
+    /// The alias metadata and private data that the last login handler set.
     pub login: LoginDetails,
     /// The private lease data that was committed before the last [`Context::issue`] ran.
     pub intent: Option<Bytes>,
@@ -183,7 +184,7 @@ impl<E: Engine> Harness<E> {
         Ok(self.commit(tx, outcome)?.0)
     }
 
-    /// The lease that the core would pass to the hooks, expiring after `ttl`.
+    /// Builds a lease that expires after `ttl`, to pass to [`Self::renew`] or [`Self::revoke`].
     pub fn lease(&self, path: &str, private: Bytes, ttl: Duration) -> Lease {
         let (now_ms, mount) = (self.mount.now_ms, Arc::new(self.mount.view.clone()));
         let expires_ms = now_ms + millis(ttl);

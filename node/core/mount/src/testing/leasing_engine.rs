@@ -24,7 +24,7 @@ pub trait ExternalSystem: Send + Sync + 'static {
 /// Issues leased keys. `keys/<ttl>` and `keys/<ttl>/<max>` issue a renewable key, with times in
 /// seconds. `fixed/…` issues one that cannot be renewed.
 pub struct LeasingEngine {
-    /// As [`Engine::kind`].
+    /// The engine's type name, which [`Engine::kind`] returns.
     pub kind: &'static str,
     /// Where the keys are created. If `None`, they are rows of the mount.
     pub outside: Option<Arc<dyn ExternalSystem>>,

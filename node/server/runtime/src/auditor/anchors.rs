@@ -1,5 +1,5 @@
-//! Commits the heads of this node's audit logs to the cluster. A log that is later truncated,
-//! replaced or rolled back then contradicts the replicated state.
+//! Commits *anchors* to the replicated state: the head (latest sequence number and hash) of each of
+//! this node's audit logs. They reveal if a log is later truncated, replaced or rolled back.
 //!
 //! Anchors are sent at most once a second under load, and within about ten seconds of a record
 //! otherwise. A final one at shutdown covers the last line.
@@ -39,7 +39,7 @@ impl Auditor {
         if !anchored.is_due(&heads, now) {
             return;
         }
-        // A failed attempt is retried at the same rate.
+        // Record the time before sending, so that failures are not retried faster.
         anchored.at = now;
         let sent = self.anchor(&running, &core, &heads);
         match self.base.ports.within(ANCHOR_WAIT_MAX, sent).await {
@@ -55,7 +55,7 @@ impl Auditor {
         if heads.is_empty() {
             return;
         }
-        // After the leadership transfer, the new leader may not be known yet.
+        // Retry: this node has just transferred leadership, and may not know the new leader yet.
         let sent = async {
             while let Err(error) = self.anchor(&running, &core, &heads).await {
                 if error.code != ErrorCode::NoLeader {

@@ -1,5 +1,5 @@
-//! Auditing outside the request pipeline: records of init, unseal and join, and *anchors*, the
-//! heads of the audit logs that a node commits to the cluster.
+//! Auditing outside the request pipeline: logs init, unseal and join requests, and commits
+//! *anchors*, the latest hash of each audit log, to the replicated state.
 
 mod anchors;
 
@@ -52,15 +52,16 @@ impl Auditor {
         if let Phase::Unsealed(_, core) = &phase {
             return CeremonyTrail::begin(core, ceremony).await;
         }
-        // Without a key, only the configured devices are known. An uninitialized node starts their
-        // hash chains. Later, only a file device can find the head of its chain by itself.
+        // A node that is not unsealed knows only the devices in its configuration. An uninitialized
+        // node starts their hash chains. Later, only a file device can read back its last hash to
+        // continue the chain.
         let is_new = matches!(phase, Phase::Uninitialized);
         let is_usable = |device: &WantedDevice| is_new || device.kind == "file";
         CeremonyTrail::begin_without_key(&*self.devices, is_usable, &self.base.ports, ceremony)
             .await
     }
 
-    /// Closes the devices, and anchors their last records.
+    /// Closes the devices, and commits the hashes of their last records.
     pub(crate) async fn close(&self) {
         self.devices.close().await;
         self.anchor_closed_logs().await;

@@ -12,7 +12,7 @@ use conclave_raft::{MemberView, RaftStatus};
 pub(super) struct ClusterHealth {
     pub(super) servers: BTreeMap<u64, Server>,
     pub(super) checked_at: Duration,
-    /// The term in which this node leads a quorum, and since when without interruption.
+    /// While this node is the leader and has a quorum: the Raft term, and when that period began.
     leading: Option<(u64, Duration)>,
     membership_index: u64,
 }
@@ -21,13 +21,13 @@ pub(super) struct ClusterHealth {
 pub(super) struct Server {
     pub(super) member: v1::Member,
     pub(super) voter: bool,
-    /// Its latest response.
+    /// The member's latest status response.
     pub(super) report: Option<v1::StatusReply>,
-    /// When it last responded, or else when it was first checked.
+    /// When the member last responded, or else when it was first checked.
     pub(super) contact_at: Duration,
-    /// The first of the consecutive checks that it has failed.
+    /// When the member's current run of failed checks began.
     pub(super) failing_since: Option<Duration>,
-    /// Committed entries that it has not applied.
+    /// The number of committed entries that the member has not applied.
     pub(super) lag: Option<u64>,
     pub(super) healthy: bool,
     /// When `healthy` last changed.
@@ -43,7 +43,7 @@ impl ClusterHealth {
         config: &AutopilotConfig,
         now: Duration,
     ) {
-        // Checks overlap, and a slow one must not bring back an old membership.
+        // Checks can overlap. Ignore a slow one whose membership is older than the recorded one.
         if status.membership_index < self.membership_index
             && self.leading.is_some_and(|(term, _)| term == status.term)
         {
@@ -81,8 +81,8 @@ impl ClusterHealth {
         config.stabilization_ms == 0 || self.servers.get(&node_id).is_some_and(is_stable)
     }
 
-    /// A dead member to remove. Only time in which this node led a quorum counts: at other times,
-    /// this node may have been the one that was cut off.
+    /// A dead member to remove. Its downtime counts only while this node was the leader with a
+    /// quorum, because otherwise this node may have been the partitioned one.
     pub(super) fn next_removal(&self, config: &AutopilotConfig) -> Option<&v1::Member> {
         let (_, leading_since) = self.leading.filter(|_| config.cleanup_dead_servers)?;
         let has_spare_voter = self.voters().count() as u64 > config.min_quorum;
@@ -94,7 +94,8 @@ impl ClusterHealth {
         dead.find(|server| has_spare_voter || !server.voter).map(|server| &server.member)
     }
 
-    /// A member that does not respond counts as level 0: it may return with an older version.
+    /// The highest feature level that all members support. An unresponsive member counts as level
+    /// 0, because it may return with an older version.
     pub(super) fn lowest_feature_level(&self) -> u32 {
         let level = |server: &Server| {
             let info = server.info().filter(|_| server.failing_since.is_none());
@@ -113,7 +114,7 @@ impl ClusterHealth {
 }
 
 impl Server {
-    /// Absent for version 0.1.0.
+    /// The member's version, feature level and free space. Version 0.1.0 does not report them.
     pub(super) fn info(&self) -> Option<&v1::NodeInfo> {
         self.report.as_ref()?.info.as_ref()
     }

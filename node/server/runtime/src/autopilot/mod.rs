@@ -72,7 +72,8 @@ impl Autopilot {
         Ok(state::render(&self.health(), status.leader_id, level, wall_ms))
     }
 
-    /// What this node adds to Raft's status response.
+    /// This node's version, feature level and free space, for its response to a peer's status
+    /// request.
     pub(crate) fn node_info(&self) -> v1::NodeInfo {
         v1::NodeInfo {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -134,7 +135,7 @@ impl Autopilot {
     }
 }
 
-/// Whether the membership at `index` is current, committed, and not halfway through a change.
+/// Whether the membership at log `index` is current, committed, and not a joint configuration.
 /// Otherwise its voters cannot be counted.
 fn is_settled_at(running: &Running, index: u64) -> bool {
     let applied = running.state.applied().membership.unwrap_or_default();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use conclave_core::{Admitted, Error, ErrorCode, Request, Response};
 use conclave_ports::Ports;
 
-/// An authorized request whose body or response bypasses the pipeline. If it is dropped unfinished,
-/// it audits a disconnect.
+/// An authorized request whose body or response is streamed outside the request pipeline. If it is
+/// dropped unfinished, it audits a client disconnect.
 pub(super) struct AuditedStream {
     unfinished: Option<Admitted>,
     revision: u64,
@@ -29,7 +29,7 @@ impl AuditedStream {
         &self.request
     }
 
-    /// Audits the outcome. See [`Admitted::conclude`].
+    /// Audits the outcome, and returns the result for the client.
     pub(super) async fn finish(
         &mut self,
         outcome: Result<Response, Error>,

@@ -88,7 +88,7 @@ impl Backups {
                 Ok((Some(piece), writer)) => {
                     return Some((Ok(piece), (Some(writer), audit, permit)));
                 }
-                // The stream ends successfully only if its completion was audited.
+                // End of the archive: the download succeeds only if its completion is audited.
                 Ok((None, _)) => io::Error::other(audit.finish(Ok(Response::empty())).await.err()?),
                 Err(error) => {
                     let logged = Error::new(ErrorCode::Unavailable, "the backup was interrupted");
@@ -101,8 +101,8 @@ impl Backups {
         Ok(pieces.boxed())
     }
 
-    /// Authorizes and audits a streaming request. Its body cannot be read twice, so it cannot be
-    /// retried and waits for a leader first.
+    /// Authorizes and audits a streaming request. It waits for a leader first, because a streamed
+    /// body cannot be replayed for a retry.
     async fn authorize(
         &self,
         running: &Running,
@@ -191,9 +191,9 @@ fn from_io(error: io::Error) -> Error {
     }
 }
 
-/// The cluster secret that holds the seed of the backup signing key.
+/// The name of the internal secret that holds the seed of the backup signing key.
 pub(crate) const BACKUP_SEED: &str = "backup-seed";
-/// Concurrent downloads from one node.
+/// The most concurrent backup downloads from one node.
 const SAVES_MAX: usize = 4;
 /// The space that a backup leaves free for the log.
 const SPARE_BYTES: u64 = 64 << 20;

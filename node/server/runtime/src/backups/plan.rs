@@ -1,4 +1,5 @@
-//! What a restore will do, decided before anything is proposed. A preview stops there.
+//! Validates a restore and computes its effects before anything is proposed. A preview returns only
+//! this plan.
 
 use bytes::Bytes;
 use conclave_barrier::BackupSeal;
@@ -25,7 +26,7 @@ pub(super) struct RestoreOptions {
 }
 
 impl RestoreOptions {
-    /// The gateway has normalized the query, which is forwarded with the request.
+    /// Reads `resume` from the query. The gateway has normalized its value.
     pub(super) fn new(request: &Request, force: bool) -> Self {
         Self { force, resume: request.query.get("resume").is_some_and(|value| value == "true") }
     }
@@ -39,7 +40,8 @@ pub(super) struct RestorePlan {
 }
 
 impl Backups {
-    /// Checks that a verified backup may be restored, and finds what that would do.
+    /// Checks that a verified backup may be restored. Determines which changes it undoes, and
+    /// whether the cluster is paused afterwards.
     pub(super) async fn plan_restore(
         &self,
         running: &Running,
@@ -55,7 +57,8 @@ impl Backups {
                 )));
             }
         }
-        // The barrier's cluster ID cannot decide this: it is the original's after an earlier drill.
+        // Compare Raft's cluster ID. After restoring another cluster's backup, the barrier has that
+        // cluster's ID.
         let is_own = backup.manifest.cluster_id == hex::encode(running.cluster_id);
         let backup_ms = backup.state.header().stamped_ms;
         let (undone, mut warnings) = match is_own {
@@ -67,7 +70,8 @@ impl Backups {
         if resume {
             pause = pause.resumed();
         } else if !is_own {
-            // A copy's own level is that of its previous backup until the leader has raised it.
+            // Skip the check on a paused cluster: if it was restored, it has its backup's feature
+            // level until the leader raises it.
             if !pause.is_paused() {
                 core.require_feature_level(
                     PAUSE_FEATURE_LEVEL,
@@ -82,7 +86,8 @@ impl Backups {
         Ok(RestorePlan { pause, undone, warnings })
     }
 
-    /// The reason why restoring this state would seal every node, if it would.
+    /// Explains why the nodes could not stay unsealed after restoring this state; `None` if they
+    /// could.
     async fn restore_would_seal(
         &self,
         running: &Running,
@@ -99,7 +104,8 @@ impl Backups {
         let failed = |error| format!("the configured seals do not open it ({error})");
         Ok(match self.seals.unseal(&backup.record).await {
             Ok(Some(_)) => None,
-            // The seal is unavailable with or without the restore, and the nodes stay unsealed.
+            // The seal is down regardless of the restore, and the nodes already hold the backup's
+            // root key.
             Err(_) if backup.root_key_known && self.seals.unseal(&current).await.is_err() => None,
             Err(error) => Some(failed(error)),
             Ok(None) if !backup.root_key_known => {
@@ -112,7 +118,7 @@ impl Backups {
 }
 
 impl RestorePlan {
-    /// The pause state, to be staged with the backup.
+    /// The pause state, as a row that the restore adds to the backup's.
     pub(super) fn replacement(&self) -> Replacement {
         Replacement::new(&Pause::key(), self.pause.encode_to_vec().into())
     }

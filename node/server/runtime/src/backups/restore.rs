@@ -133,7 +133,7 @@ impl Backups {
         let backup = self.receive(bytes).await?;
         let plan = self.plan_restore(running, core, &backup, options).await?;
         let (force, ports) = (options.force, &self.base.ports);
-        // Each byte is written to the log, the staged state and the next snapshot.
+        // Each byte is stored three times: in the log, the staged state and the next snapshot.
         self.require_free_bytes(backup.manifest.state_bytes.saturating_mul(3))?;
         tracing::warn!(
             index = backup.manifest.index, signed_by = %backup.signed_by, force,
@@ -147,8 +147,9 @@ impl Backups {
         if force {
             self.migrator.approve_after_restore(running);
         }
-        // The restore rolled back the data key's encryption count, so the key must be rotated. A
-        // leader without the restored keys seals itself, and rotates it once it is unsealed.
+        // The restore rolled back the data key's encryption count, so rotate the key. If this
+        // leader cannot decrypt the restored keyring, it seals itself and rotates after the next
+        // unseal.
         if let Err(error) = core.maintain().await {
             tracing::warn!(%error, "the data key has not been rotated after the restore yet");
         }

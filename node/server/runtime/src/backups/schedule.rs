@@ -29,7 +29,7 @@ pub(crate) struct BackupScheduler {
     backups: Arc<Backups>,
     network: Arc<Outbound>,
     s3_store: Option<S3StoreFactory>,
-    /// Schedules write their archives one at a time, so that the check of free space holds.
+    /// Serializes the writing of archives, so that two cannot count on the same free space.
     writing: tokio::sync::Mutex<()>,
 }
 
@@ -49,7 +49,8 @@ impl BackupScheduler {
         })
     }
 
-    /// Each schedule's metrics have their own task, so that the age rises while a backup hangs.
+    /// Spawns two tasks for each schedule: one for backups and one for metrics, so that the age
+    /// metric keeps rising while a backup hangs.
     pub(crate) fn spawn(self: &Arc<Self>) {
         let base = &self.base;
         for schedule in &base.config.backups {
@@ -69,7 +70,7 @@ impl BackupScheduler {
         }
     }
 
-    /// The API's view of every schedule, by name.
+    /// The status of every schedule by name, as the API returns it.
     pub(crate) fn statuses(&self) -> Result<Map<String, Value>, Error> {
         let render = |schedule: &BackupSchedule| {
             Ok((schedule.name.clone(), self.load_status(schedule)?.render(schedule.interval)))
@@ -89,7 +90,8 @@ impl BackupScheduler {
         if !status.is_due(schedule.interval, now_ms) {
             return Ok(());
         }
-        // This write also proves that this node leads and has every acknowledged write.
+        // Committing the status also proves that this node is the leader and has every acknowledged
+        // write.
         status.start(now_ms);
         self.store_status(schedule, &status).await?;
         let outcome = self.back_up(running, schedule, &mut status).await;
@@ -111,7 +113,8 @@ impl BackupScheduler {
         let store = self.open_store(&schedule.destination)?;
         let series = Series::new(&schedule.name, &running.cluster_id);
         let name = series.name(self.base.ports.clock.wall_ms());
-        // The newest file must remain the one to restore into a replacement cluster.
+        // An empty replacement cluster must not store a backup that is newer than the lost
+        // cluster's: an operator would restore the wrong one.
         if self.base.core()?.is_empty()? {
             let stored = store.list(series.schedule_prefix()).await.unwrap_or_default();
             ensure!(!series.has_only_others(stored.keys().map(String::as_str)), EMPTY);
@@ -167,7 +170,8 @@ impl BackupScheduler {
         }
     }
 
-    /// A sealed node cannot read the status, and keeps counting from `since_ms`.
+    /// Updates the schedule's metrics. A sealed node cannot read the status, so it computes the age
+    /// from the last known `since_ms`.
     fn report_metrics(&self, schedule: &BackupSchedule, since_ms: &mut u64) {
         let gauge = |metric: &'static str| metrics::gauge!(metric, "name" => schedule.name.clone());
         if let Ok(status) = self.load_status(schedule) {

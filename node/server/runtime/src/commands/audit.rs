@@ -78,7 +78,7 @@ fn verify(arguments: Verify) -> anyhow::Result<Report> {
     Ok(verifier.finish())
 }
 
-/// Decompresses a file that log rotation has compressed with gzip.
+/// Opens a log file, and decompresses it if log rotation has gzipped it.
 fn open(path: &Path) -> std::io::Result<Box<dyn BufRead>> {
     let mut file = BufReader::with_capacity(READ_BYTES, File::open(path)?);
     if !file.fill_buf()?.starts_with(GZIP) {

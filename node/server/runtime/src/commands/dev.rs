@@ -1,4 +1,4 @@
-//! `conclaved dev`.
+//! `conclaved dev`: runs a local development cluster until it is interrupted.
 
 use std::ffi::OsString;
 use std::net::IpAddr;
@@ -148,7 +148,7 @@ async fn supervise(arguments: Arguments) -> anyhow::Result<()> {
     if outcome.is_err()
         && let Some(temporary) = temporary
     {
-        // The error refers to logs in the directory.
+        // Keep the temporary directory, because the error message refers to the logs in it.
         let _kept = temporary.keep();
     }
     outcome

@@ -1,4 +1,5 @@
-//! `conclaved recover`: summarizes a survivor's data, and makes it the only member.
+//! `conclaved recover`: after the loss of a quorum, summarizes a surviving node's data and makes it
+//! the only member.
 
 use std::path::PathBuf;
 

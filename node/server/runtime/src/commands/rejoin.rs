@@ -73,7 +73,8 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The old data stays in the data directory, so it counts against the size limit.
+/// Prints how to delete the old data, which stays in the data directory and counts against its size
+/// limit.
 fn print_deletion(config: &Config, aside: &Path) {
     println!("Delete the old data once the node is a member again:");
     println!("  rm -r -- '{}'", aside.display());
@@ -129,8 +130,8 @@ fn next_aside(data_dir: &Path) -> anyhow::Result<PathBuf> {
     })
 }
 
-/// Moves one part at a time. The identity goes last, so that a node whose move was interrupted does
-/// not start as a new one.
+/// Moves the node's files and directories to `aside`, one at a time. The identity goes last, so
+/// that a node whose move was interrupted does not start as a new one.
 fn set_aside(data_dir: &Path, aside: &Path, parts: &[&str]) -> anyhow::Result<()> {
     make_private_dir(aside)?;
     for part in parts {

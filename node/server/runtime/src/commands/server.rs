@@ -82,13 +82,15 @@ pub fn run_with_plugins(arguments: Arguments, plugins: Plugins) -> anyhow::Resul
         .build()
         .context("cannot start the async runtime")?;
     let outcome = runtime.block_on(Box::pin(start(arguments, plugins)));
-    // All writers have stopped. Waiting for a blocked read of standard input would never end.
+    // Do not wait for tasks: all writers have stopped, and a read of standard input may block
+    // forever.
     runtime.shutdown_background();
     outcome
 }
 
 async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
-    // First, because an unhandled SIGHUP terminates the process. It is acted on after start-up.
+    // Register first, because an unhandled SIGHUP terminates the process. Reloads wait until
+    // start-up ends.
     let hangup = signal(SignalKind::hangup())?;
     let mut config = arguments.load()?;
     let logging = logging::install(config.log_format, config.log_level)?;
@@ -140,7 +142,7 @@ async fn serve(
     let (ports, boot_id) = (panics::with_critical_tasks(system::ports()), system::boot_id());
     let node = Node::open_with_plugins(config.clone(), ports, boot_id, metrics, plugins).await?;
     let stop = stop_requested(arguments.exit_with_parent)?;
-    // The directory lock is held from here on, so no other process is using this file.
+    // The data directory is now locked, so no other process is using the PID file.
     if let Some(path) = &config.pid_file {
         write_private(path, std::process::id().to_string().as_bytes())?;
     }
@@ -200,7 +202,8 @@ async fn serve_peers(
     Ok(peers.run(bound, stopped).await?)
 }
 
-/// A node that started on Vault's data would look uninitialized, as if the data were lost.
+/// Refuses a data directory of Vault or OpenBao. The node would appear uninitialized, as if the
+/// data were lost.
 fn refuse_vault_data(storage: &Storage) -> anyhow::Result<()> {
     let markers = ["core/_keyring", "core/_seal-config", "vault.db", "raft/raft.db"];
     let found = markers.into_iter().find(|marker| storage.path.join(marker).exists());

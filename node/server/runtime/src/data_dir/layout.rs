@@ -1,4 +1,5 @@
-//! The files that make up a node's data, and the marker of an unfinished first start.
+//! The files that make up a node's data, and the marker file that exists while the `initialize`
+//! requests of its first start are unfinished.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -9,8 +10,8 @@ use conclave_store::identity::IdentityStore;
 
 use crate::files::write_private;
 
-/// The node's files and directories that exist in `data_dir`, without any that an operator added.
-/// The identity comes last.
+/// The node's own files and directories in `data_dir`, without any that an operator added. `node`,
+/// which holds the identity, comes last.
 pub(crate) fn parts_in(data_dir: &Path) -> Vec<&'static str> {
     let exists = |part: &&str| fs::symlink_metadata(data_dir.join(part)).is_ok();
     PARTS.into_iter().filter(exists).collect()
@@ -36,7 +37,7 @@ pub(super) fn check_complete(disk: &dyn Disk, identities: &IdentityStore) -> any
     Ok(())
 }
 
-/// Until the marker is removed, starting the node deletes its data.
+/// Creates the marker file. Until it is removed, starting the node deletes its data.
 pub(crate) fn write_first_start_marker(data_dir: &Path) -> anyhow::Result<()> {
     let text = "While this file exists, starting the node deletes its data.\n";
     write_private(&data_dir.join(FIRST_START_MARKER), text.as_bytes())
@@ -65,7 +66,7 @@ pub(super) fn discard_unfinished_first_start(data_dir: &Path) -> anyhow::Result<
 
 /// The file in which `conclaved rejoin --token` leaves its token. The next start uses it once.
 pub const TOKEN_FILE: &str = "join-token";
-/// Ends the error message of a node that has lost its identity, votes or log.
+/// The advice in the error message of a node that has lost its identity, votes or log.
 pub(super) const REJOIN_ADVICE: &str = "rejoin the node with `conclaved rejoin --config FILE` or, if the quorum is lost, see `conclaved recover`";
 const FIRST_START_MARKER: &str = "unfinished-first-start";
 const NODE_KEY: &str = "tls/node.key";

@@ -1,5 +1,5 @@
-//! The replicated data of a member: its log, state machine and snapshots, its peers' high-water
-//! marks, and the threads that write them.
+//! The replicated data of a member: its log, state machine and snapshots, its record of each peer's
+//! progress, and the threads that write them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -37,7 +37,8 @@ pub(crate) struct MemberStore {
     pub(crate) cluster_id: [u8; 16],
     pub(crate) node_id: u64,
     pub(crate) state: State,
-    /// Runs this node's start-up handshake and responds to its peers', with or without Raft.
+    /// Checks with the peers at start-up that this node has lost no data, and serves their checks.
+    /// It works without Raft running.
     pub(crate) handshake: StartupHandshake,
     config: RaftConfig,
     parts: RaftParts,
@@ -54,7 +55,8 @@ impl MemberStore {
         let DataDir { disk, space, identities, boot_id, .. } = directory;
         let cluster_id = identity.cluster_id.as_ref();
         let cluster_id = cluster_id.try_into().context("the cluster id is not 16 bytes long")?;
-        // The first start creates the log before it increments the boot counter.
+        // The log is created before the boot counter first rises, so a nonzero counter means it
+        // must exist.
         anyhow::ensure!(
             identities.boot_counter() == 0 || disk.open(LOG_MARK, Open::Existing).is_ok(),
             "{LOG_MARK} is missing, so this node's votes and acknowledged entries are unknown: {REJOIN_ADVICE}"
@@ -108,7 +110,8 @@ impl MemberStore {
 
     /// Refuses a certificate that was issued to another node, or not by the cluster's CA.
     pub(crate) fn check_certificate(&self, tls: &NodeIdentity) -> anyhow::Result<()> {
-        // Until it is initialized, a cluster has no CA and only one member.
+        // A certificate may be missing before initialization, when there is no CA and only one
+        // member.
         let is_only_member = self.applied_members().len() <= 1;
         anyhow::ensure!(
             tls.node_id().map_or(is_only_member, |issued_to| issued_to == self.node_id),
@@ -131,8 +134,8 @@ impl MemberStore {
 
     /// Stops the writers, and then marks the state as cleanly closed. Raft must not be running.
     ///
-    /// Damage is reported here too: it may be the reason why Raft did not start, and the next start
-    /// must not fail in the same way.
+    /// A corrupt state is marked for a rebuild here too. It may be why Raft did not start, and the
+    /// next start must not fail in the same way.
     pub(crate) fn close(&self) {
         self.parts.log.close();
         self.threads.stop();
@@ -223,16 +226,16 @@ fn raft_config(identity: &Identity, timing: RaftTiming, storage: &Storage) -> Ra
     }
 }
 
-/// Exists once the log has been created.
+/// A file that exists once the log has been created.
 const LOG_MARK: &str = "log/mark";
-/// Start-up reads one whole segment at a time into memory.
+/// The size of a log segment. Start-up reads one whole segment at a time into memory.
 const SEGMENT_BYTES: u64 = 16 << 20;
 const LOG_CACHE_BYTES_MAX: usize = 4 << 20;
-/// A node that catches up applies faster than the storage engine writes, so it fills the overlay. A
-/// larger one would only postpone the point at which entries wait for a flush.
+/// The limit on applied changes that wait in memory for a flush. A node that catches up applies
+/// entries faster than they are flushed, so a higher limit would only postpone the stall.
 const OVERLAY_BYTES_MAX: usize = 16 << 20;
-/// Under steady writes, an export of the state fills half of this before old values spill to the
-/// storage engine.
+/// The memory for overwritten values that older views of the state still need. Under steady writes,
+/// an export fills half of it before old values spill to the storage engine.
 const UNDO_BYTES_MAX: usize = 32 << 20;
 const WAITING_COMMANDS_MAX: usize = 16_384;
 

@@ -1,7 +1,7 @@
 //! Monitors the free space of the data directory.
 //!
-//! The disk counts as full at a reserve, *before* a write fails. The reserve is kept for deletes,
-//! membership changes and votes.
+//! The disk counts as full once its free space falls below a *reserve*, before any write fails. The
+//! reserve is kept for deletes, membership changes and votes.
 
 use std::io;
 use std::path::Path;
@@ -34,7 +34,7 @@ impl Space {
         Arc::new(space)
     }
 
-    /// Takes effect at the next measurement.
+    /// Sets the size limit and the reserve. They take effect at the next measurement.
     pub(crate) fn set_limits(&self, limits: SpaceLimits) {
         self.disk.set_bytes_max(limits.data_bytes_max);
         let size_bytes = size_bytes(self.disk.path()).unwrap_or(u64::MAX);
@@ -53,11 +53,11 @@ impl Space {
         self.full.load(Ordering::Acquire)
     }
 
-    /// Whether there is enough space to flush the state machine. A storage engine that has hit a
-    /// full disk keeps failing after space is freed, so it must never hit one.
+    /// Whether there is enough space to flush the state machine. The storage engine must never hit
+    /// a full disk, because it keeps failing after space is freed.
     pub(super) fn has_room_for_state(&self) -> bool {
         let reserve_bytes = self.reserve_bytes.load(Ordering::Acquire);
-        // If the query fails, the write will report a more useful error.
+        // If the free space cannot be read, flush anyway: the write reports a more useful error.
         self.disk.free_bytes().map_or(true, |free| free >= reserve_bytes / FLUSH_RESERVE_DIVISOR)
     }
 
@@ -123,7 +123,7 @@ fn derive_full(was_full: bool, free_bytes: u64, reserve_bytes: u64) -> bool {
 }
 
 const MEASURE_INTERVAL: Duration = Duration::from_millis(250);
-/// The state machine is flushed while the reserve divided by this is free.
+/// Flushing of the state machine stops when the free space is below the reserve divided by this.
 const FLUSH_RESERVE_DIVISOR: u64 = 4;
 
 #[cfg(test)]

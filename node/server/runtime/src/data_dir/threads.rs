@@ -1,5 +1,6 @@
-//! The storage threads of a member. One writes the log, one flushes the state machine's overlay to
-//! the storage engine, and one scrubs the state to find corruption early.
+//! The storage threads of a member. One writes the log. One flushes the *overlay*, the state
+//! machine's applied changes in memory, to the storage engine. One *scrubs* the state: it re-reads
+//! it to find corruption early.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -27,7 +28,6 @@ pub(super) struct ThreadParts {
     pub(super) on_damage: OnDamage,
 }
 
-/// The running threads.
 pub(super) struct Threads {
     stopping: Arc<AtomicBool>,
     flush_fails: Arc<AtomicBool>,
@@ -95,9 +95,9 @@ fn observe_log(clock: Arc<dyn Clock>) -> Box<dyn Fn(LogEvent) + Send> {
     })
 }
 
-/// The state is derived data, so an error here costs a rebuild at the next start and loses nothing.
-/// While space is short, changes stay in the overlay. A partial batch waits up to
-/// [`FLUSH_POLLS_MAX`] polls for more.
+/// Flushes the overlay to the storage engine. While disk space is short, changes stay in memory. A
+/// partial batch waits up to [`FLUSH_POLLS_MAX`] polls for more. An error loses no data, because
+/// the next start can rebuild the state from a snapshot and the log.
 fn flush_until_stopped(state: &State, space: &Space, stopping: &AtomicBool, fails: &AtomicBool) {
     let mut polls = 0;
     while !stopping.load(Ordering::Acquire) {
@@ -180,7 +180,8 @@ fn pause_unless(stopping: &AtomicBool, pause: Duration) -> bool {
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(15);
 /// After this many polls, the overlay is flushed however small it is.
 const FLUSH_POLLS_MAX: u32 = 40;
-/// The most that one scrub step reads, from the files or as records of 4 KiB.
+/// The most bytes that one scrub step reads: a part of a file, or [`SCRUB_STEP_RECORDS`] records of
+/// 4 KiB.
 const SCRUB_STEP_BYTES: u64 = 512 << 10;
 const SCRUB_STEP_RECORDS: usize = 128;
 const SCRUB_PAUSE_MIN: Duration = Duration::from_millis(5);

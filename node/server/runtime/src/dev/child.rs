@@ -26,7 +26,8 @@ impl NodeProcess {
             .open(&layout.log)
             .with_context(|| format!("opening {}", layout.log.display()))?;
         let mut command = Command::new(program);
-        // Addresses and storage come from the generated file alone, which is read last.
+        // Only the generated file, which is read last, may set addresses and storage. Clear the
+        // environment variables that would override it.
         for (name, _) in crate::config::variables().filter(|(_, key)| !key.starts_with("log_")) {
             command.env_remove(name);
         }
@@ -49,7 +50,7 @@ impl NodeProcess {
         self.child.id().unwrap_or(0)
     }
 
-    /// Reports an exit, once.
+    /// Returns the process's exit status and log tail, on the first call after it has exited.
     pub(super) fn newly_ended(&mut self) -> Option<Exit> {
         if self.reported {
             return None;
@@ -59,7 +60,6 @@ impl NodeProcess {
         Some(Exit { status: status.to_string(), log_tail: log_tail(&self.layout.log) })
     }
 
-    /// The command that restarts the node.
     pub(super) fn restart_command(&self) -> String {
         format!("conclaved server --config {}", self.layout.config.display())
     }
@@ -104,9 +104,9 @@ fn read_end(log: &Path) -> std::io::Result<Vec<u8>> {
     Ok(text)
 }
 
-/// The log lines that are shown when a node exits.
+/// The number of log lines that are shown when a node exits.
 const TAIL_LINES: usize = 3;
-/// How much of the end of the log is read to find them.
+/// How much of the end of the log is read to find those lines.
 const TAIL_BYTES: u64 = 4_096;
 const STOP_MAX: std::time::Duration = std::time::Duration::from_secs(10);
 

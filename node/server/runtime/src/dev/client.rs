@@ -1,4 +1,4 @@
-//! The few calls that the supervisor makes to its nodes.
+//! The gRPC calls that `conclaved dev` makes to its nodes.
 
 use std::sync::Arc;
 
@@ -72,7 +72,7 @@ async fn write(
     let bearer = bearer.parse().context("the root token is not a valid header value")?;
     request.metadata_mut().insert("authorization", bearer);
     let response = LogicalClient::new(channel_to(layout, node)?).call(request).await;
-    // The rest of the status is not meant for people.
+    // Show only the message of the gRPC status, without its code and metadata.
     response.map(drop).map_err(|status| anyhow::anyhow!("{}", status.message()))
 }
 

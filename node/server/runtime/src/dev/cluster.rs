@@ -42,7 +42,8 @@ pub struct DevOptions {
     pub listen_ip: Option<IpAddr>,
     /// Additional names for the certificates.
     pub tls_names: Vec<String>,
-    /// Whether a new cluster allows what test suites expect of `vault server -dev`.
+    /// Whether a new cluster allows any audit device through the API and root tokens through a
+    /// role, as test suites written for `vault server -dev` expect.
     pub relaxed: bool,
     /// Additional flags of `conclaved server` for every node.
     pub server_flags: Vec<OsString>,
@@ -125,7 +126,8 @@ impl DevCluster {
         Ok(ready)
     }
 
-    /// Holds the keys, so that a later start in the same directory can unseal the nodes.
+    /// The file that stores the keys, so that a later start in the same directory can unseal the
+    /// nodes.
     fn saved_file(&self) -> PathBuf {
         self.layout.base.join("ready.json")
     }
@@ -241,7 +243,8 @@ async fn submit_shares(
     Ok(())
 }
 
-/// Retries while the node rebuilds its state and has not reached the seal record.
+/// Submits a key share. Retries while the node is still rebuilding its state and cannot read its
+/// seal configuration.
 async fn submit_share(
     client: &mut OperatorClient<Channel>,
     share: v1::UnsealRequest,
@@ -257,7 +260,7 @@ async fn submit_share(
     anyhow::bail!("the node did not catch up in time")
 }
 
-/// Whether this node serves, knows a leader and sees all members.
+/// Whether the node is unsealed, knows a leader and lists all members.
 fn serves(status: &v1::NodeStatusResponse, nodes: usize) -> bool {
     status.initialized
         && !status.sealed

@@ -1,7 +1,7 @@
 //! `conclaved dev`: a cluster of real processes on loopback.
 //!
-//! The supervisor writes each node's files, starts the nodes, initializes the first, and waits
-//! until all of them serve. The root token and unseal keys go into a [`Ready`] file. It outlives
+//! The parent process writes each node's files, starts the nodes, initializes the first, and waits
+//! until all of them serve. The root token and unseal keys go into a [`Ready`] file, which outlives
 //! the cluster only with `--data-dir` or `--ready-file`.
 
 mod child;

@@ -28,7 +28,8 @@ use wire::{
     Forwarded, check_wrapping, decrypt_forwarded, decrypt_reply, encrypt_reply, encrypt_request,
 };
 
-/// Both ends of request forwarding. Owns the scheduler that runs this node's requests.
+/// Forwards requests on a follower, and serves them on the leader. Owns the scheduler that runs
+/// requests on this node.
 pub(crate) struct Forwarder {
     base: Arc<Base>,
     scheduler: Scheduler,
@@ -53,7 +54,8 @@ impl Forwarder {
         if phase.serving().is_ok_and(|(_, core)| core.access(&request) == Access::Read) {
             return Box::pin(self.dispatch_read(phase, request, hangup));
         }
-        // The phase is not kept while the request waits for a leader: sealing must drop the core.
+        // Do not hold `phase` while waiting for a leader: it would keep the keys alive after
+        // sealing.
         Box::pin(self.dispatch_write(request, hangup))
     }
 
@@ -117,8 +119,8 @@ impl Forwarder {
         }
     }
 
-    /// Forwards a read once, because this node lags or its disk is full and it never returns stale
-    /// data. `None` if no time is left or the leader does not respond.
+    /// Forwards a read that this node cannot serve without stale data, because it lags or its disk
+    /// is full. Tries once; `None` if no time is left or the leader does not respond.
     async fn forward_read(
         &self,
         running: &Running,
@@ -168,14 +170,14 @@ impl Forwarder {
             if deadline.is_none_or(|deadline| now >= deadline) {
                 return attempt.map_err(|error| warn_of_lost_shares(&request.path, error));
             }
-            // A finished attempt has dropped its reference.
+            // The finished attempt has dropped its clone of the `Arc`, so `get_mut` succeeds.
             let Some(unshared) = Arc::get_mut(&mut request) else { return attempt };
             unshared.time_limit = limit.saturating_sub(now - began).max(LEADER_POLL);
             let _ = ports.within(LEADER_POLL, running.raft.changed()).await;
         }
     }
 
-    /// Sends `request` to `leader`, once. After `NoLeader` it was certainly not executed.
+    /// Sends `request` to `leader`, once. `NoLeader` means that it was certainly not executed.
     async fn forward(
         &self,
         running: &Running,
@@ -204,8 +206,8 @@ impl Forwarder {
         }
     }
 
-    /// Runs `work`, and abandons it with `None` shortly after the node is sealed, because it keeps
-    /// the core and its keys alive. Abandoned work may still take effect.
+    /// Runs `work`, but cancels it and returns `None` shortly after the node is sealed, because it
+    /// keeps the core's keys in memory. A cancelled write may still be committed.
     async fn while_unsealed<T>(
         &self,
         core: &Arc<Core>,
@@ -222,7 +224,7 @@ impl Forwarder {
     }
 }
 
-/// Waits as long as a write would for a leader to be known. There may still be none afterwards.
+/// Waits up to [`LEADER_WAIT_MAX`] for a leader to be known. There may still be none afterwards.
 pub(crate) async fn wait_for_leader(ports: &Ports, running: &Running) {
     let known = async {
         while !running.raft.leads() && running.remote_leader().is_none() {
@@ -236,14 +238,14 @@ fn may_succeed_on_leader(core: &Core, request: &Request, error: &Error) -> bool 
     error.code == ErrorCode::Unavailable && core.reads_anywhere(request)
 }
 
-/// Whether an apparent read needs the leader: it consumes a use of its token, or its mount was
-/// missing from this node's table. Nothing was executed.
+/// Whether a request that was routed as a read must be retried on the leader: its token has a use
+/// limit, or its mount was missing from this node's mount table. Nothing was executed.
 fn needs_to_write(core: &Core, request: &Request, error: &Error) -> bool {
     error.code == ErrorCode::NoLeader && !core.is_for_this_node(request)
 }
 
-/// Sends the clients of a removed node elsewhere at once, instead of letting each write wait for a
-/// leader.
+/// The error of a node that the leader does not list as a member. It makes clients fail over at
+/// once, instead of waiting for a leader on each write.
 fn not_a_member() -> Error {
     Error::new(
         ErrorCode::Quarantined,
@@ -251,7 +253,8 @@ fn not_a_member() -> Error {
     )
 }
 
-/// The lost response to a rekey share may have held the new shares, and no read can recover them.
+/// Adds recovery advice if the response to a rekey share was lost. That response may have held the
+/// only copy of the new shares.
 fn warn_of_lost_shares(path: &str, error: Error) -> Error {
     if error.code != ErrorCode::OutcomeUnknown || !REKEY_SHARE_PATHS.contains(&path) {
         return error;
@@ -271,7 +274,8 @@ const REKEY_SHARE_PATHS: [&str; 4] = [
     "sys/rotate/recovery/update",
 ];
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// A new leader may not have applied this node's admission yet.
+/// How long a write is retried while the leader rejects this node as a non-member. A new leader may
+/// not have applied this node's join yet.
 const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_millis(200);
 const LEADER_POLL: Duration = Duration::from_millis(50);
 /// Lets the requests in progress finish after sealing, including the one that sealed the node.

@@ -42,7 +42,8 @@ pub(crate) fn encrypt_request(
     Ok((v1::ForwardRequest { from: route.from, sealed }, id))
 }
 
-/// Encrypts the heads of this node's audit logs for the leader.
+/// Encrypts the head (latest sequence number and hash) of each of this node's audit logs, for the
+/// leader to commit.
 pub(crate) fn encrypt_audit_heads(
     cipher: &PeerCipher,
     route: Route,
@@ -65,7 +66,7 @@ pub(crate) fn encrypt_audit_heads(
 pub(crate) enum Forwarded {
     /// A client's request.
     Request(Box<Request>),
-    /// The heads of the member's audit logs.
+    /// The latest sequence number and hash of each of the member's audit logs.
     AuditHeads(Vec<AuditHead>),
 }
 
@@ -119,7 +120,7 @@ fn unreadable() -> Error {
 /// Encrypts the reply to the request with this ID.
 ///
 /// # Errors
-/// This node must be restarted. The request was executed.
+/// Encryption failed, and this node must be restarted. The request has already been executed.
 pub(crate) fn encrypt_reply(
     cipher: &PeerCipher,
     route: Route,
@@ -148,8 +149,8 @@ pub(crate) fn decrypt_reply(
     from_wire_reply(reply)
 }
 
-/// Withholds a response that should have been wrapped and is not. An older leader ignores the
-/// option, and the caller relies on not seeing the secret.
+/// Withholds a response if the client requested response wrapping and the leader did not apply it.
+/// An older leader ignores the option, and the client must not see the secret.
 pub(crate) fn check_wrapping(request: &Request, response: Response) -> Result<Response, Error> {
     if request.wrap.is_none() || (response.data.is_none() && response.auth.is_none()) {
         return Ok(response);
@@ -305,7 +306,7 @@ fn into_wire_reply(served: Result<Response, Error>) -> v1::ForwardedReply {
 fn from_wire_reply(reply: v1::ForwardedReply) -> Result<Response, Error> {
     if reply.error_code == 0 {
         return Ok(Response {
-            // The leader's pipeline has turned this into a warning.
+            // The leader has already converted `has_more` into a warning.
             has_more: false,
             data: reply.data,
             warnings: reply.warnings,

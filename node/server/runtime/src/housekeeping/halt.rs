@@ -12,8 +12,8 @@ use crate::phase::{Halted, Phase};
 use crate::running::Running;
 
 impl Housekeeper {
-    /// Halts the node if a lack of space may be the cause. Otherwise, or if the store was reopened
-    /// only recently, stops the process: only a restart reads the disk again.
+    /// Halts the node until space is freed, if a full disk may have caused the failure. Otherwise,
+    /// or if the store was reopened only recently, makes the process exit.
     pub(super) async fn halt_or_fail(&self, running: &Arc<Running>, reason: String) {
         let now = self.base.ports.clock.monotonic();
         let failed_again =

@@ -24,13 +24,13 @@ pub(super) fn spawn(base: &Arc<Base>) {
     base.ports.spawn.spawn("leases", Box::pin(task));
 }
 
-/// Returns whether more work is due at once.
+/// Expires and revokes leases if this node is the leader. Returns whether more are due.
 async fn run_round(base: &Base, failures: &mut FailureStreak) -> bool {
     let core = match base.phase() {
         Phase::Unsealed(running, core) if running.raft.status().is_leader => core,
         _ => {
             *failures = FailureStreak::default();
-            // Only the leader counts them.
+            // Only the leader reports these gauges.
             metrics::gauge!("conclave_lease_revocations_pending").set(0.0);
             metrics::gauge!("conclave_lease_revocations_failing").set(0.0);
             return false;

@@ -19,8 +19,8 @@ use crate::running::Running;
 use crate::status::StatusReporter;
 use crate::unseal::Unsealer;
 
-/// Makes the changes of phase that no client requests: the end of the handshake, auto-unseal,
-/// quarantine, halting, and sealing when the root key no longer fits.
+/// Makes the phase changes that no client requests: starting Raft, auto-unseal, quarantine, halting
+/// on a full disk, and sealing when the root key no longer decrypts the keyring.
 pub(crate) struct Housekeeper {
     base: Arc<Base>,
     metrics: Metrics,
@@ -32,7 +32,7 @@ pub(crate) struct Housekeeper {
     reopened_at: Mutex<Option<Duration>>,
 }
 
-/// What earlier rounds have logged, so that it is not repeated.
+/// The conditions that have already been logged, so that each is logged only once.
 #[derive(Default)]
 struct Logged {
     maintenance: FailureStreak,
@@ -144,7 +144,7 @@ impl Housekeeper {
         }
     }
 
-    /// Sets the gauge, and logs the cause if it differs from the one that was `logged`.
+    /// Sets the gauge for a paused cluster, and logs the cause of the pause when it changes.
     fn report_pause(&self, logged: &mut Option<&'static str>) {
         let Some(pause) = self.base.pause() else { return };
         metrics::gauge!("conclave_core_paused").set(f64::from(u8::from(pause.is_paused())));

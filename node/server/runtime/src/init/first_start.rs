@@ -25,7 +25,8 @@ use crate::errors::with_detail;
 use crate::peer::{PeerStatus, probe};
 
 impl Initializer {
-    /// Initializes the cluster if the configuration requests it and this node is the one to do it.
+    /// Spawns the task that initializes the cluster, if there are `initialize` blocks and this
+    /// node's address sorts first.
     pub(crate) fn spawn_first_start(self: &Arc<Self>) {
         if self.base.config.initialize.is_empty() || self.base.config.storage.join_as_non_voter {
             return;

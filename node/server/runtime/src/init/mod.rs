@@ -77,7 +77,7 @@ impl Initializer {
     async fn create_cluster(&self, request: InitRequest) -> Result<InitResponse, Error> {
         let ports = &self.base.ports;
         self.base.wait_for_handshake().await;
-        // After a long wait the caller may be gone, and nobody would receive the keys.
+        // Limit the wait: if the client timed out, nobody would receive the new keys.
         let transition = ports.within(LOCK_WAIT_MAX, self.base.lock_transition()).await;
         let transition = transition.map_err(|_| {
             Error::new(
@@ -92,7 +92,7 @@ impl Initializer {
             _ => return Err(already_initialized()),
         };
         self.joiner.check_no_cluster_to_join().await?;
-        // Only a node that can be initialized calls its key services for an anonymous request.
+        // The request is unauthenticated, so call the KMS only after the checks above have passed.
         let seal_keys = self.seals.make_keys().await.map_err(invalid)?;
         let running = match half_initialized {
             Some(running) => running,
@@ -125,7 +125,8 @@ impl Initializer {
             feature_level::record(conclave_core::FEATURE_LEVEL),
             (BACKUP_PUBLIC_KEY.to_owned(), backup_key.public().as_bytes().to_vec().into()),
         ]);
-        // This may fail, so it comes first: after the entry commits, an error would lose the keys.
+        // Issue the certificate first: after the commit, an error would lose the shares and root
+        // token.
         self.replica.issue_certificate(&ca, &running)?;
         let (barrier, root_token) = Core::initialise(new, ports, secrets).await?;
         self.unsealer.start_serving(&transition, &running, barrier)?;

@@ -31,7 +31,8 @@ impl History {
         self.responses.insert(name.to_owned(), response);
     }
 
-    /// Replaces every object that has an `eval_source`. Relative file names start at `base`.
+    /// Replaces every object that has an `eval_source` with the value that it refers to. Relative
+    /// file paths are resolved against `base`.
     pub(super) fn evaluate(&self, value: &mut Value, base: &Path) -> anyhow::Result<()> {
         match value {
             Value::Object(fields) if fields.contains_key("eval_source") => {
@@ -73,7 +74,8 @@ impl History {
     }
 }
 
-/// `selector` is a field name, or a list of field names and array indexes.
+/// Selects a field from the request or response called `name`. `selector` is a field name, or a
+/// path of field names and array indexes.
 fn select(all: &BTreeMap<String, Value>, name: &str, selector: &Value) -> anyhow::Result<Value> {
     let root = all.get(name).with_context(|| format!("no earlier request `{name}` succeeded"))?;
     let steps = selector.as_array().map_or(std::slice::from_ref(selector), Vec::as_slice);
@@ -100,7 +102,7 @@ fn convert(value: Value, kind: &str) -> anyhow::Result<Value> {
     converted.with_context(|| format!("the value is not of the `eval_type` {kind}"))
 }
 
-/// A string itself, and any other value as JSON.
+/// The contents of a string, or the JSON text of any other value.
 pub(super) fn to_plain_string(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }

@@ -1,7 +1,9 @@
-//! Joining by the seal challenge, which needs only a member's address, like Vault's `retry_join`.
+//! Joining by decrypting the root key, which needs only a member's address, like Vault's
+//! `retry_join`.
 //!
-//! The node fetches the cluster's seal record and decrypts the root key, with key shares or its
-//! automatic seal. It proves that key to join, and unseals with it once it has received the state.
+//! The node fetches the cluster's *seal record*, which holds the wrapped root key, and decrypts it
+//! with key shares or auto-unseal. It authenticates its join with a secret derived from that key,
+//! and unseals with the key once it has received the state.
 
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -16,7 +18,7 @@ use crate::errors::{from_seal, not_initialized};
 use crate::peer::{SEAL_ANSWER_ID, derive_seal_answer, most_informative, seal_record_of};
 use crate::phase::Phase;
 
-/// A join that waits for the root key. The record is not authenticated yet.
+/// A join that waits for the root key to be decrypted. Its seal record is not authenticated yet.
 pub(super) struct PendingJoin {
     record: SealRecord,
     addresses: Vec<String>,
@@ -29,7 +31,7 @@ impl Joiner {
         self.pending().as_ref().map(|pending| pending.record.clone())
     }
 
-    /// Takes one share on an uninitialized node, and joins at the threshold.
+    /// Accepts one key share on an uninitialized node, and joins once the threshold is reached.
     pub(crate) async fn submit_share(
         &self,
         transition: &Transition<'_>,
@@ -54,8 +56,8 @@ impl Joiner {
         }
     }
 
-    /// Keeps the seal record of the `retry_join` peers current until this node has joined, and
-    /// joins as soon as an automatic seal decrypts it.
+    /// Polls the `retry_join` peers for their seal record until this node has joined. Joins as soon
+    /// as a configured seal decrypts the record.
     pub(super) async fn retry_by_seal(&self) {
         let (clock, non_voter) =
             (&self.base.ports.clock, self.base.config.storage.join_as_non_voter);
@@ -115,7 +117,7 @@ impl Joiner {
         *self.pending() = None;
     }
 
-    /// Discards the submitted shares if the record has changed.
+    /// Stores the pending join. Discards the submitted shares if the seal record has changed.
     fn set_pending(&self, new: PendingJoin) {
         let mut pending = self.pending();
         if pending.as_ref().is_none_or(|old| old.record != new.record) {

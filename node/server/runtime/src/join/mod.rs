@@ -1,7 +1,7 @@
 //! The joining node's side of a join. [`crate::membership`] is the cluster's side.
 //!
-//! A node proves that it may join with a join token, with the shared join secret, or by decrypting
-//! the cluster's root key (`by_seal.rs`).
+//! A node authenticates with a join token, with the shared join secret, or by decrypting the
+//! cluster's root key (`by_seal.rs`).
 
 mod by_seal;
 mod targets;
@@ -38,7 +38,7 @@ pub(crate) struct Joiner {
     pending: Mutex<Option<PendingJoin>>,
 }
 
-/// The members to contact, and the secret to prove to them.
+/// The members to contact, and the secret that authenticates this node to them.
 struct Credential {
     addresses: Vec<String>,
     token_id: Vec<u8>,
@@ -72,7 +72,8 @@ impl Joiner {
         })
     }
 
-    /// Tries a stored token, and then the `retry_join` peers until this node belongs to a cluster.
+    /// Spawns a task that tries a stored join token, and then the `retry_join` peers, until this
+    /// node belongs to a cluster.
     pub(crate) fn spawn(self: &Arc<Self>) {
         let this = self.clone();
         let joining = async move {
@@ -99,7 +100,8 @@ impl Joiner {
         joined
     }
 
-    /// Fails if initializing this node would create a second cluster where one was intended.
+    /// Fails if this node is waiting to join a cluster, or a `retry_join` peer already belongs to
+    /// one. Initializing it would then create a second cluster.
     pub(crate) async fn check_no_cluster_to_join(&self) -> Result<(), Error> {
         if let Some(name) = self.pending_record().map(|record| record.cluster_name) {
             return Err(Error::invalid(format!(
@@ -114,7 +116,7 @@ impl Joiner {
                         "the configured peer {address} is already initialized: join its cluster instead of initializing a new one"
                     )));
                 }
-                // The node that creates a cluster is often the first to start.
+                // Only warn: the node that creates a cluster often starts before its peers.
                 PeerStatus::Silent => tracing::warn!(
                     address,
                     "a configured peer does not respond: if it is already initialized, this creates a second cluster"
@@ -164,7 +166,8 @@ impl Joiner {
         }
     }
 
-    /// Joins with the request's token or the join secret. Without either, starts a join by the seal.
+    /// Joins with the request's token or the join secret. Without either, fetches the cluster's
+    /// seal record, and joins once its root key is decrypted.
     async fn join_cluster(&self, request: JoinRequest, origin: Origin) -> Result<(), Error> {
         let transition = self.base.lock_transition().await;
         if !matches!(self.base.phase(), Phase::Uninitialized) {
@@ -172,7 +175,7 @@ impl Joiner {
         }
         let Some(credential) = self.credential(&request, origin)? else {
             self.fetch_seal_record(self.addresses_for(&request)?, request.non_voter).await?;
-            // A pending join that has failed must not block initialization.
+            // Clear the pending join on failure, or it would block `sys/init`.
             return self.join_by_auto_seal(&transition).await.inspect_err(|_| self.clear_pending());
         };
         let reply = self.send_join(credential, request.non_voter).await;
@@ -180,8 +183,8 @@ impl Joiner {
         self.become_member(&transition, reply?).await
     }
 
-    /// A repeated join succeeds and changes nothing, as provisioning scripts expect. It fails on a
-    /// node that was initialized as a cluster of its own.
+    /// Handles a join request on a node that is already a member. It succeeds as a no-op, as
+    /// provisioning scripts expect, unless the node was initialized as a cluster of its own.
     fn check_repeated_join(&self) -> Result<(), Error> {
         let phase = self.base.phase();
         if let Phase::Quarantined(quarantine) = &phase {
@@ -196,7 +199,7 @@ impl Joiner {
         ))
     }
 
-    /// `None` if there is neither a token nor a join secret.
+    /// The credential for a join request; `None` if there is neither a token nor a join secret.
     fn credential(
         &self,
         request: &JoinRequest,

@@ -1,5 +1,5 @@
 //! Limits which addresses an unauthenticated join request can make this node dial, and what its
-//! caller learns about them (decision 0028).
+//! errors reveal about them. See `docs/decisions/0028-join-allowlist.md`.
 
 use bytes::Bytes;
 use conclave_core::{Error, ErrorCode};
@@ -21,20 +21,21 @@ impl JoinTargets {
         if peers.is_empty() { Self::Open } else { Self::Configured(peers) }
     }
 
-    /// The addresses to dial for a request or token that specifies these.
+    /// The addresses to dial, given those that a request or join token specifies.
     pub(super) fn addresses(&self, mut requested: Vec<String>) -> Result<Vec<String>, Error> {
         if let Self::Configured(peers) = self {
             return Ok(peers.clone());
         }
         requested.truncate(REQUESTED_MAX);
-        // It may be a secret in the wrong field, so it must not reach the resolver or the log.
+        // A malformed address may be a misplaced secret, so it must not reach DNS or the log.
         if requested.iter().any(|text| Address::parse(text).is_none()) {
             return Err(Error::invalid("a member's address is not host:port, such as node1:8201"));
         }
         Ok(requested)
     }
 
-    /// The caller's error for a failed attempt. It has `code`, unless the proof was rejected.
+    /// Converts a failed join into the client's error. Its code is `code`, or `PermissionDenied` if
+    /// the cluster rejected the credential.
     pub(super) fn error(&self, error: &JoinError, code: ErrorCode) -> Error {
         let (code, generic) = match error {
             JoinError::Unreachable { .. }
@@ -55,21 +56,22 @@ impl JoinTargets {
             _ => error.to_string(),
         };
         let error = Error::new(code, message);
-        // Every error behind `NO_MEMBER` has this data, so it reveals no more than the message.
+        // Mark the error as retryable. All `NO_MEMBER` errors are marked, so this leaks nothing
+        // more.
         let later = generic == Some(NO_MEMBER);
         if later { error.with_data(Bytes::from_static(LATER)) } else { error }
     }
 }
 
-/// The response from an address that the caller chose goes only to the log.
+/// Logs `error` and returns `generic`, so that a client cannot use joins to probe other hosts.
 fn withhold(error: &JoinError, generic: &str) -> String {
-    // Quoted, because the remote side wrote part of it.
+    // Log it escaped, because the remote host controls part of the text.
     let reason = error.to_string();
     tracing::warn!(?reason, "an attempt to join failed");
     generic.to_owned()
 }
 
-/// The same limit as for `retry_join`.
+/// The most addresses that one request may specify. `retry_join` has the same limit.
 const REQUESTED_MAX: usize = 32;
 const ONLY_CONFIGURED: &str =
     "a join request may only name peers listed in `storage.raft.retry_join`: add the member there";

@@ -1,7 +1,7 @@
-//! The open connections of a listener.
+//! Tracks a listener's open connections, and evicts idle ones at the limit.
 //!
-//! An idle connection costs an attacker nothing, so a full listener never makes a new client wait.
-//! It closes connections that have sent nothing, and then those that were idle longest.
+//! Idle connections are cheap for an attacker, so they must never make a new client wait. Those
+//! that have sent nothing are evicted first, and then those that have been idle longest.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -10,12 +10,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::{Notify, watch};
 
 pub(super) struct Connections {
-    /// By the order in which they were accepted.
+    /// The open connections, keyed by the order in which they were accepted.
     open: Mutex<BTreeMap<u64, Arc<Activity>>>,
-    /// Counts accepted connections, and serves as the clock of activity.
+    /// The number of connections accepted so far. It is also the logical clock for [`Activity`].
     accepted: Arc<AtomicU64>,
     open_max: usize,
-    /// Has a receiver for each connection whose task still runs.
+    /// Each connection's task holds a receiver, so the channel closes when all have ended.
     running: watch::Sender<()>,
 }
 
@@ -52,7 +52,8 @@ impl Connections {
         });
         let mut open = self.open();
         if open.len() >= self.open_max {
-            // Evict in batches, so that the scan is rare. The newest have had no time to send.
+            // Evict in batches, so that the scan is rare. Spare the newest connections, which have
+            // had no time to send.
             let batch = self.open_max.div_ceil(32);
             let rank = |(accepted, activity): (&u64, &Arc<Activity>)| {
                 let is_new = number - accepted <= batch as u64;

@@ -1,8 +1,8 @@
-//! Delays the TLS handshakes of addresses that keep opening useless connections.
+//! Delays the TLS handshakes of addresses that keep opening connections without a valid request.
 //!
 //! A connection that violates the protocol is closed at once, so a flood of them is a flood of
-//! handshakes. Each such connection is a strike against its address, and an address with many
-//! strikes has its handshakes spaced out. It may be shared by many clients, so the delay is short
+//! handshakes. Each such connection is a *strike* against its address, and an address with many
+//! strikes has its handshakes spaced out. Many clients may share an address, so the delay is short
 //! and nothing is refused: otherwise one client could lock out the others.
 //!
 //! The table has a fixed size and a keyed hash, so an attacker can neither allocate memory nor
@@ -31,7 +31,7 @@ impl FloodControl {
         Self { key: RandomState::new(), buckets: (0..BUCKETS).map(|_| Mutex::default()).collect() }
     }
 
-    /// Records a useless connection from this address.
+    /// Records a connection from this address that sent no request or violated the protocol.
     pub(super) fn add_strike(&self, address: IpAddr, now: Duration) {
         let mut bucket = self.bucket(address);
         bucket.expires_at =
@@ -62,11 +62,11 @@ impl FloodControl {
 const BUCKETS: usize = 4096;
 /// One strike expires in this time.
 const STRIKE_LIFETIME: Duration = Duration::from_millis(50);
-/// Strikes that cause no delay. Connection pools never reach this many.
+/// An address with at most this many strikes is not delayed. Connection pools stay below it.
 const STRIKES_FREE: u32 = 100;
 const STRIKES_MAX: u32 = 120;
-/// The time between delayed handshakes. It is shorter than a strike's lifetime, so a delayed flood
-/// keeps its strikes.
+/// The time between delayed handshakes. It is shorter than [`STRIKE_LIFETIME`], so a throttled
+/// flood still gains strikes faster than they expire.
 const SPACING: Duration = Duration::from_millis(25);
 const DELAY_MAX: Duration = Duration::from_millis(250);
 

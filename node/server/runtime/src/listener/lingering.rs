@@ -49,7 +49,7 @@ impl Lingering {
 /// ownership of their stream and never return it.
 pub(super) struct Reclaimable {
     socket: Option<(Box<dyn Socket>, Reclaim)>,
-    /// What the listener has read ahead.
+    /// Bytes that the listener has already read from the socket. Reads return them first.
     unread: Bytes,
     activity: Arc<Activity>,
 }
@@ -67,7 +67,7 @@ impl Reclaimable {
         (Self { socket: Some((socket, reclaim)), unread: unread.into(), activity }, reclaimed)
     }
 
-    /// The socket is polled only when something happens on the connection.
+    /// Returns the socket and marks the connection as active. An idle socket is not polled.
     fn socket(self: Pin<&mut Self>) -> Pin<&mut Box<dyn Socket>> {
         self.activity.touch();
         Pin::new(&mut self.get_mut().socket.as_mut().expect("only the drop takes it").0)
@@ -128,7 +128,7 @@ impl AsyncWrite for Reclaimable {
 }
 
 const ROUND: Duration = Duration::from_millis(500);
-/// The limit for one round.
+/// The most sockets in one batch.
 const SOCKETS_MAX: usize = 4096;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Copies of the log for `sys/monitor`, in the line formats of Vault.
+//! Streams the log to `sys/monitor` clients, in Vault's line formats.
 
 use std::fmt::Write as _;
 
@@ -39,7 +39,8 @@ pub(super) fn start(
     let (sender, lines) = mpsc::channel(WAITING_LINES_MAX);
     // This fails only while the process exits.
     let _ = control.change(|state| {
-        // A client that has disconnected is noticed only at the next line, so the oldest makes room.
+        // Evict the oldest monitor at the limit. A disconnected client is noticed only at the next
+        // line.
         if state.monitors.len() == MONITORS_MAX {
             state.monitors.remove(0);
         }
@@ -74,7 +75,8 @@ impl<S: Subscriber> Layer<S> for Outputs {
 }
 
 impl Monitor {
-    /// Never waits: a slow client must not delay the node.
+    /// Sends a line, or drops it if the client's buffer is full. A slow client must not delay the
+    /// node.
     fn send(&mut self, line: &Line) {
         let Ok(room) = self.lines.try_reserve() else {
             self.dropped += 1;

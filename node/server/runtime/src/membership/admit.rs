@@ -1,4 +1,5 @@
-//! The leader's side of a join: supplies the secret that the joining node must prove, and admits it.
+//! The leader's side of a join: looks up the secret that authenticates the joining node, and adds
+//! the node to the cluster.
 
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use crate::phase::Phase;
 use crate::running::Running;
 
 impl Membership {
-    /// The seal record, for a node that joins by the seal challenge.
+    /// The seal record, for a node that authenticates its join by decrypting the root key in it.
     pub(crate) fn seal_challenge(&self) -> Result<SealRecord, JoinRefusal> {
         let phase = self.base.phase();
         let Some(running) = phase.running() else {
@@ -31,7 +32,8 @@ impl Membership {
         running.seal_record().map_err(|error| JoinRefusal::NotReady(error.to_string()))
     }
 
-    /// The secret of a join token, of the seal challenge, or for an empty ID the shared secret.
+    /// The secret that a joining node must prove it knows. `token_id` selects a join token's
+    /// secret, one derived from the root key, or (if empty) the configured join secret.
     pub(crate) async fn join_secret(
         &self,
         token_id: &[u8],
@@ -61,7 +63,7 @@ impl Membership {
         core.join_token_secret(token_id).await.map_err(|_| JoinRefusal::UnknownToken)
     }
 
-    /// Admits a node that has proved a secret, and audits which node and which kind of secret.
+    /// Admits an authenticated node, and audits its name, addresses and type of credential.
     pub(crate) async fn admit(&self, join: VerifiedJoin) -> Result<v1::JoinReply, JoinRefusal> {
         let request = join.request();
         let by = match request.token_id.as_ref() {
@@ -81,11 +83,11 @@ impl Membership {
         admitted.map_err(into_refusal)
     }
 
-    /// Consumes the join token, signs the node's key for a new ID, and adds the node as a learner.
-    /// Raft promotes it once it has caught up.
+    /// Consumes the join token, issues a certificate for a new node ID, and adds the node as a
+    /// learner. Raft promotes it once it has caught up.
     ///
-    /// The reply comes last: a node that has one waits for the cluster indefinitely, so its
-    /// membership must be committed first. If the reply is lost, the node joins again and replaces
+    /// The membership is committed before the reply is sent, because a node that receives the reply
+    /// waits for the cluster indefinitely. If the reply is lost, the node joins again and replaces
     /// the unused member.
     async fn add_member(&self, join: &VerifiedJoin) -> Result<v1::JoinReply, Error> {
         let (phase, request) = (self.base.phase(), join.request());
@@ -93,7 +95,7 @@ impl Membership {
         self.base.check_not_initializing()?;
         let _reservation = NameReservation::new(self, &request.name)?;
         if request.feature_level < self.feature_level() {
-            // It could not read the cluster's data.
+            // An older version could not read the cluster's data.
             return Err(Error::invalid("this node is older than the cluster; upgrade it to join"));
         }
         let replaced = self.dead_member_named(running, &request.name).await?;
@@ -132,8 +134,8 @@ impl Membership {
         })
     }
 
-    /// The ID of the member with this name, if there is one. Fails if it responds, because only an
-    /// operator may replace a live member.
+    /// The ID of the existing member with this name, if any. Fails if that member responds, because
+    /// only an operator may replace a live member.
     async fn dead_member_named(&self, running: &Running, name: &str) -> Result<Option<u64>, Error> {
         let members = running.raft.status().members;
         let Some(old) = members.into_iter().find(|view| view.member.name == name) else {
@@ -189,7 +191,7 @@ fn member(join: &VerifiedJoin, node_id: u64) -> v1::Member {
     }
 }
 
-/// Returns the node's certificate and the CA's.
+/// Signs the joining node's CSR. Returns its certificate and the CA certificate.
 fn sign(
     core: &Core,
     join: &VerifiedJoin,

@@ -1,4 +1,5 @@
-//! The cluster's feature level. It is stored, so that it holds while a member is down.
+//! The cluster's *feature level*: the newest version of the data formats that all members support.
+//! It is stored in the replicated state, so it does not drop while a member is down.
 
 use conclave_core::Error;
 use conclave_core::FEATURE_LEVEL_RECORD as RECORD;
@@ -16,7 +17,7 @@ impl Membership {
 
     /// Stores a level that every member has reported. Runs on the leader.
     pub(crate) async fn raise_feature_level(&self, level: u32) -> Result<(), Error> {
-        // A node that is being admitted was checked against the old level.
+        // Wait while a node is joining, because it was checked only against the old level.
         if level > self.feature_level() && self.admitting().is_empty() {
             let (name, value) = record(level);
             self.base.core()?.put_cluster_secret(&name, &value).await?;
@@ -26,7 +27,7 @@ impl Membership {
     }
 }
 
-/// The name and value of the cluster secret that holds `level`.
+/// The name and value under which `level` is stored among the cluster's internal secrets.
 pub(crate) fn record(level: u32) -> (String, Zeroizing<Vec<u8>>) {
     (RECORD.to_owned(), level.to_be_bytes().to_vec().into())
 }

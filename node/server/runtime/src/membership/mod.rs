@@ -1,4 +1,4 @@
-//! Lists, admits, removes, promotes and demotes members, and keeps the cluster's feature level.
+//! Lists, admits, removes, promotes and demotes cluster members.
 
 mod admit;
 pub(crate) mod feature_level;
@@ -19,7 +19,7 @@ use crate::errors::from_membership;
 use crate::peer::TonicTransport;
 use crate::running::Running;
 
-/// The cluster's side of membership changes. [`crate::join`] is the joining node's side.
+/// Changes the membership on the leader. [`crate::join`] runs on the joining node.
 pub(crate) struct Membership {
     base: Arc<Base>,
     identities: IdentityStore,
@@ -69,7 +69,8 @@ impl Membership {
         Ok(MemberList { members, index: status.membership_index, epoch: status.epoch })
     }
 
-    /// The API address of the oldest member, which changes only when that member leaves.
+    /// The API address of the oldest member. It is a stable default: it changes only when that
+    /// member leaves.
     pub(crate) fn default_api_addr(&self) -> String {
         let phase = self.base.phase();
         let Ok((running, _)) = phase.serving() else { return String::new() };
@@ -81,7 +82,7 @@ impl Membership {
     pub(crate) async fn step_down(&self) -> Result<(), Error> {
         let phase = self.base.phase();
         let (running, _) = phase.serving()?;
-        // The only voter would be elected again at once.
+        // Stepping down is a no-op for the only voter, which would be re-elected at once.
         let status = running.raft.status();
         if status.is_leader && status.members.iter().filter(|view| view.voter).count() == 1 {
             return Ok(());

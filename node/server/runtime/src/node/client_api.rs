@@ -1,4 +1,4 @@
-//! The node as the gateway sees it.
+//! Implements the gateway's [`Service`] trait for [`Node`]: the entry point of client requests.
 
 use std::net::IpAddr;
 
@@ -38,7 +38,8 @@ impl Service for Node {
         leader.map(|leader| leader.member.api_addr)
     }
 
-    /// A sealed node cannot read the quotas, and serves no path that they apply to.
+    /// Checks the rate limit quotas. A sealed node cannot read them, and serves no path that they
+    /// apply to.
     fn within_quota(
         &self,
         path: &str,
@@ -151,7 +152,8 @@ impl Service for Node {
 }
 
 impl Node {
-    /// Audits `sys/unseal` and routes its share: an uninitialized node uses it to join a cluster.
+    /// Serves and audits `sys/unseal`. An uninitialized node uses the share to join a cluster, and
+    /// any other node to unseal.
     async fn submit_share(
         &self,
         share: Zeroizing<Vec<u8>>,

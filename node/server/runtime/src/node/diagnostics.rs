@@ -1,4 +1,4 @@
-//! The node's log, machine and configuration, for `sys/monitor` and related routes.
+//! Serves `sys/monitor`, `sys/loggers`, `sys/host-info` and the sanitized configuration.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ impl Diagnostics for Node {
 
     fn sanitized_config(&self) -> serde_json::Value {
         let mut config = self.base.config.sanitized();
-        // SIGHUP may have changed it.
+        // SIGHUP may have changed the log level since start-up.
         if let Some(log) = LogControl::installed() {
             config["log_level"] = log.configured_level().name().into();
         }

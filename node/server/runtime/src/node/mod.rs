@@ -29,23 +29,23 @@
 //!
 //! | Module | Job | State |
 //! |---|---|---|
-//! | `housekeeping` | Unrequested changes of phase; leases | When the store was last reopened |
-//! | `status` | `sys/seal-status`, `sys/health` | Since when this node leads |
+//! | `housekeeping` | Automatic phase changes; lease expiry | When the store was last reopened |
+//! | `status` | `sys/seal-status`, `sys/health` | When this node became leader |
 //! | `init` | Creates a cluster | |
 //! | `join` | Joins a cluster | The join that waits for key shares |
 //! | `unseal` | Unseals and seals | Submitted shares; a retained root key; auto-unseal status |
 //! | `core_launcher` | Starts the core | Engines and worker threads |
-//! | `announce` | Exchanges addresses and seal trials | |
+//! | `announce` | Exchanges addresses; checks that members can use new seals | |
 //! | `autopilot` | Removes dead members, delays promotions | The members' health |
-//! | `backups` | Saves, restores and schedules | The spool directory; permits |
+//! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
-//! | `peer_unseal` | Passes the root key between members | The request key; past grants |
-//! | `auditor` | Audits ceremonies; anchors the logs | The audit devices |
+//! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
+//! | `auditor` | Audits init, unseal and join; commits log hashes | The audit devices |
 //! | `forwarding` | Runs requests here or on the leader | The request scheduler |
 //! | `readiness` | Gives up leadership when out of space | The last report to Raft |
 //! | `replica` | Opens the store; starts and stops Raft | The data directory |
-//! | `seal_migration` | Re-wraps the root key for new seals | Consent, prepared keys, trials |
+//! | `seal_migration` | Re-wraps the root key for new seals | Operator approval; the new seal keys |
 //!
 //! The core calls back into the node through [`conclave_core::Operator`], so an unsealed node keeps
 //! itself alive. Periodic tasks hold their service weakly, and end once it is dropped.
@@ -183,7 +183,7 @@ impl Node {
 
     /// Closes the audit logs, stops Raft and closes the store. No request succeeds afterwards.
     pub async fn close(&self) {
-        // No transition may start now. One that is already in progress is waited for only briefly.
+        // Block further phase changes. Wait only briefly for one that is in progress.
         let _transition = self.base.ports.within(CLOSE_WAIT_MAX, self.base.lock_transition()).await;
         self.auditor.close().await;
         self.replica.close().await;
@@ -204,7 +204,7 @@ impl Node {
         self.replica.tls().clone()
     }
 
-    /// Completes when this node is sealed, or for `false` unsealed.
+    /// Waits until this node is sealed or, if `sealed` is false, unsealed.
     pub(crate) async fn wait_until_sealed(&self, sealed: bool) {
         self.base.wait_for_phase(|phase| phase.is_unsealed() != sealed).await;
     }

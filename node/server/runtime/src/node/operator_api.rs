@@ -1,4 +1,4 @@
-//! The node as the core's `sys/` routes see it.
+//! Implements the traits through which the core's `sys/` routes call the [`Node`].
 
 use conclave_core::key_ceremonies::{
     KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, ShareSet,

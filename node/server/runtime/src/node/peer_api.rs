@@ -1,4 +1,4 @@
-//! The node as the peer listener sees it.
+//! Implements the peer listener's traits for [`Node`], by delegating to its services.
 
 use bytes::Bytes;
 use conclave_barrier::SealRecord;

@@ -1,12 +1,12 @@
 //! Offline recovery from the permanent loss of a quorum: one survivor becomes the whole cluster.
 //!
 //! Two entries are appended in a new term: a membership of only this node, and a command that
-//! raises the cluster's epoch. Every entry that this node has then counts as committed, even one
-//! that never reached a quorum. The old peers are not members in the new epoch, so any that returns
-//! is quarantined.
+//! raises the cluster's *epoch*, which counts recoveries and restores. Every entry that this node
+//! has then counts as committed, even one that never reached a quorum. The old peers are not
+//! members in the new epoch, so any that returns is quarantined.
 //!
-//! After a power cut, the state or a snapshot may be ahead of the log. The log then restarts after
-//! them.
+//! After a power cut, the state or a snapshot may be ahead of the log. The log is then reset to
+//! continue from there.
 
 mod survivor_files;
 
@@ -65,9 +65,9 @@ impl Survivor {
         self.files.found()
     }
 
-    /// [`Self::take_over`], with a record before and after in the configured audit files. An audit
-    /// failure does not stop the recovery, because only the record in the data directory is
-    /// required.
+    /// Runs [`Self::take_over`], and logs its start and outcome to the configured file audit
+    /// devices. An audit failure does not stop the recovery, which is always recorded in
+    /// `node/recoveries`.
     ///
     /// # Errors
     /// As [`Self::take_over`].

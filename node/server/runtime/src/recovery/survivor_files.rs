@@ -1,4 +1,6 @@
-//! Reads a stopped node's log, state and snapshots, and appends the entries of a recovery.
+//! Quorum recovery on disk: reads the log, state and snapshots of the stopped *survivor*, and
+//! appends the entries that make it the only member. They start a new *epoch*, a counter that rises
+//! with each recovery or restore.
 
 use std::sync::Arc;
 use std::sync::mpsc;
@@ -100,11 +102,11 @@ impl SurvivorFiles {
         &self.found
     }
 
-    /// The result that [`Self::take_over`] would have.
+    /// Computes the result of [`Self::take_over`] without changing anything.
     ///
     /// # Errors
-    /// The node's own data does not list it as a member, or is empty, or only its state has the
-    /// latest entries of a restore.
+    /// The node's log is empty, its own data does not list it as a member, or its state machine is
+    /// ahead of its log in the middle of a restore.
     pub fn plan(&self) -> anyhow::Result<Recovery> {
         self.member()?;
         let vote_term = self.found.vote.map_or(0, |vote| vote.term);
@@ -144,9 +146,9 @@ impl SurvivorFiles {
         Ok(recovery)
     }
 
-    /// Durably writes the vote and the entries. If the log lacks the last entry, it first restarts
-    /// after that entry, as at start-up. After a crash at any point, the node can start as before
-    /// or be recovered again.
+    /// Durably writes the vote and the entries. If the state or a snapshot is ahead of the log,
+    /// first resets the log to continue from there, as start-up does. After a crash at any point,
+    /// the node can start as before or be recovered again.
     fn write(&mut self, vote: v1::Vote, entries: Vec<v1::Entry>) -> anyhow::Result<()> {
         let (sender, results) = mpsc::channel();
         let done = || -> Done {
@@ -170,18 +172,19 @@ impl SurvivorFiles {
         Ok(())
     }
 
-    /// The last entry, if the log does not have it.
+    /// The ID of the node's last entry, if the state or a snapshot includes it but the log does
+    /// not.
     fn beyond_log(&self) -> Option<v1::LogId> {
         self.found.last.filter(|last| self.log.state().last != Some(*last))
     }
 
-    /// Whether only the state has the last entry. The log may restart only after a snapshot,
-    /// because the state may be damaged later.
+    /// Whether the last entry is only in the state machine. A snapshot must then be saved before
+    /// the log is reset, or a damaged state could not be rebuilt.
     fn lacks_snapshot(&self) -> bool {
         self.beyond_log().is_some_and(|last| index(self.found.snapshot) < Some(last.index))
     }
 
-    /// This node's entry in its newest membership.
+    /// This node's member record in the newest membership, marked as a voter.
     fn member(&self) -> anyhow::Result<v1::Member> {
         let mut members = self.found.members.iter();
         let own = members.find(|member| member.node_id == self.identity.node_id);
@@ -199,7 +202,7 @@ impl SurvivorFiles {
         v1::Command { cluster, ..v1::Command::default() }.encode_to_vec()
     }
 
-    /// A quarantine from the old epoch does not apply to the new one.
+    /// Removes the quarantine marker, which applied only to the old epoch.
     fn clear_quarantine(&self) -> anyhow::Result<()> {
         if self.found.out.is_some() {
             self.disk.remove(QUARANTINE_MARKER).and_then(|()| self.disk.sync_dir("node"))?;
@@ -208,7 +211,7 @@ impl SurvivorFiles {
     }
 }
 
-/// Combines the state, the newest snapshot and the log entries that follow them.
+/// Summarizes the node's data from its state, its newest snapshot and the log entries after them.
 fn summarize(
     log: &Log,
     state: &State,
@@ -237,7 +240,7 @@ fn summarize(
         "the log begins after what state and snapshots hold: recover another survivor"
     );
     found.last = last;
-    // Entries that follow a conflicting entry were never committed.
+    // If the log conflicts with the applied state, its later entries were never committed.
     if log_has(log, last)? {
         found.read_log(log, last.map_or(0, |id| id.index + 1))?;
         found.last = log.state().last;
@@ -245,9 +248,9 @@ fn summarize(
     Ok(found)
 }
 
-/// Whether the log has this entry, or was compacted past it. A node applies entries that a quorum
-/// has synced even before its own sync, and may install a peer's snapshot. After a power cut, its
-/// log can therefore end earlier or conflict.
+/// Whether the log has this entry, or was compacted past it. After a power cut, the log can end
+/// earlier or conflict: a node may apply a committed entry before it has synced that entry itself,
+/// or install a peer's snapshot.
 fn log_has(log: &Log, id: Option<v1::LogId>) -> anyhow::Result<bool> {
     let Some(id) = id.filter(|id| index(log.state().purged) < Some(id.index)) else {
         return Ok(true);
@@ -265,7 +268,7 @@ impl Found {
         self.voters.dedup();
     }
 
-    /// Takes memberships and epochs from the unapplied entries.
+    /// Updates the membership and the epoch from the log entries at index `from` and later.
     fn read_log(&mut self, log: &Log, from: u64) -> anyhow::Result<()> {
         let read = log.for_each_from(from, |entry| match entry.payload {
             Some(Payload::Membership(membership)) => self.take_membership(Some(membership)),
@@ -279,7 +282,7 @@ impl Found {
         let command = v1::Command::decode(bytes).unwrap_or_default();
         match command.cluster.and_then(|change| change.kind) {
             Some(Kind::Recovered(recovered)) => self.epoch = self.epoch.max(recovered.epoch),
-            // If it fails when applied, the next epoch is merely higher than necessary.
+            // This restore may fail when it is applied. Skipping an epoch number is harmless.
             Some(Kind::RestoreCommit(_)) => self.epoch += 1,
             _ => {}
         }
@@ -301,8 +304,8 @@ fn entry(id: v1::LogId, payload: Payload) -> v1::Entry {
     v1::Entry { id: Some(id), payload: Some(payload) }
 }
 
-/// The old peers may have had terms that the survivor never saw. None of their entries may share a
-/// term and index with a new one.
+/// How far a recovery advances the Raft term. The old peers may have reached terms that the
+/// survivor never saw, and none of their entries may share a term and index with a new one.
 const TERMS_AHEAD: u64 = 1_000;
 const QUARANTINE_MARKER: &str = "node/out";
 

@@ -1,4 +1,4 @@
-//! This node's view of the membership, by which the peer listener authenticates connections.
+//! The membership lookups that the peer listener uses to authenticate connections.
 
 use std::sync::Arc;
 
@@ -53,8 +53,8 @@ impl Replica {
         }
     }
 
-    /// Searches the join response. It is discarded once the log lists this node, because from then
-    /// on the log is newer.
+    /// Finds a member in the join response. Discards the response once the Raft membership includes
+    /// this node, because the membership is then more recent.
     fn find_join_member(
         &self,
         running: &Running,

@@ -1,4 +1,5 @@
-//! This node's replica: opens its store, runs the start-up handshake, and starts and stops Raft.
+//! This node's replica: opens its store, and starts and stops Raft. Before Raft starts, the
+//! *start-up handshake* checks with the peers that this node's disk has not lost data.
 
 mod directory;
 mod quarantine;
@@ -22,12 +23,13 @@ use crate::phase::{Phase, Quarantine};
 use crate::running::Running;
 use crate::tls::{ClusterCa, NodeIdentity};
 
-/// Owns the data directory, and takes the node as far as [`Phase::Sealed`].
+/// Owns the data directory, and starts the node up to [`Phase::Sealed`].
 pub(crate) struct Replica {
     base: Arc<Base>,
     directory: DataDir,
     transport: Arc<TonicTransport>,
-    /// The members listed in the join response, until this node's log includes it as a member.
+    /// The members listed in the join response. They are used until this node's own log lists it as
+    /// a member.
     join_members: ArcSwap<Vec<v1::Member>>,
 }
 
@@ -58,13 +60,14 @@ impl Replica {
         self.directory.identities.load()
     }
 
-    /// Whether this node can still create or join a cluster. The phase alone does not show that,
-    /// because a member whose start fails or is cancelled is left uninitialized.
+    /// Whether this node can still create or join a cluster. The phase is not enough: a member
+    /// whose start fails or is cancelled is also `Uninitialized`, but has a stored identity.
     pub(crate) fn is_new(&self) -> bool {
         matches!(self.base.phase(), Phase::Uninitialized) && self.identity().is_none()
     }
 
-    /// Sets the first phase from the contents of the data directory.
+    /// Sets the initial phase: `Starting` or `Quarantined` for a member. A new node stays
+    /// `Uninitialized`.
     pub(crate) fn open(&self) -> anyhow::Result<()> {
         let Some(identity) = self.identity() else { return Ok(()) };
         if let Some((reason, message)) = self.directory.identities.quarantine() {
@@ -122,8 +125,8 @@ impl Replica {
         }
     }
 
-    /// Saves the identity of a new member and starts Raft. No handshake is needed, because no peer
-    /// has seen this ID make progress.
+    /// Saves the identity of a new member and starts Raft. It skips the start-up handshake, because
+    /// a new node ID has no earlier data that could have been lost.
     pub(crate) async fn start_new(
         &self,
         _: &Transition<'_>,
@@ -149,8 +152,8 @@ impl Replica {
         self.tls().install(&certificate, ca.certificate_der()).map_err(internal)
     }
 
-    /// Restoring another cluster's backup replaces the CA that signs joining nodes. Each member
-    /// then reissues its own certificate, so that all members trust one CA.
+    /// Reissues this node's certificate if the cluster CA has changed, as it does when another
+    /// cluster's backup is restored. All members then trust the CA that signs joining nodes.
     pub(crate) fn reissue_certificate_if_ca_changed(&self, running: &Running, core: &Core) {
         let reissued = cluster_ca::load_if_changed(core, self.tls())
             .and_then(|ca| ca.map_or(Ok(()), |ca| self.issue_certificate(&ca, running)));
@@ -160,8 +163,8 @@ impl Replica {
         }
     }
 
-    /// Responds to a peer's start-up handshake. A quarantined node does not, because its high-water
-    /// marks may be as wrong as the rest of its data.
+    /// Responds to a peer's start-up handshake. A quarantined node refuses, because its record of
+    /// the peers' progress may be as wrong as the rest of its data.
     pub(crate) fn serve_handshake(
         &self,
         request: &v1::GreetRequest,
@@ -180,7 +183,8 @@ impl Replica {
             && let Some(running) = phase.running()
             && handshake.needs_new_snapshot(request)
         {
-            // This does nothing while a snapshot is being built. The member retries.
+            // Build a new snapshot, unless one is already being built. The peer retries its
+            // request.
             let raft = running.raft.clone();
             let build = async move { raft.trigger_snapshot().await };
             self.base.ports.spawn.spawn("snapshot for a member", Box::pin(build));
@@ -210,7 +214,8 @@ impl Replica {
         }
     }
 
-    /// Marks the state machine for a rebuild at the next start, and stops the node.
+    /// The callback for a corrupt state machine. It marks the state for a rebuild at the next
+    /// start, and stops the node.
     fn on_damage(&self) -> OnDamage {
         let marker = damage_marker(&self.base.config.storage.path);
         // Weak, because the phase owns the store, which owns this callback.

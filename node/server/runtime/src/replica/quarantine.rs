@@ -1,6 +1,7 @@
-//! Excludes a node whose data contradicts its peers', so that it neither votes nor serves.
+//! Quarantines a node that has diverged, lost data or been removed, so that it neither votes nor
+//! serves requests.
 //!
-//! The exclusion is stored on disk. Only an operator ends it, by moving the data aside.
+//! The quarantine is stored on disk. Only an operator ends it, with `conclaved rejoin`.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::phase::{Phase, Quarantine};
 use crate::running::Running;
 
 impl Replica {
-    /// Stops the node permanently if Raft reports that it has diverged or was removed.
+    /// Quarantines the node and stops Raft if the node has diverged, was removed or was rolled
+    /// back.
     pub(crate) async fn quarantine_if_required(&self, running: &Arc<Running>) {
         let status = running.raft.status();
         let (reason, message) = if status.quarantined {
@@ -32,7 +34,7 @@ impl Replica {
         }
     }
 
-    /// Stores the exclusion and drops the core. The caller stops Raft and closes `store`.
+    /// Records the quarantine on disk and drops the core. The caller stops Raft and closes `store`.
     pub(super) fn quarantine(
         &self,
         _: &Transition<'_>,

@@ -39,7 +39,7 @@ pub async fn restore(
     restore_with(raft, ports, id, state, None).await
 }
 
-/// [`restore`], with one record that is added to the backup or overrides its own.
+/// Like [`restore`], but can add one record to the backup or overwrite one.
 pub(crate) async fn restore_with(
     raft: &Raft,
     ports: &Ports,
@@ -91,8 +91,8 @@ impl Restore<'_> {
         Bytes::copy_from_slice(&self.id)
     }
 
-    /// Proposes the first entry. A new leader refuses until it knows the cluster time; nothing is
-    /// staged yet, so that is retried.
+    /// Proposes the begin entry, and retries on `NotLeader`: a new leader rejects proposals until
+    /// it knows the cluster time. Retrying is safe, because no data is staged yet.
     async fn begin(&self, begin: Kind) -> Result<u64, Error> {
         let mut pauses = 0..BEGIN_PAUSES_MAX;
         loop {
@@ -109,8 +109,8 @@ impl Restore<'_> {
         into_revision(proposal.await)
     }
 
-    /// Pipelines up to [`CHUNKS_IN_FLIGHT_MAX`] chunks. The log keeps the order in which they are
-    /// queued.
+    /// Proposes the backup's records, with up to [`CHUNKS_IN_FLIGHT_MAX`] chunks in flight. Raft
+    /// appends them in the order in which they are queued.
     async fn send_chunks(
         &self,
         state: &mut SnapshotReader,
@@ -147,7 +147,7 @@ impl Restore<'_> {
         Ok(())
     }
 
-    /// Returns once the proposal is queued, and waits while the queue is full.
+    /// Queues a proposal, waiting while Raft's queue is full. Returns the future of its result.
     async fn enqueue(&self, kind: Kind) -> Result<Proposal, Error> {
         let command = v1::Command {
             cluster: Some(v1::ClusterChange { kind: Some(kind) }),
@@ -167,7 +167,7 @@ impl Restore<'_> {
         Err(Error::new(ErrorCode::Busy, "too many pending requests; nothing changed, try again"))
     }
 
-    /// Best effort, because staged data also expires.
+    /// Discards the staged data. A failure is only logged, because staged data also expires.
     async fn abort(&self) {
         let abort = v1::RestoreAbort { restore_id: self.id() };
         if let Err(error) = self.propose(Kind::RestoreAbort(abort)).await {
@@ -176,7 +176,8 @@ impl Restore<'_> {
     }
 }
 
-/// Before the commit is proposed, a lost response still means that nothing was restored.
+/// Converts `OutcomeUnknown` to `Unavailable`. Until the commit entry is proposed, the restore has
+/// certainly not taken effect.
 fn unless_unknown(error: Error) -> Error {
     match error.code {
         ErrorCode::OutcomeUnknown => unchanged("a response from the quorum was lost"),
@@ -219,7 +220,8 @@ impl Chunks {
         Self { number: 0, digest: CHUNK_DIGEST_FIRST, records: Vec::new(), bytes: 0 }
     }
 
-    /// Returns the chunks that these records complete. `None` flushes the rest.
+    /// Adds records, and returns the chunks that are now full. `None` flushes the last, partial
+    /// chunk.
     fn push(&mut self, records: Option<Vec<v1::SnapshotRecord>>) -> Vec<v1::SnapshotChunk> {
         let mut complete = Vec::new();
         let ended = records.is_none();

@@ -1,4 +1,5 @@
-//! A record that a restore stages in place of the backup's, so that one entry applies both.
+//! Adds one record, such as the pause state, to a backup during its restore, so that both take
+//! effect atomically.
 
 use bytes::Bytes;
 use conclave_barrier::ledger::Key;
@@ -7,18 +8,18 @@ use conclave_proto::v1::{SnapshotHeader, SnapshotRecord};
 use conclave_store::snapshot::SnapshotReader;
 use conclave_store::state::{SetHash, StateHash, row_record_key};
 
-/// A row that the restored state has, whether or not the backup does. It is *flat*: no directory
-/// counts it.
+/// A row that is added to the restored state, overwriting the backup's row with the same key.
 pub(crate) struct Replacement(SnapshotRecord);
 
 impl Replacement {
-    /// **The row is flat**, because no directory record is changed for it.
+    /// Panics unless `key` is *flat*, which means that no directory record counts it. A restore
+    /// does not update directory records.
     pub(crate) fn new(key: &Key, value: Bytes) -> Self {
         assert!(key.flat, "only a flat row can be added to a backup");
         Self(SnapshotRecord { key: row_record_key(&key.segments, true), revision: 1, value })
     }
 
-    /// The backup's header, with the count and hash that the state machine will find.
+    /// The backup's header, with its record count and state hash adjusted for this row.
     pub(super) fn header(&self, state: &SnapshotReader) -> Result<SnapshotHeader, Error> {
         let mut header = state.header().clone();
         let hash = header.state_hash.as_ref().try_into();
@@ -34,7 +35,8 @@ impl Replacement {
         Ok(header)
     }
 
-    /// Moves a pending record into the sorted `records` if it belongs there, or if they are the last.
+    /// Moves the `pending` record into the sorted chunk `records`, unless it sorts after them and
+    /// this is not the `last` chunk.
     pub(super) fn splice(
         pending: &mut Option<Self>,
         records: &mut Vec<SnapshotRecord>,

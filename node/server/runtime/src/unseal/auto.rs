@@ -1,4 +1,4 @@
-//! Unsealing without an operator, and renewal of the key services' credentials.
+//! Auto-unseal, and renewal of the credentials for key management services (KMS).
 
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,21 +16,22 @@ use crate::seal_migration::has_static_key;
 pub(super) struct AutoUnseal {
     /// Why the last attempt failed; empty if it did not.
     pub(super) failure: String,
-    /// Whether an operator sealed this process, as opposed to an earlier one.
+    /// Whether an operator has sealed the node since this process started.
     pub(super) sealed_since_start: bool,
-    /// When a failure is logged next, on the monotonic clock.
+    /// The earliest monotonic time at which another failure is logged.
     warning_due: Duration,
     in_background: bool,
 }
 
 impl Unsealer {
-    /// One attempt: with a root key that is still in memory, the configured seals, or a peer.
+    /// Makes one attempt to unseal: with a root key that is still in memory, with the configured
+    /// seals, or with the root key from the leader.
     pub(crate) async fn try_auto_unseal(self: &Arc<Self>) {
         self.unseal_with_retained_key().await;
         if !self.seals.has_key_service() {
             return self.unseal_with_seals().await;
         }
-        // A key service may hang, which must not delay the caller's other work.
+        // A KMS call may hang, so it runs in a background task, one attempt at a time.
         if std::mem::replace(&mut self.auto().in_background, true) {
             return;
         }
@@ -53,7 +54,8 @@ impl Unsealer {
         let Some((running, _)) = self.awaits_auto_unseal() else { return };
         // The guard must be released before `start_serving` takes the same lock.
         let retained = self.retained_key().as_ref().map(RootKey::danger_copy);
-        // The key fails if it is newer than this node's state, or was replaced too long ago.
+        // `reopen` fails if the key is newer than this node's state, or was rotated out too long
+        // ago.
         if let Some(retained) = retained
             && let Ok(barrier) =
                 Barrier::reopen(running.ledger.clone(), self.base.ports.clone(), retained)
@@ -81,8 +83,10 @@ impl Unsealer {
         }
     }
 
-    /// A node that an operator sealed waits for an operator. If the cluster has neither shares nor
-    /// a static key to enter, it waits only until it restarts.
+    /// Returns the running node and its seal record if it is sealed and may unseal itself.
+    ///
+    /// A node that an operator sealed stays sealed until an operator unseals it. If the cluster has
+    /// neither shares nor a static key to submit, it stays sealed only until it restarts.
     fn awaits_auto_unseal(&self) -> Option<(Arc<Running>, SealRecord)> {
         let Phase::Sealed(running) = self.base.phase() else { return None };
         let record = running.seal_record().ok()?;
@@ -92,7 +96,8 @@ impl Unsealer {
         (!stays_sealed).then_some((running, record))
     }
 
-    /// Tries the configured seals, and reports a failure in the status, the log and the metrics.
+    /// Decrypts the root key with the configured seals. Reports a failure in the node's status, log
+    /// and metrics.
     pub(crate) async fn decrypt_root_key(
         &self,
         record: &SealRecord,
@@ -111,7 +116,7 @@ impl Unsealer {
         outcome
     }
 
-    /// Keeps the credentials of each key service valid, whether or not the node is sealed.
+    /// Spawns a task for each KMS that renews its credentials, whether or not the node is sealed.
     pub(crate) fn spawn_credential_renewal(&self) {
         for seal in self.seals.all() {
             let Backend::Service(_, service) = &seal.backend else { continue };

@@ -33,7 +33,7 @@ pub(crate) struct Unsealer {
     /// The shares of the current unseal attempt.
     shares: Mutex<Ceremony>,
     auto: Mutex<auto::AutoUnseal>,
-    /// See [`Self::retain_root_key`].
+    /// A root key kept for the next auto-unseal; see [`Self::retain_root_key`].
     retained_key: Mutex<Option<RootKey>>,
 }
 
@@ -61,8 +61,9 @@ impl Unsealer {
         })
     }
 
-    /// Waits until this node has the current seal record, so that shares which were replaced while
-    /// it was down do not unseal it. Without a quorum it gives up; nothing is served then anyway.
+    /// Waits until this node has the latest seal record, so that shares from before a rekey that it
+    /// missed cannot unseal it. Times out without a quorum, when the node could serve no request
+    /// anyway.
     pub(crate) async fn wait_for_seal_record(&self) {
         self.base.wait_for_handshake().await;
         if let Phase::Sealed(running) = self.base.phase() {
@@ -75,8 +76,8 @@ impl Unsealer {
         }
     }
 
-    /// Takes one share, and unseals the node at the threshold. An unsealed node takes shares only to
-    /// approve a seal migration.
+    /// Accepts one key share, and unseals the node once the threshold is reached. An unsealed node
+    /// accepts shares only as approval of a seal migration.
     pub(crate) async fn submit_share(
         &self,
         transition: &Transition<'_>,
@@ -109,13 +110,15 @@ impl Unsealer {
         Ok(())
     }
 
-    /// Converts a seal record into the form that shares decrypt, which may call the key services.
+    /// If the cluster needs both key shares and other seals, removes the seals' layer of encryption
+    /// (the *mask*) from `record`, so that the shares can decrypt it. May call a KMS.
     pub(crate) async fn unmask(&self, record: SealRecord) -> Result<SealRecord, Error> {
         let unmasked = self.seals.unmask(record).await;
         unmasked.map_err(|error| Error::new(ErrorCode::Unavailable, error.to_string()))
     }
 
-    /// Adds a share for an unmasked record to the attempt. Returns the root key at the threshold.
+    /// Adds a share to the unseal attempt, and returns the root key once the threshold is reached.
+    /// `record` must be decryptable by shares alone; see [`Self::unmask`].
     pub(crate) fn add_share(
         &self,
         record: &SealRecord,
@@ -132,13 +135,15 @@ impl Unsealer {
         self.shares().progress()
     }
 
-    /// Keeps a root key for the next auto-unseal, or discards it. A node has a key that it cannot
-    /// use yet while it is halted, and between joining by the seal and receiving the state.
+    /// Keeps a root key in memory for the next auto-unseal; `None` discards it. A node needs this
+    /// while it waits for disk space, or has joined with the root key but not yet received the
+    /// state.
     pub(crate) fn retain_root_key(&self, root_key: Option<RootKey>) {
         *self.retained_key() = root_key;
     }
 
-    /// Starts the core on an open barrier, and discards the secrets of other unseal attempts.
+    /// Starts the core on an unsealed barrier, and discards the shares and keys that were held for
+    /// unsealing.
     pub(crate) fn start_serving(
         &self,
         transition: &Transition<'_>,
@@ -156,7 +161,7 @@ impl Unsealer {
     /// Seals the node at an operator's request, and records on disk that it must stay sealed.
     pub(crate) async fn seal_on_request(&self) -> Result<(), Error> {
         let transition = self.base.lock_transition().await;
-        // A halted node must come back sealed.
+        // A node that is halted for lack of disk space must not unseal itself when it resumes.
         self.retain_root_key(None);
         let Phase::Unsealed(running, core) = self.base.phase() else { return Ok(()) };
         self.identities.set_sealed_on_purpose(true).map_err(from_identity)?;
@@ -171,7 +176,8 @@ impl Unsealer {
         Ok(())
     }
 
-    /// Drops the core, and the shares and keys of any ceremony or migration.
+    /// Seals the node: drops the core, and any shares and keys held for an unseal, rekey, root
+    /// token generation or seal migration.
     pub(crate) fn seal(&self, _: &Transition<'_>, running: Arc<Running>, why: &str) {
         running.raft.set_readiness(Readiness::Sealed);
         self.base.set_phase(Phase::Sealed(running));
@@ -201,5 +207,5 @@ impl Unsealer {
     }
 }
 
-/// A node that has a leader catches up well within this time.
+/// The time limit for catching up before a share is accepted. It is ample if there is a leader.
 const CATCH_UP_MAX: Duration = Duration::from_secs(2);

@@ -1,11 +1,12 @@
-//! Detects owners whose requests use too much CPU time.
+//! Detects *owners* (namespaces, or mounts of the root namespace) whose requests use too much CPU
+//! time.
 //!
-//! A step of a request is slow if it computes for long without yielding. Slow steps add to their
-//! owner's debt, which shrinks by one percent of the elapsed time. An owner is slow while its debt
-//! exceeds an allowance.
+//! A *step* is one poll of a request's future. The CPU time of each long step is added to its
+//! owner's *debt*, a leaky bucket that drains at one percent of the elapsed time. An owner is slow
+//! while its debt exceeds [`ALLOWANCE`].
 //!
-//! Reading a thread's CPU time costs a system call, so only suspects are metered. An owner becomes
-//! one when a step takes long by the wall clock, which may also be caused by preemption.
+//! Reading a thread's CPU time costs a system call, so only *suspects* are measured. An owner
+//! becomes a suspect when a step takes long in elapsed time, which preemption can also cause.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, RwLock};
@@ -16,9 +17,9 @@ use rustix::time::{ClockId, clock_gettime};
 
 pub(super) struct Meter {
     clock: Arc<dyn Clock>,
-    /// The longest step that is not slow.
+    /// A step that uses more CPU time than this adds to its owner's debt.
     step_max: Duration,
-    /// When each suspect's debt will be paid, on the monotonic clock.
+    /// The monotonic time at which each suspect's debt reaches zero.
     suspects: RwLock<BTreeMap<String, Duration>>,
 }
 
@@ -44,7 +45,7 @@ impl Meter {
         }
     }
 
-    /// Runs one step of a request of `owner`.
+    /// Runs `step`. If it takes too long, makes `owner` a suspect or adds to its debt.
     pub(super) fn run<T>(&self, owner: &str, verdict: Verdict, step: impl FnOnce() -> T) -> T {
         let (began, cpu_before) =
             (self.clock.monotonic(), (verdict != Verdict::Fast).then(cpu_time));

@@ -8,10 +8,11 @@ use super::queue::FairQueue;
 
 pub(super) type Work = Box<dyn FnOnce() + Send>;
 
-/// Threads start on demand. They end once the pool is dropped and its queue is empty.
+/// A thread pool. Threads start on demand, and exit once the pool is dropped and its queue is
+/// empty.
 pub(super) struct Pool(Arc<Shared>);
 
-/// How the operating system schedules a pool's threads, compared with the serving threads.
+/// The OS scheduling priority of a pool's threads, relative to the async runtime's threads.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Priority {
     Same,
@@ -31,7 +32,7 @@ struct State {
 }
 
 impl Pool {
-    /// One owner may occupy `share` threads.
+    /// Starts a pool in which the work of one owner (a namespace) may occupy `share` threads.
     pub(super) fn start(share: usize, priority: Priority) -> io::Result<Self> {
         let state =
             Mutex::new(State { queue: FairQueue::new(share), threads: 1, is_closed: false });
@@ -49,7 +50,7 @@ impl Pool {
         has_room
     }
 
-    /// Queues `work`. The caller bounds how much waits.
+    /// Queues `work` even if its owner's queue is full. The caller must bound the queue's length.
     pub(super) fn push(&self, owner: &str, work: Work) {
         self.enqueue(self.0.lock(), owner, work);
     }
@@ -57,7 +58,7 @@ impl Pool {
     fn enqueue(&self, mut state: MutexGuard<'_, State>, owner: &str, work: Work) {
         state.queue.push(owner, work);
         if state.threads < state.queue.threads_max() && state.threads < state.queue.demand() {
-            // Without another thread, the work waits for one that exists.
+            // If the thread cannot be spawned, the work waits for an existing one.
             state.threads += usize::from(self.add_thread().is_ok());
         }
         drop(state);
@@ -88,7 +89,7 @@ impl Shared {
         loop {
             if let Some((owner, work)) = state.queue.pop() {
                 drop(state);
-                // The panic hook logs it, and the waiting caller finds its channel closed.
+                // The panic hook logs a panic, and the waiting caller finds its channel closed.
                 drop(catch_unwind(AssertUnwindSafe(work)));
                 state = self.lock();
                 state.queue.finish(&owner);
@@ -105,11 +106,12 @@ impl Shared {
     }
 }
 
-/// On Linux, each thread has its own nice value. The process's ID names the main thread.
+/// Sets the calling thread's nice value to the main thread's plus [`NICENESS`]. On Linux, each
+/// thread has its own value, and the process ID selects the main thread.
 fn lower_priority() -> rustix::io::Result<()> {
     use rustix::process::{getpid, getpriority_process, setpriority_process};
     setpriority_process(None, getpriority_process(Some(getpid()))? + NICENESS)
 }
 
-/// Such a thread gets a tenth of a busy core, so it is never starved.
+/// A thread with this nice value still gets a tenth of a busy core, so it is never starved.
 pub(super) const NICENESS: i32 = 10;

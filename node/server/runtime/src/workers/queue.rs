@@ -1,15 +1,16 @@
-//! Decides whose work runs next.
+//! A fair queue that shares worker threads among namespaces.
 //!
-//! Work has an owner, which is a namespace's path. Owners with the same first segment form a group,
-//! so that a tenant gains little by creating child namespaces. Groups are served round-robin, and so
-//! are the owners in a group. An owner may occupy its share of threads, and a group twice as many.
+//! Each work item has an *owner*, which is a namespace's path. Owners with the same first segment
+//! form a *group*, so that a tenant gains little by creating child namespaces. Groups are served
+//! round-robin, and so are the owners in a group. An owner may occupy `share` threads, and a group
+//! twice as many.
 
 use std::collections::{BTreeMap, VecDeque};
 
 pub(super) struct FairQueue<T> {
     groups: BTreeMap<String, Group<T>>,
     share: usize,
-    /// Counts arrivals and starts, to order them.
+    /// A logical clock, which advances whenever work is queued or started.
     ticks: u64,
 }
 
@@ -26,7 +27,7 @@ struct Owner<T> {
 struct Load {
     running: usize,
     waiting: usize,
-    /// When work last started, or first arrived.
+    /// The value of `ticks` when work last started, or else when it was first queued.
     served_at: u64,
 }
 
@@ -99,7 +100,8 @@ impl<T> FairQueue<T> {
         self.groups.values().map(of_group).sum()
     }
 
-    /// One share more than a group may occupy, so that another tenant finds a free thread.
+    /// The size limit of the thread pool. It exceeds one group's limit, so that another tenant
+    /// always finds a free thread.
     pub(super) fn threads_max(&self) -> usize {
         (GROUP_SHARES + 1) * self.share
     }
@@ -110,7 +112,7 @@ impl Load {
         self.waiting > 0 && self.running < running_max
     }
 
-    /// The lowest goes first.
+    /// The scheduling order, lowest first: fewest running items, then least recently served.
     fn rank(&self) -> (usize, u64) {
         (self.running, self.served_at)
     }
@@ -125,7 +127,7 @@ pub(super) fn group_of(owner: &str) -> &str {
     owner.split_once('/').map_or(owner, |(first, _)| first)
 }
 
-/// The queue limit of each owner. At 50 ms per password hash, the last one waits a few seconds.
+/// The most queued items per owner. At 50 ms per password hash, the last one waits a few seconds.
 pub(super) const WAITING_MAX: usize = 128;
 
 const GROUP_SHARES: usize = 2;

@@ -1,9 +1,10 @@
 //! Keeps one namespace's requests from delaying another's.
 //!
-//! A request normally runs on the serving threads. While the [`Meter`] finds its owner slow, each of
-//! its steps runs on a worker thread instead, whatever the handler. The owner is the request's
-//! namespace. In the root namespace, it is the first segment of the path, which is usually a mount.
-//! A handler that knows it will be slow moves its own request with `Context::offload`.
+//! A request normally runs on the async runtime's threads. While the [`Meter`] finds that its owner
+//! uses too much CPU time, each *step* (one poll of the request's future) runs on a worker thread
+//! instead. The *owner* is the request's namespace. In the root namespace, it is the first segment
+//! of the path, which is usually a mount. A handler that knows it will be slow moves its own
+//! request with `Context::offload`.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -30,7 +31,7 @@ type Work = BoxFuture<'static, Result<Response, Error>>;
 pub(crate) struct Scheduler {
     root: Lane,
     tenants: Lane,
-    /// By top-level namespace.
+    /// The requests in progress in each tenant: a top-level namespace with its descendants.
     in_flight: Mutex<BTreeMap<String, InFlight>>,
 }
 
@@ -45,7 +46,7 @@ struct InFlight {
     body_bytes: usize,
 }
 
-/// A request's part of its tenant's limits, returned on drop.
+/// Counts one request and its body against its tenant's limits, until it is dropped.
 struct Slot<'a> {
     scheduler: &'a Scheduler,
     tenant: &'a str,
@@ -87,7 +88,8 @@ impl Scheduler {
         self.tenants.run(namespace, &requester, work).await
     }
 
-    /// Leaves half of the gateway's request slots and body memory to other tenants.
+    /// Limits a tenant's concurrent requests and body bytes, so that half of the gateway's capacity
+    /// remains for other tenants.
     fn admit<'a>(&'a self, tenant: &'a str, body_bytes: usize) -> Result<Slot<'a>, Error> {
         let body_bytes = body_bytes.saturating_sub(UNCOUNTED_BYTES);
         let mut all = self.in_flight();
@@ -148,7 +150,8 @@ impl Lane {
         }
     }
 
-    /// Polls `work` once. A request has one step at a time, so admission bounds the queue.
+    /// Polls `work` once on a worker thread. Each request queues at most one poll, so the limit on
+    /// concurrent requests bounds the queue.
     fn step_on_worker(
         &self,
         owner: &str,
@@ -182,22 +185,23 @@ impl Wake for Woken {
     }
 }
 
-/// A request with a larger body, such as a transit batch, starts on a worker.
+/// A request with a larger body, such as a transit batch, runs on a worker thread from the start.
 const INLINE_BODY_BYTES_MAX: usize = 32 << 10;
 
 const TENANT_STEP_MAX: Duration = Duration::from_micros(300);
 
-/// Longer than an RSA-2048 signature, which is faster without a move to a worker.
+/// In the root namespace, a longer poll counts as slow. An RSA-2048 signature stays below this
+/// limit, because moving it to a worker thread would only slow it down.
 const ROOT_STEP_MAX: Duration = Duration::from_millis(2);
 
-/// How much longer ordinary steps take without optimization.
+/// Scales the time limits of a poll in debug builds, which are slower.
 const BUILD_SLOWNESS: u32 = if cfg!(debug_assertions) { 10 } else { 1 };
 
-/// For a top-level namespace with its descendants.
+/// The most concurrent requests in a top-level namespace and its descendants.
 const REQUESTS_MAX: usize = 2048;
 const BODY_BYTES_MAX: usize = 6 << 20;
 
-/// The gateway does not count this much of each body either.
+/// This much of each body is exempt from [`BODY_BYTES_MAX`], as it is from the gateway's limit.
 const UNCOUNTED_BYTES: usize = 16 << 10;
 
 #[cfg(test)]

@@ -14,13 +14,13 @@ use crate::identity::{self, Identity};
 use crate::policy_store::{PolicyRevision, ROOT_POLICY, load, load_parsed};
 use crate::{Error, errors, rows};
 
-/// Cache entries per namespace. Reaching the limit clears them all.
+/// The most cache entries per namespace. Reaching the limit clears them all.
 const COMPILED_MAX: usize = 4096;
 
 /// Memory limit in bytes for all namespaces. Above it, the largest namespace is evicted.
 const WEIGHT_MAX: usize = 128 << 20;
 
-/// Cached namespaces. Reaching the limit clears the cache.
+/// The most namespaces that are cached. Reaching the limit clears the cache.
 const NAMESPACES_MAX: usize = 1024;
 
 /// A token's compiled policies and identity.
@@ -31,12 +31,12 @@ pub(crate) struct TokenRights {
     pub(crate) identity: Option<Arc<Identity>>,
 }
 
-/// A namespace below the token's own, in which it is used.
+/// The descendant namespace in which a token is being used.
 pub(crate) struct ChildNamespace<'a> {
     pub(crate) id: NamespaceId,
     /// Its path relative to the token's namespace, with a trailing slash.
     pub(crate) path: &'a str,
-    /// Policies written up to this revision grant nothing in it; their restrictions still apply.
+    /// The revision at its creation. Older policies from version 0.1.0 only restrict access in it.
     pub(crate) made_after: u64,
 }
 
@@ -47,15 +47,15 @@ struct Compiled {
     count: usize,
     /// The approximate size of all entries, in bytes.
     weight: usize,
-    /// By the namespace where a token is used.
+    /// Keyed by the namespace in which the token is used.
     by_namespace: BTreeMap<NamespaceId, Entries>,
 }
 
 #[derive(Default)]
 struct Entries {
-    /// By entity, then by the token's own policy names.
+    /// Keyed by entity ID, then by the token's own policy names.
     rights: BTreeMap<String, BTreeMap<Vec<String>, TokenRights>>,
-    /// ACLs without templates, by the names of all their policies.
+    /// ACLs without templates, which entities share. Keyed by the names of all their policies.
     acls: BTreeMap<Vec<String>, Arc<Acl>>,
 }
 
@@ -180,8 +180,8 @@ impl AclCache {
         is_current(acl, now_ms).then(|| acl.clone())
     }
 
-    /// `weight` is the size that `put` adds. Eviction runs first, so an oversized entry stays
-    /// cached until the next insertion.
+    /// Inserts an entry of `weight` bytes with `put`. Eviction runs first, so an oversized entry
+    /// stays cached until the next insertion.
     fn store(
         &self,
         (of, used_in): (NamespaceId, NamespaceId),

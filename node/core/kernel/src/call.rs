@@ -17,17 +17,16 @@ use crate::{Error, ErrorCode, Kernel, Request, errors};
 pub struct Call<'a> {
     /// The original request.
     pub request: &'a Request,
-    /// Its namespace and canonical path.
+    /// The request's namespace and canonical path.
     pub location: &'a Location<'a>,
-    /// The authorization and the caller.
+    /// The proof of authorization, with the authenticated caller.
     pub permit: &'a Permit,
     /// The cluster's time.
     pub now_ms: u64,
-    /// Random, the same in every attempt.
+    /// A random value that is unique to the request, and the same in each of its attempts.
     pub unique: [u8; 16],
     /// Results of expensive work, shared by all attempts.
     pub computed: &'a Computed,
-    /// Its audit context.
     pub(crate) audit: &'a AuditContext<'a>,
 }
 
@@ -116,17 +115,17 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Marks the outcome as unknown.
+    /// Marks the start of work that may take effect. A timeout is then `OutcomeUnknown`.
     pub fn begin(&self) {
         self.under_way.store(true, Ordering::Relaxed);
     }
 
-    /// Marks the outcome as known.
+    /// Marks the end of that work. A timeout is `DeadlineExceeded` again.
     pub fn end(&self) {
         self.under_way.store(false, Ordering::Relaxed);
     }
 
-    /// The error for a timeout at this point.
+    /// The error to return if the request times out now.
     pub(crate) fn out_of_time(&self) -> Error {
         if self.under_way.load(Ordering::Relaxed) {
             return errors::outcome_unknown();

@@ -49,7 +49,7 @@ pub mod router {
 
     macro_rules! constructors {
         ($($name:ident)*) => {$(
-            /// An endpoint with the operation of this name.
+            /// Creates an endpoint for the operation that this function is named after.
             pub fn $name<Form>(
                 pattern: &'static str,
                 help: &'static str,
@@ -74,10 +74,10 @@ pub mod router {
     /// A handler's future.
     pub type Handling<'a> = BoxFuture<'a, Result<Response, Error>>;
 
-    /// The form of a handler that does not wait.
+    /// Marks a synchronous handler.
     pub enum Immediate {}
 
-    /// The form of an `async` handler.
+    /// Marks an `async` handler.
     pub enum Async {}
 
     impl<'a, F> Handler<'a, Immediate> for F
@@ -118,7 +118,7 @@ impl Call<'_> {
 }
 
 impl<T: Indexed> Table<T> {
-    /// The record that a write selects.
+    /// The record that a write request identifies by ID or name.
     #[deprecated = "use `select`"]
     pub fn meant(
         &self,
@@ -178,7 +178,7 @@ pub async fn subscribe(
     watch::subscribe_with_quotas(kernel, hub, &Quotas::default(), request).await
 }
 
-/// Ends a lease at the time of the newest log entry.
+/// Queues a lease for revocation, as of the time of the newest log entry.
 #[deprecated = "use `end_at`"]
 pub fn end(
     tx: &mut Transaction,

@@ -25,8 +25,8 @@ pub(crate) async fn serve(
     let Target::Mount { engine, mount, view, path, .. } = target else {
         return Err(errors::unsupported_operation());
     };
-    // A follower gets here with a GET to a mount that it had not loaded yet. What the handler does on
-    // other systems, such as exchanging a one-time code, would repeat on the leader.
+    // A follower gets here with a GET to a mount that it had not loaded yet. The handler's external
+    // effects, such as exchanging a one-time code, would repeat on the leader.
     if !engine.is_storage_only()
         && target.writes_rows(call.request.operation)
         && kernel.barrier.ledger().follows()
@@ -63,24 +63,24 @@ pub(crate) async fn serve(
     }
 }
 
-/// The work that a handler leaves for the commit and after it.
+/// What a handler reports to the commit stage, including the work to run after the commit.
 #[derive(Default)]
 pub(crate) struct FollowUp {
     pub(crate) pending_lease: Option<PendingLease>,
-    /// The approved request that runs after the commit.
+    /// The approved control group request to run after the commit.
     pub(crate) released: Option<Box<HeldRequest>>,
     /// The job that runs after the commit.
     pub(crate) effect: Option<JobId>,
     /// Whether the writes are committed although the engine failed.
     pub(crate) commits_error: bool,
-    /// Whether an engine with a route table has writes to commit.
+    /// Whether the engine wrote or intends to write, so that a read must restart as a write.
     pub(crate) has_written: bool,
     /// Whether this attempt runs as a read.
     pub(crate) is_read: bool,
 }
 
 impl FollowUp {
-    /// Whether the response's data comes from the lease's effect.
+    /// Whether the response's data comes from creating the lease's credential after the commit.
     pub(crate) fn awaits_data(&self) -> bool {
         self.pending_lease.as_ref().is_some_and(|pending_lease| pending_lease.issue.is_some())
     }

@@ -20,7 +20,7 @@ pub(crate) fn invalid_token() -> Error {
     Error::new(ErrorCode::PermissionDenied, "permission denied: invalid token")
 }
 
-/// For a wrong password, an unknown user and a locked user alike.
+/// One error for a wrong password, an unknown user and a locked-out user.
 pub(crate) fn invalid_credentials() -> Error {
     Error::invalid("invalid username or password")
 }
@@ -71,7 +71,7 @@ pub(crate) fn outcome_unknown() -> Error {
     )
 }
 
-/// Translates a replication error of a request that has already committed an entry.
+/// Turns a retryable error into `OutcomeUnknown`, for a request that has already committed a write.
 pub fn after_commit(error: Error) -> Error {
     use ErrorCode::{Busy, DiskFull, NoLeader, Sealed, Unavailable};
     match error.code {
@@ -84,7 +84,7 @@ pub(crate) fn lost_too_many_races() -> Error {
     Error::new(ErrorCode::Busy, "too many concurrent changes to the same data; try again")
 }
 
-/// Translates a transaction error.
+/// Translates a barrier (encrypted storage) error for the client.
 pub fn from_barrier(error: BarrierError) -> Error {
     match error {
         BarrierError::Ledger(error) => from_ledger(error),
@@ -102,7 +102,7 @@ pub fn from_barrier(error: BarrierError) -> Error {
     }
 }
 
-/// Translates a replication error.
+/// Translates a replication error for the client.
 pub fn from_ledger(error: LedgerError) -> Error {
     let (code, message) = match error {
         LedgerError::NotLeader => {

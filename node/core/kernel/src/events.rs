@@ -20,7 +20,7 @@ pub struct WatchEvent {
     pub index: usize,
     /// The leader's wall clock, in Unix milliseconds.
     pub time_ms: u64,
-    /// Such as `kv-v2/data-write`.
+    /// The event type, such as `kv-v2/data-write`.
     pub event_type: String,
     /// The mount and the secret's name; only the mount if all its secrets are affected.
     pub path: String,
@@ -30,11 +30,11 @@ pub struct WatchEvent {
     pub data_path: String,
     /// The secret's current version; 0 if it has none.
     pub version: u64,
-    /// With its trailing slash.
+    /// The mount path with a trailing slash.
     pub mount_path: String,
-    /// Empty if the mount no longer exists.
+    /// The mount's accessor; empty if the mount no longer exists.
     pub mount_accessor: String,
-    /// Empty if the mount no longer exists.
+    /// The mount's type; empty if the mount no longer exists.
     pub mount_type: String,
 }
 
@@ -82,7 +82,7 @@ pub fn emit(
     let epoch = tx.view().epoch();
     if kernel.events_epoch.load(Ordering::Relaxed) != epoch {
         if kernel.operator.feature_level() < LEVEL {
-            // As a condition, this keeps a write without events from committing after the upgrade.
+            // This read adds a commit condition: a write without events fails once the level rises.
             return history_start(tx).map(drop).map_err(errors::into_storage_error);
         }
         kernel.events_epoch.store(epoch, Ordering::Relaxed);
@@ -135,7 +135,7 @@ pub(crate) fn decode(
     Ok(events)
 }
 
-/// How much of the history is read at a time.
+/// The size of one read from the change history.
 pub(crate) const PAGE_BYTES: usize = 32 << 10;
 
 /// The feature level that introduced the change history.

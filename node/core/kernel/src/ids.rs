@@ -3,7 +3,7 @@
 use conclave_ports::Ports;
 use zeroize::Zeroizing;
 
-/// 8-4-4-4-12 hexadecimal digits.
+/// Formats 16 bytes as a UUID: 8-4-4-4-12 hexadecimal digits.
 pub fn format_uuid(id: &[u8; 16]) -> String {
     let text = hex::encode(id);
     [&text[..8], &text[8..12], &text[12..16], &text[16..20], &text[20..]].join("-")
@@ -18,7 +18,7 @@ pub(crate) fn is_uuid(text: &str) -> bool {
     text.len() == 36 && text.bytes().enumerate().all(fits)
 }
 
-/// Characters after the prefix: 142 bits.
+/// The number of random base62 characters in a token or accessor: 142 bits.
 const RANDOM_CHARACTERS: usize = 24;
 
 const BASE62: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";

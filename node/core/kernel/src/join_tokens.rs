@@ -35,7 +35,7 @@ pub struct JoinToken {
     pub secret: Zeroizing<[u8; 32]>,
 }
 
-/// The stored form. Tags are never reused.
+/// A join token as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct JoinTokenRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -84,7 +84,7 @@ impl JoinToken {
         Self { id: ports.random(), secret: Zeroizing::new(ports.random()) }
     }
 
-    /// Stores it with a TTL.
+    /// Stores the token with a TTL.
     pub fn store(&self, tx: &mut Transaction, ttl: Duration, now_ms: u64) -> Result<(), Error> {
         if ttl.is_zero() || ttl > TTL_MAX {
             return Err(Error::invalid(format!(

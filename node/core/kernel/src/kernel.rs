@@ -22,13 +22,13 @@ use crate::tokens::TokenCache;
 use crate::wall_time::WallTime;
 use crate::{Error, Settings};
 
-/// The dependencies of a core.
+/// The dependencies from which a [`Kernel`] is built.
 pub struct CoreParts {
     /// The unsealed barrier.
     pub barrier: Arc<Barrier>,
     /// The engines that can be mounted.
     pub engines: EngineRegistry,
-    /// The node and its cluster.
+    /// Operations on the node and its cluster.
     pub operator: Arc<dyn Operator>,
     /// Opens the audit devices.
     pub audit_places: Arc<dyn AuditSinks>,
@@ -38,7 +38,7 @@ pub struct CoreParts {
     pub workers: Arc<dyn Workers>,
 }
 
-/// The ports and caches that all requests share. It exists only while the node is unsealed.
+/// The services and caches that all requests share. It exists only while the node is unsealed.
 pub struct Kernel {
     /// Encrypted storage.
     pub barrier: Arc<Barrier>,
@@ -52,7 +52,7 @@ pub struct Kernel {
     pub ports: Ports,
     /// Threads for CPU-heavy work.
     pub workers: Arc<dyn Workers>,
-    /// From the node's configuration.
+    /// The settings from the node's configuration.
     pub settings: Settings,
     pub(crate) services: Services,
     pub(crate) workload_token: WorkloadTokenSigner,
@@ -69,11 +69,11 @@ pub struct Kernel {
     /// Serializes writes to one path.
     pub path_locks: PathLocks,
     pub(crate) jobs: JobLocks,
-    /// Limits unauthenticated steps of key ceremonies.
+    /// Rate-limits unauthenticated root token generation and rekey requests.
     pub ceremony_limiter: CeremonyLimiter,
     /// The PGP keys of the key ceremonies in progress.
     pub recipients: Recipients,
-    /// The epoch in which the feature level is known to allow events. Only a restore lowers the level.
+    /// Caches the epoch in which the feature level allows events. Only a restore lowers the level.
     pub(crate) events_epoch: AtomicU64,
 }
 

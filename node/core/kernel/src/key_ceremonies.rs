@@ -1,4 +1,4 @@
-//! The port for root token generation and rekeying.
+//! The node's interface for key ceremonies: root token generation and rekeying.
 //!
 //! Any node accepts a step, and the leader runs it and holds the submitted shares. A leader change
 //! cancels the attempt.
@@ -16,7 +16,7 @@ pub enum RootStep {
     Look,
     /// Starts an attempt.
     Start {
-        /// The one-time pad that encodes the token, of the same length.
+        /// The one-time pad that encodes the root token. It is as long as the token.
         otp: Zeroizing<String>,
     },
     /// Cancels the attempt, if it matches the optional nonce.
@@ -147,8 +147,8 @@ pub trait KeyCeremonies: Send + Sync + 'static {
     /// Runs a step of a rekey, which also replaces the root key.
     ///
     /// # Errors
-    /// As [`Self::root_step`]. After `OutcomeUnknown`, either set may be current, and the last
-    /// share can be submitted again.
+    /// As [`Self::root_step`]. After `OutcomeUnknown`, either the old or the new shares may be
+    /// current, and the last share can be submitted again.
     fn rekey_step(
         &self,
         set: ShareSet,

@@ -15,7 +15,7 @@ use crate::{Error, ErrorCode};
 
 const WAITING_MAX: usize = 1024;
 
-/// Concurrent revocations per namespace.
+/// The most concurrent revocations per namespace.
 const REVOCATIONS_MAX: usize = 256;
 
 /// The locks that are held or awaited, by path.
@@ -26,18 +26,18 @@ pub struct PathLocks {
 
 struct Queue {
     semaphore: Arc<Semaphore>,
-    /// The lock's owner and its waiters.
+    /// The number of requests that hold or await the lock.
     members: usize,
 }
 
-/// Membership in a queue, until it is dropped.
+/// Counts a request in a path's queue until it is dropped.
 struct Waiter<'a> {
     locks: &'a PathLocks,
     path: &'a str,
     semaphore: Arc<Semaphore>,
 }
 
-/// Releases its path when it is dropped.
+/// Holds the lock on a path until it is dropped.
 pub struct PathGuard<'a> {
     // Field order matters: the permit is released before the queue is left.
     _permit: OwnedSemaphorePermit,
@@ -94,7 +94,7 @@ impl Drop for Waiter<'_> {
 #[derive(Default)]
 pub(crate) struct JobLocks {
     pub(crate) locks: Mutex<BTreeMap<JobId, Weak<tokio::sync::Mutex<()>>>>,
-    /// Each background task holds a clone of the counters of its mount and its namespace.
+    /// Counts running jobs by mount or namespace ID: each job holds a strong reference.
     pub(crate) tasks: Mutex<BTreeMap<Vec<u8>, Weak<()>>>,
     /// The leases that are being revoked, by the last segment of their ID.
     pub(crate) leases: Mutex<BTreeMap<String, Weak<tokio::sync::Mutex<()>>>>,
@@ -113,7 +113,7 @@ impl JobLocks {
     }
 }
 
-/// Bounds the concurrent revocations of one namespace. Each has its own, so none waits for another.
+/// Bounds the concurrent revocations of one namespace, so that namespaces do not delay each other.
 pub(crate) struct RevocationSlots(Semaphore);
 
 impl Default for RevocationSlots {
@@ -128,7 +128,7 @@ impl RevocationSlots {
     }
 }
 
-/// The value for `key`, which lives as long as any caller holds it.
+/// Gets or creates the value for `key`. The value lives as long as any caller holds it.
 pub(crate) fn shared<K: Ord, T: Default>(map: &Mutex<BTreeMap<K, Weak<T>>>, key: K) -> Arc<T> {
     let mut map: MutexGuard<'_, _> = map.lock().unwrap_or_else(PoisonError::into_inner);
     map.retain(|_, value| value.strong_count() > 0);

@@ -6,8 +6,8 @@
 //! | paused by an operator | wait | run |
 //! | restored copy | wait | refused, except for leases that the copy issued |
 //!
-//! The state describes the cluster, not its data, so a restore stages a new record in place of the
-//! backup's. The restoring node may lack the backup's keys. The record is therefore not encrypted,
+//! The state describes the cluster, not its data, so a restore replaces the backup's record with a
+//! new one. The restoring node may lack the backup's keys. The record is therefore not encrypted,
 //! and a sealed node can report it.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use prost::Message;
 
 use crate::{Error, errors};
 
-/// The feature level at which every member observes a pause.
+/// The feature level from which every member honors a pause.
 pub const FEATURE_LEVEL: u32 = 3;
 
 /// The pause state, as it is stored. Tags are never reused.
@@ -48,13 +48,13 @@ pub enum Trigger {
 }
 
 impl Pause {
-    /// The state in the transaction's view. Check it in the transaction that reads the lease or job,
-    /// because a restore replaces both in one step.
+    /// The pause state in the transaction's view. Check it in the transaction that reads the lease
+    /// or job, because a restore replaces both atomically.
     pub fn at(tx: &Transaction) -> Result<Self, Error> {
         Self::load(tx.view().as_ref())
     }
 
-    /// The state in a view.
+    /// Reads the pause state from a storage snapshot.
     pub fn load(view: &dyn LedgerView) -> Result<Self, Error> {
         let row = view.get(&Self::key()).map_err(errors::from_ledger)?;
         Self::decode(row.map(|row| row.value).unwrap_or_default())
@@ -79,8 +79,8 @@ impl Pause {
         }
     }
 
-    /// The row. It is flat, so a restore can add it without changing a directory. No encrypted name
-    /// begins with a zero byte.
+    /// The storage key. It is flat (not counted in its directory), so a restore can add it without
+    /// changing the directory. No encrypted name begins with a zero byte, so it cannot collide.
     pub fn key() -> Key {
         let segments: [&[u8]; 4] = [&NamespaceId::ROOT.0, &MountId::CORE.0, b"\0cluster", b"pause"];
         Key { segments: Arc::new(segments.map(Bytes::copy_from_slice)), flat: true }
@@ -91,7 +91,7 @@ impl Pause {
         self.since_ms.is_some()
     }
 
-    /// Whether this is another cluster's data, and nobody has resumed it.
+    /// Whether the cluster was restored from another cluster's backup and has not been resumed.
     pub fn is_copy(self) -> bool {
         self.backup_ms.is_some()
     }
@@ -129,7 +129,7 @@ impl Pause {
         }
     }
 
-    /// The error for a request that is held.
+    /// The error for a request that would change an external system from a restored copy.
     pub fn refusal() -> Error {
         Error::invalid(
             "this cluster is a paused copy of another cluster, and does not change that cluster's \

@@ -85,7 +85,7 @@ struct Execution<'a> {
     kernel: &'a Kernel,
     request: &'a Request,
     path: &'a CanonicalPath,
-    /// Empty unless the request was held and approved.
+    /// The approvals that the request has received; empty unless a control group held it.
     approved: &'a [Factor],
     unique: [u8; 16],
     /// Results of expensive work, which a retry reuses.
@@ -108,7 +108,7 @@ pub struct Pipeline {
 pub struct Extensions {
     /// The system API. The first route that matches serves a request.
     pub endpoints: Vec<Endpoint>,
-    /// Runs between a login and its token.
+    /// Enforces MFA after a login's credentials are verified, before its token is issued.
     pub second_factor: SecondFactor,
     /// Signs workload identity tokens for engines.
     pub workload_token: WorkloadTokenSigner,
@@ -181,7 +181,7 @@ impl Pipeline {
         Ok(response)
     }
 
-    /// Sends `held` through the whole pipeline, after `unwrap` has committed its removal.
+    /// Runs an approved request through the whole pipeline, after `unwrap` has deleted its record.
     fn run_approved<'a>(
         &'a self,
         held: &'a HeldRequest,

@@ -60,7 +60,7 @@ fn access_to(
     match target {
         Ok(target) => target.access(operation),
         Err(_) if system_route::is_system_path(location.path.as_str()) => Access::Read,
-        // The leader may have mounts that this node has not applied yet.
+        // The path is unknown here, but the leader may have mounts that this node has not applied.
         Err(_) => match operation {
             Operation::Read | Operation::List | Operation::Scan => Access::Read,
             Operation::Write | Operation::Delete | Operation::Patch => Access::Write,

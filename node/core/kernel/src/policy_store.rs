@@ -36,14 +36,14 @@ pub struct PolicyRecord {
     /// Incremented by every write.
     #[prost(uint64, tag = "3")]
     pub version: u64,
-    /// Whether the next write must name this version.
+    /// Whether writes must use check-and-set with the current version.
     #[prost(bool, tag = "4")]
     pub cas_required: bool,
     /// The expiry time; 0 for never.
     #[prost(uint64, tag = "5")]
     pub expires_ms: u64,
-    /// Whether it applies in namespaces that are created after it. Not set by version 0.1.0, whose
-    /// policies must not widen by an upgrade.
+    /// Whether the policy grants access in namespaces created after it. Version 0.1.0 did not set
+    /// this, so that an upgrade does not widen its policies.
     #[prost(bool, tag = "6")]
     pub covers_later_namespaces: bool,
 }
@@ -59,7 +59,7 @@ impl PolicyRecord {
 pub(crate) struct PolicyRevision(u64);
 
 impl PolicyRevision {
-    /// `root` and policies that cover later namespaces count as newer than every namespace.
+    /// Reads a policy's revision. `root` and policies that cover later namespaces get the maximum.
     pub(crate) fn of(tx: &mut Transaction, name: &str) -> Result<Self, Error> {
         if name == ROOT_POLICY
             || load_with_expired(tx, name)?.is_some_and(|record| record.covers_later_namespaces)
@@ -69,7 +69,7 @@ impl PolicyRevision {
         tx.revision_of(&rows::policy(name)).map(Self).map_err(errors::from_barrier)
     }
 
-    /// Whether the policy grants anything in a child namespace that was created after this revision.
+    /// Whether the policy grants anything in a child namespace created at revision `made_after`.
     pub(crate) fn reaches(self, made_after: u64) -> bool {
         self.0 > made_after
     }
@@ -91,7 +91,7 @@ fn load_with_expired(tx: &mut Transaction, name: &str) -> Result<Option<PolicyRe
     Ok(rows::read(tx, &rows::policy(name))?.or_else(|| (name == DEFAULT_POLICY).then(built_in)))
 }
 
-/// The rules inherit the policy's expiry, so that cached ACLs are recompiled in time.
+/// Loads and parses a policy. Its rules get its expiry, so that cached ACLs are recompiled then.
 pub(crate) fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Policy>, Error> {
     if name == ROOT_POLICY {
         return Ok(Some(Policy::root()));
@@ -144,7 +144,7 @@ pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// Name validation bounds the recursion depth.
+/// Collects the policy names below `directory`. Name validation bounds the recursion depth.
 fn collect_names(
     tx: &mut Transaction,
     directory: &Path,
@@ -177,7 +177,7 @@ pub fn invalidate_acls(tx: &mut Transaction) -> Result<(), Error> {
     tx.put(&rows::authority(), Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Lets a token manage itself, use its cubbyhole and unwrap responses.
+/// The `default` policy. It lets a token manage itself, use its cubbyhole and unwrap responses.
 const DEFAULT_TEXT: &str = r#"# Every token has this policy, unless it is created with no_default_policy.
 
 # Look up, renew and revoke the token itself.
@@ -255,8 +255,8 @@ path "sys/tools/random/*" {
 }
 "#;
 
-/// Immutable, and allows only unwrapping. With `rewrap`, an interceptor could keep a response
-/// indefinitely without detection.
+/// The immutable policy of wrapping tokens, which allows only unwrapping. With `rewrap`, an
+/// interceptor could keep a response indefinitely without detection.
 const WRAPPING_TEXT: &str = r#"path "cubbyhole/response" {
   capabilities = ["read"]
 }

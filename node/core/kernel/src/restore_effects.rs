@@ -9,7 +9,7 @@ use crate::mounts::MountStorage;
 use crate::namespaces::NamespaceTable;
 use crate::{Error, Kernel, errors, rows};
 
-/// Rows read from one view.
+/// The most rows per page of a scan.
 const PAGE_ROWS: usize = 512;
 
 /// Lists the changes since the cluster time `backup_ms`, by their timestamps, and warns of what

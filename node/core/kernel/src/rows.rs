@@ -143,7 +143,7 @@ pub(crate) fn policies_on_logins() -> Path {
     path(&["policies-on-logins"], false)
 }
 
-/// The row whose revision keys the ACL cache.
+/// The row that every change to policies or identities rewrites. Its revision keys the ACL cache.
 pub fn authority() -> Path {
     path(&["authority"], false)
 }
@@ -188,7 +188,7 @@ pub(crate) fn audit_anchors(node: &str) -> Path {
     audit_anchors_at(&encode(node.as_bytes()))
 }
 
-/// Takes the encoded row name from a listing.
+/// A node's audit anchors, by the encoded row name from a listing.
 pub(crate) fn audit_anchors_at(name: &str) -> Path {
     cluster(&["audit-anchors", name], true)
 }
@@ -197,7 +197,7 @@ pub(crate) fn audit_anchor_nodes() -> Path {
     cluster(&["audit-anchors"], true)
 }
 
-/// One of a fixed number of buckets.
+/// One of the fixed number of hash buckets that count failed logins.
 pub(crate) fn lock_out(bucket: u16) -> Path {
     cluster(&["lock-outs", &format!("{bucket:04x}")], true)
 }
@@ -233,12 +233,12 @@ pub fn oidc(segments: &[&str]) -> Path {
     path(&[&["oidc"], segments].concat(), false)
 }
 
-/// Marks the code with this salt as redeemed.
+/// The row that marks the code with this salt as redeemed.
 pub(crate) fn spent_code(salt: &[u8; 32]) -> Path {
     spent_code_at(&encode(salt))
 }
 
-/// Takes the encoded row name from a listing.
+/// A redeemed code's row, by the encoded row name from a listing.
 pub(crate) fn spent_code_at(name: &str) -> Path {
     cluster(&["spent-codes", name], true)
 }
@@ -282,12 +282,12 @@ pub(crate) fn lease_endings() -> Path {
     cluster(&["lease-endings"], false)
 }
 
-/// An ended lease of a mount, by the last segment of its id.
+/// A pending revocation of a mount, by the last segment of its lease ID.
 pub(crate) fn lease_outgoing(mount: &[u8; 16], name: &str) -> Path {
     cluster(&["lease-outbox", &hex::encode(mount), name], false)
 }
 
-/// All ended leases of a mount.
+/// The directory of a mount's pending revocations.
 pub(crate) fn lease_outbox_of(mount: &[u8; 16]) -> Path {
     cluster(&["lease-outbox", &hex::encode(mount)], false)
 }
@@ -313,13 +313,13 @@ pub fn of_mount(mount: MountId) -> Path {
     Path { owner: Owner::Namespace, mount, segments: Vec::new(), flat: false }
 }
 
-/// All flat directories, which a directory walk does not reach.
+/// All flat directories. Their rows are not counted as children, so a directory walk misses them.
 pub fn flat_directories() -> [Path; 6] {
     let names = ["tokens", "accessors", "join-tokens", "lock-outs", "audit-anchors", "spent-codes"];
     names.map(|name| cluster(&[name], true))
 }
 
-/// Encodes bytes for row names and tokens.
+/// Encodes bytes as unpadded base64url, for row names and tokens.
 pub fn encode(bytes: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
@@ -329,7 +329,7 @@ fn path(segments: &[&str], flat: bool) -> Path {
     Path { owner: Owner::Namespace, ..cluster(segments, flat) }
 }
 
-/// A row of the cluster.
+/// A cluster-wide row, which belongs to no namespace.
 fn cluster(segments: &[&str], flat: bool) -> Path {
     Path {
         owner: Owner::Cluster,

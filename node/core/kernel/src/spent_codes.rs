@@ -16,7 +16,7 @@ struct SpentRecord {
     expires_ms: u64,
 }
 
-/// Whether the code with this salt was redeemed. That becomes a condition of the commit.
+/// Whether the code with this salt was redeemed. The result becomes a condition of the commit.
 pub fn is_spent(tx: &mut Transaction, salt: &[u8; 32]) -> Result<bool, Error> {
     Ok(tx.get(&rows::spent_code(salt)).map_err(errors::from_barrier)?.is_some())
 }
@@ -26,10 +26,10 @@ pub fn spend(tx: &mut Transaction, salt: &[u8; 32], expires_ms: u64) -> Result<(
     rows::write(tx, &rows::spent_code(salt), &SpentRecord { expires_ms })
 }
 
-/// Records per sweep step.
+/// The most records that one sweep step examines.
 const BATCH_NAMES: usize = 128;
 
-/// How often a step is taken.
+/// The interval between sweep steps.
 const STEP_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The progress of deleting expired records.

@@ -12,9 +12,9 @@ use crate::{Error, Operation};
 /// call it.
 #[derive(Clone, Copy)]
 pub struct SystemRoute {
-    /// Its pattern is the whole path, such as `sys/mounts/*path`, and it has one operation.
+    /// The route. It has one operation, and its pattern is a full path such as `sys/mounts/*path`.
     pub route: Route,
-    /// What it does, and so where it runs.
+    /// What the route does, which decides the node that serves it.
     pub effect: Effect,
     pub(crate) token: TokenRule,
     /// Whether a request leaves its token's use count unchanged.
@@ -38,7 +38,7 @@ pub enum Effect {
     NodeAction,
     /// Acts on the cluster outside the request's transaction, on the leader.
     ClusterAction,
-    /// Streams data. The pipeline only admits the caller.
+    /// Streams data. The pipeline only authorizes and audits the request.
     Stream,
 }
 

@@ -11,8 +11,8 @@ use crate::{Error, errors};
 /// The maximum number of attempts for any transaction whose commit conflicts.
 pub const ATTEMPTS_MAX: usize = 8;
 
-/// Runs `change` with the cluster time behind a read barrier, and commits it. A conflict runs it
-/// again.
+/// Runs `change` behind a read barrier and commits it, retrying on a conflict. `change` receives
+/// the transaction and the cluster time.
 pub async fn update<T>(
     barrier: &Arc<Barrier>,
     mut change: impl FnMut(&mut Transaction, u64) -> Result<T, Error>,
@@ -32,7 +32,7 @@ pub async fn update<T>(
     Err(errors::lost_too_many_races())
 }
 
-/// Outcomes that only a request with an id or a session change can have.
+/// The error for a commit outcome that needs a request ID or a session change, and so cannot occur.
 fn unexpected(outcome: &CommitOutcome) -> Error {
     let outcome = match outcome {
         CommitOutcome::Applied { .. } => "applied",
@@ -101,7 +101,7 @@ async fn yield_now() {
 /// Items read without yielding: about a millisecond of work.
 pub(crate) const READ_BATCH: usize = 128;
 
-/// Rows deleted per log entry.
+/// The most rows that one log entry deletes.
 pub(crate) const ROWS_MAX: usize = 256;
 
 /// Collects one batch of rows below `directory`. Path validation bounds the recursion depth.

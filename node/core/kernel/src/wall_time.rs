@@ -1,10 +1,10 @@
 //! Wall time, for timestamps that other systems compare with their own clocks.
 //!
-//! Cluster time never goes back, so that leases keep their lengths. It therefore stays ahead of the
-//! wall clocks after these were wrong once. Durations use cluster time; TOTP codes, JWT claims and
-//! the expiry times in responses use wall time.
+//! Cluster time never goes back, so that leases keep their durations. After a wall clock has run
+//! ahead once, cluster time therefore stays ahead. Durations use cluster time; TOTP codes, JWT
+//! claims and the expiry times in responses use wall time.
 
-/// Smaller differences are ignored, so that a timestamp reads the same in every response.
+/// Smaller clock skew is ignored, so that a timestamp is the same in every response.
 const SKEW_MS_MIN: u64 = 30_000;
 
 /// Converts cluster time to wall time during one request.
@@ -27,7 +27,7 @@ impl WallTime {
         if cluster_ms == 0 { 0 } else { cluster_ms.saturating_add_signed(self.skew_ms) }
     }
 
-    /// The same in RFC 3339.
+    /// The wall time of a cluster timestamp, formatted as RFC 3339.
     pub fn format(self, cluster_ms: u64) -> String {
         conclave_mount::format_time(self.of(cluster_ms))
     }

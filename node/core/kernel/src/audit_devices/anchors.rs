@@ -1,4 +1,4 @@
-//! Anchors: the committed heads of each node's audit logs.
+//! Anchors: the heads of each node's audit log hash chains, committed to replicated storage.
 //!
 //! Rows are keyed by node name, so a node that rejoins keeps its anchors. Sequence numbers only
 //! rise, so a truncated or rewritten log is detected. Old anchors are thinned out, never changed.
@@ -14,10 +14,10 @@ use super::AuditDevices;
 use crate::transaction::update;
 use crate::{Error, errors, rows};
 
-/// Anchors per device.
+/// The most anchors kept per device.
 const ANCHORS_MAX: usize = 16;
 
-/// Devices per node, including disabled ones. The least recently updated is dropped first.
+/// The most devices per node, including disabled ones. The least recently updated is dropped first.
 const DEVICES_MAX: usize = 32;
 
 const PATH_BYTES_MAX: usize = 1024;
@@ -31,7 +31,7 @@ pub struct AuditHead {
     pub device: [u8; 16],
     /// The device path with a trailing slash, such as `file/`.
     pub path: String,
-    /// The newest durable line.
+    /// The sequence number and hash of the newest durable log line.
     pub head: Head,
 }
 
@@ -49,23 +49,23 @@ pub struct NodeAnchors {
 /// The anchors of one device on one node.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct DeviceAnchors {
-    /// 16 bytes.
+    /// The 16-byte device ID.
     #[prost(bytes = "vec", tag = "1")]
     pub id: Vec<u8>,
     /// The device path with a trailing slash, such as `file/`.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// Ascending.
+    /// The device's anchors, in ascending order of sequence number.
     #[prost(message, repeated, tag = "3")]
     pub anchors: Vec<Anchor>,
 }
 
-/// A head, and when it was committed.
+/// The head of an audit log's hash chain, and when it was committed.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Anchor {
     #[prost(uint64, tag = "1")]
     pub(crate) seq: u64,
-    /// 32 bytes.
+    /// The 32-byte chain hash at line `seq`.
     #[prost(bytes = "vec", tag = "2")]
     pub hash: Vec<u8>,
     /// The cluster's time, milliseconds since the Unix epoch.
@@ -77,7 +77,7 @@ pub struct Anchor {
 }
 
 impl Anchor {
-    /// The position and hash that were committed.
+    /// The sequence number and hash that were committed.
     pub fn head(&self) -> Result<Head, Error> {
         let hash = self.hash.as_slice().try_into().map_err(|_| corrupt())?;
         Ok(Head { seq: self.seq, hash })

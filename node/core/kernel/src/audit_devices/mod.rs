@@ -25,19 +25,18 @@ pub use anchors::{AuditHead, DeviceAnchors, read_anchors};
 pub use sinks::{AuditSinks, NoAuditSinks, WantedDevice};
 pub use table::{DeviceRecord, HeaderRecord, read_table, write_table};
 
-/// Keeps this node's open devices in step with the stored table.
+/// Keeps this node's open audit devices in sync with the stored device table.
 pub struct AuditDevices {
     barrier: Arc<Barrier>,
     ports: Ports,
-    /// Opens devices.
+    /// The node's interface for opening audit devices.
     pub places: Arc<dyn AuditSinks>,
     newest: RwLock<Option<Arc<OpenDevices>>>,
-    /// The core revision that [`Self::applied`] last checked. It rises with every write to the
-    /// core's rows.
+    /// The ledger's core revision (its last write to kernel rows) at the last [`Self::applied`].
     checked_revision: AtomicU64,
 }
 
-/// The devices at one revision of the table.
+/// The open audit devices for one revision of the device table.
 pub struct OpenDevices {
     at: Version,
     /// Device IDs, in the order of the devices.
@@ -48,7 +47,7 @@ pub struct OpenDevices {
     pub headers: HeaderRules,
 }
 
-/// Epoch and revision: a restore makes every row newer.
+/// The epoch and revision of the device table. A restore raises the epoch, so it compares as newer.
 type Version = (u64, u64);
 
 impl AuditDevices {
@@ -62,8 +61,8 @@ impl AuditDevices {
         }
     }
 
-    /// The devices in this transaction's view, or newer. The table becomes a condition of the
-    /// commit.
+    /// The open devices for the table in this transaction's view, or a newer one. The table's row
+    /// becomes a condition of the commit.
     pub fn at(&self, tx: &mut Transaction) -> Result<Arc<OpenDevices>, Error> {
         let revision = tx.revision_of(&rows::audit()).map_err(errors::from_barrier)?;
         let at = (tx.view().epoch(), revision);
@@ -88,7 +87,7 @@ impl AuditDevices {
         Ok(enabled)
     }
 
-    /// The devices in this node's newest state, even if it has only forwarded requests.
+    /// Loads the devices from this node's newest state, as a node that only forwards requests must.
     pub fn applied(&self) -> Option<Arc<OpenDevices>> {
         let ledger = self.barrier.ledger();
         if self.checked_revision.load(Ordering::Acquire) != ledger.core_revision() {

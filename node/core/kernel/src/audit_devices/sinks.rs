@@ -1,4 +1,4 @@
-//! The port through which the node opens audit devices.
+//! The interface through which the node opens audit devices.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ impl WantedDevice {
         hash.as_ref()[..16].try_into().expect("SHA-256 has 32 bytes")
     }
 
-    /// The salt of such a device: `SHA-256("conclave v1 configured audit salt" ‖ path)` (FIPS
+    /// The salt of a configured device: `SHA-256("conclave v1 configured audit salt" ‖ path)` (FIPS
     /// 180-4). It is equal on every node, so their logs have the same HMACs. Only the barrier's key
     /// is secret.
     pub(crate) fn derive_salt(path: &str) -> [u8; 32] {
@@ -49,8 +49,8 @@ impl WantedDevice {
 
 /// Opens a node's audit devices. The node owns them, so they outlive the core.
 pub trait AuditSinks: Send + Sync + 'static {
-    /// The node name under which *anchors*, the heads of its audit logs, are committed. `None`
-    /// disables anchoring.
+    /// The node name under which the heads of its audit hash chains are committed (anchored).
+    /// `None` disables anchoring.
     fn node(&self) -> Option<&str>;
 
     /// The devices in the node's configuration.

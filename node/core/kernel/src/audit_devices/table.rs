@@ -42,10 +42,10 @@ pub struct DeviceRecord {
     /// The device's options, such as its destination.
     #[prost(btree_map = "string, string", tag = "4")]
     pub options: BTreeMap<String, String>,
-    /// 16 bytes, never reused.
+    /// The 16-byte device ID, which is never reused.
     #[prost(bytes = "vec", tag = "5")]
     pub id: Vec<u8>,
-    /// 32 bytes, regenerated whenever the device is enabled, which changes its HMACs.
+    /// The 32-byte salt of the HMAC key. It is regenerated whenever the device is enabled.
     #[prost(bytes = "vec", tag = "6")]
     pub salt: Vec<u8>,
     /// Only reported back to clients: every device is replicated.
@@ -56,7 +56,7 @@ pub struct DeviceRecord {
 /// An audited request header.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct HeaderRecord {
-    /// In lower case.
+    /// The header name, in lower case.
     #[prost(string, tag = "1")]
     pub name: String,
     /// Whether values are logged as HMACs.
@@ -90,7 +90,6 @@ impl DeviceRecord {
         })
     }
 
-    /// The salt of the device's HMAC key.
     pub(crate) fn salt(&self) -> Result<[u8; 32], Error> {
         self.salt.as_slice().try_into().map_err(|_| corrupt())
     }
@@ -106,12 +105,12 @@ impl AuditTable {
     }
 }
 
-/// Reads the table.
+/// Reads the stored audit devices and audited headers.
 pub fn read_table(tx: &mut Transaction) -> Result<AuditTable, Error> {
     Ok(rows::read(tx, &rows::audit())?.unwrap_or_default())
 }
 
-/// Replaces the table.
+/// Replaces the stored audit devices and audited headers.
 pub fn write_table(tx: &mut Transaction, table: &AuditTable) -> Result<(), Error> {
     if table.devices.len() > DEVICES_MAX {
         let text = format!("a cluster has at most {DEVICES_MAX} audit devices; disable some");

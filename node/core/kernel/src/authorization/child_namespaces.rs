@@ -1,7 +1,8 @@
-//! A token's access to many child namespaces at once.
+//! Computes a token's access to many child namespaces at once.
 //!
 //! Compiling its policies for each of thousands of namespaces would take seconds and flush the
-//! cache. Instead, the request's ACL is narrowed by the revisions of its policies.
+//! cache. Instead, the request's ACL is reused, without the grants of policies that version 0.1.0
+//! stored before the namespace was created.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +14,7 @@ use crate::namespaces::NamespaceTable;
 use crate::policy_store::PolicyRevision;
 use crate::{Error, ErrorCode, Kernel};
 
-/// Bounds work that any token can request and that blocks its thread.
+/// The most rules that one listing examines, because any token can make it block a thread.
 const RULES_NARROWED_MAX: usize = 50_000;
 
 /// A token's ACL with the revisions of its policies.
@@ -27,7 +28,7 @@ pub struct ChildAccess {
 }
 
 impl ChildAccess {
-    /// For a token of the namespace `home`, whose ACL in the transaction's namespace is `acl`.
+    /// Loads the policy revisions of a token of the namespace `home`, whose current ACL is `acl`.
     pub fn new(
         kernel: &Kernel,
         home: NamespaceId,
@@ -62,7 +63,8 @@ impl ChildAccess {
     /// The sorted paths, relative to `here`, of the namespaces in which the token has any access.
     /// Fails with `TooLarge` if that needs too many rules to be examined.
     pub fn namespaces(&self, here: &str) -> Result<Vec<&str>, Error> {
-        // Policies stop applying oldest first, so their count identifies the set.
+        // Group the namespaces by how many policies are too old to grant anything in them. Policies
+        // drop out oldest first, so equal counts mean equal sets.
         let mut by_too_old: BTreeMap<usize, (u64, Vec<&str>)> = BTreeMap::new();
         for namespace in self.table.listed_below(here) {
             let made_after = namespace.made_after;

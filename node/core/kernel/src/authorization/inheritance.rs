@@ -1,8 +1,8 @@
-//! Keeps a token from dropping its restrictions by creating another token.
+//! Keeps a token from escaping its restrictions by creating another token.
 //!
-//! A new token records its creator's policy names and entity, and those that the creator recorded.
-//! Their current conditions and approvals apply to it. So does every refusal of their rules, unless `sudo` or a
-//! token role entitled the creator to assign policies that it does not have.
+//! A new token records the policy names and entity of its creator and of the creator's ancestors.
+//! Their current usage conditions and approval requirements apply to it. So do their denials,
+//! unless `sudo` or a token role entitled the creator to assign policies that it does not have.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use crate::tokens::ancestors::{self, AncestorRecord};
 use crate::tokens::{self, Kind, NewToken, TokenRecord};
 use crate::{Error, ErrorCode, Kernel, errors};
 
-/// Older members would ignore the ancestors.
+/// The feature level from which all members enforce inherited restrictions.
 const LEVEL: u32 = 3;
 
 /// Records in `new` what it inherits from the caller. `keeps_denials` is set if the caller may
@@ -29,7 +29,7 @@ pub fn inherit(
     keeps_denials: bool,
 ) -> Result<(), Error> {
     let parent = &permit.caller.as_ref().ok_or_else(errors::permission_denied)?.record;
-    // A batch token must stay short, so it records nothing for conditions that may come later.
+    // A batch token must stay short, so it records ancestors only if they restrict it now.
     if parent.is_root()
         || (new.kind == Kind::Batch && !permit.acl().restricts_descendants(keeps_denials))
     {
@@ -42,7 +42,7 @@ pub fn inherit(
     let entity_id = permit.identity().map_or("", |identity| identity.id());
     let is_same_entity = parent.is_of(tx) && new.entity_id == entity_id;
     if !is_same_entity || tokens::derive_policies(&new.policies, false) != parent.policies {
-        // The new token may outlive the entity, whose policies must not lapse then.
+        // Copy the entity's policy names, because the new token may outlive the entity.
         let policies = match permit.identity().filter(|_| !is_same_entity) {
             Some(identity) => identity.with(&parent.policies).into_owned(),
             None => parent.policies.clone(),
@@ -76,7 +76,7 @@ pub(super) fn restrict(
         let mut ancestor =
             TokenRecord { namespace: home, policies, entity_id, ..TokenRecord::default() };
         let theirs = match own_rights(kernel, &ancestor, namespace, now_ms, tx) {
-            // Its entity is deleted or disabled, so its templated restrictions fail closed.
+            // The ancestor's entity is deleted or disabled, so templated restrictions fail closed.
             Err(error) if error.code == ErrorCode::PermissionDenied => {
                 ancestor.entity_id.clear();
                 own_rights(kernel, &ancestor, namespace, now_ms, tx)?

@@ -30,8 +30,8 @@ pub(super) fn fold(
     Ok(())
 }
 
-/// The case variant of `path` that the policy check uses, because rules may have a name in any
-/// case. `target` serves `path`.
+/// Picks the case variant of `path` to check against the ACL, because a rule may contain the name
+/// in any letter case. `target` is the route or engine that serves `path`.
 pub fn for_policy<'p>(
     acl: &Acl,
     path: &'p str,
@@ -57,7 +57,8 @@ pub fn for_policy<'p>(
     Ok(acl.deciding_variant(variants, capability).map_or(path.into(), Cow::Owned))
 }
 
-/// Both paths begin with the mount path. Returns `None` if the path has no case-insensitive name.
+/// `path` in the letter case that the engine stores, or `None` if it has no case-insensitive name.
+/// The argument and the result both begin with the mount path.
 fn stored_path(
     engine: &dyn Engine,
     mount: &MountRecord,

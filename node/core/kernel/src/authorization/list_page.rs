@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::{Error, ErrorCode, Request, Response};
 
-/// The requested page and the policy's filter. The default changes nothing.
+/// The requested page of a listing and the policy's list filter. The default keeps all keys.
 #[derive(Default)]
 pub struct ListPage {
     page: Page,
@@ -17,6 +17,8 @@ pub struct ListPage {
 }
 
 impl ListPage {
+    /// Combines the request's pagination with the policy's page limit and list filter.
+    ///
     /// # Errors
     /// `InvalidRequest` if `limit` is not a number.
     pub(crate) fn new(request: &Request, decision: &Decision<'_>) -> Result<Self, Error> {
@@ -29,7 +31,8 @@ impl ListPage {
         Ok(Self { page, filter: decision.list_filter.cloned() })
     }
 
-    /// With a filter, the handler lists all keys: its page boundaries would reveal hidden ones.
+    /// The page to request from the handler. With a filter it is the full list, because page
+    /// boundaries would reveal hidden keys.
     pub(crate) fn page_of_handler(&self) -> Page {
         if self.filter.is_some() { Page::default() } else { self.page.clone() }
     }
@@ -45,7 +48,7 @@ impl ListPage {
         }
         let mut response = self.cut_data(acl, path, response)?;
         if std::mem::take(&mut response.has_more) {
-            // Clients recognize the first three words.
+            // Clients match on "more names follow".
             response.warnings.push("more names follow; pass the last one as 'after'".into());
         }
         Ok(response)
@@ -79,7 +82,7 @@ impl ListPage {
             let path = filter.path_for(path, name);
             let path = fold_path(&path);
             let may = |capability| acl.decide(&AccessRequest::new(&path, capability)).allowed;
-            // The rule that allows the LIST also matches every name below it.
+            // Require `list` only of directories: the rule that allows this LIST matches every key.
             may(Capability::Read) || path.ends_with('/') && may(Capability::List)
         };
         self.page.reaches(name) && self.filter.as_ref().is_none_or(may_know)

@@ -153,8 +153,8 @@ pub fn usage(
     Ok(Usage { address: request.client, wall_ms: kernel.wall_ms(), auth_method })
 }
 
-/// The policies that decide a request. A token manages itself from a child namespace with the
-/// rights that it has in its own, unless a rule allows or denies that path in the child.
+/// The ACL to check a request against. In a child namespace, [`SELF_PATHS`] use the ACL of the
+/// token's own namespace, unless a rule allows or denies the path in the child.
 fn deciding_acl(
     kernel: &Kernel,
     requested: &AccessRequest<'_>,
@@ -200,8 +200,8 @@ pub(crate) fn authenticate(
     Ok((caller, rights))
 }
 
-/// Any token's ACL in this namespace or a child. A disabled entity is reported as an invalid
-/// request.
+/// The ACL of `token` in `namespace`, which is its own or a descendant. A disabled or deleted
+/// entity is reported as `InvalidRequest`.
 pub fn token_acl(
     kernel: &Kernel,
     token: &TokenRecord,
@@ -286,8 +286,8 @@ fn capability(
     Ok(Capability::of(request.operation, exists))
 }
 
-/// An approved request runs on the leader, and its response is that of an unwrap. The typed gRPC
-/// calls have no field for a wrapping token.
+/// Whether the request can wait for control group approval. Node-local routes cannot, as an
+/// approved request runs on the leader. Typed gRPC calls have no field for the wrapping token.
 fn can_be_held(request: &Request, target: &Target) -> bool {
     const TYPED: [&str; 9] = [
         "sys/sessions/close",
@@ -332,7 +332,7 @@ fn exists(
     engine.exists(&requested, &mut mounts::MountStorage::new(tx, mount))
 }
 
-/// Includes the reason only for callers with access to [`EXPLAIN_PATH`].
+/// The permission error. It includes the reason only for callers with access to [`EXPLAIN_PATH`].
 fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
     let explains = AccessRequest::new(EXPLAIN_PATH, Capability::Update);
     match &decision.denied_because {
@@ -343,8 +343,8 @@ fn denied(acl: &Acl, decision: &Decision<'_>) -> Error {
     }
 }
 
-/// Whether the request is exempt from the use count. Wrapped requests are not, because only the
-/// count limits stored responses. A wrapping token is valid for one request of any kind.
+/// Whether the request is exempt from the token's use count. A wrapped request never is, because
+/// only that count limits stored responses. Nor is any request with a wrapping token.
 fn is_free(request: &Request, target: Result<&Target, &Error>, caller: &Caller) -> bool {
     let Ok(Target::System { route, .. }) = target else { return false };
     route.is_uncounted && request.wrap.is_none() && !caller.record.wraps()
@@ -359,7 +359,7 @@ fn limit(request: &Request) -> PageLimit {
     }
 }
 
-/// The parameters as the handler receives them.
+/// The body or query parameters, exactly as the handler receives them.
 fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
     let (body, query) = request.parameters();
     if !body.is_empty() {
@@ -371,7 +371,8 @@ fn parameters(request: &Request) -> Result<Map<String, Value>, Error> {
 /// Callers with access to this path also get the reason for each denial.
 pub const EXPLAIN_PATH: &str = "sys/policies/explain";
 
-/// The view follows a read barrier, so it includes every acknowledged revision.
+/// Rejects a revision that is newer than the view. The view follows a read barrier, so this cluster
+/// has not acknowledged it.
 fn check_read_level(level: ReadLevel, tx: &Transaction) -> Result<(), Error> {
     match level {
         ReadLevel::AtRevision(revision) if revision > tx.view().revision() => {

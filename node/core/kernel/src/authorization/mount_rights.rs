@@ -7,7 +7,6 @@ use conclave_policy::{AccessRequest, Acl, Capability, Usage};
 
 use crate::Operation;
 
-/// A caller's capabilities within one mount.
 pub(crate) struct MountRights {
     pub(crate) acl: Arc<Acl>,
     pub(crate) usage: Option<Arc<Usage>>,

@@ -15,13 +15,13 @@ use crate::{Error, ErrorCode, Operation, Response, errors, namespaces, policy_st
 /// Proof that a valid token's policies allow the request, or that its route is public. Only
 /// `authorization` can create one.
 pub struct Permit {
-    /// `None` on a public route.
+    /// The authenticated caller; `None` on a public route.
     pub caller: Option<Caller>,
-    /// Whether the caller has `sudo` here.
+    /// Whether the caller has `sudo` on the request's path.
     pub sudo: bool,
-    /// Pagination and the list filter.
+    /// The pagination and list filter to apply to the response.
     pub shown: ListPage,
-    /// Present if the caller's policies have usage conditions.
+    /// The values that usage conditions are checked against, if the caller's policies have any.
     pub(crate) usage: Option<Arc<Usage>>,
     /// Unrecognized body fields.
     pub(super) ignored: Vec<String>,
@@ -29,7 +29,7 @@ pub struct Permit {
     pub(super) is_free: bool,
     pub(super) rights: TokenRights,
     pub(super) basis: Basis,
-    /// See [`Self::decide_replay`].
+    /// Whether a retry may receive its stored response, as set by [`Self::decide_replay`].
     pub(super) replay: OnceLock<Result<(), Error>>,
 }
 
@@ -42,7 +42,7 @@ pub(super) enum Basis {
     /// A possible retry, which may only receive its stored response. Otherwise it fails with
     /// `refusal`.
     Replay { refusal: String },
-    /// It lacks only these approvals, so it is stored instead of run.
+    /// The request lacks only these approvals, so it is stored instead of run.
     Held(Vec<Factor>),
 }
 
@@ -73,8 +73,8 @@ impl Permit {
         }
     }
 
-    /// States whether a retry may receive its stored response. It is for handlers whose result does
-    /// not show whether their own authorization checks passed. The first call counts.
+    /// Records whether a retry may receive its stored response. Handlers call this if their result
+    /// does not show whether their own authorization checks passed. Later calls are ignored.
     pub fn decide_replay(&self, verdict: Result<(), Error>) {
         let _ = self.replay.set(verdict);
     }
@@ -108,7 +108,6 @@ impl Permit {
         self.rights.identity.as_ref()
     }
 
-    /// Applies pagination and the list filter to a response.
     pub(crate) fn filter(
         &self,
         path: &CanonicalPath,
@@ -139,7 +138,7 @@ impl Permit {
         self.caller.as_ref().filter(|caller| caller.record.uses_left > 0 && !self.is_free)
     }
 
-    /// The policies that allowed the request.
+    /// The policies that allowed the request, for the audit log.
     pub(crate) fn granting(&self) -> Vec<GrantingPolicy> {
         let Basis::Policy { capability, acl, rule } = &self.basis else { return Vec::new() };
         let namespace_id = self

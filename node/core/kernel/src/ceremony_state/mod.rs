@@ -11,19 +11,19 @@ use crate::pgp::PgpKey;
 
 pub(crate) use rate_limit::CeremonyLimiter;
 
-/// How the leader's current attempts encrypt their results.
+/// The PGP recipients of the root token generation and the rekey in progress on the leader.
 #[derive(Default)]
 pub struct Recipients {
-    /// For root token generation.
+    /// The recipient of the generated root token.
     pub root: AttemptEncryption,
-    /// For rekeying.
+    /// The recipients of the new key shares.
     pub rekey: AttemptEncryption,
 }
 
-/// The recipients of one attempt's result.
+/// The PGP recipients of a generated root token or of new key shares.
 #[derive(Default)]
 pub struct Encryption {
-    /// Empty if the result is not encrypted.
+    /// The PGP public keys; empty if the result is not encrypted.
     pub keys: Vec<PgpKey>,
     /// Whether the encrypted shares are also stored.
     pub backup: bool,
@@ -36,8 +36,8 @@ impl Encryption {
     }
 }
 
-/// Set for every attempt, with or without keys. An attempt that has no entry accepts no share, so a
-/// result that should be encrypted is never returned in clear.
+/// The PGP recipients of the current attempt, with its nonce. An attempt without an entry accepts
+/// no share, so a result that should be encrypted is never returned in plaintext.
 #[derive(Default)]
 pub struct AttemptEncryption(Mutex<Option<(String, Arc<Encryption>)>>);
 
@@ -48,7 +48,7 @@ impl AttemptEncryption {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(entry);
     }
 
-    /// `current` is the nonce of the attempt in progress, or empty if there is none.
+    /// The recipients of the attempt with the nonce `current`, which is empty if none is running.
     pub fn of(&self, current: &str) -> Result<Arc<Encryption>, Error> {
         match &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             _ if current.is_empty() => Ok(Arc::default()),

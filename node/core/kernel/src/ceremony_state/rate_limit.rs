@@ -6,15 +6,15 @@ use std::time::Duration;
 
 use crate::{Error, ErrorCode};
 
-/// The table is fixed, so an attacker cannot grow it. Clients that share a bucket share its limit,
-/// but a valid key share is never charged.
+/// The table has a fixed size, so an attacker cannot grow it. Clients in one bucket share its
+/// limit, but submitting a valid key share is never counted.
 const BUCKETS: usize = 256;
-/// The burst size.
+/// The most requests that a client can send in a burst.
 const STEPS_MAX: u32 = 60;
-/// The time to regain one step.
+/// The time in which a client regains one request.
 const REFILL: Duration = Duration::from_secs(1);
 
-/// Counts the steps of each address.
+/// Rate-limits key ceremony requests by client address.
 pub struct CeremonyLimiter(Mutex<[Bucket; BUCKETS]>);
 
 #[derive(Clone, Copy, Default)]
@@ -31,7 +31,7 @@ impl Default for CeremonyLimiter {
 }
 
 impl CeremonyLimiter {
-    /// Charges one step to the client's address.
+    /// Counts one request against the client's address.
     ///
     /// # Errors
     /// `Busy` if the rate limit is exceeded.

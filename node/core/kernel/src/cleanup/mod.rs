@@ -20,7 +20,7 @@ pub struct Round {
 }
 
 impl Round {
-    /// Defers a failure that is specific to the step, and returns any other.
+    /// Records a step's result. An error that affects only that step is deferred to [`Self::end`].
     pub fn after(&mut self, step: Result<(), Error>) -> Result<(), Error> {
         use ErrorCode::{Busy, Internal, InvalidRequest, TooLarge};
         match step {

@@ -9,7 +9,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::transaction::{ROWS_MAX, collect_rows, update};
 use crate::{Error, ErrorCode, Kernel, errors, leases, rows};
 
-/// Log entries per round of a mount upgrade.
+/// The most log entries that a mount upgrade writes per maintenance round.
 const UPGRADE_ENTRIES: usize = 64;
 
 /// Runs one sweep or upgrade step for each mount of a namespace.
@@ -48,7 +48,7 @@ async fn sweep_engine(
     update(&kernel.barrier, sweep).await
 }
 
-/// Upgrades a mount in small entries until it is done or the round ends.
+/// Upgrades a mount's data in up to [`UPGRADE_ENTRIES`] small log entries.
 async fn continue_upgrade(kernel: &Kernel, namespace: NamespaceId, id: &[u8]) -> Result<(), Error> {
     let mut names = SWEEP_ROWS_MAX;
     for _ in 0..UPGRADE_ENTRIES {
@@ -60,7 +60,7 @@ async fn continue_upgrade(kernel: &Kernel, namespace: NamespaceId, id: &[u8]) ->
         names = match step {
             Ok(true) => return Ok(()),
             Ok(false) => SWEEP_ROWS_MAX,
-            // A single secret always fits into an entry.
+            // Retry with a single secret, which always fits into a log entry.
             Err(error) if error.code == ErrorCode::TooLarge && names > 1 => 1,
             Err(error) => return Err(error),
         };
@@ -68,7 +68,7 @@ async fn continue_upgrade(kernel: &Kernel, namespace: NamespaceId, id: &[u8]) ->
     Ok(())
 }
 
-/// Returns whether the mount is upgraded or no longer exists.
+/// Upgrades up to `names` secrets. Returns whether the upgrade is complete or the mount is gone.
 fn upgrade_some(
     kernel: &Kernel,
     id: &[u8],
@@ -78,7 +78,7 @@ fn upgrade_some(
 ) -> Result<bool, Error> {
     let table = kernel.mounts.at(tx)?;
     let Some(mount) = table.by_id(id).filter(|mount| mount.upgrading) else { return Ok(true) };
-    // The mount table gets its own entry, because it may not fit beside the largest secret.
+    // The mount table is written in a separate log entry: it may not fit beside a large secret.
     let done = upgrade(kernel, mount, names, now_ms, tx)? && tx.is_empty();
     if done {
         table.rewrite(tx, |mounts| {

@@ -25,8 +25,8 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
     .await
 }
 
-/// A deleted namespace without children, and without leases for which engines need its rows. It
-/// cannot get new ones, so the result stays true.
+/// Finds a deleted namespace that has no children, leases or pending revocations. It cannot get new
+/// ones, so it stays safe to erase.
 fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
     let mut tx = kernel.transaction();
     let table = kernel.namespaces.at(&mut tx)?;
@@ -39,7 +39,7 @@ fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
     }
     for namespace in table.removed() {
         let id = namespace.id()?;
-        // Its secret is stored in its parent, which may be sealed.
+        // The namespace's secret is stored in its parent, which may be sealed.
         if !needed.contains(&id)
             && !leases::any_in(&mut tx, id)?
             && kernel.enter(&mut tx, namespace.parent()?).is_ok()

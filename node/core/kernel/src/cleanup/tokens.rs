@@ -1,8 +1,8 @@
 //! Deletes the records, accessors and cubbyholes of expired and revoked tokens.
 //!
-//! - Each step checks its tokens again in the transaction that deletes them.
-//! - A pass is held in the leader's memory. A requested pass is also stored until it completes, with
-//!   its revocations by prefix, so the next leader restarts it.
+//! - A pass scans all tokens in batches, and checks each again in the transaction that deletes it.
+//! - Its progress is kept in the leader's memory. A tidy request, with its revocations by prefix,
+//!   is stored until the pass completes, so the next leader restarts the pass.
 //! - A token that was revoked without its children keeps its record until a later pass has turned
 //!   all of them into orphans.
 
@@ -17,10 +17,10 @@ use crate::tokens::{self, TokenRecord, is_valid};
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors, mounts, rows};
 
-/// Tokens per step. Each can delete two rows: its record and its accessor.
+/// Tokens examined per log entry. Each can cause two deletions: its record and its accessor.
 const BATCH_NAMES: usize = 128;
 
-/// The interval between automatic passes.
+/// The interval between automatic sweeps of all tokens.
 const PASS_INTERVAL: Duration = Duration::from_secs(3600);
 
 /// The progress of the token sweep on this node.
@@ -34,7 +34,7 @@ struct State {
     /// When the next automatic pass starts; `None` before the first step.
     due: Option<Duration>,
     pass: Option<Pass>,
-    /// The start of the last completed pass.
+    /// The epoch and revision at which the last completed pass began.
     settled: Option<Position>,
 }
 
@@ -61,11 +61,11 @@ enum Cursor {
 enum Verdict {
     Keep,
     Remove(TokenRecord),
-    /// Its parent was revoked without its children.
+    /// The token's parent was revoked without its children.
     Orphan(TokenRecord),
 }
 
-/// Runs a requested pass to its end.
+/// Runs a whole sweep of all tokens, if a tidy request is pending.
 pub async fn finish_token_sweep(kernel: &Kernel) -> Result<(), Error> {
     let mut state = State::default();
     state.begin(kernel)?;
@@ -75,7 +75,7 @@ pub async fn finish_token_sweep(kernel: &Kernel) -> Result<(), Error> {
     Ok(())
 }
 
-/// Runs one step of a pass that is in progress, due or requested.
+/// Sweeps one batch of tokens, if a sweep is in progress, due or requested.
 pub async fn sweep_tokens(kernel: &Kernel, progress: &TokenSweep) -> Result<(), Error> {
     let lock = || progress.state.lock().unwrap_or_else(PoisonError::into_inner);
     let mut state = lock().clone();
@@ -143,7 +143,7 @@ async fn conclude(kernel: &Kernel, pass: &Pass) -> Result<(), Error> {
     .await
 }
 
-/// Sweeps one batch of tokens. `settled` is the start of the last completed pass.
+/// Sweeps one batch of tokens. `settled` is the revision at which the last completed pass began.
 async fn sweep_records(
     kernel: &Kernel,
     after: Option<&ScanCursor>,

@@ -50,17 +50,17 @@ pub(crate) async fn hold(
     Ok(response)
 }
 
-/// Whether this is a response of [`hold`].
+/// Whether [`hold`] produced this response, meaning that the request awaits approval.
 pub(crate) fn is_held(response: &Response) -> bool {
     response.wrap_info.is_some() && response.warnings.iter().any(|warning| warning == HELD_WARNING)
 }
 
-/// A denial with its reason.
+/// A `PermissionDenied` error with a reason.
 pub fn denied(reason: &str) -> Error {
     Error::new(ErrorCode::PermissionDenied, format!("permission denied: {reason}"))
 }
 
-/// The SDK and the console look for the last two words.
+/// The SDK and the web console match on "needs approval".
 const HELD_WARNING: &str = "the request has not run, because it needs approval";
 const PENDING_MAX: usize = 256;
 const PENDING_PER_ENTITY_MAX: usize = 16;

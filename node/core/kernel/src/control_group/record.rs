@@ -1,4 +1,4 @@
-//! A held request, stored at `held-requests/ACCESSOR`, and the approvals that count for it.
+//! A request that awaits approval, stored at `held-requests/ACCESSOR`, and its approvals.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::{Error, ErrorCode, Kernel, Operation, Request, Token, errors, identit
 pub struct HeldRequest {
     #[prost(uint32, tag = "1")]
     operation: u32,
-    /// Relative to the namespace that stores it.
+    /// The request path, relative to the request's namespace.
     #[prost(string, tag = "2")]
     pub path: String,
     /// The JSON body.
@@ -34,10 +34,10 @@ pub struct HeldRequest {
     /// The requester's token.
     #[prost(string, tag = "6")]
     token: String,
-    /// That token's namespace, which has the entities and groups.
+    /// The ID of the requester's token namespace, in which entities and groups are resolved.
     #[prost(bytes = "vec", tag = "7")]
     pub home: Vec<u8>,
-    /// The requester.
+    /// The requester's entity ID.
     #[prost(string, tag = "8")]
     pub entity_id: String,
     #[prost(message, repeated, tag = "9")]
@@ -45,14 +45,14 @@ pub struct HeldRequest {
     /// The entities that have approved it.
     #[prost(string, repeated, tag = "10")]
     pub approver_ids: Vec<String>,
-    /// The path of the namespace that stores it.
+    /// The path of the request's namespace.
     #[prost(string, tag = "11")]
     namespace: String,
 }
 
-/// A request's approvals, by the current entities and groups.
+/// A request's approvals, evaluated against the current entities and groups.
 pub struct Review {
-    /// Empty if the entity is disabled or deleted.
+    /// The requester's identity; empty if the entity is disabled or deleted.
     pub requester: IdentityView,
     pub approvers: Vec<IdentityView>,
     pub approved: bool,
@@ -60,7 +60,7 @@ pub struct Review {
 
 impl HeldRequest {
     pub(crate) fn new(call: &Call<'_>, factors: &[Factor]) -> Result<Self, Error> {
-        // Without an entity, nothing would show that an approver is someone else.
+        // Self-approval can only be ruled out if the requester has an entity.
         let (Some(entity), Some(caller), Some(token)) =
             (call.permit.identity(), &call.permit.caller, &call.request.token)
         else {
@@ -82,7 +82,7 @@ impl HeldRequest {
         })
     }
 
-    /// Returns `None` once the wrapping token is expired, revoked or used.
+    /// Loads a request by its wrapping token's accessor. `None` once that token is invalid.
     pub fn load(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -96,7 +96,7 @@ impl HeldRequest {
         rows::read(tx, &rows::held_request(accessor))
     }
 
-    /// Stores it under its wrapping token's accessor.
+    /// Stores the request under its wrapping token's accessor.
     pub fn store(&self, tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
         rows::write(tx, &rows::held_request(accessor), self)
     }
@@ -106,7 +106,7 @@ impl HeldRequest {
         Operation::from_wire(self.operation).ok_or_else(corrupt)
     }
 
-    /// The request to run. It has the ID and the client address of `unwrap`.
+    /// Rebuilds the request, with the ID and client address of the `unwrap` request that runs it.
     pub fn request(&self, unwrap: &Request) -> Result<Request, Error> {
         let wrap = self.wrap_ttl_ms.map(|ttl_ms| Wrap { ttl_ms, format: WrapFormat::Token });
         Ok(Request {
@@ -129,7 +129,7 @@ impl HeldRequest {
         })
     }
 
-    /// Entities that have been merged count as one. An approver who has left the group does not count.
+    /// Counts the approvals. Merged entities count once, and former group members not at all.
     pub fn review(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<Review, Error> {
         let home = TokenRecord { namespace: self.home.clone(), ..TokenRecord::default() };
         kernel.in_namespace(tx, home.namespace()?, |tx| {

@@ -18,20 +18,20 @@ use crate::{Error, Kernel, Response, Token, authorization, errors};
 pub struct Context<'a> {
     /// The node's shared state.
     pub kernel: &'a Kernel,
-    /// The original request, its namespace and its permit.
+    /// The original request, with its namespace and authorization.
     pub call: &'a Call<'a>,
-    /// A handler that commits entries of its own marks the outcome as unknown first.
+    /// A handler calls [`Progress::begin`] on this before it commits log entries of its own.
     pub progress: &'a Progress,
     /// The request's parameters, and its path in the namespace.
     pub request: &'a conclave_mount::Request,
-    /// The pipeline commits it if the handler succeeds.
+    /// The request's transaction. The pipeline commits it if the handler succeeds.
     pub tx: &'a mut Transaction,
     /// The route that matched.
     pub route: &'a Route,
-    /// Set by an unwrap: the approved request that runs after the commit.
+    /// The approved control group request to run after the commit. The unwrap handler sets it.
     pub released: &'a mut Option<Box<HeldRequest>>,
     pub(crate) restarts: &'a mut bool,
-    // For transactions, whose operations pass through the stages again.
+    // For `sys/txn`, whose operations pass through the pipeline's stages again.
     pub(crate) quotas: &'a Quotas,
     pub(crate) second_factor: SecondFactor,
 }
@@ -50,8 +50,8 @@ impl<'a> Context<'a> {
         original.filter(|original| original.to_lowercase() == name).unwrap_or(name)
     }
 
-    /// Discards this attempt and runs the request again on a newer view, which includes the entries
-    /// that the handler committed itself. The handler returns the result, which is never sent.
+    /// Discards this attempt and runs the request again on a newer view, which includes what the
+    /// handler committed itself. The handler must return this result; the client never sees it.
     pub fn restart(&mut self) -> Result<Response, Error> {
         *self.restarts = true;
         Err(errors::lost_too_many_races())

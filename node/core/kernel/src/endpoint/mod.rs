@@ -27,42 +27,42 @@ pub struct Endpoint {
 conclave_mount::endpoint_constructors!(SystemApi => Endpoint);
 
 impl Endpoint {
-    /// Serves it on any node, because it writes nothing.
+    /// Lets any node serve the route, because it writes nothing.
     pub fn read_only(self) -> Self {
         Self { effect: Effect::Read, ..self }
     }
 
-    /// Serves a GET on the leader.
+    /// Marks a GET route as a write, so that the leader serves it.
     pub fn writes(self) -> Self {
         Self { effect: Effect::Write, ..self }
     }
 
-    /// Serves it on the receiving node, whose own state it reads.
+    /// Marks the route as reading node-local state, so that it is never forwarded.
     pub fn node_read(self) -> Self {
         Self { effect: Effect::NodeRead, ..self }
     }
 
-    /// Serves it on the receiving node, on which it acts.
+    /// Marks the route as acting on the receiving node, so that it is never forwarded.
     pub fn node_action(self) -> Self {
         Self { effect: Effect::NodeAction, ..self }
     }
 
-    /// Serves it on the leader, where it acts outside the request's transaction.
+    /// Marks the route as acting outside the request's transaction. The leader serves it.
     pub fn cluster_action(self) -> Self {
         Self { effect: Effect::ClusterAction, ..self }
     }
 
-    /// Makes it a stream, which the node serves after the pipeline has admitted the caller.
+    /// Marks the route as a stream, which the node serves after the pipeline has authorized it.
     pub fn streams(self) -> Self {
         Self { effect: Effect::Stream, ..self }
     }
 
-    /// Serves it without a token, but authorizes a token that is sent.
+    /// Makes the token optional. A token that is sent is still authorized.
     pub fn token_optional(self) -> Self {
         Self { token: TokenRule::Optional, ..self }
     }
 
-    /// Serves it without a token if the node allows that for key ceremonies.
+    /// Requires no token if the node is configured to allow unauthenticated key ceremonies.
     pub fn public_if_configured(self) -> Self {
         Self { token: TokenRule::UnlessCeremoniesArePublic, ..self }
     }
@@ -78,7 +78,7 @@ impl Endpoint {
         Self { exists: Some(exists), ..self }
     }
 
-    /// Serves it without a token.
+    /// Serves the route without a token.
     pub fn public(self) -> Self {
         Self { base: self.base.public(), ..self }
     }
@@ -93,7 +93,7 @@ impl Endpoint {
         Self { base: self.base.concurrent(), ..self }
     }
 
-    /// Documents a body that the handler parses itself, such as after other checks.
+    /// Documents the body of a handler that parses it itself, for example after other checks.
     pub fn body<T: JsonSchema>(self) -> Self {
         Self { base: self.base.body::<T>(), ..self }
     }

@@ -7,7 +7,7 @@ use ring::digest;
 use crate::expiration::index::{self, Entry, JobId};
 use crate::{Error, errors, rows};
 
-/// Tags are never reused.
+/// A scheduled job of an engine. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct JobRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -16,21 +16,21 @@ pub(super) struct JobRecord {
     pub(super) mount: Vec<u8>,
     #[prost(string, tag = "3")]
     pub(super) name: String,
-    /// In cluster time.
+    /// When the job is due, in cluster time.
     #[prost(uint64, tag = "4")]
     pub(super) due_ms: u64,
-    /// Whether it has become due. `due_ms` is then the time of a retry.
+    /// Whether a run has started. `due_ms` is then the time of its retry.
     #[prost(bool, tag = "5")]
     pub(super) started: bool,
     #[prost(uint32, tag = "6")]
     pub(super) failures: u32,
-    /// Consecutive runs that began and have no result.
+    /// The number of consecutive runs that started but recorded no result.
     #[prost(uint32, tag = "7")]
     pub(super) claims: u32,
     /// The last error, until a run succeeds.
     #[prost(string, tag = "8")]
     pub(super) error: String,
-    /// When that error occurred, in cluster time.
+    /// When the last error occurred, in cluster time.
     #[prost(uint64, tag = "9")]
     pub(super) failed_ms: u64,
 }
@@ -51,13 +51,12 @@ pub(super) fn load(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>
     rows::read(tx, &rows::job(id))
 }
 
-/// Stores a job that has no row, or whose row was removed.
+/// Stores a job and its expiry index entry. An existing job must be removed first.
 pub(super) fn put(tx: &mut Transaction, id: &JobId, job: &JobRecord) -> Result<(), Error> {
     index::put(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
     rows::write(tx, &rows::job(id), job)
 }
 
-/// Deletes a job and returns it.
 pub(super) fn remove(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecord>, Error> {
     let Some(job) = load(tx, id)? else { return Ok(None) };
     index::remove(tx, index::second_of(job.due_ms), &Entry::Job(*id))?;
@@ -65,7 +64,6 @@ pub(super) fn remove(tx: &mut Transaction, id: &JobId) -> Result<Option<JobRecor
     Ok(Some(job))
 }
 
-/// Changes a job, if it exists.
 pub(super) fn change(
     tx: &mut Transaction,
     id: &JobId,

@@ -5,22 +5,22 @@ use std::sync::{Mutex, PoisonError};
 
 use crate::Error;
 
-/// Labelled series of the failure counter, in all and per namespace. The recorder never drops one.
+/// The most label sets of the failure counter, in total and per namespace. They are never freed.
 const SERIES_MAX: usize = 512;
 const NAMESPACE_SERIES_MAX: usize = 64;
 
-/// Replaces the labels of further series.
+/// The label value for failures beyond the limits on label sets.
 const OTHER: &str = "other";
 
 /// Stored and logged text from other systems is truncated to this length.
 const CHARACTERS_MAX: usize = 512;
 
-/// The mounts and jobs that have a series, by namespace. Like the recorder, it outlives a seal.
+/// The label sets in use, by namespace. It is static because metrics survive sealing the node.
 static SERIES: Mutex<Series> = Mutex::new(Series(BTreeMap::new()));
 
 struct Series(BTreeMap<String, BTreeSet<[String; 2]>>);
 
-/// Reports a failure. `namespace` and `mount` are paths.
+/// Logs and counts a job failure. `namespace` and `mount` are paths.
 pub(super) fn report(namespace: &str, mount: &str, job: &str, error: &Error) {
     let detail = error.internal.as_deref();
     tracing::warn!(namespace, mount, job, error = error.message, detail, "an engine job failed");
@@ -33,7 +33,7 @@ pub(super) fn report(namespace: &str, mount: &str, job: &str, error: &Error) {
 }
 
 impl Series {
-    /// The labels of a failure. Each namespace with series may have one more, for its other jobs.
+    /// The labels for a failure. Beyond the cardinality limits, they are replaced with [`OTHER`].
     fn admit<'a>(&mut self, namespace: &'a str, mount: &'a str, job: &'a str) -> [&'a str; 3] {
         let is_full = self.0.values().map(BTreeSet::len).sum::<usize>() >= SERIES_MAX;
         if is_full && !self.0.contains_key(namespace) {
@@ -49,7 +49,7 @@ impl Series {
     }
 }
 
-/// Text from another system, as one bounded line without control characters.
+/// Truncates text from an external system, and replaces its control characters with spaces.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().take(CHARACTERS_MAX).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }

@@ -1,10 +1,10 @@
-//! Durable jobs that the leader runs for engines: rotations and other changes to outside systems.
+//! Durable jobs that the leader runs for engines: rotations and other changes to external systems.
 //!
-//! - A job is a row and an entry in the expiry index. The commit that holds its writes also deletes
-//!   or reschedules it.
-//! - A job is claimed before it runs: its entry moves ahead, so a crash leaves it due again. Each
-//!   claim without a result doubles that delay, so a job cannot stop one leader after another.
-//! - While the cluster is paused, due jobs are parked in one slot of the index.
+//! - A job is a row and an entry in the expiry index. One commit applies the job's writes and
+//!   deletes or reschedules it.
+//! - A job is claimed before it runs: its due time is postponed, so it runs again after a crash.
+//!   Each claim without a result doubles that delay, so a job cannot crash successive leaders.
+//! - While the cluster is paused, due jobs are parked in an index slot that is never due.
 //! - On one node, a job never runs twice at once.
 
 use std::sync::Arc;
@@ -23,23 +23,23 @@ use crate::pause::{Pause, Trigger};
 use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors};
 
-/// When a started job is due again. It exceeds [`JOB_TIME_MAX`], so a deposed leader has stopped.
+/// The retry delay of a started job. It exceeds [`JOB_TIME_MAX`], so an old leader's run has ended.
 const CLAIM_MS: u64 = 20_000;
 
-/// The longest claim of a job whose runs ended without a result.
+/// The longest retry delay of a job whose runs recorded no result.
 const CLAIM_MS_MAX: u64 = 3_600_000;
 
 /// The longest wait before a failed job is retried.
 const RETRY_MS_MAX: u64 = 60_000;
 
-/// Jobs of one mount, and of one namespace, that run in the background at once.
+/// The most background jobs that run concurrently per mount and per namespace.
 const MOUNT_RUNNING_MAX: usize = 256;
 const NAMESPACE_RUNNING_MAX: usize = 1024;
 
-/// The delay of a job that exceeds those limits.
+/// How long a job is postponed if its mount or namespace is at its concurrency limit.
 const DEFERRAL_MS: u64 = 10_000;
 
-/// The slot of parked jobs, which is never due.
+/// The expiry index slot for jobs that wait out a cluster pause. It is never due.
 const PARKED_SECOND: u64 = 1 << 50;
 
 const INTERRUPTED: &str = "the run was interrupted, as by a leader change";
@@ -97,7 +97,7 @@ pub(crate) async fn start(kernel: &Arc<Kernel>, due: &[JobId]) -> Result<(), Err
         }
         let task_kernel = kernel.clone();
         let task = async move {
-            // A failure is reported where it occurs.
+            // `run_chain` has already reported any failure.
             drop(run_chain(&task_kernel, id, Trigger::Background).await);
             drop(slots);
         };
@@ -147,7 +147,7 @@ fn take_slots(kernel: &Kernel, job: &JobRecord) -> Option<[Arc<()>; 2]> {
     (mount <= MOUNT_RUNNING_MAX && namespace <= NAMESPACE_RUNNING_MAX).then_some(slots)
 }
 
-/// Whether the cluster is paused for this job.
+/// Whether the job must not run because the cluster is paused.
 fn is_held(
     kernel: &Kernel,
     tx: &Transaction,
@@ -163,8 +163,8 @@ fn is_held(
     Ok(engine.is_some_and(|engine| pause.holds_job(&*engine, &job.name, trigger)))
 }
 
-/// Runs a claimed job for a request, then the effects that it schedules. Returns the last reply
-/// that they set.
+/// Runs a job for a waiting request, then any immediate follow-up jobs that it schedules. Returns
+/// the last response data that they set.
 pub(crate) async fn run(kernel: &Kernel, first: JobId) -> Result<Option<Bytes>, Error> {
     run_chain(kernel, first, Trigger::Request).await
 }
@@ -191,7 +191,7 @@ async fn run_chain(
         if let (Err(error), Some(job)) = (&outcome, &run.job) {
             report(kernel, job, run.label.as_ref().unwrap_or(&job.name), error);
             let record = |tx: &mut _, now_ms| change(tx, &id, |job| postpone(job, error, now_ms));
-            // If this fails too, the claim expires.
+            // If recording the failure fails too, the job is retried when its claim expires.
             drop(update(&kernel.barrier, record).await);
         }
         (next, reply) = (outcome?, run.reply.or(reply));
@@ -217,7 +217,7 @@ async fn run_one(
         } else {
             run.job = Some(job.clone());
             let outcome = execute(kernel, &mut tx, &job, now_ms, run).await?;
-            // The job continues with its next step, so it has not succeeded yet.
+            // The job rescheduled itself for another step, so it keeps its last error.
             if outcome.as_ref().is_ok_and(|next| next.as_ref() == Some(id)) {
                 let JobRecord { error, failed_ms, .. } = job;
                 change(&mut tx, id, |next| JobRecord { error, failed_ms, ..next })?;
@@ -269,7 +269,7 @@ async fn execute(
     }
 }
 
-/// Moves `tx` into the job's namespace. `None` if that was deleted or the mount disabled.
+/// Enters the job's namespace and returns its mount. `None` if either no longer exists.
 fn mount_of(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -283,7 +283,7 @@ fn mount_of(
     Ok(kernel.mounts.at(tx)?.by_id(&job.mount).cloned())
 }
 
-/// Records a failure. A job that has rescheduled itself keeps its time.
+/// Records a failure and applies the backoff, unless the job has rescheduled itself.
 fn postpone(mut job: JobRecord, error: &Error, now_ms: u64) -> JobRecord {
     if job.started {
         job.due_ms = now_ms + (1000 << job.failures.min(16)).min(RETRY_MS_MAX);

@@ -22,7 +22,7 @@ use crate::{Error, Kernel, events, identity, password_policy};
 
 pub(crate) use job_report::printable;
 
-/// Checks that no lease needs a connection of a mount.
+/// Fails if a lease still needs the named connection of a mount for its revocation.
 type ConnectionCheck = for<'a> fn(
     &'a Kernel,
     &'a mut Transaction,
@@ -36,25 +36,25 @@ pub(crate) struct MountHost<'a> {
     tx: &'a mut Transaction,
     mount: &'a MountRecord,
     now_ms: u64,
-    /// The entity that templates last used, by its ID.
+    /// Caches the entity that templates last resolved, with its ID.
     identity: Option<(String, Option<Box<identity::Identity>>)>,
     /// The job to run directly after the commit.
     pub(crate) effect: Option<index::JobId>,
     /// Whether the engine's writes are committed even if it fails.
     pub(crate) commits_on_error: bool,
-    /// What the engine has set for the login that it returns.
+    /// Extra details that an auth method has set for its login.
     pub(crate) login: LoginDetails,
-    /// The result of the lease's effect, if it has one.
+    /// Receives the result of creating the lease's credential, which happens after the commit.
     pub(crate) issue: Option<PendingIssue>,
-    /// A job's data for the request that waits for it.
+    /// Response data that a job has set for the request that waits for it.
     pub(crate) reply: Option<Bytes>,
     /// Whether the request is running as a read.
     pub(crate) is_read: bool,
-    /// Whether the engine requested a restart of that read as a write.
+    /// Whether the engine requested that this read be restarted as a write.
     pub(crate) wants_write: bool,
     /// A job's name for logs and metrics, if the engine has set one.
     job_label: Option<String>,
-    /// Set for requests. It is passed in because `leases` builds on this module.
+    /// Set for requests only. It is a callback because `leases` depends on this module.
     pub(crate) release_connection: Option<ConnectionCheck>,
 }
 
@@ -210,7 +210,7 @@ impl Host for MountHost<'_> {
         if id == NamespaceId::ROOT {
             return String::new();
         }
-        // A namespace that was just deleted must not get the root namespace's share.
+        // A namespace that was just deleted must not count against the root namespace's limits.
         let table = self.kernel.namespaces.current();
         table.by_id(id).map_or_else(|| "/".to_owned(), |namespace| namespace.path.clone())
     }

@@ -12,7 +12,7 @@ use conclave_barrier::{Path, Transaction};
 use super::lease_id::LeaseId;
 use crate::{Error, errors, rows};
 
-/// Slots per level that one round examines.
+/// The most slots per level that one scan examines.
 const PARTS_MAX: usize = 256;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,11 +20,10 @@ pub(crate) enum Entry {
     Lease(LeaseId),
     /// The keyed hash of a token.
     Token([u8; 32]),
-    /// An engine's job.
     Job(JobId),
 }
 
-/// A due entry and its slot.
+/// An entry that is due, and the second of its slot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Due {
     pub(crate) second: u64,
@@ -75,7 +74,7 @@ pub(crate) fn at(tx: &mut Transaction, second: u64, limit: usize) -> Result<Vec<
     Ok(found)
 }
 
-/// The earliest slot names of one level, up to `until`.
+/// The names of the earliest slots below `ring`, up to and including `until`.
 fn names(tx: &mut Transaction, ring: &[&str], until: &str) -> Result<Vec<String>, Error> {
     let page = tx.list(&rows::lease_wheel(ring), None, PARTS_MAX).map_err(errors::from_barrier)?;
     let names = page.names.into_iter().map(|mut name| {
@@ -85,7 +84,6 @@ fn names(tx: &mut Transaction, ring: &[&str], until: &str) -> Result<Vec<String>
     Ok(names.take_while(|name| name.as_str() <= until).collect())
 }
 
-/// Collects the entries of one second.
 fn collect(
     tx: &mut Transaction,
     parts: [&str; 3],
@@ -138,7 +136,7 @@ fn corrupt() -> Error {
     Error::internal("the expiry index holds an invalid entry")
 }
 
-/// No lease name or token hash contains a period.
+/// Marks the entry of a job. No lease name or token hash contains a period.
 const JOB_PREFIX: &str = "job.";
 
 /// The last slot of the inner levels.

@@ -6,11 +6,11 @@ use conclave_ports::Ports;
 
 use crate::ids;
 
-/// Characters of the last segment.
+/// The length of a lease ID's random last segment.
 const NAME_CHARACTERS: usize = 24;
 
-/// The request path and a unique name: `database/creds/app/<name>`. Outside the root namespace, the
-/// stored form has a namespace prefix that clients never see or send.
+/// A lease ID: the request path and a unique name, such as `database/creds/app/<name>`. Outside the
+/// root namespace, the stored form has a namespace prefix that clients never see or send.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LeaseId(String);
 
@@ -51,7 +51,7 @@ impl LeaseId {
         }
     }
 
-    /// Parses the stored form.
+    /// Parses an ID in its stored form, which includes the namespace prefix.
     pub fn parse(text: &str) -> Option<Self> {
         let (path, name) = split(text)?.1.rsplit_once('/')?;
         let is_name =
@@ -59,12 +59,12 @@ impl LeaseId {
         (is_name && path::check(path).is_ok()).then(|| Self(text.to_owned()))
     }
 
-    /// The stored form.
+    /// The ID in its stored form, which includes the namespace prefix.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The namespace that issued it.
+    /// The namespace that issued the lease.
     pub fn namespace(&self) -> NamespaceId {
         split(&self.0).map_or(NamespaceId::ROOT, |(namespace, _)| namespace)
     }
@@ -84,7 +84,7 @@ impl LeaseId {
         &self.0[self.0.len() - NAME_CHARACTERS..]
     }
 
-    /// The path at which it was issued.
+    /// The request path at which the lease was issued.
     pub fn path(&self) -> &str {
         let shown = self.shown();
         &shown[..shown.len() - NAME_CHARACTERS - 1]

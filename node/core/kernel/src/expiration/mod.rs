@@ -1,5 +1,5 @@
-//! The stored schedule of expiries and revocations. Tokens, leases and jobs add to it, and `leases`
-//! carries it out.
+//! The stored schedule of expiries and revocations. Tokens, leases and jobs add entries, and the
+//! `leases` module processes them.
 
 pub(crate) mod index;
 mod lease_id;

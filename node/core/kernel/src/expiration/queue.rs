@@ -5,13 +5,13 @@ use prost::Message;
 
 use crate::{Error, rows};
 
-/// A token with leases, or an ancestor of one. Tags are never reused.
+/// The index record of a token that has leases, or whose descendant has. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct TokenIndexRecord {
-    /// The parent's hash, or empty.
+    /// The parent token's hash, or empty.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) above: Vec<u8>,
-    /// Its slot in the expiry index; 0 if it has none or an earlier version did not record it.
+    /// The token's expiry index slot; 0 if it has none or an older version did not record it.
     #[prost(uint64, tag = "2")]
     pub(crate) second: u64,
 }
@@ -28,7 +28,7 @@ pub(crate) struct RevocationRecord {
     /// Restricts the prefix to this mount, unless empty.
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) mount: Vec<u8>,
-    /// The time of the request. Leases issued later are not revoked.
+    /// When the revocation was requested. Leases issued later are not revoked.
     #[prost(uint64, tag = "4")]
     pub(crate) ordered_ms: u64,
     /// Whether each revocation is tried only once.

@@ -27,7 +27,6 @@ use openapi::{Described, MOUNT_PATH};
 pub use crate::deprecated::OPENAPI_BODY;
 pub use node_routes::NODE_ROUTES;
 
-/// Whether the request has the `help` parameter.
 pub(crate) fn is_requested(request: &Request) -> bool {
     let value = request.query.get("help");
     request.operation == Operation::Read && value.is_some_and(|value| !value.is_empty())
@@ -149,7 +148,6 @@ pub fn is_visible(mount: &MountRecord, acl: Option<&Acl>) -> bool {
     mount.listing_visibility == "unauth" || acl.is_some_and(|acl| acl.shows_mount(&mount.path))
 }
 
-/// Renders the help as plain text.
 fn text(path: &str, found: &[Described]) -> String {
     let mut out = String::new();
     let patterns: BTreeSet<_> = found.iter().map(|one| one.pattern.as_str()).collect();
@@ -215,7 +213,7 @@ pub fn openapi(cx: &mut Context<'_>) -> Result<Response, Error> {
     Response::json(&openapi::document(described))
 }
 
-/// The mount path parameter for generated clients. `None` for a singleton mount.
+/// The name of the mount path parameter for generated clients. `None` for a built-in mount.
 fn generic_name(kernel: &Kernel, mount: &MountRecord) -> Option<String> {
     let kind = mount.kind.replace('-', "_");
     match kernel.engines.of(mount).ok().and_then(|engine| mount.version(&**engine)) {

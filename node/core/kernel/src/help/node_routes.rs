@@ -1,4 +1,4 @@
-//! Describes the routes that the gateway serves without a core.
+//! Describes the routes that the gateway serves itself, even while the node is sealed.
 
 #![expect(dead_code, reason = "the gateway parses these bodies; the types only document them")]
 
@@ -7,7 +7,7 @@ use schemars::JsonSchema;
 
 use crate::Operation::{self, Read, Write};
 
-/// These are served in every state of the node, without a token.
+/// The routes that are served in every state of the node, without a token.
 pub const NODE_ROUTES: &[Route] = &[
     route("sys/health", &[Read], "Report this node's health in the status code."),
     route("sys/leader", &[Read], "Read the cluster's leader."),

@@ -10,7 +10,7 @@ use crate::Operation;
 /// One operation on one path.
 #[derive(Clone)]
 pub(crate) struct Described {
-    /// In the notation of the route tables: `sys/mounts/*path`.
+    /// The route pattern, such as `sys/mounts/*path`.
     pub(crate) pattern: String,
     pub(crate) operation: Operation,
     pub(crate) help: &'static str,
@@ -19,11 +19,10 @@ pub(crate) struct Described {
     pub(crate) public: bool,
     /// Whether a write can create the resource.
     pub(crate) creates: bool,
-    /// The fields of the request body.
     pub(crate) fields: Vec<Field>,
     /// The schema of the response's `data`.
     pub(crate) response: Option<Value>,
-    /// `system`, `auth` or `secrets`.
+    /// The OpenAPI tag: `system`, `auth` or `secrets`.
     pub(crate) tag: &'static str,
     /// The actual mount path, if the pattern has a parameter instead.
     pub(crate) mounted_at: Option<String>,
@@ -51,7 +50,6 @@ pub(super) fn document(described: impl IntoIterator<Item = Described>) -> Value 
 struct Document {
     paths: BTreeMap<String, Map<String, Value>>,
     schemas: BTreeMap<String, Value>,
-    /// The paths and operations that were added.
     seen: BTreeSet<(String, &'static str)>,
     ids: BTreeSet<String>,
 }
@@ -191,7 +189,7 @@ fn kind(kind: Kind) -> Value {
     }
 }
 
-/// Read and list share one GET, with a query parameter that selects between them.
+/// Merges an operation into an existing GET. A query parameter selects read, list or scan.
 fn merge(existing: &mut Value, one: &Described) {
     let mut parameters = existing["parameters"].take().as_array().cloned().unwrap_or_default();
     parameters.extend(flag(one.operation).map(|flag| query(flag, true)));
@@ -239,7 +237,7 @@ fn flag(operation: Operation) -> Option<&'static str> {
     }
 }
 
-/// `write-sys-mounts-path` as `WriteSysMountsPathRequest`.
+/// Converts `write-sys-mounts-path` to `WriteSysMountsPathRequest`.
 fn schema_name(id: &str) -> String {
     let title = |word: &str| {
         let mut letters = word.chars();

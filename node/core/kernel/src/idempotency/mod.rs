@@ -1,10 +1,10 @@
 //! Idempotent requests: a retry receives the stored response instead of running again.
 //!
 //! ```text
-//! session as stored = HMAC(session key, 1 ‖ len ‖ session ‖ len ‖ token)[..16]
-//! owner of it       = HMAC(session key, 2 ‖ len ‖ share ‖ len ‖ token)
+//! stored session ID = HMAC(session key, 1 ‖ len ‖ session ‖ len ‖ token)[..16]
+//! its owner         = HMAC(session key, 2 ‖ len ‖ shard ‖ len ‖ token)
 //! session of a key  = HMAC(session key, 3 ‖ len ‖ key ‖ len ‖ token)[..16]
-//! owner of it       = HMAC(session key, 4 ‖ len ‖ share ‖ len ‖ token)
+//! its owner         = HMAC(session key, 4 ‖ len ‖ shard ‖ len ‖ token)
 //! fingerprint       = HMAC(fingerprint key, operation ‖ len ‖ path ‖ len ‖ query ‖ len ‖ body)
 //! ```
 //!
@@ -16,8 +16,8 @@
 //! [`KEY_TTL_MS`] of cluster time after its last use. Its request times out much earlier, so a key
 //! never expires while the first attempt is running.
 //!
-//! The state machine limits sessions per owner, so a token's keys are spread over [`KEY_SHARES`]
-//! owners by the first byte of their session, and its sessions over [`SESSION_SHARES`].
+//! The state machine limits sessions per owner ID. A token's keys are therefore sharded over
+//! [`KEY_SHARES`] owners by the session ID's first byte, and its sessions over [`SESSION_SHARES`].
 
 mod stored_response;
 
@@ -35,19 +35,19 @@ use crate::{Error, ErrorCode, Request, Response, Token, errors};
 
 type RequestResult = Result<Response, Error>;
 
-/// How long a key is stored after its last use, in cluster time.
+/// How long an idempotency key is stored after its last use, in cluster time.
 const KEY_TTL_MS: u64 = 120_000;
 
-/// The time limit of a keyed request. With the time spent before it reaches the core, it stays well
-/// below the key's TTL.
+/// The time limit of a request with an idempotency key. Even with the time spent before the request
+/// reaches the pipeline, it stays well below the key's TTL.
 const KEYED_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The number of owners that a token's keys are spread over. Each owner may have 64 sessions, so a
-/// token can have about 2,000 keys at a time.
+/// The number of shards for a token's idempotency keys. The state machine allows 64 sessions in
+/// each, so a token can have about 2,000 keys at a time.
 const KEY_SHARES: u8 = 32;
 
-/// The number of owners that a token's sessions are spread over. Each owner may have 64, so a token
-/// can have 8,192 sessions. An SDK client holds up to three, because it replaces its session early.
+/// The number of shards for a token's sessions. The state machine allows 64 in each, so a token can
+/// have 8,192. An SDK client holds up to three, because it replaces its session early.
 pub const SESSION_SHARES: u8 = 128;
 
 /// Validates the idempotency ID without reading storage.
@@ -60,9 +60,9 @@ pub(crate) fn check(request: &Request) -> Result<(), Error> {
     }
 }
 
-/// Rejects an ID if at-most-once execution cannot be guaranteed. Keys are counted per token, so
-/// they require an authenticated caller. A request number is rejected for effects outside storage,
-/// with error data that tells the client to send the request once without it.
+/// Rejects an idempotency ID on a route with effects outside storage, where at-most-once execution
+/// cannot be guaranteed. For a sequence number, the error data tells the client to resend without
+/// it. Idempotency keys are counted per token, so they also require an authenticated caller.
 pub(crate) fn check_target(
     request: &Request,
     target: &Target,
@@ -84,7 +84,7 @@ pub(crate) fn check_target(
     Ok(())
 }
 
-/// Part of the gRPC contract, where it is `ErrorCode::ID_NOT_KEPT`.
+/// The error data that gRPC reports as `ErrorCode::ID_NOT_KEPT`. It is part of the API.
 const NUMBER_NOT_KEPT: &[u8] = br#"{"request_id_kept":false}"#;
 
 /// The error for a path that does not support idempotency keys.
@@ -183,7 +183,7 @@ pub(crate) fn conclude(
                 "this request id was used for another request; use a new number for every request"
             },
         )),
-        // The session was just opened, so a restore or a clock jump has removed it.
+        // The key's session was just opened, so a restore or clock jump removed it. Retry.
         CommitOutcome::SessionUnknown if keyed => Ok(None),
         CommitOutcome::SessionUnknown => Err(Error::new(
             ErrorCode::SessionUnknown,
@@ -210,7 +210,7 @@ fn session_limit(keyed: bool) -> Error {
     error
 }
 
-/// Part of the API: the SDK sends a write without a request ID if it cannot open a session.
+/// The error data that makes the SDK send a write without a request ID. It is part of the API.
 const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
 
 /// The stored ID of a client's session.
@@ -218,7 +218,6 @@ pub fn stored_session(barrier: &Barrier, session: &[u8], token: &Token) -> Bytes
     derive_session(barrier, 1, session, token)
 }
 
-/// The ID of a key's session.
 fn key_session(barrier: &Barrier, key: &IdempotencyKey, token: &Token) -> Bytes {
     derive_session(barrier, 3, key.as_str().as_bytes(), token)
 }
@@ -229,14 +228,14 @@ fn derive_session(barrier: &Barrier, purpose: u8, name: &[u8], token: &Token) ->
     Bytes::copy_from_slice(&hash[..16])
 }
 
-/// The owner whose session limit applies.
+/// The owner ID against whose session limit an idempotency key counts.
 fn key_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
     let share = [session.first().copied().unwrap_or_default() % KEY_SHARES];
     let parts = [&share[..], token.expose().as_bytes()];
     barrier.keyed_hash(HashPurpose::Session, &frame(4, &parts))
 }
 
-/// The owner whose session limit applies.
+/// The owner ID against whose session limit a client's session counts.
 pub fn session_owner(barrier: &Barrier, session: &[u8], token: &Token) -> [u8; 32] {
     let share = [session.first().copied().unwrap_or_default() % SESSION_SHARES];
     let parts = [&share[..], token.expose().as_bytes()];

@@ -5,7 +5,7 @@ use prost::Message;
 
 use crate::{Error, ErrorCode, Response};
 
-/// The size limit, which is 4 KiB after encryption.
+/// The size limit of a stored response: 4 KiB less the encryption overhead.
 const REPLY_BYTES_MAX: usize = 4096 - 64;
 
 /// A response or an error. Tags are never reused.
@@ -39,7 +39,7 @@ struct ReplyRecord {
     status: Option<u32>,
 }
 
-/// An oversized response is stored as an error, so a retry never succeeds without its data.
+/// Encodes a result. An oversized one becomes an error, so a retry never succeeds without its data.
 pub(super) fn encode(result: &Result<Response, Error>) -> Bytes {
     let mut record = match result {
         Ok(response) => ReplyRecord {

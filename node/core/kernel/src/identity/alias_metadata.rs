@@ -1,6 +1,6 @@
 //! The metadata that an auth method reported at an alias's last login.
 //!
-//! A login writes this row without depending on it, so concurrent logins do not conflict.
+//! This row is not a condition of a login's commit, so concurrent logins do not conflict.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +11,13 @@ use super::record::AliasRecord;
 use super::table::ENTITY_ALIASES;
 use crate::{Error, errors, rows};
 
-/// Tags are never reused.
+/// The stored metadata of an alias. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AliasMetadata {
-    /// As the auth method reported it.
+    /// The metadata as the auth method reported it.
     #[prost(btree_map = "string, string", tag = "1")]
     pub metadata: BTreeMap<String, String>,
-    /// When it last changed.
+    /// When the metadata last changed.
     #[prost(uint64, tag = "2")]
     pub updated_ms: u64,
 }

@@ -1,8 +1,8 @@
 //! Finds aliases by name.
 //!
-//! The index key is trimmed and lower-cased, so `alice` and `alice ` share one. Only the name that
-//! is stored matches, apart from its letter case. The other is refused instead of becoming a second
-//! entity, because a directory may accept both for one account, which would then escape its MFA.
+//! The index key is trimmed and lower-cased, so `"alice"` and `"alice "` collide. A lookup ignores
+//! only letter case. A colliding name is refused instead of becoming a second entity: a directory
+//! server may accept both names for one account, which could then bypass its MFA.
 
 use conclave_barrier::Transaction;
 use conclave_mount::login_name;
@@ -23,7 +23,7 @@ impl Table<AliasRecord> {
         Ok(found.filter(|alias| login_name::is_same(&alias.name, name)))
     }
 
-    /// Like [`Self::named`], but fails if a similar name keeps this one from being added.
+    /// Like [`Self::named`], but fails if a different name has the same index key.
     pub fn named_or_free(
         &self,
         tx: &mut Transaction,
@@ -41,8 +41,8 @@ impl Table<AliasRecord> {
     }
 }
 
-/// Checks the name of an alias that a login would create. An ambiguous one would take the index key
-/// of another user who has not logged in yet.
+/// Rejects an ambiguous name for an alias that a login would create. It would take the index key of
+/// another user who has not logged in yet.
 pub(crate) fn check_new(name: &str) -> Result<(), Error> {
     if !login_name::is_ambiguous(name) {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Group membership.
+//! Group membership. A *roster* is one numbered version of a group's member list.
 //!
 //! ```text
 //! identity/memberships/<member id>                         the rosters of an entity or group
@@ -30,7 +30,7 @@ pub enum Member {
     Group,
 }
 
-/// Membership changes per call of [`set_members`]. They must fit into one log entry.
+/// The most membership changes per call of [`set_members`]. They must fit into one log entry.
 pub const CHANGES_MAX: usize = 1000;
 
 /// The log entry bytes for adding a member, excluding its other memberships: two conditions and two
@@ -42,7 +42,7 @@ const CHANGE_BYTES: usize = 1200;
 pub struct Above {
     /// The groups that contain the member directly.
     pub direct: Vec<GroupRecord>,
-    /// Their ancestors.
+    /// The ancestors of the direct groups.
     pub inherited: Vec<GroupRecord>,
 }
 
@@ -135,7 +135,7 @@ pub fn refuse_cycle(
     }
 }
 
-/// Adds a member to the roster of `group`. Its entries for other rosters stay until they are swept.
+/// Adds a member to `group`. Its entries in obsolete member lists stay until they are swept.
 pub fn join(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -151,7 +151,6 @@ pub fn join(
     tx.put(&row, Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Removes a member from a group.
 pub(crate) fn leave(
     tx: &mut Transaction,
     group: &GroupRecord,
@@ -174,13 +173,13 @@ pub fn leave_all(tx: &mut Transaction, kind: Member, id: &str) -> Result<(), Err
     put_memberships(tx, id, Vec::new())
 }
 
-/// Marks a group's roster as obsolete, for the sweep to delete.
+/// Marks a group's current member list as obsolete, so that [`sweep`] deletes it.
 pub fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), Error> {
     let name = format!("{}.{}", group.id, group.roster);
     tx.put(&rows::identity(&[OLD_ROSTERS, &name]), Bytes::new()).map_err(errors::from_barrier)
 }
 
-/// Deletes up to `count` members of an obsolete roster. Returns whether one was found.
+/// Deletes up to `count` members of an obsolete member list. Returns whether such a list exists.
 pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let Some(name) = first_abandoned(tx)? else { return Ok(false) };
     let (group_id, roster) = name
@@ -190,7 +189,7 @@ pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let mut left = count;
     for kind in [Member::Entity, Member::Group] {
         let list = list(group_id, roster, kind);
-        // An obsolete roster gains no members, and a sorted list would decrypt all of them.
+        // An unsorted scan suffices, as this list cannot grow. Sorting would decrypt every name.
         let page = tx.scan(&list, left).map_err(errors::from_barrier)?;
         left -= page.names.len();
         for id in &page.names {
@@ -209,7 +208,7 @@ pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     Ok(true)
 }
 
-/// The name of an obsolete roster that may still have rows.
+/// The row name of an obsolete member list that still awaits deletion.
 pub fn first_abandoned(tx: &mut Transaction) -> Result<Option<String>, Error> {
     let page = tx.list(&rows::identity(&[OLD_ROSTERS]), None, 1).map_err(errors::from_barrier)?;
     Ok(page.names.into_iter().next())

@@ -10,16 +10,16 @@ pub struct EntityRecord {
     /// A UUID.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Unique, ignoring case.
+    /// The entity's name, which is unique ignoring case.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Set by operators, and available to policy templates.
+    /// Metadata that operators set. It is available to policy templates.
     #[prost(btree_map = "string, string", tag = "3")]
     pub metadata: BTreeMap<String, String>,
-    /// Sorted and deduplicated; never contains `root`.
+    /// Policy names, sorted and deduplicated; never contains `root`.
     #[prost(string, repeated, tag = "4")]
     pub policies: Vec<String>,
-    /// Its tokens are refused as long as this is set.
+    /// Whether the entity's tokens are refused.
     #[prost(bool, tag = "5")]
     pub disabled: bool,
     /// When it was created, in cluster time.
@@ -28,7 +28,7 @@ pub struct EntityRecord {
     /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "7")]
     pub updated_ms: u64,
-    /// At most one for each mount.
+    /// The IDs of its aliases, at most one per auth mount.
     #[prost(string, repeated, tag = "8")]
     pub alias_ids: Vec<String>,
     /// Entities that were merged into this one. Their tokens resolve to it.
@@ -45,13 +45,13 @@ pub struct AliasRecord {
     /// The name in the auth method. Unique within the mount, ignoring case.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// The accessor of the mount.
+    /// The accessor of the auth mount.
     #[prost(string, tag = "3")]
     pub accessor: String,
-    /// The entity or group.
+    /// The ID of the entity or group that the alias belongs to.
     #[prost(string, tag = "4")]
     pub owner_id: String,
-    /// Set by operators. For the auth method's metadata, see `alias_metadata.rs`.
+    /// Metadata that operators set. The auth method's metadata is stored separately.
     #[prost(btree_map = "string, string", tag = "6")]
     pub custom_metadata: BTreeMap<String, String>,
     /// When it was created, in cluster time.
@@ -60,27 +60,27 @@ pub struct AliasRecord {
     /// When it was last changed, in cluster time.
     #[prost(uint64, tag = "8")]
     pub updated_ms: u64,
-    /// The entities that owned it before a merge.
+    /// The entities that owned the alias before a merge.
     #[prost(string, repeated, tag = "9")]
     pub merged_from_ids: Vec<String>,
 }
 
-/// Entities and groups that share policies.
+/// A group: entities and subgroups that share policies.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct GroupRecord {
     /// A UUID.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// Unique, ignoring case.
+    /// The group's name, which is unique ignoring case.
     #[prost(string, tag = "2")]
     pub name: String,
-    /// Available to policy templates.
+    /// Metadata that is available to policy templates.
     #[prost(btree_map = "string, string", tag = "3")]
     pub metadata: BTreeMap<String, String>,
-    /// Sorted and deduplicated; never contains `root`.
+    /// Policy names, sorted and deduplicated; never contains `root`.
     #[prost(string, repeated, tag = "4")]
     pub policies: Vec<String>,
-    /// Whether only logins determine its members, through its alias.
+    /// Whether it is an external group, whose members are set by logins that report its alias.
     #[prost(bool, tag = "5")]
     pub external: bool,
     /// When it was created, in cluster time.
@@ -95,8 +95,8 @@ pub struct GroupRecord {
     /// Incremented by every write.
     #[prost(uint64, tag = "9")]
     pub version: u64,
-    /// The current member list. Changing an external group's alias starts a new roster, which
-    /// removes all members at once.
+    /// Identifies the current member list. Changing an external group's alias starts a new list,
+    /// which removes all members at once.
     #[prost(uint64, tag = "10")]
     pub roster: u64,
 }
@@ -108,7 +108,7 @@ pub(crate) struct MembershipsRecord {
     pub(crate) groups: Vec<Membership>,
 }
 
-/// A roster entry. It is valid while the group exists and the roster is current.
+/// A membership in one group. It is valid while `roster` is that group's current member list.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct Membership {
     #[prost(string, tag = "1")]

@@ -29,12 +29,12 @@ impl Identity {
         &self.view.id
     }
 
-    /// Its approximate size in memory, in bytes.
+    /// The identity's approximate size in memory, in bytes.
     pub(crate) fn weight(&self) -> usize {
         self.view.weight() + weight::of_strings(&self.policies)
     }
 
-    /// The union of its policies and a token's own.
+    /// The union of the identity's policies and a token's `own` policies.
     pub fn with<'a>(&self, own: &'a [String]) -> Cow<'a, [String]> {
         if self.policies.is_empty() || own.iter().any(|policy| policy == ROOT_POLICY) {
             return Cow::Borrowed(own);
@@ -53,7 +53,7 @@ pub fn resolve(tx: &mut Transaction, entity_id: &str) -> Result<Option<Identity>
     Ok(Some(identity))
 }
 
-/// Omits alias metadata, so that the transaction does not conflict with logins.
+/// Like [`resolve()`], but skips alias metadata, so that `tx` does not conflict with logins.
 pub fn resolve_without_metadata(
     tx: &mut Transaction,
     entity_id: &str,

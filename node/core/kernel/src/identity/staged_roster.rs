@@ -1,11 +1,11 @@
-//! Rosters that a request is still filling.
+//! Group member lists (rosters) that a request is still filling, over several log entries.
 //!
 //! ```text
 //! identity/staged-rosters/<request>     a roster that no group refers to yet
 //! ```
 //!
-//! The row is deleted when its group adopts the roster, or when it expires and the roster is
-//! abandoned. Filling and adopting both read it, so neither can follow the expiry.
+//! The row is deleted when the group adopts the roster, or when the roster expires. Filling and
+//! adopting both read the row, so neither can commit after the expiry.
 
 use std::time::Duration;
 
@@ -17,26 +17,26 @@ use super::membership;
 use super::record::GroupRecord;
 use crate::{Error, errors, rows};
 
-/// A staged roster. Tags are never reused.
+/// A group's new member list (roster), while it is being filled. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 #[non_exhaustive]
 pub struct StagedRoster {
-    /// The group that will adopt it.
+    /// The group whose members it will replace.
     #[prost(string, tag = "1")]
     pub group_id: String,
-    /// Random, so that it differs from every other roster of the group.
+    /// The list's ID. It is random, so that it differs from the group's other member lists.
     #[prost(uint64, tag = "2")]
     pub roster: u64,
     /// Whether the request creates the group.
     #[prost(bool, tag = "3")]
     pub is_new_group: bool,
-    /// When its request has certainly ended, in cluster time.
+    /// When the list expires, in cluster time. Its request has timed out by then.
     #[prost(uint64, tag = "4")]
     pub expires_ms: u64,
 }
 
 impl StagedRoster {
-    /// A roster for a request with this time limit. A group that is not stored yet has version 0.
+    /// Creates a list that expires after `time_limit`. A group with version 0 counts as new.
     pub fn new(ports: &Ports, group: &GroupRecord, now_ms: u64, time_limit: Duration) -> Self {
         Self {
             group_id: group.id.clone(),
@@ -47,12 +47,12 @@ impl StagedRoster {
     }
 }
 
-/// The roster that a request has staged.
+/// Loads the member list that a request has staged.
 pub fn load(tx: &mut Transaction, request: &[u8; 16]) -> Result<Option<StagedRoster>, Error> {
     rows::read(tx, &row(&rows::encode(request)))
 }
 
-/// Records a request's roster, and abandons its previous one.
+/// Stages a request's member list, and queues its previous one for deletion.
 pub fn begin(tx: &mut Transaction, request: &[u8; 16], new: &StagedRoster) -> Result<(), Error> {
     if let Some(previous) = load(tx, request)? {
         abandon(tx, previous)?;
@@ -60,7 +60,7 @@ pub fn begin(tx: &mut Transaction, request: &[u8; 16], new: &StagedRoster) -> Re
     rows::write(tx, &row(&rows::encode(request)), new)
 }
 
-/// Makes it a condition of the commit that the roster has not expired.
+/// Checks that the staged member list has not expired, and makes that a condition of the commit.
 pub fn check(tx: &mut Transaction, request: &[u8; 16], own: &StagedRoster) -> Result<(), Error> {
     match load(tx, request)?.as_ref() == Some(own) {
         true => Ok(()),
@@ -68,17 +68,17 @@ pub fn check(tx: &mut Transaction, request: &[u8; 16], own: &StagedRoster) -> Re
     }
 }
 
-/// Keeps a request's roster from expiring. The transaction must make it the group's.
+/// Unstages a member list, so that it cannot expire. `tx` must also assign it to the group.
 pub fn adopt(tx: &mut Transaction, request: &[u8; 16]) -> Result<(), Error> {
     tx.delete(&row(&rows::encode(request))).map_err(errors::from_barrier)
 }
 
-/// Whether the namespace has any staged roster.
+/// Whether the namespace has any staged member list.
 pub fn any(tx: &Transaction) -> Result<bool, Error> {
     Ok(tx.changed_at(&rows::identity(&[STAGED])).map_err(errors::from_barrier)? > 0)
 }
 
-/// Abandons a batch of the rosters whose requests ended without adopting them.
+/// Queues a batch of expired member lists for deletion.
 pub fn expire(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     let found = tx.scan(&rows::identity(&[STAGED]), EXAMINED_MAX);
     for name in found.map_err(errors::from_barrier)?.names {

@@ -15,14 +15,14 @@ use crate::{Error, errors, rows};
 
 /// A record that a table can store.
 pub trait Indexed: Message + Default {
-    /// Its primary key.
+    /// The record's primary key.
     fn id(&self) -> &str;
 
-    /// Its unique index key.
+    /// The record's unique key in the name index.
     fn key(&self) -> Key;
 }
 
-/// An index key: the hash of a case-folded name, below that of its mount for an alias.
+/// An index key: the hash of a case-folded name. For an alias, its mount's hash comes first.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Key(Vec<String>);
 
@@ -41,7 +41,7 @@ fn digest(text: &str) -> String {
     rows::encode(digest::digest(&digest::SHA256, text.as_bytes()).as_ref())
 }
 
-/// The records of one type.
+/// The stored entities, groups or aliases, with their name index.
 pub struct Table<T> {
     what: &'static str,
     /// The directory of the records, by ID.
@@ -72,7 +72,7 @@ impl<T: Indexed> Table<T> {
         self.what
     }
 
-    /// The record that a write selects by ID, name or both. `None` if the write creates one.
+    /// The record that a write request identifies by ID, name or both. `None` if it creates one.
     pub fn select(
         &self,
         tx: &mut Transaction,
@@ -111,7 +111,7 @@ impl<T: Indexed> Table<T> {
 
     /// Finds a record by the name in a request path.
     pub fn by_name(&self, tx: &mut Transaction, name: &str) -> Result<Option<T>, Error> {
-        // Index keys are trimmed, but the policy check saw the untrimmed name.
+        // Reject padded names: the index trims them, but the policy check did not.
         validate::name(name)?;
         let key = name_key(name);
         self.find(tx, &key)

@@ -1,6 +1,6 @@
 //! Revokes all leases of a prefix, a mount or a token tree.
 //!
-//! The request writes one row. The leader then ends the leases in small entries.
+//! The request only queues one row. The leader then revokes the leases in small log entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -17,10 +17,10 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::transaction::update;
 use crate::{Error, Kernel, errors, rows};
 
-/// Leases per log entry.
+/// The most leases per log entry.
 pub(super) const BATCH_LEASES: usize = 512;
 
-/// Bytes of lease IDs per log entry.
+/// The most bytes of lease IDs per log entry.
 const BATCH_ID_BYTES: usize = 64 << 10;
 
 /// A set of leases to revoke.
@@ -30,7 +30,7 @@ pub struct BulkRevocation {
 }
 
 impl BulkRevocation {
-    /// All leases below `path` in a namespace that were issued until now.
+    /// Selects all leases below `path` in a namespace that were issued up to `now_ms`.
     pub fn below(
         name: &[u8; 16],
         (namespace, path): (NamespaceId, &str),
@@ -103,7 +103,7 @@ pub(super) async fn step(kernel: &Kernel, order: &Mutex<BulkOrder>) -> Result<bo
     Ok(true)
 }
 
-/// Ends all of its leases before returning.
+/// Processes a bulk revocation until none of its leases is active.
 pub async fn finish(kernel: &Kernel, revocation: &BulkRevocation) -> Result<(), Error> {
     while advance(kernel, revocation).await? {}
     Ok(())
@@ -193,7 +193,6 @@ fn collect(
     }
 }
 
-/// The next page of names, with a cursor if more may follow.
 fn next_page(
     tx: &Transaction,
     directory: &Path,
@@ -207,8 +206,8 @@ fn next_page(
 
 /// Revokes the leases in `ids` that still exist and satisfy `is_due`, in bounded log entries.
 ///
-/// A storage-only engine revokes its credential in the same entry. If it fails, and for all other
-/// engines, the lease moves to the outbox.
+/// An engine without external credentials revokes in the same log entry. If that fails, and for all
+/// other engines, the lease moves to the outbox (the queue of pending revocations).
 pub(super) async fn end_all(
     kernel: &Kernel,
     ids: &[LeaseId],
@@ -275,7 +274,7 @@ async fn end_batch(
     }
 }
 
-/// Revokes one lease before returning. A storage-only engine revokes it in `tx`.
+/// Revokes one lease before returning. An engine without external credentials does so in `tx`.
 pub async fn revoke_now(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -287,11 +286,11 @@ pub async fn revoke_now(
     if let Some(issuer) = issuer.filter(|issuer| !issuer.engine.lends_outside()) {
         return revoke_in_storage(kernel, &issuer, tx, id, lease, now_ms);
     }
-    // End the lease first, so that a crash cannot leave a valid lease without its credential.
+    // Invalidate the lease first, so that a crash cannot leave it valid without its credential.
     update(&kernel.barrier, |tx, now_ms| {
         let Some(lease) = store::load(tx, id)? else { return Ok(()) };
         store::remove(tx, id, &lease)?;
-        // The background task leaves the first attempt to this request.
+        // Delay the background retry, so that this request makes the first attempt.
         let next_ms = now_ms + revoke::retry_ms(1);
         outbox::put(tx, &OutgoingRecord { next_ms, ..OutgoingRecord::new(id, lease, now_ms) })
     })
@@ -299,7 +298,7 @@ pub async fn revoke_now(
     revoke::try_now(kernel, id, lease).await
 }
 
-/// Revokes a storage-only engine's credential and deletes its lease in `tx`.
+/// Revokes a credential that exists only in storage, and deletes its lease, both in `tx`.
 fn revoke_in_storage(
     kernel: &Kernel,
     issuer: &Issuer,

@@ -11,13 +11,13 @@ use super::token_index;
 use crate::expiration::{LeaseId, RevocationRecord};
 use crate::{Error, errors, rows};
 
-/// New revocations whose namespace one step looks up.
+/// The most newly queued revocations whose namespace is looked up in one step.
 const LOOKUPS_MAX: usize = 256;
 
-/// Generations of a token tree that are searched for a lease.
+/// How many levels of a token tree are searched for a lease that identifies its namespace.
 const DEPTH_MAX: usize = 8;
 
-/// The step at which each namespace and revocation last advanced.
+/// Round-robin state: the step at which each namespace and each revocation last ran.
 #[derive(Default)]
 pub(super) struct BulkOrder {
     step: u64,
@@ -38,7 +38,7 @@ impl BulkOrder {
         self.queued.retain(|name, _| names.binary_search(name).is_ok());
         let new = names.into_iter().filter(|name| !self.queued.contains_key(name));
         for name in new.take(LOOKUPS_MAX).collect::<Vec<_>>() {
-            // An unreadable row fails when it advances.
+            // An unreadable row is reported later, when its revocation runs.
             let namespace = namespace_of(tx, &name).ok().flatten().unwrap_or(NamespaceId::ROOT);
             self.queued.insert(name, (namespace, 0));
         }
@@ -59,7 +59,7 @@ fn namespace_of(tx: &mut Transaction, name: &str) -> Result<Option<NamespaceId>,
     let Ok(mut token) = <[u8; 32]>::try_from(record.token.as_slice()) else {
         return Ok(LeaseId::namespace_of_prefix(&record.path));
     };
-    // The token's own record is already deleted.
+    // The token's record is already deleted, so take the namespace from one of its leases.
     for _ in 0..DEPTH_MAX {
         let held = token_index::held(tx, &token, 2)?;
         match (held.leases.first(), held.tokens.first()) {

@@ -9,16 +9,15 @@ use crate::expiration::index::{self, Entry};
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors};
 
-/// Expiry index entries per round.
 const BATCH_ENTRIES: usize = bulk::BATCH_LEASES;
 
-/// Ends a batch of expired or revoked leases, and starts their revocation and due jobs. Returns
-/// whether more work is due.
+/// Processes a batch of expired or revoked leases, and starts pending revocations and due jobs.
+/// Returns whether more work is due.
 pub async fn expire(
     kernel: &Arc<Kernel>,
     retries: &Arc<retry::RevocationRetries>,
 ) -> Result<bool, Error> {
-    // A step that fails does not hold up the others.
+    // Errors are returned last, so that one failing step does not block the others.
     let released = jobs::release_parked(kernel).await;
     let ended = end_due(kernel).await;
     let ordered = bulk::step(kernel, &retries.bulk).await;

@@ -1,4 +1,4 @@
-//! Creates the lease that an engine returns.
+//! Creates the lease that an engine returns. Its *effect* creates the external credential.
 //!
 //! ```text
 //! storage only:  commit { writes, lease } ─▶ response
@@ -6,8 +6,8 @@
 //! ```
 //!
 //! After a crash or failure, the provisional lease expires and the engine revokes whatever the
-//! effect created. A paused node can resume after that, so an effect never starts late, and a
-//! provisional lease is revoked twice.
+//! effect created. A stalled node can resume after that, so an effect never starts after a slow
+//! commit, and a provisional lease is revoked twice.
 
 use std::time::Duration;
 
@@ -24,17 +24,17 @@ use crate::tokens::{Caller, TtlLimits};
 use crate::transaction::{self, update};
 use crate::{Error, ErrorCode, Kernel, Response, errors};
 
-/// The time allowed for the commits before and after an effect.
+/// The time allowed for each of the commits before and after creating an external credential.
 const ENTRIES_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// A lease whose effect, if it has one, runs after the commit.
+/// A new lease whose external credential, if it has one, is created after the commit.
 pub(crate) struct PendingLease {
     id: LeaseId,
     lease: LeaseRecord,
     effect: Option<Effect>,
-    /// The effect's result, if the response's data comes from it.
+    /// Receives the created credential, if the response's data comes from it.
     pub(crate) issue: Option<PendingIssue>,
-    /// When it was planned, on this node's clock.
+    /// When the lease was written to the transaction, on this node's monotonic clock.
     planned: Duration,
 }
 
@@ -88,7 +88,6 @@ pub(crate) fn issue(
     Ok(PendingLease { id, lease, effect, issue: None, planned: kernel.ports.clock.monotonic() })
 }
 
-/// The TTL of a provisional lease.
 fn provisional_ttl_ms(limit: Duration) -> u64 {
     u64::try_from((limit + 2 * ENTRIES_TIME_MAX).as_millis()).unwrap_or(u64::MAX)
 }
@@ -115,7 +114,7 @@ fn times(
 }
 
 impl PendingLease {
-    /// Runs the lease's external effect, if it has one.
+    /// Creates the lease's external credential, if it has one, and confirms the lease.
     pub(crate) async fn fulfil(
         self,
         kernel: &Kernel,
@@ -180,14 +179,14 @@ async fn confirm(kernel: &Kernel, id: &LeaseId, issued: &LeaseRecord) -> Result<
     .await
 }
 
-/// Revokes whatever the effect created. If this fails, the provisional lease expires.
+/// Queues the revocation of a failed request's credential. Failing that, its lease expires.
 async fn withdraw(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) {
     let outcome = update(&kernel.barrier, |tx, now_ms| match store::load(tx, id)? {
         Some(stored) => {
             let stored = LeaseRecord { private: lease.private.clone(), ..stored };
             store::end_at(tx, id, stored, false, now_ms)
         }
-        // The lease has already expired, possibly before the effect ran.
+        // The lease has already expired, possibly before the credential was created.
         None => outbox::put(tx, &OutgoingRecord::new(id, lease.clone(), now_ms)),
     })
     .await;

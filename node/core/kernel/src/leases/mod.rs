@@ -8,9 +8,9 @@
 //! - A lease is invalid from its expiry in cluster time, even before its row is deleted.
 //! - Expiry times are indexed in storage, so a new leader loads nothing (`expire`).
 //! - A lease is revoked with its token and with any ancestor of that token (`token_index`).
-//! - Ended leases move to their mount's outbox in small entries (`bulk`), and stay there until the
-//!   engine has revoked the credential (`revoke`, `retry`). Operators can list, retry and discard
-//!   them (`pending`), and correct the settings of a mount that is gone (`repair`).
+//! - Expired and revoked leases move to their mount's outbox in batches (`bulk`), and stay until
+//!   the engine has revoked the credential (`revoke`, `retry`). Operators can list, retry and
+//!   discard them (`pending`), and correct the settings of a disabled mount (`repair`).
 
 mod bulk;
 mod bulk_order;

@@ -16,7 +16,7 @@ pub struct Origin {
     pub(super) id: [u8; 16],
     pub(super) namespace: NamespaceId,
     namespace_path: String,
-    /// `None` if the namespace is sealed or erased, or this version lacks the engine.
+    /// The engine and mount. `None` if the namespace is sealed or erased, or the engine is unknown.
     pub(super) issuer: Option<Issuer>,
     is_disabled: bool,
 }
@@ -38,7 +38,7 @@ impl Origin {
         Ok(found)
     }
 
-    /// The origin of a lease. Moves `tx` to any namespace.
+    /// Finds the mount that issued a lease. This may leave `tx` in a different namespace.
     pub(crate) fn of(
         kernel: &Kernel,
         tx: &mut Transaction,
@@ -81,7 +81,7 @@ impl Origin {
         self.is_disabled
     }
 
-    /// A lease's external name and connection. Both are empty if the engine does not report them.
+    /// The external username and connection of a lease. Empty if the engine does not report them.
     pub fn credential(&self, kernel: &Kernel, outgoing: &OutgoingRecord) -> Credential {
         let found = self.issuer.as_ref().zip(LeaseId::parse(&outgoing.id));
         let found = found.and_then(|(issuer, id)| {
@@ -98,7 +98,7 @@ impl Origin {
         credential
     }
 
-    /// Logs what happened to a lease, with all that is needed to remove its credential by hand.
+    /// Logs a warning about a lease, with the details needed to remove its credential manually.
     pub(super) fn warn(&self, kernel: &Kernel, outgoing: &OutgoingRecord, event: &str) {
         let Credential { name, connection, .. } = self.credential(kernel, outgoing);
         tracing::warn!(

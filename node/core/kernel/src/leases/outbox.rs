@@ -1,4 +1,4 @@
-//! Ended leases that await revocation by their engine. Each mount has its own directory.
+//! The outbox: expired and revoked leases whose credentials await revocation, grouped by mount.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +8,7 @@ use super::record::{LeaseRecord, OutgoingRecord};
 use crate::expiration::LeaseId;
 use crate::{Error, Kernel, errors, rows, transaction};
 
-/// Leases per view and log entry.
+/// The most leases per page of a scan, and per log entry.
 pub(super) const BATCH_NAMES: usize = 512;
 
 pub(super) fn put(tx: &mut Transaction, outgoing: &OutgoingRecord) -> Result<(), Error> {
@@ -32,7 +32,7 @@ pub(super) fn change(
     }
 }
 
-/// An ended lease that its engine has not revoked yet. Its mount may be disabled or moved.
+/// Finds a lease's pending revocation, even if its mount was disabled or moved.
 pub fn load(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -50,7 +50,7 @@ pub fn load(
     Ok(None)
 }
 
-/// One of a mount's ended leases, which identifies its namespace.
+/// Any one of a mount's pending revocations. Its lease ID identifies the mount's namespace.
 pub(super) fn any(
     tx: &mut Transaction,
     mount: &[u8; 16],
@@ -70,7 +70,7 @@ pub(crate) fn namespaces(tx: &mut Transaction) -> Result<BTreeSet<NamespaceId>, 
     Ok(found)
 }
 
-/// Calls `each` with the row name, the record and the time. It yields after each batch.
+/// Calls `each` with the row name, record and cluster time of each pending revocation of a mount.
 pub(super) async fn visit(
     kernel: &Kernel,
     mount: &[u8; 16],
@@ -162,7 +162,7 @@ pub fn tidy(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     tx.put(&rows::lease_tidy(), at.into()).map_err(errors::from_barrier)
 }
 
-/// [`tidy`] for one namespace. Runs on the leader, and ends with its term.
+/// Like [`tidy`], for one namespace. The request is kept only in the leader's memory.
 pub fn tidy_namespace(kernel: &Kernel, namespace: NamespaceId) {
     kernel.jobs.tidy(namespace);
 }

@@ -1,4 +1,4 @@
-//! What operators do with pending revocations: list, retry and discard them.
+//! Lets operators list, retry and discard pending revocations.
 
 use std::collections::BTreeMap;
 
@@ -87,11 +87,11 @@ impl Origin {
     }
 }
 
-/// Refuses while leases need a connection of `mount`. Otherwise cancels, in `tx`, the second
-/// revocations that would fail without it.
+/// Fails if any lease still needs this connection of `mount`. Otherwise cancels, in `tx`, the
+/// precautionary second revocations of provisional leases, which would fail without it.
 ///
-/// The leases are not conditions of the commit, which a busy mount could then never pass. A lease
-/// that is issued concurrently shows up as a failing revocation.
+/// The leases are not conditions of the commit, which would always conflict on a busy mount. A
+/// lease that is issued concurrently shows up as a failing revocation.
 pub(crate) async fn release_connection(
     kernel: &Kernel,
     tx: &mut Transaction,
@@ -108,7 +108,7 @@ pub(crate) async fn release_connection(
         name => format!("connection {name:?}"),
     };
     let prefix = lease_prefix(tx.namespace(), mount.path.trim_end_matches('/'));
-    // Leases move from here to the outbox, so this order misses none.
+    // Check active leases before pending revocations, so that one being revoked is not missed.
     if let Some(id) = store::find_below(kernel, prefix, needs_it).await? {
         return Err(Error::invalid(format!(
             "{subject} is needed to revoke active leases; revoke them first with `conclave lease \

@@ -9,13 +9,13 @@ use prost::Message;
 use crate::expiration::{is_below, lease_prefix};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-/// The bound on concurrent requests. With more headroom than this, they need not conflict.
+/// An upper bound on concurrent requests. With more headroom, the count is not a commit condition.
 const CONCURRENT_REQUESTS_MAX: u64 = 4096;
 
 /// All lease count quotas. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct LeaseQuotas {
-    /// Sorted by name.
+    /// The quotas, sorted by name.
     #[prost(message, repeated, tag = "1")]
     pub quotas: Vec<LeaseQuota>,
 }
@@ -26,10 +26,10 @@ pub struct LeaseQuota {
     /// Unique among lease count quotas.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Relative to the root namespace, without a trailing slash. Empty for a global quota.
+    /// The covered path, from the root namespace and without a trailing slash. Empty if global.
     #[prost(string, tag = "2")]
     pub path: String,
-    /// The limit.
+    /// The maximum number of leases.
     #[prost(uint64, tag = "3")]
     pub leases_max: u64,
 }
@@ -103,7 +103,7 @@ pub(super) fn check(kernel: &Kernel, tx: &mut Transaction, path: &str) -> Result
     ))
 }
 
-/// Moves a mount's quotas to its new path, or deletes them if it has none.
+/// Moves a mount's lease count quotas to the path `to`, or deletes them if `to` is `None`.
 pub(crate) fn follow_mount(
     tx: &mut Transaction,
     from: &str,

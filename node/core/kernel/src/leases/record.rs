@@ -26,7 +26,7 @@ pub struct LeaseRecord {
     /// The expiry time.
     #[prost(uint64, tag = "6")]
     pub expires_ms: u64,
-    /// When it was last renewed; 0: never.
+    /// When the lease was last renewed; 0 if never.
     #[prost(uint64, tag = "7")]
     pub renewed_ms: u64,
     /// The granted TTL.
@@ -43,13 +43,13 @@ pub struct LeaseRecord {
     pub(crate) provisional: bool,
 }
 
-/// An ended lease that awaits revocation by its engine. Tags are never reused.
+/// An expired or revoked lease whose credential awaits revocation. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct OutgoingRecord {
     /// The stored form of the lease ID.
     #[prost(string, tag = "1")]
     pub id: String,
-    /// The lease at the time it ended.
+    /// The lease record as of its expiry or revocation.
     #[prost(message, required, tag = "2")]
     pub lease: LeaseRecord,
     /// The number of failed attempts.
@@ -67,13 +67,13 @@ pub struct OutgoingRecord {
     /// Whether the record is deleted after one attempt, even a failed one.
     #[prost(bool, tag = "7")]
     pub(crate) forced: bool,
-    /// Whether this is the second revocation of a provisional lease.
+    /// Whether this repeats a provisional lease's revocation, in case its credential appeared late.
     #[prost(bool, tag = "8")]
     pub(crate) again: bool,
-    /// When the lease ended; 0 if an earlier version stored it.
+    /// When the lease expired or was revoked; 0 if an older version stored the record.
     #[prost(uint64, tag = "9")]
     pub(crate) ended_ms: u64,
-    /// Consecutive background attempts that began and have no result.
+    /// The number of consecutive background attempts that started but recorded no result.
     #[prost(uint32, tag = "10")]
     pub(crate) claims: u32,
 }
@@ -83,7 +83,6 @@ const IRREVOCABLE_FAILURES: u32 = 6;
 const IRREVOCABLE_MS: u64 = 120_000;
 
 impl OutgoingRecord {
-    /// The record of a lease that ends now.
     pub(super) fn new(id: &LeaseId, lease: LeaseRecord, now_ms: u64) -> Self {
         Self { id: id.as_str().to_owned(), lease, ended_ms: now_ms, ..Self::default() }
     }
@@ -93,24 +92,23 @@ impl OutgoingRecord {
         self.failures.saturating_add(self.claims.min(1))
     }
 
-    /// Since when the revocation is pending. For a record of an earlier version, an upper bound.
+    /// When the revocation became pending. For a record of an older version, an upper bound.
     pub fn since_ms(&self, now_ms: u64) -> u64 {
         let bounds = [self.ended_ms, self.lease.expires_ms, self.failed_ms];
         bounds.into_iter().filter(|ms| *ms > 0).fold(now_ms, u64::min)
     }
 
-    /// Whether its revocation keeps failing. It is still retried.
+    /// Whether the revocation keeps failing. It is still retried.
     pub fn is_irrevocable(&self, now_ms: u64) -> bool {
         self.failures >= IRREVOCABLE_FAILURES
             || (self.failures > 0 && now_ms - self.since_ms(now_ms) >= IRREVOCABLE_MS)
     }
 
-    /// False while a revoked provisional lease only waits for its second revocation.
+    /// Whether the revocation still has to succeed. False if only a precautionary repeat remains.
     pub(super) fn is_outstanding(&self) -> bool {
         !self.again || self.failures > 0
     }
 
-    /// Counts a failed attempt.
     pub(super) fn fail(&mut self, error: &str, now_ms: u64) {
         self.ended_ms = self.since_ms(now_ms);
         self.failures = self.failures.saturating_add(1);

@@ -1,4 +1,4 @@
-//! Reads and writes the settings of a removed mount that still has leases to revoke.
+//! Reads and writes the settings of a disabled mount that still has leases to revoke.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Schedules pending revocations, with one queue and one backoff for each connection.
+//! Schedules pending revocations, with one queue and one backoff per external connection.
 //!
 //! ```text
 //! outbox of a mount ──scan──▶ due leases by connection ──▶ one task for each connection
@@ -28,7 +28,7 @@ const COMMIT_BACKOFF: Duration = Duration::from_secs(5);
 /// The most first attempts, and the most retries, that one task takes from a scan.
 const QUEUE_NAMES_MAX: usize = 65_536;
 
-/// A mount waits this many times a scan's duration before the next, which bounds its share of a core.
+/// The pause between a mount's scans, as a multiple of the scan time. It bounds their CPU use.
 const SCAN_REST_FACTOR: u32 = 4;
 
 /// The leader's schedule for each mount with pending revocations.
@@ -50,17 +50,16 @@ impl RevocationRetries {
     }
 }
 
-/// Times are on the monotonic clock.
+/// The revocation schedule of one mount. Times are on the monotonic clock.
 #[derive(Default)]
 struct MountState {
-    /// Known after the first scan.
+    /// The mount's namespace, which is known after the first scan.
     namespace: Option<NamespaceId>,
     is_scanning: bool,
-    /// No scan starts earlier.
+    /// The earliest time of the next scan.
     rests_until: Duration,
-    /// A scan starts then, even if nothing has changed.
+    /// When the next scan is due, even if nothing has changed.
     next_scan: Duration,
-    /// The inputs of the last scan.
     inputs: ScanInputs,
     /// Whether the next scan ignores backoffs.
     is_tidied: bool,
@@ -70,7 +69,7 @@ struct MountState {
     connections: BTreeMap<String, ConnectionState>,
 }
 
-/// A change to any of these requires a new scan.
+/// The state that a scan depends on. A change to any field triggers a new scan.
 #[derive(Default, Clone, Copy, PartialEq, Eq)]
 struct ScanInputs {
     outbox_revision: u64,
@@ -83,7 +82,7 @@ struct ConnectionState {
     is_busy: bool,
     /// Consecutive tasks without a success.
     failures: u32,
-    /// No retry starts earlier.
+    /// The end of the connection's backoff.
     retry_at: Duration,
 }
 
@@ -100,7 +99,7 @@ impl MountState {
         Some(std::mem::take(&mut self.is_tidied))
     }
 
-    /// Records a scan, and returns the queues that get a task.
+    /// Records a scan's results, and returns the connection queues for which to start a task.
     fn dispatch(&mut self, found: Found, is_tidied: bool, now: Duration) -> Vec<(String, Queue)> {
         (self.pending, self.failing) = (found.pending, found.failing);
         self.next_scan = self.next_scan.min(now + Duration::from_millis(found.wait_ms));
@@ -179,7 +178,7 @@ pub(super) fn begin(kernel: &Arc<Kernel>, retries: &Arc<RevocationRetries>) -> R
     Ok(())
 }
 
-/// The task that reads a mount's outbox. Dropping it allows the next to start.
+/// The task that scans a mount's pending revocations. Dropping it allows the next scan to start.
 struct Scan {
     kernel: Arc<Kernel>,
     retries: Arc<RevocationRetries>,
@@ -190,7 +189,7 @@ struct Scan {
 }
 
 struct Found {
-    /// Has an entry for every connection in the outbox.
+    /// Has an entry for every connection with pending revocations, even if none is due.
     queues: BTreeMap<String, Queue>,
     pending: u32,
     failing: u32,
@@ -202,7 +201,7 @@ struct Found {
 #[derive(Default)]
 struct Queue {
     first: Vec<String>,
-    /// With their number of failures. Those with the fewest are the most likely to succeed.
+    /// Failure counts and row names. Those with the fewest failures are retried first.
     retries: Vec<(u32, String)>,
 }
 
@@ -252,7 +251,7 @@ impl Scan {
             let connection = origin.credential(kernel, &outgoing).connection;
             let Queue { first, retries } = found.queues.entry(connection).or_default();
             let is_retry = outgoing.failures > 0 && !outgoing.forced;
-            // A lease that may have stopped a leader keeps its backoff.
+            // A lease whose last attempt may have crashed the leader keeps its backoff.
             let is_tidied = self.is_tidied && is_retry && outgoing.claims == 0;
             if outgoing.next_ms > now_ms && !is_tidied {
                 found.wait_ms = found.wait_ms.min(outgoing.next_ms - now_ms);
@@ -277,7 +276,7 @@ impl Drop for Scan {
     }
 }
 
-/// The task that revokes through one connection. Dropping it allows the next to start.
+/// The task that revokes the leases of one connection. Dropping it allows the next to start.
 struct Task {
     kernel: Arc<Kernel>,
     retries: Arc<RevocationRetries>,

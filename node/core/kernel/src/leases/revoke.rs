@@ -1,9 +1,9 @@
-//! Calls engines to revoke the credentials of ended leases.
+//! Calls engines to revoke the credentials of expired and revoked leases.
 //!
-//! - The outbox row is deleted after the engine succeeds, so a crash causes a retry.
-//! - A background attempt is claimed in the log first. If it stops the leader, the next one waits
-//!   longer each time.
-//! - A provisional lease is revoked again much later, because a paused node may still have created
+//! - A pending revocation is deleted only after the engine succeeds, so a crash causes a retry.
+//! - A background attempt is recorded (claimed) in the log before it starts. If it crashes the
+//!   leader, the next attempt waits longer each time.
+//! - A provisional lease is revoked again much later, because a stalled node may still have created
 //!   its credential.
 
 use std::sync::Arc;
@@ -27,10 +27,10 @@ use crate::pause::{Pause, Trigger};
 use crate::transaction::{self, ATTEMPTS_MAX, update};
 use crate::{Error, ErrorCode, Kernel, errors, rows};
 
-/// It exceeds the database engine's own limit, so that the error names the connection.
+/// The revocation timeout. The database engine times out first, so its error names the connection.
 const REVOKE_TIME_MAX: Duration = Duration::from_secs(70);
 
-/// Concurrent revocations per connection.
+/// The most concurrent revocations per connection.
 const CONCURRENT_MAX: usize = 32;
 
 /// The longest backoff after a failure.
@@ -39,14 +39,13 @@ pub(super) const RETRY_MS_MAX: u64 = 60_000;
 /// The longest backoff after attempts that ended without a result.
 const CLAIM_MS_MAX: u64 = 3_600_000;
 
-/// The delay before a provisional lease's second revocation: the longest tolerated node pause.
+/// The delay before a provisional lease's second revocation: the longest tolerated node stall.
 const SECOND_REVOCATION_MS: u64 = 600_000;
 
 const INTERRUPTED: &str = "the attempt was interrupted, as by a leader change";
 
 pub(super) const DISCARDED: &str = "a lease was force-revoked; its credential may still exist";
 
-/// The engine and mount that issued a lease.
 pub(crate) struct Issuer {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) mount: Arc<MountRecord>,
@@ -62,7 +61,7 @@ pub struct Attempts {
     pub failed: usize,
     /// The leases that were not attempted, because the cluster is paused.
     pub held: usize,
-    /// The error of one that failed.
+    /// The error of the last revocation that failed.
     pub last_error: Option<Error>,
 }
 
@@ -101,7 +100,7 @@ pub(super) fn issuer(
     Ok(engine.map(|engine| Issuer { engine, mount }))
 }
 
-/// Whether the cluster is paused for this lease.
+/// Whether the lease's engine must not be called because the cluster is paused.
 pub(super) fn is_held(
     tx: &Transaction,
     issuer: Option<&Issuer>,
@@ -146,7 +145,7 @@ pub(super) async fn revoke_all(
     Ok(all)
 }
 
-/// Records that attempts begin. An earlier claim that has no result counts as a failure.
+/// Records that attempts are starting. An earlier attempt without a result counts as a failure.
 async fn claim(kernel: &Kernel, origin: &Origin, names: &[String]) -> Result<(), Error> {
     update(&kernel.barrier, |tx, now_ms| {
         names.iter().try_for_each(|name| {
@@ -198,11 +197,10 @@ async fn revoke_batch(
 }
 
 enum Revocation {
-    /// The outbox row is already deleted.
+    /// The pending revocation's row is already deleted.
     Gone,
-    /// The engine has revoked the credential.
     Revoked,
-    /// The cluster is paused.
+    /// The revocation was not attempted, because the cluster is paused.
     Held,
     Failed(Error),
 }
@@ -248,8 +246,8 @@ async fn commit_results(
     Ok(attempts)
 }
 
-/// A hook that writes can lose a race against another lease's. That is not a failed revocation, so
-/// it runs again at once.
+/// Revokes one lease. If the engine's writes conflict with those for another lease, it retries at
+/// once without counting a failure.
 async fn revoke_one(
     kernel: &Kernel,
     origin: &Origin,
@@ -324,7 +322,7 @@ fn conclude(outgoing: OutgoingRecord, now_ms: u64) -> Option<OutgoingRecord> {
     })
 }
 
-/// Reschedules a failed revocation, or drops it if it was forced. Its first failure is `logged`.
+/// Reschedules a failed revocation, or drops a forced one. First and final failures go to `logged`.
 fn postpone(
     mut outgoing: OutgoingRecord,
     error: &Error,
@@ -348,7 +346,7 @@ pub(super) fn retry_ms(failures: u32) -> u64 {
 pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     let origin = Origin::of(kernel, &mut kernel.transaction(), id, lease)?;
     let attempts = revoke_batch(kernel, &origin, &[id.name().to_owned()], Trigger::Request).await;
-    // The lease has ended, so no error may claim that nothing was executed.
+    // The lease is already invalid, so no error may claim that nothing was executed.
     let Attempts { held, last_error, .. } = attempts.map_err(errors::after_commit)?;
     let Some(error) = last_error.or_else(|| (held > 0).then(Pause::refusal)) else { return Ok(()) };
     let message = format!(
@@ -371,7 +369,7 @@ pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usiz
             }
         })
         .await?;
-        // All are marked first, so that the leader finishes what a request has no time for.
+        // Mark all as forced first, so that the leader finishes them if the request times out.
         for names in names.chunks(outbox::BATCH_NAMES).filter(|_| forced) {
             force(kernel, &origin, names).await?;
         }

@@ -1,4 +1,4 @@
-//! The rows of one lease.
+//! Reads and writes a lease's record and index entries.
 
 use std::sync::Arc;
 
@@ -39,7 +39,6 @@ pub(super) fn put(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Re
     rows::write(tx, &rows::lease(id.as_str()), lease)
 }
 
-/// Changes a lease's expiry time.
 pub(super) fn set_expiry(
     tx: &mut Transaction,
     id: &LeaseId,
@@ -50,14 +49,14 @@ pub(super) fn set_expiry(
     put(tx, id, &LeaseRecord { expires_ms, ..lease })
 }
 
-/// Deletes a lease whose credential was revoked.
+/// Deletes a lease's record and index entries.
 pub(super) fn remove(tx: &mut Transaction, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     index::remove(tx, index::second_of(lease.expires_ms), &Entry::Lease(id.clone()))?;
     token_index::release(tx, id, lease)?;
     tx.delete(&rows::lease(id.as_str())).map_err(errors::from_barrier)
 }
 
-/// Moves a lease to the outbox. If `forced`, its revocation is tried only once.
+/// Deletes a lease and queues its credential's revocation, which is tried only once if `forced`.
 pub fn end_at(
     tx: &mut Transaction,
     id: &LeaseId,
@@ -69,7 +68,7 @@ pub fn end_at(
     outbox::put(tx, &OutgoingRecord { forced, ..OutgoingRecord::new(id, lease, now_ms) })
 }
 
-/// Any lease below `prefix` that `is_wanted` accepts. It yields after each batch.
+/// Finds any lease below `prefix` that `is_wanted` accepts, yielding after each batch.
 pub(super) async fn find_below(
     kernel: &Kernel,
     prefix: String,

@@ -98,8 +98,8 @@ pub(super) fn release(
     tx.delete(&rows::lease_held(&owner, id.name())).map_err(errors::from_barrier)
 }
 
-/// Moves a token in the expiry index if it now expires earlier. A later expiry is found at the old
-/// time.
+/// Moves a token in the expiry index if it now expires earlier. A later expiry needs no update,
+/// because the token is rescheduled when its old entry is due.
 pub fn update_token_expiry(
     tx: &mut Transaction,
     token: &[u8; 32],
@@ -128,7 +128,7 @@ pub(super) fn check_expiry(
 /// A batch of a revoked token's leases and children.
 pub(super) struct Held {
     pub(super) leases: Vec<LeaseId>,
-    /// Its indexed children.
+    /// The hashes of the token's indexed children.
     pub(super) tokens: Vec<[u8; 32]>,
 }
 
@@ -138,7 +138,6 @@ impl Held {
     }
 }
 
-/// Reads a batch of a token's leases and indexed children.
 pub(super) fn held(tx: &mut Transaction, token: &[u8; 32], limit: usize) -> Result<Held, Error> {
     let page = tx.scan_page(&rows::lease_holder(token), None, limit);
     let (names, _) = page.map_err(errors::from_barrier)?;

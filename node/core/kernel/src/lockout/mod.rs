@@ -36,7 +36,7 @@ use crate::mounts::{LockoutSettings, MountRecord};
 use crate::transaction::update;
 use crate::{Error, Kernel, Settings, errors, rows};
 
-/// A power of two. It determines where a name is stored, so it must never change.
+/// The number of hash buckets, a power of two. It decides a name's row, so it must never change.
 const BUCKETS: u16 = 1024;
 
 const NAMES_PER_BUCKET_MAX: usize = 8;
@@ -47,7 +47,7 @@ const NAME_BYTES_MAX: usize = 256;
 /// The highest configurable lockout threshold.
 pub const THRESHOLD_MAX: u64 = 10_000;
 
-/// The longest that a lock or a count may last: 30 days.
+/// The longest configurable lockout duration or counter reset time: 30 days.
 pub const DURATION_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -59,18 +59,16 @@ struct BucketRecord {
 /// A name with recent failed logins. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct NameRecord {
-    /// 16 bytes.
+    /// The last 16 bytes of the keyed hash of the mount accessor and the name.
     #[prost(bytes = "vec", tag = "1")]
     key: Vec<u8>,
-    /// The mount accessor.
     #[prost(string, tag = "2")]
     accessor: String,
-    /// Folded and truncated, for the list of locked users.
+    /// The normalized and truncated name, for the list of locked-out users.
     #[prost(string, tag = "3")]
     name: String,
     #[prost(uint64, tag = "4")]
     failures: u64,
-    /// The time of the last failure.
     #[prost(uint64, tag = "5")]
     failed_ms: u64,
     /// When the count or the lockout expires.
@@ -101,13 +99,12 @@ impl LoginName {
         Some(Self { bucket, key, accessor: mount.accessor.clone(), name: cut(name), settings })
     }
 
-    /// Whether the name is currently locked out.
     pub(crate) fn is_locked_out(&self, tx: &mut Transaction, now_ms: u64) -> Result<bool, Error> {
         Ok(load(tx, self.bucket)?.is_locked_out(self, now_ms))
     }
 
-    /// Commits a failure in a separate log entry, because a failed login has none. Writes nothing
-    /// if the name is already locked out.
+    /// Counts a failed login in a separate log entry, because the login itself commits nothing.
+    /// Writes nothing if the name is already locked out.
     pub async fn count(&self, barrier: &Arc<Barrier>) -> Result<(), Error> {
         update(barrier, |tx, now_ms| {
             let mut bucket = load(tx, self.bucket)?;
@@ -159,7 +156,7 @@ impl BucketRecord {
         true
     }
 
-    /// Returns whether the bucket changed.
+    /// Resets a name's failure count. Returns whether the bucket changed.
     fn forget(&mut self, login_name: &LoginName, now_ms: u64) -> bool {
         let known = self.find(login_name, now_ms).is_some();
         if known {

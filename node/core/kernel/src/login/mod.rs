@@ -1,4 +1,4 @@
-//! Turns an auth method's verdict into a token or a counted failure.
+//! Turns an auth method's result into a token, or counts a failed login.
 
 mod entity;
 mod renewal;
@@ -41,9 +41,9 @@ pub type SecondFactor = for<'a> fn(
 )
     -> BoxFuture<'a, Result<ControlFlow<Response, NewToken>, Error>>;
 
-/// Completes an engine's response. `name` is the claimed user, if the request is a login.
+/// Converts an engine's response, and issues the token of a login. `name` is the claimed user.
 ///
-/// A locked user is refused like a wrong password, after the method has done all its work. The
+/// A locked-out user is refused like a wrong password, after the method has done all its work. The
 /// failure count is a condition of the commit, so concurrent guesses cannot bypass a lockout.
 pub(crate) async fn conclude(
     attempt: LoginAttempt<'_>,
@@ -81,8 +81,8 @@ pub(crate) async fn conclude(
     }
 }
 
-/// Checks the request's view, which adds a commit condition, and the newest view: a batch token
-/// login may commit nothing, and verifying the credential takes time.
+/// Checks for a lockout in the request's view, which adds a commit condition, and in the newest
+/// view: a batch token login may commit nothing, and verifying the credential takes time.
 fn is_locked_out(
     kernel: &Kernel,
     login_name: &LoginName,
@@ -106,7 +106,7 @@ async fn grant(
     if details.private.len() > LOGIN_PRIVATE_BYTES_MAX {
         return Err(Error::internal("an auth method's private token data is too large"));
     }
-    // The alias gets `login.metadata`.
+    // `login.metadata` goes to the alias, so swap in the alias's own metadata if there is any.
     let token_metadata =
         details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
     let identity = entity::resolve_entity(kernel, tx, &mount.accessor, &login, call.now_ms)?;

@@ -14,11 +14,10 @@ use crate::mounts::MountRecord;
 use crate::tokens::{self, TokenRecord, tighter};
 use crate::{Error, ErrorCode, Kernel};
 
-/// How long an auth method's renewal hook may take.
 const RENEWAL_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// Updates a token's TTL limits before renewal, and fails if it would no longer be issued. For a
-/// login's token, returns the TTL that a new one would get.
+/// Updates a token's TTL limits before renewal, and fails if its role or user no longer allows it.
+/// For a token from a login, returns the TTL that a new login would get.
 pub async fn refresh_token(
     kernel: &Kernel,
     call: &Call<'_>,
@@ -75,7 +74,7 @@ async fn renewed_fields(
 ) -> Result<Option<TokenFields>, Error> {
     let path = token.path.get(token.mount_path_bytes as usize..).unwrap_or_default();
     let mut request = call.engine_request(path, &Arc::new(mount.view(&kernel.settings)));
-    // It may hold the token, which engines never see.
+    // The body may contain the token, which engines must never see.
     request.body.clear();
     let login =
         IssuedLogin { metadata: token.metadata.clone(), private: token.login_private.clone() };

@@ -20,7 +20,7 @@ pub fn identity_policies(identity: Option<&Identity>) -> &[String] {
     identity.map_or(&[], |identity| &identity.policies)
 }
 
-/// `batch` or `service`.
+/// The token's type: `batch` or `service`.
 pub fn token_type(record: &TokenRecord) -> &'static str {
     if record.is_batch() { "batch" } else { "service" }
 }

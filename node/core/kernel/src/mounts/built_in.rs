@@ -8,15 +8,15 @@ pub struct BuiltIn {
     pub path: &'static str,
     /// The mount type.
     pub kind: &'static str,
-    /// The same in every cluster.
+    /// The mount accessor, which is the same in every cluster.
     pub accessor: &'static str,
-    /// `secret` or `auth`.
+    /// The mount class: `secret` or `auth`.
     pub(crate) class: &'static str,
     pub(crate) description: &'static str,
 }
 
 impl BuiltIn {
-    /// `sys/`.
+    /// The `sys/` mount.
     pub const SYSTEM: Self = Self {
         path: "sys/",
         kind: "system",
@@ -31,7 +31,7 @@ impl BuiltIn {
         class: "secret",
         description: "identity store",
     };
-    /// `auth/token/`.
+    /// The `auth/token/` mount.
     pub const TOKEN: Self = Self {
         path: "auth/token/",
         kind: "token",

@@ -29,12 +29,12 @@ pub use storage::MountStorage;
 struct MountTableRecord {
     #[prost(message, repeated, tag = "1")]
     mounts: Vec<MountRecord>,
-    /// `auth/token/`, once it was tuned.
+    /// The settings of `auth/token/`, if it has been tuned.
     #[prost(message, optional, tag = "2")]
     of_tokens: Option<MountRecord>,
 }
 
-/// The table at one revision of its row.
+/// A namespace's mount table at one revision.
 pub struct MountTable {
     revision: u64,
     mounts: Vec<Arc<MountRecord>>,
@@ -68,7 +68,7 @@ impl MountTable {
         self.mounts.iter().map(Arc::as_ref)
     }
 
-    /// The mount at exactly this path, with its slash.
+    /// The mount at exactly this path, which must include the trailing slash.
     pub fn get(&self, path: &str) -> Option<&Arc<MountRecord>> {
         self.mounts.iter().find(|mount| mount.path == path)
     }
@@ -148,7 +148,7 @@ impl MountTable {
 /// Caches each namespace's mount table by revision. Lookups use the request's view, so a follower
 /// never routes with a table that is older than the data it reads.
 pub struct MountCache {
-    /// Bounded by [`TABLES_MAX`]. The root namespace is never evicted.
+    /// Holds at most [`TABLES_MAX`] tables. That of the root namespace is never evicted.
     newest: RwLock<BTreeMap<NamespaceId, Arc<MountTable>>>,
     settings: Settings,
 }
@@ -238,10 +238,10 @@ fn write_table(tx: &mut Transaction, table: &MountTableRecord) -> Result<(), Err
 /// The path prefix of auth mounts.
 pub const AUTH_PREFIX: &str = "auth/";
 
-/// All mounts must fit into one row.
+/// The most mounts per namespace. They must all fit into one row.
 const MOUNTS_MAX: usize = 2048;
 
-/// Cached mount tables.
+/// The most mount tables that are cached.
 const TABLES_MAX: usize = 1024;
 
 const CUBBYHOLE_ID: [u8; 16] = *b"cubbyhole-mount\0";

@@ -11,13 +11,13 @@ use super::lockout::LockoutSettings;
 use super::{AUTH_PREFIX, CUBBYHOLE_ID};
 use crate::{Error, Settings};
 
-/// One mount.
+/// A mounted secrets engine or auth method, with its settings.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct MountRecord {
     /// The mount path with a trailing slash.
     #[prost(string, tag = "1")]
     pub path: String,
-    /// The engine: `kv`.
+    /// The engine type, such as `kv`.
     #[prost(string, tag = "2")]
     pub kind: String,
     /// The storage prefix of its rows: 16 bytes, never reused.
@@ -32,10 +32,10 @@ pub struct MountRecord {
     /// Engine options, such as the `version` of a KV mount.
     #[prost(btree_map = "string, string", tag = "6")]
     pub options: BTreeMap<String, String>,
-    /// 0 selects the system setting.
+    /// The default lease TTL; 0 selects the system setting.
     #[prost(uint64, tag = "7")]
     pub default_lease_ttl_ms: u64,
-    /// 0 selects the system setting.
+    /// The maximum lease TTL; 0 selects the system setting.
     #[prost(uint64, tag = "8")]
     pub max_lease_ttl_ms: u64,
     /// `unauth` lists the mount to anonymous callers; otherwise empty or `hidden`.
@@ -47,10 +47,10 @@ pub struct MountRecord {
     /// Response fields that audit logs show unhashed.
     #[prost(string, repeated, tag = "11")]
     pub audit_non_hmac_response_keys: Vec<String>,
-    /// Only reported back to clients.
+    /// Stored and reported back to clients, but has no effect.
     #[prost(string, repeated, tag = "12")]
     pub passthrough_request_headers: Vec<String>,
-    /// Only reported back to clients.
+    /// Stored and reported back to clients, but has no effect.
     #[prost(string, repeated, tag = "13")]
     pub allowed_response_headers: Vec<String>,
     /// Only reported back to clients: every mount is replicated.
@@ -69,7 +69,7 @@ pub struct MountRecord {
     /// meanwhile.
     #[prost(bool, tag = "18")]
     pub upgrading: bool,
-    /// The common parent of an auth mount's tokens; see `tokens/auth_mount.rs`.
+    /// The hash of the parent record of an auth mount's tokens. Deleting it revokes them all.
     #[prost(bytes = "vec", tag = "19")]
     pub token_parent: Vec<u8>,
     /// Only reported back to clients: caches are never stale.
@@ -80,7 +80,7 @@ pub struct MountRecord {
     pub is_generic: bool,
 }
 
-/// The only [`Engine::former_kind`] that a mount can record.
+/// The legacy type name of KV, and the only [`Engine::former_kind`] that a mount can record.
 pub const GENERIC: &str = "generic";
 
 impl MountRecord {
@@ -147,7 +147,7 @@ impl MountRecord {
         or(self.max_lease_ttl_ms, settings.max_ttl_ms())
     }
 
-    /// Its storage ID. `MountTable::decode` has checked the length.
+    /// The mount's storage ID. `MountTable::decode` has checked its length.
     pub fn id(&self) -> MountId {
         let id = self.id.as_slice().try_into().expect("a decoded mount's id has 16 bytes");
         MountId(id)

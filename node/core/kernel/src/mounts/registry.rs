@@ -8,8 +8,8 @@ use conclave_mount::{Class, Engine, Network, Offline, Workers};
 use super::record::MountRecord;
 use crate::Error;
 
-/// Engines by class and type name, and the services that they get from the node. The program fills
-/// it; one name may be both an auth method and a secrets engine.
+/// Engines by class and type name, and the services that they get from the node. The server binary
+/// fills it. One name may be both an auth method and a secrets engine.
 #[derive(Clone)]
 pub struct EngineRegistry {
     engines: BTreeMap<Class, BTreeMap<&'static str, Arc<dyn Engine>>>,
@@ -40,7 +40,7 @@ impl EngineRegistry {
         Self { key_workers: Some(workers), ..self }
     }
 
-    /// Sorted by class and name.
+    /// All engines, sorted by class and type name.
     pub fn all(&self) -> impl Iterator<Item = &dyn Engine> {
         self.engines.values().flat_map(BTreeMap::values).map(|engine| &**engine)
     }

@@ -28,10 +28,10 @@ use crate::{Error, ErrorCode, errors, rows};
 pub use record::{NamespaceRecord, ShareRecord};
 pub use table::NamespaceTable;
 
-/// Namespaces whose keys are cached.
+/// The most namespaces whose keys are cached.
 const KEYS_MAX: usize = 512;
 
-/// Namespaces per maintenance round.
+/// The most namespaces that one maintenance round visits.
 const ROUND_NAMESPACES: usize = 16;
 
 /// This node's cached namespace table and keys.
@@ -39,23 +39,23 @@ const ROUND_NAMESPACES: usize = 16;
 pub struct Namespaces {
     /// The newest table that any request has seen.
     newest: RwLock<Arc<NamespaceTable>>,
-    /// Cached with the revision of the secret's row. Bounded by [`KEYS_MAX`].
+    /// Each namespace's keys, with the revision of its secret's row. Bounded by [`KEYS_MAX`].
     keys: Mutex<BTreeMap<NamespaceId, (u64, Arc<NamespaceKeys>)>>,
     /// Namespaces whose decrypted names may be cached on this node.
     opened: Mutex<BTreeSet<NamespaceId>>,
-    /// The core revision at which all of `opened` were last checked, or 0 if one was added since.
-    /// The *core revision* rises with every write to the core's rows.
+    /// The ledger's core revision (its last write to kernel rows) at which all of `opened` were
+    /// last found unsealed, or 0 if one was added since.
     checked: AtomicU64,
     /// Unseal and rekey attempts, held by the current leader.
     attempts: Mutex<BTreeMap<NamespaceId, Attempt>>,
-    /// The cursor of the maintenance rounds.
+    /// The last namespace that a maintenance round visited.
     cursor: Mutex<Option<NamespaceId>>,
 }
 
 /// A namespace's unseal or rekey attempt.
 #[derive(Default)]
 struct Attempt {
-    /// `None` for an unseal.
+    /// The rekey's parameters; `None` for an unseal.
     new: Option<NewShares>,
     given: Vec<Share>,
 }
@@ -69,14 +69,14 @@ pub struct NewShares {
     pub plan: RekeyPlan,
     /// The shares being replaced.
     pub old: ShareRecord,
-    /// During verification: its nonce, and the shares that take effect afterwards.
+    /// While the new shares await verification: the verification nonce and the new shares' record.
     pub handed_out: Option<(String, ShareRecord)>,
     /// Whether verification succeeded. Only the commit remains, which may need a retry.
     pub came_back: bool,
 }
 
 impl Namespaces {
-    /// All namespaces in this transaction's view; that becomes a condition of the commit.
+    /// The namespace table in this transaction's view. Its row becomes a condition of the commit.
     pub fn at(&self, tx: &mut Transaction) -> Result<Arc<NamespaceTable>, Error> {
         let revision = tx.revision_of(&rows::namespaces()).map_err(errors::from_barrier)?;
         let newest = self.current();
@@ -138,7 +138,7 @@ impl Namespaces {
         Ok(round)
     }
 
-    /// Discards a namespace's attempt, and starts a rekey if `new` is set.
+    /// Discards a namespace's unseal or rekey attempt, and starts a rekey if `new` is set.
     pub fn plan_shares(&self, id: NamespaceId, new: Option<NewShares>) {
         let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         attempts.remove(&id);

@@ -14,13 +14,13 @@ pub(super) struct TableRecord {
     pub(super) namespaces: Vec<NamespaceRecord>,
 }
 
-/// Replaces the [`TableRecord`] when the table is split. Tags are never reused.
+/// The table's head row, which replaces the [`TableRecord`] after sharding. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct HeadRecord {
     /// Always 1. Its wire type keeps an older version from reading this as an empty table.
     #[prost(uint32, tag = "1")]
     pub(super) format: u32,
-    /// How often each shard was written.
+    /// Each shard's version, which every write to that shard increments.
     #[prost(uint64, repeated, tag = "2")]
     pub(super) versions: Vec<u64>,
 }
@@ -28,7 +28,7 @@ pub(super) struct HeadRecord {
 /// A namespace. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct NamespaceRecord {
-    /// 16 random bytes.
+    /// The namespace ID: 16 random bytes.
     #[prost(bytes = "vec", tag = "1")]
     pub id: Vec<u8>,
     /// The full path with a trailing slash, such as `team/build/`.
@@ -40,8 +40,8 @@ pub struct NamespaceRecord {
     /// User-defined metadata.
     #[prost(btree_map = "string, string", tag = "4")]
     pub custom_metadata: BTreeMap<String, String>,
-    /// The revision that its creation read. Policies that version 0.1.0 stored up to then grant
-    /// nothing in it.
+    /// The revision just before the namespace was created. Policies that version 0.1.0 stored up to
+    /// that revision grant nothing in it.
     #[prost(uint64, tag = "5")]
     pub made_after: u64,
     /// The keyed hash of the API unlock key, or empty if it is not locked.
@@ -97,7 +97,7 @@ impl NamespaceRecord {
     }
 }
 
-/// An empty ID is the root namespace.
+/// Parses a stored namespace ID. An empty one is the root namespace.
 pub(super) fn id_of(bytes: &[u8]) -> Result<NamespaceId, Error> {
     if bytes.is_empty() {
         return Ok(NamespaceId::ROOT);

@@ -19,13 +19,13 @@ use crate::{Error, errors, rows};
 #[derive(Clone, Default)]
 pub struct NamespaceTable {
     pub(crate) revision: u64,
-    /// Shard versions are comparable only within an epoch.
+    /// The cluster epoch. Shard versions are comparable only within one epoch.
     epoch: u64,
-    /// Empty until the table is split.
+    /// The version of each stored shard; empty until the table is sharded.
     versions: Vec<u64>,
-    /// Excludes deleted namespaces.
+    /// The namespaces that are not deleted, by path.
     by_path: Shards<String>,
-    /// Includes deleted namespaces. Its shards are the stored ones.
+    /// All namespaces, including deleted ones, sharded in the same way as in storage.
     by_id: Shards<NamespaceId>,
     removed: Records<NamespaceId>,
 }
@@ -41,7 +41,7 @@ impl NamespaceTable {
         self.by_path.values().all(|shard| shard.is_empty())
     }
 
-    /// The namespace at exactly this path, with its slash.
+    /// The namespace at exactly this path, which must include the trailing slash.
     pub fn get(&self, path: &str) -> Option<&Arc<NamespaceRecord>> {
         self.by_path.get(&shard_of_path(path))?.get(path)
     }
@@ -95,7 +95,7 @@ impl NamespaceTable {
         self.removed().max_by_key(|namespace| namespace.path.len())
     }
 
-    /// The deepest namespace that a path from the root leads into, and the rest of the path.
+    /// Splits a full path into its deepest namespace (`None` for the root) and the remainder.
     pub fn split<'p>(&self, path: &'p str) -> (Option<&Arc<NamespaceRecord>>, &'p str) {
         let (mut found, mut end) = (None, 0);
         for (slash, _) in path.match_indices('/') {
@@ -178,7 +178,7 @@ impl NamespaceTable {
         if versions.len() != usize::from(SHARDS) {
             return Err(unreadable("wrong number of shards"));
         }
-        // The versions of an uncommitted write may belong to another one as well.
+        // An uncommitted write (revision 0) may have the same shard versions as a different write.
         let epoch = tx.view().epoch();
         let is_comparable = row.revision > 0 && known.epoch == epoch && !known.versions.is_empty();
         let mut table = if is_comparable { known.clone() } else { Self::default() };
@@ -198,7 +198,7 @@ impl NamespaceTable {
             }
             outdated.extend(before.into_values().cloned());
         }
-        // Removals come first, because a path may have passed to a new namespace.
+        // Removals come first, because a new namespace may reuse a removed one's path.
         outdated.iter().try_for_each(|namespace| table.unindex(namespace))?;
         new.into_iter().try_for_each(|namespace| table.index(namespace))?;
         Ok(Self { revision: row.revision, epoch, versions, ..table })
@@ -240,7 +240,7 @@ impl NamespaceTable {
         self.by_id.get(&shard).into_iter().flat_map(|records| records.values().map(Arc::as_ref))
     }
 
-    /// Changes the records that share a row with `id`.
+    /// Changes the records in the shard of `id`, or the whole table if it is not sharded.
     fn rewrite_around(
         &self,
         tx: &mut Transaction,
@@ -292,7 +292,7 @@ fn shard_mut<K: Clone>(shards: &mut Shards<K>, shard: u8) -> &mut Records<K> {
     Arc::make_mut(shards.entry(shard).or_default())
 }
 
-/// Part of the stored format. IDs are random, and their order is that of their shards.
+/// The shard of an ID, which is part of the stored format. It preserves the order of IDs.
 fn shard_of_id(id: NamespaceId) -> u8 {
     id.0[0] >> 2
 }
@@ -303,7 +303,8 @@ fn shard_of_path(path: &str) -> u8 {
     hasher.finish().to_le_bytes()[0] % SHARDS
 }
 
-/// Locking, rekeying and deleting leave it unchanged, so they work in a full table.
+/// A record's size for the shard limit. It ignores the fields that locking, rekeying and deleting
+/// change, so those work in a full table.
 fn weight(namespace: &NamespaceRecord) -> usize {
     let metadata = namespace.custom_metadata.iter().map(|(key, value)| key.len() + value.len());
     RECORD_BYTES + namespace.path.len() + metadata.sum::<usize>()
@@ -319,14 +320,14 @@ fn unreadable(cause: impl std::fmt::Display) -> Error {
     Error::internal(format!("the namespaces cannot be read: {cause}"))
 }
 
-/// The feature level from which the table is split.
+/// The feature level from which the table is sharded.
 const SHARDS_LEVEL: u32 = 3;
 const SHARDS: u8 = 64;
-/// The weight of one shard. Every node holds all shards in memory.
+/// The size limit of one shard. Every node holds all shards in memory.
 const SHARD_BYTES_MAX: usize = 256 << 10;
-/// The weight of a record without its path and metadata.
+/// The size that is counted for a record, apart from its path and metadata.
 const RECORD_BYTES: usize = 256;
-/// The key of `HeadRecord::format`. A `TableRecord` begins with 0x0a or is empty.
+/// The protobuf key of `HeadRecord::format`. A `TableRecord` begins with 0x0a or is empty.
 const HEAD_FIRST_BYTE: u8 = 0x08;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The port through which `sys/` routes inspect the node that received the request.
+//! The interface through which `sys/` routes inspect the node that received the request.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The port through which `sys/` routes act on the node and the cluster.
+//! The interface through which `sys/` routes act on the node and the cluster.
 
 mod diagnostics;
 
@@ -35,22 +35,22 @@ pub struct Member {
 pub struct MemberHealth {
     /// Whether it is sealed.
     pub sealed: bool,
-    /// The last entry it applied.
+    /// The index of the last log entry that it applied.
     pub applied_index: u64,
-    /// Its state hash at that index.
+    /// The hash of its state machine at `applied_index`.
     pub state_hash: Vec<u8>,
-    /// Its disk is at the reserve or too slow to lead.
+    /// Whether its disk is too full or too slow for it to lead.
     pub unfit: bool,
 }
 
 /// The current membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MemberList {
-    /// Ascending by id.
+    /// The members, in ascending order of ID.
     pub members: Vec<Member>,
-    /// The log index that set it.
+    /// The index of the log entry that set this membership.
     pub index: u64,
-    /// Incremented by a recovery or restore.
+    /// The cluster epoch, which a quorum recovery or restore increments.
     pub epoch: u64,
 }
 

@@ -32,7 +32,8 @@ const CHARSET_CHARS_MAX: usize = 4096;
 const TRIALS: u32 = 2048;
 const VALID_MIN: u32 = 10;
 
-/// If [`VALID_MIN`] of [`TRIALS`] candidates are valid, all attempts fail about once in 10^34.
+/// The most candidates per password. If [`VALID_MIN`] of [`TRIALS`] are valid, the chance that all
+/// of them fail is about 1 in 10^34.
 const ATTEMPTS_MAX: u32 = 16_384;
 
 /// A parsed password policy.
@@ -184,7 +185,7 @@ impl<'a> Draws<'a> {
     }
 }
 
-/// The rules of `rule "charset" {…}`, or of the same in JSON.
+/// Parses `rule "charset" {…}` blocks, or their JSON equivalent, into `charsets`.
 fn rules(item: &Item, charsets: &mut Vec<Charset>) -> Result<(), PasswordPolicyError> {
     match item.keys_text().as_slice() {
         [_, "charset"] => each(&item.value, &mut |body| {

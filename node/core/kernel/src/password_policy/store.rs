@@ -9,7 +9,7 @@ use crate::{Error, errors, rows};
 /// The maximum size of a policy.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
 
-/// The stored form. Tags are never reused.
+/// A password policy as it is stored. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct PasswordPolicyRecord {
     #[prost(string, tag = "1")]

@@ -83,7 +83,7 @@ pub(super) async fn commit(
     }
     if let Some(job) = effect {
         progress.begin();
-        // The intent is committed, so no error may claim that nothing was executed.
+        // The job is already committed, so no error may claim that nothing was executed.
         let reply = Box::pin(jobs::run(kernel, job)).await.map_err(|error| match error.code {
             ErrorCode::NoLeader | ErrorCode::DiskFull => errors::outcome_unknown(),
             _ => error,
@@ -99,7 +99,7 @@ fn reveals_nothing(stored: &Response) -> bool {
     is_empty || control_group::is_held(stored)
 }
 
-/// A retry's response: the entry is written before the effect's outcome is known.
+/// The error that a retry receives if the request's result was only known after its commit.
 fn effect_not_recorded() -> Error {
     Error::new(
         ErrorCode::Conflict,
@@ -111,9 +111,9 @@ fn effect_not_recorded() -> Error {
 /// The result of the last attempt.
 pub(super) struct Outcome {
     pub(super) response: Response,
-    /// The approved request that runs after the commit.
+    /// The approved control group request to run after the commit.
     pub(super) released: Option<Box<HeldRequest>>,
-    /// The lease whose effect must run before the response is returned.
+    /// The lease whose external credential must be created before the response is returned.
     pub(super) pending_lease: Option<PendingLease>,
 }
 

@@ -73,8 +73,8 @@ async fn run_handler(
     endpoint.base.call(&mut cx).await
 }
 
-/// Refuses a typed KV call to another kind of mount. It runs after authorization, so it reveals no
-/// mount.
+/// Refuses a typed gRPC KV call to a mount that is not KV version 2. It runs after authorization,
+/// so it does not reveal mounts to unauthorized callers.
 fn check_kv_mount(request: &Request, target: &Target) -> Result<(), Error> {
     if request.kv_mount.is_empty() {
         return Ok(());

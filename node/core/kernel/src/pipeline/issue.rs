@@ -1,4 +1,4 @@
-//! Responses whose data comes from a lease's effect, which runs after the request's entry.
+//! Completes responses that contain an external credential, which is created after the commit.
 
 use conclave_barrier::{CommitOutcome, Transaction};
 
@@ -10,8 +10,8 @@ use crate::engine_call::FollowUp;
 use crate::transaction::ATTEMPTS_MAX;
 use crate::{Error, Response, errors, wrapping};
 
-/// Commits the lease, runs its effect and completes the response. Only then can the response be
-/// wrapped, in a separate log entry.
+/// Commits the lease, creates its credential and completes the response. Only then can the response
+/// be wrapped, in a separate log entry.
 pub(super) async fn commit_and_issue(
     run: &Execution<'_>,
     call: &Call<'_>,

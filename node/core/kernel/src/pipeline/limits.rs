@@ -6,7 +6,7 @@ use crate::{Error, ErrorCode, Request, idempotency};
 /// Allows a 1 MiB value plus the rest of the request.
 const BODY_BYTES_MAX: usize = (1 << 20) + (256 << 10);
 
-/// Allows the IDs of 100,000 members.
+/// The body limit of identity group routes. It allows the IDs of 100,000 members.
 const GROUP_BODY_BYTES_MAX: usize = 4 << 20;
 const GROUP_ROUTES: &str = "identity/group";
 
@@ -26,7 +26,7 @@ pub(super) fn check(request: &Request) -> Result<(), Error> {
     check_body(&request.body, request.path.contains(GROUP_ROUTES))
 }
 
-/// Refuses a body that only the routes of groups accept.
+/// Applies the exact body limit after routing. Only identity group routes get the larger one.
 pub(super) fn check_target(request: &Request, target: &Target) -> Result<(), Error> {
     let is_group =
         matches!(target, Target::System { route, .. } if route.pattern.starts_with(GROUP_ROUTES));

@@ -37,13 +37,13 @@ pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
         if let Some(outcome) = finished(attempt(run, Start::Confirmed(point), &mut lock).await)? {
             return Ok(outcome);
         }
-        // After a conflict, even a concurrent route takes the lock.
+        // After a conflict, take the path lock even if the route allows concurrent writes.
         lock.acquire(run).await?;
     }
     Err(errors::lost_too_many_races())
 }
 
-/// `None` if the request must run again.
+/// An attempt's outcome, or `None` if the request must run again.
 pub(super) fn finished<T>(result: Result<T, Interrupt>) -> Result<Option<T>, Error> {
     match result {
         Ok(value) => Ok(Some(value)),
@@ -56,7 +56,7 @@ pub(super) fn finished<T>(result: Result<T, Interrupt>) -> Result<Option<T>, Err
 pub(super) struct WriteLock<'a>(Option<PathGuard<'a>>);
 
 impl<'a> WriteLock<'a> {
-    /// Takes the lock if `target` needs it. Waiting outdates the view, so it restarts the attempt.
+    /// Takes the lock if `target` needs it. Waiting makes the view stale, so the attempt restarts.
     pub(super) async fn acquire_for(
         &mut self,
         run: &Execution<'a>,
@@ -71,7 +71,7 @@ impl<'a> WriteLock<'a> {
         self.0 = None;
     }
 
-    /// Returns whether it had to wait.
+    /// Takes the lock, and returns whether it had to wait.
     async fn acquire(&mut self, run: &Execution<'a>) -> Result<bool, Error> {
         if self.0.is_some() {
             return Ok(false);

@@ -16,14 +16,14 @@ use crate::{Error, Request, Response, system_route};
 
 /// How fresh an attempt's view is.
 pub(super) enum Start {
-    /// It has every write that was acknowledged before the request arrived.
+    /// The view has every write that was acknowledged before the request arrived.
     Confirmed(ReadPoint),
-    /// Another node may have become the leader and acknowledged more.
+    /// The view may be stale: another node may have become the leader and acknowledged writes.
     Speculative(ReadPoint),
 }
 
 impl Start {
-    /// A start without the read barrier, for an authenticated write to a mount on the leader.
+    /// Skips the read barrier if this is the leader and the request is a mount write with a token.
     pub(super) fn speculate(run: &Execution<'_>) -> Option<Self> {
         let Request { operation, token, .. } = run.request;
         if token.is_none() || operation.reads() || system_route::is_system_path(run.path.as_str()) {
@@ -37,8 +37,8 @@ impl Start {
         point
     }
 
-    /// Ends a speculative attempt unless it is authorized and safe to repeat: a write to an engine
-    /// that uses only storage. A failed login is counted, so a login is never repeated.
+    /// Aborts a speculative attempt unless it is authorized and safe to repeat: a write to an
+    /// engine that uses only storage. A repeated login would count its failure twice.
     pub(super) fn check_decision<'a>(
         &self,
         request: &Request,
@@ -54,7 +54,7 @@ impl Start {
         Ok(decision?)
     }
 
-    /// Ends a speculative attempt that has no writes, because only a commit validates its reads.
+    /// Aborts a speculative attempt that has no writes, because only a commit validates its reads.
     pub(super) fn check_commit(
         &self,
         result: &Result<Response, Error>,

@@ -1,4 +1,4 @@
-//! Routes that stream, such as backups: the pipeline decides and audits, and the node moves the bytes.
+//! Authorizes and audits streaming routes, such as backups. The node transfers the data itself.
 
 use conclave_ports::Elapsed;
 
@@ -55,7 +55,7 @@ pub async fn admit(kernel: &Kernel, request: &Request) -> Result<Admitted, Error
     }
 }
 
-/// The revision that the caller was admitted at.
+/// Authorizes and audits the request, and returns the revision of the view that it used.
 async fn check_stream(
     kernel: &Kernel,
     request: &Request,

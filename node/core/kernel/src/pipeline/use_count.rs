@@ -10,7 +10,7 @@ use crate::authorization::Permit;
 use crate::routing::Target;
 use crate::{Error, ErrorCode, Kernel, errors, tokens};
 
-/// Commits the use before the handler runs, if `target` requires that.
+/// Commits the token use before the handler runs, if `target` requires that.
 pub(super) async fn prepay(
     kernel: &Kernel,
     target: &Target,
@@ -49,7 +49,7 @@ pub(super) fn charge(
     caller.map_or(Ok(()), |caller| tokens::charge_use(&kernel.barrier, tx, caller))
 }
 
-/// If the commit failed after such a handler, neither a retry nor the leader could repeat the request.
+/// Whether the use is committed first: such a handler cannot be rerun if a later commit fails.
 fn is_prepaid(target: &Target) -> bool {
     target.acts_outside() || target.is_for_this_node()
 }

@@ -18,7 +18,6 @@ const SLOTS_PER_SET: usize = 4;
 
 /// The allowed request rate of one client. Times are in microseconds.
 pub(super) struct Rate {
-    /// Requests allowed at once.
     burst: u64,
     /// The sustained interval between requests.
     step_us: u64,
@@ -36,7 +35,7 @@ pub(super) enum Subject<'a> {
 /// One client's usage.
 #[derive(Clone, Copy, Default)]
 struct Slot {
-    /// 0 for an unused slot.
+    /// The keyed hash of the quota and the client; 0 for an unused slot.
     tag: u64,
     /// When the full burst is available again.
     full_us: u64,
@@ -68,12 +67,11 @@ impl Rate {
         }
     }
 
-    /// Counts a request in `slot`.
     fn charge(&self, slot: &mut Slot, now_us: u64) -> RateLimitStatus {
         if now_us < slot.blocked_until_us {
             return self.refused(slot, now_us);
         }
-        // A full burst moves an idle slot to this time.
+        // The latest `full_us` at which the burst allowance has room for one more request.
         let latest_us = now_us.saturating_add(self.step_us.saturating_mul(self.burst - 1));
         let full_us = slot.full_us.max(now_us);
         if full_us > latest_us {

@@ -52,13 +52,13 @@ const EXEMPT_PATHS_DEFAULT: [&str; 7] = [
 /// All quotas as they are stored. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
 pub struct QuotaTable {
-    /// Sorted by name.
+    /// The rate quotas, sorted by name.
     #[prost(message, repeated, tag = "1")]
     pub quotas: Vec<QuotaRecord>,
     /// Whether responses have rate limit headers.
     #[prost(bool, tag = "2")]
     pub shows_headers: bool,
-    /// Absent: the default.
+    /// The paths that are exempt from rate quotas; `None` selects the default list.
     #[prost(message, optional, tag = "3")]
     pub exempt_paths: Option<PathList>,
     /// Whether refused requests are written to the audit log.
@@ -66,7 +66,7 @@ pub struct QuotaTable {
     pub audits_refusals: bool,
 }
 
-/// Tags are never reused.
+/// A stored list of exempt paths. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PathList {
     /// Paths, or prefixes that end in `*`.
@@ -74,7 +74,7 @@ pub struct PathList {
     pub paths: Vec<String>,
 }
 
-/// One quota. Tags are never reused.
+/// One rate quota. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
 pub struct QuotaRecord {
     /// Unique among rate quotas.
@@ -87,7 +87,7 @@ pub struct QuotaRecord {
     /// The login role or user name to which it applies, or empty.
     #[prost(string, tag = "3")]
     pub role: String,
-    /// Requests in an interval; above zero.
+    /// The number of requests allowed per interval; always positive.
     #[prost(double, tag = "4")]
     pub rate: f64,
     /// The interval that `rate` refers to.
@@ -96,7 +96,7 @@ pub struct QuotaRecord {
     /// How long a client is blocked after exceeding the rate; 0 disables blocking.
     #[prost(uint64, tag = "6")]
     pub block_ms: u64,
-    /// Reported back to clients.
+    /// Stored and reported back to clients. It does not affect rate limiting.
     #[prost(bool, tag = "7")]
     pub inheritable: bool,
     /// Whether it counts by entity, falling back to the address for callers without one.
@@ -150,9 +150,9 @@ pub struct RateLimitStatus {
     pub allowed: bool,
     /// Whether the response has rate limit headers.
     pub shown: bool,
-    /// Requests in an interval.
+    /// The number of requests allowed per interval.
     pub limit: u64,
-    /// The remaining burst.
+    /// The number of requests that remain of the burst allowance.
     pub remaining: u64,
     /// Seconds until the full burst is available.
     pub reset_s: u64,
@@ -163,15 +163,15 @@ pub struct RateLimitStatus {
 /// This node's cached quotas and counters.
 #[derive(Default)]
 pub struct Quotas {
-    /// Cached with the core revision at which they were last checked; initially 0. The *core
-    /// revision* rises with every write to the core's rows.
+    /// The compiled quotas, with the ledger's core revision (its last write to kernel rows) at
+    /// which they were last checked; initially 0.
     rules: RwLock<(u64, Arc<Rules>)>,
     limiter: Limiter,
 }
 
 impl Quotas {
     /// Counts a request against its quota, if it has one. `path` starts at the root namespace. An
-    /// exempt path is counted unless `may_be_exempt` agrees.
+    /// exempt path is skipped only if `may_be_exempt` returns true.
     pub fn charge(
         &self,
         kernel: &Kernel,
@@ -204,8 +204,8 @@ impl Quotas {
         Some(RateLimitStatus { shown: rules.shows_headers, ..status })
     }
 
-    /// Charges a request that a parameter has moved to a child namespace. The gateway has charged it
-    /// in `from`, so the same quota is not charged twice.
+    /// Counts a request that one of its parameters redirected to a child namespace. The gateway has
+    /// already counted it in the namespace `from`, so the same quota is not charged twice.
     ///
     /// # Errors
     /// `Busy` if the child's quota is exceeded.
@@ -287,7 +287,7 @@ impl Quotas {
     }
 }
 
-/// The full path and folded role of a login that has its role in the body.
+/// The full path and lower-cased role of a login that has its role in the body.
 fn login_role(kernel: &Kernel, request: &Request) -> Option<(String, String)> {
     let mut tx = kernel.transaction();
     let path = CanonicalPath::new(&request.path, request.operation).ok()?;
@@ -303,7 +303,7 @@ fn login_role(kernel: &Kernel, request: &Request) -> Option<(String, String)> {
     Some((location.full_path(location.path.as_str()), fold_name(&role)))
 }
 
-/// Folds the case-insensitive names in a full path, so that no variant bypasses a quota.
+/// Lower-cases the case-insensitive names in a full path, so that no variant bypasses a quota.
 pub fn fold_whole_path<'p>(kernel: &Kernel, path: &'p str) -> Cow<'p, str> {
     if path.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()) {
         return path.into();

@@ -7,10 +7,10 @@ use super::limiter::{Rate, Subject};
 use super::rules::Rules;
 use crate::{Error, ErrorCode, Kernel, request_audit};
 
-/// Audit records that a node writes per second, so that a flood cannot fill the audit device's disk.
+/// The most refusals that a node audits per second, so that a flood cannot fill the audit disk.
 const RECORDS_PER_SECOND_MAX: f64 = 10.0;
 
-/// No quota has this id.
+/// The limiter ID for the rate of these audit records. No quota has this ID.
 const RECORDS_ID: u64 = u64::MAX;
 
 pub(super) fn exceeded(path: &str) -> Error {

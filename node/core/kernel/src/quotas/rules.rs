@@ -27,9 +27,8 @@ pub(super) struct Rule {
     record: QuotaRecord,
     pub(super) rate_limit: Rate,
     scope: Scope,
-    /// Folded.
+    /// The login role that the rule is limited to, trimmed and lower-cased.
     role: Option<String>,
-    /// Whether it counts by entity.
     pub(super) by_entity: bool,
 }
 
@@ -59,7 +58,7 @@ impl Scope {
         }
     }
 
-    /// A list path matches both with and without its trailing slash.
+    /// Whether the scope covers `path`. A LIST path matches with and without its trailing slash.
     fn contains(&self, path: &str) -> bool {
         match self {
             Self::Everything => true,
@@ -69,13 +68,13 @@ impl Scope {
         }
     }
 
-    /// Whether it is a system path without a route in the core.
+    /// Whether this is an exact system path that none of `routes` serves.
     fn is_unserved(&self, routes: &[SystemRoute]) -> bool {
         matches!(self, Self::Exact(path)
             if system_route::is_system_path(path) && routes.find_path(path).is_none())
     }
 
-    /// How specific it is: by its kind, then by its length.
+    /// The scope's specificity: first by kind, then by length.
     fn rank(&self) -> (u8, usize) {
         match self {
             Self::Everything => (0, 0),
@@ -122,12 +121,10 @@ impl Rules {
         self.rules.is_empty()
     }
 
-    /// Whether any rule applies to a login role.
     pub(super) fn have_roles(&self) -> bool {
         self.rules.iter().any(Rule::has_role)
     }
 
-    /// Whether this is one of the exempt paths.
     pub(super) fn exempts(&self, path: &str) -> bool {
         self.exempt.iter().any(|scope| scope.contains(path))
     }

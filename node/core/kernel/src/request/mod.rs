@@ -74,21 +74,21 @@ pub enum Idempotency {
 pub struct RequestNumber {
     /// The session that the client opened.
     pub session: Bytes,
-    /// The request's number in it.
+    /// The request's sequence number within the session.
     pub sequence: u64,
     /// The lowest sequence number that the client may still retry.
     pub low_water: u64,
 }
 
-/// One request.
+/// An API request, independent of its transport.
 pub struct Request {
     /// A unique ID for logs and audit records.
     pub id: String,
     /// The requested operation.
     pub operation: Operation,
-    /// As the client sent it, percent-decoded once, without `/v1/`. The pipeline canonicalises it.
+    /// The path as sent, percent-decoded once and without `/v1/`. The pipeline canonicalizes it.
     pub path: String,
-    /// As the client sent it; empty for the root namespace.
+    /// The namespace as the client sent it; empty for the root namespace.
     pub namespace: String,
     /// The client token, if one was sent.
     pub token: Option<Token>,
@@ -98,12 +98,12 @@ pub struct Request {
     pub query: BTreeMap<String, String>,
     /// The client's address.
     pub client: Option<IpAddr>,
-    /// Headers that the audit log may hold, by their names in lower case; see
-    /// `Core::audited_headers`. Also the details of a [`Client`](conclave_mount::Client).
+    /// The audited request headers, by lower-case name, and the pseudo-headers that carry the
+    /// details of a [`Client`](conclave_mount::Client).
     pub headers: BTreeMap<String, Vec<String>>,
     /// The node that forwarded the request, or empty.
     pub forwarded_from: String,
-    /// Set by clients that may retry the request.
+    /// The idempotency key or sequence number, if the client may retry the request.
     pub idempotency: Option<Idempotency>,
     /// The requested consistency level.
     pub read_level: ReadLevel,
@@ -111,8 +111,8 @@ pub struct Request {
     pub wrap: Option<Wrap>,
     /// The MFA codes of a login.
     pub codes: PassCodes,
-    /// For a typed KV call, the prefix of `path` that must be a KV version 2 mount, with its slash.
-    /// Empty for other requests.
+    /// For a typed gRPC KV call, the prefix of `path` that must be a KV version 2 mount, with its
+    /// trailing slash. Empty for other requests.
     pub kv_mount: String,
     /// How long the request may take, from its arrival.
     pub time_limit: Duration,
@@ -150,7 +150,7 @@ pub struct Response {
     pub wrap_info: Option<Bytes>,
     /// The lease ID, or empty if there is no lease.
     pub lease_id: String,
-    /// Whether that lease can be renewed.
+    /// Whether the lease can be renewed.
     pub renewable: bool,
     /// The lease duration in seconds; 0 if unspecified.
     pub lease_duration_s: u64,
@@ -160,7 +160,7 @@ pub struct Response {
     pub status: Option<u16>,
     /// The type of the mount that responded, or empty if the node did.
     pub mount_type: Cow<'static, str>,
-    /// The revision that was read at or written.
+    /// The revision that the request read or wrote.
     pub revision: u64,
 }
 

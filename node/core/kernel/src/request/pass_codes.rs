@@ -44,8 +44,7 @@ impl PassCodes {
         self.0.is_empty()
     }
 
-    /// Takes the first code of each method from a request body, so that a request is a single
-    /// guess.
+    /// Takes only the first code of each MFA method from a body, so that a request is one guess.
     pub fn of_body(body: BTreeMap<String, StringList>) -> Self {
         let code = |(method, StringList(codes)): (String, StringList)| {
             let code = Zeroizing::new(codes.into_iter().next()?);
@@ -54,7 +53,7 @@ impl PassCodes {
         Self(body.into_iter().filter_map(code).collect())
     }
 
-    /// The code for a method: the first, by its id or else by its name.
+    /// The first code for an MFA method, looked up by the method's ID, then by its name.
     pub fn of(&self, id: &str, name: &str) -> Option<&str> {
         let named = |name: &str| {
             let mut codes = self.0.iter().filter_map(|code| code.split_once(':'));

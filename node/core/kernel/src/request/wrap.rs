@@ -53,7 +53,7 @@ impl Wrap {
 pub(crate) struct WrapInfo<'a> {
     pub(crate) token: Cow<'a, str>,
     pub(crate) accessor: Cow<'a, str>,
-    /// Seconds.
+    /// The wrapping token's TTL in seconds.
     pub(crate) ttl: u64,
     pub(crate) creation_time: Cow<'a, str>,
     /// The path of the original request.
@@ -65,7 +65,7 @@ pub(crate) struct WrapInfo<'a> {
 }
 
 impl WrapInfo<'_> {
-    /// Parses JSON that the core has produced.
+    /// Parses a response's `wrap_info`, which this crate serialized itself.
     pub(crate) fn read(bytes: &Bytes) -> Self {
         serde_json::from_slice(bytes).unwrap_or_default()
     }

@@ -24,13 +24,12 @@ use crate::{Error, Request, Response};
 pub(crate) struct Entry {
     namespace: Arc<NamespaceRecord>,
     namespace_id: String,
-    /// Relative to the namespace.
+    /// The request path, relative to the namespace.
     path: String,
     operation: &'static str,
     mount: Mounted,
-    /// Set if the token is valid.
+    /// The caller's token record, if the token is valid.
     caller: Option<Arc<TokenRecord>>,
-    /// The token's keyed hash.
     token_hash: Option<[u8; 32]>,
     /// The token's entity, if it has one and it was resolved.
     identity: Option<Arc<Identity>>,
@@ -54,7 +53,6 @@ enum Mounted {
 }
 
 impl Entry {
-    /// The entry for an authorized request.
     pub(crate) fn permitted(
         request: &Request,
         location: &Location<'_>,
@@ -78,7 +76,6 @@ impl Entry {
         }
     }
 
-    /// The entry for a rejected request.
     pub(crate) fn refused(
         request: &Request,
         location: &Location<'_>,
@@ -92,7 +89,7 @@ impl Entry {
         Self { operation, decision, ..Self::new(request, location, target) }.by(caller)
     }
 
-    /// Sets the caller of a request whose permit has none.
+    /// Sets the caller, for a request that authorization did not authenticate.
     pub(crate) fn by(self, caller: Option<Caller>) -> Self {
         let token_hash = caller.as_ref().and_then(hash_of);
         Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
@@ -180,8 +177,8 @@ impl Entry {
     }
 }
 
-/// The hash of the token as it was sent. A wrapping token may be a JWT, which differs from the
-/// hashed string.
+/// The keyed hash of the token that was sent. `None` for a wrapping token, which may have been sent
+/// as a JWT and so differ from the hashed string.
 fn hash_of(caller: &Caller) -> Option<[u8; 32]> {
     (!caller.record.wraps()).then_some(caller.hash)
 }
@@ -285,7 +282,7 @@ struct Granted<'a> {
 }
 
 impl<'a> Granted<'a> {
-    /// Parses JSON that the core has produced.
+    /// Parses a response's `auth` object, which this crate serialized itself.
     fn read(auth: &'a Bytes) -> Self {
         serde_json::from_slice(auth).unwrap_or_default()
     }

@@ -28,7 +28,7 @@ pub(crate) struct AuditContext<'a> {
     state: Mutex<State>,
     /// Whether a read-only route turned out to write.
     is_write: AtomicBool,
-    /// The operations of a transaction that have been logged.
+    /// The operations of a `sys/txn` request that have been logged.
     nested: Mutex<Vec<nested::Nested>>,
 }
 
@@ -161,7 +161,7 @@ impl<'a> AuditContext<'a> {
         self.leave_open().conclude(self.request, response).await
     }
 
-    /// Logs a refusal.
+    /// Audits a rejected request, and returns the error for the client.
     pub(crate) async fn refuse(&self, error: Error) -> Error {
         match self.conclude(Err(error)).await {
             Err(error) => error,
@@ -169,7 +169,7 @@ impl<'a> AuditContext<'a> {
         }
     }
 
-    /// Defers the response record, for a request that outlives its admission.
+    /// Defers the response record, so that a stream or a `sys/txn` operation can log it later.
     pub(crate) fn leave_open(&self) -> PendingAudit {
         let logged = match self.state() {
             State::Logged(logged) => Some(logged),
@@ -199,8 +199,8 @@ impl<'a> AuditContext<'a> {
         self.set(State::Logged(Arc::new(Logged { enabled, entry, held })));
     }
 
-    /// Looks up the caller in this node's newest state, which is only reported and decides nothing.
-    /// Invalid paths are not logged.
+    /// Logs a request that was rejected before it was audited, unless its path is invalid. The
+    /// caller comes from this node's newest state, which may be stale but is only reported.
     async fn log_refused(&self, response: &Result<Response, Error>) -> Result<(), Error> {
         let (kernel, Request { namespace, path, operation, .. }) = (self.kernel, self.request);
         let Ok((location, target)) = routing::cached_target(kernel, namespace, path, *operation)

@@ -1,4 +1,4 @@
-//! Audit records for the operations of a transaction.
+//! Audit records for the operations of a `sys/txn` request.
 //!
 //! Each operation is logged as a request of its own before it runs, once for all attempts. Its
 //! response is logged when the outcome of the whole transaction is known.
@@ -11,7 +11,7 @@ use crate::{Error, Request, Response};
 pub(crate) struct Nested {
     request: Arc<Request>,
     audit: PendingAudit,
-    /// What is logged if the transaction succeeds.
+    /// The operation's result, which is logged if the whole transaction succeeds.
     result: Result<Response, Error>,
 }
 

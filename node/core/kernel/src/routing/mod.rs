@@ -21,12 +21,12 @@ pub use target::Target;
 /// A namespace and a canonical path in it.
 #[derive(Clone)]
 pub struct Location<'a> {
-    /// The root namespace has the default record.
+    /// The request's namespace. The root namespace has the default record.
     pub namespace: Arc<NamespaceRecord>,
-    /// Relative to the namespace.
+    /// The canonical path, relative to the namespace.
     pub path: Cow<'a, CanonicalPath>,
     /// Whether the namespace does not exist. The full path is then authorized in the root
-    /// namespace, whose policies decide who may learn that.
+    /// namespace, so only callers with access there learn that it is missing.
     is_unknown_namespace: bool,
     /// The mount table, if locating the request has already read it.
     mounts: Option<Arc<MountTable>>,
@@ -73,7 +73,6 @@ impl<'a> Location<'a> {
         }
     }
 
-    /// Resolves `path` in the namespace table.
     fn find(
         table: &NamespaceTable,
         named: &str,
@@ -135,7 +134,7 @@ pub fn namespace_bytes(kernel: &Kernel, named: &str, path: &str) -> usize {
     path.len().saturating_sub(rest.len())
 }
 
-/// Routes a location in the transaction's view.
+/// Finds the system route or engine that serves a location, in the transaction's view.
 pub(crate) fn target_of(
     kernel: &Kernel,
     location: &Location<'_>,

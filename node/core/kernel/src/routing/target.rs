@@ -21,7 +21,7 @@ pub enum Target {
         route: SystemRoute,
         /// Whether the route supports the requested operation.
         serves: bool,
-        /// The whole path.
+        /// The full path within the namespace.
         path: String,
     },
     /// A mounted engine.
@@ -30,11 +30,11 @@ pub enum Target {
         engine: Arc<dyn Engine>,
         /// The mount to which the engine's storage is confined.
         mount: Arc<MountRecord>,
-        /// The mount settings that it can see.
+        /// The mount settings that the engine can see.
         view: Arc<MountView>,
         /// The route for the requested operation, if any.
         route: Option<&'static Route>,
-        /// Relative to the mount.
+        /// The request path, relative to the mount.
         path: String,
     },
 }
@@ -77,7 +77,7 @@ impl Target {
         }
     }
 
-    /// Where the operation must run.
+    /// Whether the operation is a write, which must run on the leader, or a read.
     pub fn access(&self, operation: Operation) -> Access {
         match self {
             Self::System { route, serves: true, .. } => route.access(),
@@ -111,7 +111,7 @@ impl Target {
         matches!(self, Self::System { route, .. } if route.acts_outside())
     }
 
-    /// Whether the operation ends in a log entry of its own.
+    /// Whether the operation writes to storage through the request's transaction.
     pub(crate) fn writes_rows(&self, operation: Operation) -> bool {
         match self {
             Self::System { route, serves, .. } => *serves && route.effect == Effect::Write,
@@ -124,7 +124,7 @@ impl Target {
         matches!(self, Self::Mount { .. }) && self.access(operation) == Access::Read
     }
 
-    /// Whether the request is served without a token. `open` is whether key ceremonies are public.
+    /// Whether the request needs no token. `open` is whether key ceremonies are unauthenticated.
     pub fn needs_no_token(&self, request: &Request, open: bool) -> bool {
         match self {
             Self::System { route, serves, .. } => {
@@ -190,5 +190,5 @@ fn is_zero_value(value: &RawValue) -> bool {
     }
 }
 
-/// Ignored fields that a warning lists.
+/// The most ignored fields that a warning lists.
 const IGNORED_MAX: usize = 16;

@@ -23,7 +23,7 @@ struct State {
     directories: BTreeMap<Vec<Bytes>, u64>,
     sessions: BTreeMap<Bytes, Session>,
     restores: u64,
-    /// Shared by all views.
+    /// Counts the rows and names that were read, across all views.
     reads: Arc<AtomicU64>,
 }
 
@@ -45,7 +45,7 @@ pub struct Faults {
     pub commit: Option<LedgerError>,
     /// The commit takes effect, but its reply is lost.
     pub lose_reply: bool,
-    /// The call never returns.
+    /// The next read barrier never returns.
     pub hang_barrier: bool,
     pub hang_commit: bool,
 }
@@ -61,7 +61,7 @@ pub struct MemoryLedger {
     pub before_commit: Mutex<Option<BeforeCommit>>,
     pub barriers: AtomicU64,
     pub commits: AtomicU64,
-    /// Whether writes may begin without a barrier.
+    /// Whether this node acts as the leader, so that writes may skip the read barrier.
     pub leads: AtomicBool,
     /// Whether this node reports that it is a follower.
     pub follows: AtomicBool,
@@ -182,7 +182,7 @@ impl MemoryLedger {
     }
 }
 
-/// Includes the framing of each segment, condition and write.
+/// A log entry's approximate size, including the framing of each segment, condition and write.
 fn entry_bytes(batch: &Batch) -> usize {
     let path = |segments: &[Bytes]| 12 + segments.iter().map(|one| one.len() + 2).sum::<usize>();
     let conditions = batch.conditions.iter().map(|condition| match condition {
@@ -288,7 +288,7 @@ impl State {
         }
     }
 
-    /// The rows below a directory that are not flat, from its child `from` on.
+    /// The non-flat rows below a directory, starting at its child `from`.
     fn rows_below(&self, directory: &[Bytes], from: Option<&Bytes>) -> impl Iterator<Item = &Key> {
         let first = Key { segments: directory.iter().chain(from).cloned().collect(), flat: false };
         let keys = self.rows.range(first..).map(|(key, _)| key);

@@ -99,7 +99,7 @@ pub fn new_barrier(ledger: &Arc<MemoryLedger>, ports: &Ports) -> NewBarrier {
         .unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Runs a future that may yield, but never waits.
+/// Runs a future to completion. Panics if it is pending without having woken itself.
 pub fn finish<F: Future>(future: F) -> F::Output {
     struct Woken(AtomicBool);
     impl Wake for Woken {

@@ -1,7 +1,7 @@
-//! The tokens whose restrictions a token inherits.
+//! The ancestor tokens whose restrictions a token inherits.
 //!
-//! They are the token store's private data in [`TokenRecord::login_private`], so they outlive the
-//! ancestors and travel in batch tokens.
+//! They are copied into [`TokenRecord::login_private`], so the restrictions outlive the ancestors
+//! and are included in batch tokens.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,7 +9,7 @@ use prost::Message;
 use super::TokenRecord;
 use crate::Error;
 
-/// What determines an ancestor's ACL. Tags are never reused.
+/// The inputs from which an ancestor's ACL is compiled. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct AncestorRecord {
     /// The namespace ID; empty for the root namespace.
@@ -21,19 +21,19 @@ pub(crate) struct AncestorRecord {
     /// The entity ID, or empty.
     #[prost(string, tag = "3")]
     pub(crate) entity_id: String,
-    /// Whether everything that its rules refuse is refused too.
+    /// Whether the descendant also inherits the denials of this ancestor's rules.
     #[prost(bool, tag = "4")]
     pub(crate) keeps_denials: bool,
 }
 
-/// The oldest ancestor comes first.
+/// A token's ancestors, oldest first.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct AncestorsRecord {
     #[prost(message, repeated, tag = "1")]
     ancestors: Vec<AncestorRecord>,
 }
 
-/// A token from a login has none.
+/// Decodes a token's ancestors. A token from a login has none.
 pub(crate) fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
     if token.mount_path_bytes > 0 || token.login_private.is_empty() {
         return Ok(Vec::new());
@@ -42,7 +42,7 @@ pub(crate) fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
     Ok(record.map_err(|_| Error::internal("a token's ancestors are corrupt"))?.ancestors)
 }
 
-/// The private data of a new token.
+/// Encodes a new token's ancestors for [`TokenRecord::login_private`].
 pub(crate) fn encode(ancestors: Vec<AncestorRecord>) -> Result<Bytes, Error> {
     if ancestors.len() > super::ANCESTORS_MAX {
         return Err(Error::invalid(format!(

@@ -12,7 +12,7 @@ use crate::{Error, Token, errors, rows};
 
 /// An authenticated token.
 pub struct Caller {
-    /// The keyed hash of the token's text.
+    /// The keyed hash of the token string.
     pub hash: [u8; 32],
     /// The token's record.
     pub record: Arc<TokenRecord>,
@@ -47,8 +47,8 @@ pub(crate) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result
     if networks.admit(address) { Ok(()) } else { Err(errors::permission_denied()) }
 }
 
-/// Whether a token and its ancestors are valid. A token with a use limit is valid only in its own
-/// epoch.
+/// Whether a token and its ancestors are valid. A restore or recovery invalidates tokens with a use
+/// limit, because it may undo uses.
 pub fn is_valid(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Result<bool, Error> {
     let opens = record.lives(now_ms) && !record.is_miscounted(tx.view().epoch());
     Ok(opens && depth(tx, record, now_ms)?.is_some())
@@ -83,8 +83,8 @@ pub(super) fn depth(
     Err(Error::internal("a token has too many ancestors"))
 }
 
-/// Whether the parent was revoked without its children. The record reflects that only after the
-/// next sweep.
+/// Whether the token's parent was revoked without its children. The token's own record shows it as
+/// an orphan only after the next sweep.
 pub fn has_lost_parent(tx: &mut Transaction, record: &TokenRecord) -> Result<bool, Error> {
     let Ok(hash) = record.parent.as_slice().try_into() else { return Ok(false) };
     Ok(store::load(tx, hash)?.is_some_and(|parent| parent.revoked_alone))
@@ -131,7 +131,7 @@ pub(crate) fn mark_unwrapped(
     store::put(tx, hash, &mark)
 }
 
-/// The caller's storage ID. Empty for a batch token, which has no cubbyhole.
+/// The ID under which the caller's cubbyhole is stored. Empty for a batch token, which has none.
 pub(crate) fn token_id(caller: &Caller) -> String {
     if caller.record.is_batch() { String::new() } else { rows::encode(&caller.hash) }
 }

@@ -10,7 +10,7 @@ use super::{BATCH_TEXT_BYTES_MAX, stateless};
 use crate::Error;
 
 const PREFIX: &str = "hvb.";
-/// Authenticated with the token. A new format needs a new value.
+/// The AEAD associated data of batch tokens. A new format needs a new value.
 const FORMAT: &[u8] = b"conclave batch token 1";
 
 pub(super) fn encrypt(

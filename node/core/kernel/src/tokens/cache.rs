@@ -12,7 +12,7 @@ use super::record::TokenRecord;
 use super::store;
 use crate::{Error, Token, errors, rows};
 
-/// Reaching the limit clears the cache.
+/// The most tokens that are cached. Reaching the limit clears the cache.
 const TOKENS_MAX: usize = 4096;
 
 /// Validated tokens by their keyed hashes.
@@ -23,12 +23,12 @@ struct CachedToken {
     record: Arc<TokenRecord>,
     /// The rows of the token and its ancestors, with their revisions.
     rows: Vec<(Path, u64)>,
-    /// The earliest expiry among them.
+    /// The earliest expiry of the token and its ancestors.
     end_ms: u64,
 }
 
 impl TokenCache {
-    /// As [`authenticate`].
+    /// Like [`authenticate`], but uses and fills the cache.
     pub(crate) fn authenticate(
         &self,
         barrier: &Barrier,
@@ -37,7 +37,7 @@ impl TokenCache {
         now_ms: u64,
         address: Option<IpAddr>,
     ) -> Result<Caller, Error> {
-        // Long tokens carry their own record and are not cached.
+        // A token that is too long to be a stored one, such as a large batch token, is not cached.
         let Some(hash) = store::hash(barrier, token.expose()) else {
             return authenticate(barrier, tx, token, now_ms, address);
         };
@@ -96,7 +96,7 @@ impl TokenCache {
     }
 }
 
-/// Until when [`TokenRecord::keeps_children_valid`] holds.
+/// The time until which [`TokenRecord::keeps_children_valid`] is true.
 fn end_of(record: &TokenRecord) -> u64 {
     if record.revoked_alone || record.expires_ms == 0 { u64::MAX } else { record.expires_ms }
 }

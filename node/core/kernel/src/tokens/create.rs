@@ -36,17 +36,17 @@ pub struct NewToken {
     pub path: String,
     /// The length of the auth mount's path within `path`; 0 unless a login issued the token.
     pub mount_path_bytes: u32,
-    /// Shown in lookups and the audit log.
+    /// Metadata that is shown in lookups and the audit log.
     pub metadata: BTreeMap<String, String>,
-    /// 0 selects the default, which is unlimited for a root token.
+    /// The requested TTL; 0 selects the default, which is unlimited for a root token.
     pub ttl_ms: u64,
-    /// The maximum of the role, the mount or the system; 0: the built-in one.
+    /// The maximum TTL of the role, mount or system; 0 selects the built-in maximum.
     pub max_ttl_ms: u64,
-    /// A limit that no renewal exceeds; 0 for none.
+    /// A limit on the total lifetime that no renewal exceeds; 0 for none.
     pub explicit_max_ttl_ms: u64,
     /// The TTL of a periodic token; 0 for any other.
     pub period_ms: u64,
-    /// 0 for no limit.
+    /// The use limit; 0 for unlimited.
     pub num_uses: u64,
     /// The networks from which it can be used; empty for all.
     pub bound_cidrs: Vec<String>,
@@ -60,7 +60,7 @@ pub struct NewToken {
     pub entity_id: String,
     /// Whether it is a wrapping token.
     pub wraps: bool,
-    /// The auth method's data for renewals, or the ancestors of a token that a token creates.
+    /// The auth method's data for renewals. For a child token, its encoded ancestors.
     pub login_private: bytes::Bytes,
 }
 
@@ -75,7 +75,7 @@ impl NewToken {
     }
 }
 
-/// A token that becomes valid with the commit.
+/// A new token, which becomes valid when the transaction commits.
 pub struct CreatedToken {
     /// The token string. It cannot be recovered later.
     pub text: Zeroizing<String>,
@@ -226,7 +226,7 @@ pub fn derive_policies(names: &[String], adds_default: bool) -> Vec<String> {
     policies
 }
 
-/// Rejects options that need a stored record.
+/// Rejects the options that a batch token cannot have, because it has no stored record.
 fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
     let requested = if is_root {
         "be root tokens"

@@ -51,7 +51,8 @@ pub const CEREMONY_PATH: &str = "auth/token/root";
 /// The longest batch token. It must fit within the header limits of proxies.
 const BATCH_TEXT_BYTES_MAX: usize = 4096;
 
-/// The longest stateless credential. A pending MFA login carries all its policies and metadata.
+/// The longest credential that carries its own record. A pending MFA login includes all its
+/// policies and metadata.
 pub const STATELESS_BYTES_MAX: usize = 32 << 10;
 
 /// The maximum number of a token's ancestors.

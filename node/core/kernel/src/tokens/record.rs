@@ -29,7 +29,7 @@ pub(crate) enum Wrapping {
     Opened = 2,
 }
 
-/// A token, under the keyed hash of its text. Tags are never reused.
+/// A token's record, stored under the keyed hash of the token string. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenRecord {
     /// The creation time.
@@ -44,8 +44,8 @@ pub struct TokenRecord {
     /// Identifies the token for lookup and revocation without revealing it.
     #[prost(string, tag = "4")]
     pub accessor: String,
-    /// The keyed hash of the parent token or the auth mount's record (see `auth_mount.rs`), or
-    /// empty.
+    /// The hash of the parent token, or of the parent record that all tokens of an auth mount
+    /// share. Empty if there is neither.
     #[prost(bytes = "vec", tag = "5")]
     pub parent: Vec<u8>,
     /// The creation path, such as `auth/token/create`.
@@ -81,7 +81,7 @@ pub struct TokenRecord {
     /// Whether it can be renewed.
     #[prost(bool, tag = "16")]
     pub renewable: bool,
-    /// When it was last renewed; 0: never.
+    /// When the token was last renewed; 0 if never.
     #[prost(uint64, tag = "17")]
     pub renewed_ms: u64,
     /// Whether it was revoked without its children, which become orphans.
@@ -105,14 +105,14 @@ pub struct TokenRecord {
     /// The length of the auth mount's path within `path`; 0 unless a login issued the token.
     #[prost(uint32, tag = "25")]
     pub mount_path_bytes: u32,
-    /// The auth method's data for renewals, or the token store's (`ancestors.rs`). It is never
-    /// shown.
+    /// The auth method's data for renewals or, for a child token, the ancestors whose restrictions
+    /// it inherits. It is never shown to clients.
     #[prost(bytes = "bytes", tag = "26")]
     pub login_private: bytes::Bytes,
 }
 
 impl TokenRecord {
-    /// Whether its children are still valid, as far as this record is concerned.
+    /// Whether this token, ignoring its ancestors, still lets its children be valid.
     pub(crate) fn keeps_children_valid(&self, now_ms: u64) -> bool {
         self.revoked_alone || self.expires_ms == 0 || now_ms < self.expires_ms
     }
@@ -158,7 +158,7 @@ impl TokenRecord {
         self.parent.is_empty() || self.mount_path_bytes > 0
     }
 
-    /// False for the parent record of an auth mount.
+    /// Whether it has an accessor. Batch tokens and the parent records of auth mounts have none.
     pub fn has_accessor(&self) -> bool {
         !self.accessor.is_empty()
     }
@@ -182,7 +182,6 @@ impl TokenRecord {
 /// Maps an accessor's keyed hash to its token.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(crate) struct AccessorRecord {
-    /// The keyed hash of the token's text.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) token_hash: Vec<u8>,
 }

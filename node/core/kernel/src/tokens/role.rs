@@ -6,10 +6,10 @@ use prost::Message;
 
 use crate::policy_store::DEFAULT_POLICY;
 
-/// A role. Tags are never reused.
+/// A token role. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct RoleRecord {
-    /// The only policies its tokens may have; empty: those of the caller.
+    /// The only policies that its tokens may have. If empty, the caller's policies are allowed.
     #[prost(string, repeated, tag = "1")]
     pub allowed_policies: Vec<String>,
     /// Policies its tokens must not have.
@@ -21,10 +21,10 @@ pub struct RoleRecord {
     /// As `disallowed_policies`, with globs.
     #[prost(string, repeated, tag = "4")]
     pub disallowed_policies_glob: Vec<String>,
-    /// Its tokens have no parent.
+    /// Whether its tokens are orphans.
     #[prost(bool, tag = "5")]
     pub orphan: bool,
-    /// Its tokens cannot be renewed.
+    /// Whether its tokens are non-renewable.
     #[prost(bool, tag = "6")]
     pub fixed: bool,
     /// Appended to its tokens' creation path, so that they can be revoked by prefix.
@@ -42,10 +42,10 @@ pub struct RoleRecord {
     /// The allowed client networks; empty for all.
     #[prost(string, repeated, tag = "11")]
     pub bound_cidrs: Vec<String>,
-    /// Whether `default` is left out.
+    /// Whether its tokens omit the `default` policy.
     #[prost(bool, tag = "12")]
     pub no_default_policy: bool,
-    /// `default-service`, `service`, `default-batch`, `batch`; empty is the first.
+    /// The token type: `default-service` (if empty), `service`, `default-batch` or `batch`.
     #[prost(string, tag = "13")]
     pub kind: String,
     /// Names of entity aliases its tokens may carry.

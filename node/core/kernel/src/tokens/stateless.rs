@@ -25,9 +25,9 @@ const SALT_BYTES: usize = 32;
 
 /// A decrypted credential.
 pub struct Decrypted {
-    /// Unique to this credential.
+    /// The random salt, which is unique to this credential.
     pub salt: [u8; SALT_BYTES],
-    /// The record.
+    /// The plaintext record.
     pub record: Zeroizing<Vec<u8>>,
 }
 
@@ -64,7 +64,7 @@ fn key(barrier: &Barrier, salt: &[u8]) -> LessSafeKey {
     LessSafeKey::new(UnboundKey::new(&AES_256_GCM, &*key).expect("a keyed hash has 32 bytes"))
 }
 
-/// Each key encrypts one message.
+/// A constant nonce is safe, because each key encrypts only one message.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; 12])
 }

@@ -32,12 +32,12 @@ pub fn find(
     Ok(load(tx, &hash)?.map(|record| (hash, record)))
 }
 
-/// The record under this hash.
+/// Reads the token record with this hash.
 pub fn load(tx: &mut Transaction, hash: &[u8; 32]) -> Result<Option<TokenRecord>, Error> {
     rows::read(tx, &rows::token(hash))
 }
 
-/// Writes the record under this hash.
+/// Writes the token record with this hash.
 pub fn put(tx: &mut Transaction, hash: &[u8; 32], record: &TokenRecord) -> Result<(), Error> {
     rows::write(tx, &rows::token(hash), record)
 }
@@ -84,7 +84,7 @@ pub fn delete(
         .map_err(errors::from_barrier)
 }
 
-/// Revokes a token but not its children, for which its record stays.
+/// Revokes a token but not its children. Its record stays until they have become orphans.
 pub fn revoke_alone(
     barrier: &Barrier,
     tx: &mut Transaction,

@@ -6,7 +6,7 @@ use prost::Message;
 use super::record::TokenRecord;
 use crate::{Error, errors, expiration, mounts, rows, transaction};
 
-/// Selects the tokens that were created below a path until a time. Tags are never reused.
+/// Revokes the tokens that were created below a path up to `ordered_ms`. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PrefixRevocation {
     /// The namespace ID; empty for the root namespace.
@@ -18,7 +18,7 @@ pub struct PrefixRevocation {
     /// A prefix of whole segments. For logins it is relative to the mount, which can be moved.
     #[prost(string, tag = "3")]
     pub path: String,
-    /// Tokens that were created later stay valid.
+    /// When the revocation was requested. Tokens that were created later stay valid.
     #[prost(uint64, tag = "4")]
     pub ordered_ms: u64,
 }

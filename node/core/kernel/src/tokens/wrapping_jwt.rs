@@ -49,7 +49,6 @@ impl Default for Claims<'_> {
     }
 }
 
-/// Signs the claims.
 pub(crate) fn sign(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizing<String>, Error> {
     let claims = serde_json::to_vec(claims)
         .map(Zeroizing::new)

@@ -99,7 +99,7 @@ impl Step {
         }
     }
 
-    /// The error with this operation named in its message.
+    /// Prefixes an error's message with this operation's index, type and path.
     pub(super) fn annotate(&self, index: usize, error: Error) -> Error {
         let cause = if error.message.is_empty() { "secret not found" } else { &error.message };
         let message = format!("operations[{index}] ({} {}): {cause}", self.op, self.path);

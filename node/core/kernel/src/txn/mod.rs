@@ -47,7 +47,7 @@ async fn commit(cx: &mut Context<'_>) -> Result<Response, Error> {
     for (index, step) in steps.iter().enumerate() {
         let result = runner.run(index, step).await;
         if result.is_err() && call.request.idempotency.is_some() {
-            // This may be a retry, and its stored response has the results of all operations.
+            // A retry's stored response has the results of all operations, so authorize the rest.
             let mut rest = steps.iter().enumerate().skip(index);
             call.permit.decide_replay(rest.try_for_each(|(index, step)| {
                 runner.authorize_replay(index, step).map_err(|error| step.annotate(index, error))
@@ -97,8 +97,8 @@ impl Runner<'_> {
         let call =
             Call { request: &request, location: &location, permit: &permit, unique, ..*outer };
         let response = self.execute(&call, &target, &secret, step.cas).await;
-        // The versions that writes create are in the transaction's own record, which is also right
-        // for a replay.
+        // Only reads audit their data. The versions that writes create are in the audit record of
+        // the whole transaction, which is also correct for a replay.
         let data =
             response.as_ref().ok().filter(|_| step.op == "read").and_then(|read| read.data.clone());
         let audited = match self.dry_run && !request.operation.reads() {
@@ -126,7 +126,7 @@ impl Runner<'_> {
         check_not_held(&permit)
     }
 
-    /// Only a caller with some access below a path learns what is mounted there.
+    /// Finds a secret's mount. Only a caller with access below the path learns what is mounted.
     fn locate<'p>(&mut self, path: &'p str) -> Result<Secret<'p>, Error> {
         if let Some(mount) = self.kernel.mounts.at(self.tx)?.find(path)
             && let Some(engine) = self.kernel.engines.of(mount)?.transactional(&mount.options)

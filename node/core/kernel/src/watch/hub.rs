@@ -18,7 +18,7 @@ pub struct Hub {
 
 #[derive(Default)]
 struct State {
-    /// By namespace, prefix and subscription ID. No inner map is empty.
+    /// The watchers' queues by namespace, prefix and subscription ID. No inner map is empty.
     queues: BTreeMap<NamespaceId, BTreeMap<String, BTreeMap<u64, Queue>>>,
     count: usize,
     last_id: u64,
@@ -27,7 +27,7 @@ struct State {
 }
 
 struct Queue {
-    /// `None` if events were skipped.
+    /// The queued events; `None` if some were skipped, so that the watcher must read the history.
     events: Option<Events>,
     ready: Arc<Notify>,
 }
@@ -97,7 +97,7 @@ impl Drop for Subscription {
     }
 }
 
-/// The task ends with the last watcher, or when the node seals.
+/// Starts the task that distributes events. It ends with the last watcher, or when the node seals.
 fn spawn_distributor(kernel: &Arc<Kernel>, hub: &Arc<Hub>) {
     let (weak, ledger, ports) =
         (Arc::downgrade(kernel), kernel.barrier.ledger().clone(), kernel.ports.clone());
@@ -125,7 +125,7 @@ impl Hub {
                     events.iter().for_each(|event| state.push(namespace, event));
                 }
             }
-            // Each watcher finds the cause itself, if it is affected.
+            // The read failed. Each watcher now reads the history itself, and gets any error there.
             None => {
                 let prefixes = state.queues.values_mut().flat_map(BTreeMap::values_mut);
                 prefixes.flat_map(BTreeMap::values_mut).for_each(Queue::skip);

@@ -35,7 +35,7 @@ pub struct WatchBatch {
     pub revision: u64,
     /// Events up to `revision` were lost, so the client must read its secrets again.
     pub resync: bool,
-    /// In commit order.
+    /// The events, in commit order.
     pub events: Vec<Arc<WatchEvent>>,
 }
 
@@ -47,11 +47,11 @@ pub fn routes() -> Vec<Endpoint> {
 }
 
 /// Authorizes and audits a request for `sys/events/subscribe/TYPE`, and starts its stream. The
-/// stream does not keep the core alive.
+/// stream does not keep the kernel alive after the node seals.
 ///
 /// # Errors
-/// As a read; `Busy` if this node has too many watchers, or the prefix names a child namespace
-/// whose rate quota is exceeded.
+/// Any error of a read request. `Busy` if this node has too many watchers, or the prefix names a
+/// child namespace whose rate quota is exceeded.
 pub async fn subscribe_with_quotas(
     kernel: &Arc<Kernel>,
     hub: &Arc<Hub>,
@@ -83,10 +83,10 @@ pub async fn subscribe_with_quotas(
     Ok(stream?.map_ok(qualify).boxed())
 }
 
-/// If the prefix begins with a child namespace, moves the request there and returns that beginning.
+/// Moves the request to the child namespace that its prefix begins with, and returns that path.
 async fn descend(kernel: &Kernel, request: &mut Request) -> Result<String, Error> {
     let Some(prefix) = request.query.get_mut("prefix") else { return Ok(String::new()) };
-    // Loads namespaces that were created a moment ago.
+    // Refresh the cached namespace table, which may lack a namespace that was just created.
     kernel.barrier.ledger().read_barrier().await.map_err(errors::from_ledger)?;
     kernel.namespaces.at(&mut kernel.transaction())?;
     let path = prefix.trim_start_matches('/').to_owned();

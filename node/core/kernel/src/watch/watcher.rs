@@ -21,7 +21,7 @@ pub(super) struct Watcher {
     ports: Ports,
     request: Arc<Request>,
     path: CanonicalPath,
-    /// A glob.
+    /// The glob that selects event types.
     event_type: String,
     subscription: Subscription,
     epoch: u64,
@@ -31,12 +31,12 @@ pub(super) struct Watcher {
     is_caught_up: bool,
     /// The cluster time at the last heartbeat.
     leader_ms: u64,
-    /// In monotonic time.
+    /// When the next heartbeat is due, on the monotonic clock.
     next_heartbeat: Duration,
 }
 
 impl Watcher {
-    /// **The request has been admitted**, so the current view is behind a read barrier.
+    /// Starts a watch. **The request must be authorized already**, which includes a read barrier.
     pub(super) fn start(
         kernel: &Arc<Kernel>,
         hub: &Arc<hub::Hub>,
@@ -86,7 +86,7 @@ impl Watcher {
             }
             let is_heartbeat = self.ports.clock.monotonic() >= self.next_heartbeat;
             if is_heartbeat {
-                // Ends the watch on a partitioned node, and lets tokens expire on an idle cluster.
+                // The read barrier fails on a partitioned node, and advances time for token expiry.
                 let ledger = self.kernel()?.barrier.ledger().clone();
                 self.leader_ms =
                     ledger.read_barrier().await.map_err(errors::from_ledger)?.leader_ms;
@@ -127,7 +127,7 @@ impl Watcher {
         Ok(WatchBatch { epoch: self.epoch, revision: self.revision, resync, events })
     }
 
-    /// The next page and its revision; `None` if the history no longer has it.
+    /// The next page of events and its revision; `None` if the history has already dropped it.
     fn read_history(
         &mut self,
         kernel: &Kernel,

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use crate::{Error, Response};
 
-/// The keys that clients look for, in their order.
+/// The JSON body of an HTTP response, with the fields that clients expect, in the same order.
 #[derive(Serialize, Deserialize)]
 struct Envelope<'a> {
     request_id: &'a str,
@@ -22,7 +22,6 @@ struct Envelope<'a> {
     auth: Option<&'a RawValue>,
 }
 
-/// Serializes a response.
 pub(super) fn write(request_id: &str, response: &Response) -> Result<String, Error> {
     let envelope = Envelope {
         request_id,

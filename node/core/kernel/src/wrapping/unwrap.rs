@@ -11,7 +11,7 @@ use crate::{Error, ErrorCode, Kernel, Operation, Request, Response};
 /// An unused wrapping token.
 pub struct WrappingToken {
     hash: [u8; 32],
-    /// Its creation path, time and TTL.
+    /// The token's record, with its creation path, time and TTL.
     pub record: TokenRecord,
 }
 
@@ -35,7 +35,7 @@ impl WrappingToken {
         Ok(Self { hash, record })
     }
 
-    /// Returns the response and deletes it.
+    /// Returns the wrapped response, and consumes the token.
     pub async fn open(self, kernel: &Kernel, tx: &mut Transaction) -> Result<Response, Error> {
         envelope::read(&self.take(kernel, tx).await?)
     }

@@ -18,7 +18,7 @@ struct Wrapping<'a> {
     /// The path of the original request.
     path: &'a str,
     wrapped_accessor: &'a str,
-    /// Lets a replay check that the lease is still valid. It is not returned to the caller.
+    /// The wrapped response's lease, so that a replay can check it. It is not sent to the caller.
     lease_id: &'a str,
     /// The serialized envelope.
     response: &'a str,
@@ -175,7 +175,7 @@ async fn store(
     })
 }
 
-/// The address for unwrapping.
+/// The leader's API address, which a wrapping JWT names as the address for unwrapping.
 async fn leader_address(kernel: &Kernel) -> Result<String, Error> {
     let members = kernel.operator.members().await?.members;
     let leader = members.into_iter().find(|member| member.leader);

@@ -129,7 +129,7 @@ impl NodeClient {
     /// A `GET` for a large body. It uses the blocking client, which parses the response only once.
     pub(crate) async fn download(&self, path: &'static str) -> anyhow::Result<Response> {
         let api = self.info.api.with_token(&self.token);
-        let download = tokio::task::spawn_blocking(move || api.raw("GET", path, &[], b""));
+        let download = tokio::task::spawn_blocking(move || api.send_raw("GET", path, &[], b""));
         Ok(time::timeout(self.timeout, "a response", download).await???)
     }
 

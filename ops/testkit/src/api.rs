@@ -110,7 +110,7 @@ impl Api {
 
     /// The server's metrics in Prometheus format; empty if there was no response.
     pub fn metrics(&self) -> String {
-        let response = self.raw("GET", "sys/metrics?format=prometheus", &[], b"");
+        let response = self.send_raw("GET", "sys/metrics?format=prometheus", &[], b"");
         response.map(|response| response.text().into_owned()).unwrap_or_default()
     }
 
@@ -168,14 +168,14 @@ impl Api {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let subtype = if method == "PATCH" { "merge-patch+json" } else { "json" };
         let content_type = format!("application/{subtype}");
-        self.raw(method, path, &[("content-type", &content_type)], body.as_bytes())
+        self.send_raw(method, path, &[("content-type", &content_type)], body.as_bytes())
     }
 
     /// Sends any headers and body.
     ///
     /// # Errors
     /// There was no complete response.
-    pub fn raw(
+    pub fn send_raw(
         &self,
         method: &str,
         path: &str,

@@ -28,6 +28,9 @@ mod service;
 mod slapd;
 mod vault;
 
+#[cfg(feature = "deprecated")]
+mod deprecated;
+
 pub use api::Api;
 pub use cluster::Cluster;
 pub use http::{Response, Stream, exchange};

@@ -58,7 +58,7 @@ fn sshd_and_ssh_accept_each_others_certificates() {
 }
 
 fn start_sshd(cluster: &Cluster, port: u16, host: &Value) -> Service {
-    let ca = cluster.api().with_token("").raw("GET", "ssh/public_key", &[], b"").unwrap();
+    let ca = cluster.api().with_token("").send_raw("GET", "ssh/public_key", &[], b"").unwrap();
     assert_eq!(ca.header("content-type"), Some("text/plain"));
     save(cluster, "trusted", &ca.text());
     save(cluster, "host", host["private_key"].as_str().unwrap());

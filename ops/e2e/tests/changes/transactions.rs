@@ -169,7 +169,7 @@ fn a_retry_returns_the_first_result() {
     let body = r#"{"operations": [{"op": "write", "path": "secret/a", "data": {}, "cas": 0}]}"#;
     for _ in 0..2 {
         let response =
-            cluster.api().raw("POST", "sys/txn", &[("idempotency-key", "k")], body.as_bytes());
+            cluster.api().send_raw("POST", "sys/txn", &[("idempotency-key", "k")], body.as_bytes());
         assert_eq!(response.unwrap().json()["data"]["results"], json!([{"version": 1}]));
     }
 }

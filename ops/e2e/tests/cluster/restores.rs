@@ -65,7 +65,7 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
 
     // The node keeps its keys in a second drill, and every job is overdue.
     let file = fs::read(&backup).unwrap();
-    let response = api.raw("POST", "sys/storage/raft/snapshot-force", &[], &file).unwrap();
+    let response = api.send_raw("POST", "sys/storage/raft/snapshot-force", &[], &file).unwrap();
     assert_eq!(response.status, 204);
     assert_eq!(response.header("x-conclave-paused"), Some("true"));
     copy.wait(1, "sys/leases/failing", |queued| queued.to_string().contains(&short.to_string()));
@@ -124,7 +124,7 @@ fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
     assert_eq!(restore("-dry-run")["undone"], undone);
     let file = fs::read(&backup).unwrap();
     let post =
-        |path: &str| api.raw("POST", &format!("sys/storage/raft/{path}"), &[], &file).unwrap();
+        |path: &str| api.send_raw("POST", &format!("sys/storage/raft/{path}"), &[], &file).unwrap();
     assert_eq!(post("snapshot?dry_run=true").status, 400);
     assert_eq!(post("snapshot?resume=maybe").status, 400);
     assert_eq!(post("snapshot-preview").json()["data"]["undone"], undone);
@@ -216,7 +216,7 @@ fn mount_database(api: &Api, postgres: &Postgres, period: &str) {
 
 fn crl_number(nodes: &Deployment, path: &str) -> u64 {
     let file = nodes.path("crl.der");
-    let crl = nodes.api(1).raw("GET", &format!("pki/{path}"), &[], &[]).expect("a response");
+    let crl = nodes.api(1).send_raw("GET", &format!("pki/{path}"), &[], &[]).expect("a response");
     fs::write(&file, crl.body).expect("the CRL is written");
     let arguments = ["crl", "-inform", "DER", "-noout", "-crlnumber", "-in"];
     let line = run(Command::new("openssl").args(arguments).arg(file));

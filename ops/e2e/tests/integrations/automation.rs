@@ -66,7 +66,7 @@ fn the_requests_of_puppet_and_chef_succeed() {
             .post("auth/approle/login", json!({"role_id": ROLE_ID, "secret_id": SECRET_ID}));
         let api = anonymous.with_token(login["auth"]["client_token"].as_str().unwrap());
         let read = |path| {
-            let response = api.raw("GET", path, headers, b"").unwrap();
+            let response = api.send_raw("GET", path, headers, b"").unwrap();
             assert_eq!(response.header("content-type"), Some("application/json"));
             response.json()
         };

@@ -91,7 +91,7 @@ fn a_new_leader_rotates_and_revokes_accounts() {
 
 fn log_in(api: &Api, user: &str, password: &str) -> (u16, Vec<u8>) {
     let (path, body) = (format!("auth/ldap/login/{user}"), json!({"password": password}));
-    let response = api.with_token("").raw("POST", &path, &[], body.to_string().as_bytes());
+    let response = api.with_token("").send_raw("POST", &path, &[], body.to_string().as_bytes());
     let response = response.expect("a response");
     (response.status, response.body)
 }

@@ -52,7 +52,9 @@ fn clients_keep_working_and_the_report_names_the_rest() {
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     for (path, body) in include_str!("source.txt").lines().filter_map(|line| line.split_once(' ')) {
         // A new KV mount refuses requests for a moment.
-        wait_until(path, || vault.raw("POST", path, &[], body.as_bytes()).unwrap().is_success());
+        wait_until(path, || {
+            vault.send_raw("POST", path, &[], body.as_bytes()).unwrap().is_success()
+        });
     }
     create_identities(&vault);
     let postgres = Postgres::start();
@@ -71,7 +73,7 @@ fn clients_keep_working_and_the_report_names_the_rest() {
     for path in manual.split(' ') {
         assert!(findings(&first, "manual").contains(&path), "{path}");
     }
-    let exact = target.raw("GET", "old/app/db", &[], &[]).unwrap();
+    let exact = target.send_raw("GET", "old/app/db", &[], &[]).unwrap();
     assert!(exact.text().contains("123456789012345678901234567890"));
     assert_eq!(target.get("sys/auth/userpass/tune")["data"]["user_lockout_threshold"], 3);
 

@@ -60,7 +60,7 @@ fn read(cluster: &Cluster, file: &str) -> String {
 
 /// Fetches `path` into a file, without a token.
 fn download(cluster: &Cluster, api: &Api, path: &str, file: &str) {
-    let response = api.with_token("").raw("GET", path, &[], b"").expect("a response");
+    let response = api.with_token("").send_raw("GET", path, &[], b"").expect("a response");
     assert_eq!(response.status, 200, "{path}");
     std::fs::write(cluster.directory().join(file), response.body).expect("the file is written");
 }

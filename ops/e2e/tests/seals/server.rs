@@ -140,15 +140,17 @@ impl Server {
     }
 
     pub(crate) fn backup(&self) -> Vec<u8> {
-        let response = self.api.raw("GET", "sys/storage/raft/snapshot", &[], &[]).unwrap();
+        let response = self.api.send_raw("GET", "sys/storage/raft/snapshot", &[], &[]).unwrap();
         assert_eq!(response.status, 200);
         response.body
     }
 
     /// `endpoint` is `snapshot` or `snapshot-force`.
     pub(crate) fn restore(&self, endpoint: &str, backup: &[u8]) -> Result<(), String> {
-        let response =
-            self.api.raw("POST", &format!("sys/storage/raft/{endpoint}"), &[], backup).unwrap();
+        let response = self
+            .api
+            .send_raw("POST", &format!("sys/storage/raft/{endpoint}"), &[], backup)
+            .unwrap();
         if response.is_success() { Ok(()) } else { Err(response.to_string()) }
     }
 

@@ -114,7 +114,7 @@ impl<'a> Session<'a> {
             api = api.with_header(name, &self.fill(value));
         }
         let (path, body) = (self.fill(&step.path), self.fill(&step.body));
-        let send = || api.raw(&step.method, &path, &[], body.as_bytes()).map(Response::from);
+        let send = || api.send_raw(&step.method, &path, &[], body.as_bytes()).map(Response::from);
         let mut response = send()?;
         if step.retry && response.status != step.status {
             response = wait_for(&path, || send().ok().filter(|again| again.status == step.status));

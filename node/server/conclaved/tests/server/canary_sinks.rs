@@ -265,7 +265,7 @@ impl Probe {
             }
         }
         let path = format!("{}?{}", route.path, query.join("&"));
-        let response = api.raw(route.method, &path, &[], body.as_bytes())?;
+        let response = api.send_raw(route.method, &path, &[], body.as_bytes())?;
         ensure!(response.status < 500 || response.status == 501, "{name} {body}: {response}");
         self.responses += 1;
         collect(&response.json(), &name, &mut self.secrets);
@@ -278,7 +278,7 @@ impl Probe {
     /// Runs a root token generation, and sends canaries as shares, passwords, tokens and other
     /// headers.
     fn ceremonies(&mut self) -> anyhow::Result<()> {
-        self.node.api.raw("DELETE", "sys/generate-root/attempt", &[], b"")?;
+        self.node.api.send_raw("DELETE", "sys/generate-root/attempt", &[], b"")?;
         let begun = self.node.api.expect(200, "PUT", "sys/generate-root/attempt", json!({}));
         collect(&begun, "generate-root", &mut self.secrets);
         let nonce = begun["nonce"].as_str().context("a nonce")?.to_owned();
@@ -315,7 +315,7 @@ impl Probe {
             let canary = self.canaries.make(format!("header {header}"));
             let api = self.anonymous.with_header(header, &format!("{prefix}{canary}"));
             for method in ["GET", "PUT"] {
-                let response = api.raw(method, "secret/data/x", &[], b"{}")?;
+                let response = api.send_raw(method, "secret/data/x", &[], b"{}")?;
                 self.check_response(&format!("the refusal of header {header}"), &response.body);
             }
         }
@@ -328,7 +328,7 @@ impl Probe {
             return Ok(());
         }
         for api in ["", &self.other].map(|token| self.anonymous.with_token(token)) {
-            let response = api.raw(route.method, &route.path, &[], b"")?;
+            let response = api.send_raw(route.method, &route.path, &[], b"")?;
             self.responses += 1;
             let name = format!("the response of {} {} to another caller", route.method, route.path);
             self.check_response(&name, &response.body);
@@ -346,12 +346,12 @@ impl Probe {
     }
 
     fn search_sinks(mut self) -> anyhow::Result<()> {
-        let metrics = self.node.api.raw("GET", "sys/metrics?format=prometheus", &[], b"")?;
+        let metrics = self.node.api.send_raw("GET", "sys/metrics?format=prometheus", &[], b"")?;
         ensure!(
             metrics.status == 200 && metrics.text().contains("conclave_raft_term"),
             "{metrics}"
         );
-        let backup = self.node.api.raw("GET", "sys/storage/raft/snapshot", &[], b"")?;
+        let backup = self.node.api.send_raw("GET", "sys/storage/raft/snapshot", &[], b"")?;
         ensure!(backup.status == 200 && backup.body.len() > 1000, "{}", backup.status);
         let mut sinks =
             vec![("metrics".to_owned(), metrics.body), ("a backup".to_owned(), backup.body)];

@@ -28,7 +28,8 @@ fn every_node_applies_the_rules_from_its_own_state() {
         assert!(allowed.is_some_and(|names| names.ends_with(",X-Own")), "{response:?}");
         let response = preflight(node, "https://evil.example");
         assert!(response.status == 403 && !has(&response, "access-control-"), "{response:?}");
-        let response = node.api.with_token("").raw("GET", "sys/health", &[("origin", ORIGIN)], b"");
+        let response =
+            node.api.with_token("").send_raw("GET", "sys/health", &[("origin", ORIGIN)], b"");
         let response = response.unwrap();
         assert!(has(&response, &allows_origin) && has(&response, "vary: Origin"), "{response:?}");
     }
@@ -41,7 +42,7 @@ fn every_node_applies_the_rules_from_its_own_state() {
 
 fn preflight(node: &Node, origin: &str) -> Response {
     let headers = [("origin", origin), ("access-control-request-method", "POST")];
-    node.api.with_token("").raw("OPTIONS", "secret/data/app", &headers, b"").unwrap()
+    node.api.with_token("").send_raw("OPTIONS", "secret/data/app", &headers, b"").unwrap()
 }
 
 /// Whether a header line starts with `prefix`.

@@ -45,7 +45,7 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
     nodes::init(&mut copy);
     Node::wait_for_voters(&[&copy]);
     let backup = std::fs::read(files.join("backup.snap"))?;
-    let restored = copy.api.raw("PUT", "sys/storage/raft/snapshot-force", &[], &backup)?;
+    let restored = copy.api.send_raw("PUT", "sys/storage/raft/snapshot-force", &[], &backup)?;
     assert!(restored.is_success(), "{restored}");
     expected.check(&copy, "restored backup");
     Ok(())
@@ -81,7 +81,7 @@ impl Expected {
         for Recorded { method, path, token, body, expect } in &self.requests {
             let api = node.api.with_token(token.as_ref().unwrap_or(&self.root_token));
             let body = body.as_ref().map(Value::to_string).unwrap_or_default();
-            let response = api.raw(method, path, &[], body.as_bytes()).unwrap();
+            let response = api.send_raw(method, path, &[], body.as_bytes()).unwrap();
             assert_eq!(response.status, 200, "{stage}: {method} {path}: {response}");
             for (pointer, value) in expect {
                 assert_eq!(

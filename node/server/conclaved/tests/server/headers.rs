@@ -25,7 +25,7 @@ fn responses_carry_the_custom_headers_of_their_status() {
         ("GET", "sys/health?uninitcode=x", "x-a: class"),
         ("PUT", "sys/leader", "x-a: code"),
     ] {
-        let headers = node.api.raw(method, path, &[], b"").unwrap().headers;
+        let headers = node.api.send_raw(method, path, &[], b"").unwrap().headers;
         for expected in [custom, &host, "x-vault-raft-node-id: one"] {
             assert!(headers.iter().any(|line| line == expected), "no {expected} in {headers:?}");
         }
@@ -53,7 +53,7 @@ fn a_cidr_bound_token_is_checked_against_the_forwarded_address() {
     let bound = node.api.with_token(created["auth"]["client_token"].as_str().unwrap());
     for (hops, expected) in [("10.0.0.1", 200), ("10.0.0.1, 192.0.2.1", 403)] {
         let headers = [("x-forwarded-for", hops)];
-        let response = bound.raw("GET", "auth/token/lookup-self", &headers, b"").unwrap();
+        let response = bound.send_raw("GET", "auth/token/lookup-self", &headers, b"").unwrap();
         assert_eq!(response.status, expected, "{hops}: {response}");
     }
 }

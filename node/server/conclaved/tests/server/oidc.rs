@@ -84,7 +84,7 @@ fn a_callback_works_once_after_a_failover(world: &World<'_>) -> anyhow::Result<(
     // A second exchange of the code would fail with the provider's error instead.
     let responses = std::thread::scope(|scope| {
         let racers = [&first, &second, &first, &second]
-            .map(|api| scope.spawn(|| api.raw("GET", &callbacks[0], &[], b"").unwrap()));
+            .map(|api| scope.spawn(|| api.send_raw("GET", &callbacks[0], &[], b"").unwrap()));
         racers.map(|racer| racer.join().unwrap())
     });
     let (granted, refused): (Vec<_>, Vec<_>) = responses.iter().partition(|one| one.status == 200);
@@ -93,11 +93,11 @@ fn a_callback_works_once_after_a_failover(world: &World<'_>) -> anyhow::Result<(
 
     let script = "%3Cscript%3Ealert(1)%3C/script%3E";
     let path = callbacks[1].replace("code=", &format!("error_description={script}&code={script}"));
-    let failed = second.raw("GET", &path, &[], b"")?;
+    let failed = second.send_raw("GET", &path, &[], b"")?;
     assert!(failed.status == 400 && failed.text().contains("invalid_grant"), "{failed:?}");
     assert!(!failed.text().contains("script"), "{failed:?}");
     assert_eq!(failed.header("content-type"), Some("application/json"));
-    let spent = first.raw("GET", &callbacks[1], &[], b"")?;
+    let spent = first.send_raw("GET", &callbacks[1], &[], b"")?;
     assert!(spent.text().contains(UNKNOWN_STATE), "{spent:?}");
     Ok(())
 }

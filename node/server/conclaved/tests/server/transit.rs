@@ -94,7 +94,8 @@ fn transit_repeats_no_nonce_in_a_million_ciphertexts() {
     let batch = json!({"batch_input": vec![json!({"plaintext": ""}); 5000]}).to_string();
     let mut nonces = BTreeSet::new();
     for node in cluster.nodes.iter().cycle().take(200) {
-        let response = node.api.raw("POST", "transit/encrypt/k", &[], batch.as_bytes()).unwrap();
+        let response =
+            node.api.send_raw("POST", "transit/encrypt/k", &[], batch.as_bytes()).unwrap();
         assert_eq!(response.status, 200, "{response}");
         // A nonce is the first 12 bytes, which are 16 characters of base64.
         let body = response.text();

@@ -152,7 +152,7 @@ fn check_paths(api: &Api) {
         api.ok("PUT", &format!("kv/{name}"), json!({"k": "v"}));
     }
     assert_eq!(api.get("kv?list=true")["data"]["keys"], json!([r"CORP\svc", "a/", "feature%2Fx"]));
-    let doubled = api.with_token("").raw("GET", "/v1//kv//a/b?x=1", &[], b"").unwrap();
+    let doubled = api.with_token("").send_raw("GET", "/v1//kv//a/b?x=1", &[], b"").unwrap();
     assert_eq!((doubled.status, doubled.header("location")), (307, Some("/v1/kv/a/b?x=1")));
 }
 

@@ -145,7 +145,7 @@ fn check_service_monitor(kube: &ApiServer, pod: &Pod) {
         Api::new(&format!("http://127.0.0.1:{}", pod.port(text(&endpoint["port"]))), "", None);
     let path = text(&endpoint["path"]).strip_prefix("/v1/").unwrap();
     let path = format!("{path}?format={}", text(&endpoint["params"]["format"][0]));
-    let metrics = api.raw("GET", &path, &[], b"").unwrap();
+    let metrics = api.send_raw("GET", &path, &[], b"").unwrap();
     assert!(metrics.text().contains("\nconclave_raft_leader 0"));
     assert_ne!(api.request("GET", "sys/seal-status", Value::Null).0, 200);
 }

@@ -21,7 +21,7 @@ pub(super) fn external_secrets(release: &Release) {
     let path = format!("{}/data/{}", text(&provider["path"]), text(&wanted["key"]));
     assert_eq!(client.get(&path)["data"]["data"][text(&wanted["property"])], "correct-horse");
     let forwarded =
-        client.raw("GET", &path, &[("x-vault-inconsistent", "forward-active-node")], b"");
+        client.send_raw("GET", &path, &[("x-vault-inconsistent", "forward-active-node")], b"");
     assert_eq!(forwarded.unwrap().status, 200);
     assert_eq!(client.get("secret/metadata/shop?list=true")["data"]["keys"], json!(["database"]));
 

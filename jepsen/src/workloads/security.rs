@@ -11,6 +11,8 @@ use futures::{FutureExt, StreamExt};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::task::spawn_blocking;
 
 use super::{Effort, backup};
 use crate::cluster::Cluster;
@@ -155,7 +157,10 @@ async fn run_all(
     let start = time::now();
     let run = |check: &Check| {
         let (check, case) = (*check, test_case(*check, position, nodes, shared));
-        async move { (check, run_check(check, case).await) }
+        // Each check has a thread, because a search of the logs would stall the others for seconds.
+        let runtime = Handle::current();
+        let thread = spawn_blocking(move || runtime.block_on(run_check(check, case)));
+        async move { (check, thread.await.unwrap_or_else(|error| Err(error.to_string()))) }
     };
     let mut outcomes =
         futures::stream::iter(CONCURRENT.iter().map(run)).buffer_unordered(CONCURRENCY);

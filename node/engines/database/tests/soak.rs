@@ -82,7 +82,11 @@ async fn a_mongodb_secondary_leads_to_the_primary() {
     let mut mount = scenarios::configured(&primary).await;
     put(&mut mount, "config/orders", secondary.address()).await;
     let user = issue(&mut mount, "app").await.unwrap();
-    assert!(secondary.accepts(&user.name, &user.password));
+    assert!(primary.accepts(&user.name, &user.password));
+    // A secondary can acknowledge a write before it has applied it.
+    wait_for("the user at the secondary", || {
+        secondary.accepts(&user.name, &user.password).then_some(())
+    });
 }
 
 struct Mongodb {

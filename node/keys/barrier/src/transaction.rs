@@ -247,8 +247,8 @@ impl Transaction {
     }
 
     /// Deletes up to `limit` rows of a namespace at commit, without needing its keys. Returns their
-    /// number; fewer than `limit` means that none remain. [Flat](Path::flat) rows are skipped, but
-    /// only the root namespace has any.
+    /// number; fewer than `limit` means that none remain. [Flat](Path::flat) rows, which listings
+    /// never include, are skipped. Only the root namespace has any.
     ///
     /// # Errors
     /// `Ledger` if a read fails.

@@ -65,8 +65,9 @@ where
         prev: log_id_option(request.prev_log_id.as_ref()),
         committed: log_id_option(request.leader_commit.as_ref()),
         entries: request.entries.iter().map(entry).collect(),
-        // The replication stream fills in the leader's clock and the latest quorum recovery's ID
-        // when it sends the request.
+        // The replication stream fills in both when it sends the request. `recovery` identifies the
+        // latest time that the cluster was rebuilt from one survivor, so that the receiver can
+        // reject a node that was left out then.
         leader_ms: 0,
         recovery: None,
     }

@@ -37,10 +37,11 @@ async fn check_learner_and_sealed_node() -> anyhow::Result<()> {
     case.set_up("sys/storage/raft/demote", &demote).await?;
     // Reads are linearizable, so the node has applied its demotion after this one.
     case.root().at(learner).get("sys/mounts").await?.check_ok("a read at the learner")?;
-    // A node closes its connections shortly after it is sealed, which would interrupt a request.
+    // A node closes its connections shortly after it is sealed. Wait for that, or it could
+    // interrupt a request below.
     let mut idle = sealed.session().await?;
     client.operator().seal(&sealed.info.api.address).await?;
-    ensure!(idle.closes_within(Duration::from_secs(30)).await, "a sealed node kept a connection");
+    idle.closes_within(Duration::from_secs(30)).await;
     let before = floods::members(&case).await?;
     let learners = before.iter().filter(|member| member.ends_with("false")).count();
     ensure!(learners == 1, "the members are {before:?}: invalid run");

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use conclave_testkit::{Node, program};
+use conclave_testkit::{Node, built, program};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -17,7 +17,7 @@ impl Server {
     }
 
     pub(crate) fn conclave() -> anyhow::Result<Self> {
-        Self::start(Path::new(env!("CARGO_BIN_EXE_conclaved")), json!({}))
+        Self::start(&built("conclaved"), json!({}))
     }
 
     /// `storage` patches the default storage block.

@@ -132,7 +132,7 @@ impl Certificate {
     }
 
     fn has_signature_of(&self, issuer: &Self) -> bool {
-        self.issuer == issuer.subject
+        self.issuer.matches(&issuer.subject)
             && Signed::from_der(&self.der).is_ok_and(|this| this.is_signed_by(&issuer.public_key))
     }
 

@@ -68,7 +68,7 @@ impl Crl {
 
     /// Whether `issuer`'s name and key signed it.
     pub fn is_signed_by(&self, issuer: &Certificate) -> bool {
-        self.issuer == issuer.subject
+        self.issuer.matches(&issuer.subject)
             && Signed::from_der(&self.der).is_ok_and(|crl| crl.is_signed_by(&issuer.public_key))
     }
 }

@@ -16,13 +16,16 @@ mod csr;
 pub mod ocsp;
 
 mod alt_names;
+mod canonical_name;
 pub mod extension;
 mod name;
+mod name_constraints;
 pub mod oid;
 mod serial;
 
 pub use algorithm::{Algorithm, Hash};
 pub use alt_names::AltNames;
+pub use canonical_name::CanonicalName;
 pub use certificate::{Certificate, Template};
 pub use crl::{Crl, CrlEntry, CrlTemplate};
 pub use csr::Csr;

@@ -77,7 +77,8 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
     drop(production);
     cli(&copy, "operator resume");
     assert_eq!(cli(&copy, "status -field=paused"), "false");
-    wait_for("the expired user", || (postgres.query(DYNAMIC_USERS).ok()? == "2").then_some(()));
+    let users = || postgres.query(DYNAMIC_USERS).ok().filter(|count| count != "3");
+    assert_eq!(wait_for("the expired user", users), "2");
     wait_for("the root rotation", || postgres.query_as("admin", "initial", "SELECT 1").err());
     copy.wait(1, STATUS, |status| status["last_success"] != "");
 }

@@ -109,22 +109,31 @@ pub async fn finish(kernel: &Kernel, revocation: &BulkRevocation) -> Result<(), 
     Ok(())
 }
 
-/// Revokes one batch. Returns `false` once no lease remains and the queue row is deleted.
+/// Revokes one batch. Returns `false` once the queue row is gone.
 async fn advance(kernel: &Kernel, revocation: &BulkRevocation) -> Result<bool, Error> {
+    if !is_queued(&mut kernel.transaction(), &revocation.name)? {
+        return Ok(false);
+    }
     match <[u8; 32]>::try_from(revocation.record.token.as_slice()) {
         Ok(token) => revoke_by_token(kernel, &revocation.name, &token).await,
         Err(_) => revoke_by_prefix(kernel, revocation).await,
     }
 }
 
+/// Each step of a bulk revocation depends on its queue row, because a restore can undo the request.
+fn is_queued(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
+    Ok(tx.get(&rows::lease_ending(name)).map_err(errors::from_barrier)?.is_some())
+}
+
 async fn revoke_by_token(kernel: &Kernel, name: &str, token: &[u8; 32]) -> Result<bool, Error> {
     let mut tx = kernel.transaction();
     let held = token_index::held(&mut tx, token, BATCH_LEASES)?;
     drop(tx);
-    if !held.leases.is_empty() {
-        end_all(kernel, &held.leases, false, |_, _| true).await?;
-    }
+    end_all(kernel, &held.leases, Some(name), false, |_, _| true).await?;
     update(&kernel.barrier, |tx, now_ms| {
+        if !is_queued(tx, name)? {
+            return Ok(false);
+        }
         for below in &held.tokens {
             token_index::release_child(tx, token, below, now_ms)?;
         }
@@ -159,7 +168,8 @@ async fn revoke_by_prefix(kernel: &Kernel, revocation: &BulkRevocation) -> Resul
         .await?;
         return Ok(false);
     }
-    end_all(kernel, &found, record.forced, |lease, _| is_selected(lease)).await?;
+    end_all(kernel, &found, Some(&revocation.name), record.forced, |lease, _| is_selected(lease))
+        .await?;
     Ok(true)
 }
 
@@ -205,12 +215,14 @@ fn next_page(
 }
 
 /// Revokes the leases in `ids` that still exist and satisfy `is_due`, in bounded log entries.
+/// `bulk` names the queued revocation that selected them, if any.
 ///
 /// An engine without external credentials revokes in the same log entry. If that fails, and for all
 /// other engines, the lease moves to the outbox (the queue of pending revocations).
 pub(super) async fn end_all(
     kernel: &Kernel,
     ids: &[LeaseId],
+    bulk: Option<&str>,
     forced: bool,
     is_due: impl Fn(&LeaseRecord, u64) -> bool,
 ) -> Result<(), Error> {
@@ -222,7 +234,7 @@ pub(super) async fn end_all(
             bytes <= BATCH_ID_BYTES
         });
         let (batch, later) = rest.split_at(fits.count().max(1));
-        end_batch(kernel, batch, forced, &is_due).await?;
+        end_batch(kernel, batch, bulk, forced, &is_due).await?;
         rest = later;
     }
     Ok(())
@@ -231,6 +243,7 @@ pub(super) async fn end_all(
 async fn end_batch(
     kernel: &Kernel,
     ids: &[LeaseId],
+    bulk: Option<&str>,
     forced: bool,
     is_due: &impl Fn(&LeaseRecord, u64) -> bool,
 ) -> Result<(), Error> {
@@ -239,6 +252,11 @@ async fn end_batch(
     loop {
         let known = failed.len();
         let outcome = update(&kernel.barrier, |tx, now_ms| {
+            if let Some(name) = bulk
+                && !is_queued(tx, name)?
+            {
+                return Ok(());
+            }
             let mut issuers = BTreeMap::new();
             for id in ids {
                 let Some(lease) = store::load(tx, id)? else { continue };

@@ -171,9 +171,11 @@ async fn revoke_batch(
     trigger: Trigger,
 ) -> Result<Attempts, Error> {
     let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
-    let calls = names
-        .iter()
-        .map(|name| async move { (name, revoke_one(kernel, origin, name, trigger, now_ms).await) });
+    let calls = names.iter().map(|name| async move {
+        // Held until the result is committed, so that a concurrent attempt finds the lease gone.
+        let lock = shared(&kernel.jobs.leases, name.clone()).lock_owned().await;
+        ((name, revoke_one(kernel, origin, name, trigger, now_ms).await), lock)
+    });
     let calls: Vec<_> = calls.collect();
     let (sender, receiver) = mpsc::unbounded();
     let calling = async move {
@@ -189,6 +191,7 @@ async fn revoke_batch(
         // Results that arrive during a commit are batched into the next one.
         let mut receiver = receiver.ready_chunks(outbox::BATCH_NAMES);
         while let Some(results) = receiver.next().await {
+            let (results, _locks): (Vec<_>, Vec<_>) = results.into_iter().unzip();
             all = all.merge(commit_results(kernel, origin, results).await?);
         }
         Ok(all)
@@ -255,8 +258,6 @@ async fn revoke_one(
     trigger: Trigger,
     now_ms: u64,
 ) -> Result<Revocation, Error> {
-    let lock = shared(&kernel.jobs.leases, name.to_owned());
-    let _only_attempt = lock.lock().await;
     let slots = shared(&kernel.jobs.revocations, origin.namespace);
     let _slot = slots.acquire().await;
     let row = rows::lease_outgoing(&origin.id, name);

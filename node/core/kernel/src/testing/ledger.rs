@@ -133,6 +133,18 @@ impl MemoryLedger {
         all
     }
 
+    /// Takes a backup, and returns a function that restores it.
+    pub fn back_up(self: &Arc<Self>) -> impl FnOnce() + Send + use<> {
+        let (ledger, backup) = (self.clone(), self.state.lock().unwrap().clone());
+        move || {
+            let mut state = ledger.state.lock().unwrap();
+            let State { revision, restores, .. } = **state;
+            *state = Arc::new(State { revision, restores, ..State::clone(&backup) });
+            drop(state);
+            ledger.restore();
+        }
+    }
+
     /// Starts a new epoch with the same rows, like the restore of a current backup.
     pub fn restore(&self) {
         let mut state = self.state.lock().unwrap();

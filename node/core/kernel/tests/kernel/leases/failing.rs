@@ -10,6 +10,7 @@ use conclave_kernel::pause::Pause;
 use conclave_kernel::testing::finish;
 use conclave_kernel::{Error, ErrorCode, Operation};
 use conclave_mount::{Context, Credential, Lease, NewLease, Response, Router, delete, get, post};
+use futures::FutureExt;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -463,4 +464,40 @@ fn a_restored_copy_revokes_none_of_the_originals_leases() {
     bench.write("sys/leases/revoke-force/db", &json!({})).unwrap();
     bench.tend_after(60);
     assert_eq!((take_calls(), users(), failing_leases(&bench, "").len()), (0, 2, 0));
+}
+
+#[test]
+fn a_restore_stops_the_bulk_revocations_that_it_undoes() {
+    for path in ["sys/mounts/db", "sys/leases/revoke-prefix/db", "auth/token/revoke"] {
+        let bench = bench();
+        let token = bench.create_token(&json!({}));
+        let lease = bench.issue_lease_as(&token, "db/creds/a");
+        let mut restore = Some(bench.ledger.back_up());
+        let ordered = match path {
+            "sys/mounts/db" => bench.delete(path),
+            "auth/token/revoke" => bench.write(path, &json!({ "token": token })),
+            _ => bench.write(path, &json!({"sync": false})),
+        };
+        ordered.unwrap();
+        bench.before_commit(move || restore.take().map_or((), |restore| restore()));
+        bench.tend_after(5);
+        assert!(bench.has_lease(&lease));
+        assert_eq!(take_calls(), 0);
+    }
+}
+
+#[test]
+fn concurrent_attempts_revoke_a_credential_once() {
+    let bench = bench();
+    let lease = bench.issue_lease("db/creds/a");
+    let core = bench.core.clone();
+    let mut rival = Some(bench.request(Operation::Write, "sys/leases/revoke-prefix/db", b"{}"));
+    // The second attempt starts while the result of the first is being committed.
+    bench.before_commit(move || {
+        if let Some(rival) = rival.take_if(|_| users() == 0) {
+            drop(core.handle(&rival).now_or_never());
+        }
+    });
+    bench.write("sys/leases/revoke", &json!({"lease_id": lease, "sync": true})).unwrap();
+    assert_eq!((take_calls(), users()), (1, 0));
 }

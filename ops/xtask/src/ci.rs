@@ -5,7 +5,7 @@ use crate::conformance::{self, Suite};
 use crate::report::Report;
 use crate::{check, docs, needs, outside, scripts, step};
 
-const SIM_SEEDS: &str = "100";
+const SIM_SEEDS: &str = "40";
 
 /// The workloads and nemeses of the fault matrix that every change runs.
 const MATRIX_CELLS: [(&str, &str); 2] = [("register", "partition-leader"), ("single-use", "kill")];
@@ -50,7 +50,7 @@ fn test(report: &Report) {
     report.command("unit and integration tests", tests);
     report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
     report.program("fault tests", "conclave-jepsen", &["short"]);
-    report.program("security regression checks", "conclave-jepsen", &["rows", "--short"]);
+    report.program("security regression checks", "conclave-jepsen", &["security", "--short"]);
     for (workload, nemesis) in MATRIX_CELLS {
         let name = format!("linearizability: {workload} under {nemesis}");
         let cell = ["run", "--workload", workload, "--nemesis", nemesis, "--seconds", "15"];

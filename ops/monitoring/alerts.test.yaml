@@ -63,3 +63,14 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveRevocationFailing"}', value: 1 }
       - { expr: ALERTS, eval_time: 5m, exp_samples: [] }
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_seal_healthy{job="conclave", instance="a"}', values: 1x20 0x20 }
+      - { series: 'conclave_pki_issuers_expiring{job="conclave", instance="a"}', values: 0x20 2x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - { labels: '{alertname="ConclaveIssuerExpiring"}', value: 1 }
+          - { labels: '{alertname="ConclaveSealFailing"}', value: 1 }

@@ -14,6 +14,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} is sealed."
+      - alert: ConclaveSealFailing
+        expr: conclave_seal_healthy == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A seal of {{ $labels.instance }} fails, so a restart may leave the node sealed."
+      - alert: ConclaveIssuerExpiring
+        expr: max by (job) (conclave_pki_issuers_expiring) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate authority of {{ $labels.job }} expires soon."
       - alert: ConclavePaused
         expr: max by (job) (conclave_core_paused) == 1
         for: 5m

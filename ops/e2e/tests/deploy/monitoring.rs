@@ -40,6 +40,11 @@ fn a_node_exports_every_metric_that_they_use() {
         let name = expected.take(&*format!("conclave_{event}_total")).unwrap();
         run(Command::new("grep").args(["-rqF", &format!("!(\"{name}\"")]).arg(repository("node")));
     }
+    // These need an automatic seal and a PKI mount.
+    for name in ["conclave_seal_healthy", "conclave_pki_issuers_expiring"] {
+        assert!(expected.remove(name));
+        run(Command::new("grep").args(["-rqF", &format!("\"{name}\"")]).arg(repository("node")));
+    }
     let config = r#"
         audit "file" "log" { options { file_path = "discard" } }
         backup "local" { interval = "1h"  storage_type = "local"  path_prefix = "backups" }"#;

@@ -100,6 +100,7 @@ mod job_failure;
 mod lease;
 
 // Logins and identities.
+mod alias_metadata;
 mod identity;
 mod login;
 pub mod login_name;
@@ -117,6 +118,7 @@ mod deprecated;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
+pub use alias_metadata::AliasMetadataBody;
 pub use body_fields::{BodyFields, Field, Kind};
 pub use cache::{MountKey, RowCache};
 pub use client::{Client, Headers};

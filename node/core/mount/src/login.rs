@@ -59,6 +59,8 @@ pub struct Login {
 pub struct LoginDetails {
     /// The entity alias's metadata, from [`Context::set_alias_metadata`].
     pub alias_metadata: Option<BTreeMap<String, String>>,
+    /// The custom metadata of a new alias, from [`Context::set_alias_custom_metadata`].
+    pub alias_custom_metadata: BTreeMap<String, String>,
     /// Data that only the renewal hook can read, from [`Context::keep_with_token`].
     pub private: Bytes,
 }
@@ -92,6 +94,14 @@ impl Context<'_> {
     pub fn set_alias_metadata(&mut self, metadata: BTreeMap<String, String>) {
         if let Some(details) = self.backend.host().login_details() {
             details.alias_metadata = Some(metadata);
+        }
+    }
+
+    /// Sets the custom metadata of the login's entity alias, if this login creates it. An existing
+    /// alias keeps its custom metadata, which operators may have changed.
+    pub fn set_alias_custom_metadata(&mut self, metadata: BTreeMap<String, String>) {
+        if let Some(details) = self.backend.host().login_details() {
+            details.alias_custom_metadata = metadata;
         }
     }
 

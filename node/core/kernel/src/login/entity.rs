@@ -23,6 +23,18 @@ pub fn resolve_entity(
     login: &Login,
     now_ms: u64,
 ) -> Result<Option<Identity>, Error> {
+    resolve_with_custom_metadata(kernel, tx, accessor, login, BTreeMap::new(), now_ms)
+}
+
+/// Like [`resolve_entity`]. An alias that it creates gets `custom_metadata`.
+pub(super) fn resolve_with_custom_metadata(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    accessor: &str,
+    login: &Login,
+    custom_metadata: BTreeMap<String, String>,
+    now_ms: u64,
+) -> Result<Option<Identity>, Error> {
     if login.alias.is_empty() {
         return Ok(None);
     }
@@ -41,7 +53,7 @@ pub fn resolve_entity(
         }
         None => {
             alias_name::check_new(&login.alias)?;
-            let id = create_entity(kernel, tx, accessor, login, now_ms)?;
+            let id = create_entity(kernel, tx, accessor, login, custom_metadata, now_ms)?;
             refresh_groups(tx, &id, accessor, &login.groups)?;
             (id, false)
         }
@@ -72,6 +84,7 @@ fn create_entity(
     tx: &mut Transaction,
     accessor: &str,
     login: &Login,
+    custom_metadata: BTreeMap<String, String>,
     now_ms: u64,
 ) -> Result<String, Error> {
     let (id, alias_id) = (make_id(&kernel.ports), make_id(&kernel.ports));
@@ -81,6 +94,7 @@ fn create_entity(
         name: login.alias.clone(),
         accessor: accessor.to_owned(),
         owner_id: id.clone(),
+        custom_metadata,
         created_ms: now_ms,
         updated_ms: now_ms,
         ..AliasRecord::default()

@@ -109,7 +109,14 @@ async fn grant(
     // `login.metadata` goes to the alias, so swap in the alias's own metadata if there is any.
     let token_metadata =
         details.alias_metadata.map(|of_alias| std::mem::replace(&mut login.metadata, of_alias));
-    let identity = entity::resolve_entity(kernel, tx, &mount.accessor, &login, call.now_ms)?;
+    let identity = entity::resolve_with_custom_metadata(
+        kernel,
+        tx,
+        &mount.accessor,
+        &login,
+        details.alias_custom_metadata,
+        call.now_ms,
+    )?;
     let new = NewToken {
         entity_id: identity.as_ref().map(|identity| identity.id().to_owned()).unwrap_or_default(),
         display_name: display_name(mount, &login.display_name),

@@ -45,6 +45,7 @@ async fn team(mut cx: Context<'_>) -> Result<Json<Option<String>>, Error> {
 
 async fn login(mut cx: Context<'_>) -> Result<Login, Error> {
     cx.set_alias_metadata([("team".into(), "blue".into())].into());
+    cx.set_alias_custom_metadata([("site".into(), "north".into())].into());
     cx.keep_with_token("certificate");
     Ok(Login { alias: "a".into(), policies: vec!["p".into()], ..Login::default() })
 }
@@ -138,6 +139,22 @@ fn login_details_reach_templates_and_the_renewal_hook() {
     };
     assert!(renew(Vec::new()).unwrap_err().message.contains("policies have changed"));
     assert_eq!(parsed(renew(vec!["certificate".into()]).unwrap().auth)["lease_duration"], 7);
+}
+
+#[test]
+fn custom_metadata_is_set_only_by_the_login_that_creates_the_alias() {
+    let bench = bench();
+    let log_in = || {
+        let response = bench.send(&bench.request(Operation::Write, "auth/e/login", b""));
+        let auth = parsed(response.unwrap().auth);
+        let entity = format!("identity/entity/id/{}", auth["entity_id"].as_str().unwrap());
+        bench.read(&entity).unwrap()["aliases"][0].clone()
+    };
+    let alias = log_in();
+    assert_eq!(alias["custom_metadata"], json!({"site": "north"}));
+    let path = format!("identity/entity-alias/id/{}", alias["id"].as_str().unwrap());
+    bench.write(&path, &json!({"custom_metadata": {"site": "south"}})).unwrap();
+    assert_eq!(log_in()["custom_metadata"], json!({"site": "south"}));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde::Deserialize;
 
 use crate::value::deserialize;
-use crate::{Client, Error, Login, Token};
+use crate::{Client, Error, Login, LoginRequest, Token};
 
 /// A token, and a client that uses it.
 #[derive(Debug, Clone)]
@@ -47,7 +47,22 @@ struct Fields {
 impl Client {
     /// Logs in once. A [`TokenSource`](crate::TokenSource) also renews the token and logs in again.
     pub async fn login(&self, login: &mut Login) -> Result<Auth, Error> {
-        let request = login.prepare(self).await?;
+        let mut resumed = None;
+        if let Some(token) = &login.resumed {
+            let (client, path) = (self.with_token(token)?, "auth/token/lookup-self".into());
+            resumed = Box::pin(Auth::obtain(LoginRequest { client, path, body: None })).await.ok();
+        }
+        let auth = match resumed {
+            Some(auth) => auth,
+            None => Box::pin(Auth::obtain(login.prepare(self).await?)).await?,
+        };
+        login.resumed = None;
+        Ok(auth)
+    }
+}
+
+impl Auth {
+    async fn obtain(request: LoginRequest) -> Result<Self, Error> {
         let response = request.send(None).await?;
         let fields: Fields = deserialize(response.auth.as_ref().unwrap_or(&response.data))?;
         if fields.client_token.expose().is_empty() {
@@ -56,7 +71,7 @@ impl Client {
         }
         let client = request.client.with_token(&fields.client_token)?;
         let has_limited_uses = fields.num_uses.is_some_and(|uses| uses != 0);
-        Ok(Auth {
+        Ok(Self {
             client: if has_limited_uses { client.without_request_ids() } else { client },
             token: fields.client_token,
             accessor: fields.accessor.unwrap_or_default(),

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use crate::{Client, Error, LogicalResponse, Operation, runtime};
+use crate::{Client, Error, LogicalResponse, Operation, Token, runtime};
 use settings::Settings;
 pub(crate) use settings::parse_bool;
 use source::Source;
@@ -50,6 +50,8 @@ pub struct Login {
     repeats: bool,
     method: Box<dyn Method>,
     unknown: Map<String, Value>,
+    /// The token of an earlier process, until a login succeeds.
+    pub(crate) resumed: Option<Token>,
 }
 
 impl Login {
@@ -69,6 +71,7 @@ impl Login {
             repeats: false,
             method,
             unknown: settings.remaining,
+            resumed: None,
         })
     }
 
@@ -115,6 +118,12 @@ impl Login {
     pub fn with_namespace(self, namespace: &str) -> Self {
         let namespace = format!("{}/", namespace.trim_matches('/'));
         Self { namespace: namespace.trim_start_matches('/').to_owned(), ..self }
+    }
+
+    /// Makes the first [`Client::login`] return this token of an earlier process, if it is still
+    /// valid, so that its leases are kept.
+    pub fn resuming(self, token: Token) -> Self {
+        Self { resumed: Some(token), ..self }
     }
 
     /// Makes a [`TokenSource`](crate::TokenSource) log in again when the file with the JWT or

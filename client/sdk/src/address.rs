@@ -67,6 +67,12 @@ impl Address {
         Ok(Self { host: host.to_ascii_lowercase(), port, plain, prefix, socket: None })
     }
 
+    /// Where a forward proxy listens.
+    pub(crate) fn of_proxy(proxy: &conclave_egress::Proxy) -> Self {
+        let (host, port, plain) = (proxy.host().to_owned(), proxy.port(), !proxy.uses_tls());
+        Self { host, port, plain, prefix: String::new(), socket: None }
+    }
+
     /// The host without brackets.
     pub(crate) fn host(&self) -> &str {
         &self.host

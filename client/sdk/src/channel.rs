@@ -64,9 +64,10 @@ impl Dialer {
             limit: self.connect_timeout,
         };
         let mut connector = direct(address, self.tls.for_node(address, http2)?, http2);
-        if let Some((proxy, authorization)) = self.options.proxy_for(address)? {
-            let proxy = direct(&proxy, self.tls.for_proxy(&proxy)?, false);
-            connector.proxy = Some((Box::new(proxy), authorization));
+        if let Some(proxy) = self.options.proxy_for(address)? {
+            let address = Address::of_proxy(&proxy);
+            let to_proxy = direct(&address, self.tls.for_proxy(&address)?, false);
+            connector.proxy = Some((Box::new(to_proxy), proxy));
         }
         Ok(connector)
     }

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use conclave_egress::Proxy;
 use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
@@ -29,8 +30,8 @@ pub(crate) struct Connector {
     pub(crate) address: Address,
     /// Includes the name that the certificate must have.
     pub(crate) tls: Option<(TlsConnector, ServerName<'static>)>,
-    /// Includes the `Proxy-Authorization` value.
-    pub(crate) proxy: Option<(Box<Connector>, Option<HeaderValue>)>,
+    /// Includes the connector that reaches the proxy.
+    pub(crate) proxy: Option<(Box<Connector>, Proxy)>,
     pub(crate) http2: bool,
     /// For TCP and TLS together. tonic's own timeout does not report that nothing was sent.
     pub(crate) limit: Duration,
@@ -78,7 +79,12 @@ impl Service<Uri> for Connector {
 impl Connector {
     /// Whether requests go to a proxy with their full URL, rather than through a tunnel.
     pub(crate) fn is_forwarded(&self) -> bool {
-        self.proxy.is_some() && self.tls.is_none()
+        self.tls.is_none() && self.proxy.as_ref().is_some_and(|(_, proxy)| !proxy.is_socks())
+    }
+
+    /// The `Proxy-Authorization` value of a forwarded request.
+    pub(crate) fn proxy_authorization(&self) -> Option<HeaderValue> {
+        self.proxy.as_ref().filter(|_| self.is_forwarded())?.1.authorization()
     }
 
     async fn connect(&self) -> io::Result<Stream> {
@@ -95,8 +101,8 @@ impl Connector {
 
     async fn open(&self) -> io::Result<Stream> {
         let mut stream = match (&self.proxy, self.address.socket()) {
-            (Some((proxy, authorization)), _) => {
-                self.through(proxy, authorization.as_ref()).await.map_err(io::Error::other)?
+            (Some((to_proxy, proxy)), _) => {
+                self.through(to_proxy, proxy).await.map_err(io::Error::other)?
             }
             #[cfg(unix)]
             (None, Some(path)) => Stream::new(tokio::net::UnixStream::connect(path).await?),
@@ -119,26 +125,28 @@ impl Connector {
         Ok(Stream::new(stream))
     }
 
-    async fn through(
-        &self,
-        proxy: &Self,
-        authorization: Option<&HeaderValue>,
-    ) -> Result<Stream, NotSent> {
+    async fn through(&self, to_proxy: &Self, proxy: &Proxy) -> Result<Stream, NotSent> {
         let target = self.address.origin().parse::<Uri>().unwrap_or_default();
         let failed = |error: &(dyn StdError + 'static)| {
             let mut failure = NotSent::find(error).unwrap_or_else(|| {
-                NotSent::transient(format!("{}: {}", proxy.address, describe(error)))
+                NotSent::transient(format!("{}: {}", to_proxy.address, describe(error)))
             });
             failure.message.insert_str(0, "proxy ");
             failure
         };
-        if self.is_forwarded() {
-            let mut proxy = proxy.clone();
-            return proxy.call(target).await.map(TokioIo::into_inner).map_err(|e| failed(&e));
+        if self.is_forwarded() || proxy.is_socks() {
+            let mut to_proxy = to_proxy.clone();
+            let stream = to_proxy.call(target).await.map_err(|error| failed(&error))?.into_inner();
+            if self.is_forwarded() {
+                return Ok(stream);
+            }
+            let (mut socket, address) = (stream.unbatched(), &self.address);
+            let connected = proxy.socks_connect(&mut socket, address.host(), address.port()).await;
+            return connected.map(|()| Stream::new(socket)).map_err(|error| failed(&error));
         }
-        let mut tunnel = Tunnel::new(Uri::default(), proxy.clone());
-        if let Some(authorization) = authorization {
-            tunnel = tunnel.with_auth(authorization.clone());
+        let mut tunnel = Tunnel::new(Uri::default(), to_proxy.clone());
+        if let Some(authorization) = proxy.authorization() {
+            tunnel = tunnel.with_auth(authorization);
         }
         tunnel.call(target).await.map(TokioIo::into_inner).map_err(|error| failed(&error))
     }
@@ -194,6 +202,7 @@ impl NotSent {
                  CA certificate"
                     .into()
             }
+            rustls::Error::Other(cause) => cause.to_string(),
             other => other.to_string(),
         })
     }

@@ -29,10 +29,8 @@ pub(super) async fn fetch(
     let connector = Dialer::new(&config, options)?.connector(&address, false)?;
     let headers = request.headers_mut();
     headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("conclave-sdk"));
-    if let Some((_, Some(authorization))) = &connector.proxy
-        && connector.is_forwarded()
-    {
-        headers.insert(PROXY_AUTHORIZATION, authorization.clone());
+    if let Some(authorization) = connector.proxy_authorization() {
+        headers.insert(PROXY_AUTHORIZATION, authorization);
     }
     let client = Client::builder(TokioExecutor::new()).build(connector);
     let exchange = async {

@@ -93,10 +93,8 @@ impl Rest {
     ) -> Result<Response<Incoming>, Status> {
         let (client, connector) = &*self.0;
         let address = &connector.address;
-        if let Some((_, Some(authorization))) = &connector.proxy
-            && connector.is_forwarded()
-        {
-            headers.insert(PROXY_AUTHORIZATION, authorization.clone());
+        if let Some(authorization) = connector.proxy_authorization() {
+            headers.insert(PROXY_AUTHORIZATION, authorization);
         }
         let uri = format!("{}{}{target}", address.origin(), address.prefix());
         let mut request = Request::new(body);

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_egress::{Proxy, ProxyRules};
 use conclave_mount::{
     EngineError, ErrorCode, Network, Reservation, TlsOptions, Validation, redact,
 };
@@ -13,7 +14,6 @@ use conclave_ports::Ports;
 use futures::future::{BoxFuture, FutureExt};
 use http::header::{ACCEPT, AUTHORIZATION, HOST, LOCATION, PROXY_AUTHORIZATION, USER_AGENT};
 use http::{HeaderValue, Method, Request, Response, Uri};
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use tokio::net::TcpStream;
 use url::{Position, Url};
 
@@ -33,7 +33,7 @@ pub struct Outbound {
     pub(crate) rule: Arc<AddressRule>,
     /// The system's resolver, which blocks.
     pub(crate) resolver: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
-    proxies: Arc<Matcher>,
+    proxies: Arc<ProxyRules>,
     shares: Arc<Shares>,
     share: Share,
     memory: Mutex<Held>,
@@ -43,10 +43,12 @@ pub struct Outbound {
 impl Outbound {
     /// Reads `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY` from the environment.
     pub fn new(ports: Ports, rule: AddressRule) -> Self {
-        Self::with_proxies(ports, rule, Matcher::from_env())
+        let proxies =
+            ProxyRules::from_variables(|name| std::env::var(name).ok(), Some("ALL_PROXY"));
+        Self::with_proxies(ports, rule, proxies)
     }
 
-    pub(crate) fn with_proxies(ports: Ports, rule: AddressRule, proxies: Matcher) -> Self {
+    pub(crate) fn with_proxies(ports: Ports, rule: AddressRule, proxies: ProxyRules) -> Self {
         Self {
             ports,
             rule: Arc::new(rule),
@@ -121,25 +123,18 @@ impl Outbound {
         tls: &TlsOptions,
     ) -> Result<Response<Bytes>, EngineError> {
         let host = host_of(url);
-        let proxy = self.proxy_for(url);
-        let stream = match &proxy {
+        let proxy = self.proxies.select(url.scheme() == "https", host, port_of(url));
+        let proxy = proxy.map_err(|error| failed(host, &error.to_string()))?;
+        let stream = match proxy {
             Some(proxy) => {
                 self.check_proxied(host, port_of(url)).await?;
-                self.dial_proxy(proxy).await.map_err(|error| format!("proxy: {error}").into())
+                self.dial_proxy(proxy, url).await.map_err(|error| format!("proxy: {error}").into())
             }
             None => self.dial(&self.resolve(host, port_of(url)).await?).await,
         };
-        let response = async { self.send(stream?, url, proxy, request, tls).await };
+        let http_proxy = proxy.filter(|proxy| !proxy.is_socks());
+        let response = async { self.send(stream?, url, http_proxy, request, tls).await };
         response.await.map_err(|error| explain(host, error))
-    }
-
-    /// A proxy's loopback is not this node's, so loopback is always dialled directly.
-    pub(crate) fn proxy_for(&self, url: &Url) -> Option<Intercept> {
-        let host = host_of(url);
-        if host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback()) {
-            return None;
-        }
-        self.proxies.intercept(&url.origin().ascii_serialization().parse().ok()?)
     }
 
     /// The proxy chooses the address, so every address that this node can see must be permitted.
@@ -154,21 +149,15 @@ impl Outbound {
     }
 
     /// The node's operator chose the proxy, so the rule does not apply to it.
-    async fn dial_proxy(&self, proxy: &Intercept) -> Result<Stream, Failure> {
-        let uri = proxy.uri();
-        let secure = match uri.scheme_str() {
-            Some("http") => false,
-            Some("https") => true,
-            _ => return Err("only http and https proxies are supported".into()),
-        };
-        let host = unbracketed(uri.host().unwrap_or_default());
-        let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
-        let stream = self.dial(&self.lookup(host, port, LOOKUP_TIME_MAX).await?).await?;
-        if secure {
-            transport::secure(stream, host, &TlsOptions::default()).await
-        } else {
-            Ok(stream)
+    async fn dial_proxy(&self, proxy: &Proxy, url: &Url) -> Result<Stream, Failure> {
+        let addresses = self.lookup(proxy.host(), proxy.port(), LOOKUP_TIME_MAX).await?;
+        let mut stream = self.dial(&addresses).await?;
+        if proxy.uses_tls() {
+            stream = transport::secure(stream, proxy.host(), &TlsOptions::default()).await?;
+        } else if proxy.is_socks() {
+            proxy.socks_connect(&mut stream, host_of(url), port_of(url)).await?;
         }
+        Ok(stream)
     }
 
     /// Tries the addresses in order. All but the last get a short time, so that one unreachable address
@@ -206,12 +195,12 @@ impl Outbound {
         Ok(addresses)
     }
 
-    /// Sends the request on a connection to the URL's host or to the proxy.
+    /// Sends the request on a connection to the URL's host or to an HTTP proxy.
     pub(crate) async fn send(
         &self,
         mut stream: Stream,
         url: &Url,
-        proxy: Option<Intercept>,
+        proxy: Option<&Proxy>,
         mut request: Request<Bytes>,
         tls: &TlsOptions,
     ) -> Result<Response<Bytes>, Failure> {
@@ -220,13 +209,13 @@ impl Outbound {
         if url.scheme() == "https" {
             if let Some(proxy) = proxy {
                 let authority = format!("{}:{}", url.host_str().unwrap_or_default(), port_of(url));
-                stream = transport::tunnel(stream, &authority, proxy.basic_auth()).await?;
+                stream = transport::tunnel(stream, &authority, proxy.authorization()).await?;
             }
             stream = transport::secure(stream, host_of(url), tls).await?;
         } else if let Some(proxy) = proxy {
             target = format!("http://{authority}{target}");
-            if let Some(credentials) = proxy.basic_auth() {
-                request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
+            if let Some(credentials) = proxy.authorization() {
+                request.headers_mut().insert(PROXY_AUTHORIZATION, credentials);
             }
         }
         *request.uri_mut() = Uri::try_from(target)?;

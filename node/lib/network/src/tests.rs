@@ -1,6 +1,8 @@
 //! Requests against servers on loopback.
 
+mod certificates;
 mod hostile;
+mod proxies;
 mod shares;
 
 use std::net::Ipv4Addr;
@@ -8,11 +10,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_egress::ProxyRules;
 use conclave_mount::{EngineError, Network, TlsOptions, Validation};
 use conclave_ports::{Clock, Ports, Rng, Spawn};
 use futures::future::{BoxFuture, FutureExt, pending, ready};
 use http::{Request, Response};
-use hyper_util::client::proxy::matcher::Matcher;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -169,18 +171,19 @@ async fn a_client_certificate_is_presented_and_https_is_never_left() {
     assert!(tls_config(&trusting("not PEM", "")).unwrap_err().message.contains("CA certificate"));
 }
 
-/// The target is loopback written as a mapped address, which does not bypass the proxy. The proxy
-/// responds itself and connects to nothing.
+/// The proxy responds itself and connects to nothing.
 #[tokio::test]
 async fn requests_go_through_the_proxy_unless_excluded() {
-    const TARGET: &str = "[::ffff:7f00:1]";
+    const TARGET: &str = "idp.test";
     let own = Identity::new("idp.test", IsCa::NoCa, 4000);
     let proxy = Server::start(1, Some(own.acceptor(None)), |_| ok("proxied")).await;
     let origin = Server::start(1, None, |_| ok("direct")).await;
     let through = |no: &str, allow: &[&str]| {
-        let proxies =
-            Matcher::builder().all(format!("http://a:b@{}", proxy.address)).no(no).build();
-        Outbound::with_proxies(ports(false), AddressRule::parse(allow).unwrap(), proxies)
+        let proxies = rules(&[("ALL_PROXY", &format!("a:b@{}", proxy.address)), ("NO_PROXY", no)]);
+        let mut node =
+            Outbound::with_proxies(ports(false), AddressRule::parse(allow).unwrap(), proxies);
+        node.resolver = |_, port| Ok(vec![(Ipv4Addr::LOCALHOST, port).into()]);
+        node
     };
     let tls = trusting(&own.certificate, "idp.test");
     let port = origin.address.port();
@@ -191,7 +194,9 @@ async fn requests_go_through_the_proxy_unless_excluded() {
         get(&through("", &[]), &origin.url("http", "/"), &tls).await.unwrap().body(),
         "direct"
     );
-    assert!(through("::ffff:7f00:1", &[]).proxy_for(&http.parse().unwrap()).is_none());
+    for no in ["*.test".to_owned(), format!("IDP.test:{port}")] {
+        assert_eq!(get(&through(&no, &[]), &http, &tls).await.unwrap().body(), "direct");
+    }
     assert_eq!(proxy.heads(), "");
 
     for url in [&http, &https] {
@@ -218,8 +223,13 @@ fn direct(allow: &[&str]) -> Outbound {
     Outbound::with_proxies(ports(false), AddressRule::parse(allow).unwrap(), no_proxy())
 }
 
-fn no_proxy() -> Matcher {
-    Matcher::builder().build()
+fn no_proxy() -> ProxyRules {
+    ProxyRules::default()
+}
+
+fn rules(variables: &[(&str, &str)]) -> ProxyRules {
+    let get = |name: &str| variables.iter().find(|pair| pair.0 == name).map(|pair| pair.1.into());
+    ProxyRules::from_variables(get, Some("ALL_PROXY"))
 }
 
 fn trusting(ca_pem: &str, server_name: &str) -> TlsOptions {

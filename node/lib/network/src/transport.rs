@@ -43,7 +43,7 @@ pub(crate) async fn secure(
 pub(crate) async fn tunnel(
     stream: Stream,
     authority: &str,
-    credentials: Option<&HeaderValue>,
+    credentials: Option<HeaderValue>,
 ) -> Result<Stream, Failure> {
     let mut request = Request::connect(authority).header(HOST, authority);
     if let Some(credentials) = credentials {

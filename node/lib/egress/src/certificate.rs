@@ -1,0 +1,174 @@
+//! One X.509 certificate of any version, and the checks that need no other.
+
+use std::sync::Arc;
+
+use rustls::pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::{CertificateError, Error, OtherError};
+use x509_parser::asn1_rs::{Any, FromDer};
+use x509_parser::certificate::X509Certificate;
+use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
+use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
+use x509_parser::public_key::PublicKey;
+use x509_parser::x509::X509Version;
+
+pub(crate) type Algorithm = &'static dyn SignatureVerificationAlgorithm;
+
+pub(crate) struct Certificate<'a>(X509Certificate<'a>);
+
+impl<'a> Certificate<'a> {
+    pub(crate) fn parse(der: &'a [u8]) -> Result<Self, Error> {
+        match X509Certificate::from_der(der) {
+            Ok(([], parsed)) => Ok(Self(parsed)),
+            _ => Err(malformed(())),
+        }
+    }
+
+    pub(crate) fn der(&self) -> &[u8] {
+        self.0.as_raw()
+    }
+
+    pub(crate) fn subject(&self) -> &[u8] {
+        self.0.subject().as_raw()
+    }
+
+    pub(crate) fn issuer(&self) -> &[u8] {
+        self.0.issuer().as_raw()
+    }
+
+    /// The SubjectPublicKeyInfo in DER.
+    pub(crate) fn public_key(&self) -> &[u8] {
+        self.0.public_key().raw
+    }
+
+    pub(crate) fn alt_names(&self) -> Result<&[GeneralName<'_>], Error> {
+        let extension = self.0.subject_alternative_name().map_err(malformed)?;
+        Ok(extension.map(|names| names.value.general_names.as_slice()).unwrap_or_default())
+    }
+
+    pub(crate) fn name_constraints(&self) -> Result<Option<&X509Extension<'a>>, Error> {
+        self.0.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS).map_err(malformed)
+    }
+
+    /// Checks what every certificate of a server's chain needs: dates, purpose and extensions.
+    pub(crate) fn check(&self, now: UnixTime) -> Result<(), Error> {
+        let time = |seconds: i64| {
+            UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds.max(0) as u64))
+        };
+        let not_before = time(self.0.validity().not_before.timestamp());
+        let not_after = time(self.0.validity().not_after.timestamp());
+        if now < not_before {
+            return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
+        }
+        if now > not_after {
+            return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
+        }
+        if self.0.extensions().iter().any(|one| one.critical && !is_understood(one)) {
+            return Err(CertificateError::UnhandledCriticalExtension.into());
+        }
+        match self.0.extended_key_usage().map_err(malformed)? {
+            Some(usage) if !usage.value.server_auth && !usage.value.any => {
+                Err(CertificateError::InvalidPurpose.into())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that this may issue a certificate with `depth` CAs below itself (RFC 5280, 6.1.4).
+    pub(crate) fn check_authority(&self, is_root: bool, depth: usize) -> Result<(), Error> {
+        let constraints = self.0.basic_constraints().map_err(malformed)?.map(|found| found.value);
+        // Only version 3 can mark a CA. An older certificate is one if the client trusts it.
+        let is_ca = match self.0.version() {
+            X509Version::V3 => constraints.is_some_and(|constraints| constraints.ca),
+            _ => is_root && self.0.extensions().is_empty(),
+        };
+        let usage = self.0.key_usage().map_err(malformed)?;
+        if !is_ca || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
+            return Err(refusal("its issuer is not a CA that may sign certificates"));
+        }
+        match constraints.and_then(|constraints| constraints.path_len_constraint) {
+            Some(max) if depth > max as usize => {
+                Err(refusal("its chain exceeds a CA's path length"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Names the cause, because a short key would otherwise be reported as a bad signature.
+    pub(crate) fn check_key_size(&self) -> Result<(), Error> {
+        match self.0.public_key().parsed() {
+            Ok(PublicKey::RSA(key)) if key.modulus.len() < RSA_BYTES_MIN => {
+                Err(refusal("an RSA key is shorter than 2048 bits"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `issuer`'s key signed this certificate.
+    pub(crate) fn is_signed_by(
+        &self,
+        issuer: &Certificate<'_>,
+        algorithms: &[Algorithm],
+    ) -> Result<bool, Error> {
+        let parts = sequence(self.der())?;
+        let id = parts.get(1).ok_or_else(|| malformed(()))?.data;
+        let (signed, signature) = (&self.0.tbs_certificate, &self.0.signature_value);
+        if signed.signature != self.0.signature_algorithm || signature.unused_bits != 0 {
+            return Err(malformed(()));
+        }
+        let mut named = algorithms.iter().filter(|one| *one.signature_alg_id() == *id).peekable();
+        if named.peek().is_none() {
+            return Err(refusal("it is signed with an unsupported algorithm, such as SHA-1"));
+        }
+        issuer.check_key_size()?;
+        Ok(named.any(|algorithm| issuer.signed(*algorithm, signed.as_ref(), &signature.data)))
+    }
+
+    /// Whether this certificate's key signed `message`.
+    pub(crate) fn signed(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
+        let key = SubjectPublicKeyInfoDer::from(self.public_key());
+        let key = webpki::RawPublicKeyEntity::try_from(&key);
+        key.and_then(|key| key.verify_signature(algorithm, message, signature)).is_ok()
+    }
+}
+
+/// Policies restrict nothing unless a CA requires an explicit one, which is not evaluated.
+fn is_understood(extension: &X509Extension<'_>) -> bool {
+    use ParsedExtension::*;
+    match extension.parsed_extension() {
+        BasicConstraints(_) | KeyUsage(_) | ExtendedKeyUsage(_) | NameConstraints(_) => true,
+        SubjectAlternativeName(_) | CRLDistributionPoints(_) => true,
+        CertificatePolicies(_) | PolicyMappings(_) | InhibitAnyPolicy(_) => true,
+        PolicyConstraints(constraints) => constraints.require_explicit_policy.is_none(),
+        _ => false,
+    }
+}
+
+/// The elements of the DER sequence that `der` starts with.
+pub(crate) fn sequence(der: &[u8]) -> Result<Vec<Any<'_>>, Error> {
+    elements(Any::from_der(der).map_err(malformed)?.1.data)
+}
+
+/// Splits concatenated DER values.
+pub(crate) fn elements(mut der: &[u8]) -> Result<Vec<Any<'_>>, Error> {
+    let mut elements = Vec::new();
+    while !der.is_empty() {
+        let (rest, element) = Any::from_der(der).map_err(malformed)?;
+        elements.push(element);
+        der = rest;
+    }
+    Ok(elements)
+}
+
+pub(crate) fn malformed<E>(_cause: E) -> Error {
+    CertificateError::BadEncoding.into()
+}
+
+/// A reason for which rustls has no variant.
+pub(crate) fn refusal(reason: &'static str) -> Error {
+    #[derive(Debug, thiserror::Error)]
+    #[error("invalid peer certificate: {0}")]
+    struct Refusal(&'static str);
+    Error::Other(OtherError(Arc::new(Refusal(reason))))
+}
+
+const RSA_BYTES_MIN: usize = 256;

@@ -45,6 +45,23 @@ pub(crate) fn first(text: &str, kind: &str) -> Result<Block> {
     block.ok_or_else(|| Error::new(format!("no PEM block of type {kind} was found")))
 }
 
+/// A warning that names the other blocks in `field`, which uses only the first `used_max` blocks
+/// whose label ends with `kind`.
+pub fn unused(field: &str, text: &str, kind: &str, mut used_max: usize) -> Option<String> {
+    let mut names = Vec::new();
+    for (position, Block { label, .. }) in (1..).zip(blocks(text).ok()?) {
+        if label.ends_with(kind) && used_max > 0 {
+            used_max -= 1;
+        } else if !(label == "EC PARAMETERS" && kind.ends_with("PRIVATE KEY")) {
+            names.push(format!("{position} ({label:.40})"));
+        }
+    }
+    let more = names.len().saturating_sub(NAMED_MAX);
+    names.truncate(NAMED_MAX);
+    names.extend((more > 0).then(|| format!("and {more} more")));
+    (!names.is_empty()).then(|| format!("ignored PEM blocks of '{field}': {}", names.join(", ")))
+}
+
 /// Encodes one block, without a final line break.
 pub fn encode(label: &str, der: &[u8]) -> String {
     let mut text = String::with_capacity(der.len() * 3 / 2 + 2 * label.len() + 40);
@@ -56,6 +73,9 @@ pub fn encode(label: &str, der: &[u8]) -> String {
     text.extend(["-----END ", label, "-----"]);
     text
 }
+
+/// The most blocks that one warning names.
+const NAMED_MAX: usize = 16;
 
 #[cfg(test)]
 mod tests {

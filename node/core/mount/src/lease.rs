@@ -20,8 +20,8 @@ pub struct Effect {
 /// The maximum size of [`NewLease::private`].
 pub const LEASE_PRIVATE_BYTES_MAX: usize = 4096;
 
-/// The maximum time limit of an [`Effect`].
-pub const EFFECT_LIMIT_MAX: Duration = Duration::from_secs(30);
+/// The maximum time limit of an [`Effect`]. It is below the default time limit of a request.
+pub const EFFECT_LIMIT_MAX: Duration = Duration::from_secs(85);
 
 /// A lease on the credential in a response. The core stores it. When it expires or is revoked,
 /// alone or with the caller's token, the core calls the engine to revoke the credential.

@@ -51,7 +51,7 @@ impl Dialer {
         Ok(Channel {
             uses_http: Arc::new(AtomicBool::new(uses_http || http1.is_forwarded())),
             grpc: endpoint.connect_with_connector_lazy(self.connector(address, true)?),
-            rest: Rest::new(http1),
+            rest: Rest::new(http1, self.options.closes_connections),
         })
     }
 

@@ -18,6 +18,7 @@ use crate::{Address, Error};
 pub struct ConnectOptions {
     proxy: ProxySetting,
     pub(crate) http1_only: bool,
+    pub(crate) closes_connections: bool,
 }
 
 #[derive(Clone, Default)]
@@ -44,6 +45,11 @@ impl ConnectOptions {
     /// Uses the HTTP API over HTTP/1.1 without trying gRPC first.
     pub fn with_http1_only(self) -> Self {
         Self { http1_only: true, ..self }
+    }
+
+    /// Opens a connection for each request. This implies [`Self::with_http1_only`].
+    pub fn without_keep_alive(self) -> Self {
+        Self { http1_only: true, closes_connections: true, ..self }
     }
 
     pub(crate) fn proxy_for(&self, address: &Address) -> Result<Option<Proxy>, Error> {

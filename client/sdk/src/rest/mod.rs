@@ -42,10 +42,11 @@ use crate::connect::{Connector, NotSent, describe};
 pub(crate) struct Rest(Arc<(Client<Connector, Body>, Connector)>);
 
 impl Rest {
-    pub(crate) fn new(connector: Connector) -> Self {
+    pub(crate) fn new(connector: Connector, closes_connections: bool) -> Self {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIME)
+            .pool_max_idle_per_host(if closes_connections { 0 } else { usize::MAX })
             .build(connector.clone());
         Self(Arc::new((client, connector)))
     }

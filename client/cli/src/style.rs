@@ -45,7 +45,7 @@ impl Style {
     pub(crate) fn version(self) -> &'static str {
         match self {
             Self::Conclave => env!("CARGO_PKG_VERSION"),
-            Self::Vault => "1.17.0",
+            Self::Vault => "1.21.0",
             Self::Bao => "2.2.0",
         }
     }
@@ -71,7 +71,7 @@ mod tests {
         assert_eq!(style("./conclave"), Style::Conclave);
         assert_eq!(style("vaulted"), Style::Conclave);
         assert_eq!(Style::of_program(None), Style::Conclave);
-        assert_eq!(Style::Bao.version_of_node("0.1.0".into()), "1.17.0+conclave");
+        assert_eq!(Style::Bao.version_of_node("0.1.0".into()), "1.21.0+conclave");
         assert_eq!(Style::Conclave.version_of_node("0.1.0".into()), "0.1.0");
     }
 }

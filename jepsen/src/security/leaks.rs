@@ -112,7 +112,7 @@ fn check_no_internals(case: &TestCase, what: &str, response: &Response) -> anyho
         details.push(host.trim());
     }
     if !documented {
-        details.extend(["conclave.0", "1.17.0", "node-1", "node-2", "node-3"]);
+        details.extend(["conclave.0", "1.21.0", "node-1", "node-2", "node-3"]);
     }
     for detail in details {
         ensure!(!response.mentions(detail), "{what} names {detail}: {response:?}");

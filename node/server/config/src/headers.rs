@@ -92,6 +92,17 @@ pub(crate) fn read_names(
     Ok(())
 }
 
+/// `report_enterprise`: every listener reports the version with the suffix `+ent`.
+pub(crate) fn read_edition(
+    root: &mut Section,
+    listeners: &mut [Listener],
+) -> Result<(), ConfigError> {
+    if root.boolean("report_enterprise")?.unwrap_or(false) {
+        listeners.iter_mut().for_each(|listener| listener.headers.report_enterprise());
+    }
+    Ok(())
+}
+
 /// Parses a status code label: `default`, `4xx` or `404`.
 fn codes(label: &str) -> Option<RangeInclusive<u16>> {
     if label == "default" {

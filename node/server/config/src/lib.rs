@@ -173,6 +173,7 @@ impl Config {
         let (storage, multiplier) =
             storage::read(&mut root, overrides, !initialize.is_empty(), &mut warnings)?;
         headers::read_names(&mut root, &storage.node_name, &mut listeners)?;
+        headers::read_edition(&mut root, &mut listeners)?;
         let api_addr = advertised::read_api_addr(&mut root, &listeners, &mut warnings)?;
         let cluster =
             advertised::read_cluster(&mut root, storage.kind, &listeners, cluster, &api_addr)?;

@@ -29,6 +29,8 @@ pub(crate) struct Dispatcher {
     /// The limits on every JSON body.
     pub(crate) json: JsonLimits,
     pub(crate) restrictions: Restrictions,
+    /// Whether the reported version ends in `+ent`.
+    pub(crate) reports_enterprise: bool,
     /// The limits on an uploaded backup.
     upload_limits: UploadLimits,
 }
@@ -45,8 +47,15 @@ impl Dispatcher {
         let upload_limits =
             UploadLimits { bytes_max: config.backup_bytes_max, idle_time: limits.body_time };
         let json = config.json.bounded();
-        let restrictions = config.restrictions;
-        Self { service, ports, time_limit: config.time_limit, json, restrictions, upload_limits }
+        Self {
+            service,
+            ports,
+            time_limit: config.time_limit,
+            json,
+            restrictions: config.restrictions,
+            reports_enterprise: config.headers.reports_enterprise,
+            upload_limits,
+        }
     }
 
     /// The node's status, as this listener shows it.

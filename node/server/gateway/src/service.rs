@@ -71,8 +71,13 @@ pub struct NodeStatus {
 
 impl NodeStatus {
     /// The version of the API, unless it is hidden.
-    pub(crate) fn api_version(&self) -> &'static str {
-        if self.hides_version { "" } else { crate::API_VERSION }
+    pub(crate) fn api_version(&self, is_enterprise: bool) -> String {
+        match crate::API_VERSION.split_once('+') {
+            _ if self.hides_version => String::new(),
+            // Clients look for exactly this suffix.
+            Some((number, _)) if is_enterprise => format!("{number}+ent"),
+            _ => crate::API_VERSION.to_owned(),
+        }
     }
 
     /// The version of Conclave, unless it is hidden.

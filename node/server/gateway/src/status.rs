@@ -6,18 +6,15 @@ use conclave_core::{Pause, format_time};
 use serde::Serialize;
 
 use crate::NodeStatus;
+use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
 
 /// The body of a GET of a status endpoint, for gRPC. `None` if the core serves the path.
-pub(crate) fn document(
-    path: &str,
-    status: &NodeStatus,
-    pause: Pause,
-    now_ms: u64,
-) -> Option<Result<Bytes, ApiError>> {
+pub(crate) fn document(path: &str, dispatcher: &Dispatcher) -> Option<Result<Bytes, ApiError>> {
+    let status = &dispatcher.status();
     match path {
-        "sys/health" => Some(health_json(status, pause, now_ms)),
-        "sys/seal-status" => Some(seal_status_json(status, pause)),
+        "sys/health" => Some(health_json(status, dispatcher)),
+        "sys/seal-status" => Some(seal_status_json(status, dispatcher)),
         "sys/leader" => Some(leader_json(status)),
         "sys/init" => Some(initialized_json(status)),
         _ => None,
@@ -25,11 +22,7 @@ pub(crate) fn document(
 }
 
 /// The body of `sys/health`.
-pub(crate) fn health_json(
-    status: &NodeStatus,
-    pause: Pause,
-    now_ms: u64,
-) -> Result<Bytes, ApiError> {
+pub(crate) fn health_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Result<Bytes, ApiError> {
     to_json(&Health {
         initialized: status.initialized,
         sealed: status.sealed,
@@ -37,14 +30,14 @@ pub(crate) fn health_json(
         performance_standby: false,
         replication_performance_mode: "disabled",
         replication_dr_mode: "disabled",
-        server_time_utc: now_ms / 1000,
-        version: status.api_version(),
+        server_time_utc: dispatcher.ports.clock.wall_ms() / 1000,
+        version: status.api_version(dispatcher.reports_enterprise),
         conclave_version: status.own_version(),
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
         removed_from_cluster: status.removed,
         reason: &status.reason,
-        paused: Paused::of(pause),
+        paused: Paused::of(dispatcher.service.pause()),
     })
 }
 
@@ -69,7 +62,10 @@ pub(crate) fn initialized_json(status: &NodeStatus) -> Result<Bytes, ApiError> {
 }
 
 /// The body of `sys/seal-status` and `sys/unseal`.
-pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Bytes, ApiError> {
+pub(crate) fn seal_status_json(
+    status: &NodeStatus,
+    dispatcher: &Dispatcher,
+) -> Result<Bytes, ApiError> {
     to_json(&SealStatus {
         kind: &status.seal_type,
         initialized: status.initialized,
@@ -78,7 +74,7 @@ pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Byte
         shares: status.shares,
         progress: status.progress,
         nonce: &status.nonce,
-        version: status.api_version(),
+        version: status.api_version(dispatcher.reports_enterprise),
         conclave_version: status.own_version(),
         build_date: "",
         migration: status.seal_migration,
@@ -87,7 +83,7 @@ pub(crate) fn seal_status_json(status: &NodeStatus, pause: Pause) -> Result<Byte
         recovery_seal: is_auto_unseal(status),
         storage_type: "raft",
         reason: &status.reason,
-        paused: Paused::of(pause),
+        paused: Paused::of(dispatcher.service.pause()),
     })
 }
 
@@ -143,7 +139,7 @@ struct Health<'a> {
     replication_performance_mode: &'static str,
     replication_dr_mode: &'static str,
     server_time_utc: u64,
-    version: &'static str,
+    version: String,
     conclave_version: &'static str,
     cluster_name: &'a str,
     cluster_id: &'a str,
@@ -167,7 +163,7 @@ struct SealStatus<'a> {
     shares: u8,
     progress: u8,
     nonce: &'a str,
-    version: &'static str,
+    version: String,
     conclave_version: &'static str,
     build_date: &'static str,
     migration: bool,

@@ -49,7 +49,7 @@ pub use version_history::{VERSION, record_first_version, record_version};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.
-pub const API_VERSION: &str = "1.17.0+conclave";
+pub const API_VERSION: &str = "1.21.0+conclave";
 
 fn is_header_name(text: &str) -> bool {
     let token = |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-.^_`|~".contains(c);

@@ -12,7 +12,7 @@ use serde::Serialize;
 use serde_json::json;
 
 /// The API version and our own, so that each release has an entry.
-pub const VERSION: &str = concat!("1.17.0+conclave.", env!("CARGO_PKG_VERSION"));
+pub const VERSION: &str = concat!("1.21.0+conclave.", env!("CARGO_PKG_VERSION"));
 
 /// Beyond this limit, the oldest is dropped.
 const VERSIONS_MAX: usize = 256;

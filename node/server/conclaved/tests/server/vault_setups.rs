@@ -120,7 +120,7 @@ fn files_flags_and_variables_take_effect() {
     assert_eq!(fs::metadata(&socket).unwrap().permissions().mode() & 0o777, 0o660);
     let request = last_request(&api.with_token(""), "sys/health");
     let health = exchange(UnixStream::connect(&socket).unwrap(), &request).unwrap().json();
-    assert_eq!(health["version"], "1.17.0+conclave");
+    assert_eq!(health["version"], "1.21.0+conclave");
     assert_eq!(health["conclave_version"], env!("CARGO_PKG_VERSION"));
 
     api.ok("PUT", "sys/auth/jwt", json!({"type": "jwt"}));

@@ -61,8 +61,7 @@ impl Logical for Handlers {
 impl Handlers {
     /// The response of a status endpoint, which needs no token and works in every node state.
     fn node_status(&self, path: &str) -> Option<Result<Bytes, ApiError>> {
-        let now_ms = self.dispatcher.ports.clock.wall_ms();
-        status::document(path, &self.dispatcher.status(), self.dispatcher.service.pause(), now_ms)
+        status::document(path, &self.dispatcher)
     }
 }
 

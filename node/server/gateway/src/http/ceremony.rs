@@ -50,10 +50,7 @@ impl HttpApi {
         let [reset, migrate] = [body.reset, body.migrate].map(|flag| flag == Some(Boolean(true)));
         let share = if reset { Zeroizing::default() } else { decode_key(body.key.as_deref())? };
         let status = self.dispatcher.unseal(share, reset, migrate, permit).await?;
-        Ok(json_response(
-            StatusCode::OK,
-            seal_status_json(&status, self.dispatcher.service.pause())?,
-        ))
+        Ok(json_response(StatusCode::OK, seal_status_json(&status, &self.dispatcher)?))
     }
 
     /// `sys/storage/raft/join`.

@@ -17,8 +17,7 @@ impl HttpApi {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
         let status = self.dispatcher.status();
         let code = health_code(&status, &head::query(request.uri())?)?;
-        let body =
-            health_json(&status, self.dispatcher.service.pause(), self.ports.clock.wall_ms())?;
+        let body = health_json(&status, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
     }
@@ -27,7 +26,7 @@ impl HttpApi {
     pub(super) fn seal_status(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
         let status = self.dispatcher.status();
-        let mut body = seal_status_json(&status, self.dispatcher.service.pause())?;
+        let mut body = seal_status_json(&status, &self.dispatcher)?;
         if sdk::is_client(request.headers()) {
             body = sdk::with_node_status(&body, &status)?;
         }

@@ -40,7 +40,7 @@ async fn statuses(server: &Server) -> String {
 #[tokio::test(start_paused = true)]
 async fn each_redaction_hides_its_own_fields_everywhere() {
     let none = Restrictions::default();
-    let texts = ["one:820", "\"conclave\"", "1.17.0", env!("CARGO_PKG_VERSION")];
+    let texts = ["one:820", "\"conclave\"", "1.21.0", env!("CARGO_PKG_VERSION")];
     for (restrictions, expected) in [
         (none, [true, true, true, true]),
         (Restrictions { redact_addresses: true, ..none }, [false, true, true, true]),
@@ -49,6 +49,19 @@ async fn each_redaction_hides_its_own_fields_everywhere() {
     ] {
         let shown = statuses(&restricted(restrictions)).await;
         assert_eq!(texts.map(|text| shown.contains(text)), expected, "{shown}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_enterprise_suffix_is_reported_everywhere_unless_the_version_is_redacted() {
+    for redact_version in [false, true] {
+        let server = Server::with(|config, _| {
+            config.headers.report_enterprise();
+            config.restrictions.redact_version = redact_version;
+        });
+        let shown = statuses(&server).await;
+        assert_eq!(shown.contains(r#""version":"1.21.0+ent""#), !redact_version, "{shown}");
+        assert!(!shown.contains("+conclave"), "{shown}");
     }
 }
 

@@ -1,9 +1,11 @@
 //! Compares Conclave with real Vault, and runs Terraform's Vault provider against it.
 //!
 //! Each file in `scripts/` is a list of requests that both servers receive; `script.rs` describes the
-//! format. To run one script, set `DIFFERENTIAL_SCRIPT` to its name.
+//! format. To run one script, set `DIFFERENTIAL_SCRIPT` to its name. `round_trip` generates its
+//! requests from the OpenAPI documents.
 
 mod compare;
+mod round_trip;
 mod script;
 mod server;
 mod terraform;
@@ -28,7 +30,7 @@ fn scripts_get_the_same_responses_from_vault_and_conclave() -> anyhow::Result<()
     files.sort();
     ensure!(!files.is_empty(), "no script has that name");
 
-    let servers = [Server::vault()?, Server::conclave()?];
+    let servers = Server::pair(&[])?;
     let mut faults = Vec::new();
     for file in files {
         let name = file.file_name().unwrap_or_default().display().to_string();

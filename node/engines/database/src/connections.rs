@@ -7,10 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::details::Details;
+use crate::driver::Action;
 use crate::fields::{ScheduleFields, Statements, update};
 use crate::pool::Pool;
 use crate::records::{Connection, connection_row};
-use crate::root_rotation;
+use crate::warnings::Warnings;
+use crate::{plugin, root_rotation};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
@@ -107,6 +109,7 @@ pub(crate) async fn write(
     let name = cx.param("name");
     let stored: Connection = cx.load(&connection_row(name))?.unwrap_or_default();
     let key = stored.encode_to_vec();
+    let sent: Vec<_> = body.details.changed().map(str::to_owned).collect();
     let pool = Pool::new(&cx, name, body.apply(stored, cx.wall_time_ms())?)?;
     if pool.connection.account.is_scheduled() {
         root_rotation::check_possible(&pool)?;
@@ -122,8 +125,26 @@ pub(crate) async fn write(
     }
     cx.store(&connection_row(name), &pool.connection)?;
     pool.connection.account.plan(&mut cx, &root_rotation::job(name))?;
-    let warning = pool.driver.login().has_literal_password().then(|| LITERAL_PASSWORD.to_owned());
-    Ok(Response { warnings: warning.into_iter().collect(), ..Response::empty() })
+    Ok(warnings(&pool, &sent)?.into_response())
+}
+
+/// `sent` names the plugin settings that the request gave a value.
+fn warnings(pool: &Pool, sent: &[String]) -> Result<Warnings, EngineError> {
+    let Connection { plugin_name, plugin_version, account, .. } = &pool.connection;
+    let (mut warnings, details) = (Warnings::default(), pool.connection.details()?);
+    if pool.driver.login().has_literal_password() {
+        warnings.0.push(LITERAL_PASSWORD.to_owned());
+    }
+    let is_pinned = !plugin_version.is_empty() && !plugin_version.contains("+builtin");
+    warnings.no_effect(is_pinned, "plugin_version", "all plugins are built in");
+    warnings.unused_statements(plugin_name, Action::SetOwnPassword, &account.statements);
+    let (escaping, others): (Vec<_>, Vec<_>) =
+        sent.iter().map(String::as_str).partition(|name| *name == "disable_escaping");
+    let reason = "the username and password are always sent as they are written";
+    warnings.no_effect(!escaping.is_empty(), "disable_escaping", reason);
+    let is_unused = |name: &&str| !plugin::uses_setting(plugin_name, &details, name);
+    warnings.unrecognized(others.into_iter().filter(is_unused));
+    Ok(warnings)
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {

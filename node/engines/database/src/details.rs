@@ -59,6 +59,14 @@ impl Details {
             .map_err(|_| expected(name, "seconds or a duration such as 1h30m"))
     }
 
+    /// The names of the settings whose value is not empty, zero or false.
+    pub(crate) fn changed(&self) -> impl Iterator<Item = &str> {
+        let is_zero = |name: &str| {
+            self.text(name).is_ok_and(|text| matches!(&*text, "" | "0" | "0s" | "false"))
+        };
+        self.0.keys().map(String::as_str).filter(move |name| !is_zero(name))
+    }
+
     /// The settings without keys and passwords.
     pub(crate) fn redacted(mut self) -> Self {
         let is_secret = |name: &str| {
@@ -98,8 +106,10 @@ pub(crate) fn read_ca_file(
     }
     let read = || {
         std::fs::metadata(path).ok().filter(|file| file.is_file() && file.len() > 0)?;
-        let mut text = String::new();
-        std::fs::File::open(path).ok()?.take(BYTES_MAX).read_to_string(&mut text).ok()?;
+        let mut bytes = Vec::new();
+        std::fs::File::open(path).ok()?.take(BYTES_MAX).read_to_end(&mut bytes).ok()?;
+        // PEM is ASCII, so this also decodes UTF-16.
+        let text = String::from_utf8_lossy(&bytes).replace('\0', "");
         text.contains("-----BEGIN CERTIFICATE-----").then_some(text)
     };
     read().ok_or_else(|| {
@@ -109,7 +119,7 @@ pub(crate) fn read_ca_file(
     })
 }
 
-/// Hides literal passwords in any of the supported forms of `connection_url`.
+/// Hides literal passwords and keys in any of the supported forms of `connection_url`.
 fn redact_url(url: &str) -> String {
     static PATTERNS: LazyLock<[Regex; 4]> = LazyLock::new(|| {
         [
@@ -117,8 +127,8 @@ fn redact_url(url: &str) -> String {
             r"(?s)^(\s*(?:postgres|postgresql|mongodb)://[^:/?]*:)([^/?]*)(@)",
             r"(?s)^([^:=/]*:)(.*)(@(?:tcp[46]?(?:\([^)]*\))?)?/[^/]*$)",
             // `password=value`, in a query or among pairs
-            r"([?&]\w*[Pp]assword=)([^&]*)()",
-            r"((?:^|[\s'])\w*password\s*=\s*)('(?:\\.|[^'])*'|(?:\\.|\S)+)()",
+            r"([?&](?:\w*[Pp]assword|sslkey)=)([^&]*)()",
+            r"((?:^|[\s'])(?:\w*password|sslkey)\s*=\s*)('(?:\\.|[^'])*'|(?:\\.|\S)+)()",
         ]
         .map(|pattern| Regex::new(pattern).expect("the patterns are valid"))
     });
@@ -151,6 +161,8 @@ mod tests {
             ("password=PASSWORD host=db", r"a&\ b"),
             ("u@x:PASSWORD@tcp(db:3306)/app?tls=true", "a/b@c:d"),
             ("u:PASSWORD@/app", "a"),
+            ("postgres://db?sslkey=PASSWORD&user=u", "-----BEGIN%20a"),
+            ("host=db sslkey=PASSWORD user=u", "'-----BEGIN a\nb'"),
         ] {
             let filled = |password| url.replace("PASSWORD", password);
             assert_eq!(redact_url(&filled(password)), filled("xxxxx"));

@@ -9,6 +9,8 @@ use schemars::JsonSchema;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 
+use crate::warnings::Warnings;
+
 /// One statement or a list of them. Unlike in other lists, a comma separates nothing.
 #[derive(JsonSchema)]
 #[schemars(transparent)]
@@ -42,12 +44,19 @@ pub(crate) fn update<T>(stored: &mut T, field: Option<impl Into<T>>) {
 }
 
 impl CredentialFields {
-    pub(crate) fn update(self, password_policy: &mut String) -> Result<(), EngineError> {
+    pub(crate) fn update(
+        self,
+        password_policy: &mut String,
+        warnings: &mut Warnings,
+    ) -> Result<(), EngineError> {
         if !matches!(self.credential_type.as_deref(), None | Some("" | "password")) {
             return Err(EngineError::invalid("unsupported credential_type; it must be password"));
         }
-        let policy = |Pairs(mut pairs)| pairs.remove("password_policy").unwrap_or_default();
-        update(password_policy, self.credential_config.map(policy));
+        if let Some(Pairs(mut pairs)) = self.credential_config {
+            *password_policy = pairs.remove("password_policy").unwrap_or_default();
+            let reason = "a password has no setting other than password_policy";
+            warnings.no_effect(!pairs.is_empty(), "credential_config", reason);
+        }
         Ok(())
     }
 }

@@ -25,6 +25,7 @@ mod pool;
 mod records;
 mod sessions;
 mod sql;
+mod warnings;
 
 use conclave_mount::{Router, delete, get, list, post};
 

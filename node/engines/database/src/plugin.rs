@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use conclave_mount::EngineError;
 
-use crate::driver::{Driver, mongodb, mysql, postgres, redis};
+use crate::details::Details;
+use crate::driver::{Action, Driver, mongodb, mysql, postgres, redis};
 use crate::sessions::Settings;
 
 /// Builds the plugin's driver, and returns it with the plugin's default username template.
@@ -14,7 +15,7 @@ pub(crate) fn open(settings: &Settings) -> Result<(Arc<dyn Driver>, &'static str
     if details.flag("self_managed")? {
         return Err(EngineError::invalid("'self_managed' is not supported; set 'username'"));
     }
-    Ok(match name.strip_suffix("-database-plugin").unwrap_or_default() {
+    Ok(match short(name) {
         "postgresql" => (Arc::new(postgres::Postgres::new(details, *files)?), POSTGRES),
         "mysql" => (Arc::new(mysql::Mysql::new(details)?), MYSQL),
         "mysql-aurora" | "mysql-rds" | "mysql-legacy" => {
@@ -31,6 +32,50 @@ pub(crate) fn open(settings: &Settings) -> Result<(Arc<dyn Driver>, &'static str
         }
     })
 }
+
+/// Whether a connection with these `details` uses the setting `name`.
+pub(crate) fn uses_setting(plugin_name: &str, details: &Details, name: &str) -> bool {
+    let own: &[&str] = match short(plugin_name) {
+        "postgresql" => &[
+            "password_authentication",
+            "tls_ca",
+            "tls_certificate",
+            "private_key",
+            "tls_private_key",
+        ],
+        "redis" | "valkey"
+            if ["ca_cert", "tls_cert", "tls_key", "insecure_tls"].contains(&name) =>
+        {
+            return details.flag("tls").unwrap_or(false);
+        }
+        "redis" | "valkey" => &["host", "port", "tls", "persistence_mode"],
+        "mongodb" => &["tls_ca", "tls_certificate_key", "write_concern"],
+        _ => &["tls_ca", "tls_certificate_key", "tls_server_name", "tls_skip_verify"],
+    };
+    own.contains(&name) || SHARED_SETTINGS.contains(&name)
+}
+
+/// Whether the plugin runs an administrator's statements for `action`.
+pub(crate) fn uses_statements(plugin_name: &str, action: Action) -> bool {
+    match short(plugin_name) {
+        "redis" | "valkey" => action == Action::Create,
+        "mongodb" => action != Action::Renew,
+        _ => true,
+    }
+}
+
+fn short(plugin_name: &str) -> &str {
+    plugin_name.strip_suffix("-database-plugin").unwrap_or_default()
+}
+
+const SHARED_SETTINGS: [&str; 6] = [
+    "auth_type",
+    "max_connection_lifetime",
+    "max_idle_connections",
+    "max_open_connections",
+    "name",
+    "username_template",
+];
 
 const POSTGRES: &str =
     "v-{{.DisplayName | truncate 8}}-{{.RoleName | truncate 8}}-{{random 20}}-{{unix_time}}";

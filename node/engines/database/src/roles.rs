@@ -7,8 +7,10 @@ use conclave_mount::{Context, EngineError, Json, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::driver::Action;
 use crate::fields::{self, CredentialFields, Statements, update};
-use crate::records::{Role, role_row, static_role_row};
+use crate::records::{Connection, Role, connection_row, role_row, static_role_row};
+use crate::warnings::Warnings;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
@@ -63,7 +65,10 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<ReadResponse>, Engi
     }))
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: WriteRequest) -> Result<(), EngineError> {
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    body: WriteRequest,
+) -> Result<Response, EngineError> {
     let name = cx.param("name");
     fields::check_name_is_free(&mut cx, &static_role_row(name))?;
     let mut role: Role = cx.load(&role_row(name))?.unwrap_or_default();
@@ -75,8 +80,16 @@ pub(crate) async fn write(mut cx: Context<'_>, body: WriteRequest) -> Result<(),
     update(&mut role.renewal, body.renew_statements);
     update(&mut role.revocation, body.revocation_statements);
     update(&mut role.rollback, body.rollback_statements);
-    body.credential.update(&mut role.password_policy)?;
-    cx.store(&role_row(name), &role)
+    let mut warnings = Warnings::default();
+    body.credential.update(&mut role.password_policy, &mut warnings)?;
+    cx.store(&role_row(name), &role)?;
+    let reason = "a failed creation is undone by revocation";
+    warnings.no_effect(!role.rollback.is_empty(), "rollback_statements", reason);
+    if let Some(Connection { plugin_name, .. }) = cx.load(&connection_row(&role.db_name))? {
+        warnings.unused_statements(&plugin_name, Action::Renew, &role.renewal);
+        warnings.unused_statements(&plugin_name, Action::Revoke, &role.revocation);
+    }
+    Ok(warnings.into_response())
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {

@@ -21,6 +21,8 @@ pub(crate) enum Dialect {
 #[derive(Clone, Copy)]
 pub(crate) struct Values<'a> {
     pub(crate) name: &'a str,
+    /// Whether the name is in lower case where it has no quotes.
+    pub(crate) folds_name: bool,
     pub(crate) password: Option<&'a str>,
     pub(crate) expiration: Option<&'a str>,
 }
@@ -134,6 +136,8 @@ impl<'a> Renderer<'a> {
                 return Err(placeholder.refusal("as part of an unquoted word"));
             }
             self.output.push_str(value);
+        } else if placeholder.is_name && self.values.folds_name {
+            self.output.push_str(&self.dialect.identifier(&value.to_ascii_lowercase()));
         } else if placeholder.is_name {
             self.output.push_str(&self.dialect.identifier(value));
         } else {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::{Context, EngineError, JobFailure, Json, Response, format_time};
+use conclave_mount::{Context, EngineError, ErrorCode, JobFailure, Json, Response, format_time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,7 +10,8 @@ use crate::credentials::unknown_role;
 use crate::driver::{Action, FailureKind};
 use crate::fields::{self, CredentialFields, ScheduleFields, Statements, update};
 use crate::pool::Pool;
-use crate::records::{Account, Connection, StaticRole, role_row, static_role_row};
+use crate::records::{Account, Connection, StaticRole, connection_row, role_row, static_role_row};
+use crate::warnings::Warnings;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
@@ -100,21 +101,40 @@ pub(crate) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>
     }))
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, mut body: WriteRequest) -> Result<(), EngineError> {
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    mut body: WriteRequest,
+) -> Result<Response, EngineError> {
     let name = cx.param("name");
     fields::check_name_is_free(&mut cx, &role_row(name))?;
     let stored = load(&mut cx)?;
-    let (is_new, skip, password) =
-        (stored.is_none(), body.skip_import_rotation, body.password.take());
-    let mut role = body.apply(stored.unwrap_or_default(), cx.wall_time_ms())?;
+    let (is_new, skip) = (stored.is_none(), body.skip_import_rotation);
+    let (password, mut warnings) = (body.password.take().unwrap_or_default(), Warnings::default());
+    let mut role = body.apply(stored.unwrap_or_default(), cx.wall_time_ms(), &mut warnings)?;
+    if !cx.storage().contains(&connection_row(&role.db_name))? {
+        // Vault's status. Ansible reports a 400 as a user that does not exist.
+        let message = Connection::missing(&role.db_name).message;
+        return Err(EngineError::new(ErrorCode::Internal, message));
+    }
     let pool = Pool::of(&mut cx, &role.db_name)?;
     pool.connection.check_allows(name)?;
     if is_new && skip.unwrap_or(pool.connection.skips_import_rotation) {
         role.skipped_import_rotation = true;
-        role.account.password = password.unwrap_or_default();
+        role.account.password = password;
+    } else {
+        let reason = "it applies only to a new role that skips its first rotation";
+        warnings.no_effect(!password.is_empty(), "password", reason);
+        let is_late = skip == Some(true) && !role.skipped_import_rotation;
+        warnings.no_effect(is_late, "skip_import_rotation", "the role already exists");
     }
+    let plugin = &pool.connection.plugin_name;
+    warnings.unused_statements(plugin, Action::SetPassword, &role.account.statements);
     check_is_not_root(&role, &pool)?;
-    if role.is_importing() { begin(&mut cx, role).await } else { save(&mut cx, &role) }
+    match role.is_importing() {
+        true => begin(&mut cx, role).await?,
+        false => save(&mut cx, &role)?,
+    }
+    Ok(warnings.into_response())
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -205,7 +225,12 @@ impl StaticRole {
 }
 
 impl WriteRequest {
-    fn apply(self, mut role: StaticRole, now_ms: u64) -> Result<StaticRole, EngineError> {
+    fn apply(
+        self,
+        mut role: StaticRole,
+        now_ms: u64,
+        warnings: &mut Warnings,
+    ) -> Result<StaticRole, EngineError> {
         let refuse = |message| Err(EngineError::invalid(message));
         update(&mut role.db_name, self.db_name);
         fields::check_db_name(&role.db_name, "database name is a required field")?;
@@ -231,7 +256,7 @@ impl WriteRequest {
                  account",
             );
         }
-        self.credential.update(&mut role.password_policy)?;
+        self.credential.update(&mut role.password_policy, warnings)?;
         Ok(role)
     }
 }

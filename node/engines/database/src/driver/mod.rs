@@ -4,6 +4,7 @@ pub(crate) mod mongodb;
 pub(crate) mod mysql;
 mod mysql_dsn;
 pub(crate) mod postgres;
+mod postgres_steps;
 mod postgres_url;
 pub(crate) mod redis;
 mod tls_relay;
@@ -79,6 +80,8 @@ pub(crate) struct Change {
     pub(crate) expires_ms: Option<u64>,
     /// The administrator's statements; empty for the driver's default.
     pub(crate) statements: Vec<String>,
+    /// Whether `{{name}}` without quotes stands for the username in lower case.
+    pub(crate) folds_name: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,7 +180,7 @@ impl Action {
 impl Change {
     pub(crate) fn new(action: Action, username: &str, statements: &[String]) -> Self {
         let (username, statements) = (username.to_owned(), statements.to_vec());
-        Self { action, username, password: None, expires_ms: None, statements }
+        Self { action, username, password: None, expires_ms: None, statements, folds_name: false }
     }
 
     fn password(&self) -> &str {
@@ -191,6 +194,7 @@ impl Change {
         });
         let values = Values {
             name: &self.username,
+            folds_name: self.folds_name,
             password: self.password.as_deref(),
             expiration: expires.as_deref(),
         };

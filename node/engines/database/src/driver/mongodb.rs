@@ -17,7 +17,7 @@ use mongodb::options::{
 use serde::Deserialize;
 use tokio_rustls::TlsConnector;
 
-use super::tls_relay::TlsRelay;
+use super::tls_relay::{Preamble, TlsRelay};
 use super::{
     Action, Change, Driver, Failure, FailureKind, Login, NO_CREATION_STATEMENTS, NO_SOCKETS, Node,
     Outcome, Session, decoded, invalid, invalid_url, split_host, split_login,
@@ -142,9 +142,8 @@ impl Mongodb {
         login: &Login,
         node: &Node,
     ) -> Result<(MongodbSession, Document), Failure> {
-        let relay = self.tls.clone().map(|tls| TlsRelay::start(tls, host, address, node));
-        let mut relay =
-            relay.transpose().map_err(|error| FailureKind::Unknown.with(error.to_string()))?;
+        let start = |tls| TlsRelay::start(tls, host, vec![address], Preamble::None, node);
+        let mut relay = self.tls.clone().map(start).transpose()?;
         let to_relay = |relay: &TlsRelay| ServerAddress::Unix { path: relay.path.clone() };
         let options = self.options(relay.as_ref().map_or(address.into(), to_relay), login);
         let client = Client::with_options(options).map_err(failure)?;

@@ -1,29 +1,35 @@
 //! MySQL and MariaDB.
 
-use std::sync::LazyLock;
+use std::net::SocketAddr;
 
 use conclave_mount::{EngineError, TlsOptions};
 use futures::future::FutureExt;
 use mysql_async::prelude::{FromValue, Queryable};
-use mysql_async::{ClientIdentity, Conn, DriverError, Error, OptsBuilder, Row, SslOpts};
+use mysql_async::{Conn, DriverError, Error, OptsBuilder, Row, SslOpts};
+use tokio_rustls::TlsConnector;
 
 use super::mysql_dsn::{self, Target, TlsMode};
+use super::tls_relay::{Preamble, TlsRelay};
 use super::{Action, Change, Driver, Failure, FailureKind, Login, Node, Outcome, Session};
 use crate::details::Details;
 use crate::sql::Dialect;
 
 pub(crate) struct Mysql {
     target: Target,
-    tls: Option<SslOpts>,
+    tls: TlsConnector,
+    server_name: String,
 }
 
-struct MysqlSession(Conn);
+struct MysqlSession {
+    connection: Conn,
+    _relay: Option<TlsRelay>,
+}
 
 impl Mysql {
     pub(crate) fn new(details: &Details) -> Result<Self, EngineError> {
         let mut target = mysql_dsn::parse(&details.required("connection_url")?)?;
         let identity = details.text("tls_certificate_key")?;
-        let options = TlsOptions {
+        let mut options = TlsOptions {
             ca_pem: details.text("tls_ca")?,
             client_certificate_pem: identity.clone(),
             client_key_pem: identity,
@@ -32,18 +38,54 @@ impl Mysql {
             ..TlsOptions::default()
         };
         if !options.ca_pem.is_empty() || !options.client_key_pem.is_empty() {
-            // The driver builds its own configuration; this call reports unusable PEM early.
-            conclave_network::tls_config(&options)?;
             target.tls = TlsMode::Verified;
         }
-        let tls = (target.tls != TlsMode::Off).then(|| ssl_options(options, target.tls));
-        Ok(Self { target, tls })
+        options.skip_verify |= target.tls != TlsMode::Verified;
+        let tls = conclave_network::tls_config(&options)?.into();
+        let server_name = Some(options.server_name).filter(|name| !name.is_empty());
+        Ok(Self { server_name: server_name.unwrap_or_else(|| target.host.clone()), target, tls })
     }
 
     async fn open(&self, login: &Login, node: &Node) -> Result<Box<dyn Session>, Failure> {
+        let set_up = async {
+            let mut session = self.log_in(login, node).await?;
+            for statement in self.target.setup.iter().map(String::as_str).chain([ESCAPING]) {
+                session.connection.query_drop(statement).await.map_err(failure)?;
+            }
+            Ok::<_, Failure>(session)
+        };
+        match set_up.await {
+            Ok(session) => Ok(Box::new(session)),
+            Err(failure) if failure.kind == FailureKind::Denied => Err(failure),
+            // This is no rejection of the change that was to follow.
+            Err(failure) => Err(FailureKind::Unknown.with(failure.message)),
+        }
+    }
+
+    async fn log_in(&self, login: &Login, node: &Node) -> Result<MysqlSession, Failure> {
+        let addresses = node.resolve(&self.target.host, self.target.port).await?;
+        let options = self.options(login, &addresses);
+        if self.target.tls != TlsMode::Off {
+            let (tls, name) = (self.tls.clone(), &self.server_name);
+            let mut relay = TlsRelay::start(tls, name, addresses, Preamble::Mysql, node)?;
+            // On a Unix socket, the driver requests TLS from the server but does not start it.
+            let relayed = options.clone().socket(relay.path.to_str()).ssl_opts(SslOpts::default());
+            match Conn::new(relayed).await {
+                Ok(connection) => return Ok(MysqlSession { connection, _relay: Some(relay) }),
+                Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
+                    if self.target.tls == TlsMode::Preferred => {}
+                Err(error @ (Error::Io(_) | Error::Driver(DriverError::ConnectionClosed))) => {
+                    return Err(relay.failure().now_or_never().unwrap_or_else(|| failure(error)));
+                }
+                Err(error) => return Err(failure(error)),
+            }
+        }
+        Ok(MysqlSession { connection: Conn::new(options).await.map_err(failure)?, _relay: None })
+    }
+
+    fn options(&self, login: &Login, addresses: &[SocketAddr]) -> OptsBuilder {
         let Target { host, port, database, .. } = &self.target;
-        let addresses = node.resolve(host, *port).await?;
-        let options = OptsBuilder::default()
+        OptsBuilder::default()
             .ip_or_hostname(host)
             .tcp_port(*port)
             .resolved_ips(Some(addresses.iter().map(|address| address.ip()).collect::<Vec<_>>()))
@@ -51,28 +93,7 @@ impl Mysql {
             .pass(Some(&login.password))
             .db_name(Some(database).filter(|name| !name.is_empty()))
             .prefer_socket(false)
-            .enable_cleartext_plugin(self.target.allows_cleartext);
-        let connected = match Conn::new(options.clone().ssl_opts(self.tls.clone())).await {
-            Err(Error::Driver(DriverError::NoClientSslFlagFromServer))
-                if self.target.tls == TlsMode::Preferred =>
-            {
-                Conn::new(options).await
-            }
-            connected => connected,
-        };
-        let set_up = async {
-            let mut connection = connected?;
-            for statement in self.target.setup.iter().map(String::as_str).chain([ESCAPING]) {
-                connection.query_drop(statement).await?;
-            }
-            Ok(connection)
-        };
-        match set_up.await.map_err(failure) {
-            Ok(connection) => Ok(Box::new(MysqlSession(connection))),
-            Err(failure) if failure.kind == FailureKind::Denied => Err(failure),
-            // This is no rejection of the change that was to follow.
-            Err(failure) => Err(FailureKind::Unknown.with(failure.message)),
-        }
+            .enable_cleartext_plugin(self.target.allows_cleartext)
     }
 }
 
@@ -92,7 +113,7 @@ impl Driver for Mysql {
 
 impl Session for MysqlSession {
     fn ping(&mut self) -> Outcome<'_, ()> {
-        self.0.ping().map(|done| done.map_err(failure)).boxed()
+        self.connection.ping().map(|done| done.map_err(failure)).boxed()
     }
 
     fn exists<'a>(&'a mut self, creation: &'a Change) -> Outcome<'a, bool> {
@@ -119,25 +140,25 @@ impl Session for MysqlSession {
 impl MysqlSession {
     /// Account statements commit at once. The transaction covers only changes to ordinary tables.
     async fn transaction(&mut self, statements: &[String]) -> Result<(), Error> {
-        self.0.query_drop("START TRANSACTION").await?;
+        self.connection.query_drop("START TRANSACTION").await?;
         for statement in statements {
-            self.0.query_drop(statement.as_str()).await?;
+            self.connection.query_drop(statement.as_str()).await?;
         }
-        self.0.query_drop("COMMIT").await
+        self.connection.query_drop("COMMIT").await
     }
 
     /// A crash can leave any prefix of the creation or revocation statements applied, so a missing
     /// user or grant is an error only if the user remains.
     async fn revoke(&mut self, name: &str, statements: &[String]) -> Result<(), Error> {
         let mut missing = None;
-        self.0.query_drop("START TRANSACTION").await?;
+        self.connection.query_drop("START TRANSACTION").await?;
         for statement in statements {
-            match self.0.query_drop(statement.as_str()).await {
+            match self.connection.query_drop(statement.as_str()).await {
                 Err(error) if has_code(&error, NO_SUCH_USER_OR_GRANT) => missing = Some(error),
                 done => done?,
             }
         }
-        self.0.query_drop("COMMIT").await?;
+        self.connection.query_drop("COMMIT").await?;
         match missing {
             Some(error) if self.has_user(name).await? => Err(error),
             _ => Ok(()),
@@ -153,18 +174,20 @@ impl MysqlSession {
         let query =
             format!("SELECT id FROM information_schema.processlist WHERE BINARY user = {user}");
         for id in self.column::<u64>(query).await.unwrap_or_default() {
-            drop(self.0.query_drop(format!("KILL {id}")).await);
+            drop(self.connection.query_drop(format!("KILL {id}")).await);
         }
         Ok(())
     }
 
     /// Names the account, because MariaDB accepts and ignores `ALTER USER CURRENT_USER()`.
     async fn set_own_password(&mut self, password: &str) -> Result<(), Error> {
-        let account = self.0.query_first::<Vec<u8>, _>("SELECT CURRENT_USER()").await?;
+        let account = self.connection.query_first::<Vec<u8>, _>("SELECT CURRENT_USER()").await?;
         let account = String::from_utf8_lossy(&account.unwrap_or_default()).into_owned();
         let (user, host) = account.rsplit_once('@').unwrap_or((&account, "%"));
         let [user, host, password] = [user, host, password].map(|text| SQL.literal(text));
-        self.0.query_drop(format!("ALTER USER {user}@{host} IDENTIFIED BY {password}")).await
+        self.connection
+            .query_drop(format!("ALTER USER {user}@{host} IDENTIFIED BY {password}"))
+            .await
     }
 
     async fn has_user(&mut self, name: &str) -> Result<bool, Error> {
@@ -173,7 +196,7 @@ impl MysqlSession {
 
     /// The first column of a result. The driver's own conversion panics on an unexpected row.
     async fn column<T: FromValue>(&mut self, query: String) -> Result<Vec<T>, Error> {
-        let rows: Vec<Row> = self.0.query(query).await?;
+        let rows: Vec<Row> = self.connection.query(query).await?;
         Ok(rows.iter().filter_map(|row| row.get_opt(0)?.ok()).collect())
     }
 
@@ -196,25 +219,6 @@ fn statements(change: &Change) -> Result<Vec<String>, Failure> {
         Action::SetPassword => "ALTER USER '{{name}}'@'%' IDENTIFIED BY {{password}}",
     };
     change.sql(SQL, default)
-}
-
-fn ssl_options(options: TlsOptions, mode: TlsMode) -> SslOpts {
-    static SYSTEM_ROOTS: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
-        let roots = rustls_native_certs::load_native_certs().certs.into_iter();
-        // The driver fails on a certificate that it cannot parse.
-        let usable = roots.filter(|root| rustls::RootCertStore::empty().add(root.clone()).is_ok());
-        usable.map(|root| root.to_vec()).collect()
-    });
-    let uses_system = options.ca_pem.is_empty();
-    let roots = if uses_system { SYSTEM_ROOTS.clone() } else { vec![options.ca_pem.into_bytes()] };
-    let pem = Some(options.client_key_pem.into_bytes()).filter(|pem| !pem.is_empty());
-    let name = Some(options.server_name).filter(|name| !name.is_empty());
-    SslOpts::default()
-        .with_root_certs(roots.into_iter().map(Into::into).collect())
-        .with_disable_built_in_roots(!uses_system)
-        .with_client_identity(pem.map(|pem| ClientIdentity::new(pem.clone().into(), pem.into())))
-        .with_danger_tls_hostname_override(name)
-        .with_danger_accept_invalid_certs(options.skip_verify || mode != TlsMode::Verified)
 }
 
 fn has_code(error: &Error, codes: &[u16]) -> bool {

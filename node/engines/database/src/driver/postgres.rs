@@ -8,10 +8,12 @@ use conclave_mount::{EngineError, redact};
 use conclave_ports::Ports;
 use futures::future::{FutureExt, RemoteHandle};
 use tokio::sync::Mutex;
+use tokio_postgres::config::SslMode;
 use tokio_postgres::error::{Severity, SqlState};
-use tokio_postgres::{Client, Error, SimpleQueryMessage};
+use tokio_postgres::{Client, Config, Error, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
+use super::postgres_steps::{Step, steps};
 use super::postgres_url::{self, Target};
 use super::{Action, Change, Driver, Failure, FailureKind, Login, Node, Outcome, Session};
 use crate::details::{Details, NodeFiles};
@@ -29,6 +31,8 @@ struct PostgresSession {
     client: Client,
     hashes_passwords: bool,
     grants: Arc<Mutex<()>>,
+    /// Statements that apply the settings that a pooler refused at login.
+    settings: String,
     /// The limit of the change in progress.
     time_max: Duration,
     ports: Ports,
@@ -73,16 +77,57 @@ impl Postgres {
         for address in node.resolve(host, port).await? {
             config.host(host).hostaddr(address.ip());
         }
-        let connected = Box::pin(config.connect(self.tls.clone())).await;
-        let (client, connection) = connected.map_err(|error| failure(&error))?;
-        Ok(Box::new(PostgresSession {
+        Ok(Box::new(self.start(config, node).await.map_err(|error| match failure(&error) {
+            // This is no rejection of the change that was to follow.
+            Failure { kind: FailureKind::Rejected, message } => FailureKind::Unknown.with(message),
+            failure => failure,
+        })?))
+    }
+
+    async fn start(&self, config: Config, node: &Node) -> Result<PostgresSession, Error> {
+        let (settings, mut with_settings) = (&self.target.settings, config.clone());
+        if !settings.options.is_empty() {
+            let own = config.get_options().unwrap_or_default();
+            with_settings.options(format!("{own}{}", settings.options).trim_start());
+        }
+        let ((client, task), refused) = match self.log_in(with_settings, node).await {
+            Err(error) if !settings.options.is_empty() && refuses_options(&error) => {
+                (self.log_in(config, node).await?, settings.for_transaction.clone())
+            }
+            connected => (connected?, String::new()),
+        };
+        if !settings.for_session.is_empty() {
+            client.batch_execute(&settings.for_session).await?;
+        }
+        Ok(PostgresSession {
             client,
             hashes_passwords: self.hashes_passwords,
             grants: self.grants.clone(),
+            settings: refused,
             time_max: crate::pool::TIME_MAX,
             ports: node.ports.clone(),
-            _task: node.drive(connection.map(drop)),
-        }))
+            _task: task,
+        })
+    }
+
+    /// Like libpq, `sslmode=prefer` continues without TLS if TLS fails, but not if it has a CA or a
+    /// client certificate.
+    async fn log_in(
+        &self,
+        mut config: Config,
+        node: &Node,
+    ) -> Result<(Client, RemoteHandle<()>), Error> {
+        let is_optional = config.get_ssl_mode() == SslMode::Prefer
+            && self.target.tls.skip_verify
+            && self.target.tls.client_key_pem.is_empty();
+        let mut connected = Box::pin(config.connect(self.tls.clone())).await;
+        if is_optional && connected.as_ref().is_err_and(refuses_tls) {
+            match Box::pin(config.ssl_mode(SslMode::Disable).connect(self.tls.clone())).await {
+                Err(error) if refuses_tls(&error) => {}
+                plain => connected = plain,
+            }
+        }
+        connected.map(|(client, connection)| (client, node.drive(connection.map(drop))))
     }
 }
 
@@ -119,10 +164,14 @@ impl Session for PostgresSession {
                 let hash = |text: String| postgres_protocol::password::scram_sha_256(text.as_ref());
                 change.password = change.password.map(hash);
             }
+            if change.action == Action::SetPassword {
+                let folds = self.has_only_folded_role(&change.username).await;
+                change.folds_name = folds.map_err(|error| failure(&error))?;
+            }
             let statements = statements(&change)?;
             let done = match change.action {
                 Action::Revoke => self.revoke(&change.username, &statements).await,
-                _ => self.transaction(&statements).await,
+                _ => self.run(&statements).await,
             };
             // The node does not know the hash, so it could not remove it.
             let hash = change.password.filter(|_| self.hashes_passwords);
@@ -142,10 +191,14 @@ impl PostgresSession {
         match self.try_revoke(name, statements, exists).await {
             Err(error) if exists && failure(&error).kind == FailureKind::Rejected => {
                 self.client.batch_execute("ROLLBACK").await?;
-                if self.has_role(name).await? {
-                    return Err(error);
+                if !self.has_role(name).await? {
+                    return self.try_revoke(name, statements, false).await;
                 }
-                self.try_revoke(name, statements, false).await
+                // The user loses access even while the role's own statements fail.
+                if !statements.is_empty() {
+                    drop(self.lock_out(name).await);
+                }
+                Err(error)
             }
             done => done,
         }
@@ -160,13 +213,21 @@ impl PostgresSession {
         if statements.is_empty() {
             return if exists { self.drop_role(name).await } else { Ok(()) };
         }
-        // Custom statements also run without a role: they may manage something else.
-        match self.transaction(statements).await {
-            Err(error) if !exists && error.code() == Some(&SqlState::UNDEFINED_OBJECT) => {
-                self.client.batch_execute("ROLLBACK").await
+        // Custom statements also run without a role: they may manage something else. A crash can
+        // leave any prefix of the creation's or the revocation's steps applied.
+        for step in steps(statements) {
+            let Err(error) = self.repeat(step).await else { continue };
+            let is_gone = match step {
+                _ if error.code() == Some(&SqlState::UNDEFINED_OBJECT) => !exists,
+                Step::Alone(_) => error.code() == Some(&SqlState::UNDEFINED_DATABASE),
+                Step::Transaction { .. } => false,
+            };
+            if !is_gone {
+                return Err(error);
             }
-            done => done,
+            self.client.batch_execute("ROLLBACK").await?;
         }
+        Ok(())
     }
 
     /// Waits for a creation whose commit may still arrive from a crashed node. Creating the same role
@@ -185,14 +246,19 @@ impl PostgresSession {
     /// neither dropped, which loses data, nor reassigned, which runs its functions as their new owner.
     async fn drop_role(&self, name: &str) -> Result<(), Error> {
         let role = SQL.identifier(name);
-        // A session of the role can hold a lock on the role, or connect until the change commits.
-        self.end_sessions(name).await;
-        self.transaction(&[format!("ALTER ROLE {role} NOLOGIN")]).await?;
-        self.end_sessions(name).await;
+        self.lock_out(name).await?;
         let grants = self.column(&GRANTS.replace("$name", &SQL.literal(name))).await?;
         let revoke = |grant| format!("{grant} FROM {role} CASCADE");
-        self.transaction(&grants.iter().map(revoke).collect::<Vec<_>>()).await?;
-        self.transaction(&[format!("DROP ROLE IF EXISTS {role}")]).await
+        self.run(&grants.iter().map(revoke).collect::<Vec<_>>()).await?;
+        self.run(&[format!("DROP ROLE IF EXISTS {role}")]).await
+    }
+
+    async fn lock_out(&self, name: &str) -> Result<(), Error> {
+        // A session of the role can hold a lock on the role, or connect until the change commits.
+        self.end_sessions(name).await;
+        self.run(&[format!("ALTER ROLE {} NOLOGIN", SQL.identifier(name))]).await?;
+        self.end_sessions(name).await;
+        Ok(())
     }
 
     /// Best effort: it needs the `pg_signal_backend` role.
@@ -206,6 +272,17 @@ impl PostgresSession {
         Ok(!self.column(&query).await?.is_empty())
     }
 
+    /// Whether the role exists only in lower case, as after `CREATE USER ShopApp`. The connection's own
+    /// user does not count, because a new password would lock it out.
+    async fn has_only_folded_role(&self, name: &str) -> Result<bool, Error> {
+        let folded = name.to_ascii_lowercase();
+        if folded == name || self.has_role(name).await? {
+            return Ok(false);
+        }
+        let role = format!("rolname = {}::name AND rolname <> session_user", SQL.literal(&folded));
+        Ok(!self.column(&format!("SELECT 1 FROM pg_roles WHERE {role}")).await?.is_empty())
+    }
+
     /// The first column of a catalog query. Users' functions cannot shadow the ones that it calls.
     async fn column(&self, query: &str) -> Result<Vec<String>, Error> {
         let query = format!("SET LOCAL search_path = pg_catalog, pg_temp; {query}");
@@ -217,37 +294,49 @@ impl PostgresSession {
         Ok(messages.iter().filter_map(first).collect())
     }
 
+    async fn run(&self, statements: &[String]) -> Result<(), Error> {
+        for step in steps(statements) {
+            self.repeat(step).await?;
+        }
+        Ok(())
+    }
+
     /// Retries when another client changed the same catalog row.
-    async fn transaction(&self, statements: &[String]) -> Result<(), Error> {
+    async fn repeat(&self, step: Step<'_>) -> Result<(), Error> {
         for _ in 1..ATTEMPTS_MAX {
-            match self.attempt(statements).await {
+            match self.attempt(step).await {
                 Err(error) if is_conflict(&error) => self.client.batch_execute("ROLLBACK").await?,
                 done => return done,
             }
         }
-        self.attempt(statements).await
+        self.attempt(step).await
     }
 
     /// `COMMIT` is sent alone, so statements that outlive this session are rolled back.
-    async fn attempt(&self, statements: &[String]) -> Result<(), Error> {
+    async fn attempt(&self, step: Step<'_>) -> Result<(), Error> {
+        let (statements, end) = match step {
+            Step::Transaction { statements, end } => (statements, end),
+            Step::Alone(statement) => return self.client.batch_execute(statement).await,
+        };
         // Hashing the password is the slow part, and it needs no turn.
         let own = statements.iter().take_while(|statement| changes_one_role(statement)).count();
         let (own, shared) = statements.split_at(own);
         self.client.batch_execute(&format!("{}; {}", self.begin(), own.join(";"))).await?;
         if shared.is_empty() {
-            return self.client.batch_execute("COMMIT").await;
+            return self.client.batch_execute(end).await;
         }
         // A slow revocation must not hold up the others. A conflict with it is retried.
         let _turn = self.ports.within(GRANTS_WAIT_MAX, self.grants.lock()).await;
         self.client.batch_execute(&shared.join(";")).await?;
-        self.client.batch_execute("COMMIT").await
+        self.client.batch_execute(end).await
     }
 
     /// The server ends a transaction that a lost client left open, which frees its locks.
     fn begin(&self) -> String {
         format!(
-            "BEGIN; SET LOCAL statement_timeout = '{}s'; \
+            "BEGIN; {} SET LOCAL statement_timeout = '{}s'; \
              SET LOCAL idle_in_transaction_session_timeout = '10s'",
+            self.settings,
             self.time_max.as_secs() + 2
         )
     }
@@ -257,7 +346,7 @@ fn statements(change: &Change) -> Result<Vec<String>, Failure> {
     let default = match change.action {
         Action::Create | Action::Revoke => "",
         Action::Renew => "ALTER ROLE {{name}} VALID UNTIL {{expiration}}",
-        Action::SetPassword => "ALTER ROLE {{name}} WITH PASSWORD {{password}}",
+        Action::SetPassword => r#"ALTER ROLE "{{name}}" WITH PASSWORD {{password}}"#,
         Action::SetOwnPassword => "ALTER ROLE SESSION_USER WITH PASSWORD {{password}}",
     };
     change.sql(SQL, default)
@@ -270,6 +359,19 @@ fn changes_one_role(statement: &str) -> bool {
         (verb.as_deref(), object.as_deref()),
         (Some("CREATE" | "ALTER"), Some("ROLE" | "USER"))
     )
+}
+
+fn refuses_options(error: &Error) -> bool {
+    error
+        .as_db_error()
+        .is_some_and(|error| error.message().contains("unsupported startup parameter"))
+}
+
+/// Whether the handshake failed, or the server has no rule for this kind of connection.
+fn refuses_tls(error: &Error) -> bool {
+    let io = error.source().and_then(|cause| cause.downcast_ref::<std::io::Error>());
+    io.and_then(std::io::Error::get_ref).is_some_and(|cause| cause.is::<rustls::Error>())
+        || error.as_db_error().is_some_and(|error| error.message().contains("pg_hba.conf"))
 }
 
 fn is_conflict(error: &Error) -> bool {

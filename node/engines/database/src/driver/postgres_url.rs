@@ -8,15 +8,29 @@ use tokio_postgres::config::{ChannelBinding, SslMode, TargetSessionAttrs};
 
 use super::{Login, NO_SOCKETS, invalid_url, parse_port, percent_decoded, split_host, split_login};
 use crate::details::{self, Details, NodeFiles};
+use crate::sql::Dialect;
 
 /// A parsed connection string.
 pub(super) struct Target {
     /// Tried in this order.
     pub(super) hosts: Vec<(String, u16)>,
     pub(super) login: Login,
-    /// Without hosts and login.
+    /// Without hosts, login and `settings`.
     pub(super) config: Config,
+    pub(super) settings: Settings,
     pub(super) tls: TlsOptions,
+}
+
+/// The server settings in a connection string. The driver can send them at login only as `options`,
+/// which PgBouncer refuses.
+#[derive(Default)]
+pub(super) struct Settings {
+    /// Statements for those that PgBouncer keeps for each client, also between transactions.
+    pub(super) for_session: String,
+    /// The others, as `options`.
+    pub(super) options: String,
+    /// The same, as statements for the start of each transaction.
+    pub(super) for_transaction: String,
 }
 
 type Parameters = BTreeMap<String, String>;
@@ -31,8 +45,8 @@ pub(super) fn parse(details: &Details, files: NodeFiles) -> Result<Target, Engin
     let (mode, tls) = tls(&mut parameters, details, files)?;
     let mut config = Config::new();
     config.ssl_mode(mode).application_name("conclave");
-    configure(&mut config, parameters)?;
-    Ok(Target { hosts, login, config, tls })
+    let settings = configure(&mut config, parameters)?;
+    Ok(Target { hosts, login, config, settings, tls })
 }
 
 fn from_url(url: &str) -> Result<Parameters, EngineError> {
@@ -100,12 +114,15 @@ fn tls(
     details: &Details,
     files: NodeFiles,
 ) -> Result<(SslMode, TlsOptions), EngineError> {
-    // A key file would let a mount's administrator log in with the node's own key.
-    if parameters.contains_key("sslkey") || parameters.contains_key("sslcert") {
-        return Err(invalid_url(
-            "sslcert and sslkey are not supported; set 'tls_certificate' and 'private_key'",
-        ));
-    }
+    let mut own = |parameter, field| match parameters.remove(parameter).unwrap_or_default() {
+        empty if empty.is_empty() => details.text(field),
+        pem if pem.contains("-----BEGIN") => Ok(pem),
+        // A key file would let a mount's administrator log in with the node's own key.
+        _ => Err(invalid_url(
+            "files in sslcert and sslkey are not supported; set 'tls_certificate' and 'private_key'",
+        )),
+    };
+    let (certificate, key) = (own("sslcert", "tls_certificate")?, own("sslkey", "private_key")?);
     let root = parameters.remove("sslrootcert").unwrap_or_default();
     let ca_pem = match root.as_str() {
         "" | "system" => details.text("tls_ca")?,
@@ -122,10 +139,9 @@ fn tls(
         Some("verify-full") => (SslMode::Require, true, true),
         Some(_) => return Err(invalid_url("unknown sslmode")),
     };
-    let key = details.text("private_key")?;
     let options = TlsOptions {
         ca_pem,
-        client_certificate_pem: details.text("tls_certificate")?,
+        client_certificate_pem: certificate,
         client_key_pem: if key.is_empty() { details.text("tls_private_key")? } else { key },
         skip_verify: !verify_chain,
         skip_host_name: !verify_name,
@@ -135,31 +151,39 @@ fn tls(
 }
 
 /// Applies the remaining parameters. One that no client library knows is a server setting.
-fn configure(config: &mut Config, parameters: Parameters) -> Result<(), EngineError> {
-    let mut options = Vec::new();
+fn configure(config: &mut Config, parameters: Parameters) -> Result<Settings, EngineError> {
+    let mut settings = Settings::default();
     for (key, value) in parameters {
         match (key.as_str(), value.as_str()) {
             (_, "") => {}
             ("dbname" | "database", _) => _ = config.dbname(value),
             ("application_name", _) => _ = config.application_name(value),
-            ("options", _) => options.push(value),
+            ("options", _) => _ = config.options(value),
             ("channel_binding", "require") => _ = config.channel_binding(ChannelBinding::Require),
             ("channel_binding", "disable") => _ = config.channel_binding(ChannelBinding::Disable),
             ("target_session_attrs", "read-write" | "primary") => {
                 config.target_session_attrs(TargetSessionAttrs::ReadWrite);
             }
             _ if IGNORED.iter().any(|prefix| key.starts_with(prefix)) => {}
-            _ if is_name(&key) => {
-                let value = value.replace('\\', "\\\\").replace(' ', "\\ ");
-                options.push(format!("-c {key}={value}"));
-            }
+            _ if is_name(&key) => settings.add(&key, &value),
             _ => return Err(invalid_url("a parameter has an invalid name")),
         }
     }
-    if !options.is_empty() {
-        config.options(options.join(" "));
+    Ok(settings)
+}
+
+impl Settings {
+    fn add(&mut self, key: &str, value: &str) {
+        let literal = Dialect::Postgres.literal(value);
+        let set =
+            |is_local| format!("SELECT pg_catalog.set_config('{key}', {literal}, {is_local});");
+        if POOLED.iter().any(|pooled| pooled.eq_ignore_ascii_case(key)) {
+            self.for_session += &set(false);
+            return;
+        }
+        self.for_transaction += &set(true);
+        self.options += &format!(" -c {key}={}", value.replace('\\', "\\\\").replace(' ', "\\ "));
     }
-    Ok(())
 }
 
 fn is_name(key: &str) -> bool {
@@ -167,6 +191,8 @@ fn is_name(key: &str) -> bool {
 }
 
 const PORT: u16 = 5432;
+
+const POOLED: [&str; 3] = ["DateStyle", "TimeZone", "standard_conforming_strings"];
 
 /// Prefixes of parameters that tune other client libraries.
 const IGNORED: &[&str] = &[
@@ -223,8 +249,8 @@ mod tests {
     #[test]
     fn unknown_parameters_are_server_settings() {
         let url = "postgres://db?search_path=a,%20b&pool_max_conns=3&target_session_attrs=primary";
-        let config = target(url).unwrap().config;
-        assert_eq!(config.get_options(), Some(r"-c search_path=a,\ b"));
+        let Target { config, settings, .. } = target(url).unwrap();
+        assert_eq!(settings.options, r" -c search_path=a,\ b");
         assert_eq!(config.get_target_session_attrs(), TargetSessionAttrs::ReadWrite);
     }
 

@@ -1,4 +1,4 @@
-//! TLS to checked addresses, for a driver that would resolve the host's name again.
+//! The node's TLS rules and checked addresses, for drivers that accept no TLS configuration.
 //!
 //! The driver connects to an abstract Unix socket without TLS, and the relay connects to the server.
 
@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use futures::future::{FutureExt, RemoteHandle};
 use futures::stream::{FuturesUnordered, StreamExt};
 use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
@@ -22,36 +23,47 @@ pub(super) struct TlsRelay {
     _task: RemoteHandle<()>,
 }
 
+/// What a connection carries before its TLS handshake.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Preamble {
+    None,
+    /// The server's first packet, then the client's request for TLS.
+    Mysql,
+}
+
 struct Server {
     tls: TlsConnector,
     name: ServerName<'static>,
-    address: SocketAddr,
+    addresses: Vec<SocketAddr>,
+    preamble: Preamble,
+    report: mpsc::Sender<io::Error>,
 }
 
 impl TlsRelay {
     pub(super) fn start(
         tls: TlsConnector,
-        host: &str,
-        address: SocketAddr,
+        name: &str,
+        addresses: Vec<SocketAddr>,
+        preamble: Preamble,
         node: &Node,
-    ) -> io::Result<Self> {
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    ) -> Result<Self, Failure> {
+        let name = ServerName::try_from(name.to_owned()).map_err(|error| failure(&error))?;
         let path = format!("\0conclave-{:x}", u128::from_le_bytes(node.ports.random()));
-        let listener = UnixListener::bind(&path)?;
+        let listener = UnixListener::bind(&path).map_err(|error| failure(&error))?;
         let (report, failures) = mpsc::channel(1);
-        let task = node.drive(Server { tls, name, address }.accept(listener, report));
+        let task = node.drive(Server { tls, name, addresses, preamble, report }.accept(listener));
         Ok(Self { path: path.into(), failures, _task: task })
     }
 
     /// Completes when a connection to the server fails. The driver sees only that it was closed.
     pub(super) async fn failure(&mut self) -> Failure {
-        let cause = self.failures.recv().await.map(|error| error.to_string());
-        FailureKind::Unknown.with(cause.as_deref().unwrap_or("the connection was closed"))
+        let cause = self.failures.recv().await;
+        failure(&cause.unwrap_or_else(|| io::Error::other("the connection was closed")))
     }
 }
 
 impl Server {
-    async fn accept(self, listener: UnixListener, report: mpsc::Sender<io::Error>) {
+    async fn accept(self, listener: UnixListener) {
         let (own_pid, mut connections) =
             (std::process::id().try_into().ok(), FuturesUnordered::new());
         loop {
@@ -60,20 +72,44 @@ impl Server {
                     let Ok((stream, _)) = accepted else { return };
                     // Any local process can connect, and none may use the client certificate.
                     if stream.peer_cred().is_ok_and(|peer| peer.pid() == own_pid) {
-                        connections.push(self.relay(stream).boxed());
+                        connections.push(self.serve(stream).boxed());
                     }
                 }
-                Some(ended) = connections.next() => {
-                    drop(ended.map_err(|error| report.try_send(error)));
-                }
+                Some(()) = connections.next() => {}
             }
         }
     }
 
-    async fn relay(&self, mut driver: UnixStream) -> io::Result<()> {
-        let stream = TcpStream::connect(self.address).await?;
-        stream.set_nodelay(true)?;
-        let mut server = self.tls.connect(self.name.clone(), stream).await?;
-        tokio::io::copy_bidirectional(&mut driver, &mut server).await.map(drop)
+    /// Reports a failure before the driver can notice it.
+    async fn serve(&self, mut driver: UnixStream) {
+        if let Err(error) = self.relay(&mut driver).await {
+            drop(self.report.try_send(error));
+        }
     }
+
+    async fn relay(&self, driver: &mut UnixStream) -> io::Result<()> {
+        let mut stream = TcpStream::connect(self.addresses.as_slice()).await?;
+        stream.set_nodelay(true)?;
+        if self.preamble == Preamble::Mysql {
+            copy_packet(&mut stream, driver).await?;
+            copy_packet(driver, &mut stream).await?;
+        }
+        let mut server = self.tls.connect(self.name.clone(), stream).await?;
+        tokio::io::copy_bidirectional(driver, &mut server).await.map(drop)
+    }
+}
+
+/// Reads no further than one MySQL packet, so nothing that precedes TLS can pass as encrypted.
+async fn copy_packet(
+    from: &mut (impl AsyncRead + Unpin),
+    to: &mut (impl AsyncWrite + Unpin),
+) -> io::Result<()> {
+    // Three bytes of length, then a sequence number.
+    let header = from.read_u32_le().await?;
+    to.write_u32_le(header).await?;
+    tokio::io::copy(&mut from.take(u64::from(header & 0xff_ffff)), to).await.map(drop)
+}
+
+fn failure(cause: &dyn std::error::Error) -> Failure {
+    FailureKind::Unknown.with(cause.to_string())
 }

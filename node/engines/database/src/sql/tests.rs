@@ -5,7 +5,12 @@ use super::Dialect::{Mysql, Postgres};
 use super::*;
 
 fn fill(dialect: Dialect, script: &str, name: &str, password: &str) -> Result<String, String> {
-    let values = Values { name, password: Some(password), expiration: Some("2030-01-02 03:04:05") };
+    let values = Values {
+        name,
+        folds_name: false,
+        password: Some(password),
+        expiration: Some("2030-01-02 03:04:05"),
+    };
     render(script, dialect, values).map(|statements| statements.join(" | "))
 }
 
@@ -82,7 +87,7 @@ proptest! {
 
     #[test]
     fn a_value_never_adds_a_statement(value in r#"['"`\\$;#*/a \n-]{1,12}"#) {
-        let values = Values { name: &value, password: Some(&value), expiration: None };
+        let values = Values { name: &value, folds_name: true, password: Some(&value), expiration: None };
         let script = r#"a '{{name}}' "{{name}}" {{name}} {{password}} z"#;
         for dialect in [Postgres, Mysql] {
             let once = render(script, dialect, values).unwrap().concat();

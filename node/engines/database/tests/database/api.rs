@@ -133,7 +133,8 @@ async fn bad_requests_name_their_cause_and_change_nothing() {
         ("static-roles/s", user(cron("* * * * *")), "3600 seconds or more"),
         ("static-roles/s", user(cron("* * * * * *")), "could not parse rotation_schedule"),
         ("static-roles/s", user(json!({"username": "admin"})), "use rotate-root"),
-        ("static-roles/s", user(json!({"db_name": "none"})), "failed to find entry"),
+        ("config/pg", json!({"self_managed": true}), "'self_managed'"),
+        ("static-roles/s", user(json!({"self_managed_password": "p"})), "'self_managed_password'"),
         ("static-roles/x", user(json!({})), "\"x\" is not an allowed role"),
         ("rotate-role/s", json!({}), "no static role found"),
         ("rotate-root/none", json!({}), "failed to find entry"),
@@ -151,6 +152,53 @@ async fn bad_requests_name_their_cause_and_change_nothing() {
         if let Err(error) = offline().await.write("config/pg", &body).await {
             assert!(error.code == ErrorCode::InvalidRequest && !error.message.contains(CANARY));
         }
+    }
+}
+
+#[tokio::test]
+async fn a_static_role_with_an_unknown_connection_has_vaults_status() {
+    let role = json!({"db_name": "none", "username": "u", "rotation_period": 60});
+    let error = offline().await.write("static-roles/s", &role).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::Internal);
+    assert_eq!(error.message, "failed to find entry for connection with name: \"none\"");
+}
+
+#[tokio::test]
+async fn a_field_without_effect_warns_unless_it_has_its_default() {
+    let mut mount = offline().await;
+    let terraform = json!({"auth_type": "", "service_account_json": "", "disable_escaping": false,
+        "self_managed": false, "tls_ca": "", "private_key": "", "max_connection_lifetime": "0s",
+        "max_open_connections": 2, "password_authentication": "password", "rotation_period": 0,
+        "rotation_schedule": "", "rotation_window": 0, "plugin_version": ""});
+    let redis = json!({"plugin_name": "redis-database-plugin", "host": "db.invalid", "ca_cert": "x",
+        "allowed_roles": "*", "verify_connection": false});
+    let user = json!({"db_name": "cache", "username": "u", "rotation_period": 60,
+        "skip_import_rotation": true, "password": "known"});
+    for (path, body, expected) in [
+        ("config/pg", terraform, ""),
+        (
+            "config/pg",
+            json!({"tls_skip_verify": true, "tls_cert": "x"}),
+            "[tls_cert tls_skip_verify]",
+        ),
+        ("config/pg", json!({"disable_escaping": "true"}), "'disable_escaping'"),
+        ("config/pg", json!({"plugin_version": "v1.2.3"}), "'plugin_version'"),
+        ("config/cache", redis, "[ca_cert]"),
+        (
+            "roles/r",
+            json!({"db_name": "pg", "renew_statements": "a", "rollback_statements": []}),
+            "",
+        ),
+        ("roles/r", json!({"credential_config": "key_bits=2048"}), "'credential_config'"),
+        ("roles/r", json!({"db_name": "cache"}), "'renew_statements'"),
+        ("roles/r2", json!({"db_name": "pg", "rollback_statements": "a"}), "'rollback_statements'"),
+        ("static-roles/s", user, ""),
+        ("static-roles/s", json!({"password": "other"}), "'password'"),
+        ("static-roles/s", json!({"rotation_statements": "a"}), "'rotation_statements'"),
+    ] {
+        let warnings = mount.respond(Operation::Write, path, &body).await.unwrap().warnings;
+        assert_eq!(warnings.len(), usize::from(!expected.is_empty()), "{body}: {warnings:?}");
+        assert!(warnings.concat().contains(expected), "{warnings:?}");
     }
 }
 

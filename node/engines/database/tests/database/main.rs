@@ -7,6 +7,7 @@ mod confidentiality;
 mod mariadb;
 mod pgbouncer;
 mod postgres;
+mod postgres_statements;
 
 mod certificates;
 mod mount;

@@ -21,6 +21,7 @@ async fn mariadb() {
     revocation_ends_open_sessions(&server).await;
     usernames_fit_each_plugin(&server).await;
     tls_is_verified(&server).await;
+    version_1_certificates_are_accepted(&server).await;
 }
 
 async fn a_partial_creation_or_revocation_is_completed(server: &Mariadb) {
@@ -115,11 +116,31 @@ async fn tls_is_verified(server: &Mariadb) {
     issue(&mut mount, "app").await.unwrap();
 }
 
+async fn version_1_certificates_are_accepted(server: &Mariadb) {
+    server.sql("ALTER USER admin REQUIRE NONE");
+    let (mut mount, old) = (configured(server).await, Certificates::make_version_1());
+    for (name, content) in old.files() {
+        std::fs::write(server.directory.path().join(name), content).unwrap();
+    }
+    server.sql("FLUSH SSL; ALTER USER admin REQUIRE SSL");
+    for mode in ["preferred", "skip-verify"] {
+        let url = format!("{}?tls={mode}", server.url());
+        put(&mut mount, "config/orders", json!({"connection_url": url})).await;
+    }
+    let message = refusal(&mut mount, "config/orders", json!({"tls_ca": old.ca})).await;
+    assert!(message.contains("not valid for any names"), "{message}");
+    server.sql("ALTER USER admin REQUIRE X509");
+    let identity = format!("\u{feff}{}{}", old.client_key, old.client).replace('\n', "\r\n");
+    let settings = json!({"tls_certificate_key": identity, "tls_skip_verify": true});
+    put(&mut mount, "config/orders", settings).await;
+    issue(&mut mount, "app").await.unwrap();
+}
+
 struct Mariadb {
     port: u16,
     certificates: Certificates,
     _service: Service,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 impl Mariadb {
@@ -148,7 +169,7 @@ impl Mariadb {
         let mut command = unprivileged(&program("mariadbd"), directory.path());
         command.args(options.split(' '));
         let _service = Service::start(&mut command, port, &directory.path().join("log"));
-        let server = Self { port, certificates, _service, _directory: directory };
+        let server = Self { port, certificates, _service, directory };
         wait_for("MariaDB to accept queries", || server.query("root", "", "SELECT 1").ok());
         server
     }

@@ -303,6 +303,46 @@ async fn tls_modes_and_several_hosts() {
     put(&mut mount, "config/several", with(base, json!({"connection_url": url}))).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn version_1_certificates_work_in_every_mode_that_checks_no_name() {
+    let own = Certificates::make_version_1();
+    let rules = "hostssl all postgres 127.0.0.1/32 scram-sha-256\nhostssl all admin 127.0.0.1/32 cert\n\
+                 hostnossl all plain 127.0.0.1/32 trust\n";
+    let files = [&own.files()[..], &[("pg_hba.conf", rules)]].concat();
+    let server = Postgres::start_with(&["ssl=on", "ssl_ca_file=ca.crt"], &files);
+    server.query("CREATE USER admin; CREATE USER plain").unwrap();
+    let inline =
+        format!("user=admin sslinline=true sslcert='{}' sslkey='{}'", own.client, own.client_key);
+    let (none, ca) = (json!({}), json!({"tls_ca": own.ca}));
+    let client = json!({"tls_certificate": own.client, "private_key": own.client_key});
+    let cases = [
+        ("", &none, ""),
+        ("sslmode=require channel_binding=require", &none, ""),
+        ("sslmode=verify-ca", &ca, ""),
+        ("sslmode=verify-ca", &json!({"tls_ca": Certificates::make().ca}), "UnknownIssuer"),
+        ("sslmode=verify-full", &ca, "not valid for any names"),
+        ("user=admin", &client, ""),
+        (&inline, &none, ""),
+        ("user=plain", &none, ""),
+        ("user=plain sslmode=require", &none, "pg_hba.conf"),
+        ("user=plain sslmode=prefer", &ca, "pg_hba.conf"),
+    ];
+    let mut mount = mount();
+    let login = json!({"username": Postgres::SUPERUSER, "password": Postgres::PASSWORD});
+    for (index, (parameters, fields, cause)) in cases.into_iter().enumerate() {
+        let url = format!("host=127.0.0.1 port={} dbname=postgres {parameters}", server.port);
+        let body = with(with(server.address(), login.clone()), fields.clone());
+        let (path, body) = (format!("config/{index}"), with(body, json!({"connection_url": url})));
+        match mount.write(&path, &body).await {
+            Ok(_) => assert_eq!(cause, "", "case {index}"),
+            Err(error) => {
+                assert!(!cause.is_empty() && error.message.contains(cause), "{index}: {error}")
+            }
+        }
+    }
+    assert!(!mount.read("config/6").await.unwrap().to_string().contains("PRIVATE KEY"));
+}
+
 const SLEEP: &str = "SELECT pg_sleep(120)";
 
 fn wait_for_sleep(server: &Postgres) {

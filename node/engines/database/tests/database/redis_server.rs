@@ -60,6 +60,17 @@ impl Redis {
         let user = issue(&mut mount, "app").await.unwrap();
         let saved = std::fs::read_to_string(self.directory.path().join("users.acl")).unwrap();
         assert!(saved.contains(&user.name));
+
+        let old = Certificates::make_version_1();
+        for (name, content) in old.files() {
+            std::fs::write(self.directory.path().join(format!("old-{name}")), content).unwrap();
+        }
+        let reload = "CONFIG SET tls-cert-file old-server.crt tls-key-file old-server.key \
+                      tls-ca-cert-file old-ca.crt";
+        self.send("default", "superuser", &Vec::from_iter(reload.split(' '))).unwrap();
+        let settings =
+            json!({"tls_cert": old.client, "tls_key": old.client_key, "insecure_tls": true});
+        put(&mut mount, "config/orders", settings).await;
     }
 
     fn send(&self, name: &str, password: &str, line: &[&str]) -> redis::RedisResult<redis::Value> {

@@ -121,6 +121,11 @@ impl Connection {
         conclave_network::tls_config(&self.tls_options()).map(drop)
     }
 
+    pub(crate) fn warning(&self) -> Option<String> {
+        let warning = "'tls_min_version' has no effect: TLS before 1.2 is never negotiated";
+        (self.tls_min_version.as_str() < "tls12").then(|| warning.to_owned())
+    }
+
     pub(crate) fn tls(&self) -> Result<Arc<ClientConfig>, EngineError> {
         let allowed = self.tls_min_version.as_str()..=self.tls_max_version.as_str();
         let versions = [("tls13", &TLS13), ("tls12", &TLS12)].into_iter();

@@ -1,8 +1,11 @@
 //! The auth method's configuration.
 
-use conclave_mount::{Context, EngineError, Json, Storage};
+use conclave_mount::{Context, EngineError, Json, Response, Storage};
 use conclave_ports::Ports;
-use conclave_provider::{Map, Schedule, Secret, Setting, TokenSettings, decode, require, settings};
+use conclave_provider::{
+    Map, RotationPolicy, Schedule, Secret, Setting, TokenSettings, decode, require, settings,
+    warned,
+};
 use ldap3::ldap_escape;
 
 use crate::connection::{Connection, default_to, servers};
@@ -42,6 +45,8 @@ settings! {
         rotation_url: String = 14,
         /// Extra metadata for entity aliases.
         alias_metadata: Map = 15,
+        /// Not supported; must be empty.
+        rotation_policy: RotationPolicy = 19,
     }
     flatten {
         connection: Connection = 16,
@@ -54,13 +59,18 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Json<Config>, EngineErro
     current(&mut cx).map(Json)
 }
 
-pub(super) async fn write(mut cx: Context<'_>, request: ConfigRequest) -> Result<(), EngineError> {
+pub(super) async fn write(
+    mut cx: Context<'_>,
+    request: ConfigRequest,
+) -> Result<Response, EngineError> {
     let mut config = current(&mut cx)?;
     config.update(request)?;
     config.complete()?;
     config.user_filter(cx.ports(), "cn", "user")?;
     config.group_filter(cx.ports(), "cn=user", "user")?;
-    config.save(&mut cx)
+    let null_bind = (!config.deny_null_bind).then(|| NULL_BIND.to_owned());
+    let response = warned(config.connection.warning().into_iter().chain(null_bind));
+    config.save(&mut cx).map(|()| response)
 }
 
 pub(super) fn stored(storage: &mut dyn Storage) -> Result<Option<Config>, EngineError> {
@@ -126,6 +136,8 @@ impl MountConfig for Config {
         self.connection.make_password(cx, 0)
     }
 }
+
+const NULL_BIND: &str = "'deny_null_bind' has no effect: an empty password is always refused";
 
 pub(super) const USER_FILTER: &str = "({{.UserAttr}}={{.Username}})";
 const GROUP_FILTER: &str =

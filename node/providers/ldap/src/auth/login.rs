@@ -23,6 +23,7 @@ pub(super) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
     let (username, password) = (cx.param("username"), body.password.as_deref().unwrap_or_default());
     let config = Config::load(&mut cx)?;
     let (alias, grant) = authenticate(&mut cx, &config, username, password).await?;
+    cx.set_alias_custom_metadata(config.alias_metadata.0.clone());
     let mut alias_metadata = config.alias_metadata.0;
     alias_metadata.insert("name".to_owned(), username.to_owned());
     cx.set_alias_metadata(alias_metadata);

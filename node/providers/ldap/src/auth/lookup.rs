@@ -5,10 +5,12 @@
 
 use conclave_mount::{EngineError, ErrorCode};
 use conclave_ports::Ports;
+use conclave_provider::require;
 use ldap3::dn_escape;
 
 use super::config::{Config, USER_FILTER};
 use crate::client::{Client, Entry, Error, Filter, Scope};
+use crate::connection::Connection;
 use crate::directory::Directory;
 
 /// One login's requests to the directory.
@@ -38,16 +40,36 @@ impl Lookup<'_> {
             self.bind_then_search(&mut client, password).await?
         };
         let entry = entry.ok_or_else(denied)?;
-        // With several values, one could be the name of another user's alias.
-        let alias = match Vec::from_iter(entry.texts(&config.connection.userattr))[..] {
-            _ if config.username_as_alias => self.username,
-            [only] => only,
-            _ => {
-                let message = "the user's entry must have exactly one readable value of 'userattr'";
-                return Err(EngineError::invalid(message));
-            }
+        let alias = match config.username_as_alias {
+            true => self.username,
+            false => self.alias(&mut client, &entry).await?,
         };
         Ok(Person { alias: alias.to_owned(), groups: self.groups(&mut client, &entry.dn).await? })
+    }
+
+    /// The first value of `userattr`, so that a user has one entity under all of their names.
+    async fn alias<'e>(
+        &self,
+        client: &mut Client,
+        entry: &'e Entry,
+    ) -> Result<&'e str, EngineError> {
+        let Connection { userattr, userdn, .. } = &self.config.connection;
+        let mut values = entry.texts(userattr);
+        let missing =
+            || EngineError::invalid("the user's entry has no readable value of 'userattr'");
+        let first = values.next().ok_or_else(missing)?;
+        if values.next().is_none() {
+            return Ok(first);
+        }
+        // The login's search did not prove that this value is unique. It could name another's entity.
+        self.directory.bind(client).await?;
+        let filter = Filter::equal(userattr, first);
+        let is_shared = match client.search(userdn, Scope::Subtree, &filter, "1.1").await {
+            Err(error) if error.is(&[Error::SIZE_LIMIT]) => true,
+            found => found?.iter().any(|other| other.dn != entry.dn),
+        };
+        require!(!is_shared, "another entry also has the user's first value of 'userattr'");
+        Ok(first)
     }
 
     async fn search_then_bind(

@@ -1,7 +1,7 @@
 //! The secrets engine's configuration.
 
-use conclave_mount::{Context, EngineError};
-use conclave_provider::{Schedule, Secret, Setting, require, settings};
+use conclave_mount::{Context, EngineError, Response};
+use conclave_provider::{RotationPolicy, Schedule, Secret, Setting, require, settings, warned};
 
 use crate::connection::{Connection, default_to};
 use crate::directory::Directory;
@@ -14,6 +14,8 @@ settings! {
         skip_static_role_import_rotation: bool = 1,
         /// Deprecated: the length of passwords if there is no `password_policy`.
         length: i64 = 2,
+        /// Not supported; must be empty.
+        rotation_policy: RotationPolicy = 5,
     }
     flatten {
         connection: Connection = 3,
@@ -21,7 +23,10 @@ settings! {
     }
 }
 
-pub(super) async fn write(mut cx: Context<'_>, request: ConfigRequest) -> Result<(), EngineError> {
+pub(super) async fn write(
+    mut cx: Context<'_>,
+    request: ConfigRequest,
+) -> Result<Response, EngineError> {
     let mut config: Config = cx.load(CONFIG)?.unwrap_or_default();
     config.update(request)?;
     let connection = &mut config.connection;
@@ -37,7 +42,8 @@ pub(super) async fn write(mut cx: Context<'_>, request: ConfigRequest) -> Result
         _ => {}
     }
     connection.complete()?;
-    config.save(&mut cx)
+    let response = warned(connection.warning());
+    config.save(&mut cx).map(|()| response)
 }
 
 pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {

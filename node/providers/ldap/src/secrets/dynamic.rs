@@ -4,10 +4,8 @@
 
 use std::collections::VecDeque;
 
-use conclave_mount::{
-    Context, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply, format_time,
-};
-use conclave_provider::{Seconds, Setting, existing, require, settings};
+use conclave_mount::{Context, EngineError, Issued, Lease, NewLease, Reply, format_time};
+use conclave_provider::{ISSUE_TIME_MAX, Seconds, Setting, existing, require, settings};
 use schemars::JsonSchema;
 use serde::Serialize;
 use zeroize::Zeroizing;
@@ -89,7 +87,7 @@ pub(super) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, Eng
         private: rollback.into(),
         effect: None,
     };
-    Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+    Ok(cx.issue(lease, ISSUE_TIME_MAX, async move {
         client.conceal(&password.0);
         let mut distinguished_names = Vec::new();
         for Record { dn, change } in creation {

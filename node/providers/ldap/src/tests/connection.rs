@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use conclave_mount::Services;
 use conclave_mount::testing::Harness;
+use conclave_mount::{Operation, Services};
 use conclave_provider::testing::{assert_fails, merged};
 use conclave_testkit::Slapd;
 use serde_json::json;
@@ -53,6 +53,22 @@ async fn bad_settings_name_their_field_and_secrets_are_not_returned() {
     assert_fails(mount.write("config", &json!({"rotation_period": "1h"})).await, "binddn");
     mount.write("config", &json!({"binddn": "cn=a", "bindpass": 73_195_824})).await.unwrap();
     assert!(!mount.read("config").await.unwrap().to_string().contains("73195824"));
+}
+
+#[tokio::test]
+async fn settings_without_effect_warn_or_are_refused() {
+    let account = json!({"binddn": "cn=a", "bindpass": "b", "rotation_policy": ""});
+    for (engine, changes, count) in [
+        (crate::auth(), json!({}), 0),
+        (crate::auth(), json!({"deny_null_bind": false, "tls_min_version": "tls10"}), 2),
+        (crate::engine(), json!({"tls_min_version": "tls11"}), 1),
+    ] {
+        let (mut mount, body) = (Harness::new(engine), merged(&account, changes));
+        let response = mount.respond(Operation::Write, "config", &body).await.unwrap();
+        assert_eq!(response.warnings.len(), count, "{body}");
+        let refused = mount.write("config", &json!({"rotation_policy": "p"})).await;
+        assert_fails(refused, "rotation_policy");
+    }
 }
 
 #[tokio::test]

@@ -95,7 +95,24 @@ async fn a_second_name_does_not_select_the_alias() {
     engine.write("role/r", &json!({"creation_ldif": edit, "deletion_ldif": edit})).await.unwrap();
     engine.read("creds/r").await.unwrap();
     let mut mount = mount(crate::auth(), &slapd).await;
-    assert_fails(log_in(&mut mount, "bob").await, "exactly one");
+    assert_fails(log_in(&mut mount, "bob").await, "another entry also has");
     mount.write("config", &json!({"username_as_alias": true})).await.unwrap();
     assert_eq!(log_in(&mut mount, "bob").await.unwrap().alias, "bob");
+}
+
+#[tokio::test]
+async fn a_user_with_two_addresses_has_one_alias() {
+    let (_files, slapd, mut engine) = start(crate::engine()).await;
+    let dn = format!("dn: cn=alice,{}\nchangetype: modify\n", Slapd::USERS);
+    let edit = dn + "replace: mail\nmail: z*(a)@example.org\nmail: alice@example.org";
+    engine.write("role/r", &json!({"creation_ldif": edit, "deletion_ldif": edit})).await.unwrap();
+    engine.read("creds/r").await.unwrap();
+    for mode in [json!({}), json!({"binddn": "", "discoverdn": true})] {
+        let mut mount = configured(&slapd, &mode).await;
+        mount.write("config", &json!({"userattr": "mail"})).await.unwrap();
+        for address in ["alice@example.org", "z*(a)@example.org"] {
+            let login = log_in(&mut mount, address).await.unwrap();
+            assert_eq!((&*login.alias, &*login.groups[0]), ("z*(a)@example.org", "Engineers"));
+        }
+    }
 }

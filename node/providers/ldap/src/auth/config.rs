@@ -113,6 +113,7 @@ impl Config {
         require!(i32::try_from(self.max_page_size).is_ok(), "'max_page_size' is too large");
         servers("rotation_url", &self.rotation_url)?;
         self.token.0.check()?;
+        self.connection.userattr.make_ascii_lowercase();
         self.connection.complete()
     }
 }
@@ -139,6 +140,6 @@ impl MountConfig for Config {
 
 const NULL_BIND: &str = "'deny_null_bind' has no effect: an empty password is always refused";
 
-pub(super) const USER_FILTER: &str = "({{.UserAttr}}={{.Username}})";
-const GROUP_FILTER: &str =
+pub(crate) const USER_FILTER: &str = "({{.UserAttr}}={{.Username}})";
+pub(crate) const GROUP_FILTER: &str =
     "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))";

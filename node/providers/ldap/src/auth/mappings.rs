@@ -1,12 +1,14 @@
 //! The policies that operators assign to directory users and groups.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError, Renewal, TokenFields, login_name, path};
+use conclave_mount::{Context, EngineError, Renewal, Response, TokenFields, login_name, path};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::Config;
+use super::{Config, config};
 
 #[derive(Message, Serialize, JsonSchema)]
 pub(crate) struct Group {
@@ -41,6 +43,28 @@ pub(super) struct UserRequest {
     groups: Option<StringList>,
 }
 
+/// Lists whole names, because a `/` in a group's name separates nothing.
+pub(super) async fn list_groups(mut cx: Context<'_>) -> Result<Response, EngineError> {
+    let (mut names, mut prefixes) = (BTreeSet::new(), vec![String::new()]);
+    while let Some(prefix) = prefixes.pop().filter(|_| names.len() < GROUPS_MAX) {
+        let directory = format!("groups/{prefix}");
+        for name in cx.storage().list(directory.trim_end_matches('/'), None, GROUPS_MAX)?.names {
+            match format!("{prefix}{name}") {
+                deeper if deeper.ends_with('/') => prefixes.push(deeper),
+                whole => _ = names.insert(whole),
+            }
+        }
+    }
+    let page = &cx.request.page;
+    let mut rest = names.iter().filter(|name| Some(*name) > page.after.as_ref());
+    let keys: Vec<_> = rest.by_ref().take(page.names(GROUPS_MAX)).collect();
+    if keys.is_empty() {
+        return Err(EngineError::not_found());
+    }
+    let response = Response::json(&BTreeMap::from([("keys", keys)]))?;
+    Ok(Response { has_more: rest.next().is_some(), ..response })
+}
+
 pub(super) async fn write_group(
     mut cx: Context<'_>,
     body: GroupRequest,
@@ -49,7 +73,11 @@ pub(super) async fn write_group(
 }
 
 pub(super) async fn write_user(mut cx: Context<'_>, body: UserRequest) -> Result<(), EngineError> {
-    let groups = body.groups.map(|list| list.0).unwrap_or_default();
+    let keeps_case =
+        config::stored(cx.storage())?.is_some_and(|stored| stored.case_sensitive_names);
+    let fold = |name: String| if keeps_case { name } else { login_name::fold_case(&name) };
+    let groups: BTreeSet<_> = body.groups.into_iter().flat_map(|list| list.0).map(fold).collect();
+    let groups = groups.into_iter().collect();
     cx.store(&cx.request.path, &User { policies: policy_names(body.policies)?, groups })
 }
 
@@ -86,3 +114,5 @@ fn policy_names(list: Option<StringList>) -> Result<Vec<String>, EngineError> {
 fn joined<S: Serializer>(names: &[String], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&names.join(","))
 }
+
+const GROUPS_MAX: usize = 100_000;

@@ -21,7 +21,7 @@ pub fn auth() -> Router {
             get("config", "Read the configuration.", config::read),
             post("config", "Configure the directory and the tokens.", config::write),
             post("config/rotate-root", "Rotate the bind account's password.", rotate_root),
-            list("groups/", "List the groups that have policies.", list_rows),
+            list("groups/", "List the groups that have policies.", mappings::list_groups),
             get("groups/*name", "Read a group's policies.", read_row::<Group>).lowercase(),
             post("groups/*name", "Set a group's policies.", mappings::write_group),
             delete("groups/*name", "Delete a group's policies.", delete_row),

@@ -66,8 +66,9 @@ pub(super) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), 
 }
 
 pub(super) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, EngineError> {
-    let name = cx.param("name");
-    let (role, password) = (role(&mut cx, name)?, config::make_password(&mut cx)?);
+    let row = format!("role/{}", cx.param("name"));
+    let role: Role = cx.load(&row)?.ok_or_else(EngineError::not_found)?;
+    let password = config::make_password(&mut cx)?;
     require!(
         !password.starts_with(' ') && !password.contains(char::is_control),
         "LDIF cannot hold the generated password; remove white space from 'password_policy'"

@@ -53,7 +53,7 @@ fn router(kind: &'static str) -> Router {
     ];
     Router::secrets(kind)
         .serving([
-            get("config", "Read the configuration.", read_row::<Config>),
+            get("config", "Read the configuration.", config::read),
             post("config", "Configure the directory.", config::write).creates("config"),
             delete("config", "Delete the configuration.", config::delete),
             post("rotate-root", "Rotate the bind account's password.", rotate_root),

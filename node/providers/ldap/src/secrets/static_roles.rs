@@ -1,7 +1,7 @@
 //! Static roles: one existing account each, with a password that is rotated periodically.
 
-use conclave_mount::{Context, EngineError, Json, format_time};
-use conclave_provider::{Rotated, Seconds, Setting, existing, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response, format_time};
+use conclave_provider::{Rotated, Seconds, Setting, existing, require, settings, warned};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -30,7 +30,8 @@ pub(super) struct RoleView {
     #[serde(flatten)]
     role: StaticRole,
     /// The time of the last rotation.
-    last_vault_rotation: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_vault_rotation: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -45,11 +46,18 @@ pub(super) struct Credentials {
     ttl: u64,
 }
 
-pub(super) async fn write(mut cx: Context<'_>, body: StaticRoleRequest) -> Result<(), EngineError> {
+pub(super) async fn write(
+    mut cx: Context<'_>,
+    body: StaticRoleRequest,
+) -> Result<Response, EngineError> {
     let stored: Option<StaticRole> = cx.load(&cx.request.path)?;
     let skip_import_rotation = Config::load(&mut cx)?.skip_static_role_import_rotation;
     let mut role = StaticRole { skip_import_rotation, ..stored.clone().unwrap_or_default() };
+    let asks_to_skip = body.skip_import_rotation.as_ref().is_some_and(|skip| skip.0);
     role.update(body)?;
+    if let Some(stored) = stored.as_ref().filter(|_| role.dn.is_empty()) {
+        role.dn.clone_from(&stored.dn);
+    }
     require!(!role.username.is_empty(), "'username' is required");
     require!(role.rotation_period.0 >= 5, "'rotation_period' must be 5 seconds or more");
     cx.store(&cx.request.path, &role)?;
@@ -57,14 +65,17 @@ pub(super) async fn write(mut cx: Context<'_>, body: StaticRoleRequest) -> Resul
     if let Some(stored) = stored {
         require!(role.username == stored.username, "'username' cannot be changed");
         require!(role.dn == stored.dn, "'dn' cannot be changed");
-        return Account { period_ms, ..Account::load(&mut cx, &role.username)? }.save(&mut cx);
+        Account { period_ms, ..Account::load(&mut cx, &role.username)? }.save(&mut cx)?;
+        return Ok(warned((asks_to_skip && !stored.skip_import_rotation).then(|| LATE.to_owned())));
     }
     let account =
         Account { period_ms, ..Account::import(&mut cx, &role.username, &role.dn).await? };
     if role.skip_import_rotation {
-        return account.save(&mut cx);
+        account.save(&mut cx)?;
+    } else {
+        account::rotate(&mut cx, [Account { is_importing: true, ..account }])?;
     }
-    account::rotate(&mut cx, [Account { is_importing: true, ..account }])
+    Ok(Response::empty())
 }
 
 pub(super) async fn read(mut cx: Context<'_>) -> Result<Json<Rotated<RoleView>>, EngineError> {
@@ -82,8 +93,10 @@ pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 pub(super) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>, EngineError> {
     let (account, role) = named(&mut cx)?;
     require!(!account.is_importing, "the role's first rotation has not finished; try again");
+    let mut role = view(role, &account);
+    role.last_vault_rotation.get_or_insert_with(|| "0001-01-01T00:00:00Z".to_owned());
     Ok(Json(Credentials {
-        role: view(role, &account),
+        role,
         password: account.password.0.clone(),
         last_password: account.last_password.0.clone(),
         ttl: if account.is_idle() { account.time_left(&cx).as_secs() } else { 0 },
@@ -101,9 +114,8 @@ fn named(cx: &mut Context<'_>) -> Result<(Account, StaticRole), EngineError> {
 }
 
 fn view(role: StaticRole, account: &Account) -> RoleView {
-    let last_vault_rotation = match account.password.is_empty() {
-        true => "0001-01-01T00:00:00Z".to_owned(),
-        false => format_time(account.changed_ms),
-    };
-    RoleView { role, last_vault_rotation }
+    let is_rotated = !account.password.is_empty();
+    RoleView { role, last_vault_rotation: is_rotated.then(|| format_time(account.changed_ms)) }
 }
+
+const LATE: &str = "'skip_import_rotation' has no effect: the role already exists";

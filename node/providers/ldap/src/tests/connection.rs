@@ -62,6 +62,8 @@ async fn settings_without_effect_warn_or_are_refused() {
         (crate::auth(), json!({}), 0),
         (crate::auth(), json!({"deny_null_bind": false, "tls_min_version": "tls10"}), 2),
         (crate::engine(), json!({"tls_min_version": "tls11"}), 1),
+        (crate::engine(), json!({"groupdn": "ou=groups"}), 1),
+        (crate::engine(), json!({"groupdn": "", "groupattr": "cn"}), 0),
     ] {
         let (mut mount, body) = (Harness::new(engine), merged(&account, changes));
         let response = mount.respond(Operation::Write, "config", &body).await.unwrap();

@@ -78,7 +78,10 @@ async fn a_renewal_repeats_the_login() {
     mount.write("groups/Engineers", &json!({"policies": "b"})).await.unwrap();
     mount.write("groups/local", &json!({"policies": ["c"]})).await.unwrap();
     mount.write("users/Alice", &json!({"policies": "d", "groups": "Local,x"})).await.unwrap();
-    assert_eq!(mount.read("users/alice").await.unwrap()["groups"], "Local,x");
+    assert_eq!(mount.read("users/alice").await.unwrap()["groups"], "local,x");
+    mount.write("groups/r/d", &json!({})).await.unwrap();
+    let listed = mount.call(Operation::List, "groups/", &Value::Null).await.unwrap();
+    assert_eq!(listed["keys"], json!(["engineers", "local", "r/d"]));
     let login = log_in(&mut mount, "alice").await.unwrap();
     assert_eq!(login.policies, ["a", "b", "c", "d"]);
     mount.write("users/alice", &json!({})).await.unwrap();

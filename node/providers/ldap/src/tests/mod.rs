@@ -64,6 +64,7 @@ fn golden_layout() {
         Connection::LAYOUT,
         crate::auth::config::Config::LAYOUT,
         crate::secrets::config::Config::LAYOUT,
+        crate::secrets::config::LoginSettings::LAYOUT,
         crate::secrets::dynamic::Role::LAYOUT,
         crate::secrets::library::Set::LAYOUT,
         crate::secrets::static_roles::StaticRole::LAYOUT,

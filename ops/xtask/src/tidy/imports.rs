@@ -37,7 +37,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-template", &[]),
     ("conclave-supervisor", &["memory", "system"]),
     ("conclave-database", &["mount", "network", "provider", "supervisor", "template"]),
-    ("conclave-transit", &["mount"]),
+    ("conclave-transit", &["mount", "x509"]),
     ("conclave-jwt", &["jose", "mount"]),
     ("conclave-x509", &[]),
     ("conclave-cloud", &["jose", "mount"]),

@@ -1,10 +1,9 @@
 //! Moto, an emulator of AWS, with signature and policy checks.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
-use crate::{Service, free_port, run, tools_directory};
+use crate::{Service, free_port, python_environment, run};
 
 /// IAM, STS, EC2, KMS and S3 of account 123456789012, on a loopback port.
 pub struct Moto {
@@ -57,29 +56,10 @@ impl Moto {
 
 /// Moto's interpreter, isolated from the user's AWS settings and from instance metadata.
 fn python() -> Command {
-    let environment = installed();
+    let environment = python_environment("moto-5.2.5", &PACKAGES);
     let mut python = Command::new(environment.join("bin/python"));
     python.env_clear().env("HOME", environment).env("AWS_EC2_METADATA_DISABLED", "true");
     python
-}
-
-fn installed() -> PathBuf {
-    let environment = tools_directory().join("moto-5.2.5");
-    let marker = environment.join(".installed");
-    fs::create_dir_all(&environment).expect("the tools directory is writable");
-    let lock = File::create(environment.join(".lock")).expect("the tools directory is writable");
-    lock.lock().expect("a file can be locked");
-    if !marker.exists() {
-        assert!(
-            std::env::var_os("CONCLAVE_TEST_INSTALL").is_some(),
-            "moto is missing; set CONCLAVE_TEST_INSTALL=1 or run `cargo xtask ci --install`"
-        );
-        run(Command::new("python3").args(["-m", "venv"]).arg(&environment));
-        let mut pip = Command::new(environment.join("bin/python"));
-        run(pip.args(["-m", "pip", "install", "--quiet", "--no-compile"]).args(PACKAGES));
-        fs::write(marker, "").expect("the tools directory is writable");
-    }
-    environment
 }
 
 const PACKAGES: [&str; 5] =

@@ -62,7 +62,9 @@ impl Algorithm {
             oid::ED25519 => Some(Self::Ed25519),
             oid::RSA_PSS => {
                 let parameters: PssParameters = identifier.parameters.as_ref()?.decode_as().ok()?;
-                Hash::from_oid(parameters.hash.oid).map(Self::RsaPss)
+                let hash = Hash::from_oid(parameters.hash.oid)?;
+                let fits = parameters.salt_length as usize == hash.function().output_len();
+                fits.then_some(Self::RsaPss(hash))
             }
             oid => HASHES.iter().find_map(|row| {
                 let rsa = (row.rsa == oid).then_some(Self::Rsa(row.hash));
@@ -88,6 +90,19 @@ impl Algorithm {
         };
         Ok(Identifier { oid, parameters })
     }
+}
+
+/// Names an algorithm that [`Algorithm`] lacks.
+pub(crate) fn unsupported_name(id: Oid) -> String {
+    let id = id.to_string();
+    let name = match &*id {
+        "1.2.840.113549.1.1.4" => "RSA with MD5",
+        "1.2.840.113549.1.1.10" => "RSA-PSS with this hash or salt length",
+        "1.2.840.113549.1.1.14" => "RSA with SHA-224",
+        "1.2.840.10045.4.3.1" => "ECDSA with SHA-224",
+        _ => return id,
+    };
+    format!("{name} ({id})")
 }
 
 #[derive(Sequence)]

@@ -1,20 +1,18 @@
 //! Certificates (RFC 5280, section 4).
 
 use der::asn1::{BitString, Int, OctetString};
-use der::{Any, Decode, DecodeOwned, Sequence};
+use der::{Any, Decode, DecodeOwned, Encode, Sequence, Tag, Tagged};
 use x509_cert::Version;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{
-    AccessDescription, AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints,
-};
+use x509_cert::ext::pkix::{AccessDescription, AuthorityKeyIdentifier, KeyUsage, NameConstraints};
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
-use x509_cert::time::Validity;
+use x509_cert::time::Time;
 
-use crate::extension::Subtrees;
+use crate::extension::{BasicConstraints, Subtrees};
 use crate::signed::Signed;
 use crate::{
-    Algorithm, AltNames, Error, Extension, Hash, Name, Oid, PublicKey, Result, Serial, Signer,
-    date_time, extension, oid, pem,
+    Algorithm, AltNames, AnyExtension, AnyOid, Error, Extension, Hash, Name, Oid, PublicKey,
+    Result, Serial, Signer, date_time, extension, oid, pem,
 };
 
 /// A parsed certificate. Parsing does not verify it.
@@ -28,13 +26,13 @@ pub struct Certificate {
     pub subject: Name,
     /// The issuer's subject.
     pub issuer: Name,
-    /// The first second of validity.
+    /// The first second of validity; 0 if that lies before 1970.
     pub not_before: u64,
     /// The last second of validity.
     pub not_after: u64,
     /// The subject's key.
     pub public_key: PublicKey,
-    /// The extensions, each at most once.
+    /// The extensions, each at most once, except for the [`other_extensions`](Self::other_extensions).
     pub extensions: Vec<Extension>,
 }
 
@@ -57,20 +55,24 @@ pub struct Template {
 impl Template {
     /// Signs the certificate.
     pub fn sign(self, signer: &Signer<'_>) -> Result<Certificate> {
+        self.sign_with(Vec::new(), signer)
+    }
+
+    /// Signs the certificate with further extensions.
+    pub fn sign_with(self, others: Vec<AnyExtension>, signer: &Signer<'_>) -> Result<Certificate> {
+        let time = |seconds| Any::from_der(&Time::from(date_time(seconds)?).to_der()?);
+        let extensions = self.extensions.into_iter().map(AnyExtension::from).chain(others);
         let content = Content {
             version: Version::V3,
             serial: self.serial.to_int()?,
             algorithm: signer.algorithm.identifier()?,
             issuer: signer.name.0.clone(),
-            validity: Validity::new(
-                date_time(self.not_before)?.into(),
-                date_time(self.not_after)?.into(),
-            ),
+            validity: Validity { start: time(self.not_before)?, end: time(self.not_after)? },
             subject: self.subject.0,
             public_key: self.public_key.0,
             issuer_unique_id: None,
             subject_unique_id: None,
-            extensions: extension::non_empty(self.extensions),
+            extensions: extension::non_empty(extensions.collect()),
         };
         Certificate::new(signer.sign(&content)?, content)
     }
@@ -102,10 +104,10 @@ impl Certificate {
             serial: Serial::from_int(&content.serial)?,
             subject: Name(content.subject),
             issuer: Name(content.issuer),
-            not_before: content.validity.not_before.to_unix_duration().as_secs(),
-            not_after: content.validity.not_after.to_unix_duration().as_secs(),
+            not_before: seconds(&content.validity.start)?,
+            not_after: seconds(&content.validity.end)?,
             public_key: PublicKey(content.public_key),
-            extensions: extension::unique(content.extensions.unwrap_or_default())?,
+            extensions: AnyExtension::split(content.extensions.unwrap_or_default())?.0,
         })
     }
 
@@ -131,6 +133,14 @@ impl Certificate {
         self.has_signature_of(self)
     }
 
+    /// Whether `issuer`'s name and key signed this certificate, with any hash. Returns `None` if the
+    /// names match, but the key or the algorithm is not supported.
+    pub fn check_signature(&self, issuer: &Self) -> Option<bool> {
+        let is_supported = self.algorithm().is_some() && issuer.public_key.can_verify();
+        let is_decided = is_supported || !self.issuer.matches(&issuer.subject);
+        is_decided.then(|| self.has_signature_of(issuer))
+    }
+
     fn has_signature_of(&self, issuer: &Self) -> bool {
         self.issuer.matches(&issuer.subject)
             && Signed::from_der(&self.der).is_ok_and(|this| this.is_signed_by(&issuer.public_key))
@@ -141,9 +151,14 @@ impl Certificate {
         self.decode::<BasicConstraints>(oid::BASIC_CONSTRAINTS).is_some_and(|value| value.ca)
     }
 
-    /// How many CAs may follow it in a path, if that is limited.
+    /// [`max_path_length`](Self::max_path_length), capped at 255.
     pub fn path_length(&self) -> Option<u8> {
-        self.decode::<BasicConstraints>(oid::BASIC_CONSTRAINTS)?.path_len_constraint
+        self.max_path_length().map(|length| length.try_into().unwrap_or(u8::MAX))
+    }
+
+    /// How many CAs may follow it in a path, if that is limited.
+    pub fn max_path_length(&self) -> Option<u64> {
+        extension::path_length(&self.extensions)
     }
 
     /// The bits of [`extension::key_usage`], if it has that extension.
@@ -151,9 +166,9 @@ impl Certificate {
         self.decode::<KeyUsage>(oid::KEY_USAGE).map(|usage| usage.0.bits())
     }
 
-    /// The extended key usages.
+    /// The extended key usages that fit an [`Oid`]. [`extension::purposes`] returns all.
     pub fn extended_key_usage(&self) -> Vec<Oid> {
-        self.decode(oid::EXTENDED_KEY_USAGE).unwrap_or_default()
+        extension::purposes(&self.extensions).iter().filter_map(AnyOid::to_oid).collect()
     }
 
     /// The subject alternative names.
@@ -193,6 +208,12 @@ impl Certificate {
         self.extensions.iter().find(|extension| extension.extn_id == id)
     }
 
+    /// The extensions whose identifiers do not fit an [`Oid`]. None is critical.
+    pub fn other_extensions(&self) -> Result<Vec<AnyExtension>> {
+        let content: Content = Signed::from_der(&self.der)?.content.decode_as()?;
+        Ok(AnyExtension::split(content.extensions.unwrap_or_default())?.1)
+    }
+
     fn decode<T: DecodeOwned<Error = der::Error>>(&self, id: Oid) -> Option<T> {
         extension::decode(&self.extensions, id).ok()?
     }
@@ -214,7 +235,22 @@ struct Content {
     #[asn1(context_specific = "2", tag_mode = "IMPLICIT", optional = "true")]
     subject_unique_id: Option<BitString>,
     #[asn1(context_specific = "3", optional = "true")]
-    extensions: Option<Vec<Extension>>,
+    extensions: Option<Vec<AnyExtension>>,
+}
+
+#[derive(Sequence)]
+struct Validity {
+    start: Any,
+    end: Any,
+}
+
+/// The `der` crate rejects years before 1970, which some devices use for "always".
+fn seconds(time: &Any) -> Result<u64> {
+    match (time.tag(), time.value()) {
+        (Tag::UtcTime, [b'5' | b'6', ..]) => Ok(0),
+        (Tag::GeneralizedTime, text) if text < &b"1970"[..] => Ok(0),
+        _ => Ok(Time::from_der(&time.to_der()?)?.to_unix_duration().as_secs()),
+    }
 }
 
 const LABEL: &str = "CERTIFICATE";

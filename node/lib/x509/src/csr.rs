@@ -2,12 +2,13 @@
 
 use der::{Any, Decode, Sequence};
 use x509_cert::attr::Attributes;
-use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
+use x509_cert::ext::pkix::KeyUsage;
 use x509_cert::request::ExtensionReq;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
+use crate::extension::BasicConstraints;
 use crate::signed::Signed;
-use crate::{AltNames, Error, Extension, KeyType, Name, PublicKey, Result, Signer};
+use crate::{AltNames, AnyExtension, Error, Extension, KeyType, Name, PublicKey, Result, Signer};
 use crate::{extension, oid, pem};
 
 /// A CSR with a valid signature.
@@ -18,7 +19,7 @@ pub struct Csr {
     pub public_key: PublicKey,
     /// The type of that key.
     pub key_type: KeyType,
-    /// All requested extensions.
+    /// The requested extensions whose identifiers fit an [`Oid`](crate::Oid).
     pub extensions: Vec<Extension>,
     /// The requested alternative names.
     pub alt_names: AltNames,
@@ -31,37 +32,51 @@ pub struct Csr {
 impl Csr {
     /// Parses and verifies the first CSR in `text`.
     pub fn from_pem(text: &str) -> Result<Self> {
-        Self::from_der(&pem::first(text, "CERTIFICATE REQUEST")?.der)
+        Ok(Self::with_other_extensions(text)?.0)
+    }
+
+    /// Like [`from_pem`](Self::from_pem), but also returns the extensions that the CSR cannot hold.
+    pub fn with_other_extensions(text: &str) -> Result<(Self, Vec<AnyExtension>)> {
+        Self::parse(&pem::first(text, "CERTIFICATE REQUEST")?.der)
     }
 
     /// Parses and verifies DER.
     pub fn from_der(der: &[u8]) -> Result<Self> {
+        Ok(Self::parse(der)?.0)
+    }
+
+    fn parse(der: &[u8]) -> Result<(Self, Vec<AnyExtension>)> {
         let signed = Signed::from_der(der)?;
         let content: Content = signed.content.decode_as()?;
         let public_key = PublicKey(content.public_key);
         let key_type = match public_key.key_type() {
             Some(KeyType::Rsa(..2048 | 8193..)) => Err("RSA keys must have 2048 to 8192 bits"),
             None => Err("the key is not an RSA, P-256, P-384, P-521 or Ed25519 key"),
-            Some(_) if !signed.is_signed_by(&public_key) => Err("request signature invalid"),
             Some(key_type) => Ok(key_type),
         };
         let key_type = key_type.map_err(Error::new)?;
+        signed.check_algorithm()?;
+        if !signed.is_signed_by(&public_key) {
+            return Err(Error::new("request signature invalid"));
+        }
         let mut extensions = Vec::new();
         let requests = content.attributes.iter().filter(|one| one.oid == oid::EXTENSION_REQUEST);
         for value in requests.flat_map(|attribute| attribute.values.iter()) {
-            extensions.extend(value.decode_as::<Vec<Extension>>()?);
+            extensions.extend(value.decode_as::<Vec<AnyExtension>>()?);
         }
+        let (extensions, others) = AnyExtension::split(extensions)?;
         let usage = extension::decode::<KeyUsage>(&extensions, oid::KEY_USAGE)?;
         let basic = extension::decode::<BasicConstraints>(&extensions, oid::BASIC_CONSTRAINTS)?;
-        Ok(Self {
+        let csr = Self {
             subject: Name::parse(content.subject)?,
             public_key,
             key_type,
             alt_names: AltNames::parse(&extensions)?,
             key_usage: usage.map_or(0, |usage| usage.0.bits()),
             is_ca: basic.is_some_and(|basic| basic.ca),
-            extensions: extension::unique(extensions)?,
-        })
+            extensions,
+        };
+        Ok((csr, others))
     }
 
     /// Returns a DER request for the signer's own name and key.

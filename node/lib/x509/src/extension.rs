@@ -5,17 +5,15 @@ use std::net::IpAddr;
 
 use der::asn1::OctetString;
 use der::flagset::FlagSet;
-use der::{Any, DecodeOwned, Encode};
-use x509_cert::ext::pkix::certpolicy::{PolicyInformation, PolicyQualifierInfo};
+use der::{Any, DecodeOwned, Encode, Sequence};
+use x509_cert::ext::pkix::certpolicy::PolicyQualifierInfo;
 use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::crl::dp::DistributionPoint;
 use x509_cert::ext::pkix::name::{DistributionPointName, GeneralName};
-use x509_cert::ext::pkix::{
-    AccessDescription, AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints,
-};
+use x509_cert::ext::pkix::{AccessDescription, AuthorityKeyIdentifier, KeyUsage, NameConstraints};
 
 use crate::alt_names::{ascii, ip_address, uri};
-use crate::{AltNames, Error, Extension, Oid, Result, oid};
+use crate::{AnyOid, Error, Extension, Oid, Result, oid};
 
 /// The `keyCertSign` bit of [`key_usage`].
 pub const CERT_SIGN: u16 = 1 << 5;
@@ -29,7 +27,26 @@ pub fn raw(id: Oid, critical: bool, value: Vec<u8>) -> Result<Extension> {
 
 /// Basic constraints.
 pub fn basic_constraints(ca: bool, path_length: Option<u8>) -> Result<Extension> {
-    encode(oid::BASIC_CONSTRAINTS, true, &BasicConstraints { ca, path_len_constraint: path_length })
+    let value = BasicConstraints { ca, path_length: path_length.map(u64::from) };
+    encode(oid::BASIC_CONSTRAINTS, true, &value)
+}
+
+/// The basic constraints of a CA with any path length.
+pub fn ca(path_length: Option<u64>) -> Result<Extension> {
+    encode(oid::BASIC_CONSTRAINTS, true, &BasicConstraints { ca: true, path_length })
+}
+
+/// The path length in the basic constraints among `extensions`.
+pub fn path_length(extensions: &[Extension]) -> Option<u64> {
+    decode::<BasicConstraints>(extensions, oid::BASIC_CONSTRAINTS).ok()??.path_length
+}
+
+/// The type in `x509-cert` limits the path length to 255.
+#[derive(Sequence)]
+pub(crate) struct BasicConstraints {
+    #[asn1(default = "Default::default")]
+    pub(crate) ca: bool,
+    path_length: Option<u64>,
 }
 
 /// Key usage. `1 << n` is bit `n` of the ASN.1 definition.
@@ -41,6 +58,16 @@ pub fn key_usage(bits: u16) -> Result<Option<Extension>> {
 /// Extended key usage.
 pub fn extended_key_usage(purposes: Vec<Oid>) -> Result<Option<Extension>> {
     list(oid::EXTENDED_KEY_USAGE, false, purposes)
+}
+
+/// Extended key usage with any identifiers. Time stamping makes it critical (RFC 3161, section 2.3).
+pub fn any_extended_key_usage(purposes: Vec<AnyOid>) -> Result<Option<Extension>> {
+    list(oid::EXTENDED_KEY_USAGE, purposes.contains(&oid::TIME_STAMPING.into()), purposes)
+}
+
+/// The extended key usages among `extensions`.
+pub fn purposes(extensions: &[Extension]) -> Vec<AnyOid> {
+    decode(extensions, oid::EXTENDED_KEY_USAGE).ok().flatten().unwrap_or_default()
 }
 
 /// The subject key identifier.
@@ -76,9 +103,9 @@ pub fn distribution_points(id: Oid, urls: &[String]) -> Result<Option<Extension>
 }
 
 /// A certificate policy.
-pub struct Policy {
+pub struct Policy<Id = Oid> {
     /// The policy's identifier.
-    pub id: Oid,
+    pub id: Id,
     /// The URL of the practice statement, or an empty string.
     pub cps: String,
     /// A notice for users, or an empty string.
@@ -87,6 +114,11 @@ pub struct Policy {
 
 /// Certificate policies.
 pub fn policies(policies: Vec<Policy>) -> Result<Option<Extension>> {
+    any_policies(policies)
+}
+
+/// Certificate policies with either type of identifier.
+pub fn any_policies(policies: Vec<Policy<impl Into<AnyOid>>>) -> Result<Option<Extension>> {
     let qualifier = |id, any| PolicyQualifierInfo { policy_qualifier_id: id, qualifier: Some(any) };
     let mut entries = Vec::new();
     for Policy { id, cps, notice } in policies {
@@ -97,10 +129,15 @@ pub fn policies(policies: Vec<Policy>) -> Result<Option<Extension>> {
         if !notice.is_empty() {
             qualifiers.push(qualifier(oid::POLICY_NOTICE, Any::encode_from(&vec![notice])?));
         }
-        let policy_qualifiers = non_empty(qualifiers);
-        entries.push(PolicyInformation { policy_identifier: id, policy_qualifiers });
+        entries.push(PolicyInformation { id: id.into(), qualifiers: non_empty(qualifiers) });
     }
     list(oid::CERTIFICATE_POLICIES, false, entries)
+}
+
+#[derive(Sequence)]
+struct PolicyInformation {
+    id: AnyOid,
+    qualifiers: Option<Vec<PolicyQualifierInfo>>,
 }
 
 /// The permitted or excluded half of name constraints.
@@ -137,13 +174,22 @@ impl Subtrees {
 
     fn encode(self) -> Result<Option<Vec<GeneralSubtree>>> {
         let Self { dns, emails, uris, networks } = self;
-        let mut names = AltNames { dns, emails, uris, ..AltNames::default() }.general_names()?;
+        let mut names = Vec::new();
+        for domain in &dns {
+            names.push(GeneralName::DnsName(ascii(domain)?));
+        }
         for network in networks {
             let octets = network.map(|address| match address {
                 IpAddr::V4(v4) => v4.octets().to_vec(),
                 IpAddr::V6(v6) => v6.octets().to_vec(),
             });
             names.push(GeneralName::IpAddress(OctetString::new(octets.concat())?));
+        }
+        for email in &emails {
+            names.push(GeneralName::Rfc822Name(ascii(email)?));
+        }
+        for domain in &uris {
+            names.push(uri(domain)?);
         }
         let subtree = |base| GeneralSubtree { base, minimum: 0, maximum: None };
         Ok(non_empty(names.into_iter().map(subtree).collect()))

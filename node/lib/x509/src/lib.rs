@@ -16,6 +16,7 @@ mod csr;
 pub mod ocsp;
 
 mod alt_names;
+mod any_oid;
 mod canonical_name;
 pub mod extension;
 mod name;
@@ -24,7 +25,8 @@ pub mod oid;
 mod serial;
 
 pub use algorithm::{Algorithm, Hash};
-pub use alt_names::AltNames;
+pub use alt_names::{AltNames, OtherName};
+pub use any_oid::{AnyExtension, AnyOid};
 pub use canonical_name::CanonicalName;
 pub use certificate::{Certificate, Template};
 pub use crl::{Crl, CrlEntry, CrlTemplate};

@@ -3,11 +3,12 @@
 use std::fmt;
 
 use der::asn1::{BmpString, PrintableStringRef};
-use der::{Any, Tag, Tagged};
+use der::{Any, Sequence, Tag, Tagged};
 use x509_cert::attr::AttributeTypeAndValue;
 use x509_cert::name::RdnSequence;
 
-use crate::{Oid, Result, oid};
+use crate::canonical_name::elements;
+use crate::{AnyOid, Error, Oid, Result, oid};
 
 /// A subject or issuer. It keeps its encoding, because verifiers compare names byte by byte.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,8 +36,9 @@ impl Name {
     }
 
     pub(crate) fn parse(encoded: Any) -> Result<Self> {
-        encoded.decode_as::<RdnSequence>()?;
-        Ok(Self(encoded))
+        let name = Self(encoded);
+        name.members().ok_or_else(|| Error::new("a distinguished name is malformed"))?;
+        Ok(name)
     }
 
     /// The encoded relative names; empty if there are none.
@@ -51,21 +53,45 @@ impl Name {
 
     /// Every value of an attribute.
     pub fn values(&self, attribute: Oid) -> Vec<String> {
-        let sequence = self.sequence();
-        let members = sequence.iter().flat_map(|set| set.iter());
-        members.filter(|one| one.oid == attribute).filter_map(|one| text(&one.value)).collect()
+        let wanted = AnyOid::from(attribute);
+        let members = self.members().into_iter().flatten();
+        members.filter(|one| one.id == wanted).filter_map(|one| text(&one.value)).collect()
     }
 
-    fn sequence(&self) -> RdnSequence {
-        self.0.decode_as().unwrap_or_default()
+    /// Every attribute, in order. A value that is not a string is in hexadecimal, after `#`.
+    pub fn attributes(&self) -> Vec<(AnyOid, String)> {
+        let members = self.members().into_iter().flatten();
+        let show =
+            |any: &Any| text(any).unwrap_or_else(|| format!("#{}", hex::encode(any.value())));
+        members.map(|Attribute { id, value }| (id, show(&value))).collect()
+    }
+
+    fn members(&self) -> Option<Vec<Attribute>> {
+        let mut members = Vec::new();
+        for set in self.0.decode_as::<Vec<Any>>().ok()? {
+            for member in elements(set.value()).filter(|_| set.tag() == Tag::Set)? {
+                members.push(member.decode_as().ok()?);
+            }
+        }
+        Some(members)
     }
 }
 
 /// RFC 4514.
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.sequence().fmt(f)
+        if let Ok(sequence) = self.0.decode_as::<RdnSequence>() {
+            return sequence.fmt(f);
+        }
+        let pairs = self.attributes().into_iter().rev().map(|(id, value)| format!("{id}={value}"));
+        f.write_str(&Vec::from_iter(pairs).join(","))
     }
+}
+
+#[derive(Sequence)]
+struct Attribute {
+    id: AnyOid,
+    value: Any,
 }
 
 /// The content of any ASN.1 string type.

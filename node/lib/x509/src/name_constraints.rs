@@ -16,11 +16,21 @@ impl Certificate {
     /// # Errors
     /// A name is excluded or not permitted, or an extension is malformed. The message has the name.
     pub fn check_name_constraints(&self, subordinate: &Self) -> Result<()> {
+        self.check_names_of(subordinate, false)
+    }
+
+    /// Like [`check_name_constraints`](Self::check_name_constraints), but with Go's reading of email
+    /// and URI constraints: `example.com` also covers its subdomains.
+    pub fn check_name_constraints_as_go(&self, subordinate: &Self) -> Result<()> {
+        self.check_names_of(subordinate, true)
+    }
+
+    fn check_names_of(&self, subordinate: &Self, covers_subdomains: bool) -> Result<()> {
         let Some(extension) = self.extension(oid::NAME_CONSTRAINTS) else { return Ok(()) };
         let malformed = |what| Error::new(format!("{what} are malformed"));
         let constraints = Constraints::parse(extension.extn_value.as_bytes())
             .ok_or_else(|| malformed("the name constraints"))?;
-        let emails = subordinate.subject.values(EMAIL_ADDRESS);
+        let emails = subordinate.subject.values(oid::EMAIL_ADDRESS);
         let names =
             names(subordinate, &emails).ok_or_else(|| malformed("the alternative names"))?;
         let subtrees = constraints.permitted.len() + constraints.excluded.len();
@@ -28,7 +38,7 @@ impl Certificate {
             return Err(Error::new("there are too many names and name constraints to compare"));
         }
         names.iter().try_for_each(|name| {
-            constraints.check(name).map_err(|problem| {
+            constraints.check(name, covers_subdomains).map_err(|problem| {
                 let ca = self.subject.to_string();
                 Error::new(format!("{} {problem} the name constraints of {ca:?}", name.describe()))
             })
@@ -98,16 +108,22 @@ impl<'a> Constraints<'a> {
         Some(constraints)
     }
 
-    fn check(&self, name: &GeneralName<'_>) -> std::result::Result<(), &'static str> {
+    fn check(
+        &self,
+        name: &GeneralName<'_>,
+        covers_subdomains: bool,
+    ) -> std::result::Result<(), &'static str> {
         const UNUSABLE: &str = "cannot be checked against";
         for base in self.excluded.iter().filter(|base| base.form == name.form) {
-            if name.is_within(base).ok_or(UNUSABLE)? || name.is_wildcard_for(base) {
+            if name.is_within(base, covers_subdomains).ok_or(UNUSABLE)?
+                || name.is_wildcard_for(base)
+            {
                 return Err("is excluded by");
             }
         }
         let mut problem = None;
         for base in self.permitted.iter().filter(|base| base.form == name.form) {
-            problem = match name.is_within(base) {
+            problem = match name.is_within(base, covers_subdomains) {
                 Some(true) => return Ok(()),
                 Some(false) => Some("is not permitted by"),
                 None => Some(UNUSABLE),
@@ -194,7 +210,7 @@ impl<'a> GeneralName<'a> {
     }
 
     /// Returns `None` if either side is unusable.
-    fn is_within(&self, base: &Self) -> Option<bool> {
+    fn is_within(&self, base: &Self, covers_subdomains: bool) -> Option<bool> {
         // Active Directory writes an empty base for each form that it leaves unconstrained.
         if base.bytes.is_empty() {
             return Some(true);
@@ -215,7 +231,7 @@ impl<'a> GeneralName<'a> {
                     let is_below = domain.is_empty() || start.ends_with('.');
                     start.is_empty()
                         || domain.starts_with('.')
-                        || (self.form == Form::Dns && is_below)
+                        || ((self.form == Form::Dns || covers_subdomains) && is_below)
                 })
             }
             (Value::Directory(name), Value::Directory(base)) => name.is_within(base),
@@ -289,7 +305,6 @@ fn is_in_network(address: &[u8], network: &[u8]) -> Option<bool> {
     Some(address.len() == base.len() && bytes.all(|((a, b), mask)| (a ^ b) & mask == 0))
 }
 
-const EMAIL_ADDRESS: Oid = Oid::new_unwrap("1.2.840.113549.1.9.1");
 const USER_PRINCIPAL_NAME: Oid = Oid::new_unwrap("1.3.6.1.4.1.311.20.2.3");
 const UTF8_MAILBOX: Oid = Oid::new_unwrap("1.3.6.1.5.5.7.8.9");
 const COMPARISONS_MAX: usize = 250_000;

@@ -1,5 +1,6 @@
 //! Public keys and signature verification.
 
+use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use der::asn1::{BitString, UintRef};
 use der::{Any, Decode, Encode};
@@ -110,9 +111,26 @@ impl PublicKey {
 
     /// Whether this key signed `message`. RSA keys need 2,048 to 8,192 bits.
     pub fn verify(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
-        self.key_type().and_then(|key_type| verifier(key_type, algorithm)).is_some_and(|verifier| {
+        let Some(key_type) = self.key_type() else { return false };
+        if (key_type, algorithm) == (KeyType::P384, Algorithm::Ecdsa(Hash::Sha1)) {
+            return self.verify_p384_sha1(message, signature);
+        }
+        verifier(key_type, algorithm).is_some_and(|verifier| {
             UnparsedPublicKey::new(verifier, self.as_bytes()).verify(message, signature).is_ok()
         })
+    }
+
+    pub(crate) fn can_verify(&self) -> bool {
+        !matches!(self.key_type(), None | Some(KeyType::Rsa(..2048 | 8193..)))
+    }
+
+    /// `aws-lc-rs` lacks this pair, which Windows uses for CSRs. ECDSA reads a digest that is shorter
+    /// than the curve's order as an integer (FIPS 186-5, section 6.4.2), so leading zeros keep it equal.
+    fn verify_p384_sha1(&self, message: &[u8], signature: &[u8]) -> bool {
+        let padded = [vec![0; 12], Hash::Sha1.digest(message)].concat();
+        let key = UnparsedPublicKey::new(&signature::ECDSA_P384_SHA256_ASN1, self.as_bytes());
+        Digest::import_less_safe(&padded, &digest::SHA256)
+            .is_ok_and(|digest| key.verify_digest(&digest, signature).is_ok())
     }
 }
 
@@ -134,6 +152,7 @@ fn verifier(key: KeyType, algorithm: Algorithm) -> Option<&'static dyn Verificat
         (KeyType::P384, Ecdsa(Sha256)) => &signature::ECDSA_P384_SHA256_ASN1,
         (KeyType::P384, Ecdsa(Sha384)) => &signature::ECDSA_P384_SHA384_ASN1,
         (KeyType::P384, Ecdsa(Sha512)) => &signature::ECDSA_P384_SHA512_ASN1,
+        (KeyType::P521, Ecdsa(Sha1)) => &signature::ECDSA_P521_SHA1_ASN1,
         (KeyType::P521, Ecdsa(Sha256)) => &signature::ECDSA_P521_SHA256_ASN1,
         (KeyType::P521, Ecdsa(Sha384)) => &signature::ECDSA_P521_SHA384_ASN1,
         (KeyType::P521, Ecdsa(Sha512)) => &signature::ECDSA_P521_SHA512_ASN1,

@@ -4,7 +4,7 @@ use der::asn1::{AnyRef, BitStringRef};
 use der::{Decode, Encode, Sequence};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 
-use crate::{Algorithm, Name, PrivateKey, PublicKey, Result};
+use crate::{Algorithm, Error, Name, PrivateKey, PublicKey, Result, algorithm};
 
 /// Who signs, and how.
 #[derive(Clone, Copy)]
@@ -45,6 +45,15 @@ pub(crate) struct Signed<'a> {
 impl Signed<'_> {
     pub(crate) fn algorithm(&self) -> Option<Algorithm> {
         Algorithm::from_identifier(&self.algorithm)
+    }
+
+    /// Fails with the algorithm's name if it is not supported.
+    pub(crate) fn check_algorithm(&self) -> Result<()> {
+        if self.algorithm().is_some() {
+            return Ok(());
+        }
+        let name = algorithm::unsupported_name(self.algorithm.oid);
+        Err(Error::new(format!("the signature algorithm {name} is not supported; use SHA-256")))
     }
 
     pub(crate) fn is_signed_by(&self, key: &PublicKey) -> bool {

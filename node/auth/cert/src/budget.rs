@@ -1,11 +1,11 @@
 //! Bounds the work of one login. Its caller is anonymous, and without a role name every role is tried.
 
 use conclave_mount::EngineError;
-use conclave_x509::Certificate;
+use conclave_x509::{Certificate, oid};
 
 use crate::roles::RoleRecord;
 
-/// Each attempt checks up to 100 signatures, and usually one or two.
+/// Each attempt checks up to 32 signatures, and usually one or two.
 const ATTEMPTS_MAX: usize = 100;
 
 /// Roughly the bytes that are parsed and compared.
@@ -38,13 +38,16 @@ impl Budget {
         let passes: usize = lists.into_iter().flatten().map(|glob| 1 + glob.len() / 8).sum();
         let parsed = role.certificate.len() + role.ocsp_ca_certificates.len();
         self.cost += (passes + 1) * leaf.der.len() + 4 * parsed;
-        if self.cost <= COST_MAX {
-            return Ok(());
-        }
-        Err(EngineError::invalid(
-            "matching the client certificate against the roles is too costly; specify the role's \
-             'name', or shorten its lists",
-        ))
+        self.check()
+    }
+
+    /// Accounts for validating `chain`. Returns false if that would cost too much.
+    pub(crate) fn add_chain(&mut self, chain: &[&Certificate]) -> bool {
+        let bytes: usize = chain.iter().map(|certificate| certificate.der.len()).sum();
+        let constraints = chain.iter().filter_map(|ca| ca.extension(oid::NAME_CONSTRAINTS));
+        let subtrees: usize = constraints.map(|one| 1 + one.extn_value.as_bytes().len() / 16).sum();
+        self.cost += (subtrees + 16) * bytes;
+        self.cost <= COST_MAX
     }
 
     /// Accounts for trying one CA. Returns false once too many have been tried.
@@ -53,8 +56,14 @@ impl Budget {
         self.attempts <= ATTEMPTS_MAX
     }
 
-    /// Fails if an attempt was skipped, because the chain may then be incomplete.
-    pub(crate) fn check_attempts(&self) -> Result<(), EngineError> {
+    /// Fails if work was skipped, because the chain may then be incomplete.
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
+        if self.cost > COST_MAX {
+            return Err(EngineError::invalid(
+                "matching the client certificate against the roles is too costly; specify the \
+                 role's 'name', or shorten its lists",
+            ));
+        }
         if self.attempts <= ATTEMPTS_MAX {
             return Ok(());
         }

@@ -1,106 +1,146 @@
-//! Decides whether a role's certificates vouch for a client's.
+//! Finds a valid certification path from a client's certificate to one that a role trusts.
 
-use std::time::Duration;
-
-use conclave_x509::{Certificate, Oid, extension, oid};
-use rustls_pki_types::{CertificateDer, UnixTime};
-use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+use conclave_x509::{CanonicalName, Certificate};
 
 use crate::budget::Budget;
+use crate::validation::{self, describe};
 
-const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
+/// Certificates with equal names and keys can be ordered in very many ways.
+const PATHS_MAX: usize = 32;
 
-/// Returns the verified chain, from `leaf` to a certificate in `trusted`.
-///
-/// If `trusted` holds a certificate that is not a CA, it trusts only exact copies. The CAs beside it
-/// are then just its chain, as in a `fullchain.pem`.
-pub(crate) fn verify<'a>(
+/// The ways in which a client's certificates sign each other. They are the same for every role.
+pub(crate) struct Paths<'a> {
     leaf: &'a Certificate,
     intermediates: &'a [Certificate],
-    trusted: &'a [Certificate],
-    now: u64,
-    budget: &mut Budget,
-) -> Option<Vec<&'a Certificate>> {
-    if trusted.iter().any(|pinned| pinned.der == leaf.der) {
-        let issuer = trusted.iter().chain(intermediates).find(|ca| signed(ca, leaf, budget));
-        return Some([leaf].into_iter().chain(issuer).collect());
+    /// Shortest first.
+    paths: Vec<Path<'a>>,
+    /// A certificate that was not signed by the one with its issuer's name.
+    bad_signature: Option<&'a Certificate>,
+}
+
+/// Certificates from the leaf upwards, each signed by the next.
+struct Path<'a> {
+    certificates: Vec<&'a Certificate>,
+    top: &'a Certificate,
+    top_issuer: Option<CanonicalName>,
+}
+
+impl<'a> Paths<'a> {
+    pub(crate) fn new(leaf: &'a Certificate, intermediates: &'a [Certificate]) -> Self {
+        let mut bad_signature = None;
+        // Each signature is checked once, however many paths contain it.
+        let mut links = Vec::new();
+        for child in [leaf].into_iter().chain(intermediates) {
+            for ca in intermediates.iter().filter(|ca| *ca != child) {
+                if child.is_signed_by(ca) {
+                    links.push((child, ca));
+                } else if child.issuer.matches(&ca.subject) {
+                    bad_signature.get_or_insert(child);
+                }
+            }
+        }
+        let mut paths = vec![Path::new(&[], leaf)];
+        for index in 0..PATHS_MAX {
+            let Some(path) = paths.get(index) else { break };
+            let parents = links
+                .iter()
+                .filter(|(child, ca)| *child == path.top && !path.certificates.contains(ca));
+            let longer = parents.map(|(_, ca)| Path::new(&path.certificates, ca));
+            let longer = Vec::from_iter(longer.take(PATHS_MAX - paths.len()));
+            paths.extend(longer);
+        }
+        Self { leaf, intermediates, paths, bad_signature }
     }
-    if !trusted.iter().all(Certificate::is_ca) {
-        return None;
-    }
-    let is_named = |ca: &Certificate| {
-        [leaf].into_iter().chain(intermediates).any(|presented| presented.issuer == ca.subject)
-    };
-    let anchors =
-        trusted.iter().filter(|ca| is_named(ca) && is_current(ca, now) && may_certify_clients(ca));
-    let mut anchors = anchors.take_while(|_| budget.attempt());
-    let mut chain = anchors.find_map(|anchor| path(leaf, intermediates, anchor, now))?;
-    // The role's other CAs that are above the anchor, so that a CRL can revoke them too.
-    while let Some(parent) = trusted
-        .iter()
-        .find(|ca| !chain.contains(ca) && chain.last().is_some_and(|top| signed(ca, top, budget)))
+
+    /// Returns the verified chain from the leaf to a certificate in `trusted`, or why there is none.
+    ///
+    /// If `trusted` holds a certificate that is not a CA, it trusts only exact copies. The CAs beside
+    /// it are then just its chain, as in a `fullchain.pem`.
+    pub(crate) fn verify<'t>(
+        &self,
+        trusted: &'t [Certificate],
+        now: u64,
+        budget: &mut Budget,
+    ) -> Result<Vec<&'t Certificate>, String>
+    where
+        'a: 't,
     {
-        chain.push(parent);
+        let leaf = self.leaf;
+        if trusted.contains(leaf) {
+            let mut issuers = trusted.iter().chain(self.intermediates);
+            let issuer = issuers.find(|ca| signed(ca, leaf, budget));
+            return Ok([leaf].into_iter().chain(issuer).collect());
+        }
+        if !trusted.iter().all(Certificate::is_ca) {
+            return Err("the role holds another client's certificate, and accepts only that".into());
+        }
+        let mut chain = self.anchor(trusted, now, budget)?;
+        // The role's other CAs that are above the anchor, so that a CRL can revoke them too.
+        while let Some(parent) = trusted.iter().find(|ca| {
+            !chain.contains(ca) && chain.last().is_some_and(|top| signed(ca, top, budget))
+        }) {
+            chain.push(parent);
+        }
+        Ok(chain)
     }
-    Some(chain)
+
+    /// The first path that is valid below one of `trusted`, followed by that trust anchor.
+    fn anchor<'t>(
+        &self,
+        trusted: &'t [Certificate],
+        now: u64,
+        budget: &mut Budget,
+    ) -> Result<Vec<&'t Certificate>, String>
+    where
+        'a: 't,
+    {
+        let (mut cause, mut bad_signature) = (None, self.bad_signature);
+        for anchor in trusted {
+            let Some(name) = anchor.subject.canonical() else { continue };
+            let is_below = |path: &&Path<'_>| path.top_issuer.as_ref() == Some(&name);
+            let below = Vec::from_iter(self.paths.iter().filter(is_below));
+            if below.is_empty() || !budget.attempt() {
+                continue;
+            }
+            for path in below {
+                if !path.top.is_signed_by(anchor) {
+                    bad_signature.get_or_insert(path.top);
+                    continue;
+                }
+                let chain = Vec::from_iter(path.certificates.iter().copied().chain([anchor]));
+                if !budget.add_chain(&chain) {
+                    break;
+                }
+                match validation::validate(&chain, now) {
+                    Ok(()) => return Ok(chain),
+                    Err(fault) => cause = cause.or(Some(fault)),
+                }
+            }
+        }
+        Err(cause.unwrap_or_else(|| self.untrusted(bad_signature)))
+    }
+
+    fn untrusted(&self, bad_signature: Option<&Certificate>) -> String {
+        if let Some(certificate) = bad_signature {
+            return format!(
+                "the signature of {} is invalid, or uses SHA-1 or an unsupported key",
+                describe(&certificate.subject)
+            );
+        }
+        let top = self.paths.last().map_or(self.leaf, |path| path.top);
+        format!(
+            "the issuer {} is not trusted, or the client did not send its certificate",
+            describe(&top.issuer)
+        )
+    }
+}
+
+impl<'a> Path<'a> {
+    fn new(below: &[&'a Certificate], top: &'a Certificate) -> Self {
+        Self { certificates: [below, &[top]].concat(), top, top_issuer: top.issuer.canonical() }
+    }
 }
 
 fn signed(ca: &Certificate, certificate: &Certificate, budget: &mut Budget) -> bool {
-    certificate.issuer == ca.subject && budget.attempt() && certificate.is_signed_by(ca)
-}
-
-pub(crate) fn is_current(certificate: &Certificate, now: u64) -> bool {
-    (certificate.not_before..=certificate.not_after).contains(&now)
-}
-
-pub(crate) fn allows_client_auth(certificate: &Certificate) -> bool {
-    let purposes = certificate.extended_key_usage();
-    purposes.is_empty() || purposes.contains(&oid::CLIENT_AUTH) || purposes.contains(&ANY_PURPOSE)
-}
-
-/// webpki checks neither the key usage of a CA nor the extended key usage of an anchor.
-fn may_certify_clients(ca: &Certificate) -> bool {
-    allows_client_auth(ca) && ca.key_usage().is_none_or(|usage| usage & extension::CERT_SIGN != 0)
-}
-
-fn path<'a>(
-    leaf: &'a Certificate,
-    intermediates: &'a [Certificate],
-    anchor: &'a Certificate,
-    now: u64,
-) -> Option<Vec<&'a Certificate>> {
-    // `openssl x509 -req` makes version 1 certificates, which webpki does not parse.
-    if leaf.extensions.is_empty()
-        && anchor.extension(oid::NAME_CONSTRAINTS).is_none()
-        && leaf.is_signed_by(anchor)
-    {
-        return Some(vec![leaf, anchor]);
-    }
-    let der = |certificate: &'a Certificate| CertificateDer::from(certificate.der.as_slice());
-    let (leaf_der, anchor_der) = (der(leaf), der(anchor));
-    let anchors = [anchor_from_trusted_cert(&anchor_der).ok()?];
-    let candidates: Vec<_> =
-        intermediates.iter().filter(|ca| may_certify_clients(ca)).map(der).collect();
-    let (entity, time) = (
-        EndEntityCert::try_from(&leaf_der).ok()?,
-        UnixTime::since_unix_epoch(Duration::from_secs(now)),
-    );
-    let path = entity
-        .verify_for_usage(
-            ALL_VERIFICATION_ALGS,
-            &anchors,
-            &candidates,
-            time,
-            KeyUsage::client_auth(),
-            None,
-            None,
-        )
-        .ok()?;
-    let used = path
-        .intermediate_certificates()
-        .map(|used| intermediates.iter().find(|ca| der(ca) == used.der()));
-    let used: Vec<_> = used.collect::<Option<_>>()?;
-    // webpki does not check the path length of an anchor.
-    let is_short = anchor.path_length().is_none_or(|max| used.len() <= usize::from(max));
-    is_short.then(|| [leaf].into_iter().chain(used).chain([anchor]).collect())
+    certificate.issuer.matches(&ca.subject) && budget.attempt() && certificate.is_signed_by(ca)
 }

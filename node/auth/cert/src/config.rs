@@ -7,6 +7,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 const ROW: &str = "config";
+const CACHE_SIZE_MAX: i64 = 100_000;
 
 /// The mount's settings.
 #[derive(Deserialize, JsonSchema, Message)]
@@ -40,17 +41,26 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
 }
 
 pub(crate) async fn write(mut cx: Context<'_>, body: Config) -> Result<Response, EngineError> {
+    let mut warnings = Vec::new();
+    for (field, size, min, reason) in [
+        ("ocsp_cache_size", body.ocsp_cache_size, 2, "OCSP responses are not cached"),
+        ("role_cache_size", body.role_cache_size, -1, "roles share the node's cache"),
+    ] {
+        let Some(size) = size.filter(|size| *size != 0) else { continue };
+        if !(min..=CACHE_SIZE_MAX).contains(&size) {
+            return Err(EngineError::invalid(format!(
+                "'{field}' must be {min} to {CACHE_SIZE_MAX}"
+            )));
+        }
+        warnings.push(format!("'{field}' has no effect: {reason}"));
+    }
     let mut config = load(&mut cx)?;
     // A protobuf merge replaces exactly the fields that are set.
     config
         .merge(&*body.encode_to_vec())
         .map_err(|error| EngineError::internal(error.to_string()))?;
     cx.store(ROW, &config)?;
-    let warning = body
-        .ocsp_cache_size
-        .or(body.role_cache_size)
-        .map(|_| "ocsp_cache_size and role_cache_size have no effect".into());
-    Ok(Response { warnings: Vec::from_iter(warning), ..Response::empty() })
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 pub(crate) fn load(cx: &mut Context<'_>) -> Result<Config, EngineError> {

@@ -3,34 +3,41 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::pattern::matches_glob;
-use conclave_x509::{Certificate, Oid, colon_hex, oid};
+use conclave_x509::{AnyOid, Certificate, colon_hex, oid};
 use der::asn1::{AnyRef, BmpString};
 use der::{Decode, Tag, Tagged};
 
 use crate::roles::RoleRecord;
 
-/// Every constraint that is set must match at least one value of the certificate.
-pub(crate) fn are_met(role: &RoleRecord, leaf: &Certificate) -> bool {
-    let Ok(alt) = leaf.alt_names() else { return false };
+/// Every constraint that is set must match at least one value of the certificate. The error is a
+/// cause for the log.
+pub(crate) fn check(role: &RoleRecord, leaf: &Certificate) -> Result<(), String> {
+    let alt = leaf.alt_names().map_err(|error| format!("invalid alternative names: {error}"))?;
     let common_name = vec![leaf.subject.common_name()];
-    let constraints = [
-        (&role.allowed_names, [&common_name[..], &alt.dns, &alt.emails].concat()),
-        (&role.allowed_common_names, common_name),
-        (&role.allowed_dns_sans, alt.dns),
-        (&role.allowed_email_sans, alt.emails),
-        (&role.allowed_uri_sans, alt.uris),
-        (&role.allowed_organizations, leaf.subject.values(oid::ORGANIZATION)),
-        (&role.allowed_organizational_units, leaf.subject.values(oid::ORGANIZATIONAL_UNIT)),
-    ];
-    let has_names = constraints.iter().all(|(globs, values)| {
-        globs.is_empty()
-            || globs.iter().any(|glob| values.iter().any(|value| matches_glob(glob, value)))
-    });
-    has_names
-        && role
-            .required_extensions
-            .iter()
-            .all(|text| RequiredExtension::parse(text).is_some_and(|required| required.is_in(leaf)))
+    let names = [&common_name[..], &alt.dns, &alt.emails].concat();
+    let [organizations, units] =
+        [oid::ORGANIZATION, oid::ORGANIZATIONAL_UNIT].map(|id| leaf.subject.values(id));
+    let unmet = |field| Err(format!("the certificate does not match the role's '{field}'"));
+    for (field, globs, values) in [
+        ("allowed_names", &role.allowed_names, names),
+        ("allowed_common_names", &role.allowed_common_names, common_name),
+        ("allowed_dns_sans", &role.allowed_dns_sans, alt.dns),
+        ("allowed_email_sans", &role.allowed_email_sans, alt.emails),
+        ("allowed_uri_sans", &role.allowed_uri_sans, alt.uris),
+        ("allowed_organizations", &role.allowed_organizations, organizations),
+        ("allowed_organizational_units", &role.allowed_organizational_units, units),
+    ] {
+        let matches = |glob: &String| values.iter().any(|value| matches_glob(glob, value));
+        if !globs.is_empty() && !globs.iter().any(matches) {
+            return unmet(field);
+        }
+    }
+    let is_present =
+        |text: &String| RequiredExtension::parse(text).is_some_and(|it| it.is_in(leaf));
+    match role.required_extensions.iter().all(is_present) {
+        true => Ok(()),
+        false => unmet("required_extensions"),
+    }
 }
 
 /// Identifies the certificate, and adds those of the named extensions that it has.
@@ -44,13 +51,13 @@ pub(crate) fn metadata(leaf: &Certificate, extensions: &[String]) -> BTreeMap<St
     // Identity templates separate their parts with dots.
     let custom = extensions
         .iter()
-        .filter_map(|id| Some((id.replace('.', "-"), text(value(leaf, Oid::new(id).ok()?)?))));
+        .filter_map(|id| Some((id.replace('.', "-"), text(&value(leaf, &id.parse().ok()?)?))));
     custom.chain(standard.map(|(name, value)| (name.to_owned(), value))).collect()
 }
 
 /// `OID:GLOB` for a string extension, or `hex:OID:GLOB` for the DER of any other.
 pub(crate) struct RequiredExtension<'a> {
-    id: Oid,
+    id: AnyOid,
     glob: &'a str,
     is_hex: bool,
 }
@@ -59,19 +66,23 @@ impl<'a> RequiredExtension<'a> {
     pub(crate) fn parse(text: &'a str) -> Option<Self> {
         let hex = text.strip_prefix("hex:");
         let (id, glob) = hex.unwrap_or(text).split_once(':')?;
-        Some(Self { id: Oid::new(id).ok()?, glob, is_hex: hex.is_some() })
+        Some(Self { id: id.parse().ok()?, glob, is_hex: hex.is_some() })
     }
 
     fn is_in(&self, leaf: &Certificate) -> bool {
-        value(leaf, self.id).is_some_and(|der| match self.is_hex {
+        value(leaf, &self.id).is_some_and(|der| match self.is_hex {
             true => matches_glob(&self.glob.to_lowercase(), &hex::encode(der)),
-            false => matches_glob(self.glob, &text(der)),
+            false => matches_glob(self.glob, &text(&der)),
         })
     }
 }
 
-fn value(leaf: &Certificate, id: Oid) -> Option<&[u8]> {
-    Some(leaf.extension(id)?.extn_value.as_bytes())
+fn value(leaf: &Certificate, id: &AnyOid) -> Option<Vec<u8>> {
+    let value = match id.to_oid() {
+        Some(id) => leaf.extension(id)?.extn_value.clone(),
+        None => leaf.other_extensions().ok()?.into_iter().find(|other| other.id == *id)?.value,
+    };
+    Some(value.as_bytes().to_vec())
 }
 
 /// Empty if the value is not an ASN.1 string.

@@ -1,46 +1,39 @@
-//! Revocation lists. A CRL's path is also the name of its row and of the job that refreshes it.
+//! The `crls` endpoints. A CRL's path is also the name of its row and of the job that refreshes it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_mount::{Context, EngineError, Response, TlsOptions, format_time};
-use conclave_x509::{Certificate, Crl, Serial, oid};
+use conclave_x509::{Certificate, Crl, Serial, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 
+use crate::revocations::{CrlRecord, Revocations};
 use crate::{invalid, names, roles};
 
 const REFRESH_SECONDS_MIN: u64 = 60;
 const REFRESH_SECONDS_MAX: u64 = 3600;
 /// Each may cost one hash of the whole CRL.
 const ISSUERS_MAX: usize = 100;
-
-/// Tags are never reused.
-#[derive(prost::Message)]
-struct CrlRecord {
-    /// Sorted.
-    #[prost(bytes = "vec", repeated, tag = "1")]
-    serials: Vec<Vec<u8>>,
-    #[prost(string, tag = "2")]
-    url: String,
-    #[prost(bytes = "vec", tag = "3")]
-    issuer: Vec<u8>,
-    #[prost(uint64, tag = "4")]
-    this_update: u64,
-    #[prost(uint64, optional, tag = "5")]
-    next_update: Option<u64>,
-    #[prost(bool, tag = "6")]
-    is_delta: bool,
-}
+/// In one file.
+const CRLS_MAX: usize = 100;
+const LABEL: &str = "CRL";
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CrlRequest {
-    /// The CRL, in PEM.
+    /// One or more CRLs, in PEM.
     crl: Option<String>,
-    /// Where to download the CRL, now and at least hourly.
+    /// Where to download the CRLs, now and at least hourly.
     url: Option<String>,
+}
+
+/// The CRLs of a file: at least one.
+struct File {
+    crls: Vec<Crl>,
+    /// Names the file's other PEM blocks.
+    warning: Option<String>,
 }
 
 pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
@@ -55,15 +48,16 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     Response::json(&json!({"serials": serials.collect::<BTreeMap<_, _>>(), "cdp": source}))
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: CrlRequest) -> Result<(), EngineError> {
+pub(crate) async fn write(mut cx: Context<'_>, body: CrlRequest) -> Result<Response, EngineError> {
     let (text, url) = (body.crl.unwrap_or_default(), body.url.unwrap_or_default());
-    let crl = match (text.as_str(), url.as_str()) {
+    let file = match (text.as_str(), url.as_str()) {
         ("", "") => return Err(EngineError::invalid("set 'crl' or 'url'")),
-        (text, "") => Crl::parse(text.as_bytes()).map_err(invalid("'crl'"))?,
+        (text, "") => File::parse("crl", text.as_bytes())?,
         ("", url) => download(&mut cx, url).await?,
         _ => return Err(EngineError::invalid("set only one of 'crl' and 'url'")),
     };
-    store(&mut cx, &crl, url)
+    store(&mut cx, &CrlRecord::new(&file.crls, url)?)?;
+    Ok(Response { warnings: Vec::from_iter(file.warning), ..Response::empty() })
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -75,31 +69,21 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 /// After a failure the previous list stays in force, and the job is retried.
 pub(crate) async fn refresh(mut cx: Context<'_>) -> Result<(), EngineError> {
     let old = load(&mut cx)?;
-    let crl = download(&mut cx, &old.url).await?;
-    if crl.issuer.as_bytes() != old.issuer || crl.this_update < old.this_update {
+    let new = CrlRecord::new(&download(&mut cx, &old.url).await?.crls, old.url.clone())?;
+    if !new.supersedes(&old) {
         return Err(EngineError::invalid(
-            "the downloaded CRL is older than the stored one, or has another issuer",
+            "the download lacks a CRL with the stored one's issuer and kind (full or delta), or has \
+             an older one; write the 'url' again to accept it",
         ));
     }
-    // A delta CRL has the same signer, but lacks the older revocations.
-    if is_delta(&crl) != old.is_delta {
-        return Err(EngineError::invalid("a delta CRL and a full CRL cannot replace each other"));
-    }
-    store(&mut cx, &crl, old.url)
+    store(&mut cx, &new)
 }
 
-fn is_delta(crl: &Crl) -> bool {
-    crl.extensions.iter().any(|extension| extension.extn_id == oid::DELTA_CRL_INDICATOR)
-}
-
-/// Whether any CRL lists a serial number of the chain. As in Vault, the issuer is not compared.
+/// Whether any CRL revokes a certificate of the chain.
 pub(crate) fn lists_any(cx: &mut Context<'_>, chain: &[&Certificate]) -> Result<bool, EngineError> {
     for name in names(cx, "crls")? {
-        let serials = cx
-            .cached(&format!("crls/{name}"), |crl: CrlRecord| Ok(crl.serials))?
-            .unwrap_or_default();
-        if chain.iter().any(|link| serials.binary_search(&link.serial.as_bytes().to_vec()).is_ok())
-        {
+        let revoked = cx.cached(&format!("crls/{name}"), |crl| Ok(Revocations::new(crl)))?;
+        if revoked.is_some_and(|revoked| chain.iter().any(|link| revoked.contain(link))) {
             return Ok(true);
         }
     }
@@ -111,75 +95,86 @@ fn load(cx: &mut Context<'_>) -> Result<CrlRecord, EngineError> {
     crl.ok_or_else(|| EngineError::invalid(format!("no such CRL {}", cx.param("name"))))
 }
 
-fn store(cx: &mut Context<'_>, crl: &Crl, url: String) -> Result<(), EngineError> {
-    let (path, &Crl { this_update, next_update, .. }) = (&cx.request.path, crl);
-    if url.is_empty() {
+fn store(cx: &mut Context<'_>, crl: &CrlRecord) -> Result<(), EngineError> {
+    let path = &cx.request.path;
+    if crl.url.is_empty() {
         cx.cancel(path)?;
     } else {
-        let left = next_update.unwrap_or(u64::MAX).saturating_sub(cx.wall_time_ms() / 1000);
+        let left = crl.next_update.unwrap_or(u64::MAX).saturating_sub(cx.wall_time_ms() / 1000);
         cx.schedule(
             path,
             Duration::from_secs(left.clamp(REFRESH_SECONDS_MIN, REFRESH_SECONDS_MAX)),
         )?;
     }
-    let mut serials: Vec<_> =
-        crl.entries.iter().map(|entry| entry.serial.as_bytes().to_vec()).collect();
-    serials.sort_unstable();
-    let issuer = crl.issuer.as_bytes().to_vec();
-    cx.store(
-        path,
-        &CrlRecord { serials, url, issuer, this_update, next_update, is_delta: is_delta(crl) },
-    )
+    cx.store(path, crl)
 }
 
-/// CRLs are usually served over plain HTTP, so the signature is checked if a role has the issuer.
-async fn download(cx: &mut Context<'_>, url: &str) -> Result<Crl, EngineError> {
-    let failed =
-        |cause: String| EngineError::invalid(format!("cannot download the CRL at 'url': {cause}"));
-    let request =
-        http::Request::get(url).body(Bytes::new()).map_err(|error| failed(error.to_string()))?;
+/// CRLs are usually served over plain HTTP, so a signature is checked if a role has the issuer.
+async fn download(cx: &mut Context<'_>, url: &str) -> Result<File, EngineError> {
+    let request = http::Request::get(url).body(Bytes::new()).map_err(download_failed)?;
     let tls = TlsOptions::default();
-    let response = cx
-        .once(url.to_owned(), cx.network().http(request, &tls))
-        .await
-        .map_err(|error| failed(error.message))?;
+    let response = cx.once(url.to_owned(), cx.network().http(request, &tls)).await;
+    let response = response.map_err(download_failed)?;
     if !response.status().is_success() {
-        return Err(failed(response.status().to_string()));
+        return Err(download_failed(response.status()));
     }
-    let parse = move || Crl::parse(response.body()).map_err(invalid("CRL at 'url'"));
-    let (crl, mut issuers) = (cx.blocking(parse).await?, Vec::<Certificate>::new());
-    for name in names(cx, "certs")? {
-        let Some(role) = roles::load(cx, &name)? else { continue };
-        for ca in role.certificates.iter().filter(|ca| ca.subject == crl.issuer) {
-            if !issuers.contains(ca) {
-                issuers.push(ca.clone());
-            }
-            if issuers.len() > ISSUERS_MAX {
-                return Err(failed(format!("more than {ISSUERS_MAX} trusted CAs have its name")));
-            }
-        }
-    }
+    let file = cx.blocking(move || File::parse("url", response.body())).await?;
+    let issuers = trusted_issuers(cx, &file.crls)?;
     let verify = move || {
-        let is_valid = issuers.is_empty() || issuers.iter().any(|ca| crl.is_signed_by(ca));
-        if is_valid { Ok(crl) } else { Err(failed("its signature is invalid".into())) }
+        let is_valid = |(crl, cas): (&Crl, &Vec<Certificate>)| {
+            cas.is_empty() || cas.iter().any(|ca| crl.is_signed_by(ca))
+        };
+        match file.crls.iter().zip(&issuers).all(is_valid) {
+            true => Ok(file),
+            false => Err(download_failed("its signature is invalid")),
+        }
     };
     cx.blocking(verify).await
 }
 
-#[cfg(test)]
-mod tests {
-    use prost::Message;
+/// For each CRL, the roles' certificates that have its issuer's name.
+fn trusted_issuers(
+    cx: &mut Context<'_>,
+    crls: &[Crl],
+) -> Result<Vec<Vec<Certificate>>, EngineError> {
+    let wanted = Vec::from_iter(crls.iter().map(|crl| crl.issuer.canonical()));
+    let mut found = vec![Vec::new(); crls.len()];
+    for name in names(cx, "certs")? {
+        let Some(role) = roles::load(cx, &name)? else { continue };
+        for ca in &role.certificates {
+            let subject = ca.subject.canonical();
+            for (cas, _) in found.iter_mut().zip(&wanted).filter(|(_, name)| **name == subject) {
+                if !cas.contains(ca) {
+                    cas.push(ca.clone());
+                }
+                if cas.len() > ISSUERS_MAX {
+                    let cause = format!("more than {ISSUERS_MAX} trusted CAs have its name");
+                    return Err(download_failed(cause));
+                }
+            }
+        }
+    }
+    Ok(found)
+}
 
-    #[test]
-    fn golden_layout() {
-        let crl = super::CrlRecord {
-            serials: vec![vec![1]],
-            url: "u".into(),
-            issuer: vec![3],
-            this_update: 4,
-            next_update: Some(5),
-            is_delta: true,
+fn download_failed(cause: impl std::fmt::Display) -> EngineError {
+    EngineError::invalid(format!("cannot download the CRL at 'url': {cause}"))
+}
+
+impl File {
+    /// Parses one CRL in DER, or any number in PEM.
+    fn parse(field: &str, bytes: &[u8]) -> Result<Self, EngineError> {
+        let (text, what) = (String::from_utf8_lossy(bytes), format!("CRL in '{field}'"));
+        let mut blocks = pem::blocks(&text).map_err(invalid(&what))?;
+        blocks.retain(|block| block.label.ends_with(LABEL));
+        if blocks.len() > CRLS_MAX {
+            return Err(EngineError::invalid(format!("'{field}' has more than {CRLS_MAX} CRLs")));
+        }
+        let crls: conclave_x509::Result<_> = match blocks.is_empty() {
+            true => Crl::parse(bytes).map(|crl| vec![crl]),
+            false => blocks.iter().map(|block| Crl::parse(&block.der)).collect(),
         };
-        assert_eq!(hex::encode(crl.encode_to_vec()), "0a01011201751a0103200428053001");
+        let warning = pem::unused(field, &text, LABEL, CRLS_MAX);
+        Ok(Self { crls: crls.map_err(invalid(&what))?, warning })
     }
 }

@@ -14,6 +14,9 @@ mod budget;
 mod chain;
 mod constraints;
 mod ocsp;
+mod policies;
+mod revocations;
+mod validation;
 
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 
@@ -35,7 +38,7 @@ pub fn auth() -> Router {
             delete("certs/:name", "Delete a role.", roles::delete),
             list("crls/", "List the CRLs.", crls::list),
             get("crls/:name", "Read a CRL's serial numbers.", crls::read).lowercase(),
-            post("crls/:name", "Store a CRL, or follow one at a URL.", crls::write),
+            post("crls/:name", "Store CRLs, or follow them at a URL.", crls::write),
             delete("crls/:name", "Delete a CRL.", crls::delete),
         ])
         .local_job("crls/:name", crls::refresh)
@@ -55,7 +58,7 @@ fn names(cx: &mut Context<'_>, directory: &str) -> Result<Vec<String>, EngineErr
 }
 
 /// Reports an X.509 error as a fault in `field`.
-fn invalid(field: &'static str) -> impl Fn(conclave_x509::Error) -> EngineError {
+fn invalid(field: &str) -> impl Fn(conclave_x509::Error) -> EngineError {
     move |error| EngineError::invalid(format!("invalid {field}: {error}"))
 }
 

@@ -1,5 +1,6 @@
 //! Logins and token renewals.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_mount::{
@@ -11,10 +12,15 @@ use serde::Deserialize;
 use serde_json::json;
 
 use crate::budget::Budget;
+use crate::chain::Paths;
 use crate::roles::{self, METADATA_KEY, Role};
-use crate::{chain, config, constraints, crls, invalid, names, ocsp};
+use crate::{config, constraints, crls, invalid, names, ocsp, validation};
 
 const INTERMEDIATES_MAX: usize = 8;
+/// The most causes that the log names for one refusal. Each role can have its own.
+const CAUSES_MAX: usize = 16;
+/// Clients such as Ansible match this text.
+const REFUSAL: &str = "failed to match all constraints for this login certificate";
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct LoginRequest {
@@ -26,6 +32,8 @@ pub(crate) struct LoginRequest {
 struct Presented {
     leaf: Certificate,
     intermediates: Vec<Certificate>,
+    /// Why some of them cannot be used.
+    faults: BTreeSet<String>,
 }
 
 pub(crate) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Login, EngineError> {
@@ -52,6 +60,7 @@ pub(crate) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
         alias_metadata.extend(metadata.clone());
     }
     cx.set_alias_metadata(alias_metadata);
+    cx.set_alias_custom_metadata(role.alias_metadata.clone());
     cx.keep_with_token(presented.fingerprint());
     let login = role.token.login(&alias, metadata, cx.request.caller.address)?;
     Ok(Login { display_name: role.display_name.clone(), ..login })
@@ -94,12 +103,18 @@ impl Presented {
         let (leaf, rest) = chain
             .split_first()
             .ok_or_else(|| EngineError::invalid("client certificate must be supplied"))?;
-        let intermediates =
-            rest.iter().take(INTERMEDIATES_MAX).filter_map(|der| Certificate::from_der(der).ok());
-        Ok(Self {
-            leaf: Certificate::from_der(leaf).map_err(invalid("client certificate"))?,
-            intermediates: intermediates.collect(),
-        })
+        let leaf = Certificate::from_der(leaf).map_err(invalid("client certificate"))?;
+        let (mut intermediates, mut faults) = (Vec::new(), BTreeSet::new());
+        for der in rest.iter().take(INTERMEDIATES_MAX) {
+            match Certificate::from_der(der) {
+                Ok(certificate) => intermediates.push(certificate),
+                Err(error) => _ = faults.insert(format!("an intermediate is invalid: {error}")),
+            }
+        }
+        if rest.len() > INTERMEDIATES_MAX {
+            faults.insert(format!("the client sent more than {INTERMEDIATES_MAX} intermediates"));
+        }
+        Ok(Self { leaf, intermediates, faults })
     }
 
     fn fingerprint(&self) -> Vec<u8> {
@@ -113,39 +128,61 @@ impl Presented {
         candidates: Vec<String>,
     ) -> Result<(String, Arc<Role>), EngineError> {
         let now = cx.wall_time_ms() / 1000;
-        if !chain::is_current(&self.leaf, now) {
-            return Err(EngineError::invalid(
-                "the client certificate has expired or is not yet valid",
-            ));
+        if !validation::is_current(&self.leaf, now) {
+            let cause = "the client certificate has expired or is not yet valid";
+            return Err(self.refuse(cx, cause, cause).await);
         }
-        let mut budget = Budget::default();
+        let paths = Paths::new(&self.leaf, &self.intermediates);
+        let (mut budget, mut causes) = (Budget::default(), self.faults.clone());
         for name in candidates {
             let Some(role) = roles::load(cx, &name)? else { continue };
             budget.add_role(&role.record, &self.leaf)?;
-            if !constraints::are_met(&role.record, &self.leaf) {
-                continue;
-            }
-            let chain = chain::verify(
-                &self.leaf,
-                &self.intermediates,
-                &role.certificates,
-                now,
-                &mut budget,
-            );
-            budget.check_attempts()?;
-            let Some(chain) = chain else { continue };
-            if crls::lists_any(cx, &chain)? {
-                return Err(EngineError::invalid(
-                    "the client certificate or its issuer is revoked",
-                ));
-            }
-            if role.record.ocsp_enabled {
-                ocsp::check(cx, &role, &chain).await?;
+            let chain = constraints::check(&role.record, &self.leaf)
+                .and_then(|()| paths.verify(&role.certificates, now, &mut budget));
+            budget.check()?;
+            match chain {
+                Ok(chain) => self.check_revocation(cx, &role, &chain).await?,
+                Err(cause) => {
+                    causes.extend((causes.len() < CAUSES_MAX).then_some(cause));
+                    continue;
+                }
             }
             return Ok((name, role));
         }
-        Err(EngineError::invalid(
-            "no role accepts this client certificate; check its issuer, names and key usage",
-        ))
+        let causes = Vec::from_iter(causes).join("; ");
+        let cause = if causes.is_empty() { "no such role exists" } else { &causes };
+        Err(self.refuse(cx, "no role accepts it; the server's log has the cause", cause).await)
+    }
+
+    async fn check_revocation(
+        &self,
+        cx: &mut Context<'_>,
+        role: &Role,
+        chain: &[&Certificate],
+    ) -> Result<(), EngineError> {
+        let cause = if crls::lists_any(cx, chain)? {
+            "the client certificate or its issuer is revoked".into()
+        } else if role.record.ocsp_enabled
+            && let Err(error) = ocsp::check(cx, role, chain).await
+        {
+            error.message
+        } else {
+            return Ok(());
+        };
+        Err(self.refuse(cx, &cause, &cause).await)
+    }
+
+    /// Only the log gets `cause`, which would show an anonymous caller what the roles trust. It has
+    /// no role's name, because logs hold no stored names.
+    async fn refuse(&self, cx: &mut Context<'_>, message: &str, cause: &str) -> EngineError {
+        let log = async {
+            let serial_number = self.leaf.serial.to_string();
+            let subject = validation::describe(&self.leaf.subject);
+            tracing::warn!(%subject, %serial_number, %cause, "a client certificate was refused");
+            Ok(())
+        };
+        // A refused request can be evaluated twice.
+        _ = cx.once(REFUSAL, log).await;
+        EngineError::invalid(format!("{REFUSAL}: {message}"))
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_mount::fields::{Boolean, DurationMs, Integer, Pairs, StringList};
+use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
 use conclave_mount::{
-    Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
+    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields,
+    TokenFieldsBody,
 };
-use conclave_x509::{Certificate, Oid};
+use conclave_x509::{AnyOid, Certificate, pem};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,10 +16,14 @@ use serde_json::{Value, json};
 
 use crate::constraints::RequiredExtension;
 use crate::ocsp::SERVERS_MAX;
-use crate::{chain, invalid, update};
+use crate::validation::{self, describe};
+use crate::{invalid, update};
 
 /// The metadata key that holds a login's role.
 pub(crate) const METADATA_KEY: &str = "cert_name";
+
+/// The most certificates that a write warns of.
+const WARNINGS_MAX: usize = 16;
 
 /// A role with its certificates parsed.
 pub(crate) struct Role {
@@ -100,8 +105,8 @@ pub(crate) struct RoleRequest {
     required_extensions: Option<StringList>,
     /// OIDs of extensions to copy into the token's metadata.
     allowed_metadata_extensions: Option<StringList>,
-    /// Metadata for the entity alias.
-    alias_metadata: Option<Pairs>,
+    #[serde(flatten)]
+    alias_metadata: AliasMetadataBody,
     /// Check the client's certificate with OCSP.
     ocsp_enabled: Option<Boolean>,
     /// Additional certificates that may sign OCSP responses, in PEM.
@@ -140,7 +145,7 @@ pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     Response::json(&data)
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
+pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Response, EngineError> {
     let name = cx.param("name");
     let new = || RoleRecord { ocsp_max_retries: 4, ..RoleRecord::default() };
     let mut record = cx.load(&row(name))?.unwrap_or_else(new);
@@ -150,6 +155,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), 
     }
     let mut role = Role::parse(record)?;
     role.check().map_err(EngineError::invalid)?;
+    let warnings = role.warnings();
     // A pasted bundle may hold a private key, which readers of the role must not get.
     for (text, parsed) in [
         (&mut role.record.certificate, &role.certificates),
@@ -159,7 +165,8 @@ pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), 
             *text = parsed.iter().map(|certificate| certificate.to_pem() + "\n").collect();
         }
     }
-    cx.store(&row(name), &role.record)
+    cx.store(&row(name), &role.record)?;
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -201,7 +208,7 @@ impl RoleRequest {
         }
         update(&mut role.certificate, self.certificate);
         update(&mut role.display_name, self.display_name);
-        update(&mut role.alias_metadata, self.alias_metadata.map(|pairs| pairs.0));
+        self.alias_metadata.apply(&mut role.alias_metadata)?;
         update(&mut role.ocsp_enabled, self.ocsp_enabled.map(|flag| flag.0));
         update(&mut role.ocsp_ca_certificates, self.ocsp_ca_certificates);
         update(&mut role.ocsp_fail_open, self.ocsp_fail_open.map(|flag| flag.0));
@@ -211,7 +218,11 @@ impl RoleRequest {
             self.ocsp_this_update_max_age.map(|ms| ms.0.div_ceil(1000)),
         );
         update(&mut role.ocsp_max_retries, self.ocsp_max_retries.map(|count| count.0));
-        update(&mut role.token.ttl_ms, self.lease.map(|ms| ms.0));
+        if let Some(DurationMs(ms)) = self.lease {
+            // Vault returns `lease` under its later name.
+            role.token.ttl_ms = ms;
+            role.deprecated_fields.push("ttl".into());
+        }
         self.deprecated.apply(&mut role.token, &mut role.deprecated_fields)?;
         self.token.apply(&mut role.token)
     }
@@ -228,9 +239,32 @@ impl Role {
         Ok(Self { record, certificates, ocsp_cas })
     }
 
+    /// Names the PEM blocks that will never make a login succeed.
+    fn warnings(&self) -> Vec<String> {
+        let fields = [
+            ("certificate", &self.record.certificate),
+            ("ocsp_ca_certificates", &self.record.ocsp_ca_certificates),
+        ];
+        let blocks =
+            fields.map(|(field, text)| pem::unused(field, text, "CERTIFICATE", usize::MAX));
+        let pinned = self.certificates.iter().find(|certificate| !certificate.is_ca());
+        let cas = self.certificates.iter().filter(|certificate| certificate.is_ca());
+        let unusable = cas.filter_map(|ca| {
+            let fault = match pinned {
+                Some(pinned) => {
+                    format!("is beside {}, which is not a CA", describe(&pinned.subject))
+                }
+                None => validation::check_issuer(ca).and(validation::check_purposes(ca)).err()?,
+            };
+            let ca = describe(&ca.subject);
+            Some(format!("the role does not trust {ca} as an issuer, because it {fault}"))
+        });
+        blocks.into_iter().flatten().chain(unusable.take(WARNINGS_MAX)).collect()
+    }
+
     fn check(&self) -> Result<(), String> {
         for pinned in self.certificates.iter().filter(|certificate| !certificate.is_ca()) {
-            if !chain::allows_client_auth(pinned) {
+            if validation::check_purposes(pinned).is_err() {
                 return Err(
                     "'certificate' is not a CA and does not allow client authentication".into()
                 );
@@ -244,7 +278,7 @@ impl Role {
         {
             return Err("'required_extensions' must list OID:VALUE or hex:OID:VALUE".into());
         }
-        if self.record.allowed_metadata_extensions.iter().any(|id| Oid::new(id).is_err()) {
+        if self.record.allowed_metadata_extensions.iter().any(|id| id.parse::<AnyOid>().is_err()) {
             return Err("'allowed_metadata_extensions' must list OIDs".into());
         }
         let servers = &self.record.ocsp_servers_override;

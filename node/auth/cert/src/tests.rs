@@ -1,5 +1,9 @@
 //! The method through its API, with certificates, CRLs and OCSP responses made here.
 
+mod crls;
+mod paths;
+
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +13,7 @@ use conclave_mount::testing::{Harness, START_MS, block_on};
 use conclave_mount::{
     EngineError, ErrorCode, Login, Network, Offline, Operation, Router, TlsOptions,
 };
-use conclave_x509::extension::{self, Subtrees};
+use conclave_x509::extension;
 use conclave_x509::ocsp::{self, Answer, CertId, Status};
 use conclave_x509::{
     AltNames, Certificate, CrlEntry, CrlTemplate, Extension, KeyType, Name, Oid, PrivateKey,
@@ -20,6 +24,18 @@ use prost::Message;
 use serde_json::{Value, json};
 
 const NOW: u64 = START_MS / 1000;
+const SEQUENCE: u8 = 0x30;
+
+/// One DER value of less than 256 bytes.
+fn encode(tag: u8, content: &[u8]) -> Vec<u8> {
+    let length = u8::try_from(content.len()).unwrap();
+    let header = if length < 0x80 { vec![tag, length] } else { vec![tag, 0x81, length] };
+    [&header[..], content].concat()
+}
+
+fn directory_name(name: &Name) -> Vec<u8> {
+    encode(0xa4, &encode(SEQUENCE, name.as_bytes()))
+}
 
 struct Party {
     key: PrivateKey,
@@ -126,6 +142,28 @@ fn login(mount: &mut Harness<Router>, chain: &[&Party]) -> Result<Login, String>
     response.map(|response| *response.login.unwrap()).map_err(|error| error.message)
 }
 
+fn warnings(mount: &mut Harness<Router>, path: &str, body: &Value) -> Vec<String> {
+    block_on(mount.respond(Operation::Write, path, body)).unwrap().warnings
+}
+
+#[test]
+fn pem_blocks_and_settings_without_effect_are_named() {
+    let root = Party::ca("root", None);
+    let mut mount = trusting(&[&root], json!({}));
+    let [ca, leaf] = [&root, &root.issue("a")].map(|party| party.certificate.to_pem());
+    let crl = pem::encode("X509 CRL", &root.crl("a"));
+    for (path, body, expected) in [
+        ("certs/r", json!({"certificate": ca.clone() + &crl}), "'certificate': 2 (X509 CRL)"),
+        ("certs/r", json!({"certificate": leaf + &ca}), "does not trust \"CN=root\""),
+        ("certs/web", json!({"ocsp_ca_certificates": crl + &ca}), "1 (X509 CRL)"),
+        ("config", json!({"ocsp_cache_size": 9, "role_cache_size": 0}), "'ocsp_cache_size' has no"),
+    ] {
+        let warnings = warnings(&mut mount, path, &body);
+        assert!(warnings.len() == 1 && warnings[0].contains(expected), "{warnings:?}");
+    }
+    assert!(warnings(&mut mount, "certs/r", &json!({"certificate": ca.repeat(2)})).is_empty());
+}
+
 #[test]
 fn the_work_of_a_login_is_bounded() {
     let root = Party::ca("root", None);
@@ -175,32 +213,6 @@ fn only_a_current_chain_of_cas_is_trusted() {
     mount.set_time(START_MS + 86_401_000);
     assert!(login(&mut mount, &[&leaf, &sub]).unwrap_err().contains("expired"));
     assert_eq!(mount.undocumented_fields(), [""; 0]);
-}
-
-#[test]
-fn a_ca_is_held_to_its_name_and_path_length_constraints() {
-    let permitted = Subtrees { dns: vec!["test".into()], ..Subtrees::default() };
-    let names = extension::name_constraints(permitted, Subtrees::default()).unwrap().unwrap();
-    let root =
-        Party::new("root", None, vec![extension::basic_constraints(true, Some(0)).unwrap(), names]);
-    let (mut mount, sub) = (trusting(&[&root], json!({})), Party::ca("sub", Some(&root)));
-    assert!(login(&mut mount, &[&root.issue("a.test")]).is_ok());
-    assert!(login(&mut mount, &[&root.issue("a.example")]).is_err());
-    assert!(login(&mut mount, &[&sub.issue("a.test"), &sub]).is_err());
-}
-
-#[test]
-fn a_trusted_ca_is_held_to_its_key_usages() {
-    for (usage, is_trusted) in [
-        (extension::extended_key_usage(vec![oid::CLIENT_AUTH]), true),
-        (extension::extended_key_usage(vec![oid::SERVER_AUTH]), false),
-        (extension::key_usage(extension::CRL_SIGN), false),
-    ] {
-        let is_ca = extension::basic_constraints(true, None).unwrap();
-        let root = Party::new("root", None, vec![is_ca, usage.unwrap().unwrap()]);
-        let outcome = login(&mut trusting(&[&root], json!({})), &[&root.issue("a")]);
-        assert_eq!(outcome.is_ok(), is_trusted);
-    }
 }
 
 #[test]

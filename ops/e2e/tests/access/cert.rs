@@ -1,8 +1,8 @@
 //! Certificate login.
 
 use conclave_e2e::Cluster;
-use conclave_testkit::{Service, free_port};
-use serde_json::Value;
+use conclave_testkit::{Service, free_port, wait_for};
+use serde_json::{Value, json};
 
 use crate::{command, output, save};
 
@@ -80,6 +80,50 @@ fn logins_renewals_and_revocations_hold_on_every_node() {
         node.api.wait_for_status("sys/mounts", 200);
         assert!(post(&cluster, &node.api.address, "a", "auth/cert/login").contains("revoked"));
         assert!(post(&cluster, &node.api.address, "b", "auth/cert/login").contains("client_token"));
+    }
+}
+
+#[test]
+fn enterprise_constraints_are_followed_and_the_log_names_a_violation() {
+    let cluster = Cluster::start(1);
+    for line in [
+        "secrets enable pki",
+        "auth enable cert",
+        "write pki/root/generate/internal common_name=root key_type=ec ttl=9h \
+         permitted_uri_domains=example.com",
+    ] {
+        output(&cluster, &format!("conclave {line}"));
+    }
+    let root = cluster.api().get("pki/cert/ca");
+    cluster.api().post("auth/cert/certs/web", json!({"certificate": root["data"]["certificate"]}));
+    let request = "openssl req -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes";
+    let constraints = "-addext certificatePolicies=1.2.3.4 -addext inhibitAnyPolicy=critical,0 \
+        -addext policyConstraints=critical,requireExplicitPolicy:0";
+    let csr = output(&cluster, &format!("{request} -subj /CN=sub -keyout sub.key {constraints}"));
+    let body = json!({"csr": csr, "use_csr_values": true, "ttl": "5h"});
+    let signed = cluster.api().post("pki/root/sign-intermediate", body);
+    let sub = signed["data"]["certificate"].as_str().unwrap();
+    save(&cluster, "sub.pem", sub);
+    for (host, policy, cause) in [
+        ("example.com", "1.2.3.4", None),
+        ("example.org", "1.2.3.4", Some(r#"URI "spiffe://example.org/web" is not permitted"#)),
+        ("example.com", "1.2.3.5", Some("has no certificate policy")),
+    ] {
+        let extensions =
+            format!("subjectAltName=URI:spiffe://{host}/web\ncertificatePolicies={policy}");
+        save(&cluster, "extensions", &extensions);
+        output(&cluster, &format!("{request} -subj /CN=a -keyout a.key -out csr"));
+        let sign = "openssl x509 -req -in csr -CA sub.pem -CAkey sub.key -set_serial 1 -extfile extensions";
+        save(&cluster, "a.pem", &format!("{}\n{sub}", output(&cluster, sign)));
+        let response = post(&cluster, &cluster.api().address, "a", "auth/cert/login");
+        let Some(cause) = cause else {
+            assert!(response.contains("client_token"), "{response}");
+            continue;
+        };
+        assert!(response.contains("failed to match all constraints for this login certificate"));
+        assert!(!response.contains("example.org"));
+        let is_logged = || cluster.log().replace('\\', "").contains(cause).then_some(());
+        wait_for("the cause in the log", is_logged);
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_mount::{Context, EngineError, Raw, Response};
-use conclave_x509::PrivateKey;
+use conclave_x509::{PrivateKey, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -37,15 +37,15 @@ pub(crate) struct CaRequest {
     private_key: Option<String>,
     /// The public half of `private_key`. It is derived if omitted.
     public_key: Option<String>,
-    /// Generate the key. This is the default without `private_key`.
+    /// Generate a key if there is no `private_key`. Defaults to true.
     generate_signing_key: Option<bool>,
     /// Type of a generated key: `rsa` (the default), `ec`, `ed25519`, or OpenSSH's name for one.
     key_type: Option<String>,
     /// Size of a generated key. Defaults to 4096 for RSA and 256 for EC.
     key_bits: Option<u32>,
-    /// Not supported.
+    /// Must be empty: managed keys are not supported.
     managed_key_name: Option<String>,
-    /// Not supported.
+    /// Must be empty: managed keys are not supported.
     managed_key_id: Option<String>,
 }
 
@@ -69,22 +69,38 @@ pub(crate) async fn write(mut cx: Context<'_>, body: CaRequest) -> Result<Respon
     if given(body.managed_key_name).or(given(body.managed_key_id)).is_some() {
         return Err(EngineError::invalid("managed keys are not supported"));
     }
-    match (given(body.private_key), given(body.public_key), body.generate_signing_key) {
-        (None, None, None | Some(true)) => {
-            let key_type = keys::key_type(body.key_type.as_deref(), body.key_bits)?;
+    let key_type = keys::key_type(body.key_type.as_deref(), body.key_bits);
+    let (ca, warnings) = match (given(body.private_key), given(body.public_key)) {
+        (Some(private), public) => {
+            let key = keys::parse_private(&private)
+                .map_err(|error| EngineError::invalid(format!("invalid 'private_key': {error}")))?;
+            // hvac and Terraform send the default type with every key.
+            let differs = !key_type.is_ok_and(|it| [keys::DEFAULT, key.key_type()].contains(&it));
+            let warnings = [
+                pem::unused("private_key", &private, "PRIVATE KEY", 1),
+                public.as_deref().and_then(keys::unused_keys),
+                differs
+                    .then(|| "'key_type' and 'key_bits' have no effect on an imported key".into()),
+            ];
+            (Arc::new(import(&key, public)?), warnings)
+        }
+        (None, None) if body.generate_signing_key != Some(false) => {
+            let key_type = key_type?;
             let generate = move || {
                 CaRecord::new(&PrivateKey::generate(key_type).map_err(internal)?).map(Arc::new)
             };
             let ca = cx.once((), cx.blocking(generate)).await?;
-            cx.store(ROW, &*ca)?;
-            Response::json(&json!({"public_key": ca.public_key}))
+            (ca, [keys::unused_bits(key_type, body.key_bits), None, None])
         }
-        (Some(private), public, None | Some(false)) => {
-            cx.store(ROW, &import(&private, public)?)?;
-            Ok(Response::empty())
+        (None, _) => {
+            return Err(EngineError::invalid(
+                "'private_key' is required with 'public_key' or with generate_signing_key=false",
+            ));
         }
-        _ => Err(EngineError::invalid("set either 'generate_signing_key' or 'private_key'")),
-    }
+    };
+    cx.store(ROW, &*ca)?;
+    let warnings = warnings.into_iter().flatten().collect();
+    Ok(Response { warnings, ..Response::json(&json!({"public_key": ca.public_key}))? })
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -99,9 +115,8 @@ pub(crate) fn load(cx: &mut Context<'_>) -> Result<Arc<Authority>, EngineError> 
     cx.cached(ROW, parse)?.ok_or_else(not_configured)
 }
 
-fn import(private: &str, public: Option<String>) -> Result<CaRecord, EngineError> {
-    let invalid = |error| EngineError::invalid(format!("invalid 'private_key': {error}"));
-    let mut ca = CaRecord::new(&keys::parse_private(private).map_err(invalid)?)?;
+fn import(key: &PrivateKey, public: Option<String>) -> Result<CaRecord, EngineError> {
+    let mut ca = CaRecord::new(key)?;
     if let Some(public) = public {
         if keys::parse_public(&public)? != keys::parse_public(&ca.public_key)? {
             return Err(EngineError::invalid("'public_key' does not belong to 'private_key'"));

@@ -11,6 +11,9 @@ use ssh_key::public::{EcdsaPublicKey, KeyData, RsaPublicKey};
 use ssh_key::{EcdsaCurve, Mpint, PublicKey};
 use zeroize::Zeroizing;
 
+/// The type of a generated key if the request names none.
+pub(crate) const DEFAULT: KeyType = KeyType::Rsa(4096);
+
 /// An error of an encoding or cryptography library.
 pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
 
@@ -21,7 +24,7 @@ pub(crate) fn internal(error: impl std::fmt::Display) -> EngineError {
 /// The type that `key_type` and `key_bits` name.
 pub(crate) fn key_type(name: Option<&str>, bits: Option<u32>) -> Result<KeyType, EngineError> {
     Ok(match (name.unwrap_or_default(), bits.unwrap_or(0)) {
-        ("" | "rsa" | "ssh-rsa", 0) => KeyType::Rsa(4096),
+        ("" | "rsa" | "ssh-rsa", 0) => DEFAULT,
         ("" | "rsa" | "ssh-rsa", bits @ (2048 | 3072 | 4096 | 8192)) => KeyType::Rsa(bits),
         ("ec", 0 | 256) | ("ecdsa-sha2-nistp256", _) => KeyType::P256,
         ("ec", 384) | ("ecdsa-sha2-nistp384", _) => KeyType::P384,
@@ -36,14 +39,30 @@ pub(crate) fn key_type(name: Option<&str>, bits: Option<u32>) -> Result<KeyType,
     })
 }
 
+/// A warning if `key_bits` asks for another size than the name of the type implies.
+pub(crate) fn unused_bits(key_type: KeyType, bits: Option<u32>) -> Option<String> {
+    let size = if key_type == KeyType::Ed25519 { 256 } else { key_type.bits() };
+    bits.filter(|bits| ![0, size].contains(bits))
+        .map(|_| format!("'key_bits' has no effect: the key has {size} bits"))
+}
+
+/// A warning if `public_key` has several keys, as an `authorized_keys` file does.
+pub(crate) fn unused_keys(text: &str) -> Option<String> {
+    let lines = text.lines().filter(|line| parse_public(line).is_ok()).take(2).count();
+    (lines.max(text.matches("BEGIN SSH2 PUBLIC KEY").count()) > 1)
+        .then(|| "'public_key' has several keys, and only the first is used".into())
+}
+
 /// Finds the key in a line of `authorized_keys`, in bare base64, or in the RFC 4716 format of PuTTY.
 pub(crate) fn parse_public(text: &str) -> Result<PublicKey, EngineError> {
     use base64::prelude::{BASE64_STANDARD, Engine as _};
     let decode = |word: &str| PublicKey::from_bytes(&BASE64_STANDARD.decode(word).ok()?).ok();
     let text = text.trim_start_matches('\u{feff}');
     let lines = || text.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let wrapped =
-        || decode(&lines().filter(|line| !line.contains([':', '-', '"'])).collect::<String>());
+    let wrapped = || {
+        let block = lines().take_while(|line| !line.starts_with("---- END"));
+        decode(&block.filter(|line| !line.contains([':', '-', '"'])).collect::<String>())
+    };
     let key = lines().flat_map(str::split_whitespace).find_map(decode).or_else(wrapped);
     key.filter(|key| !key.key_data().is_certificate() && !key.key_data().is_other())
         .ok_or_else(|| EngineError::invalid("'public_key' is not an SSH public key"))
@@ -51,7 +70,7 @@ pub(crate) fn parse_public(text: &str) -> Result<PublicKey, EngineError> {
 
 /// What `allowed_user_key_lengths` matches a key by.
 pub(crate) struct Family {
-    /// OpenSSH's name of the algorithm, and the short ones.
+    /// OpenSSH's name of the algorithm, and the shorter ones. A security key also has those of its curve.
     pub(crate) names: Vec<String>,
     /// The size, if it can vary.
     pub(crate) bits: Option<u64>,
@@ -67,6 +86,8 @@ impl Family {
                 (&["ec", "ecdsa"], key.curve().as_str().trim_start_matches("nistp").parse().ok())
             }
             KeyData::Ed25519(_) => (&["ed25519"], None),
+            KeyData::SkEcdsaSha2NistP256(_) => (&["ec", "ecdsa", "ecdsa-sha2-nistp256"], Some(256)),
+            KeyData::SkEd25519(_) => (&["ed25519", "ssh-ed25519"], None),
             _ => (&[], None),
         };
         Self::new(key.algorithm().as_str(), short, bits)
@@ -87,10 +108,11 @@ impl Family {
     }
 }
 
-/// Parses a private key in OpenSSH, PKCS #1, SEC 1 or PKCS #8 form.
+/// Parses the first private key, in OpenSSH, PKCS #1, SEC 1 or PKCS #8 form.
 pub(crate) fn parse_private(text: &str) -> Result<PrivateKey, Failure> {
     let blocks = pem::blocks(text)?;
-    let Some(block) = blocks.iter().find(|block| block.label == "OPENSSH PRIVATE KEY") else {
+    let first = blocks.iter().find(|block| block.label.ends_with("PRIVATE KEY"));
+    let Some(block) = first.filter(|block| block.label.starts_with("OPENSSH")) else {
         return Ok(PrivateKey::from_pem(text)?);
     };
     let der = Zeroizing::new(match ssh_key::PrivateKey::from_bytes(&block.der)?.key_data() {

@@ -12,7 +12,9 @@ mod sign;
 mod certificate;
 mod fields;
 mod keys;
+mod options;
 
+use conclave_mount::fields::DurationMs;
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `ssh`.
@@ -49,6 +51,11 @@ pub fn engine() -> Router {
 /// The entries of a comma-separated list.
 fn entries(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|entry| !entry.is_empty())
+}
+
+/// Rounds down like Vault, but not to 0, which would select a default.
+fn whole_seconds(DurationMs(ms): DurationMs) -> u64 {
+    (ms / 1000).max(ms.min(1))
 }
 
 #[cfg(test)]

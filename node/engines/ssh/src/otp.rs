@@ -126,6 +126,9 @@ pub(crate) async fn write_open_roles(
     mut cx: Context<'_>,
     body: OpenRolesRequest,
 ) -> Result<(), EngineError> {
+    if body.roles.0.is_empty() {
+        return Err(EngineError::invalid("'roles' is required; delete this path to list none"));
+    }
     for name in &body.roles.0 {
         if !cx.storage().contains(&roles::row(name))? {
             return Err(EngineError::invalid(format!("unknown role: {name}")));

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{DurationMs, IntegerList, Pairs, nullable};
+use conclave_mount::fields::{DurationMs, IntegerList, nullable};
 use conclave_mount::{Context, EngineError, Networks, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::{entries, fields, otp};
+use crate::{entries, fields, options, otp, whole_seconds};
 
 /// The constraints on certificates or one-time passwords. Durations are in seconds.
 #[derive(Deserialize, Serialize, JsonSchema, prost::Message)]
@@ -80,7 +80,7 @@ pub(crate) struct Role {
     pub(crate) allowed_critical_options: String,
     /// The critical options if a request sets none.
     #[prost(btree_map = "string, string", tag = "17")]
-    #[serde(deserialize_with = "pairs")]
+    #[serde(deserialize_with = "options::deserialize")]
     pub(crate) default_critical_options: BTreeMap<String, String>,
     /// Comma-separated extensions that requests may set, or `*`. Empty allows none.
     #[prost(string, tag = "18")]
@@ -88,7 +88,7 @@ pub(crate) struct Role {
     pub(crate) allowed_extensions: String,
     /// The extensions if a request sets none.
     #[prost(btree_map = "string, string", tag = "19")]
-    #[serde(deserialize_with = "pairs")]
+    #[serde(deserialize_with = "options::deserialize")]
     pub(crate) default_extensions: BTreeMap<String, String>,
     /// Whether the values of `default_extensions` are identity templates.
     #[prost(bool, tag = "20")]
@@ -114,7 +114,7 @@ pub(crate) struct Role {
     pub(crate) max_ttl: u64,
     /// How far certificates are backdated. Defaults to 30 seconds.
     #[prost(uint64, tag = "25", default = "30")]
-    #[serde(deserialize_with = "seconds")]
+    #[serde(deserialize_with = "backdating")]
     #[schemars(with = "DurationMs")]
     pub(crate) not_before_duration: u64,
     /// Comma-separated CIDR blocks of the hosts that passwords are issued for.
@@ -157,19 +157,16 @@ pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
 
 pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let role: Role = cx.load(&row(cx.param("role")))?.ok_or_else(EngineError::not_found)?;
-    let (mut data, is_otp) = (json!(role), role.key_type == "otp");
+    let mut data = json!(role);
     if let Some(fields) = data.as_object_mut() {
-        fields.retain(|name, value| match name.as_str() {
-            "key_type" | "default_user" | "allowed_users" => true,
-            "cidr_list" | "exclude_cidr_list" | "port" => is_otp,
-            "ttl" | "max_ttl" => !is_otp || *value != 0,
-            _ => !is_otp,
-        });
+        // Vault's OTP roles have no lifetimes.
+        let is_unset = |name: &str, value: &Value| name.ends_with("ttl") && *value == 0;
+        fields.retain(|name, value| role.uses(name) && !(role.is_otp() && is_unset(name, value)));
     }
     Response::json(&data)
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, mut role: Role) -> Result<(), EngineError> {
+pub(crate) async fn write(mut cx: Context<'_>, mut role: Role) -> Result<Response, EngineError> {
     role.key_type.make_ascii_lowercase();
     if role.port == 0 {
         role.port = 22;
@@ -179,7 +176,16 @@ pub(crate) async fn write(mut cx: Context<'_>, mut role: Role) -> Result<(), Eng
     }
     role.check().map_err(EngineError::invalid)?;
     role.networks()?;
-    cx.store(&row(cx.param("role")), &role)
+    let mut warnings = Vec::from_iter(role.unused_fields());
+    for (field, defaults) in [
+        ("default_critical_options", &role.default_critical_options),
+        ("default_extensions", &role.default_extensions),
+    ] {
+        options::check(field, defaults)?;
+        warnings.extend(options::malformed_name(field, defaults));
+    }
+    cx.store(&row(cx.param("role")), &role)?;
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -236,6 +242,35 @@ impl Role {
         ))
     }
 
+    fn is_otp(&self) -> bool {
+        self.key_type == "otp"
+    }
+
+    fn uses(&self, field: &str) -> bool {
+        match field {
+            "key_type" | "default_user" | "allowed_users" | "ttl" | "max_ttl" => true,
+            "cidr_list" | "exclude_cidr_list" | "port" => self.is_otp(),
+            _ => !self.is_otp(),
+        }
+    }
+
+    /// A warning that names the settings of another kind of role. Clients send their defaults for
+    /// all fields, so those do not count.
+    fn unused_fields(&self) -> Option<String> {
+        let defaults = json!({
+            "algorithm_signer": "default", "key_bits": 1024, "not_before_duration": 30, "port": 22,
+        });
+        let empty = [json!(null), json!(false), json!(0), json!(""), json!({})];
+        let mut fields = json!(self);
+        fields["key_bits"] = json!(self.key_bits);
+        let unused = fields.as_object()?.iter().filter(|&(name, value)| {
+            let is_set = !empty.contains(value) && defaults[name] != *value;
+            is_set && (name == "key_bits" || !self.uses(name))
+        });
+        let names = Vec::from_iter(unused.map(|(name, _)| format!("'{name}'"))).join(", ");
+        (!names.is_empty()).then(|| format!("no effect with key_type={}: {names}", self.key_type))
+    }
+
     fn check(&self) -> Result<(), &'static str> {
         if self.max_ttl > 0 && self.ttl > self.max_ttl {
             return Err("'ttl' must not exceed 'max_ttl'");
@@ -256,11 +291,12 @@ impl Role {
 }
 
 fn seconds<'de, D: Deserializer<'de>>(field: D) -> Result<u64, D::Error> {
-    Ok(Option::<DurationMs>::deserialize(field)?.map_or(0, |ms| ms.0.div_ceil(1000)))
+    Ok(Option::<DurationMs>::deserialize(field)?.map_or(0, whole_seconds))
 }
 
-fn pairs<'de, D: Deserializer<'de>>(field: D) -> Result<BTreeMap<String, String>, D::Error> {
-    fields::map(field).map(|Pairs(pairs)| pairs)
+fn backdating<'de, D: Deserializer<'de>>(field: D) -> Result<u64, D::Error> {
+    let duration = Option::<DurationMs>::deserialize(field)?;
+    Ok(duration.map_or_else(|| Role::default().not_before_duration, whole_seconds))
 }
 
 fn integers<'de, D: Deserializer<'de>>(field: D) -> Result<Vec<u64>, D::Error> {

@@ -1,10 +1,10 @@
 //! The `sign` and `issue` endpoints, which apply a role's constraints alike.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use conclave_mount::fields::{DurationMs, Pairs, StringList};
+use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::pattern::{check_comparisons, substitute};
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Reply};
 use conclave_x509::{Hash, KeyType, PrivateKey};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,8 +13,9 @@ use ssh_key::{LineEnding, PublicKey};
 
 use crate::certificate::Claims;
 use crate::keys::{self, Family, internal};
+use crate::options::{self, Options};
 use crate::roles::{self, Role};
-use crate::{ca, entries, fields};
+use crate::{ca, entries, whole_seconds};
 
 /// OpenSSH rejects a certificate with more.
 const PRINCIPALS_MAX: usize = 256;
@@ -22,24 +23,22 @@ const PRINCIPALS_MAX: usize = 256;
 /// For the result of `key_id_format`.
 const KEY_ID_BYTES_MAX: usize = 4096;
 
-type Options = BTreeMap<String, String>;
-
 #[derive(Deserialize, JsonSchema)]
 struct ClaimsRequest {
     /// `user` (the default) or `host`.
     cert_type: Option<String>,
-    /// User or host names. Defaults to the role's `default_user`.
+    /// User or host names. If empty, a user certificate is for the role's `default_user`.
     valid_principals: Option<StringList>,
     /// The ID that sshd logs. Needs the role's `allow_user_key_ids`.
     key_id: Option<String>,
     /// The certificate's lifetime. Defaults to the role's.
     ttl: Option<DurationMs>,
     /// Replaces the role's default critical options.
-    #[serde(default, deserialize_with = "fields::map")]
-    critical_options: Option<Pairs>,
+    #[serde(default, deserialize_with = "options::deserialize")]
+    critical_options: Options,
     /// Replaces the role's default extensions.
-    #[serde(default, deserialize_with = "fields::map")]
-    extensions: Option<Pairs>,
+    #[serde(default, deserialize_with = "options::deserialize")]
+    extensions: Options,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -72,8 +71,8 @@ pub(crate) struct Signed {
 pub(crate) struct KeyPair {
     /// The private key, in OpenSSH format.
     private_key: String,
-    /// `rsa`, `ec` or `ed25519`.
-    private_key_type: &'static str,
+    /// The request's `key_type`.
+    private_key_type: String,
     #[serde(flatten)]
     signed: Signed,
 }
@@ -81,21 +80,24 @@ pub(crate) struct KeyPair {
 pub(crate) async fn sign(
     mut cx: Context<'_>,
     body: SignRequest,
-) -> Result<Json<Signed>, EngineError> {
+) -> Result<Reply<Signed>, EngineError> {
     let role = roles::load(&mut cx, "ca")?;
-    let claims = body.claims.check(&mut cx, &role)?;
+    let mut warnings = Vec::from_iter(keys::unused_keys(&body.public_key));
+    let claims = body.claims.check(&mut cx, &role, &mut warnings)?;
     let key = keys::parse_public(&body.public_key)?;
     check_key(&role, &Family::of_key(&key))?;
-    certify(&mut cx, &role, claims, &key).await.map(Json)
+    let signed = certify(&mut cx, &role, claims, &key, &mut warnings).await?;
+    Ok(Reply::new(&signed)?.with_warnings(warnings))
 }
 
 pub(crate) async fn issue(
     mut cx: Context<'_>,
     body: IssueRequest,
-) -> Result<Json<KeyPair>, EngineError> {
+) -> Result<Reply<KeyPair>, EngineError> {
     let role = roles::load(&mut cx, "ca")?;
-    let claims = body.claims.check(&mut cx, &role)?;
     let key_type = keys::key_type(body.key_type.as_deref(), body.key_bits)?;
+    let mut warnings = Vec::from_iter(keys::unused_bits(key_type, body.key_bits));
+    let claims = body.claims.check(&mut cx, &role, &mut warnings)?;
     check_key(&role, &Family::of_type(key_type))?;
     // Fails without a CA, before a key is generated in vain.
     ca::load(&mut cx)?;
@@ -106,11 +108,13 @@ pub(crate) async fn issue(
         KeyType::Rsa(_) => cx.once((), cx.blocking(generate)).await?,
         _ => generate()?,
     };
-    Ok(Json(KeyPair {
-        signed: certify(&mut cx, &role, claims, key.public_key()).await?,
+    let type_name = body.key_type.filter(|name| !name.is_empty());
+    let pair = KeyPair {
+        signed: certify(&mut cx, &role, claims, key.public_key(), &mut warnings).await?,
         private_key: key.to_openssh(LineEnding::LF).map_err(internal)?.to_string(),
-        private_key_type: key_type.name(),
-    }))
+        private_key_type: type_name.unwrap_or_else(|| key_type.name().into()),
+    };
+    Ok(Reply::new(&pair)?.with_warnings(warnings))
 }
 
 async fn certify(
@@ -118,9 +122,11 @@ async fn certify(
     role: &Role,
     mut claims: Claims,
     key: &PublicKey,
+    warnings: &mut Vec<String>,
 ) -> Result<Signed, EngineError> {
     if claims.key_id.is_empty() {
         let format = match role.key_id_format.as_str() {
+            "" if cx.request.caller.display_name.is_empty() => "vault-{{public_key_hash}}",
             "" => "vault-{{token_display_name}}-{{public_key_hash}}",
             format => format,
         };
@@ -135,6 +141,9 @@ async fn certify(
         })?;
     }
     let ca = ca::load(cx)?;
+    if role.algorithm_signer.starts_with("rsa") && !matches!(ca.key.key_type(), KeyType::Rsa(_)) {
+        warnings.push("the role's 'algorithm_signer' has no effect: the CA key is not RSA".into());
+    }
     if ca.key.key_type().bits() >= 4096 {
         cx.offload().await;
     }
@@ -157,7 +166,12 @@ fn check_key(role: &Role, Family { names, bits }: &Family) -> Result<(), EngineE
 }
 
 impl ClaimsRequest {
-    fn check(self, cx: &mut Context<'_>, role: &Role) -> Result<Claims, EngineError> {
+    fn check(
+        self,
+        cx: &mut Context<'_>,
+        role: &Role,
+        warnings: &mut Vec<String>,
+    ) -> Result<Claims, EngineError> {
         let kind = match self.cert_type.as_deref().unwrap_or_default() {
             "" | "user" if role.allow_user_certificates => CertType::User,
             "host" if role.allow_host_certificates => CertType::Host,
@@ -167,6 +181,17 @@ impl ClaimsRequest {
         if !key_id.is_empty() && !role.allow_user_key_ids {
             return Err(EngineError::invalid("the role does not allow setting 'key_id'"));
         }
+        if key_id.contains('\0') {
+            return Err(EngineError::invalid("'key_id' must not have a NUL character"));
+        }
+        let critical_options = critical_options(role, self.critical_options)?;
+        let extensions = extensions(cx, role, self.extensions, warnings)?;
+        for (field, values) in
+            [("critical_options", &critical_options), ("extensions", &extensions)]
+        {
+            options::check(field, values)?;
+            warnings.extend(options::malformed_name(field, values));
+        }
         let now_s = cx.wall_time_ms() / 1000;
         Ok(Claims {
             nonce: cx.random(),
@@ -175,10 +200,9 @@ impl ClaimsRequest {
             key_id,
             principals: principals(cx, role, kind, self.valid_principals)?,
             valid_after: now_s.saturating_sub(role.not_before_duration),
-            valid_before: now_s + ttl_s(cx, role, self.ttl.map_or(0, |ttl| ttl.0.div_ceil(1000)))?,
-            critical_options: critical_options(role, self.critical_options.unwrap_or_default().0)?
-                .into(),
-            extensions: extensions(cx, role, self.extensions.unwrap_or_default().0)?.into(),
+            valid_before: now_s + ttl_s(cx, role, self.ttl.map_or(0, whole_seconds))?,
+            critical_options: critical_options.into(),
+            extensions: extensions.into(),
         })
     }
 }
@@ -190,14 +214,14 @@ fn principals(
     requested: Option<StringList>,
 ) -> Result<BTreeSet<String>, EngineError> {
     // OpenSSH splits some principals at commas, so the entries of a JSON list are split too.
-    let requested = match requested.filter(|list| !list.0.is_empty() || role.allow_empty_principals)
-    {
-        Some(StringList(list)) => list.join(","),
-        None if kind == CertType::Host => String::new(),
-        None => role
-            .render(cx, &role.default_user, role.default_user_template)?
-            .ok_or_else(|| unrendered("default_user"))?,
-    };
+    let mut requested = requested.unwrap_or_default().0.join(",");
+    if kind == CertType::User && entries(&requested).next().is_none() {
+        let default = role.render(cx, &role.default_user, role.default_user_template)?;
+        // A template with an empty value must not yield a certificate for every user.
+        let is_usable =
+            |user: &String| *user == role.default_user || entries(user).next().is_some();
+        requested = default.filter(is_usable).ok_or_else(|| unrendered("default_user"))?;
+    }
     let principals: BTreeSet<_> = entries(&requested).map(str::to_owned).collect();
     // Such a certificate can be valid for every user or host.
     if principals.is_empty() && !role.allow_empty_principals {
@@ -262,15 +286,23 @@ fn extensions(
     cx: &mut Context<'_>,
     role: &Role,
     requested: Options,
+    warnings: &mut Vec<String>,
 ) -> Result<Options, EngineError> {
     if !requested.is_empty() {
         return check_names("extensions", requested, &role.allowed_extensions);
     }
-    let rendered = role.default_extensions.iter().map(|(name, value)| {
-        let value = role.render(cx, value, role.default_extensions_template)?;
-        Ok((name.clone(), value.ok_or_else(|| unrendered("default_extensions"))?))
-    });
-    rendered.collect()
+    let mut rendered = Options::new();
+    for (name, value) in &role.default_extensions {
+        match role.render(cx, value, role.default_extensions_template)? {
+            Some(value) => _ = rendered.insert(name.clone(), value),
+            None if cx.request.caller.entity_id.is_empty() => {}
+            None => return Err(unrendered("default_extensions")),
+        }
+    }
+    if rendered.len() < role.default_extensions.len() {
+        warnings.push("the token has no entity, so templated extensions were left out".into());
+    }
+    Ok(rendered)
 }
 
 fn check_names(what: &str, options: Options, allowed: &str) -> Result<Options, EngineError> {

@@ -6,7 +6,7 @@ use conclave_mount::testing::{Harness, block_on};
 use conclave_mount::{Operation, Router};
 use prost::Message;
 use serde_json::{Value, json};
-use ssh_key::Certificate;
+use ssh_key::{Certificate, LineEnding};
 
 const KEY: &str =
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAICyfXaQWKmM7mU2xxe2OGfl3b4BEiN57pdF45ao68fGu";
@@ -107,6 +107,132 @@ fn a_certificate_without_principals_needs_explicit_permission() {
                 is_allowed
             );
         }
+    }
+}
+
+#[test]
+fn empty_principals_mean_the_default_user() {
+    let mut mount = mount(json!({"default_user": "ann", "allow_empty_principals": true}));
+    for principals in [json!(null), json!(""), json!(" , "), json!([]), json!([","])] {
+        let signed = sign(&mut mount, json!({"valid_principals": principals, "ttl": ""})).unwrap();
+        assert_eq!(signed.valid_principals(), ["ann"]);
+    }
+}
+
+#[test]
+fn an_empty_identity_value_is_not_a_default_user() {
+    let mut mount = mount(json!({
+        "default_user": "{{identity.entity.name}}", "default_user_template": true,
+        "allow_empty_principals": true,
+    }));
+    mount.identity.insert("identity.entity.name".into(), String::new());
+    assert!(sign(&mut mount, json!({})).unwrap_err().contains("default_user"));
+}
+
+#[test]
+fn a_key_is_imported_although_hvac_also_asks_to_generate_one() {
+    let generate = || conclave_x509::PrivateKey::generate(conclave_x509::KeyType::Ed25519).unwrap();
+    let [key, other] = [generate(), generate()].map(|key| crate::keys::to_openssh(&key).unwrap());
+    let [private, other] =
+        [&key, &other].map(|key| key.to_openssh(LineEnding::LF).unwrap().to_string());
+    let public = key.public_key().to_openssh().unwrap();
+    for (private, expected) in [(private.clone(), None), (private + &other, Some("2 (OPENSSH"))] {
+        let mut mount = Harness::new(crate::engine());
+        let mut body = json!({
+            "private_key": "", "public_key": public, "generate_signing_key": true,
+            "key_type": "ssh-rsa", "key_bits": 0,
+        });
+        assert!(block_on(mount.write("config/ca", &body)).is_err());
+        body["private_key"] = private.into();
+        assert_warns(&mut mount, "config/ca", &body, expected);
+        assert_eq!(block_on(mount.read("config/ca")).unwrap()["public_key"], public);
+    }
+}
+
+#[track_caller]
+fn assert_warns(mount: &mut Harness<Router>, path: &str, body: &Value, expected: Option<&str>) {
+    let warnings = block_on(mount.respond(Operation::Write, path, body)).unwrap().warnings;
+    assert_eq!(warnings.len(), usize::from(expected.is_some()), "{body}: {warnings:?}");
+    assert!(warnings.concat().contains(expected.unwrap_or_default()), "{warnings:?}");
+}
+
+#[test]
+fn fields_without_effect_are_named() {
+    let mut mount = mount(json!({"default_user": "app", "allowed_extensions": "*"}));
+    let role = |key_type: &str, field: &str, value: Value| {
+        let is_ca = key_type == "ca";
+        json!({"key_type": key_type, "default_user": "u", "allow_user_certificates": is_ca, field: value})
+    };
+    for (path, body, expected) in [
+        ("roles/x", role("ca", "key_bits", json!(1024)), None),
+        ("roles/x", role("ca", "key_bits", json!(4096)), Some("'key_bits'")),
+        ("roles/x", role("ca", "cidr_list", json!("10.0.0.0/8")), Some("'cidr_list'")),
+        ("roles/x", role("otp", "not_before_duration", json!("")), None),
+        ("roles/x", role("otp", "allowed_users_template", json!(true)), Some("'allowed_users_t")),
+        ("roles/x", role("ca", "algorithm_signer", json!("rsa-sha2-512")), None),
+        ("sign/x", json!({"public_key": KEY}), Some("'algorithm_signer'")),
+        ("sign/r", json!({"public_key": format!("{KEY}\n{KEY}")}), Some("several keys")),
+        ("sign/r", json!({"public_key": KEY, "extensions": {"a,b": ""}}), Some("\"a,b\"")),
+        ("issue/r", json!({"key_type": "ed25519", "key_bits": 4096}), Some("'key_bits'")),
+    ] {
+        assert_warns(&mut mount, path, &body, expected);
+    }
+}
+
+#[test]
+fn several_options_in_one_string_are_split() {
+    for (text, expected) in [
+        (
+            "permit-pty=,permit-port-forwarding=",
+            json!({"permit-pty": "", "permit-port-forwarding": ""}),
+        ),
+        ("permit-pty, a=,", json!({"permit-pty": "", "a": ""})),
+        ("a=1,login@x.test=u", json!({"a": "1", "login@x.test": "u"})),
+        (
+            "force-command=run a,b=c,source-address=10.0.0.0/8,::1,verify-required",
+            json!({"force-command": "run a,b=c", "source-address": "10.0.0.0/8,::1", "verify-required": ""}),
+        ),
+        ("", json!({})),
+    ] {
+        let mut mount = mount(json!({"default_user": "app", "default_extensions": text}));
+        let signed = sign(&mut mount, json!({"critical_options": [text]})).unwrap();
+        assert_eq!(
+            json!([signed.extensions().0, signed.critical_options().0]),
+            json!([expected, expected])
+        );
+    }
+}
+
+#[test]
+fn options_that_would_corrupt_a_certificate_are_refused() {
+    let mut mount = mount(json!({"default_user": "app", "allowed_extensions": "*"}));
+    for (field, options) in [
+        ("extensions", json!({"permit-pty": true})),
+        ("extensions", json!({"a": "\0"})),
+        ("critical_options", json!({"force-command": ""})),
+        ("critical_options", json!({"source-address": "10.0.0.0/8, ::1"})),
+    ] {
+        assert!(sign(&mut mount, json!({field: options})).unwrap_err().contains(field));
+        let field = format!("default_{field}");
+        let role = json!({"key_type": "ca", "allow_user_certificates": true, &field: options});
+        assert!(block_on(mount.write("roles/r", &role)).unwrap_err().message.contains(&field));
+    }
+}
+
+#[test]
+fn a_security_key_counts_as_a_key_of_its_curve() {
+    let key = "AAAAGnNrLXNzaC1lZDI1NTE5QG9wZW5zc2guY29tAAAAICtHFv9zcmFUTIO0Dj4FvOERZJnyGn3zrwI7j9ZW\
+        MBk1AAAABHNzaDo=";
+    // Whether each role signs the security key, and a plain key.
+    for (name, expected) in [
+        ("ed25519", [true, true]),
+        ("sk-ssh-ed25519@openssh.com", [true, false]),
+        ("ec", [false, false]),
+    ] {
+        let mut mount =
+            mount(json!({"default_user": "app", "allowed_user_key_lengths": {name: 0}}));
+        let is_signed = |key| block_on(mount.write("sign/r", &json!({"public_key": key}))).is_ok();
+        assert_eq!([key, KEY].map(is_signed), expected, "{name}");
     }
 }
 

@@ -1,8 +1,9 @@
-//! SSH certificates, one-time passwords and certificate login, against OpenSSH, OpenSSL and curl.
+//! SSH certificates, one-time passwords and certificate login, against OpenSSH, OpenSSL, curl and Vault.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod cert;
 mod ssh;
+mod ssh_vault;
 
 use std::process::Command;
 

@@ -84,6 +84,7 @@ pub(crate) async fn write(
     mut cx: Context<'_>,
     mut body: KeyRequest,
 ) -> Result<Response, EngineError> {
+    let warnings = Vec::from_iter(body.unused_fields());
     body.read_url()?;
     let key = body.to_key(&cx)?;
     // The QR code takes milliseconds.
@@ -93,7 +94,7 @@ pub(crate) async fn write(
         _ => Response::empty(),
     };
     key.store(&mut cx)?;
-    Ok(response)
+    Ok(Response { warnings, ..response })
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -105,6 +106,22 @@ pub(crate) fn row(cx: &Context<'_>) -> String {
 }
 
 impl KeyRequest {
+    /// A warning that names the fields without effect. Clients send defaults, so those do not count.
+    fn unused_fields(&self) -> Option<String> {
+        let is_imported = self.generate != Some(true);
+        let has_no_barcode = is_imported || self.exported == Some(false);
+        let is_given = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
+        let has_secret = self.url.as_ref().is_some_and(|url| url.contains("secret="));
+        let fields = [
+            ("'key'", has_secret && is_given(&self.key)),
+            ("'key_size'", is_imported && !matches!(self.key_size, None | Some(0 | 20))),
+            ("'qr_size'", has_no_barcode && !matches!(self.qr_size, None | Some(0 | 200))),
+        ];
+        let unused = fields.into_iter().filter_map(|(name, is_unused)| is_unused.then_some(name));
+        let names = Vec::from_iter(unused).join(", ");
+        (!names.is_empty()).then(|| format!("no effect with the other fields: {names}"))
+    }
+
     fn read_url(&mut self) -> Result<(), EngineError> {
         let Some(text) = self.url.take().filter(|url| !url.is_empty()) else { return Ok(()) };
         let url = Url::parse(text.trim_start_matches('\u{feff}')).ok();
@@ -119,7 +136,7 @@ impl KeyRequest {
         });
         self.account_name = Some(account.trim().into());
         // An invalid number becomes 0, which `to_key` refuses by name.
-        for (name, value) in url.query_pairs() {
+        for (name, value) in url.query_pairs().filter(|(_, value)| !value.is_empty()) {
             match &*name {
                 "secret" => self.key = Some(value.into()),
                 "issuer" => self.issuer = Some(value.into()),

@@ -1,5 +1,6 @@
 //! The engine through its API.
 
+use conclave_mount::Operation;
 use conclave_mount::testing::{Harness, block_on};
 use serde_json::json;
 
@@ -52,6 +53,29 @@ fn invalid_fields_are_named_and_nothing_is_stored() {
         assert!(error.message.contains(field), "{error}");
     }
     assert!(mount.mount.rows.rows.is_empty() && mount.undocumented_fields().is_empty());
+}
+
+#[test]
+fn empty_url_parameters_are_not_given() {
+    let mut mount = Harness::new(crate::engine());
+    let url = "otpauth://totp/a?secret=MY&digits=&algorithm=&period=&issuer=";
+    block_on(mount.write("keys/a", &json!({"url": url, "issuer": "i", "digits": 8}))).unwrap();
+    let expected =
+        json!({"account_name": "a", "algorithm": "SHA1", "digits": 8, "issuer": "i", "period": 30});
+    assert_eq!(block_on(mount.read("keys/a")).unwrap(), expected);
+}
+
+#[test]
+fn fields_without_effect_are_named() {
+    let mut mount = Harness::new(crate::engine());
+    let url = "otpauth://totp/a?secret=MY";
+    let mut warnings =
+        |body| block_on(mount.respond(Operation::Write, "keys/a", &body)).unwrap().warnings;
+    assert!(warnings(json!({"url": url, "key": "", "key_size": 20, "qr_size": 200})).is_empty());
+    assert_eq!(
+        warnings(json!({"url": url, "key": "MZ", "key_size": 32, "qr_size": 100})),
+        ["no effect with the other fields: 'key', 'key_size', 'qr_size'"]
+    );
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The DER and PEM that aws-lc-rs does not read or write.
 
-use pem::{EncodeConfig, LineEnding, Pem};
+use conclave_x509::pem;
 use yasna::DERWriterSeq;
 
 /// Encodes a `SEQUENCE`.
@@ -52,11 +52,11 @@ pub(crate) fn left_pad(number: &[u8], length: usize) -> Option<Vec<u8>> {
 }
 
 pub(crate) fn write_pem(label: &str, der: &[u8]) -> String {
-    pem::encode_config(&Pem::new(label, der), EncodeConfig::new().set_line_ending(LineEnding::LF))
+    pem::encode(label, der) + "\n"
 }
 
-/// The contents of the blocks whose label ends with `label`. Other text and blocks are skipped.
+/// The contents of the blocks whose label ends with `label`; none if any block is damaged.
 pub(crate) fn read_pem(label: &str, text: &str) -> Vec<Vec<u8>> {
-    let blocks = pem::parse_many(text).unwrap_or_default().into_iter();
-    blocks.filter(|block| block.tag().ends_with(label)).map(Pem::into_contents).collect()
+    let blocks = pem::blocks(text).unwrap_or_default().into_iter();
+    blocks.filter(|block| block.label.ends_with(label)).map(|block| block.der.to_vec()).collect()
 }

@@ -55,6 +55,10 @@ impl Keyring {
         self.key.latest.kind()
     }
 
+    pub(crate) fn settings(&self) -> &Settings {
+        &self.key.settings
+    }
+
     /// The version to encrypt, sign or compute an HMAC with. 0 is the latest.
     pub(crate) fn to_produce(&self, number: u64, purpose: &str) -> Result<&Version, EngineError> {
         let Key { settings, latest } = &*self.key;

@@ -1,24 +1,34 @@
 //! Runs an operation on one item or on `batch_input`, where each item fails on its own.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aws_lc_rs::rsa::KeySize;
 use conclave_mount::{Context, EngineError, ErrorCode, Reply};
 use schemars::JsonSchema;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 
+use super::ignored;
 use crate::key::{Keyring, Kind};
 
 /// The items of a request. Without `batch_input` there is one, and its error is the request's.
 pub(super) struct Batch<I> {
     pub(super) items: Vec<I>,
     pub(super) is_batch: bool,
+    pub(super) warnings: Vec<String>,
 }
 
 /// An item of a batch.
 pub(super) trait Item: Send + 'static {
     fn into_reference(self) -> Option<String>;
+
+    /// The names of the fields that are not empty, except `reference`.
+    fn fields(&self) -> impl Iterator<Item = &str>;
 }
+
+/// The fields of an item that no operation reads.
+pub(super) type UnknownFields = BTreeMap<String, IgnoredAny>;
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Results<T> {
@@ -27,6 +37,8 @@ pub(crate) struct Results<T> {
     /// One result for each item of `batch_input`, in the same order.
     #[serde(skip_serializing_if = "Option::is_none")]
     batch_results: Option<Vec<ItemResult<T>>>,
+    #[serde(skip)]
+    warnings: Vec<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -41,13 +53,27 @@ struct ItemResult<T> {
 }
 
 impl<I: Item> Batch<I> {
+    /// `single` holds the request's top-level fields. They are not defaults for `batch_input`: Vault
+    /// ignores them there, so a ciphertext from such a request is not bound to them.
     pub(super) fn new(batch_input: Option<Vec<I>>, single: I) -> Result<Self, EngineError> {
-        match batch_input {
-            Some(items) if items.is_empty() => {
-                Err(EngineError::invalid("missing batch input to process"))
+        let Some(items) = batch_input else {
+            return Ok(Self { items: vec![single], is_batch: false, warnings: Vec::new() });
+        };
+        if items.is_empty() {
+            return Err(EngineError::invalid("missing batch input to process"));
+        }
+        let warning = |field| ignored(field, "set it in each item of 'batch_input'");
+        Ok(Self { items, is_batch: true, warnings: single.fields().map(warning).collect() })
+    }
+
+    /// Warns of each field of an item that is not in `used`, or that `ring`'s key does not use.
+    pub(super) fn warn_of_unused(&mut self, used: &[&str], ring: &Keyring) {
+        let mut named = BTreeSet::new();
+        for field in self.items.iter().flat_map(I::fields) {
+            let Some(reason) = why_unused(field, used, ring) else { continue };
+            if named.len() < WARNINGS_MAX && named.insert(field) {
+                self.warnings.push(ignored(field, reason));
             }
-            Some(items) => Ok(Self { items, is_batch: true }),
-            None => Ok(Self { items: vec![single], is_batch: false }),
         }
     }
 
@@ -56,10 +82,11 @@ impl<I: Item> Batch<I> {
         self,
         operation: impl Fn(&I) -> Result<T, EngineError>,
     ) -> Result<Results<T>, EngineError> {
-        if let ([item], false) = (self.items.as_slice(), self.is_batch) {
-            return Ok(Results { single: Some(operation(item)?), batch_results: None });
+        let Self { items, is_batch, warnings } = self;
+        if let ([item], false) = (items.as_slice(), is_batch) {
+            return Ok(Results { single: Some(operation(item)?), batch_results: None, warnings });
         }
-        Ok(Results { single: None, batch_results: Some(run_all(self.items, operation)?) })
+        Ok(Results { single: None, batch_results: Some(run_all(items, operation)?), warnings })
     }
 
     /// Runs an operation of `ring`'s type. Long public-key batches go to a worker thread in parts,
@@ -90,20 +117,38 @@ impl<I: Item> Batch<I> {
             let work = cx.blocking(move || run_all(part, &*operation));
             results.extend(work.await?);
         }
-        Ok(Results { single: None, batch_results: Some(results) })
+        Ok(Results { single: None, batch_results: Some(results), warnings: self.warnings })
     }
 }
 
 impl<T: Serialize> Results<T> {
+    /// The response with status 200, even if items failed.
+    pub(super) fn into_reply(self) -> Result<Reply<Self>, EngineError> {
+        Ok(Reply::new(&self)?.with_warnings(self.warnings))
+    }
+
     /// The response with status 400 if any item failed, or `partial_status` if only some did.
-    pub(super) fn reply(&self, partial_status: u16) -> Result<Reply<Self>, EngineError> {
+    pub(super) fn reply(self, partial_status: u16) -> Result<Reply<Self>, EngineError> {
         let results = self.batch_results.as_deref().unwrap_or_default();
-        let reply = Reply::new(self)?;
-        Ok(match results.iter().filter(|result| result.error.is_some()).count() {
+        let failed = results.iter().filter(|result| result.error.is_some()).count();
+        let (total, reply) = (results.len(), self.into_reply()?);
+        Ok(match failed {
             0 => reply,
-            failed if failed == results.len() => reply.with_status(400),
+            _ if failed == total => reply.with_status(400),
             _ => reply.with_status(partial_status),
         })
+    }
+}
+
+pub(super) fn why_unused(field: &str, used: &[&str], ring: &Keyring) -> Option<&'static str> {
+    if !used.contains(&field) {
+        Some("this operation does not read it there")
+    } else if field == "context" && !ring.settings().derived {
+        Some("the key is not derived")
+    } else if field.ends_with("padding_scheme") && !matches!(ring.kind(), Kind::Rsa(_)) {
+        Some("the key is not an RSA key")
+    } else {
+        None
     }
 }
 
@@ -139,3 +184,4 @@ fn run_all<I: Item, T: Default>(
 }
 
 const ITEMS_PER_PART: usize = 64;
+const WARNINGS_MAX: usize = 16;

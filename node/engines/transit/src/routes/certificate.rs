@@ -1,6 +1,7 @@
 //! Certificate signing requests and certificate chains for signing keys.
 
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Reply};
+use conclave_x509::pem;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use x509_parser::prelude::{FromDer, X509Certificate, X509CertificationRequest};
@@ -34,7 +35,7 @@ pub(crate) struct Csr {
 }
 
 /// Builds a `CertificationRequest` (RFC 2986).
-pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Json<Csr>, EngineError> {
+pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<Csr>, EngineError> {
     let (key, version) = signing_version(&mut cx, body.version)?;
     if version.number < key.settings.min_encryption_version {
         return Err(EngineError::invalid(
@@ -42,7 +43,7 @@ pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Json<Cs
         ));
     }
     let [subject, attributes] = match first_of([body.csr.as_deref()]) {
-        Some(pem) => template(pem)
+        Some(text) => template(text)
             .ok_or_else(|| EngineError::invalid("could not decode PEM certificate request"))?,
         None => [EMPTY_SUBJECT, NO_ATTRIBUTES].map(Vec::from),
     };
@@ -62,7 +63,9 @@ pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Json<Cs
         request.next().write_bitvec_bytes(&signature, 8 * signature.len());
     });
     let csr = der::write_pem(REQUEST_LABEL, &request);
-    Ok(Json(Csr { name: cx.param("name").into(), kind: kind.name(), csr }))
+    let warning = pem::unused("csr", &body.csr.unwrap_or_default(), REQUEST_LABEL, 1);
+    Ok(Reply::new(&Csr { name: cx.param("name").into(), kind: kind.name(), csr })?
+        .with_warnings(warning))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -88,10 +91,11 @@ pub(crate) struct Chain {
 pub(crate) async fn set(
     mut cx: Context<'_>,
     body: ChainRequest,
-) -> Result<Json<Chain>, EngineError> {
+) -> Result<Reply<Chain>, EngineError> {
     let (key, mut version) = signing_version(&mut cx, body.version)?;
     let (name, kind) = (cx.param("name"), key.settings.kind()?);
-    let chain = der::read_pem("CERTIFICATE", &body.certificate_chain.unwrap_or_default());
+    let text = body.certificate_chain.unwrap_or_default();
+    let chain = der::read_pem(CERTIFICATE_LABEL, &text);
     if chain.iter().map(Vec::len).sum::<usize>() > CHAIN_BYTES_MAX {
         let message = format!("'certificate_chain' is larger than {CHAIN_BYTES_MAX} bytes of DER");
         return Err(EngineError::invalid(message));
@@ -111,7 +115,8 @@ pub(crate) async fn set(
     version.certificates.clone_from(&chain);
     let chain = material::chain_text(&version);
     store::replace_version(&mut cx, name, key, version)?;
-    Ok(Json(Chain { name: name.into(), kind: kind.name(), chain }))
+    let warning = pem::unused("certificate_chain", &text, CERTIFICATE_LABEL, usize::MAX);
+    Ok(Reply::new(&Chain { name: name.into(), kind: kind.name(), chain })?.with_warnings(warning))
 }
 
 fn signing_version(
@@ -136,8 +141,8 @@ fn signing_version(
 }
 
 /// The encoded subject and attributes of a PEM request.
-fn template(pem: &str) -> Option<[Vec<u8>; 2]> {
-    let request = der::read_pem(REQUEST_LABEL, pem).into_iter().next()?;
+fn template(text: &str) -> Option<[Vec<u8>; 2]> {
+    let request = der::read_pem(REQUEST_LABEL, text).into_iter().next()?;
     let (_, parsed) = X509CertificationRequest::from_der(&request).ok()?;
     let mut info = der::elements(parsed.certification_request_info.raw)?.into_iter();
     Some([info.nth(1)?, info.nth(1).unwrap_or_else(|| NO_ATTRIBUTES.into())])
@@ -162,6 +167,7 @@ fn signature_algorithm(kind: Kind, public: &[u8]) -> (Option<Hash>, Vec<u8>) {
     (Some(hash), identifier)
 }
 
+const CERTIFICATE_LABEL: &str = "CERTIFICATE";
 const REQUEST_LABEL: &str = "CERTIFICATE REQUEST";
 const EMPTY_SUBJECT: [u8; 2] = [0x30, 0];
 const NO_ATTRIBUTES: [u8; 2] = [0xa0, 0];

@@ -1,6 +1,6 @@
 //! The mount's own settings.
 
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Json, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -39,13 +39,15 @@ pub(crate) async fn read_cache(mut cx: Context<'_>) -> Result<Json<CacheConfig>,
 pub(crate) async fn write_cache(
     mut cx: Context<'_>,
     body: CacheConfig,
-) -> Result<Json<CacheConfig>, EngineError> {
+) -> Result<Reply<CacheConfig>, EngineError> {
     let cache_size @ (0 | 10..) = body.size.unwrap_or(0) else {
         return Err(EngineError::invalid("size must be 0 or a value greater or equal to 10"));
     };
     let config = ConfigRecord { cache_size, ..load(&mut cx)? };
     cx.store(ROW, &config)?;
-    read_cache(cx).await
+    let warning = "'size' is stored but has no effect: each node bounds its cache by memory";
+    let reply = Reply::new(&CacheConfig { size: Some(cache_size) })?;
+    Ok(reply.with_warnings((cache_size > 0).then(|| warning.into())))
 }
 
 pub(super) fn load(cx: &mut Context<'_>) -> Result<ConfigRecord, EngineError> {

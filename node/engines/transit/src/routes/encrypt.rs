@@ -1,13 +1,13 @@
 //! Encryption, decryption, rewrapping and data keys.
 
 use aws_lc_rs::aead::NONCE_LEN;
-use conclave_mount::{Context, EngineError, Json, Reply};
+use conclave_mount::{Context, EngineError, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::batch::{Batch, Item, Results, partial_status};
-use super::{config, first_of, keys};
+use super::batch::{Batch, Item, Results, UnknownFields, partial_status, why_unused};
+use super::{config, first_of, ignored, is_given, keys, refuse_unsupported, set_fields};
 use crate::crypto::rsa::Padding;
 use crate::crypto::{Secret, make_secret};
 use crate::key::{CipherOptions, Keyring, Kind, Settings};
@@ -31,6 +31,9 @@ struct CipherItem {
     /// Set by [`draw_nonces`], never by the caller.
     #[serde(skip)]
     random: Option<[u8; NONCE_LEN]>,
+    #[serde(flatten)]
+    #[schemars(skip)]
+    unknown: UnknownFields,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -57,6 +60,8 @@ pub(crate) struct EncryptRequest {
     kind: Option<String>,
     /// Make the key convergent, if this request creates it.
     convergent_encryption: Option<bool>,
+    /// Must be empty: AES-CBC is not supported.
+    iv: Option<String>,
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -73,6 +78,7 @@ pub(crate) async fn encrypt(
     mut cx: Context<'_>,
     body: EncryptRequest,
 ) -> Result<Reply<Results<Encrypted>>, EngineError> {
+    refuse_unsupported([("iv", is_given(body.iv.as_deref()))])?;
     let EncryptRequest {
         plaintext,
         context,
@@ -94,14 +100,19 @@ pub(crate) async fn encrypt(
     let mut batch = Batch::new(body.batch_input, single)?;
     let status = partial_status(body.partial_failure_response_code)?;
     let has_context = check_contexts(&batch.items)?;
-    let ring = match Keyring::load(&mut cx, batch.items.iter().filter_map(|item| item.key_version))?
-    {
+    let (kind, convergent) =
+        (first_of([body.kind.as_deref()]), body.convergent_encryption == Some(true));
+    let versions = batch.items.iter().filter_map(|item| item.key_version);
+    let ring = match Keyring::load(&mut cx, versions)? {
         Some(ring) => ring,
-        None => {
-            let convergent = body.convergent_encryption == Some(true);
-            Box::pin(upsert(&mut cx, body.kind.as_deref(), has_context, convergent)).await?
-        }
+        None => Box::pin(upsert(&mut cx, kind, has_context, convergent)).await?,
     };
+    let differing = set_fields([
+        ("type", kind.is_some_and(|kind| kind != ring.kind().name())),
+        ("convergent_encryption", convergent && !ring.settings().convergent),
+    ]);
+    batch.warnings.extend(differing.map(|field| ignored(field, keys::EXISTS)));
+    batch.warn_of_unused(ENCRYPTION_FIELDS, &ring);
     draw_nonces(&cx, &mut batch.items);
     let operation = |ring: &Keyring, item: &CipherItem| {
         let plaintext = item.plaintext.as_deref();
@@ -127,7 +138,7 @@ async fn upsert(
             "convergent encryption requires derivation to be enabled, so context is required",
         ));
     }
-    let kind = Kind::parse(first_of([kind]), "")?;
+    let kind = Kind::parse(kind, "")?;
     if !kind.encrypts() {
         return Err(kind.lacks("message encryption"));
     }
@@ -143,6 +154,8 @@ pub(crate) struct DecryptRequest {
     context: Option<String>,
     /// The base64 associated data that encryption used.
     associated_data: Option<String>,
+    /// No effect: a ciphertext contains its nonce.
+    nonce: Option<String>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
     padding_scheme: Option<String>,
     /// Items with `ciphertext` and their own `context`, `associated_data`, `padding_scheme` and
@@ -162,19 +175,21 @@ pub(crate) async fn decrypt(
     mut cx: Context<'_>,
     body: DecryptRequest,
 ) -> Result<Reply<Results<Decrypted>>, EngineError> {
-    let DecryptRequest { ciphertext, context, associated_data, padding_scheme, .. } = body;
+    let DecryptRequest { ciphertext, context, associated_data, nonce, padding_scheme, .. } = body;
     let single = CipherItem {
+        nonce,
         ciphertext,
         context,
         associated_data,
         padding_scheme,
         ..CipherItem::default()
     };
-    let batch = Batch::new(body.batch_input, single)?;
+    let mut batch = Batch::new(body.batch_input, single)?;
     let status = partial_status(body.partial_failure_response_code)?;
     check_contexts(&batch.items)?;
     let versions = batch.items.iter().map(CipherItem::ciphertext_version);
     let ring = Keyring::load(&mut cx, versions)?.ok_or_else(missing_key)?;
+    batch.warn_of_unused(&["ciphertext", "context", "associated_data", "padding_scheme"], &ring);
     let operation = |ring: &Keyring, item: &CipherItem| {
         let plaintext = item.decrypt(ring, item.padding_scheme.as_deref())?;
         Ok(Decrypted { plaintext: text::encode(&plaintext) })
@@ -206,7 +221,7 @@ pub(crate) struct RewrapRequest {
 pub(crate) async fn rewrap(
     mut cx: Context<'_>,
     body: RewrapRequest,
-) -> Result<Json<Results<Encrypted>>, EngineError> {
+) -> Result<Reply<Results<Encrypted>>, EngineError> {
     let RewrapRequest {
         ciphertext,
         context,
@@ -231,11 +246,12 @@ pub(crate) async fn rewrap(
     let both = |item: &CipherItem| [item.ciphertext_version(), item.key_version.unwrap_or(0)];
     let ring =
         Keyring::load(&mut cx, batch.items.iter().flat_map(both))?.ok_or_else(missing_key)?;
+    batch.warn_of_unused(REWRAP_FIELDS, &ring);
     draw_nonces(&cx, &mut batch.items);
     let operation = |ring: &Keyring, item: &CipherItem| {
         item.encrypt(ring, &item.decrypt(ring, item.decrypt_padding_scheme.as_deref())?)
     };
-    batch.run(&mut cx, ring, operation).await.map(Json)
+    batch.run(&mut cx, ring, operation).await?.into_reply()
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -266,7 +282,7 @@ pub(crate) struct DataKey {
 pub(crate) async fn data_key(
     mut cx: Context<'_>,
     body: DataKeyRequest,
-) -> Result<Json<DataKey>, EngineError> {
+) -> Result<Reply<DataKey>, EngineError> {
     let with_plaintext = match cx.param("plaintext") {
         "plaintext" => true,
         "wrapped" => false,
@@ -289,7 +305,9 @@ pub(crate) async fn data_key(
     };
     let key = make_secret(bits / 8)?;
     let plaintext = with_plaintext.then(|| text::encode(&key));
-    Ok(Json(DataKey { encrypted: item.encrypt(&ring, &key)?, plaintext }))
+    let warning = |field| Some(ignored(field, why_unused(field, ENCRYPTION_FIELDS, &ring)?));
+    let reply = Reply::new(&DataKey { encrypted: item.encrypt(&ring, &key)?, plaintext })?;
+    Ok(reply.with_warnings(item.fields().filter_map(warning)))
 }
 
 impl CipherItem {
@@ -347,6 +365,20 @@ impl Item for CipherItem {
     fn into_reference(self) -> Option<String> {
         self.reference
     }
+
+    fn fields(&self) -> impl Iterator<Item = &str> {
+        let known = set_fields([
+            ("plaintext", is_given(self.plaintext.as_deref())),
+            ("ciphertext", is_given(self.ciphertext.as_deref())),
+            ("context", is_given(self.context.as_deref())),
+            ("associated_data", is_given(self.associated_data.as_deref())),
+            ("nonce", is_given(self.nonce.as_deref())),
+            ("key_version", self.key_version > Some(0)),
+            ("padding_scheme", is_given(self.padding_scheme.as_deref())),
+            ("decrypt_padding_scheme", is_given(self.decrypt_padding_scheme.as_deref())),
+        ]);
+        known.chain(self.unknown.keys().map(String::as_str))
+    }
 }
 
 /// Gives every item a random nonce, with one call to the random source.
@@ -372,3 +404,15 @@ fn check_contexts(items: &[CipherItem]) -> Result<bool, EngineError> {
 pub(super) fn missing_key() -> EngineError {
     EngineError::invalid("encryption key not found")
 }
+
+const ENCRYPTION_FIELDS: &[&str] =
+    &["plaintext", "context", "associated_data", "nonce", "key_version", "padding_scheme"];
+const REWRAP_FIELDS: &[&str] = &[
+    "ciphertext",
+    "context",
+    "associated_data",
+    "nonce",
+    "key_version",
+    "padding_scheme",
+    "decrypt_padding_scheme",
+];

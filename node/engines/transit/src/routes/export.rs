@@ -28,15 +28,14 @@ pub(crate) struct Exported {
 type Encoder = fn(Kind, &VersionRecord) -> Result<String, EngineError>;
 
 pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Json<Exported>, EngineError> {
-    let name = cx.param("name");
-    let key = store::load(&mut cx, name)?.ok_or_else(EngineError::not_found)?;
-    let kind = key.settings.kind()?;
-    let (is_private, is_supported, what, encode): (_, _, _, Encoder) = match cx.param("type") {
-        "encryption-key" => (true, kind.encrypts(), "encryption", private_text),
-        "signing-key" => (true, kind.signs(), "signing", private_text),
-        "hmac-key" => (true, true, "HMAC", |_, version| Ok(text::encode(&version.hmac_key))),
-        "public-key" => (false, kind.signs(), "public key", public_text),
-        "certificate-chain" => (false, kind.signs(), "certificate chain", chain_text),
+    let (is_private, is_supported, what, encode): (_, fn(Kind) -> bool, _, Encoder) = match cx
+        .param("type")
+    {
+        "encryption-key" => (true, Kind::encrypts, "encryption", private_text),
+        "signing-key" => (true, Kind::signs, "signing", private_text),
+        "hmac-key" => (true, |_| true, "HMAC", |_, version| Ok(text::encode(&version.hmac_key))),
+        "public-key" => (false, Kind::signs, "public key", public_text),
+        "certificate-chain" => (false, Kind::signs, "certificate chain", chain_text),
         _ => {
             return Err(EngineError::invalid(
                 "invalid export type; use encryption-key, signing-key, hmac-key, public-key or \
@@ -44,10 +43,13 @@ pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Json<Exported>, EngineE
             ));
         }
     };
+    let name = cx.param("name");
+    let key = store::load(&mut cx, name)?.ok_or_else(EngineError::not_found)?;
+    let kind = key.settings.kind()?;
     if is_private && !key.settings.exportable {
         return Err(EngineError::invalid("private key material is not exportable"));
     }
-    if !is_supported {
+    if !is_supported(kind) {
         return Err(EngineError::invalid(format!("{what} not supported for the key")));
     }
     export(name, kind, &selected(&mut cx, name, &key)?, |version| encode(kind, version))

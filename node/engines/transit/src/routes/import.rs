@@ -2,11 +2,12 @@
 
 use aws_lc_rs::rsa::KeySize;
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_x509::pem;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{existing, first_of, keys};
+use super::{existing, first_of, ignored, is_given, keys};
 use crate::crypto::{rsa, wrap};
 use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store};
 use crate::text;
@@ -48,6 +49,8 @@ pub(crate) struct ImportRequest {
     allow_rotation: Option<bool>,
     /// Derive a separate key for each request's `context`.
     derived: Option<bool>,
+    /// No effect: each operation has its own context.
+    context: Option<String>,
     /// Must be false: imported keys cannot be convergent.
     convergent_encryption: Option<bool>,
     /// Allow exporting private keys. This cannot be turned off later.
@@ -58,12 +61,13 @@ pub(crate) struct ImportRequest {
     auto_rotate_period: Option<DurationMs>,
 }
 
-pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<(), EngineError> {
+pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<Response, EngineError> {
     let name = cx.param("name");
     store::check_name(name)?;
     cx.offload().await;
     let kind = body.kind.map(|kind| kind.to_ascii_lowercase());
-    let kind = Kind::parse(kind.as_deref(), &body.parameter_set.unwrap_or_default())?;
+    let kind = Kind::parse(kind.as_deref(), body.parameter_set.as_deref().unwrap_or_default())?;
+    let unused = keys::unused_parameter_set(kind, body.parameter_set.as_deref());
     let mut settings = Settings {
         imported: true,
         allow_imported_rotation: body.allow_rotation == Some(true),
@@ -87,7 +91,12 @@ pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<(), 
         if kind == Kind::Hmac {
             settings.key_size = latest.secret.len() as u64;
         }
-        return store::save(&mut cx, name, &KeyRecord { settings, latest });
+        store::save(&mut cx, name, &KeyRecord { settings, latest })?;
+        let mut response = source.response();
+        let has_context = is_given(body.context.as_deref());
+        let context = has_context.then(|| ignored("context", "each operation has its own"));
+        response.warnings.extend(unused.into_iter().chain(context));
+        return Ok(response);
     };
     Err(EngineError::invalid(problem))
 }
@@ -104,7 +113,10 @@ pub(crate) struct VersionRequest {
     version: Option<u64>,
 }
 
-pub(crate) async fn version(mut cx: Context<'_>, body: VersionRequest) -> Result<(), EngineError> {
+pub(crate) async fn version(
+    mut cx: Context<'_>,
+    body: VersionRequest,
+) -> Result<Response, EngineError> {
     cx.offload().await;
     let name = cx.param("name");
     let mut key = existing(&mut cx, &format!("no key found with name {name}; use import first"))?;
@@ -114,7 +126,8 @@ pub(crate) async fn version(mut cx: Context<'_>, body: VersionRequest) -> Result
     }
     let imported = body.read(&mut cx, &key.settings)?;
     let Some(number @ 1..) = body.version else {
-        return store::add_version(&mut cx, name, &mut key, imported);
+        store::add_version(&mut cx, name, &mut key, imported)?;
+        return Ok(body.response());
     };
     let mut stored = store::version(&mut cx, name, &key, number)?;
     if !stored.secret.is_empty() {
@@ -125,10 +138,22 @@ pub(crate) async fn version(mut cx: Context<'_>, body: VersionRequest) -> Result
         return Err(EngineError::invalid(message));
     }
     stored.secret.clone_from(&imported.secret);
-    store::replace_version(&mut cx, name, key, stored)
+    store::replace_version(&mut cx, name, key, stored)?;
+    Ok(body.response())
 }
 
 impl VersionRequest {
+    /// An empty response that warns of the keys that were not imported.
+    fn response(&self) -> Response {
+        let warning = first_of([self.public_key.as_deref()]).and_then(|public| {
+            match is_given(self.ciphertext.as_deref()) {
+                true => Some(ignored("public_key", "the key is taken from 'ciphertext'")),
+                false => pem::unused("public_key", public, "PUBLIC KEY", 1),
+            }
+        });
+        Response { warnings: Vec::from_iter(warning), ..Response::empty() }
+    }
+
     fn read(
         &self,
         cx: &mut Context<'_>,

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Json, Reply, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::existing;
 use super::view::{KeyView, describe};
+use super::{existing, ignored, is_given, refuse_unsupported, set_fields};
 use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store};
 use crate::text;
 
@@ -32,14 +32,46 @@ pub(crate) struct CreateRequest {
     allow_plaintext_backup: Option<bool>,
     /// The time between automatic rotations: at least `1h`, or 0 for none.
     auto_rotate_period: Option<DurationMs>,
+    /// For a derived Ed25519 key: the base64 context whose public key to return.
+    context: Option<String>,
+    /// Must be empty: hybrid keys are not supported.
+    hybrid_key_type_ec: Option<String>,
+    /// Must be empty: hybrid keys are not supported.
+    hybrid_key_type_pqc: Option<String>,
+    #[serde(flatten)]
+    managed: ManagedKey,
 }
 
-/// Creating a key that exists changes nothing.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ManagedKey {
+    /// Must be empty: managed keys are not supported.
+    managed_key_name: Option<String>,
+    /// Must be empty: managed keys are not supported.
+    managed_key_id: Option<String>,
+}
+
+impl ManagedKey {
+    fn refuse(&self) -> Result<(), EngineError> {
+        refuse_unsupported([
+            ("managed_key_name", is_given(self.managed_key_name.as_deref())),
+            ("managed_key_id", is_given(self.managed_key_id.as_deref())),
+        ])
+    }
+}
+
+/// Creating a key that exists changes nothing, and warns of each setting that differs.
 pub(crate) async fn create(
     mut cx: Context<'_>,
     body: CreateRequest,
-) -> Result<Json<KeyView>, EngineError> {
-    let kind = Kind::parse(body.kind.as_deref(), &body.parameter_set.unwrap_or_default())?;
+) -> Result<Reply<KeyView>, EngineError> {
+    let kind =
+        Kind::parse(body.kind.as_deref(), body.parameter_set.as_deref().unwrap_or_default())?;
+    body.managed.refuse()?;
+    refuse_unsupported([
+        ("hybrid_key_type_ec", is_given(body.hybrid_key_type_ec.as_deref())),
+        ("hybrid_key_type_pqc", is_given(body.hybrid_key_type_pqc.as_deref())),
+    ])?;
+    let context = text::decode("context", body.context.as_deref())?;
     let (derived, convergent) =
         (body.derived == Some(true), body.convergent_encryption == Some(true));
     let settings = Settings {
@@ -59,7 +91,37 @@ pub(crate) async fn create(
         Some(key) => key,
         None => generate(&mut cx, settings).await?,
     };
-    describe(&mut cx, &key, &[])
+    let Json(view) = describe(&mut cx, &key, &context)?;
+    let differing = body.differences(kind, &key.settings).map(|field| ignored(field, EXISTS));
+    let unused = unused_parameter_set(kind, body.parameter_set.as_deref());
+    let reads_context = key.settings.derived && key.settings.kind()? == Kind::Ed25519;
+    let unread = (!context.is_empty() && !reads_context)
+        .then(|| ignored("context", "only derived Ed25519 keys have a public key for a context"));
+    Ok(Reply::new(&view)?.with_warnings(differing.chain(unused).chain(unread)))
+}
+
+impl CreateRequest {
+    fn differences(&self, kind: Kind, key: &Settings) -> impl Iterator<Item = &str> {
+        let differs = |given: Option<bool>, stored| given.is_some_and(|given| given != stored);
+        let period = self.auto_rotate_period;
+        set_fields([
+            ("type", self.kind.is_some() && kind.id() != key.kind),
+            ("key_size", self.key_size.is_some_and(|size| size != 0 && size != key.key_size)),
+            ("derived", differs(self.derived, key.derived)),
+            ("convergent_encryption", differs(self.convergent_encryption, key.convergent)),
+            ("exportable", differs(self.exportable, key.exportable)),
+            (
+                "allow_plaintext_backup",
+                differs(self.allow_plaintext_backup, key.allow_plaintext_backup),
+            ),
+            ("auto_rotate_period", period.is_some_and(|ms| ms.0 != key.auto_rotate_period_ms)),
+        ])
+    }
+}
+
+pub(super) fn unused_parameter_set(kind: Kind, set: Option<&str>) -> Option<String> {
+    (is_given(set) && kind.parameter_set().is_none())
+        .then(|| ignored("parameter_set", "the key is not an ML-DSA key"))
 }
 
 /// Generates and stores the key that the path names.
@@ -136,7 +198,7 @@ pub(crate) struct ConfigureRequest {
 pub(crate) async fn configure(
     mut cx: Context<'_>,
     body: ConfigureRequest,
-) -> Result<Json<KeyView>, EngineError> {
+) -> Result<Reply<KeyView>, EngineError> {
     let name = cx.param("name");
     let mut key = existing(&mut cx, &format!("no existing key named {name} could be found"))?;
     let settings = &mut key.settings;
@@ -151,11 +213,25 @@ pub(crate) async fn configure(
         settings.auto_rotate_period_ms = period_ms;
     }
     settings.check(key.latest.number)?;
+    let stays_on = |given: Option<bool>, stored: bool| given == Some(false) && stored;
+    let permanent = set_fields([
+        ("exportable", stays_on(body.exportable, settings.exportable)),
+        (
+            "allow_plaintext_backup",
+            stays_on(body.allow_plaintext_backup, settings.allow_plaintext_backup),
+        ),
+    ]);
     store::save(&mut cx, name, &key)?;
-    describe(&mut cx, &key, &[])
+    let Json(view) = describe(&mut cx, &key, &[])?;
+    let warnings = permanent.map(|field| ignored(field, "it cannot be turned off"));
+    Ok(Reply::new(&view)?.with_warnings(warnings))
 }
 
-pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<Json<KeyView>, EngineError> {
+pub(crate) async fn rotate(
+    mut cx: Context<'_>,
+    managed: ManagedKey,
+) -> Result<Json<KeyView>, EngineError> {
+    managed.refuse()?;
     let mut key = existing(&mut cx, "key not found")?;
     if !key.settings.may_rotate() {
         let message = format!("imported key {} does not allow rotation", cx.param("name"));
@@ -216,3 +292,5 @@ pub(crate) async fn trim(
     };
     Err(EngineError::invalid(format!("minimum available version {problem}")))
 }
+
+pub(super) const EXISTS: &str = "the key already exists with another value";

@@ -1,14 +1,14 @@
 //! Signatures and HMACs.
 
 use base64::Engine;
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
 
-use super::batch::{Batch, Item, Results};
+use super::batch::{Batch, Item, Results, UnknownFields};
 use super::encrypt::missing_key;
-use super::first_of;
+use super::{first_of, ignored, is_given, refuse_unsupported, set_fields};
 use crate::crypto::hash::Hash;
 use crate::crypto::rsa::{Encoding, Salt};
 use crate::key::{Keyring, Kind, SignOptions};
@@ -24,6 +24,9 @@ struct SignItem {
     hmac: Option<String>,
     /// Any text; the item's result repeats it.
     reference: Option<String>,
+    #[serde(flatten)]
+    #[schemars(skip)]
+    unknown: UnknownFields,
 }
 
 /// The body of both `sign` and `verify`.
@@ -47,7 +50,7 @@ pub(crate) struct SignRequest {
     hash_algorithm: Option<String>,
     /// The former name of `hash_algorithm`.
     algorithm: Option<String>,
-    /// For ECDSA and RSA: `input` is already a digest.
+    /// For ECDSA and RSA: `input` is already a digest: its bytes in base64, not its hex text.
     prehashed: Option<bool>,
     /// For RSA: `pss` (the default) or `pkcs1v15`.
     signature_algorithm: Option<String>,
@@ -57,6 +60,10 @@ pub(crate) struct SignRequest {
     marshaling_algorithm: Option<String>,
     /// Must be empty: signatures with a context string are not supported.
     signature_context: Option<String>,
+    /// Must be empty: CMAC is not supported.
+    cmac: Option<String>,
+    /// Must be 0: CMAC is not supported.
+    mac_length: Option<u64>,
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -77,22 +84,28 @@ pub(crate) struct Signed {
 pub(crate) async fn sign(
     mut cx: Context<'_>,
     mut body: SignRequest,
-) -> Result<Json<Results<Signed>>, EngineError> {
-    let (batch, number) = (body.take_batch()?, body.key_version.unwrap_or(0));
+) -> Result<Reply<Results<Signed>>, EngineError> {
+    let (mut batch, number) = (body.take_batch()?, body.key_version.unwrap_or(0));
     let ring = Keyring::load(&mut cx, std::iter::once(number))?
         .ok_or_else(|| EngineError::invalid("signing key not found"))?;
     let (options, is_batch) =
         (body.options(cx.param("urlalgorithm"), ring.kind())?, batch.is_batch);
+    batch.warn_of_unused(&["input", "context", "signature_context"], &ring);
+    batch.warnings.extend(body.unused_options(cx.param("urlalgorithm"), ring.kind()));
+    let named = body.hash_name(cx.param("urlalgorithm")).and_then(Hash::from_name);
     let operation = move |ring: &Keyring, item: &SignItem| {
-        let version = ring.to_produce(number, "signing")?;
-        let (signature, public) = version.sign(options, &item.context()?, &item.input()?)?;
+        let (version, input) = (ring.to_produce(number, "signing")?, item.input()?);
+        if matches!(ring.kind(), Kind::Ecdsa(_)) && options.hash.is_none() {
+            check_digest(&input, named)?;
+        }
+        let (signature, public) = version.sign(options, &item.context()?, &input)?;
         let base64 = if options.jws { &text::JWS } else { &text::STANDARD };
         let public = public.map(|public| text::encode(&public));
         let (public_key, publickey) = if is_batch { (None, public) } else { (public, None) };
         let signature = Some(text::with_version(version.number(), &signature, base64));
         Ok(Signed { signature, key_version: version.number(), public_key, publickey })
     };
-    batch.run(&mut cx, ring, operation).await.map(Json)
+    batch.run(&mut cx, ring, operation).await?.into_reply()
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -104,8 +117,11 @@ pub(crate) struct Verified {
 pub(crate) async fn verify(
     mut cx: Context<'_>,
     mut body: SignRequest,
-) -> Result<Json<Results<Verified>>, EngineError> {
-    let batch = body.take_batch()?;
+) -> Result<Reply<Results<Verified>>, EngineError> {
+    let mut batch = body.take_batch()?;
+    if body.key_version > Some(0) {
+        batch.warnings.push(ignored("key_version", "a signature or HMAC names its version"));
+    }
     let are_hmacs = are_hmacs(&batch)?;
     let versions = batch.items.iter().map(|item| text::version_of(item.proof()));
     let ring = Keyring::load(&mut cx, versions)?;
@@ -113,12 +129,18 @@ pub(crate) async fn verify(
         let (ring, hash) =
             (ring.ok_or_else(missing_key)?, body.hash_name(cx.param("urlalgorithm")));
         let hash = parse_hash(hash)?;
-        return batch.run_inline(|item| item.verify_hmac(&ring, hash)).map(Json);
+        batch.warn_of_unused(&["input", "hmac"], &ring);
+        batch.warnings.extend(body.unused_options("", Kind::Hmac));
+        return batch.run_inline(|item| item.verify_hmac(&ring, hash))?.into_reply();
     }
     let ring = ring.ok_or_else(|| EngineError::invalid("signature verification key not found"))?;
     let options = body.options(cx.param("urlalgorithm"), ring.kind())?;
-    let operation = move |ring: &Keyring, item: &SignItem| item.verify_signature(ring, options);
-    batch.run(&mut cx, ring, operation).await.map(Json)
+    batch.warn_of_unused(&["input", "context", "signature_context", "signature"], &ring);
+    batch.warnings.extend(body.unused_options(cx.param("urlalgorithm"), ring.kind()));
+    let named = body.hash_name(cx.param("urlalgorithm")).and_then(Hash::from_name);
+    let operation =
+        move |ring: &Keyring, item: &SignItem| item.verify_signature(ring, options, named);
+    batch.run(&mut cx, ring, operation).await?.into_reply()
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -144,11 +166,12 @@ pub(crate) struct Authenticated {
 pub(crate) async fn hmac(
     mut cx: Context<'_>,
     body: HmacRequest,
-) -> Result<Json<Results<Authenticated>>, EngineError> {
-    let batch =
+) -> Result<Reply<Results<Authenticated>>, EngineError> {
+    let mut batch =
         Batch::new(body.batch_input, SignItem { input: body.input, ..SignItem::default() })?;
     let hash = parse_hash(first_of([Some(cx.param("urlalgorithm")), body.algorithm.as_deref()]))?;
     let ring = Keyring::load(&mut cx, body.key_version.into_iter())?.ok_or_else(missing_key)?;
+    batch.warn_of_unused(&["input"], &ring);
     let version = ring.to_produce(body.key_version.unwrap_or(0), "HMAC")?;
     let operation = |item: &SignItem| {
         if item.input.is_none() {
@@ -159,11 +182,13 @@ pub(crate) async fn hmac(
             hmac: Some(text::with_version(version.number(), &mac, &text::STANDARD)),
         })
     };
-    batch.run_inline(operation).map(Json)
+    batch.run_inline(operation)?.into_reply()
 }
 
 impl SignRequest {
     fn take_batch(&mut self) -> Result<Batch<SignItem>, EngineError> {
+        let has_cmac = is_given(self.cmac.as_deref());
+        refuse_unsupported([("cmac", has_cmac), ("mac_length", self.mac_length > Some(0))])?;
         let single = SignItem {
             // Only an item of a batch must have an input.
             input: Some(self.input.take().unwrap_or_default()),
@@ -171,13 +196,41 @@ impl SignRequest {
             signature_context: self.signature_context.take(),
             signature: self.signature.take(),
             hmac: self.hmac.take(),
-            reference: None,
+            ..SignItem::default()
         };
         Batch::new(self.batch_input.take(), single)
     }
 
     fn hash_name<'a>(&'a self, in_path: &'a str) -> Option<&'a str> {
         first_of([Some(in_path), self.hash_algorithm.as_deref(), self.algorithm.as_deref()])
+    }
+
+    /// Warnings for the options that differ from their defaults, but do not apply to `kind`.
+    fn unused_options(
+        &self,
+        hash_in_path: &str,
+        kind: Kind,
+    ) -> impl Iterator<Item = String> + use<> {
+        let is_changed =
+            |value: Option<&str>, default| first_of([value]).is_some_and(|it| it != default);
+        let is_rsa = matches!(kind, Kind::Rsa(_));
+        let is_pkcs1 = is_changed(self.signature_algorithm.as_deref(), "pss");
+        let has_own_hash = matches!(kind, Kind::Ed25519 | Kind::MlDsa(_));
+        let has_jws = is_changed(self.marshaling_algorithm.as_deref(), "asn1");
+        let unused = set_fields([
+            (
+                "hash_algorithm",
+                has_own_hash && is_changed(self.hash_name(hash_in_path), "sha2-256"),
+            ),
+            ("signature_algorithm", is_pkcs1 && !is_rsa),
+            (
+                "salt_length",
+                (is_pkcs1 || !is_rsa) && is_changed(self.salt_length.as_deref(), "auto"),
+            ),
+            ("prehashed", kind == Kind::Hmac && self.prehashed == Some(true)),
+            ("marshaling_algorithm", kind == Kind::Hmac && has_jws),
+        ]);
+        unused.map(|field| ignored(field, "it does not apply to this kind of signature"))
     }
 
     fn options(&self, hash_in_path: &str, kind: Kind) -> Result<SignOptions, EngineError> {
@@ -241,7 +294,14 @@ impl SignItem {
         &self,
         ring: &Keyring,
         options: SignOptions,
+        named: Option<Hash>,
     ) -> Result<Verified, EngineError> {
+        let input = self.input()?;
+        // A short input is covered whole, so the signatures that Vault made of one still verify.
+        let is_cut = matches!(ring.kind(), Kind::Ecdsa(curve) if input.len() > curve.length());
+        if is_cut && options.hash.is_none() {
+            check_digest(&input, named)?;
+        }
         let (number, encoded) = text::split_version("signature", self.proof().unwrap_or_default())?;
         let version = ring.to_consume(number, "signature")?;
         let signature = match options.jws {
@@ -250,9 +310,7 @@ impl SignItem {
         };
         let signature =
             signature.ok_or_else(|| EngineError::invalid("invalid base64 signature value"))?;
-        Ok(Verified {
-            valid: version.verify(options, &self.context()?, &self.input()?, &signature)?,
-        })
+        Ok(Verified { valid: version.verify(options, &self.context()?, &input, &signature)? })
     }
 
     fn verify_hmac(&self, ring: &Keyring, hash: Hash) -> Result<Verified, EngineError> {
@@ -267,6 +325,35 @@ impl Item for SignItem {
     fn into_reference(self) -> Option<String> {
         self.reference
     }
+
+    fn fields(&self) -> impl Iterator<Item = &str> {
+        let known = set_fields([
+            ("input", is_given(self.input.as_deref())),
+            ("context", is_given(self.context.as_deref())),
+            ("signature_context", is_given(self.signature_context.as_deref())),
+            ("signature", is_given(self.signature.as_deref())),
+            ("hmac", is_given(self.hmac.as_deref())),
+        ]);
+        known.chain(self.unknown.keys().map(String::as_str))
+    }
+}
+
+/// ECDSA reads only as many bytes as its curve has, so it would sign half of a digest in hex. `named`
+/// is the request's hash function; clients that name none send digests of any.
+fn check_digest(input: &[u8], named: Option<Hash>) -> Result<(), EngineError> {
+    let has_length = match named {
+        Some(hash) => input.len() == hash.length(),
+        None => matches!(input.len(), 20 | 28 | 32 | 48 | 64),
+    };
+    // The text of a SHA-256 digest is as long as a SHA-512 digest.
+    let is_text = input.len() > 32 && input.iter().all(u8::is_ascii_graphic);
+    if has_length && !is_text {
+        return Ok(());
+    }
+    Err(EngineError::invalid(
+        "prehashed 'input' must be a digest of 'hash_algorithm'; encode its bytes in base64, not \
+         its hex text",
+    ))
 }
 
 /// Whether the items have HMACs; otherwise they have signatures.

@@ -1,11 +1,11 @@
 //! Hashes and random bytes, which need no key.
 
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Json, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::first_of;
 use super::sign::parse_hash;
+use super::{first_of, ignored};
 use crate::crypto::make_secret;
 use crate::text;
 
@@ -39,6 +39,8 @@ pub(crate) struct RandomRequest {
     bytes: Option<usize>,
     /// `base64` (the default) or `hex`.
     format: Option<String>,
+    /// Empty, `auto` or `hmacdrbg`. With each, the bytes come from the node's CTR-DRBG.
+    drbg: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -51,7 +53,14 @@ pub(crate) struct Random {
 pub(crate) async fn random(
     cx: Context<'_>,
     body: RandomRequest,
-) -> Result<Json<Random>, EngineError> {
+) -> Result<Reply<Random>, EngineError> {
+    let drbg_warning = match first_of([body.drbg.as_deref()]) {
+        None | Some("auto") => None,
+        Some("hmacdrbg") => Some(ignored("drbg", "the node's generator is a CTR-DRBG")),
+        Some(_) => return Err(EngineError::invalid("'drbg' must be empty, auto or hmacdrbg")),
+    };
+    let source_warning = (cx.param("source") == "seal")
+        .then(|| ignored("source", "seals supply no entropy, so the platform's is used"));
     let count = match (cx.param("source"), cx.param("urlbytes")) {
         ("" | "platform" | "seal" | "all", "") => Some(body.bytes.unwrap_or(32)),
         ("platform" | "seal" | "all", count) | (count, "") => count.parse().ok(),
@@ -66,7 +75,9 @@ pub(crate) async fn random(
     })?;
     let make = move || encode(body.format.as_deref().unwrap_or("base64"), &make_secret(count)?);
     let random_bytes = if count <= INLINE_BYTES_MAX { make()? } else { cx.blocking(make).await? };
-    Ok(Json(Random { random_bytes }))
+    Ok(Reply::new(&Random { random_bytes })?
+        .with_warnings(drbg_warning)
+        .with_warnings(source_warning))
 }
 
 fn encode(format: &str, bytes: &[u8]) -> Result<String, EngineError> {

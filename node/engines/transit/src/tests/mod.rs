@@ -3,6 +3,7 @@
 mod guards;
 mod lifecycle;
 mod signatures;
+mod warnings;
 
 mod interop;
 mod vault;
@@ -78,6 +79,10 @@ impl Transit for Mount {
 
 fn mount() -> Mount {
     Harness::new(crate::engine())
+}
+
+fn warnings(mount: &mut Mount, path: &str, body: &Value) -> Vec<String> {
+    block_on(mount.respond(Operation::Write, path, body)).unwrap().warnings
 }
 
 /// The fields of both objects.

@@ -7,6 +7,7 @@ use conclave_testkit::program;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::crypto::hash::Hash;
 use crate::key::{Kind, material};
 
 #[test]
@@ -92,6 +93,28 @@ fn rsa_signatures_verify_only_with_their_own_options() {
 }
 
 #[test]
+fn ecdsa_refuses_a_prehashed_input_that_is_not_a_digest() {
+    let mut mount = mount();
+    mount.post("keys/k", json!({"type": "ecdsa-p256"}));
+    let [short, long] = [Hash::Sha256, Hash::Sha512].map(|hash| hash.digest(b"data"));
+    let request = |input: &[u8]| json!({"input": text::encode(input), "prehashed": true});
+    let in_hex = hex::encode(&short).into_bytes();
+    // The signature that Vault makes of the hex text.
+    let of_half = mount.post("sign/k", request(&in_hex[..32]));
+    for (path, input) in [("k", &in_hex), ("k/sha2-512", &in_hex), ("k/sha2-256", &long)] {
+        mount.refuses(&format!("sign/{path}"), request(input), "must be a digest");
+        let proof = merged(&of_half, request(input));
+        mount.refuses(&format!("verify/{path}"), proof, "must be a digest");
+    }
+    mount.refuses("sign/k", request(b"data"), "must be a digest");
+    for (path, digest) in [("k", &short), ("k", &long), ("k/sha2-512", &long)] {
+        let signed = mount.post(&format!("sign/{path}"), request(digest));
+        let proof = merged(&signed, request(digest));
+        assert_eq!(mount.post(&format!("verify/{path}"), proof)["valid"], true);
+    }
+}
+
+#[test]
 fn a_long_batch_keeps_its_order_and_errors() {
     let mut mount = mount();
     mount.post("keys/k", json!({"type": "ecdsa-p256"}));
@@ -141,7 +164,10 @@ fn openssl_certifies_a_key_from_its_request() {
         mount.refuses(&path, json!({"certificate_chain": chain.repeat(200)}), "larger than");
         mount.refuses(&path, json!({"certificate_chain": "x"}), "valid PEM");
         let as_saved = format!("\u{feff}subject=signer\r\n{}", chain.replace('\n', "\r\n"));
-        mount.post(&path, json!({"certificate_chain": as_saved, "version": 1}));
+        let body = json!({"certificate_chain": as_saved + &template, "version": 1});
+        assert!(warnings(&mut mount, &path, &body).concat().ends_with("3 (CERTIFICATE REQUEST)"));
+        let truncated = json!({"certificate_chain": chain[..chain.len() - 40], "version": 1});
+        mount.refuses(&path, truncated, "valid PEM");
         let backup = mount.get(&format!("backup/{kind}"));
         mount.post("restore/copy", merged(&backup, json!({"force": true})));
         assert_eq!(mount.get("export/certificate-chain/copy/1")["keys"]["1"], chain.trim_end());

@@ -1,5 +1,7 @@
 //! `seal "awskms"`: `Encrypt` and `Decrypt` with a symmetric KMS key.
 
+use std::sync::OnceLock;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_cloud::aws::{self, Credentials, Identity, Service, Source};
@@ -11,7 +13,11 @@ use crate::{Decrypted, Encrypted, Settings, binary, boxed, plaintext};
 
 pub(crate) struct AwsKms {
     cloud: Cloud,
-    kms: Service,
+    /// Empty if neither the settings nor the environment name one.
+    region: String,
+    /// The region of the profile or instance, once it is known.
+    discovered_region: OnceLock<String>,
+    endpoint: String,
     identity: Identity,
     /// The ARN and session name of a role to assume with `identity`.
     role: Option<(String, String)>,
@@ -26,6 +32,8 @@ impl AwsKms {
             ("", Some(arn)) => arn.split(':').nth(2).unwrap_or_default(),
             (region, _) => region,
         };
+        let variables = ["AWS_REGION", "AWS_DEFAULT_REGION"];
+        let region = settings.cloud.setting(region, &variables).unwrap_or_default();
         let endpoint = settings.url("endpoint", &["AWS_KMS_ENDPOINT"])?.unwrap_or_default();
         let mut role = settings
             .optional("role_arn", &[])
@@ -44,23 +52,46 @@ impl AwsKms {
         } else {
             Source::Ambient
         };
-        let kms = Service::new(&settings.cloud, "kms", region, &endpoint);
         Ok(Self {
             cloud: settings.cloud.clone(),
-            kms,
-            identity: Identity::new(source),
+            identity: Identity::new(source).in_region(&region),
+            region,
+            discovered_region: OnceLock::new(),
+            endpoint,
             role,
             key_id,
         })
     }
 
+    /// Without a configured region, the key is in the machine's region or else in us-east-1.
     async fn call(&self, target: &str, body: Value) -> Result<Value, Error> {
+        if let Some(region) = self.discover_region().await.filter(|region| *region != "us-east-1") {
+            match self.call_in(region, target, &body).await {
+                Err(error) if KEY_IS_ELSEWHERE.contains(&error.code.as_str()) => {
+                    return self.call_in("us-east-1", target, &body).await.or(Err(error));
+                }
+                outcome => return outcome,
+            }
+        }
+        self.call_in(&self.region, target, &body).await
+    }
+
+    async fn discover_region(&self) -> Option<&str> {
+        if self.region.is_empty() && self.discovered_region.get().is_none() {
+            let region = aws::discover_region(&self.cloud).await?;
+            self.discovered_region.get_or_init(|| region);
+        }
+        self.discovered_region.get().map(String::as_str)
+    }
+
+    async fn call_in(&self, region: &str, target: &str, body: &Value) -> Result<Value, Error> {
         let mut credentials = self.identity.credentials(&self.cloud).await?;
         if let Some((arn, session)) = &self.role {
-            let sts = Service::new(&self.cloud, "sts", &self.kms.region, "");
+            let sts = Service::new(&self.cloud, "sts", region, "");
             credentials = aws::assume_role(&sts, &credentials, arn, session, "").await?;
         }
-        self.kms.json(&credentials, target, &body).await
+        let kms = Service::new(&self.cloud, "kms", region, &self.endpoint);
+        kms.json(&credentials, target, body).await
     }
 }
 
@@ -85,3 +116,12 @@ impl KeyService for AwsKms {
         })
     }
 }
+
+/// The errors of a region that does not have the key. The last is that of a VPC endpoint which
+/// belongs to another region.
+const KEY_IS_ELSEWHERE: [&str; 4] = [
+    "NotFoundException",
+    "InvalidCiphertextException",
+    "AccessDeniedException",
+    "InvalidSignatureException",
+];

@@ -18,20 +18,21 @@ pub(crate) struct CloudKms {
 
 impl CloudKms {
     pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, String> {
-        let segment = |key, variable| settings.required(key, &[variable]).map(|text| escape(&text));
-        let key_url = format!(
-            "{}/v1/projects/{}/locations/{}/keyRings/{}/cryptoKeys/{}",
-            settings.url("endpoint", &[])?.as_deref().unwrap_or("https://cloudkms.googleapis.com"),
-            segment("project", "GOOGLE_PROJECT")?,
-            segment("region", "GOOGLE_REGION").as_deref().unwrap_or("global"),
-            segment("key_ring", "GCPCKMS_WRAPPER_KEY_RING")?,
-            segment("crypto_key", "GCPCKMS_WRAPPER_CRYPTO_KEY")?,
-        );
         let source = match settings.optional("credentials", &["GOOGLE_CREDENTIALS"]) {
             None => Ok(Source::Ambient),
             Some(setting) => Source::from_setting(&setting),
         };
         let source = source.map_err(|error| format!("`credentials`: {error}"))?;
+        let public = format!("https://cloudkms.{}", source.universe_domain(&settings.cloud));
+        let segment = |key, variable| settings.required(key, &[variable]).map(|text| escape(&text));
+        let key_url = format!(
+            "{}/v1/projects/{}/locations/{}/keyRings/{}/cryptoKeys/{}",
+            settings.url("endpoint", &[])?.unwrap_or(public),
+            segment("project", "GOOGLE_PROJECT")?,
+            segment("region", "GOOGLE_REGION").as_deref().unwrap_or("global"),
+            segment("key_ring", "GCPCKMS_WRAPPER_KEY_RING")?,
+            segment("crypto_key", "GCPCKMS_WRAPPER_CRYPTO_KEY")?,
+        );
         Ok(Self { cloud: settings.cloud.clone(), identity: Identity::new(source), key_url })
     }
 

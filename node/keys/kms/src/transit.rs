@@ -63,7 +63,8 @@ impl Transit {
         let read = |index: usize| {
             let Some(path) = &self.tls_files[index] else { return Ok(String::new()) };
             let unreadable = |error| Error::other(format!("`{}`: {error}", TLS_FILES[index].0));
-            std::fs::read_to_string(path).map_err(unreadable)
+            let bytes = std::fs::read(path).map(Zeroizing::new).map_err(unreadable)?;
+            Ok::<_, Error>(String::from_utf8_lossy(&bytes).into_owned())
         };
         Ok(TlsOptions {
             ca_pem: read(0)?,

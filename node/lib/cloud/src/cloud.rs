@@ -38,13 +38,20 @@ pub struct Cloud {
     environment: Option<Arc<BTreeMap<String, String>>>,
     retries_max: u32,
     backoff: (Duration, Duration),
+    /// How long a throttled request is retried.
+    patience: Duration,
 }
 
 impl Cloud {
     /// Uses `transport` and the process environment.
     pub fn over(transport: impl Transport) -> Self {
-        let backoff = (BACKOFF_MIN, BACKOFF_MAX);
-        Self { transport: Arc::new(transport), environment: None, retries_max: u32::MAX, backoff }
+        Self {
+            transport: Arc::new(transport),
+            environment: None,
+            retries_max: u32::MAX,
+            backoff: (BACKOFF_MIN, BACKOFF_MAX),
+            patience: THROTTLING_PATIENCE,
+        }
     }
 
     /// Limits the retries of [`send`](Self::send). A negative count leaves only the time limit.
@@ -53,11 +60,13 @@ impl Cloud {
         Self { retries_max: count.try_into().unwrap_or(u32::MAX), ..self }
     }
 
-    /// Sets the first and the longest delay between attempts. Zero selects the default.
+    /// Sets the first and the longest delay between attempts. Zero selects the default. With a
+    /// first delay, a request is retried for 30 seconds instead of five.
     #[must_use]
     pub fn with_backoff(self, first: Duration, longest: Duration) -> Self {
         let longest = if longest.is_zero() { first.max(BACKOFF_MAX) } else { longest };
-        Self { backoff: (first.max(BACKOFF_MIN), longest.max(BACKOFF_MIN)), ..self }
+        let patience = if first.is_zero() { THROTTLING_PATIENCE } else { CUSTOM_BACKOFF_PATIENCE };
+        Self { backoff: (first.max(BACKOFF_MIN), longest.max(BACKOFF_MIN)), patience, ..self }
     }
 
     /// Replaces the process environment. A metadata service is then contacted only if one of these
@@ -184,7 +193,7 @@ impl Cloud {
             let retry_after = Duration::from_secs(seconds.unwrap_or(0).into());
             Err(Error { retry_after, ..Error::from_response(&request, &response) })
         };
-        self.retry(THROTTLING_PATIENCE, transient, attempt).await
+        self.retry(self.patience, transient, attempt).await
     }
 }
 
@@ -211,9 +220,9 @@ pub fn text<'a>(object: &'a Value, field: &str) -> Result<&'a str, Error> {
     text.ok_or_else(|| Error::other(format!("the provider's JSON has no '{field}'")))
 }
 
-pub(crate) fn post_form(url: &str, fields: &[(&str, &str)]) -> Result<Request<Bytes>, Error> {
+pub(crate) fn post_form(url: &str, form: &str) -> Result<Request<Bytes>, Error> {
     let request = Request::post(url).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-    Ok(request.body(form(fields).replace("%20", "+").into())?)
+    Ok(request.body(form.replace("%20", "+").into())?)
 }
 
 pub(crate) fn parse_json(body: &[u8]) -> Result<Value, Error> {
@@ -230,3 +239,4 @@ pub(crate) fn metadata_is_off() -> Error {
 const BACKOFF_MIN: Duration = Duration::from_millis(200);
 const BACKOFF_MAX: Duration = Duration::from_secs(3);
 const THROTTLING_PATIENCE: Duration = Duration::from_secs(5);
+const CUSTOM_BACKOFF_PATIENCE: Duration = Duration::from_secs(30);

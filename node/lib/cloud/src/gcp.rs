@@ -14,6 +14,9 @@ use crate::{Assertion, Cloud, Error, Token, text};
 /// The OAuth scope that covers every Google Cloud API.
 pub const CLOUD_PLATFORM: &str = "https://www.googleapis.com/auth/cloud-platform";
 
+/// The domain of Google's public cloud. Sovereign clouds have their own *universe domain*.
+pub const PUBLIC_UNIVERSE: &str = "googleapis.com";
+
 /// A way to obtain access tokens.
 #[derive(Clone)]
 pub enum Source {
@@ -82,6 +85,16 @@ impl Source {
         match cloud.setting("", &variables).or_else(gcloud) {
             Some(setting) => Self::from_setting(&setting),
             None => Ok(Self::Ambient),
+        }
+    }
+
+    /// The domain of the APIs that accept this source's tokens: that of a key, or else
+    /// `GOOGLE_CLOUD_UNIVERSE_DOMAIN` or [`PUBLIC_UNIVERSE`].
+    pub fn universe_domain(&self, cloud: &Cloud) -> String {
+        let ambient = matches!(self, Self::Ambient).then(|| Self::from_environment(cloud).ok());
+        match ambient.flatten().as_ref().unwrap_or(self) {
+            Self::Key(key) => key.universe_domain.clone(),
+            _ => cloud.variable("GOOGLE_CLOUD_UNIVERSE_DOMAIN").unwrap_or(PUBLIC_UNIVERSE.into()),
         }
     }
 
@@ -156,6 +169,7 @@ pub struct Key {
     /// The key's ID.
     pub private_key_id: String,
     token_uri: String,
+    universe_domain: String,
     key: Arc<SigningKey>,
 }
 
@@ -177,6 +191,7 @@ impl Key {
             client_email: required(&file, "client_email")?,
             private_key_id: required(&file, "private_key_id").unwrap_or_default(),
             token_uri: text(&file, "token_uri").unwrap_or(TOKEN_URL).to_owned(),
+            universe_domain: text(&file, "universe_domain").unwrap_or(PUBLIC_UNIVERSE).to_owned(),
             key: Arc::new(key.ok_or_else(invalid)?),
         })
     }
@@ -191,17 +206,22 @@ impl Key {
             .map_err(|_| Error::other("cannot sign with the service account key"))
     }
 
-    /// Requests a new token for space-separated `scopes` (RFC 7523).
+    /// Requests a new token for space-separated `scopes` (RFC 7523). A sovereign cloud has no token
+    /// exchange: its APIs accept a JWT that the key has signed (AIP-4111).
     ///
     /// # Errors
     /// Google rejects the key.
     pub async fn token(&self, cloud: &Cloud, scopes: &str) -> Result<Token, Error> {
         // Google rejects an assertion from the future, so allow for a fast clock.
         let issued = (cloud.now_ms() / 1000).saturating_sub(10);
-        let assertion = self.sign(&json!({
-            "iss": self.client_email, "scope": scopes, "aud": self.token_uri,
-            "iat": issued, "exp": issued + 3600,
-        }))?;
+        let (email, expiry) = (&self.client_email, issued + 3600);
+        let mut claims = json!({"iss": email, "scope": scopes, "iat": issued, "exp": expiry});
+        if self.universe_domain != PUBLIC_UNIVERSE {
+            claims["sub"] = json!(email);
+            return Ok(Token { value: self.sign(&claims)?.into(), expires_ms: expiry * 1000 });
+        }
+        claims["aud"] = json!(self.token_uri);
+        let assertion = self.sign(&claims)?;
         let grant = ("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer");
         Token::request(cloud, &self.token_uri, &[grant, ("assertion", &assertion)]).await
     }

@@ -5,7 +5,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::cloud::{parse_json, post_form};
-use crate::{Cloud, Error, text};
+use crate::{Cloud, Error, form, text};
 
 /// An OAuth 2.0 access token.
 #[derive(Clone)]
@@ -23,7 +23,7 @@ impl Token {
         url: &str,
         fields: &[(&str, &str)],
     ) -> Result<Self, Error> {
-        Self::parse(cloud, cloud.send(post_form(url, fields)?).await?.body())
+        Self::parse(cloud, cloud.send(post_form(url, &form(fields))?).await?.body())
     }
 
     pub(crate) fn parse(cloud: &Cloud, body: &[u8]) -> Result<Self, Error> {

@@ -35,6 +35,9 @@ impl Script {
         let mut state = self.0.lock().unwrap();
         state.requests.push(format!("{path}: {request:?}"));
         let (status, body) = state.responses.pop_front().expect("no further request");
+        if status == NO_RESPONSE {
+            return ready(Err(conclave_cloud::Error::other(body))).boxed();
+        }
         let response = Response::builder().status(status).header("retry-after", "1");
         ready(Ok(response.body(body.into()).unwrap())).boxed()
     }
@@ -104,6 +107,13 @@ fn endpoints_follow_the_partition() {
         ("iam", "eu-west-1", "us-east-1 https://iam.amazonaws.com"),
         ("iam", "us-gov-east-1", "us-gov-west-1 https://iam.us-gov.amazonaws.com"),
         ("iam", "cn-northwest-1", "cn-north-1 https://iam.cn-north-1.amazonaws.com.cn"),
+        ("kms", "eusc-de-east-1", "eusc-de-east-1 https://kms.eusc-de-east-1.amazonaws.eu"),
+        ("iam", "eusc-de-east-1", "eusc-de-east-1 https://iam.eusc-de-east-1.amazonaws.eu"),
+        ("sts", "us-iso-west-1", "us-iso-west-1 https://sts.us-iso-west-1.c2s.ic.gov"),
+        ("iam", "us-iso-west-1", "us-iso-east-1 https://iam.us-iso-east-1.c2s.ic.gov"),
+        ("iam", "us-isob-west-1", "us-isob-east-1 https://iam.us-isob-east-1.sc2s.sgov.gov"),
+        ("s3", "eu-isoe-west-1", "eu-isoe-west-1 https://s3.eu-isoe-west-1.cloud.adc-e.uk"),
+        ("iam", "us-isof-east-1", "us-isof-south-1 https://iam.us-isof-south-1.csp.hci.ic.gov"),
     ] {
         let service = aws::Service::new(&cloud, name, region, "");
         assert_eq!(format!("{} {}", service.region, service.endpoint), expected);
@@ -122,6 +132,59 @@ async fn instance_credentials_are_cached_until_they_near_expiry() {
         assert_eq!(script.0.lock().unwrap().requests.len(), requests);
     }
     script.assert_sent(3, &["metadata:", "security-credentials/web,", "imds-token"]);
+}
+
+#[tokio::test]
+async fn a_lost_metadata_token_names_the_hop_limit() {
+    let environment = [("AWS_EC2_METADATA_SERVICE_ENDPOINT", LOCAL)];
+    for (status, is_named) in [(NO_RESPONSE, true), (403, false)] {
+        let (_, cloud) = Script::new(&[(status, "timed out")], &environment);
+        assert_eq!(ambient_key(&cloud).await.contains("hop limit"), is_named);
+    }
+    assert!(!ambient_key(&Script::new(&[], &[]).1).await.contains("hop limit"));
+}
+
+#[tokio::test]
+async fn web_identity_uses_the_sts_of_its_region_and_partition() {
+    let (_file, path) = file(b"pod-token");
+    for (partition, region, host) in [
+        ("aws", "eu-west-1", "//sts.eu-west-1.amazonaws.com/"),
+        ("aws-cn", "cn-northwest-1", "//sts.cn-northwest-1.amazonaws.com.cn/"),
+        ("aws-us-gov", "", "//sts.us-gov-west-1.amazonaws.com/"),
+    ] {
+        let role_arn = format!("arn:{partition}:iam::1:role/node");
+        let environment = [("AWS_WEB_IDENTITY_TOKEN_FILE", &*path), ("AWS_ROLE_ARN", &role_arn)];
+        let configured = aws::Source::WebIdentity {
+            role_arn: role_arn.clone(),
+            session_name: String::new(),
+            token: conclave_cloud::Assertion::File(path.clone()),
+            endpoint: String::new(),
+        };
+        for source in [configured, aws::Source::Ambient] {
+            let response = session("AssumeRoleWithWebIdentity");
+            let (script, cloud) = Script::new(&[(200, &response)], &environment);
+            aws::Identity::new(source).in_region(region).credentials(&cloud).await.unwrap();
+            script.assert_sent(0, &[host]);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_region_is_the_profiles_or_the_instances() {
+    let (_file, path) = file(b"[default]\nregion = eu-north-1");
+    for (config, expected) in [(&*path, "eu-north-1"), ("", "eu-west-3")] {
+        let environment =
+            [("AWS_EC2_METADATA_SERVICE_ENDPOINT", LOCAL), ("AWS_CONFIG_FILE", config)];
+        let (_, cloud) = Script::new(&[(200, "imds-token"), (200, "eu-west-3")], &environment);
+        assert_eq!(aws::discover_region(&cloud).await.unwrap(), expected);
+    }
+}
+
+#[tokio::test]
+async fn a_custom_backoff_leaves_time_for_its_retries() {
+    let (_, cloud) = Script::new(&[(429, ""), (429, ""), (429, ""), (200, "7")], &[]);
+    let cloud = cloud.with_backoff(Duration::from_secs(4), Duration::from_mins(1));
+    assert_eq!(cloud.json(Method::GET, LOCAL, "", None).await, Ok(json!(7)));
 }
 
 #[tokio::test]
@@ -270,6 +333,7 @@ fn a_credential_in_place_of_a_path_is_not_quoted() {
 
 /// 2015-08-30T12:36:00Z.
 const START_MS: u64 = 1_440_938_160_000;
+const NO_RESPONSE: u16 = 0;
 const LOCAL: &str = "http://localhost";
 const ENDPOINT: (&str, &str) = ("AWS_ENDPOINT_URL", LOCAL);
 const TOKEN: &str = r#"{"access_token": "token", "expires_in": "3600"}"#;

@@ -33,7 +33,7 @@ pub(crate) fn open(
 ) -> Box<dyn BackupStore> {
     let cloud = Cloud::new(network, ports);
     let service = aws::Service::new(&cloud, "s3", &location.region, &location.endpoint);
-    let identity = aws::Identity::new(aws::Source::Ambient);
+    let identity = aws::Identity::new(aws::Source::Ambient).in_region(&service.region);
     Box::new(S3Store { location: location.clone(), cloud, service, identity })
 }
 

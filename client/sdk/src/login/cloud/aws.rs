@@ -41,7 +41,9 @@ pub(in crate::login) fn configure(settings: &mut Settings) -> Result<Box<dyn Met
         None | Some("iam") => {
             let server_id = settings.text("header_value")?.map(HeaderValue::try_from).transpose();
             let server_id = server_id.map_err(|_| settings.error("header_value", "is invalid"))?;
-            Ok(Box::new(Iam { role, region, server_id, identity: Identity::new(source) }))
+            let sts_region = region.as_deref().filter(|region| *region != "auto");
+            let identity = Identity::new(source).in_region(sts_region.unwrap_or_default());
+            Ok(Box::new(Iam { role, region, server_id, identity }))
         }
         Some("ec2") => {
             let mut random = [0; 16];

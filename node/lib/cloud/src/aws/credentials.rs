@@ -67,13 +67,20 @@ pub enum Source {
 /// A [`Source`] whose temporary credentials are cached until shortly before they expire.
 pub struct Identity {
     source: Source,
+    region: String,
     cached: Mutex<Option<Credentials>>,
 }
 
 impl Identity {
     /// Contacts nothing yet.
     pub fn new(source: Source) -> Self {
-        Self { source, cached: Mutex::default() }
+        Self { source, region: String::new(), cached: Mutex::default() }
+    }
+
+    /// Assumes roles through the STS of `region` instead of the default region's.
+    #[must_use]
+    pub fn in_region(self, region: &str) -> Self {
+        Self { region: region.to_owned(), ..self }
     }
 
     /// Returns valid credentials. Concurrent callers share one refresh.
@@ -91,27 +98,29 @@ impl Identity {
     async fn fetch(&self, cloud: &Cloud) -> Result<Credentials, Error> {
         match &self.source {
             Source::Keys(credentials) => Ok(credentials.clone()),
-            Source::Ambient => ambient(cloud).await,
-            Source::Profile { file, name } => profile::credentials(cloud, file, name)
+            Source::Ambient => ambient(cloud, &self.region).await,
+            Source::Profile { file, name } => profile::credentials(cloud, file, name, &self.region)
                 .await?
                 .ok_or_else(|| Error::other("the AWS profile has no credentials")),
             Source::WebIdentity { role_arn, session_name, token, endpoint } => {
-                sts::web_identity(cloud, endpoint, role_arn, session_name, token).await
+                let sts = sts::for_role(cloud, role_arn, &self.region, endpoint);
+                sts::web_identity(cloud, &sts, role_arn, session_name, token).await
             }
         }
     }
 }
 
-async fn ambient(cloud: &Cloud) -> Result<Credentials, Error> {
+async fn ambient(cloud: &Cloud, region: &str) -> Result<Credentials, Error> {
     if let Some(credentials) = from_environment(cloud) {
         return Ok(credentials);
     }
     let token = cloud.variable("AWS_WEB_IDENTITY_TOKEN_FILE").map(Assertion::File);
     if let Some((token, role_arn)) = token.zip(cloud.variable("AWS_ROLE_ARN")) {
         let session_name = cloud.variable("AWS_ROLE_SESSION_NAME").unwrap_or_default();
-        return sts::web_identity(cloud, "", &role_arn, &session_name, &token).await;
+        let sts = sts::for_role(cloud, &role_arn, region, "");
+        return sts::web_identity(cloud, &sts, &role_arn, &session_name, &token).await;
     }
-    if let Some(credentials) = profile::credentials(cloud, "", "").await? {
+    if let Some(credentials) = profile::credentials(cloud, "", "", region).await? {
         return Ok(credentials);
     }
     let missing = |error| Error::other(format!("no AWS credentials were found: {error}"));

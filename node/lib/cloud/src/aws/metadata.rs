@@ -17,14 +17,29 @@ pub async fn instance_metadata(cloud: &Cloud, path: &str) -> Result<String, Erro
     if disabled.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Err(metadata_is_off());
     }
+    let mode = cloud.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE").unwrap_or_default();
     let address = match cloud.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
         Some(address) => address.trim_end_matches('/').to_owned(),
+        None if mode.eq_ignore_ascii_case("ipv6") => {
+            cloud.default_metadata_address("http://[fd00:ec2::254]")?
+        }
         None => cloud.default_metadata_address("http://169.254.169.254")?,
     };
     let session = Request::put(format!("{address}/latest/api/token"));
-    let token = cloud.metadata(session.header("x-aws-ec2-metadata-token-ttl-seconds", 60)).await?;
+    let token = cloud.metadata(session.header("x-aws-ec2-metadata-token-ttl-seconds", 60)).await;
+    let token = token.map_err(explain_hop_limit)?;
     let request = Request::get(format!("{address}/latest/{path}"));
     cloud.metadata(request.header("x-aws-ec2-metadata-token", token.trim())).await
+}
+
+/// EC2 sends the token with the instance's hop limit as its IP TTL. With a limit of 1, a container's
+/// bridge drops it, and the request times out.
+fn explain_hop_limit(mut error: Error) -> Error {
+    if error.status == 0 && error != metadata_is_off() {
+        error.message += "; in a container on EC2, set the instance's metadata hop limit \
+                          (HttpPutResponseHopLimit) to 2";
+    }
+    error
 }
 
 pub(super) async fn credentials(cloud: &Cloud) -> Result<Credentials, Error> {

@@ -16,6 +16,7 @@ pub(super) async fn credentials(
     cloud: &Cloud,
     file: &str,
     name: &str,
+    region: &str,
 ) -> Result<Option<Credentials>, Error> {
     let profiles = load(cloud, file)?;
     let find = |name: &str| {
@@ -39,17 +40,24 @@ pub(super) async fn credentials(
     if profile.has("credential_source") {
         roles.push(profile);
     }
-    let Some(mut credentials) = profile.own_credentials(cloud).await? else {
+    let Some(mut credentials) = profile.own_credentials(cloud, region).await? else {
         let empty = Error::other("the source of the AWS profile has no credentials");
         return if roles.is_empty() { Ok(None) } else { Err(empty) };
     };
     while let Some(role) = roles.pop() {
-        let sts = Service::new(cloud, "sts", role.get("region"), "");
+        let sts = role.sts(cloud, region);
         let (arn, session) = (role.get("role_arn"), role.get("role_session_name"));
         credentials =
             sts::assume_role(&sts, &credentials, arn, session, role.get("external_id")).await?;
     }
     Ok(Some(credentials))
+}
+
+/// The region of the profile that the environment selects.
+pub(super) fn region(cloud: &Cloud) -> Option<String> {
+    let name = cloud.variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
+    let Profile(mut settings) = load(cloud, "").ok()?.remove(&name)?;
+    settings.remove("region").filter(|region| !region.is_empty())
 }
 
 impl Profile {
@@ -61,7 +69,17 @@ impl Profile {
         !self.get(key).is_empty()
     }
 
-    async fn own_credentials(&self, cloud: &Cloud) -> Result<Option<Credentials>, Error> {
+    /// The STS for the profile's role. The profile's own region takes precedence.
+    fn sts(&self, cloud: &Cloud, region: &str) -> Service {
+        let region = if self.has("region") { self.get("region") } else { region };
+        sts::for_role(cloud, self.get("role_arn"), region, "")
+    }
+
+    async fn own_credentials(
+        &self,
+        cloud: &Cloud,
+        region: &str,
+    ) -> Result<Option<Credentials>, Error> {
         if self.has("aws_access_key_id") {
             let (id, secret) = (self.get("aws_access_key_id"), self.get("aws_secret_access_key"));
             return Ok(Some(Credentials::new(id, secret, self.get("aws_session_token"))));
@@ -69,7 +87,9 @@ impl Profile {
         if self.has("web_identity_token_file") {
             let token = Assertion::File(self.get("web_identity_token_file").to_owned());
             let (arn, session) = (self.get("role_arn"), self.get("role_session_name"));
-            return sts::web_identity(cloud, "", arn, session, &token).await.map(Some);
+            return sts::web_identity(cloud, &self.sts(cloud, region), arn, session, &token)
+                .await
+                .map(Some);
         }
         if self.has("credential_process") || self.has("sso_account_id") {
             return Err(Error::other(

@@ -13,9 +13,9 @@ use http::{HeaderValue, Request, Response};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use super::Credentials;
+use super::{Credentials, Partition, instance_metadata, profile};
 use crate::cloud::{parse_json, post_form};
-use crate::{Cloud, Error};
+use crate::{Cloud, Error, form};
 
 /// One AWS service in one region.
 #[derive(Clone)]
@@ -34,25 +34,18 @@ impl Service {
     /// `AWS_ENDPOINT_URL_<NAME>`, `AWS_ENDPOINT_URL` or the service's public endpoint.
     pub fn new(cloud: &Cloud, name: &'static str, region: &str, endpoint: &str) -> Self {
         let region = self::region(cloud, region);
-        // IAM has one endpoint and one signing region in each partition.
-        let (host, region) = match (name, region.as_str()) {
-            ("iam", r) if r.starts_with("cn-") => ("iam.cn-north-1".into(), "cn-north-1"),
-            ("iam", r) if r.starts_with("us-gov-") => ("iam.us-gov".into(), "us-gov-west-1"),
-            ("iam", r) if !r.contains("-iso") => ("iam".into(), "us-east-1"),
-            (_, region) => (format!("{name}.{region}"), region),
-        };
+        let (host, region) = Partition::of_region(&region).endpoint(name, &region);
         let specific = format!("AWS_ENDPOINT_URL_{}", name.to_uppercase());
         let endpoint = match cloud.setting(endpoint, &[&specific, "AWS_ENDPOINT_URL"]) {
             Some(url) if url.contains("://") => url,
             Some(host) => format!("https://{host}"),
-            None if region.starts_with("cn-") => format!("https://{host}.amazonaws.com.cn"),
-            None => format!("https://{host}.amazonaws.com"),
+            None => format!("https://{host}"),
         };
         let endpoint = endpoint.trim_end_matches('/').to_owned();
         Self { name, region: region.to_owned(), endpoint, cloud: cloud.clone() }
     }
 
-    /// Calls an action of IAM, STS or EC2. Parameters with an empty value are left out.
+    /// Calls an action of IAM, STS or EC2. Empty parameters are left out, except tag values.
     ///
     /// # Errors
     /// As [`Cloud::send`], or the response's root element is not a `T`.
@@ -82,7 +75,11 @@ impl Service {
             _ => "",
         };
         let fields = [&[("Action", action), ("Version", version)], parameters].concat();
-        post_form(&format!("{}/", self.endpoint), &fields)
+        let mut body = form(&fields);
+        let empty_tags =
+            fields.iter().filter(|(name, value)| name.ends_with(".Value") && value.is_empty());
+        body.extend(empty_tags.map(|(name, _)| format!("&{name}=")));
+        post_form(&format!("{}/", self.endpoint), &body)
     }
 
     /// Calls an operation of the JSON 1.1 protocol, such as `TrentService.Encrypt`.
@@ -170,6 +167,18 @@ impl Service {
 pub fn region(cloud: &Cloud, configured: &str) -> String {
     let region = cloud.setting(configured, &["AWS_REGION", "AWS_DEFAULT_REGION"]);
     region.unwrap_or_else(|| "us-east-1".to_owned())
+}
+
+/// The region of the default profile, or else of the EC2 instance.
+pub async fn discover_region(cloud: &Cloud) -> Option<String> {
+    match profile::region(cloud) {
+        Some(region) => Some(region),
+        None => {
+            let region = instance_metadata(cloud, "meta-data/placement/region").await.ok()?;
+            let is_plain = region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+            Some(region).filter(|region| is_plain && !region.is_empty())
+        }
+    }
 }
 
 /// Parses the root element of an XML response.

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Credentials, Service, parse_xml};
+use super::{Credentials, Partition, Service, parse_xml};
 use crate::token::{bounded, parse_expiry};
 use crate::{Assertion, Cloud, Error};
 
@@ -74,16 +74,22 @@ pub async fn assume_role(
     sts.query::<Session>(credentials, "AssumeRole", &parameters).await?.into_credentials()
 }
 
+/// The STS of `region`, unless that is in another partition than the role.
+pub(super) fn for_role(cloud: &Cloud, role_arn: &str, region: &str, endpoint: &str) -> Service {
+    let (region, partition) = (super::region(cloud, region), Partition::of_arn(role_arn));
+    let is_foreign = role_arn.starts_with("arn:") && Partition::of_region(&region) != partition;
+    Service::new(cloud, "sts", if is_foreign { partition.home_region } else { &region }, endpoint)
+}
+
 pub(super) async fn web_identity(
     cloud: &Cloud,
-    endpoint: &str,
+    sts: &Service,
     role_arn: &str,
     session_name: &str,
     token: &Assertion,
 ) -> Result<Credentials, Error> {
     let token = token.read()?;
     let parameters = [("RoleArn", role_arn), session(session_name), ("WebIdentityToken", &token)];
-    let sts = Service::new(cloud, "sts", "", endpoint);
     let response = cloud.send(sts.query_request("AssumeRoleWithWebIdentity", &parameters)?).await?;
     parse_xml::<Session>(response.body())?.into_credentials()
 }

@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod fakes;
+mod hsm_nonces;
 mod migration;
 mod providers;
 mod server;

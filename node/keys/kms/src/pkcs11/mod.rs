@@ -1,8 +1,9 @@
 //! `seal "pkcs11"`: AES-GCM or RSA-OAEP in a hardware security module.
 //!
 //! The key ID in the seal record is `cipher:hex(CKA_ID):CKA_LABEL`, so the old key still decrypts
-//! after the configuration has named a new one. An AES ciphertext starts with its 12-byte nonce.
+//! after the configuration has named a new one. An AES ciphertext starts with its nonce.
 
+mod nonce;
 mod token;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use cryptoki::session::Session;
 use zeroize::Zeroizing;
 
 use crate::{Decrypted, Encrypted, Settings};
+use nonce::NONCE_BYTES;
 use token::{Token, describe, parse_number};
 
 pub(crate) struct Hsm {
@@ -69,13 +71,13 @@ impl KeyService for Hsm {
         Box::pin(self.token.clone().with_session(move |session| {
             for key in &candidates {
                 if let Some(handle) = key.find(session, ObjectClass::PUBLIC_KEY)?.first() {
-                    return key.encrypt(session, *handle, nonce, &*plaintext).map_err(describe);
+                    return key.encrypt(session, *handle, nonce, &*plaintext);
                 }
             }
             let key = candidates.first().filter(|_| generate);
             let key = key.ok_or("the token has no such key; create it, or set `generate_key`")?;
             let handle = key.generate(session).map_err(describe)?;
-            key.encrypt(session, handle, nonce, &*plaintext).map_err(describe)
+            key.encrypt(session, handle, nonce, &*plaintext)
         }))
     }
 
@@ -141,15 +143,16 @@ impl Key {
         &self,
         session: &Session,
         handle: ObjectHandle,
-        mut nonce: [u8; NONCE_BYTES],
+        random: [u8; NONCE_BYTES],
         plaintext: &[u8],
-    ) -> Result<Ciphertext, Error> {
+    ) -> Result<Ciphertext, String> {
         let bytes = match oaep(&self.cipher) {
-            Some(mechanism) => session.encrypt(&mechanism, handle, plaintext)?,
+            Some(mechanism) => session.encrypt(&mechanism, handle, plaintext).map_err(describe)?,
             None => {
-                // Some modules replace the nonce with their own, so it is read afterwards.
-                let encrypted = session.encrypt(&gcm(&mut nonce)?, handle, plaintext)?;
-                [&nonce[..], &encrypted].concat()
+                let attempt = |nonce: &mut [u8]| session.encrypt(&gcm(nonce)?, handle, plaintext);
+                // Modules refuse a nonce with many codes.
+                let stored = nonce::encrypt(random, attempt, |error| !is_outage(error));
+                stored.map_err(describe)?.ok_or("the token returned no usable AES-GCM nonce")?
             }
         };
         Ok(Ciphertext {
@@ -167,7 +170,7 @@ impl Key {
         if let Some(mechanism) = oaep(&self.cipher) {
             return session.decrypt(&mechanism, handle, bytes);
         }
-        let split = bytes.split_at_checked(NONCE_BYTES).filter(|_| self.cipher == AES_GCM);
+        let split = nonce::split(bytes).filter(|_| self.cipher == AES_GCM);
         let (nonce, encrypted) = split.ok_or(Error::InvalidValue)?;
         session.decrypt(&gcm(&mut nonce.to_vec())?, handle, encrypted)
     }
@@ -181,14 +184,16 @@ impl Key {
 
 /// Modules report a bad ciphertext with many codes. Treating them alike leaves no oracle.
 fn is_rejection(error: &Error) -> bool {
+    use cryptoki::context::Function::Decrypt;
+    matches!(error, Error::Pkcs11(_, Decrypt) | Error::InvalidValue) && !is_outage(error)
+}
+
+fn is_outage(error: &Error) -> bool {
     use RvError::{DeviceError, DeviceRemoved, SessionClosed, SessionHandleInvalid};
-    match error {
-        Error::Pkcs11(DeviceError | DeviceRemoved | SessionClosed | SessionHandleInvalid, _) => {
-            false
-        }
-        Error::Pkcs11(_, cryptoki::context::Function::Decrypt) | Error::InvalidValue => true,
-        _ => false,
-    }
+    matches!(
+        error,
+        Error::Pkcs11(DeviceError | DeviceRemoved | SessionClosed | SessionHandleInvalid, _)
+    )
 }
 
 fn gcm(nonce: &mut [u8]) -> Result<Mechanism<'_>, Error> {
@@ -208,6 +213,5 @@ fn oaep(cipher: &str) -> Option<Mechanism<'static>> {
 }
 
 const AES_GCM: &str = "aes-gcm";
-const NONCE_BYTES: usize = 12;
 const UNSAFE_MECHANISM: &str = "`mechanism` must be CKM_AES_GCM (0x1087) or CKM_RSA_PKCS_OAEP \
     (0x0009); CBC and PKCS #1 v1.5 allow padding oracle attacks";

@@ -99,7 +99,8 @@ impl Token {
         let session = if self.read_write {
             library.open_rw_session(slot)
         } else {
-            library.open_ro_session(slot)
+            // AWS CloudHSM has no read-only sessions.
+            library.open_ro_session(slot).or_else(|_| library.open_rw_session(slot))
         };
         let session = session.map_err(describe)?;
         match session.login(UserType::User, Some(&self.pin)) {

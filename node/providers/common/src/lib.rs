@@ -3,6 +3,7 @@
 
 mod settings;
 mod values;
+mod view;
 
 mod federation;
 mod login;
@@ -11,14 +12,19 @@ mod schedule;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
 
+use std::time::Duration;
+
 use conclave_mount::{Context, EngineError, JobFailure, Json, Response};
 use prost::Message;
 
 pub use federation::{Federation, Proof, Session};
-pub use login::{MetadataFields, TokenSettings, login_role, role_of_token, role_row};
-pub use schedule::{Schedule, next_occurrence};
+pub use login::{
+    AliasMetadata, MetadataFields, TokenSettings, login_role, role_of_token, role_row,
+};
+pub use schedule::{RotationPolicy, Schedule, next_occurrence};
 pub use settings::Setting;
 pub use values::{List, Map, Seconds, Secret};
+pub use view::View;
 
 /// Fails with `InvalidRequest` and a formatted message unless a condition holds.
 #[macro_export]
@@ -29,6 +35,14 @@ macro_rules! require {
             return Err(conclave_mount::EngineError::invalid(format!($($message)+)));
         }
     };
+}
+
+/// The time limit for creating a leased credential at a provider that responds promptly.
+pub const ISSUE_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The response to a write: 204, or 200 if there are `warnings`.
+pub fn warned(warnings: impl IntoIterator<Item = String>) -> Response {
+    Response { warnings: warnings.into_iter().collect(), ..Response::empty() }
 }
 
 /// A handler that returns the row at the request's path.

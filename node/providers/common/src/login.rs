@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::{
-    DeprecatedTokenFields, EngineError, Request, Storage, TokenFields, TokenFieldsBody,
-    TokenFieldsView,
+    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Request, Storage, TokenFields,
+    TokenFieldsBody, TokenFieldsView,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -44,6 +44,29 @@ impl Serialize for TokenSettings {
         let mut fields = serde_json::json!({});
         self.0.extend_response(&mut fields, &self.1);
         fields.serialize(serializer)
+    }
+}
+
+/// The custom metadata of the entity aliases that a role's logins create. List it under `flatten`.
+#[derive(Clone, PartialEq, Message, Serialize, JsonSchema)]
+pub struct AliasMetadata {
+    /// Custom metadata of the entity aliases that logins create.
+    #[prost(btree_map = "string, string", tag = "1")]
+    alias_metadata: BTreeMap<String, String>,
+}
+
+impl AliasMetadata {
+    /// Attaches the metadata to the current login.
+    pub fn attach(&self, cx: &mut Context<'_>) {
+        cx.set_alias_custom_metadata(self.alias_metadata.clone());
+    }
+}
+
+impl Setting for AliasMetadata {
+    type Input = AliasMetadataBody;
+
+    fn update(&mut self, body: AliasMetadataBody) -> Result<(), EngineError> {
+        body.apply(&mut self.alias_metadata)
     }
 }
 
@@ -87,13 +110,15 @@ impl MetadataFields {
         List(self.default.iter().map(|&field| field.to_owned()).collect())
     }
 
-    /// Expands `default` in the selection named `setting`.
+    /// Expands `default` in the selection named `setting`, and sorts any other selection.
     ///
     /// # Errors
     /// The selection has an unknown field.
     pub fn resolve(&self, setting: &str, selection: &mut List) -> Result<(), EngineError> {
         if selection.0 == ["default"] {
             *selection = self.defaults();
+        } else if *selection != self.defaults() {
+            selection.normalize();
         }
         let available = [self.default, self.optional].concat();
         require!(

@@ -4,8 +4,10 @@ use conclave_mount::EngineError;
 use croner::parser::{CronParser, Seconds, Year};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use schemars::JsonSchema;
+use serde::Serialize;
 
-use crate::{require, settings};
+use crate::{Setting, require, settings};
 
 settings! {
     /// A period or a cron schedule.
@@ -18,6 +20,22 @@ settings! {
         rotation_window: crate::Seconds = 3,
         /// Suspend automatic rotation.
         disable_automated_rotation: bool = 4,
+    }
+}
+
+/// The name of a Vault Enterprise rotation policy. Only the empty name is accepted.
+#[derive(Clone, PartialEq, prost::Message, Serialize, JsonSchema)]
+pub struct RotationPolicy(#[prost(string, tag = "1")] String);
+
+impl Setting for RotationPolicy {
+    type Input = String;
+
+    fn update(&mut self, name: String) -> Result<(), EngineError> {
+        require!(
+            name.is_empty(),
+            "'rotation_policy' is not supported; a failed rotation is retried until it succeeds"
+        );
+        Ok(())
     }
 }
 

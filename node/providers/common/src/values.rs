@@ -37,6 +37,12 @@ impl List {
         self.iter().any(|entry| entry == value)
     }
 
+    /// Sorts the entries and removes duplicates.
+    pub fn normalize(&mut self) {
+        self.0.sort();
+        self.0.dedup();
+    }
+
     /// Checks the role constraint named `field`. An empty list admits everything.
     ///
     /// # Errors

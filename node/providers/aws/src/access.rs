@@ -1,10 +1,12 @@
 //! A mount's own access to AWS.
 
-use conclave_cloud::aws::{Credentials, Identity, Service, Source};
+use conclave_cloud::aws::{Credentials, Identity, Partition, Service, Source};
 use conclave_cloud::{Assertion, Cloud};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Response};
 use conclave_provider::rotation::{self, ROOT};
-use conclave_provider::{Federation, Proof, Schedule, Secret, Session, require, settings};
+use conclave_provider::{
+    Federation, Proof, RotationPolicy, Schedule, Secret, Session, require, settings, warned,
+};
 
 use crate::iam::Iam;
 
@@ -21,6 +23,8 @@ settings! {
         sts_endpoint: String = 4,
         /// The region of the STS endpoint.
         sts_region: String = 5,
+        /// Must be empty: rotation policies are not supported.
+        rotation_policy: RotationPolicy = 9,
     }
     secret {
         /// The secret of the mount's access key.
@@ -43,20 +47,30 @@ pub(crate) struct Client {
 
 impl Access {
     /// Checks updated settings, and schedules the key's rotation.
-    pub(crate) async fn accept(&self, cx: &mut Context<'_>, old: &Self) -> Result<(), EngineError> {
-        require!(
-            self.access_key.is_empty() == self.secret_key.is_empty(),
-            "set both 'access_key' and 'secret_key', or neither"
-        );
+    pub(crate) async fn accept(
+        &mut self,
+        cx: &mut Context<'_>,
+        old: &Self,
+    ) -> Result<Response, EngineError> {
+        // Clients that cannot read the secret back clear only the key's ID.
+        if self.access_key.is_empty() && !old.access_key.is_empty() {
+            self.secret_key = Secret::default();
+        }
         self.federation.check(cx, ("access_key", &self.access_key), &self.schedule).await?;
+        let is_federated = self.federation.is_enabled();
         require!(
-            self.federation.is_enabled() != self.role_arn.is_empty(),
-            "set both 'role_arn' and 'identity_token_audience', or neither"
+            !is_federated || !self.role_arn.is_empty(),
+            "'identity_token_audience' needs 'role_arn'"
         );
         if self.access_key != old.access_key {
             rotation::forget(cx, ROOT)?;
         }
-        rotation::plan(cx, ROOT, &self.schedule)
+        rotation::plan(cx, ROOT, &self.schedule)?;
+        let has_unused_role = !is_federated && !self.role_arn.is_empty();
+        let unused_role =
+            has_unused_role.then_some("'role_arn' has no effect without 'identity_token_audience'");
+        let half_key = self.has_half_a_key().then_some(HALF_A_KEY);
+        Ok(warned([half_key, unused_role].into_iter().flatten().map(str::to_owned)))
     }
 
     pub(crate) async fn client(
@@ -66,10 +80,10 @@ impl Access {
         region: &str,
         max_retries: i64,
     ) -> Result<Client, EngineError> {
+        require!(!self.has_half_a_key(), "{HALF_A_KEY}");
         let cloud = cloud(cx, max_retries);
-        let sts_region = if self.sts_region.is_empty() { region } else { &self.sts_region };
-        let sts = Service::new(&cloud, "sts", sts_region, &self.sts_endpoint);
-        let iam = Service::new(&cloud, "iam", &sts.region, &self.iam_endpoint);
+        let region = if self.sts_region.is_empty() { region } else { &self.sts_region };
+        let (sts, iam) = self.services(&cloud, region);
         let source = |proof| match proof {
             Proof::Key => Source::Keys(Credentials::new(&self.access_key, &*self.secret_key, "")),
             Proof::Ambient => Source::Ambient,
@@ -77,12 +91,31 @@ impl Access {
                 role_arn: self.role_arn.clone(),
                 session_name: String::new(),
                 token: Assertion::Value(token),
-                endpoint: sts.endpoint.clone(),
+                endpoint: self.sts_endpoint.clone(),
             },
         };
-        let build = |proof| Ok(Identity::new(source(proof)));
+        let build = |proof| Ok(Identity::new(source(proof)).in_region(region));
         let identity = session.identity(cx, &self.federation, &self.access_key, build).await?;
         Ok(Client { credentials: identity.credentials(&cloud).await?, cloud, sts, iam })
+    }
+
+    /// Points a client at the partition of `region`, unless the mount names its own region.
+    pub(crate) fn in_partition_of(&self, client: Client, region: &str) -> Client {
+        let is_there = Partition::of_region(&client.sts.region) == Partition::of_region(region);
+        if is_there || !self.sts_region.is_empty() {
+            return client;
+        }
+        let (sts, iam) = self.services(&client.cloud, region);
+        Client { sts, iam, ..client }
+    }
+
+    fn services(&self, cloud: &Cloud, region: &str) -> (Service, Service) {
+        let sts = Service::new(cloud, "sts", region, &self.sts_endpoint);
+        (sts, Service::new(cloud, "iam", region, &self.iam_endpoint))
+    }
+
+    fn has_half_a_key(&self) -> bool {
+        self.access_key.is_empty() != self.secret_key.is_empty()
     }
 }
 
@@ -99,3 +132,5 @@ impl Client {
 pub(crate) fn cloud(cx: &Context<'_>, max_retries: i64) -> Cloud {
     Cloud::new(cx.network().clone(), cx.ports().clone()).with_max_retries(max_retries)
 }
+
+const HALF_A_KEY: &str = "the mount needs both 'access_key' and 'secret_key', or neither";

@@ -37,11 +37,13 @@ pub(crate) struct AccessKey {
     pub(crate) secret_access_key: String,
 }
 
-/// A listed key, policy or group.
+/// A listed credential, policy or group.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Listed {
     #[serde(rename = "$text", alias = "AccessKeyId", alias = "PolicyArn", alias = "GroupName")]
+    #[serde(alias = "SerialNumber", alias = "SSHPublicKeyId", alias = "CertificateId")]
+    #[serde(alias = "ServiceSpecificCredentialId")]
     name: String,
     #[serde(default)]
     create_date: String,
@@ -54,6 +56,15 @@ struct Envelope<T> {
     #[serde(alias = "ListUserPoliciesResult", alias = "ListAttachedUserPoliciesResult")]
     #[serde(alias = "ListGroupPoliciesResult", alias = "ListAttachedGroupPoliciesResult")]
     #[serde(alias = "ListGroupsForUserResult", alias = "GetGroupPolicyResult")]
+    #[serde(
+        alias = "ListUsersResult",
+        alias = "ListMFADevicesResult",
+        alias = "ListSSHPublicKeysResult"
+    )]
+    #[serde(
+        alias = "ListSigningCertificatesResult",
+        alias = "ListServiceSpecificCredentialsResult"
+    )]
     result: Page<T>,
 }
 
@@ -62,7 +73,8 @@ struct Envelope<T> {
 struct Page<T> {
     #[serde(alias = "User", alias = "Role", alias = "InstanceProfile", alias = "AccessKey")]
     #[serde(alias = "AccessKeyMetadata", alias = "PolicyNames", alias = "AttachedPolicies")]
-    #[serde(alias = "Groups", alias = "PolicyDocument")]
+    #[serde(alias = "Groups", alias = "PolicyDocument", alias = "Users", alias = "MFADevices")]
+    #[serde(alias = "SSHPublicKeys", alias = "Certificates", alias = "ServiceSpecificCredentials")]
     content: T,
     #[serde(default)]
     is_truncated: bool,
@@ -92,14 +104,33 @@ impl Iam<'_> {
 
     /// The IDs, ARNs or names on all pages of a list, oldest first.
     pub(crate) async fn list(self, action: &str, of: (&str, &str)) -> Result<Vec<String>, Error> {
-        let (mut listed, mut marker) = (Vec::<Listed>::new(), String::new());
+        let mut listed: Vec<Listed> = self.pages(action, of).await?;
+        listed.sort_by(|a, b| a.create_date.cmp(&b.create_date));
+        Ok(listed.into_iter().map(|entry| entry.name).collect())
+    }
+
+    /// Whether the account's list of users can be read, and does not have `name`.
+    pub(crate) async fn lacks_user(self, name: &str) -> bool {
+        let is_named = |user: &Entity| {
+            user.arn.rsplit('/').next().is_some_and(|last| last.eq_ignore_ascii_case(name))
+        };
+        self.pages("ListUsers", ("PathPrefix", "/"))
+            .await
+            .is_ok_and(|users| !users.iter().any(is_named))
+    }
+
+    async fn pages<T: DeserializeOwned>(
+        self,
+        action: &str,
+        of: (&str, &str),
+    ) -> Result<Vec<T>, Error> {
+        let (mut listed, mut marker) = (Vec::new(), String::new());
         for _ in 0..PAGES_MAX {
-            let Envelope::<Members<Listed>> { result: page } =
+            let Envelope::<Members<T>> { result: page } =
                 self.service.query(self.credentials, action, &[of, ("Marker", &marker)]).await?;
             listed.extend(page.content.member);
             if !page.is_truncated {
-                listed.sort_by(|a, b| a.create_date.cmp(&b.create_date));
-                return Ok(listed.into_iter().map(|entry| entry.name).collect());
+                return Ok(listed);
             }
             marker = page.marker;
         }

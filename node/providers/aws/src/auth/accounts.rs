@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_cloud::aws::{Credentials, Identity, assume_role};
+use conclave_cloud::aws::{Credentials, Identity, Partition, assume_role};
 use conclave_mount::{Context, EngineError};
 use conclave_provider::{Session, require};
 use futures::lock::Mutex;
@@ -40,13 +40,15 @@ impl Accounts {
         self.config.access.client(cx, &self.session, "", self.config.max_retries).await
     }
 
-    /// A client with the account's STS role, or the mount's own if it has none.
+    /// A client with the account's STS role, or the mount's own if it has none. `region` is any
+    /// region of the account's partition.
     pub(crate) async fn client(
         &self,
         cx: &mut Context<'_>,
         account: &str,
+        region: &str,
     ) -> Result<Client, EngineError> {
-        let own = self.own_client(cx).await?;
+        let own = self.config.access.in_partition_of(self.own_client(cx).await?, region);
         let Some(role) = cx.load::<StsRole>(&format!("config/sts/{account}"))? else {
             return Ok(own);
         };
@@ -71,7 +73,8 @@ impl Accounts {
             "role" => ("GetRole", "RoleName"),
             _ => ("GetInstanceProfile", "InstanceProfileName"),
         };
-        let client = self.client(cx, arn.account).await?;
+        let region = Partition::of_arn(&arn.canonical()).home_region;
+        let client = self.client(cx, arn.account, region).await?;
         let entity: Entity = client.iam().get(action, &[(parameter, arn.name)]).await?;
         require!(
             Arn::parse(&entity.arn)?.canonical().eq_ignore_ascii_case(&arn.canonical()),

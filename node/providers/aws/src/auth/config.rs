@@ -1,7 +1,7 @@
 //! `config/client`, `config/identity` and `config/sts`.
 
-use conclave_mount::{Context, EngineError, Json};
-use conclave_provider::{List, MetadataFields, Setting, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_provider::{List, MetadataFields, Setting, View, read_row, require, settings};
 
 use super::accounts::Accounts;
 use crate::access::{Access, Client};
@@ -47,12 +47,30 @@ settings! {
     }
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    body: ConfigRequest,
+) -> Result<Response, EngineError> {
     let old = Accounts::load(&mut cx)?;
     let mut config = old.config.clone();
     config.update(body)?;
-    config.access.accept(&mut cx, &old.config.access).await?;
-    cx.store(Config::ROW, &config)
+    for name in &mut config.allowed_sts_header_values.0 {
+        *name = canonical_header_name(name);
+    }
+    let response = config.access.accept(&mut cx, &old.config.access).await?;
+    cx.store(Config::ROW, &config).map(|()| response)
+}
+
+/// `X-Amz-Date` for `x-amz-DATE`.
+fn canonical_header_name(name: &str) -> String {
+    let mut words = Vec::from_iter(name.split('-').map(str::to_ascii_lowercase));
+    words.iter_mut().filter_map(|word| word.get_mut(..1)).for_each(str::make_ascii_uppercase);
+    words.join("-")
+}
+
+pub(crate) async fn read_sts(cx: Context<'_>) -> Result<Json<View<StsRole>>, EngineError> {
+    let Json(role) = read_row(cx).await?;
+    Ok(Json(View::of(&role).without_empty(&["external_id"])))
 }
 
 pub(crate) async fn write_sts(

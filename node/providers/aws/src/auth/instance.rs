@@ -1,5 +1,8 @@
 //! The constraints of a role on an EC2 instance.
 
+use std::time::Duration;
+
+use conclave_cloud::Error;
 use conclave_cloud::aws::Service;
 use conclave_mount::{Context, EngineError};
 use conclave_provider::require;
@@ -70,10 +73,13 @@ pub(crate) async fn check(
     role.bound_ec2_instance_id.admit("bound_ec2_instance_id", |bound| bound == id)?;
 
     let accounts = Accounts::load(cx)?;
-    let client = accounts.client(cx, account).await?;
+    let client = accounts.client(cx, account, region).await?;
     let ec2 = Service::new(&client.cloud, "ec2", region, &accounts.config.endpoint);
+    let parameters = [("InstanceId.1", id)];
+    let describe = || ec2.query(&client.credentials, "DescribeInstances", &parameters);
+    let is_unknown = |error: &Error| error.code == "InvalidInstanceID.NotFound";
     let Description { reservation_set } =
-        ec2.query(&client.credentials, "DescribeInstances", &[("InstanceId.1", id)]).await?;
+        client.cloud.retry(LAUNCH_PATIENCE, is_unknown, describe).await?;
     let instance = (reservation_set.item.into_iter())
         .filter(|reservation| reservation.owner_id == account)
         .flat_map(|reservation| reservation.instances_set.item)
@@ -103,3 +109,6 @@ impl Instance {
         self.tag_set.item.iter().find(|tag| tag.key == key).map(|tag| tag.value.as_str())
     }
 }
+
+/// EC2 may not show an instance that has just been launched.
+const LAUNCH_PATIENCE: Duration = Duration::from_secs(5);

@@ -182,6 +182,7 @@ async fn admit_instance(
 /// Keeps what [`renew`] needs with the token.
 fn finish(cx: &mut Context<'_>, role: &Role, caller: &impl Message, mut login: Login) -> Login {
     cx.set_alias_metadata(login.metadata.clone());
+    role.alias.attach(cx);
     cx.keep_with_token(caller.encode_to_vec());
     login.metadata.insert("role_id".to_owned(), role.role_id.clone());
     login

@@ -21,7 +21,7 @@ use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{delete_row, list_plural, list_rows, login_role, read_row, role_of_token};
 
 use crate::keys::RootKey;
-use config::{Config, StsRole};
+use config::Config;
 use document::Certificate;
 use role::Role;
 
@@ -55,7 +55,7 @@ pub fn auth() -> Router {
             get("config/identity", "Read the alias and metadata settings.", config::read_identity),
             post("config/identity", "Choose alias names and metadata.", config::write_identity),
             list("config/sts/", "List the accounts that have an STS role.", list_rows),
-            get("config/sts/:account_id", "Read an account's STS role.", read_row::<StsRole>),
+            get("config/sts/:account_id", "Read an account's STS role.", config::read_sts),
             post("config/sts/:account_id", "Set an account's STS role.", config::write_sts)
                 .creates("config/sts/:account_id"),
             delete("config/sts/:account_id", "Delete an account's STS role.", delete_row),

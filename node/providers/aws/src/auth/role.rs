@@ -1,7 +1,9 @@
 //! Roles, which define who may log in.
 
 use conclave_mount::{Context, EngineError};
-use conclave_provider::{List, Secret, Setting, TokenSettings, make_uuid, require, settings};
+use conclave_provider::{
+    AliasMetadata, List, Secret, Setting, TokenSettings, make_uuid, require, settings,
+};
 
 use super::accounts::Accounts;
 use super::principal::Arn;
@@ -43,6 +45,7 @@ settings! {
     }
     flatten {
         token: TokenSettings = 17,
+        alias: AliasMetadata = 21,
     }
     state {
         role_id: String = 18,

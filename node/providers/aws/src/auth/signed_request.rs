@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use conclave_cloud::Cloud;
-use conclave_cloud::aws::{Service, parse_xml};
+use conclave_cloud::aws::{Partition, Service, parse_xml};
 use conclave_mount::EngineError;
 use conclave_provider::require;
 use http::header::{CONTENT_TYPE, HOST};
@@ -139,8 +139,10 @@ impl<'a> SignedRequest<'a> {
             config.use_sts_region_from_client || region == expected,
             "the request must be signed for {expected}, unless 'use_sts_region_from_client' is set"
         );
+        let domain = Partition::of_region(region).domain;
         let endpoint = match host {
             "sts.amazonaws.com" => format!("https://{host}"),
+            _ if host == format!("sts-fips.{region}.{domain}") => format!("https://{host}"),
             _ => Service::new(cloud, "sts", region, "").endpoint,
         };
         require!(endpoint.ends_with(&format!("//{host}")), "'iam_request_url' is not an STS URL");

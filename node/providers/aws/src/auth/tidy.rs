@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Json};
-use conclave_provider::{Seconds, Setting, settings};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_provider::{Seconds, Setting, settings, warned};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -36,11 +36,15 @@ pub(crate) struct Progress {
     buffer_ms: Option<u64>,
 }
 
-pub(crate) async fn start(mut cx: Context<'_>, body: TidyRequest) -> Result<(), EngineError> {
+pub(crate) async fn start(mut cx: Context<'_>, body: TidyRequest) -> Result<Response, EngineError> {
     let job = format!("tidy/{}", list_name(&cx));
     let buffer_ms = Some(body.safety_buffer.map_or(SHORT_BUFFER.ms(), |buffer| buffer.0));
     cx.store(&job, &Progress { after: None, buffer_ms })?;
-    cx.effect(&job)
+    cx.effect(&job)?;
+    Ok(Response {
+        status: Some(202),
+        ..warned(["Tidy operation successfully started.".to_owned()])
+    })
 }
 
 pub(crate) fn ensure_scheduled(cx: &mut Context<'_>, list: &str) -> Result<(), EngineError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_cloud::aws::Identity;
-use conclave_mount::{Context, EngineError, Json, format_duration};
+use conclave_mount::{Context, EngineError, Json, Response, format_duration};
 use conclave_provider::{List, Seconds, Session, Setting, read_row, require, settings};
 use conclave_template::{Environment, Template, TemplateError};
 use schemars::JsonSchema;
@@ -52,17 +52,25 @@ pub(crate) struct Root {
     template: Template,
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    body: ConfigRequest,
+) -> Result<Response, EngineError> {
     let old = Root::load(&mut cx)?;
     let mut config = old.config.clone();
+    // The final newline is kept, because Terraform compares the text.
+    let untrimmed = body.username_template.clone();
     config.update(body)?;
+    if let Some(text) = untrimmed.filter(|_| !config.username_template.is_empty()) {
+        text.trim_start_matches('\u{feff}').clone_into(&mut config.username_template);
+    }
     let (endpoints, regions) = (&config.sts_fallback_endpoints, &config.sts_fallback_regions);
     require!(
         endpoints.is_empty() || endpoints.len() == regions.len(),
         "'sts_fallback_regions' needs one entry for each of 'sts_fallback_endpoints'"
     );
-    config.access.accept(&mut cx, &old.config.access).await?;
-    cx.store(Config::ROW, &Root::new(config)?.config)
+    let response = config.access.accept(&mut cx, &old.config.access).await?;
+    cx.store(Config::ROW, &Root::new(config)?.config).map(|()| response)
 }
 
 pub(crate) async fn write_lease(

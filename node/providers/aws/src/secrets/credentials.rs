@@ -39,10 +39,31 @@ pub(crate) async fn issue(
     body: CredentialsRequest,
 ) -> Result<Reply<CredentialsResponse>, EngineError> {
     let row = format!("roles/{}", cx.param("name"));
-    let role: Role = existing(&mut cx, &row)?;
-    if role.credential_type != "iam_user" {
-        return sessions::issue(cx, role, body).await;
+    let mut role: Role = existing(&mut cx, &row)?;
+    if role.also_federates && cx.request.path.starts_with("sts/") {
+        role.credential_type = "federation_token".into();
     }
-    let warning = "'ttl' applies only to STS credentials; config/lease sets the TTL of IAM users";
-    Ok(users::issue(cx, role).await?.with_warnings(body.ttl.map(|_| warning.to_owned())))
+    let warnings = body.warnings(&role);
+    let reply = match role.credential_type.as_str() {
+        "iam_user" => users::issue(cx, role).await?,
+        _ => sessions::issue(cx, role, body).await?,
+    };
+    Ok(reply.with_warnings(warnings))
+}
+
+impl CredentialsRequest {
+    fn warnings(&self, role: &Role) -> Vec<String> {
+        let is_set = |field: &Option<String>| field.as_ref().is_some_and(|text| !text.is_empty());
+        let kind = role.credential_type.as_str();
+        let fields = [
+            ("role_arn", is_set(&self.role_arn), kind == "assumed_role"),
+            ("role_session_name", is_set(&self.role_session_name), kind == "assumed_role"),
+            ("ttl", self.ttl.is_some_and(|ttl| ttl.0 > 0), kind != "iam_user"),
+            ("mfa_code", is_set(&self.mfa_code), role.supports_mfa()),
+        ];
+        let unused = fields.into_iter().filter(|(_, is_set, applies)| *is_set && !applies);
+        unused
+            .map(|(field, ..)| format!("'{field}' has no effect for credential type {kind}"))
+            .collect()
+    }
 }

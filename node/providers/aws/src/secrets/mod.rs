@@ -31,7 +31,7 @@ pub fn engine() -> Router {
             get("config/lease", "Read the TTLs of IAM users.", config::read_lease),
             post("config/lease", "Set the TTLs of IAM users.", config::write_lease),
             list("roles/", "List the roles.", list_rows),
-            get("roles/:name", "Read a role.", read_row::<roles::Role>),
+            get("roles/:name", "Read a role.", roles::read),
             post("roles/:name", "Create or update a role.", roles::write),
             delete("roles/:name", "Delete a role.", delete_row),
             list("static-roles/", "List the static roles.", list_rows),

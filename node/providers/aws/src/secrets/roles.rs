@@ -1,7 +1,7 @@
 //! Roles, which define the credentials to issue.
 
-use conclave_mount::{Context, EngineError};
-use conclave_provider::{List, Map, Seconds, Setting, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_provider::{List, Map, Seconds, Setting, View, read_row, require, settings, warned};
 
 settings! {
     pub(crate) struct Role, RoleRequest {
@@ -32,13 +32,47 @@ settings! {
         /// The MFA device of the mount's user, for session tokens and assumed roles.
         mfa_serial_number: String = 13,
     }
+    secret {
+        /// Deprecated; use `role_arns` or `policy_arns`.
+        arn: String = 14,
+        /// Deprecated; use `policy_document`.
+        policy: String = 15,
+    }
+    state {
+        /// Whether an `iam_user` role issues federation tokens at `sts/`, as one with `policy` does.
+        #[serde(skip)]
+        also_federates: bool = 16,
+    }
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
+pub(crate) async fn read(cx: Context<'_>) -> Result<Json<View<Role>>, EngineError> {
+    let Json(role) = read_row::<Role>(cx).await?;
+    let kind = if role.also_federates { USER_OR_FEDERATION } else { &role.credential_type };
+    Ok(Json(View::of(&role).with("credential_type", kind)))
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Response, EngineError> {
     let mut role: Role = cx.load(&cx.request.path)?.unwrap_or_default();
+    let sets_type = body.credential_type.as_ref().is_some_and(|kind| !kind.is_empty());
     role.update(body)?;
+    role.also_federates &= !sets_type;
+    let mut warnings = Vec::new();
+    if !role.arn.is_empty() || !role.policy.is_empty() {
+        require!(
+            !sets_type,
+            "the deprecated 'arn' and 'policy' cannot be combined with 'credential_type'"
+        );
+        role.apply_deprecated_fields()?;
+        warnings
+            .push("'arn' and 'policy' are deprecated; use 'credential_type' and its fields".into());
+    }
+    if role.credential_type == USER_OR_FEDERATION {
+        (role.credential_type, role.also_federates) = ("iam_user".into(), true);
+    }
     role.check()?;
-    cx.store(&cx.request.path, &role)
+    role.policy_document = compact(&role.policy_document);
+    warnings.extend(role.warnings());
+    cx.store(&cx.request.path, &role).map(|()| warned(warnings))
 }
 
 impl Role {
@@ -51,6 +85,44 @@ impl Role {
         Ok(policy)
     }
 
+    /// `arn` or `policy` decides the credential type, and replaces the role's permissions.
+    fn apply_deprecated_fields(&mut self) -> Result<(), EngineError> {
+        let (arn, policy) = (std::mem::take(&mut self.arn), std::mem::take(&mut self.policy));
+        require!(arn.is_empty() || policy.is_empty(), "set only one of 'arn' and 'policy'");
+        (self.role_arns, self.policy_arns, self.also_federates) = Default::default();
+        self.policy_document = policy;
+        let resource = arn.strip_prefix("arn:").and_then(|arn| arn.split(':').nth(4));
+        let kind = match resource.and_then(|resource| resource.split('/').next()) {
+            None if arn.is_empty() => USER_OR_FEDERATION,
+            Some("role") => {
+                self.role_arns.0.push(arn);
+                "assumed_role"
+            }
+            Some("policy") => {
+                self.policy_arns.0.push(arn);
+                "iam_user"
+            }
+            _ => return Err(EngineError::invalid("'arn' must name an IAM role or policy")),
+        };
+        kind.clone_into(&mut self.credential_type);
+        Ok(())
+    }
+
+    /// Whether STS takes an MFA code for the role's credentials.
+    pub(crate) fn supports_mfa(&self) -> bool {
+        matches!(&*self.credential_type, "assumed_role" | "session_token")
+    }
+
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let kind = &self.credential_type;
+        let unused = [
+            ("iam_tags", !self.iam_tags.0.is_empty() && kind != "iam_user"),
+            ("mfa_serial_number", !self.mfa_serial_number.is_empty() && !self.supports_mfa()),
+        ];
+        let unused = unused.into_iter().filter(|(_, is_unused)| *is_unused);
+        unused.map(move |(field, _)| format!("'{field}' has no effect for credential type {kind}"))
+    }
+
     fn check(&self) -> Result<(), EngineError> {
         let kind = self.credential_type.as_str();
         let kinds = ["iam_user", "assumed_role", "federation_token", "session_token"];
@@ -61,19 +133,15 @@ impl Role {
             ("policy_arns", self.policy_arns.is_empty(), !session),
             ("policy_document", self.policy()?.is_none(), !session),
             ("iam_groups", self.iam_groups.is_empty(), !session),
-            ("iam_tags", self.iam_tags.0.is_empty(), user),
             ("user_path", self.user_path.is_empty(), user),
             ("permissions_boundary_arn", self.permissions_boundary_arn.is_empty(), user),
-            ("default_sts_ttl", self.default_sts_ttl.0 == 0, !user),
-            ("max_sts_ttl", self.max_sts_ttl.0 == 0, !user),
+            ("default_sts_ttl", self.default_sts_ttl.0 == 0, !user || self.also_federates),
+            ("max_sts_ttl", self.max_sts_ttl.0 == 0, !user || self.also_federates),
             ("session_tags", self.session_tags.0.is_empty(), assumed),
             ("external_id", self.external_id.is_empty(), assumed),
-            ("mfa_serial_number", self.mfa_serial_number.is_empty(), assumed || session),
         ] {
             require!(is_unset || applies, "'{field}' does not apply to credential type {kind}");
         }
-        let mut values = self.iam_tags.0.values().chain(self.session_tags.0.values());
-        require!(!values.any(String::is_empty), "a tag needs a value");
         let path = &self.user_path;
         require!(
             path.is_empty() || path.starts_with('/') && path.ends_with('/'),
@@ -94,3 +162,17 @@ pub(crate) fn tag_parameters(tags: &Map) -> Vec<(String, &str)> {
     });
     parameters.collect()
 }
+
+/// Removes the white space between the tokens of valid JSON, and keeps the order of its keys.
+fn compact(json: &str) -> String {
+    let (mut is_quoted, mut is_escaped) = (false, false);
+    let is_kept = |c: &char| {
+        is_quoted ^= *c == '"' && !is_escaped;
+        is_escaped = *c == '\\' && !is_escaped;
+        is_quoted || !c.is_ascii_whitespace()
+    };
+    json.chars().filter(is_kept).collect()
+}
+
+/// The credential type that Vault shows for a role that was written with `policy`.
+const USER_OR_FEDERATION: &str = "iam_user,federation_token";

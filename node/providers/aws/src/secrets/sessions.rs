@@ -48,9 +48,11 @@ pub(crate) async fn issue(
             ("DurationSeconds", ttl.as_str()),
             ("Policy", &policy),
             ("ExternalId", &role.external_id),
-            ("SerialNumber", &role.mfa_serial_number),
-            ("TokenCode", body.mfa_code.as_deref().unwrap_or_default()),
         ]);
+        if role.supports_mfa() {
+            let code = body.mfa_code.as_deref().unwrap_or_default();
+            parameters.extend([("SerialNumber", &*role.mfa_serial_number), ("TokenCode", code)]);
+        }
         let session = call_sts(&client, &root.config, action, &parameters).await?;
         Ok((session.arn(), session.into_credentials()?))
     });

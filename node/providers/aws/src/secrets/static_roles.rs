@@ -1,12 +1,16 @@
 //! Existing IAM users whose access key is rotated periodically.
 
+use conclave_cloud::aws::assume_role;
 use conclave_mount::{Context, EngineError, Json, format_time};
 use conclave_provider::rotation::{self, Key, Rotate};
-use conclave_provider::{Rotated, Schedule, Seconds, Secret, Setting, existing, require, settings};
+use conclave_provider::{
+    Rotated, Schedule, Seconds, Secret, Setting, View, existing, require, settings,
+};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::config::Config;
+use crate::access::Client;
 use crate::iam::Entity;
 use crate::keys::{RootConfig, UserKeys};
 
@@ -16,6 +20,12 @@ settings! {
         username: String = 1,
         /// How often the key is rotated; one minute or more.
         rotation_period: Seconds = 2,
+        /// A role to assume, for a user in another account. Its account cannot be changed.
+        assume_role_arn: String = 9,
+        /// The name of that role's session.
+        assume_role_session_name: String = 10,
+        /// The external ID that the role requires.
+        external_id: String = 11,
     }
     state {
         name: String = 3,
@@ -43,27 +53,42 @@ pub(crate) struct StaticCredentials {
 pub(crate) struct StaticKey {
     role: StaticRole,
     keys: UserKeys,
+    /// The ID of the mount's own key.
+    root_key: String,
 }
 
-pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<Rotated<StaticRole>>, EngineError> {
-    let (role, job) =
-        (cx.load(&row(&cx))?.ok_or_else(EngineError::not_found)?, StaticKey::job(&cx));
-    Rotated::new(&mut cx, role, &job)
+pub(crate) async fn read(
+    mut cx: Context<'_>,
+) -> Result<Json<Rotated<View<StaticRole>>>, EngineError> {
+    let role: StaticRole = cx.load(&row(&cx))?.ok_or_else(EngineError::not_found)?;
+    let job = StaticKey::job(&cx);
+    Rotated::new(&mut cx, role.view(), &job)
 }
 
 pub(crate) async fn write(
     mut cx: Context<'_>,
     body: StaticRoleRequest,
-) -> Result<Json<StaticRole>, EngineError> {
+) -> Result<Json<View<StaticRole>>, EngineError> {
     let (row, job) = (row(&cx), StaticKey::job(&cx));
     let mut role: StaticRole = cx.load(&row)?.unwrap_or_default();
-    let managed = role.username.clone();
+    let (managed, account) = (role.username.clone(), role.account().to_owned());
     role.update(body)?;
     require!(!role.username.is_empty(), "'username' is required");
     require!(managed.is_empty() || managed == role.username, "'username' cannot be changed");
+    require!(
+        managed.is_empty() || account == role.account(),
+        "the account of 'assume_role_arn' cannot be changed"
+    );
+    require!(
+        !role.account().is_empty()
+            || [&role.assume_role_arn, &role.assume_role_session_name, &role.external_id]
+                .iter()
+                .all(|field| field.is_empty()),
+        "'assume_role_arn' must be the ARN of a role; 'assume_role_session_name' and 'external_id' need it"
+    );
     require!(role.rotation_period.0 >= 60, "'rotation_period' must be one minute or more");
     if managed.is_empty() {
-        let client = Config::client(&mut cx).await?;
+        let client = role.client(Config::client(&mut cx).await?).await?;
         let user: Entity = client.iam().get("GetUser", &[("UserName", &role.username)]).await?;
         (role.name, role.id) = (cx.param("name").to_owned(), user.id);
         // Two roles would delete each other's keys.
@@ -77,7 +102,7 @@ pub(crate) async fn write(
     } else {
         rotation::plan(&mut cx, &job, &role.schedule())?;
     }
-    Ok(Json(role))
+    Ok(Json(role.view()))
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -85,17 +110,24 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let Some(role) = cx.load::<StaticRole>(&row)? else { return Ok(()) };
     require!(!rotation::is_running(&mut cx, &job)?, "the key is being rotated; try again later");
     rotation::forget(&mut cx, &job)?;
-    cx.effect(&format!("delete-keys/{}/{},{}", role.username, role.access_key, role.previous_key))?;
+    let job = format!("delete-keys/{}/{},{}", role.username, role.access_key, role.previous_key);
+    if !role.assume_role_arn.is_empty() {
+        cx.store(&job, &StaticRole { secret_key: Secret::default(), ..role.clone() })?;
+    }
+    cx.effect(&job)?;
     cx.delete(&role.owner_row())?;
     cx.delete(&row)
 }
 
+/// For a user in another account, the row with the job's name is the deleted role.
 pub(crate) async fn delete_keys(mut cx: Context<'_>) -> Result<(), EngineError> {
-    let (client, user) = (Config::client(&mut cx).await?, ("UserName", cx.param("user")));
+    let role: StaticRole = cx.load(&cx.request.path)?.unwrap_or_default();
+    let client = role.client(Config::client(&mut cx).await?).await?;
+    let user = ("UserName", cx.param("user"));
     for id in cx.param("ids").split(',').filter(|id| !id.is_empty()) {
         client.iam().remove("DeleteAccessKey", &[user, ("AccessKeyId", id)]).await?;
     }
-    Ok(())
+    cx.delete(&cx.request.path)
 }
 
 pub(crate) async fn credentials(
@@ -116,7 +148,35 @@ impl StaticRole {
     }
 
     fn owner_row(&self) -> String {
-        format!("static-users/{}", self.username.to_lowercase())
+        match (self.account(), self.username.to_lowercase()) {
+            ("", user) => format!("static-users/{user}"),
+            (account, user) => format!("static-users/{account}:{user}"),
+        }
+    }
+
+    /// The user's account, or empty for the mount's own.
+    fn account(&self) -> &str {
+        self.assume_role_arn.split(':').nth(4).unwrap_or_default()
+    }
+
+    /// A client for the user's account, given the mount's own.
+    async fn client(&self, own: Client) -> Result<Client, EngineError> {
+        let Self { assume_role_arn: arn, assume_role_session_name: session, external_id, .. } =
+            self;
+        if arn.is_empty() {
+            return Ok(own);
+        }
+        let credentials =
+            assume_role(&own.sts, &own.credentials, arn, session, external_id).await?;
+        Ok(own.with_credentials(credentials))
+    }
+
+    fn view(&self) -> View<Self> {
+        View::of(self).without_empty(&[
+            "assume_role_arn",
+            "assume_role_session_name",
+            "external_id",
+        ])
     }
 }
 
@@ -128,7 +188,10 @@ impl Rotate for StaticKey {
     async fn open(cx: &mut Context<'_>) -> Result<Self, EngineError> {
         let role: StaticRole = existing(cx, &row(cx))?;
         let (user, current) = (role.username.clone(), role.access_key.clone());
-        Ok(Self { role, keys: UserKeys { client: Config::client(cx).await?, user, current } })
+        let own = Config::client(cx).await?;
+        let root_key = own.credentials.access_key.clone();
+        let client = role.client(own).await?;
+        Ok(Self { role, keys: UserKeys { client, user, current }, root_key })
     }
 
     fn schedule(&self) -> Schedule {
@@ -138,7 +201,7 @@ impl Rotate for StaticKey {
     /// A user can have two keys, so one is kept: the current one, or at first the newest.
     async fn prepare(&self, _: &mut Context<'_>) -> Result<String, EngineError> {
         let (mut ids, current) = (self.keys.list().await?, &self.keys.current);
-        let is_root = ids.contains(&self.keys.client.credentials.access_key);
+        let is_root = ids.contains(&self.root_key);
         require!(!is_root, "'username' is the mount's own user; use config/rotate-root");
         Ok(if ids.contains(current) { current.clone() } else { ids.pop().unwrap_or_default() })
     }

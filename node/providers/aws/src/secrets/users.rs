@@ -1,16 +1,15 @@
 //! IAM users that exist for the duration of a lease. The lease's private data is the user's name.
 
 use conclave_cloud::Error;
-use conclave_mount::{
-    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply,
-};
+use conclave_mount::{Context, Credential, EngineError, Issued, Lease, NewLease, Reply};
+use conclave_provider::ISSUE_TIME_MAX;
 use conclave_provider::rotation::PATIENCE;
 
 use super::config::{Config, LEASE_ROW, LeaseConfig, Root, sanitized};
 use super::credentials::CredentialsResponse;
 use super::roles::{Role, tag_parameters};
 use crate::access::Client;
-use crate::iam::AccessKey;
+use crate::iam::{AccessKey, Iam, Parameters};
 use crate::keys::RootConfig;
 
 pub(crate) async fn issue(
@@ -29,14 +28,13 @@ pub(crate) async fn issue(
         ..NewLease::default()
     };
     let policy_name: String = sanitized(cx.param("name")).chars().take(128).collect();
-    Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+    Ok(cx.issue(lease, ISSUE_TIME_MAX, async move {
         let AccessKey { access_key_id: access_key, secret_access_key: secret_key } =
             create(&client, &name, &role, &policy_name).await?;
         Ok(Issued::new(CredentialsResponse { access_key, secret_key, ..Default::default() }))
     }))
 }
 
-/// IAM deletes only a user that has nothing attached. The keys go first, which ends its access.
 pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
     let name = String::from_utf8_lossy(&lease.private);
     if name.is_empty() {
@@ -44,18 +42,45 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         return Ok(());
     }
     let client = Config::client(&mut cx).await?;
-    let (iam, user) = (client.iam(), ("UserName", &*name));
-    for (list, remove, parameter) in [
-        ("ListAccessKeys", "DeleteAccessKey", "AccessKeyId"),
-        ("ListAttachedUserPolicies", "DetachUserPolicy", "PolicyArn"),
-        ("ListUserPolicies", "DeleteUserPolicy", "PolicyName"),
-        ("ListGroupsForUser", "RemoveUserFromGroup", "GroupName"),
-    ] {
-        for entry in iam.list(list, user).await.or_else(Error::ignore_not_found)? {
-            iam.remove(remove, &[user, (parameter, &entry)]).await?;
+    match delete(client.iam(), &name).await {
+        // A policy that is limited to a path denies every call for a missing user.
+        Err(error) if error.code == "AccessDenied" && client.iam().lacks_user(&name).await => {
+            Ok(())
         }
+        outcome => Ok(outcome?),
     }
-    Ok(iam.remove("DeleteUser", &[user]).await?)
+}
+
+/// IAM deletes only a user that has nothing attached. The keys go first, which ends its access.
+async fn delete(iam: Iam<'_>, name: &str) -> Result<(), Error> {
+    let user = ("UserName", name);
+    for attachment in OWN_ATTACHMENTS {
+        detach(iam, user, attachment).await?;
+    }
+    let conflict = match iam.remove("DeleteUser", &[user]).await {
+        Err(error) if error.code == "DeleteConflict" => error,
+        outcome => return outcome,
+    };
+    // The mount may lack the permissions for kinds of credential that the user does not have.
+    let mut cleanup = iam.remove("DeleteLoginProfile", &[user]).await;
+    for attachment in OTHER_ATTACHMENTS {
+        cleanup = cleanup.and(detach(iam, user, attachment).await);
+    }
+    iam.remove("DeleteUser", &[user]).await.map_err(|error| match cleanup {
+        Err(cause) => cause.context(&conflict.message),
+        Ok(()) => error,
+    })
+}
+
+async fn detach(
+    iam: Iam<'_>,
+    user: (&str, &str),
+    [list, remove, parameter]: [&str; 3],
+) -> Result<(), Error> {
+    for entry in iam.list(list, user).await.or_else(Error::ignore_not_found)? {
+        iam.remove(remove, &[user, (parameter, &entry)]).await?;
+    }
+    Ok(())
 }
 
 pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
@@ -90,14 +115,43 @@ async fn create(
     let create_key = || iam.get("CreateAccessKey", &parameters);
     let key = client.cloud.retry(PATIENCE, Error::is_not_found, create_key).await?;
     for arn in role.policy_arns.iter() {
-        iam.call("AttachUserPolicy", &[user, ("PolicyArn", arn)]).await?;
+        configure(client, "AttachUserPolicy", &[user, ("PolicyArn", arn)]).await?;
     }
     if !role.policy_document.is_empty() {
         let document = ("PolicyDocument", role.policy_document.as_str());
-        iam.call("PutUserPolicy", &[user, ("PolicyName", policy), document]).await?;
+        configure(client, "PutUserPolicy", &[user, ("PolicyName", policy), document]).await?;
     }
     for group in role.iam_groups.iter() {
-        iam.call("AddUserToGroup", &[user, ("GroupName", group)]).await?;
+        configure(client, "AddUserToGroup", &[user, ("GroupName", group)]).await?;
     }
     Ok(key)
 }
+
+/// Changes a new user, which IAM may not have replicated yet.
+async fn configure(client: &Client, action: &str, input: &Parameters<'_>) -> Result<(), Error> {
+    let is_transient = |error: &Error| {
+        error.is_not_found() && error.message.contains("The user with name")
+            || matches!(&*error.code, "ConcurrentModification" | "EntityTemporarilyUnmodifiable")
+    };
+    client.cloud.retry(PATIENCE, is_transient, || client.iam().call(action, input)).await
+}
+
+/// What the engine attaches: the actions that list and remove it, and the parameter that names it.
+const OWN_ATTACHMENTS: [[&str; 3]; 4] = [
+    ["ListAccessKeys", "DeleteAccessKey", "AccessKeyId"],
+    ["ListAttachedUserPolicies", "DetachUserPolicy", "PolicyArn"],
+    ["ListUserPolicies", "DeleteUserPolicy", "PolicyName"],
+    ["ListGroupsForUser", "RemoveUserFromGroup", "GroupName"],
+];
+
+/// What a user can add to itself, besides a console password.
+const OTHER_ATTACHMENTS: [[&str; 3]; 4] = [
+    ["ListMFADevices", "DeactivateMFADevice", "SerialNumber"],
+    ["ListSSHPublicKeys", "DeleteSSHPublicKey", "SSHPublicKeyId"],
+    ["ListSigningCertificates", "DeleteSigningCertificate", "CertificateId"],
+    [
+        "ListServiceSpecificCredentials",
+        "DeleteServiceSpecificCredential",
+        "ServiceSpecificCredentialId",
+    ],
+];

@@ -29,7 +29,7 @@ pub(super) async fn users_live_as_long_as_their_lease(aws: &Aws) {
     let role = json!({
         "credential_type": "iam_user", "policy_document": format!("\u{feff}{ALL}\r\n"),
         "policy_arns": format!("{ACCOUNT}:policy/all"), "iam_groups": "team",
-        "iam_tags": ["team=a b"], "user_path": "/leased/",
+        "iam_tags": ["team=a b", "empty="], "user_path": "/leased/",
     });
     mount.write("roles/app", &role).await.unwrap();
     mount.write("config/lease", &json!({"lease": "1h", "lease_max": "2h"})).await.unwrap();
@@ -116,4 +116,25 @@ pub(super) async fn static_roles_keep_two_keys(aws: &Aws) {
     assert_fails(mount.write("static-roles/own", &own).await, "own user");
     mount.call(Operation::Delete, "static-roles/app", &Value::Null).await.unwrap();
     assert!(keys_of(aws, "legacy").await.is_empty() && mount.jobs.is_empty());
+}
+
+pub(super) async fn a_static_role_can_assume_a_role(aws: &Aws) {
+    let mut mount = aws.mount(engine(), "config/root", &aws.admin).await;
+    let original = aws.create_user("abroad").await.access_key;
+    let mut role = json!({"username": "abroad", "rotation_period": "1h", "external_id": "shared"});
+    assert_fails(mount.write("static-roles/app", &role).await, "'assume_role_arn'");
+    let arn = aws.create_role("/", "keeper").await;
+    role["assume_role_arn"] = json!(arn);
+    assert_eq!(mount.write("static-roles/app", &role).await.unwrap()["assume_role_arn"], arn);
+    assert!(works(aws, &mount.read("static-creds/app").await.unwrap()).await);
+    // The mount's own user could delete the key, but the role no longer can.
+    let policy = [("RoleName", "keeper"), ("PolicyName", "all"), ("PolicyDocument", ALL)];
+    aws.call("iam", "DeleteRolePolicy", &policy[..2]).await;
+    assert_fails(
+        mount.call(Operation::Delete, "static-roles/app", &Value::Null).await,
+        "AccessDenied",
+    );
+    aws.call("iam", "PutRolePolicy", &policy).await;
+    assert!(mount.advance(Duration::from_mins(1)).await.is_empty());
+    assert_eq!(keys_of(aws, "abroad").await, [original]);
 }

@@ -33,7 +33,7 @@ pub(super) async fn roles_admit_only_their_principals(aws: &Aws) {
     let arn = aws.create_role("/team/", "worker").await;
     let session = assume_role(&aws.service("sts"), &aws.admin, &arn, "job", "").await.unwrap();
     let request = signed(&aws.cloud, &session, None);
-    let bind = |arn: &str| json!({"bound_iam_principal_arn": arn, "policies": "app"});
+    let bind = |arn: &str| json!({"bound_iam_principal_arn": arn, "policies": "app", "alias_metadata": "team=a"});
     for (resource, admits) in [
         ("user/admin", false),
         ("role/work*", false),
@@ -48,6 +48,7 @@ pub(super) async fn roles_admit_only_their_principals(aws: &Aws) {
     }
     mount.write("config/identity", &json!({"iam_alias": "canonical_arn"})).await.unwrap();
     let login = log_in(&mut mount, &request).await.unwrap();
+    assert_eq!(mount.login.alias_custom_metadata["team"], "a");
     assert_eq!(login.alias, format!("{ACCOUNT}:role/worker"));
     assert_eq!(mount.renew_login(&login).await.unwrap().fields.policies, ["app"]);
     mount.write("role/app", &bind("arn:aws:iam::999999999999:role/team/*")).await.unwrap();

@@ -3,6 +3,7 @@
 mod ec2_login;
 mod engine;
 mod iam_login;
+mod settings;
 mod stubbed;
 
 use std::sync::Arc;
@@ -104,6 +105,7 @@ async fn against_moto() {
     Box::pin(engine::sessions_have_a_bounded_ttl(aws)).await;
     Box::pin(engine::root_rotation_survives_a_crash_at_every_commit(aws)).await;
     Box::pin(engine::static_roles_keep_two_keys(aws)).await;
+    Box::pin(engine::a_static_role_can_assume_a_role(aws)).await;
     Box::pin(iam_login::roles_admit_only_their_principals(aws)).await;
     Box::pin(iam_login::only_a_plain_request_for_this_server_is_sent(aws)).await;
     Box::pin(ec2_login::instances_log_in(aws, directory.path())).await;

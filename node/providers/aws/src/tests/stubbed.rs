@@ -1,5 +1,7 @@
 //! What Moto cannot show: other accounts, odd responses, paging, outages and unsigned STS calls.
 
+use std::time::Duration;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use conclave_cloud::Cloud;
@@ -81,6 +83,67 @@ async fn a_federated_mount_reads_every_page_and_falls_back_to_another_region() {
     assert_eq!(*aws.state(), ["identity-token:sts:3600", "p2", "900"]);
     let key = json!({"access_key": "a", "secret_key": "b"});
     assert_fails(mount.write("config/root", &key).await, "only one of");
+}
+
+fn refusal(status: u16, code: &str) -> (u16, Value) {
+    (status, json!(format!("<Error><Code>{code}</Code></Error>")))
+}
+
+#[tokio::test]
+async fn a_principal_is_looked_up_in_its_own_partition() {
+    let aws = Fake::start(String::new(), |seen, request| {
+        *seen = format!("{} {}", request.get("host"), request.get("authorization"));
+        (200, xml("GetRole", &ROLE.replace("arn:aws:", "arn:aws-eusc:")))
+    });
+    let mut mount = mount(crate::auth(), &aws.url);
+    mount.write("config/client", &json!({"access_key": "a", "secret_key": "b"})).await.unwrap();
+    let role = json!({"bound_iam_principal_arn": "arn:aws-eusc:iam::1:role/web"});
+    mount.write("role/app", &role).await.unwrap();
+    let seen = aws.state().clone();
+    assert!(
+        seen.starts_with("iam.eusc-de-east-1.amazonaws.eu ")
+            && seen.contains("/eusc-de-east-1/iam/")
+    );
+}
+
+#[tokio::test]
+async fn a_denied_revocation_succeeds_only_if_the_user_is_gone() {
+    let aws = Fake::start((), |(), request| match request.get("Action") {
+        "ListUsers" => {
+            let user =
+                "<member><Arn>arn:aws:iam::1:user/leased/kept</Arn><UserId>ID</UserId></member>";
+            (200, xml("ListUsers", &format!("<Users>{user}</Users>")))
+        }
+        _ => refusal(403, "AccessDenied"),
+    });
+    let mut mount = mount(crate::engine(), &aws.url);
+    mount.write("config/root", &json!({"access_key": "a", "secret_key": "b"})).await.unwrap();
+    let [gone, kept] = ["gone", "kept"].map(|name| mount.lease("", name.into(), Duration::ZERO));
+    mount.revoke(&gone).await.unwrap();
+    assert_fails(mount.revoke(&kept).await, "AccessDenied");
+}
+
+#[tokio::test]
+async fn a_user_that_added_a_password_and_an_mfa_device_is_revoked() {
+    let aws = Fake::start(vec!["DeleteLoginProfile", "DeactivateMFADevice"], |needed, request| {
+        let action = request.get("Action");
+        needed.retain(|step| *step != action);
+        match action {
+            "DeleteUser" if !needed.is_empty() => refusal(409, "DeleteConflict"),
+            "ListMFADevices" => {
+                let device =
+                    "<member><UserName>u</UserName><SerialNumber>1</SerialNumber></member>";
+                (200, xml(action, &format!("<MFADevices>{device}</MFADevices>")))
+            }
+            "ListSSHPublicKeys" => refusal(403, "AccessDenied"),
+            _ => (200, xml(action, "<Groups/>")),
+        }
+    });
+    let mut mount = mount(crate::engine(), &aws.url);
+    mount.write("config/root", &json!({"access_key": "a", "secret_key": "b"})).await.unwrap();
+    let lease = mount.lease("", "u".into(), Duration::ZERO);
+    mount.revoke(&lease).await.unwrap();
+    assert!(aws.state().is_empty());
 }
 
 const PRESIGNED: &str = "https://sts.amazonaws.com/?Action=GetCallerIdentity&X-Amz-Signature=0\

@@ -112,6 +112,7 @@ impl Azure {
         let name = filter.split(' ').next().unwrap_or_default();
         let is_wanted =
             |value: &Value| filter == format!("{name} eq '{}'", text(value).replace('\'', "''"));
+        let path = if path.starts_with(DELETED) { DELETED } else { path };
         let below = self.objects.iter().filter(|(key, _)| key.starts_with(path));
         let found = below.map(|(_, object)| object).filter(|object| {
             filter.is_empty() || is_wanted(&object[name]) || is_wanted(&object["properties"][name])
@@ -126,6 +127,10 @@ impl Azure {
             ("POST", ("v1.0", collection)) => {
                 if collection == "applications" {
                     (object["appId"], object["passwordCredentials"]) = (json!(id), json!([]));
+                } else {
+                    let application =
+                        self.objects.get(&format!("v1.0/applications/{}", text(&json["appId"])))?;
+                    object["displayName"] = application["displayName"].clone();
                 }
                 object["id"] = json!(id);
                 self.objects.insert(format!("{path}/{id}"), object.clone());
@@ -150,14 +155,29 @@ impl Azure {
             ("PUT", _) => drop(self.objects.insert(path.clone(), object.clone())),
             ("PATCH", _) => self.objects.get_mut(path)?["tags"] = json["tags"].clone(),
             ("DELETE", ("v1.0/applications", id)) => {
-                let application = self.objects.remove(path)?;
-                self.objects.retain(|_, other| other["appId"] != application["appId"]);
-                self.objects.insert(format!("v1.0/directory/deletedItems/{id}"), json!({}));
+                let principals = self.objects.iter().filter(|(key, other)| {
+                    key.starts_with("v1.0/servicePrincipals/") && other["appId"] == id
+                });
+                for principal in Vec::from_iter(principals.map(|(key, _)| key.clone())) {
+                    self.soft_delete(&principal)?;
+                }
+                self.soft_delete(path)?;
             }
+            ("DELETE", ("v1.0/servicePrincipals", _)) => self.soft_delete(path)?,
             ("DELETE", _) => drop(self.objects.remove(path)?),
             _ => return None,
         }
         Some((200, object))
+    }
+
+    /// An application and its principal are kept as deleted items, each until it is purged.
+    fn soft_delete(&mut self, path: &str) -> Option<()> {
+        let Value::Object(mut object) = self.objects.remove(path)? else { return None };
+        let id = text(object.get("id")?).to_owned();
+        self.objects.retain(|key, _| !key.ends_with(&format!("/members/{id}/$ref")));
+        object.remove("passwordCredentials");
+        self.objects.insert(format!("{DELETED}{id}"), object.into());
+        Some(())
     }
 
     fn passwords(&mut self, application: &str) -> Option<&mut Vec<Value>> {
@@ -169,4 +189,5 @@ fn error(status: u16, code: &str) -> (u16, Value) {
     (status, json!({"error": {"code": code, "message": code}}))
 }
 
+const DELETED: &str = "v1.0/directory/deletedItems/";
 const ISSUER: &str = "https://sts.windows.net/tenant/";

@@ -4,7 +4,9 @@ use conclave_cloud::azure::{Environment, Identity, Source};
 use conclave_cloud::{Assertion, Cloud};
 use conclave_mount::{Context, EngineError};
 use conclave_provider::rotation::{self, ROOT};
-use conclave_provider::{Federation, Proof, Schedule, Seconds, Secret, Session, require, settings};
+use conclave_provider::{
+    Federation, Proof, RotationPolicy, Schedule, Seconds, Secret, Session, require, settings,
+};
 use prost::Message;
 
 use crate::client::Client;
@@ -20,6 +22,8 @@ settings! {
         environment: String = 3,
         /// The lifetime of a rotated client secret. Defaults to six months.
         root_password_ttl: Seconds = 4,
+        /// Must be empty: rotation policies are not supported.
+        rotation_policy: RotationPolicy = 8,
     }
     secret {
         /// The application's secret. Without one, the node's own credentials are used.
@@ -41,17 +45,18 @@ pub(crate) trait Config: Message + Default + Clone + 'static {
 }
 
 impl Access {
+    pub(crate) fn new() -> Self {
+        Self { root_password_ttl: Seconds(ROOT_PASSWORD_SECONDS), ..Self::default() }
+    }
+
+    pub(crate) fn root_password_ttl_ms(&self) -> u64 {
+        Seconds(self.root_password_ttl.or(ROOT_PASSWORD_SECONDS)).ms()
+    }
+
     /// Checks updated settings, and schedules the secret's rotation.
-    pub(crate) async fn accept(
-        &mut self,
-        cx: &mut Context<'_>,
-        old: &Self,
-    ) -> Result<(), EngineError> {
+    pub(crate) async fn accept(&self, cx: &mut Context<'_>, old: &Self) -> Result<(), EngineError> {
         self.environment(&cloud(cx))?;
         self.federation.check(cx, ("client_secret", &self.client_secret), &self.schedule).await?;
-        let is_ambient = self.client_secret.is_empty() && !self.federation.is_enabled();
-        require!(is_ambient || !self.client_id.is_empty(), "'client_id' is required");
-        self.root_password_ttl.0 = self.root_password_ttl.or(4380 * 3600);
         if !self.client_secret.is_same(&old.client_secret) {
             rotation::forget(cx, ROOT)?;
         }
@@ -74,6 +79,9 @@ pub(crate) async fn connect<C: Config>(cx: &mut Context<'_>) -> Result<Client, E
     let (access, config, session) = &*cached;
     let cloud = config.cloud(cx);
     let environment = access.environment(&cloud)?;
+    let is_ambient = access.client_secret.is_empty() && !access.federation.is_enabled();
+    let has_client = cloud.setting(&access.client_id, &["AZURE_CLIENT_ID"]).is_some();
+    require!(is_ambient || has_client, "the mount's configuration needs 'client_id'");
     let build = |proof| {
         let source = match proof {
             Proof::Key => Source::Secret(access.client_secret.to_string()),
@@ -83,7 +91,7 @@ pub(crate) async fn connect<C: Config>(cx: &mut Context<'_>) -> Result<Client, E
         Ok(access.identity(&environment, source))
     };
     let identity = session.identity(cx, &access.federation, &access.client_secret, build).await?;
-    Ok(Client { cloud, environment, identity })
+    Ok(Client::new(cloud, environment, identity))
 }
 
 pub(crate) fn cloud(cx: &Context<'_>) -> Cloud {
@@ -95,3 +103,4 @@ pub(crate) fn unconfigured() -> EngineError {
 }
 
 pub(crate) const ROW: &str = "config";
+const ROOT_PASSWORD_SECONDS: u64 = 4380 * 3600;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use conclave_cloud::azure::{Environment, Identity};
 use conclave_cloud::{Cloud, Error, escape, text};
 use conclave_mount::format_time;
+use conclave_provider::rotation::PATIENCE;
 use http::Method;
 use serde_json::{Value, json};
 
@@ -13,6 +14,8 @@ pub(crate) struct Client {
     pub(crate) cloud: Cloud,
     pub(crate) environment: Environment,
     pub(crate) identity: Arc<Identity>,
+    /// Until when all changes together wait for replication, in Unix milliseconds.
+    deadline_ms: u64,
 }
 
 /// One of the two APIs. Paths start with a slash.
@@ -24,6 +27,16 @@ pub(crate) struct Api<'a> {
 }
 
 impl Client {
+    /// A client whose waits fit into a job's time limit.
+    pub(crate) fn new(cloud: Cloud, environment: Environment, identity: Arc<Identity>) -> Self {
+        Self { cloud, environment, identity, deadline_ms: 0 }.with_patience(PATIENCE)
+    }
+
+    pub(crate) fn with_patience(self, patience: Duration) -> Self {
+        let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+        Self { deadline_ms: self.cloud.now_ms().saturating_add(patience_ms), ..self }
+    }
+
     pub(crate) fn graph(&self) -> Api<'_> {
         Api { client: self, origin: &self.environment.graph, prefix: "/v1.0" }
     }
@@ -40,6 +53,16 @@ impl Client {
         value: &str,
     ) -> Result<Vec<Value>, Error> {
         self.graph().list(&format!("/{collection}?{}", filter(property, value))).await
+    }
+
+    /// Creates the service principal of a new application. A replica that does not know the
+    /// application's owner yet denies the request.
+    pub(crate) async fn create_principal(&self, app_id: &str) -> Result<Value, Error> {
+        let is_early = |error: &Error| {
+            is_replication_delay(error) || error.code == "Authorization_RequestDenied"
+        };
+        let body = json!({"appId": app_id});
+        self.graph().change_while(is_early, Method::POST, "/servicePrincipals", &body).await
     }
 
     /// Returns the new `passwordCredential`.
@@ -67,7 +90,13 @@ impl Client {
         for entry in items(&found["passwordCredentials"]) {
             if entry[property] == value {
                 let body = json!({"keyId": text(entry, "keyId")?});
-                self.graph().change(Method::POST, &format!("{path}/removePassword"), &body).await?;
+                let (graph, path) = (self.graph(), format!("{path}/removePassword"));
+                let is_busy = |error: &Error| error.code == CONCURRENCY_VIOLATION;
+                match graph.change_while(is_busy, Method::POST, &path, &body).await {
+                    // The list came from a replica that had not seen an earlier removal.
+                    Err(error) if error.message.contains("No password credential found") => {}
+                    outcome => outcome.map(drop).or_else(Error::ignore_not_found)?,
+                }
             }
         }
         Ok(())
@@ -103,19 +132,37 @@ impl Api<'_> {
         path: &str,
         body: &Value,
     ) -> Result<Value, Error> {
-        let url = self.url(path);
-        let attempt = || self.call(method.clone(), &url, Some(body));
-        self.client.cloud.retry(REPLICATION_PATIENCE, is_replication_delay, attempt).await
+        self.change_while(is_replication_delay, method, path, body).await
     }
 
     /// Deletes an object, which may be gone already.
     pub(crate) async fn delete(self, path: &str) -> Result<(), Error> {
-        let outcome = self.call(Method::DELETE, &self.url(path), None).await;
-        outcome.map(drop).or_else(Error::ignore_not_found)
+        match self.call(Method::DELETE, &self.url(path), None).await {
+            // Resource Manager checks the permission first, also for what was never created.
+            Err(Error { status: 403, .. })
+                if self.get(path).await.is_err_and(|error| error.is_not_found()) =>
+            {
+                Ok(())
+            }
+            outcome => outcome.map(drop).or_else(Error::ignore_not_found),
+        }
     }
 
     pub(crate) fn url(self, path: &str) -> String {
         format!("{}{}{path}", self.origin, self.prefix)
+    }
+
+    async fn change_while(
+        self,
+        is_transient: fn(&Error) -> bool,
+        method: Method,
+        path: &str,
+        body: &Value,
+    ) -> Result<Value, Error> {
+        let (Client { cloud, deadline_ms, .. }, url) = (self.client, self.url(path));
+        let is_retried = |error: &Error| is_transient(error) && cloud.now_ms() < *deadline_ms;
+        let patience = Duration::from_millis(deadline_ms.saturating_sub(cloud.now_ms()));
+        cloud.retry(patience, is_retried, || self.call(method.clone(), &url, Some(body))).await
     }
 
     async fn call(self, method: Method, url: &str, body: Option<&Value>) -> Result<Value, Error> {
@@ -143,10 +190,15 @@ pub(crate) fn items(list: &Value) -> &[Value] {
 }
 
 fn is_replication_delay(error: &Error) -> bool {
-    let codes = ["Request_ResourceNotFound", "PrincipalNotFound", "Directory_ConcurrencyViolation"];
+    let codes = [
+        "Request_ResourceNotFound",
+        "PrincipalNotFound",
+        "NoBackingApplicationObject",
+        CONCURRENCY_VIOLATION,
+    ];
     let texts = ["does not reference a valid application", "backing application"];
     codes.contains(&&*error.code) || texts.iter().any(|text| error.message.contains(text))
 }
 
 const PAGES_MAX: usize = 100;
-const REPLICATION_PATIENCE: Duration = Duration::from_secs(25);
+const CONCURRENCY_VIOLATION: &str = "Directory_ConcurrencyViolation";

@@ -18,7 +18,8 @@ pub(crate) struct RootSecret<C> {
 
 impl<C> RootSecret<C> {
     async fn application(&self) -> Result<Value, EngineError> {
-        let mut found = self.client.find("applications", "appId", &self.access.client_id).await?;
+        let id = self.client.cloud.setting(&self.access.client_id, &["AZURE_CLIENT_ID"]);
+        let mut found = self.client.find("applications", "appId", &id.unwrap_or_default()).await?;
         found.pop().ok_or_else(|| EngineError::invalid("no application has this 'client_id'"))
     }
 }
@@ -44,7 +45,7 @@ impl<C: Config> Rotate for RootSecret<C> {
         let application = self.application().await?;
         let id = text(&application, "id")?;
         self.client.remove_passwords(id, "displayName", name).await?;
-        let new = self.client.add_password(id, name, self.access.root_password_ttl.ms()).await?;
+        let new = self.client.add_password(id, name, self.access.root_password_ttl_ms()).await?;
         // Graph identifies a secret only by its first three characters.
         let hint: String = self.access.client_secret.chars().take(3).collect();
         let current = (items(&application["passwordCredentials"]).iter())

@@ -70,6 +70,7 @@ pub(crate) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
     let facts = [("role", name.as_str()), ("app_id", claims["appid"].as_str().unwrap_or_default())];
     let facts = facts.into_iter().chain(resource.facts()).filter(|(_, value)| !value.is_empty());
     let metadata = BTreeMap::from_iter(facts.map(|(name, value)| (name.into(), value.into())));
+    role.alias.attach(&mut cx);
     let login = role.token.0.login(principal, metadata, cx.request.caller.address)?;
     Ok(Login { groups: groups.into_iter().map(str::to_owned).collect(), ..login })
 }

@@ -10,14 +10,14 @@ use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{delete_row, list_rows, login_role, read_row, role_of_token};
 
 use crate::root::RootSecret;
-use settings::{AuthConfig, Role, write_config, write_role};
+use settings::{AuthConfig, Role, read_config, write_config, write_role};
 
 /// The auth method of type `azure`.
 pub fn auth() -> Router {
     Router::auth("azure")
         .serving([
             post("login", "Log in with an Entra ID token.", login::login).public().concurrent(),
-            get("config", "Read the configuration.", read_row::<AuthConfig>),
+            get("config", "Read the configuration.", read_config),
             post("config", "Configure the tenant and its access.", write_config).creates("config"),
             delete("config", "Delete the configuration.", delete_config),
             post("rotate-root", "Rotate the client secret.", start::<RootSecret<AuthConfig>>),

@@ -1,8 +1,10 @@
 //! The auth method's configuration and roles.
 
 use conclave_cloud::Cloud;
-use conclave_mount::{Context, EngineError};
-use conclave_provider::{List, Seconds, Setting, TokenSettings, require, settings};
+use conclave_mount::{Context, EngineError, Json};
+use conclave_provider::{
+    AliasMetadata, List, Seconds, Setting, TokenSettings, View, read_row, require, settings,
+};
 
 use crate::access::{Access, Config, ROW, cloud};
 
@@ -12,9 +14,9 @@ settings! {
         resource: String = 1,
         /// How often a throttled call is retried. Defaults to 3.
         max_retries: i64 = 2,
-        /// The delay before the first retry.
+        /// The delay before the first retry. Defaults to 4 seconds; it is read in nanoseconds.
         retry_delay: Seconds = 3,
-        /// The longest delay between retries.
+        /// The longest delay between retries. Defaults to one minute; it is read in nanoseconds.
         max_retry_delay: Seconds = 4,
     }
     flatten {
@@ -39,16 +41,36 @@ settings! {
     }
     flatten {
         token: TokenSettings = 7,
+        alias: AliasMetadata = 8,
     }
+}
+
+pub(crate) async fn read_config(cx: Context<'_>) -> Result<Json<View<AuthConfig>>, EngineError> {
+    let Json(config) = read_row::<AuthConfig>(cx).await?;
+    let [first, longest] = [config.retry_delay, config.max_retry_delay]
+        .map(|delay| delay.0.saturating_mul(NANOSECONDS));
+    Ok(Json(View::of(&config).with("retry_delay", first).with("max_retry_delay", longest)))
 }
 
 pub(crate) async fn write_config(
     mut cx: Context<'_>,
     body: ConfigRequest,
 ) -> Result<(), EngineError> {
-    let old = cx.load(ROW)?.unwrap_or(AuthConfig { max_retries: 3, ..AuthConfig::default() });
+    let old = cx.load(ROW)?.unwrap_or(AuthConfig {
+        max_retries: 3,
+        retry_delay: Seconds(4),
+        max_retry_delay: Seconds(60),
+        access: Access::new(),
+        ..AuthConfig::default()
+    });
     let mut config = old.clone();
     config.update(body)?;
+    // A client that writes back what it has read sends nanoseconds.
+    for Seconds(delay) in [&mut config.retry_delay, &mut config.max_retry_delay] {
+        if *delay >= NANOSECONDS {
+            *delay /= NANOSECONDS;
+        }
+    }
     require!(!config.access.tenant_id.is_empty(), "'tenant_id' is required");
     require!(!config.resource.is_empty(), "'resource' is required");
     config.access.accept(&mut cx, &old.access).await?;
@@ -89,3 +111,6 @@ impl Role {
             && self.bound_scale_sets.is_empty())
     }
 }
+
+/// In one second.
+const NANOSECONDS: u64 = 1_000_000_000;

@@ -1,32 +1,47 @@
 //! `creds/`. A lease's private data is its grant's row, followed by the application's ID once known.
 
+use std::collections::BTreeMap;
+use std::time::Duration;
+
 use conclave_cloud::text;
+use conclave_mount::fields::Pairs;
 use conclave_mount::{
     Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply,
 };
 use conclave_provider::{existing, require};
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::EngineConfig;
 use super::grant::Grant;
 use super::roles::Role;
 use crate::access::connect;
 
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct CredentialsRequest {
+    /// Further metadata to return with the credentials. The role's takes precedence.
+    metadata: Option<Pairs>,
+}
+
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Credentials {
     client_id: String,
     client_secret: String,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    metadata: BTreeMap<String, String>,
 }
 
-pub(crate) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, EngineError> {
+pub(crate) async fn issue(
+    mut cx: Context<'_>,
+    body: CredentialsRequest,
+) -> Result<Reply<Credentials>, EngineError> {
     let row = format!("roles/{}", cx.param("name"));
     let role: Role = existing(&mut cx, &row)?;
     let client = connect::<EngineConfig>(&mut cx).await?;
     // Wrong credentials must not pile up leases that cannot be revoked.
     client.identity.token(&client.cloud, &client.environment.graph).await?;
     let mut grant = Grant::new(&cx);
-    if role.persist_app {
+    if role.has_persistent_application() {
         grant.application = existing::<Grant>(&mut cx, &role.persistent)?.application;
         require!(!grant.application.is_empty(), "the role's application has not been created yet");
     } else if role.application_object_id.is_empty() {
@@ -39,12 +54,15 @@ pub(crate) async fn issue(mut cx: Context<'_>) -> Result<Reply<Credentials>, Eng
     let max_ttl_ms = limits.fold(cx.request.mount.max_lease_ttl_ms, u64::min);
     let (ttl_ms, private) = (role.ttl.ms(), grant.row().into());
     let lease = NewLease { ttl_ms, max_ttl_ms, renewable: true, private, ..NewLease::default() };
+    let Pairs(mut metadata) = body.metadata.unwrap_or_default();
+    metadata.extend(role.metadata.0);
     Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
+        let client = client.with_patience(REPLICATION_PATIENCE);
         let client_id = grant.provision(&client).await?;
         let password = client.add_password(&grant.application, &grant.name, max_ttl_ms).await?;
         let client_secret = text(&password, "secretText")?.to_owned();
         let private = format!("{} {}", grant.row(), grant.application);
-        Ok(Issued::new(Credentials { client_id, client_secret }).with_private(private))
+        Ok(Issued::new(Credentials { client_id, client_secret, metadata }).with_private(private))
     }))
 }
 
@@ -62,3 +80,6 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
 pub(crate) fn describe(lease: &Lease) -> Option<Credential> {
     String::from_utf8_lossy(&lease.private).strip_prefix("grants/").map(Credential::named)
 }
+
+/// How long an issuance waits for Entra ID to replicate its new objects.
+pub(crate) const REPLICATION_PATIENCE: Duration = Duration::from_secs(80);

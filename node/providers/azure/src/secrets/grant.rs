@@ -1,10 +1,12 @@
 //! What a lease or a persistent role owns in Azure. The record is committed before any of it exists.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use conclave_cloud::{Error, text};
 use conclave_mount::{Context, EngineError};
 use conclave_provider::make_uuid;
+use conclave_provider::rotation::PATIENCE;
 use http::Method;
 use prost::Message;
 use serde_json::{Value, json};
@@ -33,6 +35,9 @@ pub(crate) struct Grant {
     /// Whether the first of the two deletions is done.
     #[prost(bool, tag = "6")]
     is_deleted: bool,
+    /// The object IDs that a deletion has found and must purge.
+    #[prost(string, repeated, tag = "7")]
+    purged: Vec<String>,
 }
 
 #[derive(Message)]
@@ -102,7 +107,11 @@ impl Grant {
         let graph = client.graph();
         let known = match self.application.as_str() {
             "" => client.find("applications", "displayName", &self.name).await?.pop(),
-            id => Some(graph.get(&format!("/applications/{id}")).await?),
+            id => {
+                // A persistent application may be only seconds old.
+                let path = format!("/applications/{id}");
+                Some(client.cloud.retry(PATIENCE, Error::is_not_found, || graph.get(&path)).await?)
+            }
         };
         let Some(template) = &self.template else {
             return Ok(text(&known.unwrap_or_default(), "appId")?.to_owned());
@@ -119,9 +128,7 @@ impl Grant {
         let app_id = text(&application, "appId")?;
         let principal = match client.find("servicePrincipals", "appId", app_id).await?.pop() {
             Some(principal) => principal,
-            None => {
-                graph.change(Method::POST, "/servicePrincipals", &json!({"appId": app_id})).await?
-            }
+            None => client.create_principal(app_id).await?,
         };
         for permission in &self.permissions {
             permission.apply(client, text(&principal, "id")?).await?;
@@ -131,7 +138,7 @@ impl Grant {
     }
 
     /// Deletes everything now and again later, because Graph may not show a new object yet.
-    pub(crate) async fn revoke(self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+    pub(crate) async fn revoke(mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
         self.delete(&connect::<EngineConfig>(cx).await?).await?;
         if self.is_deleted {
             return cx.delete(&self.row());
@@ -140,26 +147,54 @@ impl Grant {
         cx.store(&self.row(), &Self { is_revoked: true, is_deleted: true, ..self })
     }
 
-    async fn delete(&self, client: &Client) -> Result<(), Error> {
+    async fn delete(&mut self, client: &Client) -> Result<(), Error> {
         let Some(template) = &self.template else {
             return client.remove_passwords(&self.application, "displayName", &self.name).await;
         };
-        let found = client.find("applications", "displayName", &self.name).await?;
-        let mut ids = Vec::from_iter(found.iter().filter_map(|found| found["id"].as_str()));
-        ids.extend(Some(&*self.application).filter(|id| !id.is_empty() && !ids.contains(id)));
-        for id in ids {
+        let purges = template.permanently_delete;
+        let mut applications = self.find(client, "applications").await?;
+        applications.extend(Some(self.application.clone()).filter(|id| !id.is_empty()));
+        if purges {
+            // A deleted principal counts towards the quota even if its application is purged.
+            for id in self.find(client, "servicePrincipals").await? {
+                client.graph().delete(&format!("/servicePrincipals/{id}")).await?;
+                self.purged.push(id);
+            }
+        }
+        for id in &applications {
             // This also deletes the service principal and its group memberships.
             client.graph().delete(&format!("/applications/{id}")).await?;
-            if template.permanently_delete {
-                client.graph().delete(&format!("/directory/deletedItems/{id}")).await?;
-            }
         }
         for Permission { assignment, .. } in &self.permissions {
             if !assignment.is_empty() {
                 client.arm().delete(assignment).await?;
             }
         }
+        if purges { self.purge(client, applications).await } else { Ok(()) }
+    }
+
+    /// The IDs are kept for the second deletion, because Graph may not show a deleted object yet.
+    async fn purge(&mut self, client: &Client, mut ids: BTreeSet<String>) -> Result<(), Error> {
+        for kind in ["servicePrincipal", "application"] {
+            // This finds what was deleted by hand or before a crash, if the mount may list it.
+            match self.find(client, &format!("directory/deletedItems/microsoft.graph.{kind}")).await
+            {
+                Err(Error { status: 403, .. }) => {}
+                found => ids.extend(found?),
+            }
+        }
+        ids.extend(self.purged.drain(..));
+        self.purged.extend(ids);
+        for id in &self.purged {
+            client.graph().delete(&format!("/directory/deletedItems/{id}")).await?;
+        }
         Ok(())
+    }
+
+    /// The IDs of the collection's objects that have the grant's name.
+    async fn find(&self, client: &Client, collection: &str) -> Result<BTreeSet<String>, Error> {
+        let found = client.find(collection, "displayName", &self.name).await?;
+        Ok(found.iter().filter_map(|object| object["id"].as_str()).map(str::to_owned).collect())
     }
 
     fn keep(&mut self, target: &str, prefix: &str, assignment: String) {

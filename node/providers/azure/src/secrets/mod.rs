@@ -2,12 +2,12 @@
 
 pub(crate) mod roles;
 
-mod credentials;
+pub(crate) mod credentials;
 pub(crate) mod grant;
 
 use conclave_mount::{Context, EngineError, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
-use conclave_provider::{Setting, list_rows, read_row, settings};
+use conclave_provider::{Setting, list_rows, settings};
 use serde_json::json;
 
 use crate::access::{Access, Config, ROW};
@@ -26,7 +26,7 @@ pub fn engine() -> Router {
             delete("config", "Delete the configuration.", delete_config),
             post("rotate-root", "Rotate the client secret.", start::<RootSecret<EngineConfig>>),
             list("roles/", "List the roles.", list_rows),
-            get("roles/:name", "Read a role.", read_row::<roles::Role>).lowercase(),
+            get("roles/:name", "Read a role.", roles::read).lowercase(),
             post("roles/:name", "Create or update a role.", roles::write).creates("roles/:name"),
             delete("roles/:name", "Delete a role and its persistent application.", roles::delete),
         ])
@@ -57,7 +57,7 @@ impl Config for EngineConfig {
 async fn read_config(mut cx: Context<'_>) -> Result<Response, EngineError> {
     match cx.load::<EngineConfig>(ROW)? {
         Some(config) => Response::json(&config),
-        // Clients expect exactly these fields instead of a 404.
+        // hvac expects exactly these fields instead of a 404.
         None => Response::json(&json!({
             "client_id": "", "environment": "", "subscription_id": "", "tenant_id": "",
             "root_password_ttl": 0,
@@ -66,7 +66,7 @@ async fn read_config(mut cx: Context<'_>) -> Result<Response, EngineError> {
 }
 
 async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
-    let old: EngineConfig = cx.load(ROW)?.unwrap_or_default();
+    let old = cx.load(ROW)?.unwrap_or(EngineConfig { access: Access::new(), ..Default::default() });
     let mut config = old.clone();
     config.update(body)?;
     config.access.accept(&mut cx, &old.access).await?;

@@ -1,8 +1,10 @@
 //! Roles, which define a service principal's permissions or name an existing application.
 
 use conclave_cloud::{escape, text};
-use conclave_mount::{Context, EngineError};
-use conclave_provider::{List, Seconds, Setting, existing, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_provider::{
+    List, Map, Seconds, Setting, View, existing, read_row, require, settings, warned,
+};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
@@ -24,7 +26,7 @@ settings! {
         application_object_id: String = 3,
         /// Create one application for the role instead of one for each lease.
         persist_app: bool = 4,
-        /// Purge deleted applications, which otherwise count towards the quota for 30 days.
+        /// Purge deleted applications and principals, which otherwise count towards the quota for 30 days.
         permanently_delete: bool = 5,
         /// The account types of created applications, such as `AzureADMyOrg`.
         sign_in_audience: String = 6,
@@ -36,6 +38,8 @@ settings! {
         max_ttl: Seconds = 9,
         /// A further limit on a lease and its secret's lifetime.
         explicit_max_ttl: Seconds = 10,
+        /// Metadata to return with the role's credentials.
+        metadata: Map = 12,
     }
     state {
         /// The row of the persistent application's grant.
@@ -71,14 +75,20 @@ pub(crate) struct Group {
     pub(crate) object_id: String,
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
+pub(crate) async fn read(cx: Context<'_>) -> Result<Json<View<Role>>, EngineError> {
+    let Json(role) = read_row(cx).await?;
+    Ok(Json(View::of(&role).without_empty(&["metadata"])))
+}
+
+pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Response, EngineError> {
     let mut role: Role = cx.load(&cx.request.path)?.unwrap_or_default();
     role.update(body)?;
     role.check()?;
     let client = connect::<EngineConfig>(&mut cx).await?;
     let config: EngineConfig = existing(&mut cx, ROW)?;
+    let subscription = client.cloud.setting(&config.subscription_id, &["AZURE_SUBSCRIPTION_ID"]);
     for azure_role in &mut role.azure_roles.0 {
-        azure_role.resolve(&client, &config.subscription_id).await?;
+        azure_role.resolve(&client, subscription.as_deref().unwrap_or_default()).await?;
     }
     for group in &mut role.azure_groups.0 {
         group.resolve(&client).await?;
@@ -88,7 +98,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), 
         role.application_object_id = text(&client.graph().get(&path).await?, "id")?.to_owned();
     }
     role.update_persistent_application(&mut cx)?;
-    cx.store(&cx.request.path, &role)
+    cx.store(&cx.request.path, &role).map(|()| warned(role.warnings()))
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -98,13 +108,32 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 impl Role {
+    pub(crate) fn has_persistent_application(&self) -> bool {
+        self.persist_app && self.application_object_id.is_empty()
+    }
+
+    /// The settings of created applications do not apply to an existing one.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let fields = [
+            ("azure_roles", !self.azure_roles.0.is_empty()),
+            ("azure_groups", !self.azure_groups.0.is_empty()),
+            ("persist_app", self.persist_app),
+            ("permanently_delete", self.permanently_delete),
+            ("sign_in_audience", !self.sign_in_audience.is_empty()),
+            ("tags", !self.tags.is_empty()),
+        ];
+        let unused = fields
+            .into_iter()
+            .filter(|(_, is_set)| *is_set && !self.application_object_id.is_empty());
+        unused.map(|(field, _)| format!("'{field}' has no effect with 'application_object_id'"))
+    }
+
     fn check(&self) -> Result<(), EngineError> {
         let creates = !self.azure_roles.0.is_empty() || !self.azure_groups.0.is_empty();
         require!(
-            creates == self.application_object_id.is_empty(),
-            "set either 'application_object_id', or 'azure_roles' and 'azure_groups'"
+            creates || !self.application_object_id.is_empty(),
+            "set 'application_object_id', 'azure_roles' or 'azure_groups'"
         );
-        require!(creates || !self.persist_app, "'persist_app' excludes 'application_object_id'");
         require!(
             self.ttl.0 <= self.max_ttl.or(u64::MAX).min(self.explicit_max_ttl.or(u64::MAX)),
             "'ttl' cannot be greater than 'max_ttl' or 'explicit_max_ttl'"
@@ -118,16 +147,17 @@ impl Role {
     }
 
     fn update_persistent_application(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        let persists = self.has_persistent_application();
         let mut grant = match std::mem::take(&mut self.persistent).as_str() {
-            "" if self.persist_app => Grant::new(cx),
+            "" if persists => Grant::new(cx),
             "" => return Ok(()),
             row => existing(cx, row)?,
         };
-        if self.persist_app {
+        if persists {
             grant.assign(cx, self)?;
             self.persistent = grant.row();
         }
-        grant.is_revoked = !self.persist_app;
+        grant.is_revoked = !persists;
         cx.store(&grant.row(), &grant)?;
         cx.effect(&grant.row())
     }

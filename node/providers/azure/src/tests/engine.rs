@@ -62,6 +62,49 @@ async fn a_failure_at_any_step_leaves_nothing_behind() {
 }
 
 #[tokio::test]
+async fn permanently_delete_purges_the_application_and_its_principal() {
+    let (azure, mut mount) = start(crate::engine()).await;
+    let deleted =
+        || azure.state().objects.keys().filter(|path| path.contains("deletedItems")).count();
+    for (purges, left) in [(true, 0), (false, 2)] {
+        mount
+            .write("roles/app", &merged(&role(), json!({"permanently_delete": purges})))
+            .await
+            .unwrap();
+        let (_, lease) = issue(&mut mount, "creds/app").await;
+        // The second attempt finds both only among the deleted items.
+        azure.state().failure = Some(("roleAssignments", 409, "Conflict"));
+        assert_fails(mount.revoke(&lease).await, "Conflict");
+        mount.revoke(&lease).await.unwrap();
+        assert_eq!(deleted(), left);
+    }
+}
+
+#[tokio::test]
+async fn a_denied_deletion_succeeds_only_if_the_assignment_is_gone() {
+    let (azure, mut mount) = start(crate::engine()).await;
+    mount.write("roles/app", &role()).await.unwrap();
+    let (_, lease) = issue(&mut mount, "creds/app").await;
+    let denial = Some(("roleAssignments", 403, "AuthorizationFailed"));
+    azure.state().failure = denial;
+    assert_fails(mount.revoke(&lease).await, "AuthorizationFailed");
+    azure.state().objects.retain(|path, _| !path.contains("roleAssignments"));
+    azure.state().failure = denial;
+    mount.revoke(&lease).await.unwrap();
+}
+
+#[tokio::test]
+async fn an_existing_application_takes_precedence_with_a_warning() {
+    let (azure, mut mount) = start(crate::engine()).await;
+    let fields = json!({"application_object_id": "1", "persist_app": true, "metadata": "team=a"});
+    let response = mount.respond(Operation::Write, "roles/app", &merged(&role(), fields)).await;
+    assert!(response.unwrap().warnings[0].starts_with("'azure_roles' has no effect"));
+    let issued = mount.read("creds/app").await.unwrap();
+    assert!(issued["client_id"] == "root" && issued["metadata"] == json!({"team": "a"}));
+    assert_eq!(counts(&azure), [1, 0, 0]);
+}
+
+#[tokio::test]
 async fn an_existing_application_gets_a_secret_that_expires() {
     let (azure, mut mount) = start(crate::engine()).await;
     mount.write("roles/app", &json!({"application_object_id": "1", "max_ttl": 60})).await.unwrap();

@@ -22,8 +22,9 @@ async fn every_claim_and_constraint_is_checked() {
         mount.write("role/web", &merged(&role, json!({field: "other"}))).await.unwrap();
         assert_fails(log_in(&mut mount, &good).await, field);
     }
-    mount.write("role/web", &role).await.unwrap();
+    mount.write("role/web", &merged(&role, json!({"alias_metadata": "team=a"}))).await.unwrap();
     let login = log_in(&mut mount, &good).await.unwrap();
+    assert_eq!(mount.login.alias_custom_metadata["team"], "a");
     assert!(login.alias == "web-id" && login.groups == ["2"]);
     for (claims, expected) in [
         (json!({"iss": "https://sts.windows.net/other/"}), "tenant"),
@@ -93,4 +94,17 @@ async fn scale_sets_services_and_workload_identities_log_in() {
         let login = log_in(&mut mount, &request(&azure, json!({"xms_mirid": claim}), fields)).await;
         assert_eq!(login.unwrap().metadata["resource_id"], *expected);
     }
+}
+
+#[tokio::test]
+async fn retry_delays_read_back_in_nanoseconds() {
+    let (_azure, mut mount) = start(crate::auth()).await;
+    mount.write("config", &json!({"retry_delay": 5})).await.unwrap();
+    let config = mount.read("config").await.unwrap();
+    assert!(
+        config["retry_delay"] == 5_000_000_000_u64
+            && config["max_retry_delay"] == 60_000_000_000_u64
+    );
+    mount.write("config", &config).await.unwrap();
+    assert_eq!(mount.read("config").await.unwrap(), config);
 }

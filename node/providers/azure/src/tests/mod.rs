@@ -2,6 +2,7 @@
 
 mod engine;
 mod login;
+mod replication;
 
 use std::sync::Arc;
 

@@ -118,6 +118,13 @@ impl Google {
     fn serve(&mut self, request: &Request) -> Option<(u16, Value)> {
         let (segments, input) = (Vec::from_iter(request.path.split(['/', ':'])), &request.json);
         let body = match segments[..] {
+            ["v1", "projects", "app", "serviceAccounts"] if request.method == "GET" => {
+                let name = |email| json!({"name": format!("projects/app/serviceAccounts/{email}")});
+                match request.get("pageToken") {
+                    "" => json!({"nextPageToken": "2"}),
+                    _ => json!({"accounts": Vec::from_iter(self.accounts.keys().map(name))}),
+                }
+            }
             ["v1", "projects", "app", "serviceAccounts"] => {
                 return Some(self.create_account(text(&input["accountId"])));
             }
@@ -127,7 +134,9 @@ impl Google {
                     .find(|known| known["email"] == name || known["uniqueId"] == name)
                     .cloned()
                 {
-                    None if project == "-" => return Some(error(403, "PERMISSION_DENIED")),
+                    None if project == "-" || !rest.is_empty() => {
+                        return Some(error(403, "PERMISSION_DENIED"));
+                    }
                     account => self.serve_account(request, &account?, rest)?,
                 }
             }

@@ -1,10 +1,12 @@
 //! A mount's own access to Google Cloud.
 
-use conclave_cloud::gcp::{Identity, Key, Source};
+use conclave_cloud::gcp::{Identity, Key, PUBLIC_UNIVERSE, Source};
 use conclave_cloud::{Assertion, Cloud};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Response};
 use conclave_provider::rotation::{self, ROOT};
-use conclave_provider::{Federation, Map, Proof, Schedule, Secret, Session, require, settings};
+use conclave_provider::{
+    Federation, Map, Proof, RotationPolicy, Schedule, Secret, Session, require, settings, warned,
+};
 use prost::Message;
 use serde_json::Value;
 
@@ -15,8 +17,11 @@ settings! {
     pub(crate) struct Access, AccessRequest {
         /// The service account to impersonate with identity tokens.
         service_account_email: String = 1,
-        /// Base URLs by service: `api`, `crm`, or a host name's first label such as `iam`.
+        /// Base URLs by service: `api`, `crm`, or a host name's first label such as `iam`. They
+        /// are added to the stored ones; an empty URL removes one.
         custom_endpoint: Map = 2,
+        /// Must be empty: rotation policies are not supported.
+        rotation_policy: RotationPolicy = 10,
     }
     secret {
         /// A service account's JSON key. Without one, the node's own credentials are used.
@@ -41,18 +46,27 @@ pub(crate) trait Config: Message + Default + Clone + 'static {
 
 impl Access {
     /// Checks updated settings, and schedules the key's rotation.
-    pub(crate) async fn accept(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+    pub(crate) async fn accept(
+        &mut self,
+        cx: &mut Context<'_>,
+        old: &Self,
+    ) -> Result<Response, EngineError> {
         self.federation.check(cx, ("credentials", &self.credentials), &self.schedule).await?;
+        let (is_federated, has_account) =
+            (self.federation.is_enabled(), !self.service_account_email.is_empty());
         require!(
-            self.federation.is_enabled() != self.service_account_email.is_empty(),
-            "set both 'service_account_email' and 'identity_token_audience', or neither"
+            !is_federated || has_account,
+            "'identity_token_audience' needs 'service_account_email'"
         );
         if !self.credentials.is_empty() {
             let invalid = |error| EngineError::invalid(format!("invalid 'credentials': {error}"));
             Key::parse(&self.credentials).map_err(invalid)?;
         }
-        let is_ambient = self.credentials.is_empty() && !self.federation.is_enabled();
-        for url in self.custom_endpoint.0.values().filter(|url| !url.is_empty()) {
+        let is_ambient = self.credentials.is_empty() && !is_federated;
+        let urls = old.custom_endpoint.0.clone().into_iter().chain(self.custom_endpoint.0.clone());
+        self.custom_endpoint = Map(urls.collect());
+        self.custom_endpoint.0.retain(|_, url| !url.is_empty());
+        for url in self.custom_endpoint.0.values() {
             let host = url.strip_prefix("https://").unwrap_or_default().trim_end_matches('/');
             // The node's own token must not reach a server that a mount's administrator chose.
             let is_google = host.strip_suffix(".googleapis.com").is_some_and(|name| {
@@ -69,26 +83,39 @@ impl Access {
             rotation::forget(cx, ROOT)?;
         }
         [self.client_email, self.client_id, self.private_key_id, self.project_id] =
-            ["client_email", "client_id", "private_key_id", "project_id"]
-                .map(|field| file[field].as_str().unwrap_or_default().to_owned());
-        rotation::plan(cx, ROOT, &self.schedule)
+            KEY_FIELDS.map(|field| file[field].as_str().unwrap_or_default().to_owned());
+        rotation::plan(cx, ROOT, &self.schedule)?;
+        let unused = "'service_account_email' has no effect without 'identity_token_audience'";
+        Ok(warned((has_account && !is_federated).then(|| unused.to_owned())))
     }
 
     pub(crate) fn key_file(&self) -> Value {
         self.credentials.parse().unwrap_or_default()
     }
 
-    pub(crate) fn endpoints(&self) -> Endpoints {
-        Endpoints(self.custom_endpoint.0.clone())
+    pub(crate) fn endpoints(&self, cloud: &Cloud) -> Endpoints {
+        let domain = match self.credentials.is_empty() {
+            true => Source::Ambient.universe_domain(cloud),
+            false => self.key_file()["universe_domain"]
+                .as_str()
+                .filter(|domain| !domain.is_empty())
+                .unwrap_or(PUBLIC_UNIVERSE)
+                .to_owned(),
+        };
+        Endpoints { custom: self.custom_endpoint.0.clone(), domain }
     }
 }
 
 /// A client with the mount's credentials.
 pub(crate) async fn connect<C: Config>(cx: &mut Context<'_>) -> Result<Client, EngineError> {
-    let build = |mut config: C| Ok((config.access().clone(), Session::default()));
-    let cached = cx.cached(ROW, build)?.unwrap_or_default();
-    let (access, session) = &*cached;
-    let endpoints = access.endpoints();
+    let cloud = cloud(cx);
+    let build = |mut config: C| {
+        let access = config.access().clone();
+        (access.endpoints(&cloud), access, Session::default())
+    };
+    let cached = cx.cached(ROW, |config| Ok(build(config)))?;
+    let cached = cached.unwrap_or_else(|| build(C::default()).into());
+    let (endpoints, access, session) = &*cached;
     let build = |proof| {
         Ok(Identity::new(match proof {
             Proof::Key => Source::Key(Key::parse(&access.credentials)?),
@@ -102,8 +129,7 @@ pub(crate) async fn connect<C: Config>(cx: &mut Context<'_>) -> Result<Client, E
         }))
     };
     let identity = session.identity(cx, &access.federation, &access.credentials, build).await?;
-    let cloud = cloud(cx);
-    Ok(Client { token: identity.token(&cloud).await?, cloud, endpoints })
+    Ok(Client { token: identity.token(&cloud).await?, cloud, endpoints: endpoints.clone() })
 }
 
 pub(crate) fn cloud(cx: &Context<'_>) -> Cloud {
@@ -111,3 +137,6 @@ pub(crate) fn cloud(cx: &Context<'_>) -> Cloud {
 }
 
 pub(crate) const ROW: &str = "config";
+/// The fields of [`Access`] that describe its key.
+pub(crate) const KEY_FIELDS: [&str; 4] =
+    ["client_email", "client_id", "private_key_id", "project_id"];

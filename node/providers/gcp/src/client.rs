@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_cloud::{Cloud, Error, Token, escape};
+use conclave_cloud::{Cloud, Error, Token, escape, form, text};
 use http::Method;
 use serde::Deserialize;
 use serde_json::Value;
@@ -13,8 +13,13 @@ pub(crate) struct Client {
     pub(crate) endpoints: Endpoints,
 }
 
-/// Custom base URLs by service.
-pub(crate) struct Endpoints(pub(crate) BTreeMap<String, String>);
+#[derive(Clone)]
+pub(crate) struct Endpoints {
+    /// Base URLs by service.
+    pub(crate) custom: BTreeMap<String, String>,
+    /// The universe domain, below which the other services are.
+    pub(crate) domain: String,
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -53,10 +58,43 @@ impl Client {
 
     /// Deletes an account or a key, which may be gone already.
     pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
-        self.call(Method::DELETE, "iam", path, None)
-            .await
-            .map(drop)
-            .or_else(Error::ignore_not_found)
+        match self.call(Method::DELETE, "iam", path, None).await {
+            Err(Error { status: 403, .. }) if self.is_gone(path).await => Ok(()),
+            outcome => outcome.map(drop).or_else(Error::ignore_not_found),
+        }
+    }
+
+    /// Whether a list proves that an account or key no longer exists. IAM may deny access to a
+    /// deleted one, but so it does when the mount has lost its permission.
+    pub(crate) async fn is_gone(&self, path: &str) -> bool {
+        let mut is_listed = self.is_listed(path).await;
+        if let (Err(Error { status: 403, .. }), Some((account, _))) =
+            (&is_listed, path.split_once("/keys/"))
+        {
+            is_listed = self.is_listed(account).await;
+        }
+        is_listed.or_else(Error::ignore_not_found) == Ok(false)
+    }
+
+    async fn is_listed(&self, path: &str) -> Result<bool, Error> {
+        let (collection, name) = path.rsplit_once('/').unwrap_or_default();
+        let (field, size) =
+            if collection.ends_with("/keys") { ("keys", "") } else { ("accounts", "100") };
+        let is_named = |item: &Value| {
+            let last = item["name"].as_str().and_then(|name| name.rsplit('/').next());
+            last.is_none_or(|last| escape(last).eq_ignore_ascii_case(name))
+        };
+        let mut token = String::new();
+        for _ in 0..PAGES_MAX {
+            let query = form(&[("pageSize", size), ("pageToken", &token)]);
+            let page = self.get("iam", &format!("{collection}?{query}")).await?;
+            if items(&page[field]).iter().any(is_named) {
+                return Ok(true);
+            }
+            let Ok(next) = text(&page, "nextPageToken") else { return Ok(false) };
+            token = next.to_owned();
+        }
+        Err(Error::other(format!("Google returned more than {PAGES_MAX} pages")))
     }
 
     pub(crate) async fn service_account(&self, email_or_id: &str) -> Result<ServiceAccount, Error> {
@@ -72,9 +110,9 @@ impl Endpoints {
             "cloudresourcemanager" => "crm",
             other => other,
         };
-        match self.0.get(short).or(self.0.get(service)).filter(|url| !url.is_empty()) {
+        match self.custom.get(short).or(self.custom.get(service)).filter(|url| !url.is_empty()) {
             Some(url) => format!("{}/{path}", url.trim_end_matches('/')),
-            None => format!("https://{service}.googleapis.com/{path}"),
+            None => format!("https://{service}.{}/{path}", self.domain),
         }
     }
 
@@ -96,3 +134,5 @@ pub(crate) fn may_be_missing(error: &Error) -> bool {
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
 }
+
+pub(crate) const PAGES_MAX: usize = 100;

@@ -61,9 +61,10 @@ impl PublicKey {
     }
 
     pub(crate) async fn delete(&self, client: &Client) -> Result<(), Error> {
-        match self.find(client).await.or_else(Error::ignore_not_found)? {
-            Some(id) => client.delete(&format!("{}/keys/{id}", self.account)).await,
-            None => Ok(()),
+        match self.find(client).await.or_else(Error::ignore_not_found) {
+            Ok(Some(id)) => client.delete(&format!("{}/keys/{id}", self.account)).await,
+            Err(Error { status: 403, .. }) if client.is_gone(&self.account).await => Ok(()),
+            outcome => outcome.map(drop),
         }
     }
 

@@ -1,10 +1,11 @@
 //! Rotation of a mount's service account key. The intent is the new key pair.
 
 use conclave_cloud::gcp::{self, CLOUD_PLATFORM};
-use conclave_cloud::text;
+use conclave_cloud::{Error, text};
 use conclave_mount::{Context, EngineError};
 use conclave_provider::rotation::{Key, PATIENCE, Rotate};
 use conclave_provider::{Schedule, Secret, existing, require};
+use http::Method;
 use serde_json::{Value, json};
 
 use crate::access::{Access, Config, ROW, connect};
@@ -51,8 +52,14 @@ impl<C: Config> Rotate for RootKey<C> {
 
     async fn verify(&self, key: &Key) -> Result<(), EngineError> {
         let (key, cloud) = (gcp::Key::parse(&key.secret)?, &self.client.cloud);
-        let attempt = || key.token(cloud, CLOUD_PLATFORM);
-        Ok(cloud.retry(PATIENCE, |error| error.code == "invalid_grant", attempt).await.map(drop)?)
+        let url = self.client.endpoints.url("iam", &format!("{}/keys", self.account));
+        let attempt = || async {
+            let token = key.token(cloud, CLOUD_PLATFORM).await?;
+            // In a sovereign cloud, the key signs its own token, which only an API can refuse.
+            cloud.json(Method::GET, &url, &token.value, None).await
+        };
+        let is_unknown = |error: &Error| error.code == "invalid_grant" || error.status == 401;
+        Ok(cloud.retry(PATIENCE, is_unknown, attempt).await.map(drop)?)
     }
 
     fn install(&self, cx: &mut Context<'_>, key: &Key) -> Result<(), EngineError> {

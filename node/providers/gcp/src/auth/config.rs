@@ -1,17 +1,17 @@
 //! The auth method's configuration.
 
-use conclave_mount::{Context, EngineError};
-use conclave_provider::{List, MetadataFields, Setting, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_provider::{List, MetadataFields, Setting, View, require, settings};
 
-use crate::access::{Access, Config, ROW};
+use crate::access::{Access, Config, KEY_FIELDS, ROW};
 
 settings! {
     pub(crate) struct AuthConfig, ConfigRequest {
-        /// The alias of IAM logins: `role_id` or `unique_id`.
+        /// The alias of IAM logins: `role_id`, the default, or `unique_id`.
         iam_alias: String = 1,
         /// The metadata of IAM logins.
         iam_metadata: List = 2,
-        /// The alias of GCE logins: `role_id` or `instance_id`.
+        /// The alias of GCE logins: `role_id`, the default, or `instance_id`.
         gce_alias: String = 3,
         /// The metadata of GCE logins.
         gce_metadata: List = 4,
@@ -23,29 +23,42 @@ settings! {
     }
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
-    let mut config = cx.load(ROW)?.unwrap_or_else(AuthConfig::new);
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<View<AuthConfig>>, EngineError> {
+    let view = View::of(&cx.load(ROW)?.unwrap_or_else(AuthConfig::new)).without_empty(&KEY_FIELDS);
+    Ok(Json(view.without_empty(&[
+        "custom_endpoint",
+        "gce_alias",
+        "google_certs_endpoint",
+        "iam_alias",
+        "service_account_email",
+    ])))
+}
+
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    body: ConfigRequest,
+) -> Result<Response, EngineError> {
+    let old = cx.load(ROW)?.unwrap_or_else(AuthConfig::new);
+    let mut config = old.clone();
     config.update(body)?;
     require!(
-        matches!(&*config.iam_alias, "role_id" | "unique_id"),
+        matches!(&*config.iam_alias, "" | "role_id" | "unique_id"),
         "'iam_alias' must be role_id or unique_id"
     );
     require!(
-        matches!(&*config.gce_alias, "role_id" | "instance_id"),
+        matches!(&*config.gce_alias, "" | "role_id" | "instance_id"),
         "'gce_alias' must be role_id or instance_id"
     );
     IAM_METADATA.resolve("iam_metadata", &mut config.iam_metadata)?;
     GCE_METADATA.resolve("gce_metadata", &mut config.gce_metadata)?;
-    config.access.accept(&mut cx).await?;
-    cx.store(ROW, &config)
+    let response = config.access.accept(&mut cx, &old.access).await?;
+    cx.store(ROW, &config).map(|()| response)
 }
 
 impl AuthConfig {
     pub(crate) fn new() -> Self {
         Self {
-            iam_alias: "role_id".into(),
             iam_metadata: IAM_METADATA.defaults(),
-            gce_alias: "role_id".into(),
             gce_metadata: GCE_METADATA.defaults(),
             ..Self::default()
         }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::role::Role;
-use crate::client::{Client, items};
+use crate::client::{Client, PAGES_MAX, items};
 
 /// The `google.compute_engine` claim.
 #[derive(Default, Serialize, Deserialize)]
@@ -24,10 +24,10 @@ impl Instance {
     pub(crate) async fn check(&self, client: &Client, role: &Role) -> Result<(), EngineError> {
         let region = self.zone.rsplit_once('-').unwrap_or_default().0;
         let location = if role.bound_zones.is_empty() {
-            role.bound_regions.admit("bound_regions", |bound| bound == region)?;
+            role.bound_regions.admit("bound_regions", |bound| name_of(bound) == region)?;
             format!("regions/{}", escape(region))
         } else {
-            role.bound_zones.admit("bound_zones", |bound| bound == self.zone)?;
+            role.bound_zones.admit("bound_zones", |bound| name_of(bound) == self.zone)?;
             format!("zones/{}", escape(&self.zone))
         };
         let project = format!("compute/v1/projects/{}", escape(&self.project_id));
@@ -54,6 +54,11 @@ impl Instance {
     }
 }
 
+/// Zones and regions are given by name or by self link.
+fn name_of(bound: &str) -> &str {
+    bound.rsplit('/').next().unwrap_or(bound)
+}
+
 async fn contains(client: &Client, group: &str, instance_url: &str) -> Result<bool, Error> {
     let mut token = String::new();
     for _ in 0..PAGES_MAX {
@@ -67,5 +72,3 @@ async fn contains(client: &Client, group: &str, instance_url: &str) -> Result<bo
     }
     Err(Error::other(format!("the instance group has more than {PAGES_MAX} pages")))
 }
-
-const PAGES_MAX: usize = 100;

@@ -58,6 +58,7 @@ pub(crate) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
         ("zone", &instance.zone),
     ];
     let metadata = MetadataFields::select(selection, &body.role, &facts);
+    role.alias.attach(&mut cx);
     let login = role.token.0.login(alias, metadata, cx.request.caller.address)?;
     Ok(Login { display_name: name.clone(), groups, ..login })
 }

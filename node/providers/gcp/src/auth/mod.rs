@@ -9,7 +9,7 @@ mod token;
 
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
-use conclave_provider::{delete_row, list_plural, list_rows, login_role, read_row, role_of_token};
+use conclave_provider::{delete_row, list_plural, list_rows, login_role, role_of_token};
 
 use crate::root::RootKey;
 use config::AuthConfig;
@@ -22,12 +22,12 @@ pub fn auth() -> Router {
             post("login", "Log in as a service account or an instance.", login::login)
                 .public()
                 .concurrent(),
-            get("config", "Read the configuration.", read_row::<AuthConfig>),
+            get("config", "Read the configuration.", config::read),
             post("config", "Configure access to Google Cloud.", config::write),
             post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<AuthConfig>>),
             list("role/", "List the roles.", list_rows),
             list("roles/", "List the roles.", list_plural),
-            get("role/:name", "Read a role.", read_row::<Role>).lowercase(),
+            get("role/:name", "Read a role.", role::read).lowercase(),
             post("role/:name", "Create or update a role.", role::write).creates("role/:name"),
             delete("role/:name", "Delete a role.", delete_row),
             post("role/:name/labels", "Edit a role's labels.", role::edit_labels).lowercase(),

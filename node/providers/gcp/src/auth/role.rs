@@ -1,11 +1,12 @@
 //! Roles, which define who may log in.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Json, Response};
 use conclave_provider::{
-    List, Seconds, Setting, TokenSettings, existing, make_uuid, require, role_row, settings,
+    AliasMetadata, List, Seconds, Setting, TokenSettings, View, existing, make_uuid, read_row,
+    require, role_row, settings, warned,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -39,6 +40,7 @@ settings! {
     }
     flatten {
         token: TokenSettings = 11,
+        alias: AliasMetadata = 13,
     }
     state {
         role_id: String = 12,
@@ -59,7 +61,33 @@ pub(crate) struct EditRequest {
     remove: StringList,
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
+pub(crate) async fn read(cx: Context<'_>) -> Result<Json<View<Role>>, EngineError> {
+    let Json(role) = read_row::<Role>(cx).await?;
+    let view = View::of(&role).without_empty(&[
+        "bound_instance_groups",
+        "bound_labels",
+        "bound_projects",
+        "bound_regions",
+        "bound_service_accounts",
+        "bound_zones",
+        "max_jwt_exp",
+    ]);
+    Ok(Json(if role.is_gce() {
+        view.without(&["allow_gce_inference", "max_jwt_exp"])
+    } else {
+        view
+    }))
+}
+
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    mut body: RoleRequest,
+) -> Result<Response, EngineError> {
+    body.resolve_aliases()?;
+    let iam_fields = [
+        ("allow_gce_inference", body.allow_gce_inference.is_some_and(|flag| flag.0)),
+        ("max_jwt_exp", body.max_jwt_exp.is_some_and(|duration| duration.0 > 0)),
+    ];
     let mut role = cx.load(&cx.request.path)?.unwrap_or_else(|| Role {
         max_jwt_exp: Seconds(900),
         allow_gce_inference: true,
@@ -73,7 +101,14 @@ pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), 
     if !cx.storage().contains(ROW)? {
         cx.store(ROW, &AuthConfig::new())?;
     }
-    role.store(&mut cx)
+    role.store(&mut cx)?;
+    let unused = iam_fields.into_iter().filter(|(_, is_set)| *is_set && role.is_gce());
+    let unused = unused.map(|(field, _)| format!("'{field}' has no effect on a role of type gce"));
+    let has_both = !role.bound_zones.is_empty() && !role.bound_regions.is_empty();
+    Ok(warned(
+        unused
+            .chain(has_both.then(|| "'bound_regions' has no effect with 'bound_zones'".to_owned())),
+    ))
 }
 
 pub(crate) async fn edit_accounts(
@@ -81,9 +116,8 @@ pub(crate) async fn edit_accounts(
     body: EditRequest,
 ) -> Result<(), EngineError> {
     let mut role = body.role(&mut cx, "iam")?;
-    let accounts = role.bound_service_accounts.0.into_iter().chain(body.add.0);
-    let accounts: BTreeSet<_> = accounts.filter(|name| !body.remove.0.contains(name)).collect();
-    role.bound_service_accounts = List(accounts.into_iter().collect());
+    role.bound_service_accounts.0.extend(body.add.0);
+    role.bound_service_accounts.0.retain(|name| !body.remove.0.contains(name));
     role.store(&mut cx)
 }
 
@@ -94,6 +128,33 @@ pub(crate) async fn edit_labels(mut cx: Context<'_>, body: EditRequest) -> Resul
         role.bound_labels.0.remove(label.split(':').next().unwrap_or_default());
     }
     role.store(&mut cx)
+}
+
+impl RoleRequest {
+    /// An empty value must not displace the constraint that its other name sets.
+    fn resolve_aliases(&mut self) -> Result<(), EngineError> {
+        for (name, current, deprecated) in [
+            (
+                "bound_service_accounts",
+                &mut self.bound_service_accounts,
+                &mut self.service_accounts,
+            ),
+            ("bound_projects", &mut self.bound_projects, &mut self.project_id),
+            ("bound_zones", &mut self.bound_zones, &mut self.bound_zone),
+            ("bound_regions", &mut self.bound_regions, &mut self.bound_region),
+            (
+                "bound_instance_groups",
+                &mut self.bound_instance_groups,
+                &mut self.bound_instance_group,
+            ),
+        ] {
+            if let Some(list) = deprecated.take().filter(|list| !list.0.is_empty()) {
+                let is_unset = current.replace(list).is_none_or(|list| list.0.is_empty());
+                require!(is_unset, "set only one of '{name}' and its deprecated name");
+            }
+        }
+        Ok(())
+    }
 }
 
 impl EditRequest {
@@ -111,7 +172,12 @@ impl Role {
         self.r#type == "gce"
     }
 
-    fn store(&self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+    fn store(&mut self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        self.bound_service_accounts.normalize();
+        self.bound_projects.normalize();
+        self.bound_zones.normalize();
+        self.bound_regions.normalize();
+        self.bound_instance_groups.normalize();
         let (is_gce, accounts) = (self.is_gce(), &self.bound_service_accounts);
         require!(is_gce || self.r#type == "iam", "'type' must be iam or gce");
         require!(

@@ -14,11 +14,13 @@ use serde_json::Value;
 use super::config::AuthConfig;
 use super::instance::Instance;
 use super::role::Role;
-use crate::access::{ROW, connect};
+use crate::access::{ROW, cloud, connect};
+use crate::client::Endpoints;
 
 /// The configuration, and this node's copy of Google's keys.
 pub(crate) struct Verifier {
     pub(crate) config: AuthConfig,
+    endpoints: Endpoints,
     google: RemoteKeys,
 }
 
@@ -32,12 +34,14 @@ pub(crate) struct Caller {
 
 impl Verifier {
     pub(crate) fn load(cx: &mut Context<'_>) -> Result<Arc<Self>, EngineError> {
+        let cloud = cloud(cx);
         let build = |config: AuthConfig| {
+            let endpoints = config.access.endpoints(&cloud);
             let google = match config.google_certs_endpoint.as_str() {
-                "" => RemoteKeys::new(&config.access.endpoints().url("www", "oauth2/v3/certs")),
+                "" => RemoteKeys::new(&endpoints.url("www", "oauth2/v3/certs")),
                 url => RemoteKeys::new(url),
             };
-            Ok(Self { config, google })
+            Ok(Self { config, endpoints, google })
         };
         cx.cached(ROW, build)?.ok_or_else(|| EngineError::invalid("the mount is not configured"))
     }
@@ -86,7 +90,7 @@ impl Verifier {
             false => connect::<AuthConfig>(cx).await?.service_account(account).await?.email,
         };
         let path = format!("service_accounts/v1/jwk/{}", escape(&email));
-        Ok(RemoteKeys::new(&self.config.access.endpoints().url("www", &path)))
+        Ok(RemoteKeys::new(&self.endpoints.url("www", &path)))
     }
 }
 

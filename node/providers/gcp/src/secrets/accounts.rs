@@ -1,7 +1,9 @@
 //! Rolesets, which own a service account, and static accounts, which use an existing one.
 
-use conclave_mount::{Context, EngineError};
-use conclave_provider::{List, Secret, Setting, existing, require, settings};
+use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_provider::{
+    List, Secret, Setting, View, existing, read_row, require, settings, warned,
+};
 use serde_json::json;
 
 use super::bindings::Bindings;
@@ -39,7 +41,15 @@ settings! {
     }
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: AccountRequest) -> Result<(), EngineError> {
+pub(crate) async fn read(cx: Context<'_>) -> Result<Json<View<Account>>, EngineError> {
+    let Json(account) = read_row(cx).await?;
+    Ok(Json(View::of(&account).without_empty(&["bindings", "project", "token_scopes"])))
+}
+
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    body: AccountRequest,
+) -> Result<Response, EngineError> {
     let row = row(&cx);
     let old = cx.load::<Account>(&row)?;
     let new = || Account { secret_type: "access_token".into(), ..Account::default() };
@@ -64,7 +74,10 @@ pub(crate) async fn write(mut cx: Context<'_>, body: AccountRequest) -> Result<(
             account.prior_bindings.0.insert(name.clone(), List(held));
         }
     }
-    rollout::begin(&mut cx, &row, Some(account))
+    let has_unused_scopes = !account.issues_tokens() && !account.token_scopes.is_empty();
+    rollout::begin(&mut cx, &row, Some(account))?;
+    let unused = "'token_scopes' has no effect for secret_type service_account_key";
+    Ok(warned(has_unused_scopes.then(|| unused.to_owned())))
 }
 
 pub(crate) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -127,6 +140,7 @@ impl Account {
             "client_id": self.unique_id,
             "auth_uri": "https://accounts.google.com/o/oauth2/auth",
             "token_uri": endpoints.url("oauth2", "token"),
+            "universe_domain": endpoints.domain,
         });
         file.to_string()
     }

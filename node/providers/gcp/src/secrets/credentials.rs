@@ -7,11 +7,9 @@ use base64::prelude::BASE64_STANDARD;
 use conclave_cloud::gcp::Key;
 use conclave_cloud::{Error, Token};
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{
-    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Json, Lease, NewLease, Reply,
-};
+use conclave_mount::{Context, Credential, EngineError, Issued, Json, Lease, NewLease, Reply};
 use conclave_provider::rotation::PATIENCE;
-use conclave_provider::{decode, existing, make_uuid, require};
+use conclave_provider::{ISSUE_TIME_MAX, decode, existing, make_uuid, require};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -52,7 +50,8 @@ pub(crate) struct KeyResponse {
 pub(crate) async fn token(mut cx: Context<'_>) -> Result<Json<TokenResponse>, EngineError> {
     let (account, config) = load(&mut cx)?;
     require!(account.issues_tokens(), "the account's 'secret_type' is not access_token");
-    let (endpoints, scopes) = (config.access.endpoints(), account.token_scopes.join(" "));
+    let (endpoints, scopes) =
+        (config.access.endpoints(&cloud(&cx)), account.token_scopes.join(" "));
     let key =
         Key::parse(&account.key_file(&endpoints, &account.public_key.id, &account.private_key))?;
     // Google takes some seconds to accept a new key.
@@ -85,8 +84,9 @@ pub(crate) async fn key(
         private: public.encode_to_vec().into(),
         ..NewLease::default()
     };
-    Ok(cx.issue(lease, EFFECT_LIMIT_MAX, async move {
-        let id = client.cloud.retry(PATIENCE, may_be_missing, || public.upload(&client)).await?;
+    Ok(cx.issue(lease, ISSUE_TIME_MAX, async move {
+        let id =
+            client.cloud.retry(UPLOAD_PATIENCE, may_be_missing, || public.upload(&client)).await?;
         let private_key_data =
             BASE64_STANDARD.encode(account.key_file(&client.endpoints, &id, &private));
         (public.id, public.certificate) = (id, String::new());
@@ -150,3 +150,5 @@ fn load(cx: &mut Context<'_>) -> Result<(Account, EngineConfig), EngineError> {
 }
 
 const REPLICATION_TIME_MAX: Duration = Duration::from_secs(300);
+/// How long an upload waits for a new service account to become visible.
+const UPLOAD_PATIENCE: Duration = Duration::from_secs(25);

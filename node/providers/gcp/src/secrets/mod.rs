@@ -9,13 +9,14 @@ mod dataset;
 mod policy;
 pub(crate) mod rollout;
 
-use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
+use conclave_mount::{Context, EngineError, Json, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
-use conclave_provider::{Seconds, Setting, delete_row, list_plural, list_rows, read_row, settings};
+use conclave_provider::{
+    Seconds, Setting, View, delete_row, list_plural, list_rows, read_row, settings,
+};
 
-use crate::access::{Access, Config, ROW};
+use crate::access::{Access, Config, KEY_FIELDS, ROW};
 use crate::root::RootKey;
-use accounts::Account;
 use impersonation::Impersonated;
 
 /// The routes that rolesets and static accounts share.
@@ -24,7 +25,7 @@ macro_rules! account_routes {
         [
             list(concat!($kind, "/"), "List the accounts.", list_rows),
             list(concat!($kind, "s/"), "List the accounts.", list_plural),
-            get(concat!($kind, "/:name"), "Read an account.", read_row::<Account>),
+            get(concat!($kind, "/:name"), "Read an account.", accounts::read),
             post(concat!($kind, "/:name"), "Create or update an account.", accounts::write)
                 .creates(concat!($kind, "/:name")),
             delete(concat!($kind, "/:name"), "Delete an account's bindings.", accounts::delete),
@@ -50,7 +51,7 @@ pub fn engine() -> Router {
         .serving(account_routes!("roleset"))
         .serving(account_routes!("static-account"))
         .serving([
-            get("config", "Read the configuration.", read_row::<EngineConfig>),
+            get("config", "Read the configuration.", read_config),
             post("config", "Configure access to Google Cloud.", write_config),
             post("config/rotate-root", "Rotate the mount's key.", start::<RootKey<EngineConfig>>),
             post("roleset/:name/rotate", "Replace the service account.", accounts::rotate),
@@ -91,11 +92,17 @@ impl Config for EngineConfig {
     }
 }
 
-async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<(), EngineError> {
-    let mut config: EngineConfig = cx.load(ROW)?.unwrap_or_default();
+async fn read_config(cx: Context<'_>) -> Result<Json<View<EngineConfig>>, EngineError> {
+    let Json(config) = read_row(cx).await?;
+    Ok(Json(View::of(&config).without(&KEY_FIELDS).without_empty(&["custom_endpoint"])))
+}
+
+async fn write_config(mut cx: Context<'_>, body: ConfigRequest) -> Result<Response, EngineError> {
+    let old: EngineConfig = cx.load(ROW)?.unwrap_or_default();
+    let mut config = old.clone();
     config.update(body)?;
-    config.access.accept(&mut cx).await?;
-    cx.store(ROW, &config)
+    let response = config.access.accept(&mut cx, &old.access).await?;
+    cx.store(ROW, &config).map(|()| response)
 }
 
 const TOKEN: &str = "Generate an OAuth 2.0 access token.";

@@ -13,7 +13,8 @@ use super::dataset;
 use crate::client::{Client, items};
 
 pub(crate) struct Resource {
-    service: &'static str,
+    /// The host name of its API, without the domain.
+    service: String,
     /// With the API version.
     path: String,
     is_dataset: bool,
@@ -31,17 +32,42 @@ impl Resource {
         let found = SERVICES.iter().find(|(service, _, kinds)| {
             is_plain && kinds.contains(&&*kind) && (origin.is_empty() || origin.contains(service))
         });
-        let unsupported = || format!("'bindings' has an unsupported resource of type {kind:?}");
-        let (service, version, _) = found.ok_or_else(|| EngineError::invalid(unsupported()))?;
+        let Some((service, version, _)) = found else {
+            let message = format!(
+                "'bindings' has a resource of type {kind:?}, which needs a valid full name or self link"
+            );
+            return Self::from_url(name).ok_or_else(|| EngineError::invalid(message));
+        };
         let path = match (*service, segments) {
             ("storage", [.., bucket]) => format!("b/{}", escape(bucket)),
             _ => Vec::from_iter(segments.iter().map(|segment| escape(segment))).join("/"),
         };
         Ok(Self {
-            service,
+            service: (*service).to_owned(),
             path: format!("{version}/{path}"),
             is_dataset: kind == "projects/datasets",
         })
+    }
+
+    /// Any other resource, as `//SERVICE.googleapis.com/NAME` or a self link. The default version is 1.
+    fn from_url(name: &str) -> Option<Self> {
+        let (host, path) = name.trim_start_matches("https:").strip_prefix("//")?.split_once('/')?;
+        let mut segments = Vec::from_iter(path.trim_end_matches('/').split('/'));
+        let service = match host.strip_suffix(".googleapis.com")? {
+            "www" => segments[0],
+            service => service,
+        };
+        let is_host = service.bytes().all(|b| b.is_ascii_alphanumeric() || b".-".contains(&b));
+        if !is_host || service.is_empty() || segments.iter().any(|s| matches!(*s, "" | "." | ".."))
+        {
+            return None;
+        }
+        let has_version = matches!(segments[0].as_bytes(), [b'v', b'0'..=b'9', ..]);
+        if !has_version && segments[0] != service {
+            segments.insert(0, if service == "compute" { "compute/v1" } else { "v1" });
+        }
+        let path = Vec::from_iter(segments.iter().flat_map(|s| s.split('/')).map(escape)).join("/");
+        Some(Self { service: service.to_owned(), path, is_dataset: false })
     }
 
     /// Those of `roles` that a service account has without a condition.
@@ -66,7 +92,7 @@ impl Resource {
 
     async fn policy(&self, client: &Client) -> Result<Value, Error> {
         let options = json!({"options": {"requestedPolicyVersion": 3}});
-        let (method, suffix, body) = match self.service {
+        let (method, suffix, body) = match self.service.as_str() {
             _ if self.is_dataset => (Method::GET, dataset::QUERY, None),
             "storage" => (Method::GET, "/iam?optionsRequestedPolicyVersion=3", None),
             "compute" => (Method::GET, "/getIamPolicy?optionsRequestedPolicyVersion=3", None),
@@ -76,8 +102,17 @@ impl Resource {
             }
             _ => (Method::GET, ":getIamPolicy?options.requestedPolicyVersion=3", None),
         };
-        let policy =
-            client.call(method, self.service, &format!("{}{suffix}", self.path), body).await?;
+        let is_known = SERVICES.iter().any(|(service, ..)| *service == self.service);
+        let policy = match client
+            .call(method, &self.service, &format!("{}{suffix}", self.path), body)
+            .await
+        {
+            // APIs differ in whether this method is a GET or a POST.
+            Err(Error { status: 404 | 405, .. }) if !is_known => {
+                client.post(&self.service, &format!("{}:getIamPolicy", self.path), &options).await?
+            }
+            outcome => outcome?,
+        };
         Some(policy).filter(Value::is_object).ok_or_else(|| Error::other("malformed IAM policy"))
     }
 
@@ -101,13 +136,13 @@ impl Resource {
                 return Ok(());
             }
             policy["bindings"] = bindings.into();
-            let (method, suffix, body) = match self.service {
+            let (method, suffix, body) = match self.service.as_str() {
                 "storage" => (Method::PUT, "/iam", policy),
                 "compute" => (Method::POST, "/setIamPolicy", json!({"policy": policy})),
                 _ => (Method::POST, ":setIamPolicy", json!({"policy": policy})),
             };
             let path = format!("{}{suffix}", self.path);
-            client.call(method, self.service, &path, Some(&body)).await.map(drop)
+            client.call(method, &self.service, &path, Some(&body)).await.map(drop)
         };
         client.cloud.retry(PATIENCE, |error| matches!(error.status, 409 | 412), attempt).await
     }
@@ -150,3 +185,41 @@ const SERVICES: &[(&str, &str, &[&str])] = &[
     ("bigtableadmin", "v2", &["projects/instances", "projects/instances/tables"]),
     ("storage", "storage/v1", &["buckets", "b", "projects/buckets"]),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::Resource;
+
+    #[test]
+    fn any_api_can_be_named_in_full() {
+        for (name, expected) in [
+            (
+                "//cloudtasks.googleapis.com/projects/p/queues/q",
+                "cloudtasks v1/projects/p/queues/q",
+            ),
+            (
+                "https://iap.googleapis.com/v1beta1/projects/p/iap_web",
+                "iap v1beta1/projects/p/iap_web",
+            ),
+            (
+                "//compute.googleapis.com/projects/p/global/images/i",
+                "compute compute/v1/projects/p/global/images/i",
+            ),
+            (
+                "https://www.googleapis.com/compute/beta/projects/p/global/images/i",
+                "compute compute/beta/projects/p/global/images/i",
+            ),
+        ] {
+            let resource = Resource::parse(name).unwrap();
+            assert_eq!(format!("{} {}", resource.service, resource.path), expected);
+        }
+        for name in [
+            "projects/p/queues/q",
+            "//example.com/projects/p/queues/q",
+            "//a#.googleapis.com/b",
+            "//iap.googleapis.com/a/..",
+        ] {
+            assert!(Resource::parse(name).is_err(), "{name}");
+        }
+    }
+}

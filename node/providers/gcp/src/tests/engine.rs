@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use conclave_cloud::Cloud;
 use conclave_cloud::gcp::Key;
 use conclave_fakes::{Fake, Google};
@@ -11,7 +11,7 @@ use conclave_mount::Operation;
 use conclave_provider::testing::{assert_fails, crash, issue, merged, revoke_intent};
 use serde_json::{Value, json};
 
-use super::start;
+use super::{reroute, start};
 
 fn bindings(role: &str) -> String {
     format!(
@@ -133,8 +133,45 @@ async fn accounts_and_keys_that_are_not_replicated_yet_are_handled() {
 }
 
 #[tokio::test]
-async fn root_rotation_survives_a_crash_at_every_commit() {
+async fn a_denied_revocation_succeeds_only_if_the_key_is_gone() {
     let (google, mut mount) = start(crate::engine()).await;
+    let keys = merged(&roleset(), json!({"secret_type": "service_account_key"}));
+    mount.write("roleset/app", &keys).await.unwrap();
+    let (_, lease) = issue(&mut mount, "roleset/app/key").await;
+    let denial = Some(("/keys/", 403, "PERMISSION_DENIED"));
+    google.state().failure = denial;
+    assert_fails(mount.revoke(&lease).await, "PERMISSION_DENIED");
+    google.state().keys.retain(|id, _| id == "first");
+    google.state().failure = denial;
+    mount.revoke(&lease).await.unwrap();
+    // Without the account, even the list of its keys is denied.
+    mount.call(Operation::Delete, "roleset/app", &Value::Null).await.unwrap();
+    mount.revoke(&lease).await.unwrap();
+    revoke_intent(&mut mount).await;
+}
+
+#[tokio::test]
+async fn a_key_of_a_sovereign_cloud_signs_its_own_token_for_that_clouds_apis() {
+    let (google, mut mount) = start(crate::engine()).await;
+    let file: Value = google.state().key_file(&google.url).parse().unwrap();
+    let file = merged(&file, json!({"universe_domain": "sovereign.test"})).to_string();
+    mount.write("config", &json!({"credentials": file})).await.unwrap();
+    let api = Fake::start(Vec::<[String; 2]>::new(), |seen, request| {
+        seen.push(["host", "authorization"].map(|name| request.get(name).to_owned()));
+        (200, json!({"email": Google::ROOT, "uniqueId": "1", "projectId": "app"}))
+    });
+    reroute(&mut mount, &api.url);
+    let account = json!({"service_account_email": Google::ROOT, "token_scopes": "read"});
+    mount.write("impersonated-account/app", &account).await.unwrap();
+    let [host, bearer] = api.state()[0].clone();
+    let claims = BASE64_URL_SAFE_NO_PAD.decode(bearer.split('.').nth(1).unwrap()).unwrap();
+    let claims: Value = serde_json::from_slice(&claims).unwrap();
+    assert!(host == "iam.sovereign.test" && claims["sub"] == Google::ROOT, "{host} {claims}");
+}
+
+#[tokio::test]
+async fn root_rotation_survives_a_crash_at_every_commit() {
+    let (google, mut mount) = start(crate::auth()).await;
     for commit in 1..=4 {
         let before = mount.read("config").await.unwrap();
         crash(&mut mount, commit, "config/rotate-root", &Value::Null).await;

@@ -9,8 +9,7 @@ use super::start;
 #[tokio::test]
 async fn a_service_account_signs_only_for_itself() {
     let (google, mut mount) = start(crate::auth()).await;
-    let role =
-        json!({"type": "iam", "bound_service_accounts": Google::ROOT, "add_group_aliases": true});
+    let role = json!({"type": "iam", "bound_service_accounts": Google::ROOT, "add_group_aliases": true, "alias_metadata": "team=a"});
     mount.write("role/job", &role).await.unwrap();
     mount.write("role/web", &json!({"type": "gce"})).await.unwrap();
     let claims =
@@ -31,6 +30,7 @@ async fn a_service_account_signs_only_for_itself() {
         assert_fails(log_in(&mut mount, &request(role, changes)).await, expected);
     }
     let login = log_in(&mut mount, &request("job", Value::Null)).await.unwrap();
+    assert_eq!(mount.login.alias_custom_metadata["team"], "a");
     assert_eq!(login.groups, ["project-app", "organization-3"]);
     mount.renew_login(&login).await.unwrap();
     google.state().accounts.get_mut(Google::ROOT).unwrap()["disabled"] = json!(true);
@@ -59,4 +59,25 @@ async fn every_constraint_on_an_instance_is_checked() {
     assert_fails(mount.renew_login(&login).await, "bound_labels");
     google.state().instance["id"] = json!("8");
     assert_fails(log_in(&mut mount, &request).await, "replaced");
+}
+
+#[tokio::test]
+async fn unset_fields_are_absent_and_endpoints_are_merged() {
+    let (_google, mut mount) = start(crate::auth()).await;
+    let config = mount.read("config").await.unwrap();
+    assert!(["custom_endpoint", "iam_alias"].iter().all(|field| config.get(field).is_none()));
+    for urls in
+        [json!({"iam": "http://a", "crm": "http://b"}), json!({"iam": "", "api": "http://c"})]
+    {
+        mount.write("config", &json!({"custom_endpoint": urls})).await.unwrap();
+    }
+    let config = mount.read("config").await.unwrap();
+    assert_eq!(config["custom_endpoint"], json!({"api": "http://c", "crm": "http://b"}));
+
+    let role =
+        json!({"type": "gce", "bound_projects": "b,a,b", "bound_zones": [], "bound_zone": "z"});
+    mount.write("role/web", &role).await.unwrap();
+    let role = mount.read("role/web").await.unwrap();
+    assert!(role["bound_projects"] == json!(["a", "b"]) && role["bound_zones"] == json!(["z"]));
+    assert!(["bound_labels", "max_jwt_exp"].iter().all(|field| role.get(field).is_none()));
 }

@@ -16,13 +16,17 @@ use crate::{auth, secrets};
 
 async fn start(router: Router) -> (Fake<Google>, Harness<Router>) {
     let (google, mut mount) = (Google::start(), Harness::new(router));
-    let network = Outbound::new(mount.services.ports.clone(), AddressRule::default());
-    mount.services.network = Arc::new(Reroute { network, server: google.url.clone() });
+    reroute(&mut mount, &google.url);
     mount.lose_races = true;
     let key = format!("\u{feff}{}\r\n", google.state().key_file(&google.url));
     mount.write("config", &json!({"credentials": key})).await.unwrap();
     assert_eq!(mount.undocumented_fields(), [""; 0]);
     (google, mount)
+}
+
+fn reroute(mount: &mut Harness<Router>, server: &str) {
+    let network = Outbound::new(mount.services.ports.clone(), AddressRule::default());
+    mount.services.network = Arc::new(Reroute { network, server: server.to_owned() });
 }
 
 #[test]

@@ -166,7 +166,8 @@ pub(crate) fn local_url() -> Result<String, EngineError> {
 fn pod_file(name: &str) -> Option<String> {
     let directory = std::env::var_os("CONCLAVE_KUBERNETES_SERVICE_ACCOUNT_DIR")
         .unwrap_or_else(|| "/var/run/secrets/kubernetes.io/serviceaccount".into());
-    std::fs::read_to_string(PathBuf::from(directory).join(name)).ok()
+    let bytes = std::fs::read(PathBuf::from(directory).join(name)).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 const NAME_BYTES_MAX: usize = 253;

@@ -59,6 +59,21 @@ fn settings_read_back_without_tokens_and_keep_their_encoding() {
 }
 
 #[test]
+fn null_clears_a_field_and_lists_are_sorted() {
+    let mut mount = configured(engine(), "roles/r", &engine_role());
+    let changes = json!({"name_template": null, "extra_labels": null, "token_max_ttl": null,
+        "allowed_kubernetes_namespaces": "z,B,z"});
+    block_on(mount.write("roles/r", &changes)).unwrap();
+    let role = block_on(mount.read("roles/r")).unwrap();
+    assert!(
+        role["name_template"] == ""
+            && role["extra_labels"].is_null()
+            && role["token_max_ttl"] == 900
+    );
+    assert_eq!(role["allowed_kubernetes_namespaces"], json!(["b", "z"]));
+}
+
+#[test]
 fn invalid_fields_are_named_and_change_nothing() {
     let auth_cases = [
         ("config", "kubernetes_host", "ftp://h"),

@@ -44,6 +44,7 @@ pub(super) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
     let (uid, mut alias_metadata) = cx.once((config.clone(), role.clone()), verification).await?;
 
     let mut metadata = account.metadata(&uid);
+    cx.set_alias_custom_metadata(role.alias_metadata.clone());
     // Last, so that no annotation can claim another namespace in a templated policy.
     alias_metadata.extend(role.alias_metadata.into_iter().chain(metadata.clone()));
     cx.set_alias_metadata(alias_metadata);

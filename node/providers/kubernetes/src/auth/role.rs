@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::fields::{Pairs, StringList};
+use conclave_mount::fields::StringList;
 use conclave_mount::{
-    Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields, TokenFieldsBody,
+    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields,
+    TokenFieldsBody,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -74,8 +75,8 @@ pub(super) struct RoleRequest {
     audience: Option<String>,
     /// The entity alias's name: `serviceaccount_uid` (default) or `serviceaccount_name`.
     alias_name_source: Option<String>,
-    /// Metadata to add to the entity alias.
-    alias_metadata: Option<Pairs>,
+    #[serde(flatten)]
+    alias: AliasMetadataBody,
     #[serde(flatten)]
     deprecated: DeprecatedTokenFields,
     #[serde(flatten)]
@@ -91,7 +92,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Resp
     update(&mut role.namespaces, body.bound_service_account_namespaces.map(|list| list.0));
     update(&mut role.selector, body.bound_service_account_namespace_selector);
     update(&mut role.audience, body.audience);
-    update(&mut role.alias_metadata, body.alias_metadata.map(|pairs| pairs.0));
+    body.alias.apply(&mut role.alias_metadata)?;
     role.alias_by_name = match body.alias_name_source.as_deref() {
         None => role.alias_by_name,
         Some("" | BY_UID) => false,
@@ -113,10 +114,8 @@ pub(super) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Resp
 
 pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let role: Role = cx.load(&row(cx.param("name")))?.ok_or_else(EngineError::not_found)?;
-    let mut data = json!(role.token.view());
-    for name in &role.deprecated_fields {
-        data[name] = data[format!("token_{name}")].clone();
-    }
+    let mut data = json!({});
+    role.token.extend_response(&mut data, &role.deprecated_fields);
     data["bound_service_account_names"] = role.names.into();
     data["bound_service_account_namespaces"] = role.namespaces.into();
     data["bound_service_account_namespace_selector"] = role.selector.into();

@@ -114,11 +114,24 @@ pub(super) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         let Some(uid) = uid else { continue };
         let options = json!({ "preconditions": { "uid": uid } });
         let response = api.send(Method::DELETE, &path, Some(&options)).await?;
-        if !matches!(response.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT) {
+        let is_gone = match response.status {
+            StatusCode::NOT_FOUND | StatusCode::CONFLICT => true,
+            StatusCode::FORBIDDEN => namespace_is_gone(&api, &object.collection).await,
+            _ => false,
+        };
+        if !is_gone {
             response.success()?;
         }
     }
     Ok(())
+}
+
+/// A deleted namespace takes with it its objects, and the binding that let the engine delete them.
+async fn namespace_is_gone(api: &Api, collection: &str) -> bool {
+    let Some((_, rest)) = collection.split_once("/namespaces/") else { return false };
+    let namespace = rest.split('/').next().unwrap_or_default();
+    let response = api.send(Method::GET, &format!("/api/v1/namespaces/{namespace}"), None).await;
+    response.is_ok_and(|response| response.status == StatusCode::NOT_FOUND)
 }
 
 /// `NAMESPACE/NAME` of the service account, if the lease created one.
@@ -145,19 +158,70 @@ const OWNER: &str = "conclave/lease";
 
 #[cfg(test)]
 mod tests {
+    use std::net::SocketAddr;
+    use std::pin::Pin;
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    use bytes::Bytes;
+    use conclave_mount::testing::{Harness, block_on};
+    use conclave_mount::{Network, Offline, TlsOptions};
+    use http::{Request, Response};
+
     use super::*;
 
     #[test]
     fn only_a_created_service_account_is_a_credential() {
-        let mount = conclave_mount::testing::Harness::new(crate::secrets::engine());
+        let mount = Harness::new(crate::secrets::engine());
         let name = |objects| {
             let record = LeaseRecord { name: "app".into(), owner: String::new(), objects };
-            let lease = mount.lease("", record.encode_to_vec().into(), std::time::Duration::ZERO);
+            let lease = mount.lease("", record.encode_to_vec().into(), Duration::ZERO);
             describe(&lease).map(|credential| credential.name)
         };
         let collection = "/api/v1/namespaces/shop/serviceaccounts".into();
         assert_eq!(name(vec![Object { collection, uid: String::new() }]).unwrap(), "shop/app");
         assert_eq!(name(Vec::new()), None);
+    }
+
+    /// An API server that has only the namespace `kept`, and denies every deletion.
+    struct Denying;
+
+    impl Network for Denying {
+        fn resolve<'a>(&'a self, host: &'a str, port: u16) -> Pending<'a, Vec<SocketAddr>> {
+            Offline.resolve(host, port)
+        }
+
+        fn http<'a>(
+            &'a self,
+            request: Request<Bytes>,
+            _: &'a TlsOptions,
+        ) -> Pending<'a, Response<Bytes>> {
+            let status = match (request.method().as_str(), request.uri().path()) {
+                ("GET", "/api/v1/namespaces/kept") => 200,
+                ("GET", _) => 404,
+                _ => 403,
+            };
+            Box::pin(
+                async move { Ok(Response::builder().status(status).body(Bytes::new()).unwrap()) },
+            )
+        }
+    }
+
+    type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, EngineError>> + Send + 'a>>;
+
+    #[test]
+    fn a_denied_revocation_succeeds_only_if_the_namespace_is_gone() {
+        let mut mount = Harness::new(crate::secrets::engine());
+        mount.services.network = Arc::new(Denying);
+        let config = json!({"kubernetes_host": "h", "service_account_jwt": "t", "disable_local_ca_jwt": true});
+        block_on(mount.write("config", &config)).unwrap();
+        for (namespace, is_revoked) in [("kept", false), ("deleted", true)] {
+            let collection = format!("/api/v1/namespaces/{namespace}/serviceaccounts");
+            let objects = vec![Object { collection, uid: "u".into() }];
+            let record = LeaseRecord { name: "app".into(), owner: String::new(), objects };
+            let lease = mount.lease("", record.encode_to_vec().into(), Duration::ZERO);
+            assert_eq!(block_on(mount.revoke(&lease)).is_ok(), is_revoked);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! The engine's `roles` endpoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conclave_mount::fields::{DurationMs, Pairs, StringList};
@@ -142,7 +142,9 @@ pub(super) struct RoleRequest {
 
 pub(super) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
     let mut role = load(&mut cx)?.unwrap_or_default();
-    update(&mut role.namespaces, body.allowed_kubernetes_namespaces.map(|list| list.0));
+    let lowercase = |list: StringList| list.0.iter().map(|name| name.to_lowercase()).collect();
+    let namespaces = body.allowed_kubernetes_namespaces.map(lowercase);
+    update(&mut role.namespaces, namespaces.map(sorted));
     update(&mut role.selector, body.allowed_kubernetes_namespace_selector);
     update(&mut role.service_account, body.service_account_name);
     update(&mut role.role_name, body.kubernetes_role_name);
@@ -150,7 +152,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), 
     update(&mut role.name_template, body.name_template);
     update(&mut role.ttl_ms, body.token_default_ttl.map(|ttl| ttl.0));
     update(&mut role.max_ttl_ms, body.token_max_ttl.map(|ttl| ttl.0));
-    update(&mut role.audiences, body.token_default_audiences.map(|list| list.0));
+    update(&mut role.audiences, body.token_default_audiences.map(|list| sorted(list.0)));
     update(&mut role.labels, body.extra_labels.map(|pairs| pairs.0));
     update(&mut role.annotations, body.extra_annotations.map(|pairs| pairs.0));
     role.is_cluster_role = match body.kubernetes_role_type.map(|t| t.to_lowercase()).as_deref() {
@@ -193,6 +195,10 @@ pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 /// The role that the request's path names.
 pub(super) fn load(cx: &mut Context<'_>) -> Result<Option<Role>, EngineError> {
     cx.load(&row(cx))
+}
+
+fn sorted(entries: Vec<String>) -> Vec<String> {
+    BTreeSet::from_iter(entries).into_iter().collect()
 }
 
 fn row(cx: &Context<'_>) -> String {

@@ -15,7 +15,7 @@ pub(crate) struct AwsKms {
     cloud: Cloud,
     /// Empty if neither the settings nor the environment name one.
     region: String,
-    /// The region of the profile or instance, once it is known.
+    /// The region of the profile or instance, once a call has succeeded.
     discovered_region: OnceLock<String>,
     endpoint: String,
     identity: Identity,
@@ -65,23 +65,24 @@ impl AwsKms {
 
     /// Without a configured region, the key is in the machine's region or else in us-east-1.
     async fn call(&self, target: &str, body: Value) -> Result<Value, Error> {
-        if let Some(region) = self.discover_region().await.filter(|region| *region != "us-east-1") {
-            match self.call_in(region, target, &body).await {
-                Err(error) if KEY_IS_ELSEWHERE.contains(&error.code.as_str()) => {
-                    return self.call_in("us-east-1", target, &body).await.or(Err(error));
-                }
-                outcome => return outcome,
+        // First, so that an unreachable metadata service times out only once.
+        self.identity.credentials(&self.cloud).await?;
+        if !self.region.is_empty() {
+            return self.call_in(&self.region, target, &body).await;
+        }
+        let region = match self.discovered_region.get() {
+            Some(region) => region.clone(),
+            None => {
+                aws::discover_region(&self.cloud).await.unwrap_or_else(|| DEFAULT_REGION.into())
             }
-        }
-        self.call_in(&self.region, target, &body).await
-    }
-
-    async fn discover_region(&self) -> Option<&str> {
-        if self.region.is_empty() && self.discovered_region.get().is_none() {
-            let region = aws::discover_region(&self.cloud).await?;
-            self.discovered_region.get_or_init(|| region);
-        }
-        self.discovered_region.get().map(String::as_str)
+        };
+        let response = match self.call_in(&region, target, &body).await {
+            Err(error) if region != DEFAULT_REGION && KEY_IS_ELSEWHERE.contains(&&*error.code) => {
+                self.call_in(DEFAULT_REGION, target, &body).await.or(Err(error))
+            }
+            outcome => outcome,
+        };
+        response.inspect(|_| _ = self.discovered_region.set(region))
     }
 
     async fn call_in(&self, region: &str, target: &str, body: &Value) -> Result<Value, Error> {
@@ -117,6 +118,7 @@ impl KeyService for AwsKms {
     }
 }
 
+const DEFAULT_REGION: &str = "us-east-1";
 /// The errors of a region that does not have the key. The last is that of a VPC endpoint which
 /// belongs to another region.
 const KEY_IS_ELSEWHERE: [&str; 4] = [

@@ -1,4 +1,4 @@
-//! The agent's configuration, from a pod's annotations.
+//! The agent's configuration, from a pod's annotations. Vault's agent can run it too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,23 +6,21 @@ use serde_json::{Value, json};
 
 use crate::Defaults;
 use crate::annotations::{Annotations, invalid};
-use crate::server::read_pem;
 
 /// What the agent's containers need.
 #[derive(Default)]
 pub(crate) struct Agent<'a> {
     /// The user's own configuration, which replaces the generated one.
     pub(crate) config_map: Option<&'a str>,
-    /// The generated files in [`CONFIG_DIRECTORY`], by name.
+    pub(crate) auth_type: &'a str,
+    /// The generated files in [`FILE_DIRECTORY`], by name.
     pub(crate) files: BTreeMap<&'static str, String>,
-    /// Connection settings. As variables, they also apply to commands that run in the container.
-    pub(crate) environment: BTreeMap<&'static str, String>,
     /// The directories that the agent shares with the application, the default one first.
-    pub(crate) directories: Vec<&'a str>,
-    /// The paths of the tokens and secrets that the agent writes.
-    pub(crate) outputs: Vec<String>,
-    /// Whether the sidecar runs a caching proxy.
-    pub(crate) has_cache: bool,
+    pub(crate) directories: Vec<String>,
+    pub(crate) has_init: bool,
+    pub(crate) has_sidecar: bool,
+    /// Whether the init container hands its token and leases to the sidecar.
+    pub(crate) persists: bool,
 }
 
 impl<'a> Agent<'a> {
@@ -32,82 +30,96 @@ impl<'a> Agent<'a> {
         defaults: &Defaults,
         token_path: Option<&str>,
     ) -> Result<Self, String> {
-        let mut agent = Self { config_map: annotations.text("agent-configmap"), ..Self::default() };
+        let mut agent = Self {
+            config_map: annotations.text("agent-configmap"),
+            auth_type: annotations.text("auth-type").unwrap_or("kubernetes"),
+            has_init: annotations.flag("agent-pre-populate")? != Some(false),
+            has_sidecar: !annotations.is_true("agent-pre-populate-only")?,
+            ..Self::default()
+        };
+        let has_cache = agent.has_sidecar && annotations.is_true("agent-cache-enable")?;
+        agent.persists = has_cache && agent.has_init;
         let directory = agent.share(annotations, "secret-volume-path", "/vault/secrets")?;
-        agent.connect(annotations, defaults)?;
+        // A ConfigMap's templates may write to the directories of these secrets.
+        let templates = agent.templates(annotations, &directory)?;
         if agent.config_map.is_some() {
+            if !templates.is_empty() {
+                annotations
+                    .warn("agent-configmap", "replaces the secrets and templates in annotations");
+            }
             return Ok(agent);
         }
-        let mut sink = |path: String, mode: u32| {
-            agent.outputs.push(path.clone());
-            json!({"type": "file", "config": {"path": path, "mode": mode}})
-        };
+        let sink = |path: String, mode: u32| json!({"type": "file", "config": {"path": path, "mode": mode}});
         let mut sinks = vec![sink(format!("{HOME}/.vault-token"), 0o600)];
-        if annotations.flag("agent-inject-token")? == Some(true) {
+        if annotations.is_true("agent-inject-token")? {
             // The application may run as another user.
             sinks.push(sink(format!("{directory}/token"), 0o644));
         }
-        let mut config = json!({
-            "auto_auth": { "method": auth_method(annotations, defaults, token_path)?, "sink": sinks },
-            "template": agent.templates(annotations, directory)?,
-            "template_config": without_nulls(json!({
-                "exit_on_retry_failure":
-                    annotations.flag("template-config-exit-on-retry-failure")?.unwrap_or(true),
-                "static_secret_render_interval":
-                    annotations.text("template-static-secret-render-interval"),
-            })),
-            "exit_after_auth": true,
-        });
-        agent.files.insert("config-init.json", config.to_string());
-        config["exit_after_auth"] = false.into();
-        agent.has_cache = annotations.flag("agent-cache-enable")? == Some(true);
-        if agent.has_cache {
-            let port = annotations.number("agent-cache-listener-port")?.unwrap_or(8200);
-            let use_token = annotations.text("agent-cache-use-auto-auth-token").unwrap_or("true");
-            config["cache"] = json!({ "use_auto_auth_token": use_token });
-            config["listener"] =
-                json!([{ "tcp": { "address": format!("127.0.0.1:{port}"), "tls_disable": true } }]);
-        }
-        agent.files.insert("config.json", config.to_string());
+        let method = auth_method(annotations, agent.auth_type, defaults, token_path)?;
+        let mut list = |name: &str| {
+            annotations.text(name).map(|it| Vec::from_iter(it.split(',').map(str::trim)))
+        };
+        let (idle, keep_alives) =
+            (list("agent-disable-idle-connections"), list("agent-disable-keep-alives"));
+        let config = without_nulls(json!({
+            "auto_auth": { "method": method, "sink": sinks },
+            "template": Some(templates).filter(|all| !all.is_empty()),
+            "template_config": template_config(annotations)?,
+            "cache": agent.cache(annotations, has_cache)?,
+            "listener": agent.listener(annotations, has_cache)?,
+            "telemetry": telemetry(annotations),
+            "disable_idle_connections": idle,
+            "disable_keep_alives": keep_alives,
+            "pid_file": PID_FILE,
+        }));
+        agent.files.insert(CONFIG_FILE, config.to_string());
         Ok(agent)
     }
 
-    fn connect(
-        &mut self,
+    fn cache(
+        &self,
         annotations: &mut Annotations,
-        defaults: &Defaults,
-    ) -> Result<(), String> {
-        self.environment.insert("HOME", HOME.into());
-        for (name, variable) in VARIABLES {
-            self.environment.extend(annotations.text(name).map(|value| (variable, value.into())));
-        }
-        // Variables would override the address in the user's own configuration.
-        if self.config_map.is_some() {
-            return Ok(());
-        }
-        let address = self.environment.entry("VAULT_ADDR").or_insert(defaults.address.clone());
-        let ca_file = defaults.ca_file.as_ref().filter(|_| *address == defaults.address);
-        if let Some(file) = ca_file.filter(|_| !self.environment.contains_key("VAULT_CACERT")) {
-            self.files.insert("ca.crt", read_pem(file).map_err(|error| error.to_string())?);
-            self.environment.insert("VAULT_CACERT", format!("{CONFIG_DIRECTORY}/ca.crt"));
-        }
-        Ok(())
+        has_cache: bool,
+    ) -> Result<Option<Value>, String> {
+        let use_token = annotations.text("agent-cache-use-auto-auth-token").unwrap_or("true");
+        let persist = json!({
+            "type": "kubernetes",
+            "path": CACHE_DIRECTORY,
+            "service_account_token_file": format!("{CACHE_KEY_DIRECTORY}/token"),
+            "keep_after_import": true,
+            "exit_on_err": annotations.is_true("agent-cache-exit-on-err")?,
+        });
+        let cache =
+            json!({"use_auto_auth_token": use_token, "persist": self.persists.then_some(persist)});
+        Ok(has_cache.then(|| without_nulls(cache)))
+    }
+
+    fn listener(
+        &self,
+        annotations: &mut Annotations,
+        has_cache: bool,
+    ) -> Result<Option<Value>, String> {
+        let port = annotations.parsed::<u16>("agent-cache-listener-port", "a port");
+        let address = format!("127.0.0.1:{}", annotations.tolerate(port).unwrap_or(8200));
+        let quits = self.has_sidecar && annotations.is_true("agent-enable-quit")?;
+        let api = json!({ "enable_quit": quits });
+        let listener =
+            json!({"type": "tcp", "address": address, "tls_disable": true, "agent_api": api});
+        Ok((has_cache || quits).then(|| json!([listener])))
     }
 
     fn templates(
         &mut self,
         annotations: &mut Annotations<'a>,
-        directory: &'a str,
+        directory: &str,
     ) -> Result<Vec<Value>, String> {
         let secrets = annotations.family("agent-inject-secret-");
         let sources = annotations.family("agent-inject-template-file-");
-        let inline = annotations.family("agent-inject-template-");
-        let keep_case = annotations.flag("preserve-secret-case")?;
-        let body = match annotations.text("agent-inject-default-template") {
-            None | Some("map") => "{{ range $k, $v := .Data }}{{ $k }}: {{ $v }}\n{{ end }}",
-            Some("json") => "{{ .Data | toJSON }}\n",
-            Some(_) => return Err(invalid("agent-inject-default-template", "must be map or json")),
-        };
+        let mut inline = annotations.family("agent-inject-template-");
+        inline.retain(|name, _| !name.starts_with("file-"));
+        let keep_case = annotations.flag("preserve-secret-case");
+        let keep_case = annotations.tolerate(keep_case);
+        let body = default_template(annotations)?;
         let mut templates = Vec::new();
         let names = BTreeSet::from_iter(secrets.keys().chain(sources.keys()).chain(inline.keys()));
         if names.len() > SECRETS_MAX {
@@ -116,33 +128,29 @@ impl<'a> Agent<'a> {
         for name in names {
             let own = |annotation: &str| format!("{annotation}-{name}");
             let directory = self.share(annotations, &own("secret-volume-path"), directory)?;
-            let keep_case = annotations.flag(&own("preserve-secret-case"))?.or(keep_case);
+            let own_case = annotations.flag(&own("preserve-secret-case"));
+            let keep_case = annotations.tolerate(own_case).or(keep_case);
             let file = if keep_case == Some(true) { name.to_string() } else { name.to_lowercase() };
             let file = annotations.text(&own("agent-inject-file")).unwrap_or(&file);
-            let destination = format!("{directory}/{file}");
             let mut template = json!({
-                "destination": destination,
+                "destination": format!("{directory}/{}", file.trim_start_matches('/')),
                 "perms": annotations.text(&own("agent-inject-perms")).unwrap_or("0644"),
                 "command": annotations.text(&own("agent-inject-command")),
                 "error_on_missing_key": annotations.flag(&own("error-on-missing-key"))?,
-                "left_delimiter": annotations.text(&own("agent-template-left-delim")),
-                "right_delimiter": annotations.text(&own("agent-template-right-delim")),
+                "contents": inline.get(name),
+                "source": sources.get(name).filter(|_| !inline.contains_key(name)),
             });
-            match [&inline, &sources, &secrets].map(|all| all.get(name).filter(|v| !v.is_empty())) {
-                [Some(contents), ..] => template["contents"] = json!(contents),
-                [_, Some(source), _] => template["source"] = json!(source),
-                [.., Some(path)] => {
-                    // A JSON string is also a Go string literal.
-                    let path = json!(path).to_string();
-                    template["contents"] =
-                        ["{{ with secret ", &path, " }}", body, "{{ end }}"].concat().into();
-                }
-                _ => {
-                    return Err(invalid(&own("agent-inject-secret"), "needs a path or a template"));
-                }
+            if inline.contains_key(name) || sources.contains_key(name) {
+                template["left_delimiter"] =
+                    annotations.text(&own("agent-template-left-delim")).into();
+                template["right_delimiter"] =
+                    annotations.text(&own("agent-template-right-delim")).into();
+            } else if let Some(path) = secrets.get(name) {
+                // Not escaped: pods pass parameters as in `pki/issue/web" "common_name=web`.
+                template["contents"] =
+                    ["{{ with secret \"", path.trim(), "\" }}", body, "{{ end }}"].concat().into();
             }
             templates.push(without_nulls(template));
-            self.outputs.push(destination);
         }
         Ok(templates)
     }
@@ -150,19 +158,20 @@ impl<'a> Agent<'a> {
     /// Reads a directory from an annotation, and adds it to the shared ones.
     fn share(
         &mut self,
-        annotations: &mut Annotations<'a>,
+        annotations: &mut Annotations,
         name: &str,
-        default: &'a str,
-    ) -> Result<&'a str, String> {
-        let directory = annotations.text(name).unwrap_or(default).trim_end_matches('/');
-        if !directory.starts_with('/') {
-            return Err(invalid(name, "must be an absolute path other than /"));
-        }
+        default: &str,
+    ) -> Result<String, String> {
+        // Container runtimes resolve a relative mount path from the root.
+        let directory = format!("/{}", annotations.text(name).unwrap_or(default).trim_matches('/'));
         if directory.len() > DIRECTORY_BYTES_MAX {
             return Err(invalid(name, &format!("must have at most {DIRECTORY_BYTES_MAX} bytes")));
         }
         if !self.directories.contains(&directory) {
-            self.directories.push(directory);
+            if directory == "/" {
+                annotations.warn(name, "is the root directory, where no volume can be mounted");
+            }
+            self.directories.push(directory.clone());
         }
         Ok(directory)
     }
@@ -170,17 +179,15 @@ impl<'a> Agent<'a> {
 
 fn auth_method(
     annotations: &mut Annotations,
+    kind: &str,
     defaults: &Defaults,
     token_path: Option<&str>,
 ) -> Result<Value, String> {
-    let kind = annotations.text("auth-type").unwrap_or("kubernetes");
     let options = annotations.family("auth-config-").into_iter();
     let mut config: BTreeMap<_, _> =
         options.map(|(name, value)| (name.replace('-', "_"), value)).collect();
     config.extend(annotations.text("role").map(|role| ("role".into(), role)));
-    let mut mount_path = format!("auth/{kind}");
     if kind == "kubernetes" {
-        mount_path.clone_from(&defaults.auth_path);
         if !config.contains_key("role") {
             return Err(invalid("role", "is required"));
         }
@@ -189,6 +196,10 @@ fn auth_method(
             config.insert("token_path".into(), token_path.ok_or(missing)?);
         }
     }
+    // The injector's path is that of the default method.
+    let is_default = annotations.default_of("auth-type").unwrap_or("kubernetes") == kind;
+    let is_custom = is_default && defaults.auth_path != "auth/kubernetes";
+    let mount_path = if is_custom { defaults.auth_path.clone() } else { format!("auth/{kind}") };
     Ok(without_nulls(json!({
         "type": kind,
         "mount_path": annotations.text("auth-path").unwrap_or(&mount_path),
@@ -197,6 +208,36 @@ fn auth_method(
         "exit_on_err": annotations.flag("agent-auto-auth-exit-on-err")?,
         "config": config,
     })))
+}
+
+fn default_template(annotations: &mut Annotations) -> Result<&'static str, String> {
+    const ANNOTATION: &str = "agent-inject-default-template";
+    match annotations.text(ANNOTATION).map(str::to_lowercase).as_deref() {
+        None | Some("map") => Ok("{{ range $k, $v := .Data }}{{ $k }}: {{ $v }}\n{{ end }}"),
+        Some("json") => Ok("{{ .Data | toJSON }}\n"),
+        Some(_) => Err(invalid(ANNOTATION, "must be map or json")),
+    }
+}
+
+fn template_config(annotations: &mut Annotations) -> Result<Value, String> {
+    let threshold = annotations.parsed::<f64>("template-lease-renewal-threshold", "a number")?;
+    let connections =
+        annotations.parsed::<i64>("template-max-connections-per-host", "an integer")?;
+    Ok(without_nulls(json!({
+        "exit_on_retry_failure": annotations.flag("template-config-exit-on-retry-failure")?.unwrap_or(true),
+        "static_secret_render_interval": annotations.text("template-static-secret-render-interval"),
+        "max_connections_per_host": connections.filter(|count| *count > 0),
+        "lease_renewal_threshold": threshold.filter(|fraction| *fraction > 0.0),
+    })))
+}
+
+/// A value is JSON if it parses as such, and else a string.
+fn telemetry(annotations: &mut Annotations) -> Option<BTreeMap<String, Value>> {
+    let settings = annotations.family("agent-telemetry-");
+    let setting = |(name, text): (&&str, &&str)| {
+        (name.replace('-', "_"), text.parse().unwrap_or_else(|_| json!(text)))
+    };
+    (!settings.is_empty()).then(|| settings.iter().map(setting).collect())
 }
 
 fn without_nulls(mut object: Value) -> Value {
@@ -209,20 +250,10 @@ fn without_nulls(mut object: Value) -> Value {
 const SECRETS_MAX: usize = 1000;
 const DIRECTORY_BYTES_MAX: usize = 1024;
 
-pub(crate) const CONFIG_DIRECTORY: &str = "/vault/configs";
 pub(crate) const HOME: &str = "/home/vault";
-
-/// Annotations that become environment variables.
-const VARIABLES: [(&str, &str); 11] = [
-    ("service", "VAULT_ADDR"),
-    ("namespace", "VAULT_NAMESPACE"),
-    ("ca-cert", "VAULT_CACERT"),
-    ("client-cert", "VAULT_CLIENT_CERT"),
-    ("client-key", "VAULT_CLIENT_KEY"),
-    ("client-max-retries", "VAULT_MAX_RETRIES"),
-    ("client-timeout", "VAULT_CLIENT_TIMEOUT"),
-    ("tls-server-name", "VAULT_TLS_SERVER_NAME"),
-    ("tls-skip-verify", "VAULT_SKIP_VERIFY"),
-    ("log-format", "VAULT_LOG_FORMAT"),
-    ("log-level", "VAULT_LOG_LEVEL"),
-];
+pub(crate) const PID_FILE: &str = "/home/vault/.pid";
+pub(crate) const CONFIG_FILE: &str = "config.json";
+pub(crate) const FILE_DIRECTORY: &str = "/vault/injected";
+pub(crate) const CONFIG_MAP_DIRECTORY: &str = "/vault/configs";
+pub(crate) const CACHE_DIRECTORY: &str = "/vault/agent-cache";
+pub(crate) const CACHE_KEY_DIRECTORY: &str = "/vault/agent-cache-key";

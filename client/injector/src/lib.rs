@@ -9,12 +9,20 @@ mod server;
 
 mod review;
 
-mod agent;
-mod annotations;
 mod pod;
+
+mod agent;
+mod container;
+mod environment;
+mod volumes;
+
+mod annotations;
+mod json_patch;
+mod options;
 
 use std::path::PathBuf;
 
+pub use options::{Options, Setting};
 pub use server::Webhook;
 
 /// The settings of an agent whose pod does not override them.

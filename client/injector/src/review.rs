@@ -4,8 +4,9 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
-use crate::annotations::Annotations;
-use crate::{Defaults, pod};
+use crate::annotations::{Annotations, PREFIX};
+use crate::server::read_pem;
+use crate::{Defaults, Options, pod};
 
 /// Parses a review, unless it has too many values. Each takes up to a hundred times its text's size.
 pub(crate) fn parse(body: &[u8]) -> Option<Value> {
@@ -22,9 +23,9 @@ pub(crate) fn parse(body: &[u8]) -> Option<Value> {
 }
 
 /// The response to a review; `None` if it is not one.
-pub(crate) fn respond(review: &Value, defaults: &Defaults) -> Option<Value> {
+pub(crate) fn respond(review: &Value, defaults: &Defaults, options: &Options) -> Option<Value> {
     let uid = review["request"]["uid"].as_str()?;
-    let mut response = admit(&review["request"]["object"], defaults).unwrap_or_else(
+    let mut response = admit(&review["request"]["object"], defaults, options).unwrap_or_else(
         |message| json!({ "allowed": false, "status": { "code": 400, "message": message } }),
     );
     response["uid"] = uid.into();
@@ -35,13 +36,29 @@ pub(crate) fn respond(review: &Value, defaults: &Defaults) -> Option<Value> {
     }))
 }
 
-fn admit(pod: &Value, defaults: &Defaults) -> Result<Value, String> {
-    let mut annotations = Annotations::of(pod);
+/// Tries the default annotations on a pod, so that a mistake shows at the start. Returns warnings.
+pub(crate) fn check(defaults: &Defaults, options: &Options) -> Result<Vec<String>, String> {
+    let own = options.annotations.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let all = own.chain([("role", "role"), ("auth-config-token-path", "token")]);
+    let all = Value::from_iter(all.map(|(name, value)| (format!("{PREFIX}{name}"), value)));
+    let spec = json!({"containers": [{"securityContext": {"runAsUser": 1}}]});
+    let pod = json!({"metadata": {"annotations": all}, "spec": spec});
+    let mut annotations = Annotations::of(&pod, &options.annotations);
+    pod::patch(&pod, &mut annotations, defaults, None)?;
+    Ok(annotations.into_warnings())
+}
+
+fn admit(pod: &Value, defaults: &Defaults, options: &Options) -> Result<Value, String> {
+    let mut annotations = Annotations::of(pod, &options.annotations);
     let is_injected = annotations.text("agent-inject-status") == Some("injected");
-    if is_injected || annotations.flag("agent-inject")? != Some(true) {
+    if is_injected || !annotations.is_true("agent-inject")? {
         return Ok(json!({ "allowed": true }));
     }
-    let patch = pod::patch(pod, &mut annotations, defaults)?;
+    // vault-k8s records the pod's namespace there. The agent gets it from Kubernetes.
+    annotations.raw("agent-request-namespace");
+    let ca = defaults.ca_file.as_deref().map(read_pem).transpose();
+    let ca = ca.map_err(|error| error.to_string())?.or_else(|| options.ca_pem.clone());
+    let patch = pod::patch(pod, &mut annotations, defaults, ca)?;
     Ok(json!({
         "allowed": true,
         "patchType": "JSONPatch",

@@ -24,7 +24,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
-use crate::{Defaults, review};
+use crate::{Defaults, Options, review};
 
 /// Serves `POST /mutate` and `GET /health/ready`.
 pub struct Webhook {
@@ -42,7 +42,18 @@ impl Webhook {
     /// # Errors
     /// A file is unusable at the start, or the listener fails.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        let mut tls = self.load_tls()?;
+        self.serve_with(listener, Options::default()).await
+    }
+
+    /// Like [`Self::serve`], with further settings.
+    ///
+    /// # Errors
+    /// Also if a default annotation is invalid.
+    pub async fn serve_with(self, listener: TcpListener, options: Options) -> io::Result<()> {
+        for warning in review::check(&self.defaults, &options).map_err(io::Error::other)? {
+            eprintln!("warning: {warning}");
+        }
+        let (mut tls, options) = (self.load_tls()?, Arc::new(options));
         self.defaults.ca_file.as_deref().map(read_pem).transpose()?;
         let (webhook, large_bodies) = (Arc::new(self), Arc::new(Semaphore::new(LARGE_BODIES_MAX)));
         let mut connections = JoinSet::new();
@@ -55,8 +66,12 @@ impl Webhook {
                 Ok(current) => tls = current,
                 Err(error) => eprintln!("keeping the previous certificate: {error}"),
             }
-            let connection =
-                webhook.clone().serve_connection(tls.clone(), stream, large_bodies.clone());
+            let connection = webhook.clone().serve_connection(
+                tls.clone(),
+                stream,
+                options.clone(),
+                large_bodies.clone(),
+            );
             connections.spawn(tokio::time::timeout(CONNECTION_TIME_MAX, connection));
         }
     }
@@ -79,11 +94,12 @@ impl Webhook {
         self: Arc<Self>,
         tls: TlsAcceptor,
         stream: TcpStream,
+        options: Arc<Options>,
         large_bodies: Arc<Semaphore>,
     ) {
         let Ok(stream) = tls.accept(stream).await else { return };
         let service = service_fn(|request| async {
-            let (status, body) = self.respond(request, &large_bodies).await;
+            let (status, body) = self.respond(request, &options, &large_bodies).await;
             let mut response = Response::new(body.to_string());
             *response.status_mut() = status;
             response
@@ -102,6 +118,7 @@ impl Webhook {
     async fn respond(
         &self,
         request: Request<Incoming>,
+        options: &Options,
         large_bodies: &Semaphore,
     ) -> (StatusCode, Value) {
         match (request.method(), request.uri().path()) {
@@ -115,7 +132,7 @@ impl Webhook {
                 };
                 let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await.ok();
                 let body = body.and_then(|body| review::parse(&body.to_bytes()));
-                match body.and_then(|body| review::respond(&body, &self.defaults)) {
+                match body.and_then(|body| review::respond(&body, &self.defaults, options)) {
                     Some(response) => (StatusCode::OK, response),
                     None => {
                         let message = "the body must be an AdmissionReview of at most 4 MiB and 50,000 values";

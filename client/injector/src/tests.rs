@@ -1,11 +1,13 @@
 //! Annotations and their patches. `ops/e2e/tests/deploy` runs the webhook behind an API server.
 
+mod compatibility;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use serde_json::{Value, json};
 
 use crate::annotations::PREFIX;
-use crate::{Defaults, review};
+use crate::{Defaults, Options, Setting, review};
 
 fn pod(annotations: &[(&str, &str)]) -> Value {
     let all = [("agent-inject", "true"), ("role", "web")].iter().chain(annotations);
@@ -25,24 +27,39 @@ fn pod(annotations: &[(&str, &str)]) -> Value {
     })
 }
 
-fn respond(pod: &Value) -> Value {
-    let defaults = Defaults {
+fn defaults() -> Defaults {
+    Defaults {
         image: "conclave".into(),
-        address: "https://conclave:8200".into(),
+        address: "https://conclave.system.svc:8200".into(),
         ca_file: None,
         auth_path: "auth/kubernetes".into(),
-    };
+    }
+}
+
+fn respond(pod: &Value) -> Value {
+    respond_with(pod, &Options { ca_pem: Some("CA".into()), ..Options::default() })
+}
+
+fn respond_with(pod: &Value, options: &Options) -> Value {
     let review = json!({"request": {"uid": "1", "object": pod}});
-    review::respond(&review, &defaults).unwrap()["response"].take()
+    review::respond(&review, &defaults(), options).unwrap()["response"].take()
 }
 
 fn mutated(annotations: &[(&str, &str)]) -> Value {
-    let mut pod = pod(annotations);
+    without_warnings(pod(annotations))
+}
+
+fn without_warnings(pod: Value) -> Value {
     let response = respond(&pod);
     assert_eq!(response["warnings"], json!([]), "{response}");
+    patched(pod, &response)
+}
+
+fn patched(mut pod: Value, response: &Value) -> Value {
     let patch = BASE64_STANDARD.decode(response["patch"].as_str().unwrap()).unwrap();
     for step in serde_json::from_slice::<Vec<Value>>(&patch).unwrap() {
-        *pod.pointer_mut(step["path"].as_str().unwrap()).unwrap() = step["value"].clone();
+        let keys = step["path"].as_str().unwrap().split('/').skip(1);
+        *keys.fold(&mut pod, |value, key| &mut value[key]) = step["value"].clone();
     }
     pod
 }
@@ -78,14 +95,14 @@ fn annotations_choose_the_containers_and_their_order() {
 #[test]
 fn each_secret_has_its_own_file_and_options() {
     let pod = mutated(&[
-        ("agent-inject-secret-DB", "secret/a\"b"),
+        ("agent-inject-secret-DB", "secret/a"),
         ("agent-inject-default-template", "json"),
         ("agent-inject-template-file-tls", "/templates/tls"),
         ("agent-inject-file-tls", "Key.pem"),
         ("agent-inject-perms-tls", "0400"),
         ("secret-volume-path-tls", "/etc/tls/"),
     ]);
-    let contents = "{{ with secret \"secret/a\\\"b\" }}{{ .Data | toJSON }}\n{{ end }}";
+    let contents = "{{ with secret \"secret/a\" }}{{ .Data | toJSON }}\n{{ end }}";
     let expected = json!([
         {"destination": "/vault/secrets/db", "perms": "0644", "contents": contents},
         {"destination": "/etc/tls/Key.pem", "perms": "0400", "source": "/templates/tls"},
@@ -93,19 +110,25 @@ fn each_secret_has_its_own_file_and_options() {
     assert_eq!(config(&pod)["template"], expected);
     let mounts = json!([
         {"name": "vault-secrets", "mountPath": "/vault/secrets"},
-        {"name": "vault-secrets-custom-1", "mountPath": "/etc/tls"},
+        {"name": "vault-secrets-custom-0", "mountPath": "/etc/tls"},
     ]);
     assert_eq!(pod["spec"]["containers"][1]["volumeMounts"], mounts);
 }
 
 #[test]
-fn with_a_cache_one_agent_holds_the_leases() {
+fn with_a_cache_the_sidecar_takes_over_the_leases_at_once() {
     let cache = ("agent-cache-enable", "true");
-    let spec = &mutated(&[cache, ("agent-inject-secret-db", "database/creds/web")])["spec"];
-    assert_eq!(names(&spec["initContainers"]), ["migrate", "vault-agent"]);
+    let pod = mutated(&[cache, ("agent-cache-exit-on-err", "true"), ("agent-init-first", "true")]);
+    let spec = &pod["spec"];
+    assert_eq!(names(&spec["initContainers"]), ["vault-agent-init", "vault-agent", "migrate"]);
     assert_eq!(names(&spec["containers"]), ["app", "logs"]);
-    let probe = json!(["ls", "/home/vault/.vault-token", "/vault/secrets/db"]);
-    assert_eq!(spec["initContainers"][1]["startupProbe"]["exec"]["command"], probe);
+    assert_eq!(spec["initContainers"][1]["restartPolicy"], "Always");
+    assert_eq!(config(&pod)["cache"]["persist"]["exit_on_err"], true);
+
+    let spec = &mutated(&[cache, ("agent-configmap", "own"), ("role", "")])["spec"];
+    for container in [&spec["initContainers"][1], &spec["containers"][2]] {
+        assert!(names(&container["volumeMounts"]).contains(&"vault-agent-cache"));
+    }
 
     let spec = &mutated(&[cache, ("agent-pre-populate", "false")])["spec"];
     assert_eq!(names(&spec["containers"]), ["app", "logs", "vault-agent"]);
@@ -130,11 +153,11 @@ fn mistakes_name_their_annotation() {
     for (name, value) in [
         ("agent-inject", "yes"),
         ("role", ""),
-        ("agent-inject-secret-db", ""),
-        ("agent-inject-containers", "app,typo"),
         ("agent-run-as-user", "-1"),
         ("agent-run-as-same-user", "true"),
-        ("secret-volume-path", "secrets"),
+        ("agent-service-account-token-volume-name", "typo"),
+        ("agent-json-patch", "{"),
+        ("template-lease-renewal-threshold", "most"),
     ] {
         let response = respond(&pod(&[(name, value)]));
         assert_eq!(response["allowed"], false, "{name}");

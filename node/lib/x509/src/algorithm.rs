@@ -1,6 +1,6 @@
 //! Signature algorithms and their identifiers (RFC 4055, 5758 and 8410).
 
-use aws_lc_rs::digest;
+use aws_lc_rs::digest::{self, Digest};
 use der::{Any, Sequence};
 use x509_cert::spki::AlgorithmIdentifierOwned as Identifier;
 
@@ -36,6 +36,16 @@ impl Hash {
     /// Hashes `data`.
     pub fn digest(self, data: &[u8]) -> Vec<u8> {
         digest::digest(self.function(), data).as_ref().to_vec()
+    }
+
+    /// Hashes `data` into a digest as long as `size`'s, for ECDSA with a pair of curve and hash that
+    /// `aws-lc-rs` lacks. ECDSA reads the leftmost bits of a digest as an integer (FIPS 186-5, section
+    /// 6.4.1), so neither leading zeros nor cutting it to the curve's size change the signature.
+    pub(crate) fn resized_digest(self, data: &[u8], size: Self) -> Result<Digest> {
+        let (mut bytes, length) = (self.digest(data), size.function().output_len());
+        bytes.truncate(length);
+        let padded = [vec![0; length - bytes.len()], bytes].concat();
+        Ok(Digest::import_less_safe(&padded, size.function())?)
     }
 
     pub(crate) fn from_oid(oid: Oid) -> Option<Self> {

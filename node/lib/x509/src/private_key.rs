@@ -115,6 +115,7 @@ impl PrivateKey {
     /// The algorithm does not fit the key.
     pub fn sign(&self, algorithm: Algorithm, message: &[u8]) -> Result<Vec<u8>> {
         let (is_default, random) = (algorithm == self.key_type.algorithm(), SystemRandom::new());
+        let unfit = || Error::new("the signature algorithm does not fit the key");
         match (&self.pair, rsa_padding(algorithm)) {
             (Pair::Rsa(key), Some(padding)) => {
                 let mut signature = vec![0; key.public_modulus_len()];
@@ -122,8 +123,14 @@ impl PrivateKey {
                 Ok(signature)
             }
             (Pair::Ec(_, key), _) if is_default => Ok(key.sign(&random, message)?.as_ref().into()),
+            (Pair::Ec(curve, key), _) => match (algorithm, curve.algorithm()) {
+                (Algorithm::Ecdsa(hash), Algorithm::Ecdsa(size)) if hash != Hash::Sha1 => {
+                    Ok(key.sign_digest(&hash.resized_digest(message, size)?)?.as_ref().into())
+                }
+                _ => Err(unfit()),
+            },
             (Pair::Ed25519(key), _) if is_default => Ok(key.try_sign(message)?.as_ref().into()),
-            _ => Err(Error::new("the signature algorithm does not fit the key")),
+            _ => Err(unfit()),
         }
     }
 }
@@ -164,3 +171,21 @@ static CURVES: [(KeyType, &EcdsaSigningAlgorithm); 3] = [
     (KeyType::P384, &signature::ECDSA_P384_SHA384_ASN1_SIGNING),
     (KeyType::P521, &signature::ECDSA_P521_SHA512_ASN1_SIGNING),
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_curve_signs_with_every_hash_except_sha1() {
+        for (curve, _) in CURVES {
+            let key = PrivateKey::generate(curve).unwrap();
+            for algorithm in [Hash::Sha256, Hash::Sha384, Hash::Sha512].map(Algorithm::Ecdsa) {
+                let signature = key.sign(algorithm, b"a").unwrap();
+                assert!(key.public_key().verify(algorithm, b"a", &signature));
+                assert!(!key.public_key().verify(algorithm, b"b", &signature));
+            }
+            assert!(key.sign(Algorithm::Ecdsa(Hash::Sha1), b"a").is_err());
+        }
+    }
+}

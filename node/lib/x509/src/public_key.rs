@@ -1,6 +1,5 @@
 //! Public keys and signature verification.
 
-use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use der::asn1::{BitString, UintRef};
 use der::{Any, Decode, Encode};
@@ -44,7 +43,7 @@ impl KeyType {
         }
     }
 
-    /// The default signature algorithm. Only RSA keys sign with others.
+    /// The default signature algorithm. RSA and EC keys also sign with other hashes.
     pub fn algorithm(self) -> Algorithm {
         match self {
             Self::Rsa(_) => Algorithm::Rsa(Hash::Sha256),
@@ -124,12 +123,11 @@ impl PublicKey {
         !matches!(self.key_type(), None | Some(KeyType::Rsa(..2048 | 8193..)))
     }
 
-    /// `aws-lc-rs` lacks this pair, which Windows uses for CSRs. ECDSA reads a digest that is shorter
-    /// than the curve's order as an integer (FIPS 186-5, section 6.4.2), so leading zeros keep it equal.
+    /// Windows signs CSRs this way.
     fn verify_p384_sha1(&self, message: &[u8], signature: &[u8]) -> bool {
-        let padded = [vec![0; 12], Hash::Sha1.digest(message)].concat();
-        let key = UnparsedPublicKey::new(&signature::ECDSA_P384_SHA256_ASN1, self.as_bytes());
-        Digest::import_less_safe(&padded, &digest::SHA256)
+        let key = UnparsedPublicKey::new(&signature::ECDSA_P384_SHA384_ASN1, self.as_bytes());
+        Hash::Sha1
+            .resized_digest(message, Hash::Sha384)
             .is_ok_and(|digest| key.verify_digest(&digest, signature).is_ok())
     }
 }

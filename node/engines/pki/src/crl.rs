@@ -35,6 +35,7 @@ const ROW: &str = "crl";
 const NUMBERS_PER_GENERATION: u64 = 100_000_000;
 /// Allows ten rotations a second on average between two restores, and keeps numbers below 2^63.
 const MS_PER_GENERATION: u64 = 100;
+const ENTRIES_MAX_DEFAULT: i64 = 100_000;
 
 settings! {
     /// CRL and OCSP settings.
@@ -66,13 +67,37 @@ settings! {
             11 unified_crl_on_existing_paths,
         }
         Integer {
-            /// Stored for Vault's clients. CRLs have no such limit.
-            12 max_crl_entries = 100_000,
+            /// Warn when a CRL has more entries; -1 never warns. A CRL lists every revocation.
+            12 max_crl_entries = ENTRIES_MAX_DEFAULT,
         }
     }
 }
 
 impl CrlConfig {
+    /// Keeps the `previous` value where a client sent an empty one.
+    pub(crate) fn or(self, previous: Self) -> Self {
+        let text = |new: String, old| if new.is_empty() { old } else { new };
+        let has_limit = matches!(self.max_crl_entries, -1 | 1..);
+        Self {
+            expiry: text(self.expiry, previous.expiry),
+            ocsp_expiry: text(self.ocsp_expiry, previous.ocsp_expiry),
+            auto_rebuild_grace_period: text(
+                self.auto_rebuild_grace_period,
+                previous.auto_rebuild_grace_period,
+            ),
+            delta_rebuild_interval: text(
+                self.delta_rebuild_interval,
+                previous.delta_rebuild_interval,
+            ),
+            max_crl_entries: if has_limit {
+                self.max_crl_entries
+            } else {
+                previous.max_crl_entries
+            },
+            ..self
+        }
+    }
+
     pub(crate) fn check(&self) -> Result<()> {
         let expiry = seconds(&self.expiry, "expiry")?;
         ensure!(expiry > 0, "expiry must be greater than zero");
@@ -130,6 +155,29 @@ pub(crate) fn rotate(cx: &mut Context<'_>) -> Result<()> {
 
 pub(crate) async fn job(mut cx: Context<'_>) -> Result<()> {
     rotate(&mut cx)
+}
+
+/// Warns if a CRL exceeds `max_crl_entries`. Withholding it would keep revoked certificates valid.
+pub(crate) fn excess(cx: &mut Context<'_>, config: &CrlConfig) -> Result<Option<String>> {
+    let limit @ 1.. = config.max_crl_entries else { return Ok(None) };
+    let mut counts = BTreeMap::<Authority, i64>::new();
+    for entry in revocations::all(cx)?.iter().flat_map(|shard| &shard.entries) {
+        *counts.entry(entry.authority).or_default() += 1;
+    }
+    let largest = counts.into_values().max().filter(|count| *count > limit);
+    Ok(largest.map(|count| format!("a CRL has {count} entries, but max_crl_entries is {limit}")))
+}
+
+/// [`excess`] after revoking `serial`. Counting conflicts with every concurrent revocation, so it
+/// happens only if an operator has chosen a limit and the serial number's row suggests that it is near.
+pub(crate) fn excess_after(cx: &mut Context<'_>, serial: &Serial) -> Result<Option<String>> {
+    let config = State::load(cx)?.config;
+    let is_near = 2 * revocations::estimate(cx, serial)? as i64 >= config.max_crl_entries;
+    if is_near && config.max_crl_entries != ENTRIES_MAX_DEFAULT {
+        excess(cx, &config)
+    } else {
+        Ok(None)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use conclave_mount::EngineError;
+use conclave_mount::{EngineError, ErrorCode};
 
 pub(crate) type Result<T> = std::result::Result<T, EngineError>;
 
@@ -41,4 +41,9 @@ impl<T, E: Display> Cause<T> for std::result::Result<T, E> {
     fn internal(self) -> Result<T> {
         self.map_err(|error| EngineError::internal(format!("pki: {error}")))
     }
+}
+
+/// Turns a 400 into the 500 by which Vault's clients recognize an issuer, key or CRL that is gone.
+pub(crate) fn gone(error: EngineError) -> EngineError {
+    EngineError::new(ErrorCode::Internal, error.message)
 }

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 use serde_json::{Map, Value, json};
 
 use crate::error::{Result, ensure, invalid};
+use crate::syntax;
 
 /// 9999-12-31T23:59:59Z, which RFC 5280 uses for "no expiry".
 pub(crate) const TIME_MAX: u64 = 253_402_300_799;
@@ -58,6 +59,13 @@ pub(crate) fn check_url(text: &str, field: &str) -> Result<()> {
     Ok(())
 }
 
+/// Stricter than [`check_url`], which URLs that are already stored must keep passing.
+pub(crate) fn check_new_url(text: &str, field: &str) -> Result<()> {
+    let is_plain = text.contains("://") && !text.contains(char::is_control);
+    let url = syntax::uri(text).filter(|_| is_plain);
+    check_url(&url.ok_or_else(|| invalid!("invalid URL found in {field}"))?, field)
+}
+
 pub(crate) fn make_id(cx: &Context<'_>) -> String {
     uuid::Builder::from_random_bytes(cx.random()).into_uuid().to_string()
 }
@@ -65,6 +73,22 @@ pub(crate) fn make_id(cx: &Context<'_>) -> String {
 /// A response without data.
 pub(crate) fn warning(text: impl Into<String>) -> Response {
     Response { warnings: vec![text.into()], ..Response::default() }
+}
+
+/// A warning for each of the fields that the request sets.
+pub(crate) fn no_effect<const N: usize>(fields: [(&str, bool); N], reason: &str) -> Vec<String> {
+    let set = fields.into_iter().filter(|(_, is_set)| *is_set);
+    set.map(|(field, _)| format!("{field} has no effect: {reason}")).collect()
+}
+
+/// The first items for a message, unless there are none.
+pub(crate) fn enumerate(items: Vec<String>) -> Option<String> {
+    const SHOWN_MAX: usize = 16;
+    let mut shown = Vec::from_iter(items.iter().take(SHOWN_MAX).map(|item| format!("{item:.200}")));
+    if items.len() > SHOWN_MAX {
+        shown.push(format!("and {} more", items.len() - SHOWN_MAX));
+    }
+    (!shown.is_empty()).then(|| shown.join(", "))
 }
 
 /// A LIST response with `key_info`.

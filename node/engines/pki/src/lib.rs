@@ -27,6 +27,7 @@ mod tidy;
 mod error;
 mod fields;
 mod settings;
+mod syntax;
 
 use conclave_mount::Router;
 

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use conclave_mount::{Context, Raw};
-use conclave_x509::AltNames;
+use conclave_x509::{AltNames, Name};
 use serde::Deserialize;
 use serde_json::json;
 
@@ -11,11 +11,12 @@ use super::jws;
 use super::problem::{Kind, Outcome, Problem};
 use super::records::{Authorization, Identifier, Order, Status};
 use super::request::{Call, json};
+use crate::error::Cause;
 use crate::fields::{given, make_id, now, rfc3339};
 use crate::issuance::Names;
-use crate::issuance::names::is_host_name;
 use crate::store::children;
 use crate::store::expiry::DAY;
+use crate::syntax::is_host_name;
 
 const IDENTIFIERS_MAX: usize = 100;
 
@@ -89,8 +90,11 @@ pub(super) fn allowed_names(
     }
     let names = Names { alt, ..Names::default() };
     let verdict = call.directory.role.check_names(cx, &names);
-    let verdict = verdict.and_then(|()| call.directory.ca.issuer.check_names(&names.alt));
-    verdict.map(|()| names).map_err(|error| Kind::RejectedIdentifier.wrap(error))
+    let verdict = verdict.and_then(|()| {
+        let subject = Name::new([]).internal()?;
+        call.directory.ca.issuer.check_names(&subject, names.extension(&subject)?.as_slice())
+    });
+    verdict.map(|_| names).map_err(|error| Kind::RejectedIdentifier.wrap(error))
 }
 
 pub(super) fn read(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {

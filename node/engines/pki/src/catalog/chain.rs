@@ -3,11 +3,13 @@
 //! Signatures are checked once, when an issuer is added, and the result is stored with the issuer. An
 //! older version drops all results when it rewrites the catalog. Readers then check for themselves
 //! until [`backfill`] has stored the results again.
+//!
+//! If a key or algorithm is not supported, matching names and key identifiers decide.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::Context;
-use conclave_x509::Certificate;
+use conclave_x509::{CanonicalName, Certificate};
 use prost::Message;
 
 use super::{Authority, BYTES_MAX, Catalog, CatalogRecord, ROW, authority_of};
@@ -31,6 +33,12 @@ pub(crate) struct Origin {
     pub(super) is_root: bool,
 }
 
+impl Origin {
+    pub(crate) fn is_orphan(&self) -> bool {
+        self.signer.is_none() && !self.is_root
+    }
+}
+
 /// A catalog's certificates, in its order, and how they are related.
 pub(super) struct Hierarchy {
     pub(super) members: Vec<Member>,
@@ -45,6 +53,8 @@ pub(super) struct Member {
     is_new: bool,
     key_id: Option<Vec<u8>>,
     parent_key_id: Option<Vec<u8>>,
+    name: Option<CanonicalName>,
+    parent_name: Option<CanonicalName>,
 }
 
 /// Stores the origins of issuers that were just added. Call it before saving `catalog`.
@@ -93,6 +103,8 @@ impl Hierarchy {
                 is_new: issuer.origin.is_none(),
                 key_id: certificate.subject_key_id(),
                 parent_key_id: certificate.authority_key_id(),
+                name: certificate.subject.canonical(),
+                parent_name: certificate.issuer.canonical(),
                 authority,
                 certificate,
             })
@@ -100,9 +112,10 @@ impl Hierarchy {
         let mut members: Vec<Member> = members.collect::<Result<_>>()?;
         let has_new = members.iter().any(|member| member.is_new);
         for index in (0..members.len()).filter(|_| has_new) {
-            let Origin { signer: None, is_root: false } = members[index].origin else { continue };
-            members[index].origin.signer =
-                members[index].find_signer(&members, &mut mismatches_left);
+            if members[index].origin.is_orphan() {
+                members[index].origin.signer =
+                    members[index].find_signer(&members, &mut mismatches_left);
+            }
         }
         Ok(Self { members, is_complete: mismatches_left > 0 })
     }
@@ -133,7 +146,7 @@ impl Member {
         let unchecked = all.iter().filter(|other| self.is_new || other.is_new);
         for other in unchecked.filter(|other| self.names(other) && tried.insert(other.authority)) {
             let left = mismatches_left.checked_sub(1)?;
-            if self.certificate.is_signed_by(&other.certificate) {
+            if self.certificate.check_signature(&other.certificate) != Some(false) {
                 return Some(other.authority);
             }
             *mismatches_left = left;
@@ -144,15 +157,18 @@ impl Member {
     /// Whether its issuer name and key identifier fit `parent`.
     fn names(&self, parent: &Self) -> bool {
         let ids = self.parent_key_id.as_ref().zip(parent.key_id.as_ref());
-        ids.is_none_or(|(wanted, id)| wanted == id)
-            && self.certificate.issuer == parent.certificate.subject
+        ids.is_none_or(|(wanted, id)| wanted == id) && self.parent_name == parent.name
     }
 }
 
-/// A root that signed itself with SHA-1 has no signer, like any other certificate with that hash.
+/// A root that signed itself with SHA-1 or an unsupported algorithm has no signer.
 fn own_origin(certificate: &Certificate, authority: Authority) -> Origin {
     let signer = certificate.is_signed_by(certificate).then_some(authority);
-    Origin { signer, is_root: signer.is_some() || certificate.is_self_signed() }
+    let has_own_id =
+        || certificate.authority_key_id().is_none_or(|id| Some(id) == certificate.subject_key_id());
+    let is_root =
+        signer.is_some() || certificate.check_signature(certificate).unwrap_or_else(has_own_id);
+    Origin { signer, is_root }
 }
 
 /// Up to `length_max` of `start` and its ancestors, nearest first. Cross-signing can form cycles.

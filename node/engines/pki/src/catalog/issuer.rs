@@ -1,16 +1,13 @@
 //! A parsed issuer, its chain and its key.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use conclave_mount::Context;
-use conclave_mount::pattern::check_comparisons;
-use conclave_x509::{
-    Algorithm, AltNames, Certificate, Extension, Hash, PrivateKey, Signer, extension,
-};
+use conclave_x509::{Algorithm, Certificate, Extension, Hash, PrivateKey, Signer, extension};
 
 use super::chain::{CHAIN_MAX, Hierarchy, Member, ancestry, sole_path};
-use super::name_constraints::NameConstraints;
+use super::path::Defect;
 use super::{Catalog, CatalogRecord, IssuerRecord, private_key};
 use crate::error::{Cause, Result, ensure};
 
@@ -34,18 +31,11 @@ pub(crate) struct Issuer {
     pub(crate) subject_key_id: Vec<u8>,
     /// The URL extensions for its certificates, or why their templates cannot be expanded.
     pub(crate) urls: Result<Vec<Extension>>,
-    name_constraints: Vec<Arc<NameConstraints>>,
+    pub(super) path: Vec<Arc<Link>>,
+    pub(super) defects: OnceLock<Vec<Defect>>,
 }
 
 impl Issuer {
-    pub(crate) fn check_names(&self, names: &AltNames) -> Result<()> {
-        let bases = self.name_constraints.iter().flat_map(|constraints| constraints.bases());
-        let texts = [&names.dns, &names.emails, &names.uris].into_iter().flatten();
-        let all = texts.map(String::as_str).chain(names.ips.iter().map(|_| ""));
-        check_comparisons("name constraints", bases, all)?;
-        self.name_constraints.iter().try_for_each(|constraints| constraints.check(names))
-    }
-
     pub(crate) fn chain_pem(&self) -> String {
         self.chain.iter().map(|link| &*link.pem).collect::<Vec<_>>().join("\n")
     }
@@ -102,8 +92,6 @@ pub(super) fn parse_all(catalog: &CatalogRecord) -> Result<Vec<Arc<Issuer>>> {
         Arc::new(Link { pem: certificate.to_pem(), is_root: origin.is_root, certificate })
     });
     let links = Vec::from_iter(links);
-    let constraints = links.iter().map(|link| NameConstraints::of(&link.certificate).map(Arc::new));
-    let constraints = Vec::from_iter(constraints);
     let position = |id: &String| catalog.issuers.iter().position(|issuer| issuer.id == *id);
     let issuers = catalog.issuers.iter().enumerate().map(|(index, record)| {
         let mut listed = BTreeSet::new();
@@ -125,10 +113,8 @@ pub(super) fn parse_all(catalog: &CatalogRecord) -> Result<Vec<Arc<Issuer>>> {
             key_id: catalog.key_for(public_key).map(|key| key.id.clone()).unwrap_or_default(),
             subject_key_id: certificate.subject_key_id().unwrap_or_else(|| public_key.id()),
             urls: urls.extensions(&record.id, &catalog.cluster),
-            name_constraints: sole_path(index, &parents)
-                .into_iter()
-                .filter_map(|index| constraints[index].clone())
-                .collect(),
+            path: sole_path(index, &parents).iter().map(|index| links[*index].clone()).collect(),
+            defects: OnceLock::new(),
         })
     });
     Ok(issuers.collect())

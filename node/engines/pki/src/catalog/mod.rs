@@ -5,7 +5,7 @@
 
 pub(crate) mod chain;
 mod issuer;
-mod name_constraints;
+mod path;
 mod record;
 mod urls;
 
@@ -16,6 +16,7 @@ use conclave_x509::{Certificate, PrivateKey};
 use prost::Message;
 
 pub(crate) use issuer::{Authority, Ca, Issuer, Link, authority_of};
+pub(crate) use path::unknown_critical_extensions;
 pub(crate) use record::{
     CRL_SIGNING, CatalogRecord, ISSUING, IssuerRecord, IssuerSettings, IssuerUpdate, KeyRecord,
     OCSP_SIGNING, READ_ONLY,

@@ -96,6 +96,14 @@ settings! {
         Boolean {
             /// Expand `{{issuer_id}}`, `{{cluster_path}}` and `{{cluster_aia_path}}` in the URLs.
             10 enable_aia_url_templating,
+            /// Do not warn of unknown critical extensions in a certificate or its chain.
+            11 disable_critical_extension_checks,
+            /// Issue even if the chain exceeds a CA's path length.
+            12 disable_path_length_checks,
+            /// Do not warn of subjects in `manual_chain` that do not match an issuer name.
+            13 disable_name_checks,
+            /// Issue even if a name violates the name constraints of the chain.
+            14 disable_name_constraint_checks,
         }
     }
 }

@@ -4,8 +4,9 @@ use conclave_mount::pattern::substitute;
 use conclave_x509::{Extension, extension, oid};
 
 use crate::error::{Cause, Result, ensure, invalid};
-use crate::fields::check_url;
+use crate::fields::{check_new_url, check_url};
 use crate::settings::settings;
+use crate::syntax::escape;
 
 settings! {
     /// Where verifiers find the issuer and its revocations.
@@ -47,10 +48,26 @@ impl Urls {
     /// Checks the syntax. `config/cluster` may be written later.
     pub(crate) fn check(&self) -> Result<()> {
         let path = String::from("https://example.com");
-        self.extensions("id", &Cluster { aia_path: path.clone(), path }).map(drop)
+        self.expand("id", &Cluster { aia_path: path.clone(), path }, check_new_url).map(drop)
     }
 
     pub(crate) fn extensions(&self, issuer_id: &str, cluster: &Cluster) -> Result<Vec<Extension>> {
+        let check = |url: &str, field: &str| check_url(&escape(url), field);
+        let [ocsp, issuers, full, delta] = self.expand(issuer_id, cluster, check)?;
+        let extensions = [
+            extension::authority_info_access(&ocsp, &issuers).internal()?,
+            extension::distribution_points(oid::CRL_DISTRIBUTION_POINTS, &full).internal()?,
+            extension::distribution_points(oid::FRESHEST_CRL, &delta).internal()?,
+        ];
+        Ok(extensions.into_iter().flatten().collect())
+    }
+
+    fn expand(
+        &self,
+        issuer_id: &str,
+        cluster: &Cluster,
+        check: impl Fn(&str, &str) -> Result<()>,
+    ) -> Result<[Vec<String>; 4]> {
         let variables = [
             ("{{issuer_id}}", issuer_id),
             ("{{cluster_path}}", cluster.path.trim_end_matches('/')),
@@ -58,19 +75,19 @@ impl Urls {
         ];
         let variables = if self.enable_templating { &variables[..] } else { &[] };
         let mut bytes_left = BYTES_MAX;
-        let mut expand = |urls: &[String], field| -> Result<Vec<String>> {
-            urls.iter().map(|url| expand(url, variables, field, &mut bytes_left)).collect()
+        let mut all = |templates: &[String], field: &str| -> Result<Vec<String>> {
+            let urls = templates.iter().map(|template| {
+                let url = expand(template, variables, field, &mut bytes_left)?;
+                check(&url, field).map(|()| escape(&url))
+            });
+            urls.collect()
         };
-        let ocsp = expand(&self.ocsp_servers, "ocsp_servers")?;
-        let issuers = expand(&self.issuing_certificates, "issuing_certificates")?;
-        let full = expand(&self.crl_distribution_points, "crl_distribution_points")?;
-        let delta = expand(&self.delta_crl_distribution_points, "delta_crl_distribution_points")?;
-        let extensions = [
-            extension::authority_info_access(&ocsp, &issuers).internal()?,
-            extension::distribution_points(oid::CRL_DISTRIBUTION_POINTS, &full).internal()?,
-            extension::distribution_points(oid::FRESHEST_CRL, &delta).internal()?,
-        ];
-        Ok(extensions.into_iter().flatten().collect())
+        Ok([
+            all(&self.ocsp_servers, "ocsp_servers")?,
+            all(&self.issuing_certificates, "issuing_certificates")?,
+            all(&self.crl_distribution_points, "crl_distribution_points")?,
+            all(&self.delta_crl_distribution_points, "delta_crl_distribution_points")?,
+        ])
     }
 }
 
@@ -87,7 +104,7 @@ fn expand(
         let is_missing = value.is_empty() && template.contains(name);
         ensure!(!is_missing, "{field} uses {name}, which config/cluster does not set");
     }
-    check_url(&url, field).map(|()| url)
+    Ok(url)
 }
 
 /// For all URLs of one issuer, after expansion.

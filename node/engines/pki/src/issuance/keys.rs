@@ -6,6 +6,7 @@ use conclave_mount::Context;
 use conclave_x509::{Algorithm, Hash, KeyType, PrivateKey};
 
 use crate::error::{Cause, Result, invalid};
+use crate::fields::no_effect;
 use crate::role::Role;
 
 pub(crate) fn key_type(name: &str, bits: i64) -> Result<KeyType> {
@@ -48,4 +49,17 @@ pub(crate) fn algorithm(signing_key: &PrivateKey, role: &Role) -> Result<Algorit
         KeyType::Rsa(_) => Algorithm::Rsa(hash),
         other => other.algorithm(),
     })
+}
+
+/// Warns of the role's choices that [`algorithm`] cannot apply to this key.
+pub(crate) fn unused_choices(signing_key: KeyType, role: &Role) -> Vec<String> {
+    if matches!(signing_key, KeyType::Rsa(_)) {
+        return Vec::new();
+    }
+    // Roles read back 256 as their default.
+    let is_met = hash(role.signature_bits).is_ok_and(|hash| {
+        hash == Hash::Sha256 || signing_key.algorithm() == Algorithm::Ecdsa(hash)
+    });
+    let fields = [("use_pss", role.use_pss), ("signature_bits", !is_met)];
+    no_effect(fields, "the signing key is not an RSA key")
 }

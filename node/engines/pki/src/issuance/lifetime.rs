@@ -18,6 +18,12 @@ pub(crate) struct Lifetime {
 }
 
 impl Lifetime {
+    /// Each field, and whether the request sets it.
+    pub(crate) fn fields(&self) -> [(&'static str, bool); 2] {
+        let has_ttl = self.ttl.is_some_and(|ttl| ttl.0 > 0);
+        [("ttl", has_ttl), ("not_after", given(&self.not_after).is_some())]
+    }
+
     /// The expiry time, and a warning if the TTL was capped.
     pub(super) fn end(
         &self,

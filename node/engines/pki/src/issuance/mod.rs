@@ -1,20 +1,21 @@
 //! From a request to a signed certificate. Leaves, CAs and ACME orders all go through [`Draft`].
 
+mod csr;
 pub(crate) mod keys;
 mod lifetime;
 pub(crate) mod names;
 mod output;
 
 use conclave_mount::Context;
-use conclave_x509::{
-    Certificate, Csr, Extension, Name, PublicKey, Serial, Signer, Template, extension, oid,
-};
+use conclave_x509::{AnyExtension, Certificate, Extension, Name, OtherName, PublicKey};
+use conclave_x509::{Serial, Signer, Template, extension, oid};
 
+pub(crate) use csr::SentCsr;
 pub(crate) use lifetime::Lifetime;
 pub(crate) use names::{NameFields, Names};
 pub(crate) use output::{ExportedKey, Format, Issued, Output};
 
-use crate::catalog::Ca;
+use crate::catalog::{Ca, unknown_critical_extensions};
 use crate::error::{Cause, Result, ensure, invalid};
 use crate::fields::{now, rfc3339};
 use crate::role::Role;
@@ -28,6 +29,7 @@ pub(crate) struct Draft<'a> {
     serial: Serial,
     now: u64,
     extensions: Vec<Extension>,
+    other_extensions: Vec<AnyExtension>,
 }
 
 /// What an issuer with the default `leaf_not_after_behavior` does if a certificate would outlive it.
@@ -47,12 +49,13 @@ impl<'a> Draft<'a> {
         let (now, subject) = (now(cx), role.subject(names)?);
         let (not_after, warning) = lifetime.end(now, role, &cx.request.mount)?;
         let mut extensions = role.extensions()?;
-        extensions.extend(names.alt.to_extension(&subject).field("alternative name")?);
+        extensions.extend(names.extension(&subject)?);
         // 158 random bits, in a positive integer of exactly 20 bytes.
         let mut serial: [u8; 20] = cx.random();
         serial[0] = serial[0] & 0x3f | 0x40;
-        let (serial, warnings) = (Serial::new(&serial), Vec::from_iter(warning));
-        Ok(Self { subject, not_after, warnings, role, serial, now, extensions })
+        let (serial, warnings) = (Serial::new(&serial), names.warnings.iter().cloned());
+        let (warnings, other_extensions) = (warnings.chain(warning).collect(), Vec::new());
+        Ok(Self { subject, not_after, warnings, role, serial, now, extensions, other_extensions })
     }
 
     /// Adds extensions, and replaces those of the same type.
@@ -62,11 +65,21 @@ impl<'a> Draft<'a> {
         self.extensions.extend(new);
     }
 
-    /// Takes the CSR's subject and extensions, except a claim to be a CA.
-    pub(crate) fn copy(&mut self, csr: &Csr) {
+    /// Takes the CSR's subject and extensions, except a claim to be a CA, and adds `other_sans`.
+    pub(crate) fn copy(&mut self, sent: &SentCsr, fields: &NameFields) -> Result<()> {
+        let SentCsr { csr, other_extensions, .. } = sent;
+        // Go, unlike other verifiers, cannot even parse a certificate with a malformed URI.
+        csr.alt_names.uris.iter().try_for_each(|uri| names::checked_uri(uri).map(drop))?;
+        let malformed = names::check_host_names(&csr.alt_names).err();
+        self.warnings.extend(malformed.map(|error| error.message));
+
         self.subject = csr.subject.clone();
+        self.other_extensions.clone_from(other_extensions);
         let claims_ca = |one: &Extension| csr.is_ca && one.extn_id == oid::BASIC_CONSTRAINTS;
         self.set(csr.extensions.iter().filter(|one| !claims_ca(one)).cloned());
+        let others = fields.other_names()?;
+        self.set(OtherName::prepend(&others, &csr.extensions, &csr.subject).field("csr")?);
+        Ok(())
     }
 
     /// Applies the issuer's `leaf_not_after_behavior`.
@@ -91,6 +104,11 @@ impl<'a> Draft<'a> {
 
     /// Returns the certificate and the warnings.
     pub(crate) fn sign(mut self, key: &PublicKey, ca: &Ca) -> Result<(Certificate, Vec<String>)> {
+        self.warnings.extend(ca.issuer.check_path()?);
+        self.warnings.extend(ca.issuer.check_names(&self.subject, &self.extensions)?);
+        if !ca.issuer.record.settings.disable_critical_extension_checks {
+            self.warnings.extend(unknown_critical_extensions(&self.subject, &self.extensions));
+        }
         self.set([ca.authority_key_id()?]);
         self.set(ca.issuer.urls.clone()?);
         let algorithm = keys::algorithm(&ca.key, self.role)?;
@@ -102,15 +120,19 @@ impl<'a> Draft<'a> {
         key: &PublicKey,
         signer: &Signer<'_>,
     ) -> Result<(Certificate, Vec<String>)> {
-        let Self { subject, not_after, warnings, role, serial, now, mut extensions } = self;
+        let Self { subject, not_after, warnings, role, serial, now, mut extensions, .. } = self;
         let has = |id| extensions.iter().any(|extension| extension.extn_id == id);
         let is_named = !subject.as_bytes().is_empty() || has(oid::SUBJECT_ALT_NAME);
         ensure!(is_named, "a certificate needs a common_name, a subject or an alternative name");
-        if !has(oid::SUBJECT_KEY_ID) {
-            extensions.push(extension::subject_key_id(&key.id()).internal()?);
-        }
-        let (not_before, public_key) = (now.saturating_sub(role.not_before_duration), key.clone());
+        let defaults = [
+            extension::key_usage(role.key_usage_for(key.key_type())).internal()?,
+            Some(extension::subject_key_id(&key.id()).internal()?),
+        ];
+        let missing =
+            Vec::from_iter(defaults.into_iter().flatten().filter(|one| !has(one.extn_id)));
+        extensions.extend(missing);
+        let (not_before, public_key) = (now.saturating_sub(role.backdating()), key.clone());
         let template = Template { serial, subject, not_before, not_after, public_key, extensions };
-        Ok((template.sign(signer).internal()?, warnings))
+        Ok((template.sign_with(self.other_extensions, signer).internal()?, warnings))
     }
 }

@@ -10,7 +10,7 @@ use zeroize::ZeroizeOnDrop;
 
 use crate::catalog::{Issuer, Link};
 use crate::error::{Cause, Result};
-use crate::fields::is_set;
+use crate::fields::{is_set, no_effect};
 
 #[derive(Default, Deserialize, JsonSchema)]
 pub(crate) struct Output {
@@ -93,6 +93,11 @@ impl Output {
             authority_key_id: issuer.map(|issuer| colon_hex(&issuer.subject_key_id)),
             key,
         })
+    }
+
+    pub(crate) fn unused_key_format(&self, key: Option<&PrivateKey>) -> Vec<String> {
+        let is_unused = key.is_none() && self.private_key_format == Some(KeyFormat::Pkcs8);
+        no_effect([("private_key_format", is_unused)], "the response has no private key")
     }
 
     pub(crate) fn certificate(&self, certificate: &Certificate) -> String {

@@ -6,13 +6,14 @@ use std::borrow::Cow;
 
 use conclave_mount::Context;
 use conclave_mount::pattern::{check_comparisons, matches_glob};
-use conclave_x509::{AltNames, KeyType};
+use conclave_x509::{KeyType, OtherName};
 
 use super::Role;
 use crate::error::{Result, ensure};
 use crate::fields;
 use crate::issuance::Names;
-use crate::issuance::names::{is_host_name, other_name, to_ascii};
+use crate::issuance::names::other_name;
+use crate::syntax::{escape, imitates_ascii, is_host_name, to_ascii};
 
 impl Role {
     pub(crate) fn check_key(&self, key: KeyType) -> Result<()> {
@@ -32,7 +33,7 @@ impl Role {
         let domains = render(cx, &self.allowed_domains, self.allowed_domains_template)?;
         let domains = Vec::from_iter(domains.iter().map(|one| to_ascii(one).to_ascii_lowercase()));
         let allows = |name: &str| self.allows(name, &domains, &cx.request.caller.display_name);
-        let Names { common_name, serial_number, user_ids, alt } = names;
+        let Names { common_name, serial_number, user_ids, alt, .. } = names;
         let hosts = alt.dns.iter().chain(&alt.emails).chain([common_name]);
         check_comparisons("allowed_domains", &domains, hosts)?;
         check_comparisons("allowed_serial_numbers", &self.allowed_serial_numbers, [serial_number])?;
@@ -58,10 +59,11 @@ impl Role {
         for id in user_ids {
             ensure!(any_glob(&self.allowed_user_ids, id), "user_id {id} not allowed by this role");
         }
-        self.check_other_kinds(cx, alt)
+        self.check_other_kinds(cx, names)
     }
 
-    fn check_other_kinds(&self, cx: &mut Context<'_>, alt: &AltNames) -> Result<()> {
+    fn check_other_kinds(&self, cx: &mut Context<'_>, names: &Names) -> Result<()> {
+        let Names { alt, others, .. } = names;
         let networks = fields::networks(&self.allowed_ip_sans_cidr, "allowed_ip_sans_cidr")?;
         let ips = alt.ips.iter().map(|_| "");
         check_comparisons("allowed_ip_sans_cidr", &self.allowed_ip_sans_cidr, ips)?;
@@ -74,19 +76,21 @@ impl Role {
             ensure!(is_allowed, "IP address {ip} not allowed by this role");
         }
         let uris = render(cx, &self.allowed_uri_sans, self.allowed_uri_sans_template)?;
-        check_comparisons("allowed_uri_sans", uris.iter(), &alt.uris)?;
+        let uris = Vec::from_iter(uris.iter().map(|pattern| escape(pattern)));
+        check_comparisons("allowed_uri_sans", &uris, &alt.uris)?;
         for uri in &alt.uris {
-            ensure!(any_glob(&uris, uri), "URI {uri} not allowed by this role");
+            ensure!(any_glob(&uris, &escape(uri)), "URI {uri} not allowed by this role");
         }
-        let others = &self.allowed_other_sans;
-        if alt.others.is_empty() || others.iter().any(|entry| entry == "*") {
+        let allowed = &self.allowed_other_sans;
+        if others.is_empty() || allowed.iter().any(|entry| entry == "*") {
             return Ok(());
         }
-        check_comparisons("allowed_other_sans", others, alt.others.iter().map(|other| &other.1))?;
-        let others =
-            Vec::from_iter(others.iter().flat_map(|one| other_name(one, "allowed_other_sans")));
-        for (oid, value) in &alt.others {
-            let is_allowed = others.iter().any(|(id, glob)| id == oid && matches_glob(glob, value));
+        check_comparisons("allowed_other_sans", allowed, others.iter().map(OtherName::text))?;
+        let allowed =
+            Vec::from_iter(allowed.iter().flat_map(|one| other_name(one, "allowed_other_sans")));
+        for (oid, value) in others.iter().map(|other| (other.id(), other.text())) {
+            let is_allowed =
+                allowed.iter().any(|(id, glob)| id == oid && matches_glob(glob, value));
             ensure!(is_allowed, "other SAN {value} not allowed for OID {oid} by this role");
         }
         Ok(())
@@ -132,8 +136,8 @@ fn render<'a>(
     if !are_templates {
         return Ok(patterns.into());
     }
-    // IDNA maps some characters outside ASCII to `*`.
-    let is_literal = |value: &str| value.is_ascii() && !value.contains(['*', ',']) && value != "+";
+    let is_special = |c: char| c == '*' || c == ',' || imitates_ascii(c);
+    let is_literal = |value: &str| !value.contains(is_special) && value != "+";
     patterns.iter().filter_map(|pattern| cx.render_with(pattern, is_literal).transpose()).collect()
 }
 

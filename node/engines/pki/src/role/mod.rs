@@ -38,8 +38,8 @@ settings! {
             7 ttl,
             /// The longest lifetime. Defaults to the mount's.
             8 max_ttl,
-            /// How far the start of validity is backdated.
-            9 not_before_duration = 30,
+            /// How far the start of validity is backdated; 0 means the default.
+            9 not_before_duration = BACKDATING_SECONDS,
         }
         Boolean {
             /// Allow every host name and email address.
@@ -86,6 +86,8 @@ settings! {
             30 generate_lease,
             /// Do not store certificates. Every node can then issue them.
             31 no_store,
+            /// Refuse `cert_metadata`, as every role does.
+            50 no_store_metadata,
         }
         List {
             /// The domains for `allow_bare_domains`, `allow_subdomains` and `allow_glob_domains`.
@@ -102,7 +104,7 @@ settings! {
             37 allowed_user_ids,
             /// What the common name may be: `email`, `hostname`, or `disabled` for anything.
             38 cn_validations = ["email", "hostname"],
-            /// Key usages, such as `DigitalSignature`.
+            /// Key usages. Of the default three, a certificate gets those that fit its key.
             39 key_usage = ["DigitalSignature", "KeyAgreement", "KeyEncipherment"],
             /// Extended key usages, such as `TimeStamping`.
             40 ext_key_usage,
@@ -142,6 +144,9 @@ impl Role {
         let ttl_fits = self.max_ttl == 0 || self.ttl <= self.max_ttl;
         ensure!(ttl_fits, "\"ttl\" value must be less than \"max_ttl\" value");
         keys::hash(self.signature_bits)?;
+        if self.issuer_ref.is_empty() {
+            self.issuer_ref = Self::initial().issuer_ref;
+        }
         if !matches!(&*self.key_type, "any" | "ed25519") {
             self.key_bits = keys::key_type(&self.key_type, self.key_bits)?.bits().into();
         }
@@ -162,11 +167,29 @@ impl Role {
             names::other_name(pattern, "allowed_other_sans")?;
         }
         self.extensions()?;
-        let mut warnings = self.unknown_usages();
+        self.check_policies()?;
+        let mut warnings = self.warnings();
+        // Terraform sends 2,048 with every key type.
+        let has_bits = !matches!(self.key_bits, 0 | 2048);
+        let is_unused = has_bits && matches!(&*self.key_type, "any" | "ed25519");
+        warnings.extend(fields::no_effect([("key_bits", is_unused)], "key_type is not rsa or ec"));
+        warnings.extend(self.unfit_usages(keys::key_type(&self.key_type, self.key_bits).ok()));
         if self.no_store && std::mem::take(&mut self.generate_lease) {
             warnings.push("generate_lease was turned off, because no_store is set".into());
         }
         Ok(warnings)
+    }
+
+    /// What is doubtful about the certificates that the role describes.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let countries = self.country.iter().filter(|country| country.len() != 2).cloned();
+        let countries = fields::enumerate(countries.collect());
+        let countries = countries.map(|all| format!("country should be a two-letter code: {all}"));
+        self.unknown_usages().into_iter().chain(countries).collect()
+    }
+
+    pub(crate) fn backdating(&self) -> u64 {
+        if self.not_before_duration == 0 { BACKDATING_SECONDS } else { self.not_before_duration }
     }
 
     pub(crate) fn subject(&self, names: &Names) -> Result<Name> {
@@ -185,3 +208,5 @@ impl Role {
         Name::new(attributes.into_iter().chain(user_ids)).field("subject")
     }
 }
+
+const BACKDATING_SECONDS: u64 = 30;

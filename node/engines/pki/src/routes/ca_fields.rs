@@ -1,14 +1,13 @@
 //! The request fields that describe a CA.
 
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
-use conclave_x509::Extension;
-use conclave_x509::extension::{self, CERT_SIGN, CRL_SIGN, Subtrees};
+use conclave_x509::{KeyType, Name, oid};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::error::{Cause, Result, invalid};
 use crate::fields::{self, is_set};
-use crate::issuance::{Lifetime, NameFields, Output};
+use crate::issuance::names::{lacks, overridden};
+use crate::issuance::{Lifetime, NameFields, Output, keys};
 use crate::role::Role;
 use crate::settings::Setting;
 
@@ -57,65 +56,39 @@ impl CaFields {
             organization: self.organization.0.clone(),
             ou: self.ou.0.clone(),
             key_usage: self.key_usage.0.clone(),
-            not_before_duration: self.not_before_duration.map_or(30, Setting::value),
+            not_before_duration: self.not_before_duration.map_or(0, Setting::value),
             signature_bits: self.signature_bits.map_or(0, |bits| bits.0 as i64),
             use_pss: is_set(self.use_pss),
             use_csr_common_name: fields::given(&self.names.common_name).is_none(),
             ..Role::default()
         }
     }
-}
 
-#[derive(Default, Deserialize, JsonSchema)]
-#[serde(default)]
-pub(super) struct Constraints {
-    /// DNS domains that the CA may certify.
-    permitted_dns_domains: StringList,
-    /// DNS domains that it may not certify.
-    excluded_dns_domains: StringList,
-    /// Networks that it may certify.
-    permitted_ip_ranges: StringList,
-    /// Networks that it may not certify.
-    excluded_ip_ranges: StringList,
-    /// Email addresses or domains that it may certify.
-    permitted_email_addresses: StringList,
-    /// Email addresses or domains that it may not certify.
-    excluded_email_addresses: StringList,
-    /// Domains of URIs that it may certify.
-    permitted_uri_domains: StringList,
-    /// Domains of URIs that it may not certify.
-    excluded_uri_domains: StringList,
-}
+    /// The warnings for a certificate or CSR with the key `key` that `signing_key` signs.
+    pub(super) fn warnings(&self, key: KeyType, signing_key: KeyType) -> Vec<String> {
+        let role = self.role();
+        let (unfit, unused) =
+            (role.unfit_usages(Some(key)), keys::unused_choices(signing_key, &role));
+        role.warnings().into_iter().chain(unfit).chain(unused).collect()
+    }
 
-impl Constraints {
-    /// The extensions that make a certificate a CA.
-    pub(super) fn extensions(self, path_length: Option<u8>, usage: u16) -> Result<Vec<Extension>> {
-        let networks = |list: StringList, field| -> Result<_> {
-            let networks = fields::networks(&list.0, field)?;
-            Ok(networks.iter().map(|network| [network.network(), network.netmask()]).collect())
-        };
-        let permitted = Subtrees {
-            dns: self.permitted_dns_domains.0,
-            emails: self.permitted_email_addresses.0,
-            uris: self.permitted_uri_domains.0,
-            networks: networks(self.permitted_ip_ranges, "permitted_ip_ranges")?,
-        };
-        let excluded = Subtrees {
-            dns: self.excluded_dns_domains.0,
-            emails: self.excluded_email_addresses.0,
-            uris: self.excluded_uri_domains.0,
-            networks: networks(self.excluded_ip_ranges, "excluded_ip_ranges")?,
-        };
-        let mut extensions = vec![extension::basic_constraints(true, path_length).internal()?];
-        extensions.extend(extension::key_usage(usage | CERT_SIGN | CRL_SIGN).internal()?);
-        extensions
-            .extend(extension::name_constraints(permitted, excluded).field("name constraint")?);
-        Ok(extensions)
+    /// Warns of the subject fields that `subject` lacks, because it is the CSR's.
+    pub(super) fn overridden(&self, subject: &Name) -> Vec<String> {
+        let fields = [
+            ("country", oid::COUNTRY, &self.country),
+            ("province", oid::PROVINCE, &self.province),
+            ("locality", oid::LOCALITY, &self.locality),
+            ("street_address", oid::STREET_ADDRESS, &self.street_address),
+            ("postal_code", oid::POSTAL_CODE, &self.postal_code),
+            ("organization", oid::ORGANIZATION, &self.organization),
+            ("ou", oid::ORGANIZATIONAL_UNIT, &self.ou),
+        ];
+        let ignored = fields.iter().filter(|(_, id, list)| lacks(&subject.values(*id), &list.0));
+        ignored.map(|(field, ..)| overridden(field)).collect()
     }
 }
 
 /// A negative `max_path_length` sets no limit.
-pub(super) fn path_length(field: Option<i64>) -> Result<Option<u8>> {
-    let length = field.filter(|length| *length >= 0).map(u8::try_from).transpose();
-    length.map_err(|_| invalid!("max_path_length must be at most 255"))
+pub(super) fn path_length(field: Option<i64>) -> Option<u64> {
+    field.and_then(|length| length.try_into().ok())
 }

@@ -5,10 +5,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::generate::NEXT;
-use crate::catalog::{Catalog, Cluster, ClusterUpdate, Urls, UrlsUpdate};
+use crate::catalog::{Catalog, CatalogRecord, Cluster, ClusterUpdate, Urls, UrlsUpdate};
 use crate::crl::{self, CrlConfig, CrlUpdate};
 use crate::error::Result;
-use crate::fields::{check_url, given};
+use crate::fields::{check_new_url, check_url, given};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
@@ -35,26 +35,31 @@ struct IssuersConfig {
 }
 
 async fn read_issuers(mut cx: Context<'_>) -> Result<Json<IssuersConfig>> {
-    let catalog = &Catalog::load(&mut cx)?.record;
-    Ok(Json(IssuersConfig {
-        default: Some(catalog.default_issuer.clone()),
-        default_follows_latest_issuer: Some(catalog.default_follows_latest_issuer),
-    }))
+    Ok(Json(issuers_config(&Catalog::load(&mut cx)?.record)))
 }
 
-async fn write_issuers(mut cx: Context<'_>, body: IssuersConfig) -> Result<Json<IssuersConfig>> {
-    let mut catalog = Catalog::edit(&mut cx)?;
+fn issuers_config(catalog: &CatalogRecord) -> IssuersConfig {
+    IssuersConfig {
+        default: Some(catalog.default_issuer.clone()),
+        default_follows_latest_issuer: Some(catalog.default_follows_latest_issuer),
+    }
+}
+
+async fn write_issuers(mut cx: Context<'_>, body: IssuersConfig) -> Result<Reply<IssuersConfig>> {
+    let (mut catalog, mut warning) = (Catalog::edit(&mut cx)?, None);
     if let Some(reference) = given(&body.default) {
-        catalog.default_issuer = Catalog::load(&mut cx)?.issuer(reference)?.record.id.clone();
+        let issuer = Catalog::load(&mut cx)?.issuer(reference)?;
+        catalog.default_issuer.clone_from(&issuer.record.id);
+        warning = issuer.key_id.is_empty().then(|| "the default issuer has no private key".into());
     }
     if let Some(follows) = body.default_follows_latest_issuer {
         catalog.default_follows_latest_issuer = follows;
     }
     Catalog::save(&mut cx, &catalog)?;
-    read_issuers(cx).await
+    Ok(Reply::new(&issuers_config(&catalog))?.with_warnings(warning))
 }
 
-async fn replace_root(cx: Context<'_>, body: IssuersConfig) -> Result<Json<IssuersConfig>> {
+async fn replace_root(cx: Context<'_>, body: IssuersConfig) -> Result<Reply<IssuersConfig>> {
     let default = Some(given(&body.default).unwrap_or(NEXT).to_owned());
     write_issuers(cx, IssuersConfig { default, ..body }).await
 }
@@ -99,6 +104,7 @@ async fn write_cluster(mut cx: Context<'_>, body: ClusterUpdate) -> Result<Json<
     for (url, field) in [(&catalog.cluster.path, "path"), (&catalog.cluster.aia_path, "aia_path")] {
         if !url.is_empty() {
             check_url(url, field)?;
+            check_new_url(url, field)?;
         }
     }
     Catalog::save(&mut cx, &catalog)?;
@@ -112,10 +118,10 @@ async fn read_crl(mut cx: Context<'_>) -> Result<Json<CrlConfig>> {
 async fn write_crl(mut cx: Context<'_>, body: CrlUpdate) -> Result<Reply<CrlConfig>> {
     let mut state = crl::State::load(&mut cx)?;
     let entries_max = state.config.max_crl_entries;
-    state.config = body.apply(state.config);
+    state.config = body.apply(state.config.clone()).or(state.config);
     state.config.check()?;
-    let warning = (state.config.max_crl_entries != entries_max)
-        .then(|| "max_crl_entries has no effect: a CRL lists every revocation".to_owned());
+    let is_new = state.config.max_crl_entries != entries_max;
+    let warning = if is_new { crl::excess(&mut cx, &state.config)? } else { None };
     let reply = Reply::new(&state.config)?.with_warnings(warning);
     state.save(&mut cx)?;
     Ok(reply)

@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::conditional;
 use crate::catalog::{Catalog, DEFAULT, Issuer};
 use crate::crl::{self, Kind, SignedCrl};
-use crate::error::{Result, invalid};
+use crate::error::{Result, gone, invalid};
 use crate::store::{Stored, revocations};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -103,7 +103,7 @@ struct PublicIssuer {
 }
 
 async fn issuer(mut cx: Context<'_>) -> Result<Json<PublicIssuer>> {
-    let issuer = Catalog::load(&mut cx)?.issuer(cx.param("issuer_ref"))?;
+    let issuer = Catalog::load(&mut cx)?.issuer(cx.param("issuer_ref")).map_err(gone)?;
     Ok(Json(PublicIssuer {
         issuer_id: issuer.record.id.clone(),
         issuer_name: issuer.record.settings.issuer_name.clone(),
@@ -139,13 +139,18 @@ async fn raw_issuer(mut cx: Context<'_>) -> Result<Raw> {
 
 async fn raw_chain(mut cx: Context<'_>) -> Result<Raw> {
     let chain = optional_issuer(&mut cx)?.map(|issuer| issuer.chain_pem());
-    Ok(chain.map_or_else(|| Raw::empty(204), |chain| Raw::new(CERTIFICATE.der_type, chain)))
+    let Some(chain) = chain else { return Ok(Raw::empty(204)) };
+    let changed_at = crl::State::load(&mut cx)?.rotated_at;
+    conditional::respond(&cx, changed_at, || Raw::new(CERTIFICATE.der_type, chain))
 }
 
 async fn raw_crl(mut cx: Context<'_>) -> Result<Raw> {
     cx.offload().await;
     let Some(issuer) = optional_issuer(&mut cx)? else { return Ok(Raw::empty(204)) };
-    let crl = requested_crl(&mut cx, &issuer)?;
+    let Some(crl) = requested_crl(&mut cx, &issuer)? else {
+        let is_named = !cx.param("issuer_ref").is_empty();
+        return if is_named { Err(no_crl(&issuer)) } else { Ok(Raw::empty(204)) };
+    };
     conditional::respond(&cx, crl.this_update, || CRL.respond(&cx, Some(crl.der)))
 }
 
@@ -156,19 +161,27 @@ fn stored(cx: &mut Context<'_>) -> Result<Option<Stored>> {
 fn optional_issuer(cx: &mut Context<'_>) -> Result<Option<std::sync::Arc<Issuer>>> {
     let reference = cx.param("issuer_ref");
     let found = Catalog::load(cx)?.issuer(reference);
-    if reference.is_empty() { Ok(found.ok()) } else { found.map(Some) }
+    if reference.is_empty() { Ok(found.ok()) } else { found.map(Some).map_err(gone) }
 }
 
 fn crl_pem(cx: &mut Context<'_>) -> Result<String> {
-    let issuer = Catalog::load(cx)?.issuer(cx.param("issuer_ref"))?;
-    Ok(pem::encode(CRL.label, &requested_crl(cx, &issuer)?.der))
+    let (reference, catalog) = (cx.param("issuer_ref"), Catalog::load(cx)?);
+    let missing = |error| if reference.is_empty() { error } else { gone(error) };
+    let issuer = catalog.issuer(reference).map_err(missing)?;
+    let crl = requested_crl(cx, &issuer)?.ok_or_else(|| no_crl(&issuer))?;
+    Ok(pem::encode(CRL.label, &crl.der))
 }
 
-fn requested_crl(cx: &mut Context<'_>, issuer: &Issuer) -> Result<SignedCrl> {
+fn requested_crl(cx: &mut Context<'_>, issuer: &Issuer) -> Result<Option<SignedCrl>> {
     let path = cx.request.path.trim_end_matches("/pem").trim_end_matches("/der");
     let is_delta = path.ends_with("/delta") || path.ends_with("/delta-crl");
-    crl::current(cx, issuer.authority, if is_delta { Kind::Delta } else { Kind::Full })?
-        .ok_or_else(|| invalid!("the issuer has no CRL: it lacks a key or the usage crl-signing"))
+    crl::current(cx, issuer.authority, if is_delta { Kind::Delta } else { Kind::Full })
+}
+
+/// `vault pki health-check` skips an issuer only if the error has Vault's first words.
+fn no_crl(issuer: &Issuer) -> EngineError {
+    let id = &issuer.record.id;
+    gone(invalid!("unable to find CRL for issuer {id}: it lacks a key or the usage crl-signing"))
 }
 
 struct Media {

@@ -7,11 +7,13 @@ use conclave_x509::{Csr, PrivateKey, Signer, extension};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ca_fields::{CaFields, Constraints, path_length};
+use super::ca_constraints::Constraints;
+use super::ca_fields::{CaFields, path_length};
 use super::keys::NewKey;
-use crate::catalog::{self, Catalog, CatalogRecord, IssuerSettings, KeyRecord, authority_of};
+use crate::catalog::{self, Catalog, CatalogRecord, DEFAULT, IssuerSettings};
+use crate::catalog::{KeyRecord, authority_of};
 use crate::error::{Cause, Result};
-use crate::fields::{given, make_id};
+use crate::fields::{given, make_id, no_effect};
 use crate::issuance::{Draft, ExportedKey, Issued, keys};
 use crate::store::Stored;
 
@@ -33,6 +35,10 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 struct KeyChoice {
     /// The key for the type `existing`. Defaults to the default key.
     key_ref: Option<String>,
+    /// Not supported.
+    managed_key_name: Option<String>,
+    /// Not supported.
+    managed_key_id: Option<String>,
     #[serde(flatten)]
     new: NewKey,
 }
@@ -42,12 +48,22 @@ impl KeyChoice {
         &self,
         cx: &mut Context<'_>,
         catalog: &mut CatalogRecord,
+        warnings: &mut Vec<String>,
     ) -> Result<(KeyRecord, Arc<PrivateKey>)> {
+        let managed = [
+            ("managed_key_name", given(&self.managed_key_name).is_some()),
+            ("managed_key_id", given(&self.managed_key_id).is_some()),
+        ];
+        warnings.extend(no_effect(managed, "managed keys are not supported"));
         if !matches!(cx.param("exported"), "existing" | "") {
+            let has_reference = given(&self.key_ref).is_some_and(|one| one != DEFAULT);
+            warnings.extend(no_effect([("key_ref", has_reference)], "a new key is generated"));
             return self.new.generate(cx, catalog).await;
         }
         let record = Catalog::load(cx)?.key(given(&self.key_ref).unwrap_or_default())?;
-        catalog::private_key(cx, &record.id).map(|key| (record, key))
+        let key = catalog::private_key(cx, &record.id)?;
+        warnings.extend(self.new.unused(&record, key.key_type()));
+        Ok((record, key))
     }
 }
 
@@ -79,8 +95,9 @@ async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootRespon
     let (mut catalog, issuer_id, role) = (Catalog::edit(&mut cx)?, make_id(&cx), body.ca.role());
     let mut draft =
         Draft::new(&cx, &role, &body.ca.names.resolve(&role, None)?, &body.ca.lifetime)?;
-    let path_length = path_length(body.max_path_length)?;
-    draft.set(body.constraints.extensions(path_length, role.key_usage_bits())?);
+    let (length, usage) = (path_length(body.max_path_length), role.key_usage_bits());
+    let extensions = body.constraints.extensions(length, usage, &mut draft.warnings)?;
+    draft.set(extensions);
     match catalog.urls.extensions(&issuer_id, &catalog.cluster) {
         Ok(urls) => draft.set(urls),
         Err(error) => draft.warnings.push(format!("the certificate has no URLs: {error}")),
@@ -89,7 +106,9 @@ async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootRespon
     catalog.check_issuer_name(body.issuer_name.as_deref().unwrap_or_default())?;
     keys::hash(role.signature_bits)?;
 
-    let (key_record, key) = body.key.obtain(&mut cx, &mut catalog).await?;
+    let (key_record, key) = body.key.obtain(&mut cx, &mut catalog, &mut draft.warnings).await?;
+    draft.warnings.extend(body.ca.warnings(key.key_type(), key.key_type()));
+    draft.warnings.extend(body.ca.output.unused_key_format(NewKey::exported(&cx, &key)));
     draft.set([extension::authority_key_id(&key.public_key().id()).internal()?]);
     let (name, algorithm) = (&draft.subject.clone(), keys::algorithm(&key, &role)?);
     let signer = Signer { name, key: &key, algorithm };
@@ -108,7 +127,7 @@ async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootRespon
 
     let KeyRecord { id: key_id, name: key_name, .. } = key_record;
     let reply = Reply::new(&RootResponse { issuer_id, issuer_name, key_id, key_name, issued })?;
-    Ok(reply.with_warnings(warnings).with_warnings(role.unknown_usages()))
+    Ok(reply.with_warnings(warnings))
 }
 
 async fn rotate(mut cx: Context<'_>, mut body: RootRequest) -> Result<Reply<RootResponse>> {
@@ -139,20 +158,26 @@ struct CsrResponse {
 async fn intermediate(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<CsrResponse>> {
     let (mut catalog, role, output) = (Catalog::edit(&mut cx)?, body.ca.role(), &body.ca.output);
     let names = body.ca.names.resolve(&role, None)?;
-    let (name, mut extensions) = (&role.subject(&names)?, role.extensions()?);
-    extensions.extend(names.alt.to_extension(name).field("alternative name")?);
+    let (name, mut extensions) = (&role.subject(&names)?, Vec::new());
+    extensions.extend(extension::key_usage(role.key_usage_bits()).internal()?);
+    extensions.extend(names.extension(name)?);
+    let ([ttl, not_after], mut warnings) = (body.ca.lifetime.fields(), names.warnings);
+    let validity = [ttl, not_after, ("not_before_duration", role.not_before_duration > 0)];
+    warnings.extend(no_effect(validity, "the CA that signs the CSR sets the validity"));
     if body.add_basic_constraints == Some(true) {
         extensions.push(extension::basic_constraints(true, None).internal()?);
     }
     keys::hash(role.signature_bits)?;
-    let (record, key) = body.key.obtain(&mut cx, &mut catalog).await?;
+    let (record, key) = body.key.obtain(&mut cx, &mut catalog, &mut warnings).await?;
+    warnings.extend(body.ca.warnings(key.key_type(), key.key_type()));
+    warnings.extend(output.unused_key_format(NewKey::exported(&cx, &key)));
     Catalog::save(&mut cx, &catalog)?;
     let signer = Signer { name, key: &key, algorithm: keys::algorithm(&key, &role)? };
     let csr = output.encode("CERTIFICATE REQUEST", &Csr::create(&signer, extensions).internal()?);
     let key = NewKey::exported(&cx, &key).map(|key| output.key(key)).transpose()?;
     let response =
         CsrResponse { csr: output.bundle(key.as_ref(), csr, &[]), key_id: record.id, key };
-    Ok(Reply::new(&response)?.with_warnings(role.unknown_usages()))
+    Ok(Reply::new(&response)?.with_warnings(warnings))
 }
 
 /// The name that `root/rotate` gives and `root/replace` looks for.

@@ -1,16 +1,16 @@
 //! Importing CA certificates and their keys.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_mount::{Context, Endpoint, Json, post};
-use conclave_x509::{Certificate, PrivateKey, pem};
+use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::ZeroizeOnDrop;
 
-use crate::catalog::{Catalog, IssuerSettings, chain};
+use crate::catalog::{Catalog, Issuer, IssuerSettings, Link, chain};
 use crate::error::{Cause, Result, ensure};
-use crate::fields::make_id;
+use crate::fields::{enumerate, make_id, now, rfc3339};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
     [
@@ -43,25 +43,30 @@ struct Imported {
     mapping: BTreeMap<String, String>,
 }
 
-async fn with_keys(mut cx: Context<'_>, body: BundleRequest) -> Result<Json<Imported>> {
+async fn with_keys(mut cx: Context<'_>, body: BundleRequest) -> Result<Reply<Imported>> {
     cx.offload().await;
     Bundle::parse(&body.pem_bundle, "pem_bundle")?.import(&mut cx)
 }
 
-async fn without_keys(mut cx: Context<'_>, body: BundleRequest) -> Result<Json<Imported>> {
+async fn without_keys(mut cx: Context<'_>, body: BundleRequest) -> Result<Reply<Imported>> {
     cx.offload().await;
     Bundle::parse(&body.pem_bundle, "pem_bundle")?.forbid_keys()?.import(&mut cx)
 }
 
-async fn set_signed(mut cx: Context<'_>, body: SignedRequest) -> Result<Json<Imported>> {
+async fn set_signed(mut cx: Context<'_>, body: SignedRequest) -> Result<Reply<Imported>> {
     cx.offload().await;
-    Bundle::parse(&body.certificate, "certificate")?.forbid_keys()?.import(&mut cx)
+    let bundle = Bundle::parse(&body.certificate, "certificate")?.forbid_keys()?;
+    Bundle { expects_key: true, ..bundle }.import(&mut cx)
 }
 
 #[derive(Default)]
 pub(super) struct Bundle {
     pub(super) keys: Vec<PrivateKey>,
     certificates: Vec<Certificate>,
+    /// The labels of all other blocks.
+    ignored: Vec<String>,
+    /// Whether one of the certificates is meant to issue.
+    expects_key: bool,
 }
 
 impl Bundle {
@@ -72,8 +77,11 @@ impl Bundle {
                 bundle.keys.push(PrivateKey::from_der(&block.der).field(field)?);
             } else if block.label.ends_with("CERTIFICATE") {
                 bundle.certificates.push(Certificate::from_der(&block.der).field(field)?);
+            } else if block.label != "EC PARAMETERS" {
+                bundle.ignored.push(block.label);
             }
         }
+        bundle.expects_key = !bundle.keys.is_empty() && !bundle.certificates.is_empty();
         let is_empty = bundle.keys.is_empty() && bundle.certificates.is_empty();
         ensure!(!is_empty, "{field} holds no PEM certificate or private key");
         Ok(bundle)
@@ -84,7 +92,7 @@ impl Bundle {
         Ok(self)
     }
 
-    fn import(self, cx: &mut Context<'_>) -> Result<Json<Imported>> {
+    fn import(self, cx: &mut Context<'_>) -> Result<Reply<Imported>> {
         let (mut catalog, mut report) = (Catalog::edit(cx)?, Imported::default());
         for key in &self.keys {
             let exists = catalog.key_for(key.public_key()).is_some();
@@ -93,9 +101,13 @@ impl Bundle {
         }
         for certificate in &self.certificates {
             ensure!(certificate.is_ca(), "certificate {} is not a CA", certificate.serial);
-            let existing = catalog.issuers.iter().find(|issuer| issuer.der == certificate.der);
+            let existing = catalog.issuers.iter_mut().find(|issuer| issuer.der == certificate.der);
             let (id, ids) = match existing {
-                Some(issuer) => (issuer.id.clone(), &mut report.existing_issuers),
+                Some(issuer) => {
+                    // An older version may have failed to find its parent.
+                    issuer.origin.take_if(|origin| origin.is_orphan());
+                    (issuer.id.clone(), &mut report.existing_issuers)
+                }
                 None => {
                     let id = make_id(cx);
                     catalog.add_issuer(&id, certificate, IssuerSettings::initial());
@@ -108,10 +120,71 @@ impl Bundle {
         }
         // Before the signature checks, which a larger catalog would multiply.
         Catalog::check_size(&catalog)?;
-        if report.imported_issuers.is_some() {
+        if catalog.issuers.iter().any(|issuer| issuer.origin.is_none()) {
             chain::link_new_issuers(&mut catalog)?;
         }
         Catalog::save(cx, &catalog)?;
-        Ok(Json(report))
+
+        let mut warnings = self.warnings(&*Catalog::load(cx)?, now(cx));
+        if self.expects_key && report.mapping.values().all(String::is_empty) {
+            warnings.push("no key of this mount fits a certificate, so none can issue".into());
+        }
+        Ok(Reply::new(&report)?.with_warnings(warnings))
+    }
+
+    /// What is wrong with the issuers whose chain or key is in the bundle.
+    fn warnings(&self, catalog: &Catalog, now: u64) -> Vec<String> {
+        let certificates = self.certificates.iter().map(|certificate| &certificate.public_key);
+        let keys = certificates.chain(self.keys.iter().map(PrivateKey::public_key));
+        let keys = BTreeSet::from_iter(keys.map(|key| key.as_bytes()));
+        let is_sent = |link: &Link| keys.contains(link.certificate.public_key.as_bytes());
+        let affected =
+            catalog.issuers.iter().filter(|one| one.chain.iter().any(|one| is_sent(one)));
+
+        let mut warnings = BTreeSet::new();
+        warnings.extend(affected.clone().filter_map(|issuer| doubtful_parent(issuer, catalog)));
+        for issuer in affected.filter(|issuer| !issuer.key_id.is_empty()).take(EXAMINED_MAX) {
+            warnings.extend(issuer.path_warnings());
+            warnings.extend(issuer.chain.iter().filter_map(|link| flaw(link, now)));
+        }
+        let ignored = enumerate(self.ignored.clone());
+        let ignored = ignored.map(|labels| format!("ignored PEM blocks of other kinds: {labels}"));
+        ignored.into_iter().chain(warnings).take(WARNINGS_MAX).collect()
     }
 }
+
+fn doubtful_parent(issuer: &Issuer, catalog: &Catalog) -> Option<String> {
+    let own @ Certificate { subject, issuer: parent, .. } = &issuer.own.certificate;
+    let is_named = |link: &Link| link.certificate.subject == *parent;
+    match issuer.chain.iter().skip(1).find(|link| link.certificate.subject.matches(parent)) {
+        _ if issuer.own.is_root || !issuer.record.settings.manual_chain.is_empty() => None,
+        Some(link) => own.check_signature(&link.certificate).is_none().then(|| {
+            format!(
+                "{parent} is in the chain of {subject} because of its name; its key or signature \
+                 algorithm is not supported, so the signature was not verified"
+            )
+        }),
+        None => catalog.issuers.iter().any(|other| is_named(&other.own)).then(|| {
+            format!("the chain of {subject} lacks {parent}: no issuer of that name signed it")
+        }),
+    }
+}
+
+/// Why verifiers may reject a chain with this certificate.
+fn flaw(link: &Link, now: u64) -> Option<String> {
+    let Certificate { serial, subject, not_before, not_after, .. } = &link.certificate;
+    let flaw = match link.certificate.algorithm() {
+        _ if *not_after < now => format!("expired at {}", rfc3339(*not_after)),
+        _ if *not_before > now => format!("is not valid before {}", rfc3339(*not_before)),
+        _ if subject.as_bytes().is_empty() => "has no subject".into(),
+        Some(Algorithm::Rsa(Hash::Sha1) | Algorithm::Ecdsa(Hash::Sha1)) if !link.is_root => {
+            "is signed with SHA-1, which verifiers reject".into()
+        }
+        _ => return None,
+    };
+    Some(format!("certificate {serial} ({subject}) {flaw}"))
+}
+
+/// The most issuers with a key whose chains one import checks.
+const EXAMINED_MAX: usize = 20;
+const WARNINGS_MAX: usize = 100;

@@ -2,14 +2,15 @@
 
 use conclave_mount::fields::StringList;
 use conclave_mount::{Context, Endpoint, NewLease, Reply, post};
-use conclave_x509::{Csr, PrivateKey, PublicKey};
+use conclave_x509::{PrivateKey, oid};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::issuing_ca;
+use super::{issuing_ca, unused_issuer};
 use crate::catalog::Ca;
-use crate::error::{Cause, Result, ensure};
-use crate::issuance::{Draft, Issued, Lifetime, NameFields, Names, Output, Overrun, keys};
+use crate::error::{Result, ensure};
+use crate::fields::{given, no_effect};
+use crate::issuance::{Draft, Issued, Lifetime, NameFields, Names, Output, Overrun, SentCsr, keys};
 use crate::role::Role;
 use crate::store::Stored;
 
@@ -33,6 +34,10 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 
 #[derive(Deserialize, JsonSchema)]
 struct IssueRequest {
+    /// The issuer for `sign-verbatim`, unless the path names an issuer or a role.
+    issuer_ref: Option<String>,
+    /// Not supported.
+    cert_metadata: Option<String>,
     #[serde(flatten)]
     names: NameFields,
     #[serde(flatten)]
@@ -49,7 +54,7 @@ async fn issue(mut cx: Context<'_>, body: IssueRequest) -> Result<Reply<Issued>>
     let names = body.names.resolve(&role, None)?;
     let draft = leaf.draft(&mut cx, &names)?;
     let key = keys::generate(&mut cx, keys::key_type(&role.key_type, role.key_bits)?).await?;
-    leaf.finish(&mut cx, draft, key.public_key(), Some(&key))
+    leaf.finish(&mut cx, draft, Subject::Generated(&key))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -64,18 +69,15 @@ async fn sign(mut cx: Context<'_>, body: SignRequest) -> Result<Reply<Issued>> {
     let name = cx.param("role");
     let role = Role::load(&mut cx, name)?;
     let leaf = Leaf::new(&mut cx, &role, &body.common).await?;
-    let csr = Csr::from_pem(&body.csr).field("csr")?;
-    role.check_key(csr.key_type)?;
-    let names = body.common.names.resolve(&role, Some(&csr))?;
-    let mut draft = leaf.draft(&mut cx, &names)?;
-    draft.warnings.extend(body.common.names.overridden(&names.common_name, &names.alt));
-    leaf.finish(&mut cx, draft, &csr.public_key, None)
+    let sent = SentCsr::parse(&body.csr)?;
+    role.check_key(sent.csr.key_type)?;
+    let names = body.common.names.or_user_ids_of(&sent.csr).resolve(&role, Some(&sent.csr))?;
+    let draft = leaf.draft(&mut cx, &names)?;
+    leaf.finish(&mut cx, draft, Subject::Sent(&sent))
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct VerbatimRequest {
-    /// The issuer, unless the path names an issuer or a role.
-    issuer_ref: Option<String>,
     /// Key usages, if the CSR has none.
     key_usage: Option<StringList>,
     /// Extended key usages, if the CSR has none.
@@ -91,10 +93,13 @@ struct VerbatimRequest {
 }
 
 async fn sign_verbatim(mut cx: Context<'_>, body: VerbatimRequest) -> Result<Reply<Issued>> {
+    let SignRequest { csr, common } = body.sign;
     let named = match cx.param("role") {
-        "" => Role { issuer_ref: body.issuer_ref.unwrap_or_default(), ..Role::initial() }.into(),
+        "" => Role { issuer_ref: common.issuer_ref.clone().unwrap_or_default(), ..Role::initial() }
+            .into(),
         name => Role::load(&mut cx, name)?,
     };
+    let has_usages = body.key_usage.as_ref().is_some_and(|usages| !usages.0.is_empty());
     let role = Role {
         key_usage: body.key_usage.map_or_else(|| Role::initial().key_usage, |usage| usage.0),
         ext_key_usage: body.ext_key_usage.unwrap_or_default().0,
@@ -110,18 +115,27 @@ async fn sign_verbatim(mut cx: Context<'_>, body: VerbatimRequest) -> Result<Rep
         no_store: named.no_store,
         ..Role::default()
     };
-    let SignRequest { csr, common } = body.sign;
     let leaf = Leaf::new(&mut cx, &role, &common).await?;
-    let csr = Csr::from_pem(&csr).field("csr")?;
+    let sent = SentCsr::parse(&csr)?;
     let mut draft = leaf.draft(&mut cx, &Names::default())?;
-    leaf.ca.issuer.check_names(&csr.alt_names)?;
-    draft.copy(&csr);
-    draft.warnings.extend(role.unknown_usages());
-    draft.warnings.extend(common.names.overridden(&csr.subject.common_name(), &csr.alt_names));
-    if csr.is_ca {
-        draft.warnings.push("the CSR's CA flag was ignored; use sign-intermediate for a CA".into());
-    }
-    leaf.finish(&mut cx, draft, &csr.public_key, None)
+    draft.copy(&sent, &common.names)?;
+    draft.warnings.extend(role.warnings());
+    draft.warnings.extend(keys::unused_choices(leaf.ca.key.key_type(), &role));
+    let has = |id| sent.csr.extensions.iter().any(|extension| extension.extn_id == id);
+    let has_purposes = !(role.ext_key_usage.is_empty() && role.ext_key_usage_oids.is_empty());
+    let usages = [
+        ("key_usage", has_usages && has(oid::KEY_USAGE)),
+        ("ext_key_usage", has_purposes && has(oid::EXTENDED_KEY_USAGE)),
+    ];
+    draft.warnings.extend(no_effect(usages, "the CSR has its own"));
+    leaf.finish(&mut cx, draft, Subject::Sent(&sent))
+}
+
+/// Where a certificate's key comes from.
+#[derive(Clone, Copy)]
+enum Subject<'a> {
+    Generated(&'a PrivateKey),
+    Sent(&'a SentCsr),
 }
 
 /// The steps that the three routes share.
@@ -133,6 +147,7 @@ struct Leaf<'a> {
 
 impl<'a> Leaf<'a> {
     async fn new(cx: &mut Context<'_>, role: &'a Role, request: &'a IssueRequest) -> Result<Self> {
+        ensure!(given(&request.cert_metadata).is_none(), "cert_metadata is not supported");
         if !role.no_store {
             cx.will_write()?;
         }
@@ -145,9 +160,9 @@ impl<'a> Leaf<'a> {
 
     fn draft(&self, cx: &mut Context<'_>, names: &Names) -> Result<Draft<'a>> {
         self.role.check_names(cx, names)?;
-        self.ca.issuer.check_names(&names.alt)?;
         let mut draft = Draft::new(cx, self.role, names, &self.request.lifetime)?;
         draft.limit_to(&self.ca, Overrun::Reject)?;
+        draft.warnings.extend(unused_issuer(cx, &self.request.issuer_ref, &self.ca)?);
         Ok(draft)
     }
 
@@ -155,12 +170,20 @@ impl<'a> Leaf<'a> {
         self,
         cx: &mut Context<'_>,
         draft: Draft<'_>,
-        public_key: &PublicKey,
-        private_key: Option<&PrivateKey>,
+        subject: Subject<'_>,
     ) -> Result<Reply<Issued>> {
-        let (certificate, warnings) = draft.sign(public_key, &self.ca)?;
-        let issued =
-            self.request.output.issued(&certificate, Some(&self.ca.issuer), private_key)?;
+        let IssueRequest { names, output, .. } = self.request;
+        let (public_key, private_key) = match subject {
+            Subject::Generated(key) => (key.public_key(), Some(key)),
+            Subject::Sent(sent) => (&sent.csr.public_key, None),
+        };
+        let (certificate, mut warnings) = draft.sign(public_key, &self.ca)?;
+        if let Subject::Sent(sent) = subject {
+            warnings.extend(names.overridden(&certificate));
+            warnings.extend(sent.omissions(&certificate));
+        }
+        warnings.extend(output.unused_key_format(private_key));
+        let issued = output.issued(&certificate, Some(&self.ca.issuer), private_key)?;
         let mut reply = Reply::new(&issued)?.with_warnings(warnings);
         if self.role.generate_lease {
             let ttl_ms = (certificate.not_after * 1000).saturating_sub(cx.wall_time_ms()).max(1);

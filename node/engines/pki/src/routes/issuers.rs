@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use conclave_mount::{Context, Endpoint, EngineError, ErrorCode, Operation, Response, format_time};
+use conclave_mount::{Context, Endpoint, Operation, Response, format_time};
 use conclave_mount::{delete, get, list, patch, post};
 use conclave_x509::{Algorithm, KeyType, extension};
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use crate::catalog::chain::CHAIN_MAX;
 use crate::catalog::{CRL_SIGNING, ISSUING, OCSP_SIGNING, READ_ONLY};
 use crate::catalog::{Catalog, Issuer, IssuerRecord, IssuerSettings, IssuerUpdate};
-use crate::error::{Result, ensure, invalid};
+use crate::error::{Result, ensure, gone, invalid};
 use crate::fields::{listing, warning};
 use crate::store::revocations;
 
@@ -41,9 +41,7 @@ async fn names(mut cx: Context<'_>) -> Result<Response> {
 }
 
 async fn read(mut cx: Context<'_>) -> Result<Response> {
-    let issuer = Catalog::load(&mut cx)?.issuer(cx.param("issuer_ref"));
-    // Vault's clients recognize a deleted issuer by the status 500.
-    view(&*issuer.map_err(|error| EngineError::new(ErrorCode::Internal, error.message))?)
+    view(&*Catalog::load(&mut cx)?.issuer(cx.param("issuer_ref")).map_err(gone)?)
 }
 
 fn view(issuer: &Issuer) -> Result<Response> {
@@ -109,7 +107,8 @@ fn normalize_algorithm(settings: &mut IssuerSettings, issuer: &Issuer) -> Result
     }
     let fits = |algorithm: &Algorithm| match issuer.own.certificate.public_key.key_type() {
         Some(KeyType::Rsa(_)) => matches!(algorithm, Algorithm::Rsa(_) | Algorithm::RsaPss(_)),
-        other => other.map(KeyType::algorithm) == Some(*algorithm),
+        Some(KeyType::Ed25519) => *algorithm == Algorithm::Ed25519,
+        other => other.is_some() && matches!(algorithm, Algorithm::Ecdsa(_)),
     };
     let unfit = || invalid!("revocation_signature_algorithm is unknown or does not fit the key");
     settings
@@ -140,7 +139,8 @@ fn save(cx: &mut Context<'_>, record: IssuerRecord) -> Result<Response> {
     let (mut catalog, id) = (Catalog::edit(cx)?, record.id.clone());
     catalog.replace_issuer(record);
     Catalog::save(cx, &catalog)?;
-    view(&*Catalog::load(cx)?.issuer(&id)?)
+    let issuer = Catalog::load(cx)?.issuer(&id)?;
+    Ok(Response { warnings: issuer.path_warnings(), ..view(&issuer)? })
 }
 
 async fn remove(mut cx: Context<'_>) -> Result<Response> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conclave_mount::fields::Integer;
 use conclave_mount::{Context, Endpoint, Json, Reply, Response, delete, get, list, post};
-use conclave_x509::{PrivateKey, colon_hex};
+use conclave_x509::{KeyType, PrivateKey, colon_hex, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -12,8 +12,8 @@ use zeroize::ZeroizeOnDrop;
 
 use super::import::Bundle;
 use crate::catalog::{self, Catalog, CatalogRecord, KeyRecord};
-use crate::error::{Result, ensure, invalid};
-use crate::fields::{given, listing};
+use crate::error::{Result, ensure, gone, invalid};
+use crate::fields::{given, listing, no_effect};
 use crate::issuance::{ExportedKey, Output, keys};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -51,6 +51,17 @@ impl NewKey {
         catalog.check_key_name(given(&self.key_name).unwrap_or_default())?;
         let key = keys::generate(cx, key_type).await?;
         Ok((catalog.add_key(cx, &key, given(&self.key_name).unwrap_or_default())?, key))
+    }
+
+    /// Warns of the fields that do not describe an existing key.
+    pub(super) fn unused(&self, record: &KeyRecord, key: KeyType) -> Vec<String> {
+        let bits = self.key_bits.map_or(0, |bits| bits.0);
+        let fields = [
+            ("key_name", given(&self.key_name).is_some_and(|name| name != record.name)),
+            ("key_type", given(&self.key_type).is_some_and(|name| name != key.name())),
+            ("key_bits", bits != 0 && bits != u64::from(key.bits())),
+        ];
+        no_effect(fields, "the key already exists")
     }
 
     /// The key, if the path allows returning it.
@@ -107,11 +118,12 @@ async fn import(mut cx: Context<'_>, body: ImportRequest) -> Result<Reply<KeyVie
     let warning = catalog.key_for(key.public_key()).map(|_| "the key was already imported".into());
     let record = catalog.add_key(&mut cx, key, given(&body.key_name).unwrap_or_default())?;
     Catalog::save(&mut cx, &catalog)?;
-    Ok(Reply::new(&view(record, key))?.with_warnings(warning))
+    let unused = pem::unused("pem_bundle", &body.pem_bundle, "PRIVATE KEY", 1);
+    Ok(Reply::new(&view(record, key))?.with_warnings(warning).with_warnings(unused))
 }
 
 async fn read(mut cx: Context<'_>) -> Result<Json<KeyView>> {
-    let record = Catalog::load(&mut cx)?.key(cx.param("key_ref"))?;
+    let record = Catalog::load(&mut cx)?.key(cx.param("key_ref")).map_err(gone)?;
     catalog::private_key(&mut cx, &record.id).map(|key| Json(view(record, &key)))
 }
 

@@ -1,7 +1,7 @@
 //! Revoking certificates and rotating CRLs.
 
 use conclave_mount::{Context, Credential, Endpoint, Lease, Response, format_time, get, post};
-use conclave_x509::{Certificate, PrivateKey, Serial};
+use conclave_x509::{Certificate, PrivateKey, Serial, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -40,8 +40,8 @@ impl Target {
                 let missing = || invalid!("certificate with serial {serial} not found.");
                 Stored::load(cx, &serial)?.ok_or_else(missing)
             }
-            (None, Some(pem)) => {
-                let certificate = Certificate::from_pem(pem).field("certificate")?;
+            (None, Some(text)) => {
+                let certificate = Certificate::from_pem(text).field("certificate")?;
                 let authority = Catalog::load(cx)?.parent_of(&certificate).map(|ca| ca.authority);
                 let foreign = || invalid!("no issuer of this mount signed the certificate");
                 Ok(Stored::new(certificate, authority.ok_or_else(foreign)?))
@@ -53,7 +53,7 @@ impl Target {
 
 async fn revoke(mut cx: Context<'_>, body: Target) -> Result<Response> {
     let target = body.find(&mut cx)?;
-    respond(&mut cx, &target)
+    respond(&mut cx, &body, &target)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -69,18 +69,22 @@ async fn with_key(mut cx: Context<'_>, body: WithKeyRequest) -> Result<Response>
     let target = body.target.find(&mut cx)?;
     let matches = *key.public_key() == target.certificate.public_key;
     ensure!(matches, "private_key does not match the certificate");
-    respond(&mut cx, &target)
+    respond(&mut cx, &body.target, &target)
 }
 
-fn respond(cx: &mut Context<'_>, target: &Stored) -> Result<Response> {
+fn respond(cx: &mut Context<'_>, body: &Target, target: &Stored) -> Result<Response> {
     let Some(ms) = unless_expired(cx, target)? else {
         return Ok(warning("the certificate has already expired, so no CRL will list it"));
     };
-    Response::json(&json!({
+    let mut response = Response::json(&json!({
         "state": "revoked",
         "revocation_time": ms / 1000,
         "revocation_time_rfc3339": format_time(ms),
-    }))
+    }))?;
+    let unused = |text| pem::unused("certificate", text, "CERTIFICATE", 1);
+    response.warnings.extend(given(&body.certificate).and_then(unused));
+    response.warnings.extend(crl::excess_after(cx, &target.certificate.serial)?);
+    Ok(response)
 }
 
 /// Revokes a certificate that is not one of the mount's issuers, and returns the time in milliseconds.

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::catalog::Catalog;
 use crate::error::Result;
+use crate::issuance::keys;
 use crate::role::{Role, RoleUpdate, usage};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -44,6 +45,7 @@ async fn write(mut cx: Context<'_>, body: RoleUpdate) -> Result<Reply<Role>> {
     if role.signature_bits == 0 && matches!(issuer_key, None | Some(KeyType::Rsa(_))) {
         role.signature_bits = 256;
     }
+    warnings.extend(issuer_key.iter().flat_map(|key| keys::unused_choices(*key, &role)));
     if let Err(error) = issuer {
         warnings.push(format!("the role cannot issue yet: {error}"));
     }

@@ -1,15 +1,17 @@
 //! Signing other CAs.
 
-use conclave_mount::{Context, Endpoint, Json, Reply, post};
-use conclave_x509::{Certificate, Csr, KeyType, Template, extension};
+use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_x509::{Certificate, KeyType, Template, extension, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::ca_fields::{CaFields, Constraints, path_length};
-use super::issuing_ca;
-use crate::error::{Cause, Result, ensure};
+use super::ca_constraints::Constraints;
+use super::ca_fields::{CaFields, path_length};
+use super::{issuing_ca, unused_issuer};
+use crate::catalog::Ca;
+use crate::error::{Cause, Result, ensure, invalid};
 use crate::fields::given;
-use crate::issuance::{Draft, Issued, Overrun};
+use crate::issuance::{Draft, Issued, Names, Overrun, SentCsr};
 use crate::store::Stored;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -45,35 +47,60 @@ struct IntermediateRequest {
 
 async fn intermediate(mut cx: Context<'_>, body: IntermediateRequest) -> Result<Reply<Issued>> {
     let ca = issuing_ca(&mut cx, given(&body.issuer_ref).unwrap_or_default())?;
-    let (csr, role) = (Csr::from_pem(&body.csr).field("csr")?, body.ca.role());
-    let names = body.ca.names.resolve(&role, Some(&csr))?;
+    let (sent, role) = (SentCsr::parse(&body.csr)?, body.ca.role());
+    let (csr, copies) = (&sent.csr, body.use_csr_values == Some(true));
+    let names = if copies { Names::default() } else { body.ca.names.resolve(&role, Some(csr))? };
     let mut draft = Draft::new(&cx, &role, &names, &body.ca.lifetime)?;
     let enforces = body.enforce_leaf_not_after_behavior == Some(true);
     draft.limit_to(&ca, if enforces { Overrun::Reject } else { Overrun::Truncate })?;
 
     let mut usage = role.key_usage_bits();
-    if body.use_csr_values == Some(true) {
-        draft.copy(&csr);
+    if copies {
+        draft.copy(&sent, &body.ca.names)?;
         usage |= csr.key_usage;
     }
-    let mut length = path_length(body.max_path_length)?;
-    if let Some(limit) = ca.certificate().path_length() {
-        ensure!(limit > 0, "the issuer has a max path length of zero, so it cannot sign a CA");
-        let fits = *length.get_or_insert(limit - 1) < limit;
-        ensure!(fits, "max_path_length must be less than the issuer's, which is {limit}");
-    }
-    draft.set(body.constraints.extensions(length, usage)?);
+    let length = path_length_below(&ca, path_length(body.max_path_length))?;
+    let extensions = body.constraints.extensions(length, usage, &mut draft.warnings)?;
+    draft.set(extensions);
     if let Some(id) = given(&body.skid) {
         let id = hex::decode(id.replace([':', '-', ' '], "")).field("skid")?;
         draft.set([extension::subject_key_id(&id).internal()?]);
     }
 
-    let (certificate, warnings) = draft.sign(&csr.public_key, &ca)?;
-    ca.issuer.check_names(&certificate.alt_names().internal()?)?;
+    let (certificate, mut warnings) = draft.sign(&csr.public_key, &ca)?;
+    if certificate.subject.as_bytes().is_empty() {
+        warnings.push("the CA has no subject, so verifiers will reject its certificates".into());
+    }
+    warnings.extend(body.ca.warnings(csr.key_type, ca.key.key_type()));
+    warnings.extend(body.ca.overridden(&certificate.subject));
+    warnings.extend(body.ca.names.overridden(&certificate));
+    warnings.extend(sent.omissions(&certificate));
+    warnings.extend(body.ca.output.unused_key_format(None));
+    warnings.extend(unused_issuer(&mut cx, &body.issuer_ref, &ca)?);
     let mut issued = body.ca.output.issued(&certificate, Some(&ca.issuer), None)?;
     issued.ca_chain.insert(0, body.ca.output.certificate(&certificate));
     Stored::new(certificate, ca.issuer.authority).save(&mut cx)?;
-    Ok(Reply::new(&issued)?.with_warnings(warnings).with_warnings(role.unknown_usages()))
+    Ok(Reply::new(&issued)?.with_warnings(warnings))
+}
+
+/// The requested path length, or else the longest that the issuer's own allows.
+fn path_length_below(ca: &Ca, requested: Option<u64>) -> Result<Option<u64>> {
+    check_room_for_ca(ca)?;
+    let is_checked = !ca.issuer.record.settings.disable_path_length_checks;
+    let Some(limit) = ca.certificate().max_path_length().filter(|_| is_checked) else {
+        return Ok(requested);
+    };
+    let length = requested.unwrap_or(limit.saturating_sub(1));
+    ensure!(length < limit, "max_path_length must be less than the issuer's, which is {limit}");
+    Ok(Some(length))
+}
+
+fn check_room_for_ca(ca: &Ca) -> Result<()> {
+    ca.issuer.exceeded_path_length(1).map_or(Ok(()), |Certificate { subject, .. }| {
+        Err(invalid!(
+            "{subject} leaves the issuer a max path length of zero, so no CA can follow it"
+        ))
+    })
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -92,7 +119,7 @@ struct CrossSigned {
     issuing_ca: String,
 }
 
-async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Json<CrossSigned>> {
+async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Reply<CrossSigned>> {
     let ca = issuing_ca(&mut cx, given(&body.issuer_ref).unwrap_or_default())?;
     let original = Certificate::from_pem(&body.certificate).field("certificate")?;
     ensure!(original.is_ca(), "given certificate is not a CA certificate");
@@ -103,6 +130,15 @@ async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Jso
             || original.public_key.key_type().map(KeyType::name) == Some(key_type.name()),
         "the certificate's key type does not match the issuer's"
     );
+    // The certificate may serve as a trust anchor, to which none of these checks apply.
+    let mut warnings = ca.issuer.path_warnings();
+    let named = ca.issuer.check_names(&original.subject, &original.extensions);
+    warnings.extend(named.unwrap_or_else(|error| Some(error.message)));
+    warnings.extend(check_room_for_ca(&ca).err().map(|error| error.message));
+    warnings.extend(pem::unused("certificate", &body.certificate, "CERTIFICATE", 1));
+    warnings.extend(unused_issuer(&mut cx, &body.issuer_ref, &ca)?);
+
+    let others = original.other_extensions().internal()?;
     let Certificate { serial, subject, not_before, not_after, public_key, mut extensions, .. } =
         original;
     for ours in ca.issuer.urls.clone()?.into_iter().chain([ca.authority_key_id()?]) {
@@ -110,6 +146,8 @@ async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Jso
         extensions.push(ours);
     }
     let template = Template { serial, subject, not_before, not_after, public_key, extensions };
-    let certificate = template.sign(&ca.signer(key_type.algorithm())).internal()?.to_pem();
-    Ok(Json(CrossSigned { certificate, issuing_ca: ca.issuer.own.pem.clone() }))
+    let signed = template.sign_with(others, &ca.signer(key_type.algorithm())).internal()?;
+    let response =
+        CrossSigned { certificate: signed.to_pem(), issuing_ca: ca.issuer.own.pem.clone() };
+    Ok(Reply::new(&response)?.with_warnings(warnings))
 }

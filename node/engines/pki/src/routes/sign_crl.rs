@@ -1,16 +1,19 @@
 //! CRLs whose entries the caller supplies. They are returned, not published.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_mount::{Context, Endpoint, Json, post};
-use conclave_x509::{Crl, CrlEntry, CrlTemplate, Extension, Oid, Serial, extension};
+use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_x509::{Crl, CrlEntry, CrlTemplate, Extension, Oid, Serial, extension, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::fetch::CrlResponse;
 use crate::catalog::{CRL_SIGNING, Ca};
 use crate::error::{Cause, Result, ensure};
-use crate::fields::{self, TIME_MAX, given, now};
+use crate::fields::{self, TIME_MAX, enumerate, given, now};
 use crate::issuance::Format;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -41,13 +44,18 @@ struct Existing {
     crls: conclave_mount::fields::StringList,
 }
 
-async fn merge(mut cx: Context<'_>, body: CrlRequest<Existing>) -> Result<Json<CrlResponse>> {
+async fn merge(mut cx: Context<'_>, body: CrlRequest<Existing>) -> Result<Reply<CrlResponse>> {
     let (ca, mut entries) = (signing_ca(&mut cx)?, Vec::new());
     ensure!(!body.entries.crls.0.is_empty(), "crls must hold at least one CRL");
-    for (index, pem) in body.entries.crls.0.iter().enumerate() {
-        let crl = Crl::parse(pem.as_bytes()).field("crls")?;
-        ensure!(crl.is_signed_by(ca.certificate()), "crls[{index}] was not signed by this issuer");
-        entries.extend(crl.entries);
+    for (index, text) in body.entries.crls.0.iter().enumerate() {
+        let blocks = pem::blocks(text).field("crls")?;
+        ensure!(!blocks.is_empty(), "crls[{index}] holds no PEM block");
+        for block in blocks {
+            let crl = Crl::parse(&block.der).field("crls")?;
+            let is_ours = crl.is_signed_by(ca.certificate());
+            ensure!(is_ours, "crls[{index}] was not signed by this issuer");
+            entries.extend(crl.entries);
+        }
     }
     body.sign(&cx, &ca, entries, Vec::new())
 }
@@ -62,11 +70,14 @@ struct Listed {
 
 #[derive(Deserialize, JsonSchema)]
 struct ListedEntry {
-    /// Decimal, or hexadecimal with colons or hyphens.
+    /// A number, or a string of hexadecimal bytes.
     serial_number: Scalar,
     /// RFC 3339, or Unix seconds.
     revocation_time: Scalar,
     extensions: Option<Vec<ListedExtension>>,
+    #[serde(flatten)]
+    #[schemars(skip)]
+    unknown: BTreeMap<String, Value>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -83,17 +94,33 @@ struct ListedExtension {
     value: String,
 }
 
-async fn sign(mut cx: Context<'_>, body: CrlRequest<Listed>) -> Result<Json<CrlResponse>> {
+async fn sign(mut cx: Context<'_>, body: CrlRequest<Listed>) -> Result<Reply<CrlResponse>> {
     let ca = signing_ca(&mut cx)?;
-    let entries = body.entries.revoked_certs.iter().flatten().map(entry).collect::<Result<_>>()?;
-    body.sign(&cx, &ca, entries, extensions(&body.entries.extensions)?)
+    let listed = body.entries.revoked_certs.as_deref().unwrap_or_default();
+    let entries: Vec<_> = listed.iter().map(entry).collect::<Result<_>>()?;
+    let readings = listed.iter().zip(&entries).filter_map(|(sent, entry)| {
+        let Scalar::Text(text) = &sent.serial_number else { return None };
+        let is_ambiguous =
+            Serial::from_decimal(text).is_some_and(|one| Some(one) != Serial::from_hex(text));
+        is_ambiguous.then(|| format!("{text} as 0x{}", hex::encode(entry.serial.as_bytes())))
+    });
+    let unknown = listed.iter().flat_map(|entry| entry.unknown.keys().cloned());
+    let warnings = [
+        enumerate(readings.collect()).map(|all| format!("read ambiguous serial numbers: {all}")),
+        enumerate(unknown.collect()).map(|all| format!("ignored fields of revoked_certs: {all}")),
+    ];
+    let reply = body.sign(&cx, &ca, entries, extensions(&body.entries.extensions)?)?;
+    Ok(reply.with_warnings(warnings.into_iter().flatten()))
 }
 
 fn entry(listed: &ListedEntry) -> Result<CrlEntry> {
     let serial = match &listed.serial_number {
         Scalar::Number(number) => Some(Serial::new(&number.to_be_bytes())),
         Scalar::Text(text) => {
-            Serial::from_decimal(text).or_else(|| Serial::from_hex(text.trim_start_matches("0x")))
+            // Digits are decimal only if they cannot be up to 20 bytes in hexadecimal.
+            let may_be_hex = text.len() % 2 == 0 && text.len() <= 40;
+            let decimal = Serial::from_decimal(text).filter(|_| !may_be_hex);
+            decimal.or_else(|| Serial::from_hex(text.trim_start_matches("0x")))
         }
     };
     let revoked_at = match &listed.revocation_time {
@@ -124,7 +151,7 @@ impl<Entries> CrlRequest<Entries> {
         ca: &Ca,
         mut entries: Vec<CrlEntry>,
         mut extensions: Vec<Extension>,
-    ) -> Result<Json<CrlResponse>> {
+    ) -> Result<Reply<CrlResponse>> {
         let lifetime = fields::seconds(given(&self.next_update).unwrap_or("72h"), "next_update")?;
         ensure!(lifetime > 0, "next_update must be greater than zero");
         // The earliest revocation of a certificate counts.
@@ -139,6 +166,8 @@ impl<Entries> CrlRequest<Entries> {
             extensions,
         };
         let der = template.sign(entries, &ca.revocation_signer()).field("CRL")?;
-        Ok(Json(CrlResponse { crl: self.format.unwrap_or(Format::Pem).encode("X509 CRL", &der) }))
+        Reply::new(&CrlResponse {
+            crl: self.format.unwrap_or(Format::Pem).encode("X509 CRL", &der),
+        })
     }
 }

@@ -1,6 +1,6 @@
 //! Starting, scheduling and watching tidy.
 
-use conclave_mount::{Context, Endpoint, Json, Response, get, post};
+use conclave_mount::{Context, Endpoint, Json, Reply, Response, get, post};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ struct TidyRequest {
 
 impl TidyRequest {
     fn apply(self, options: Options) -> Result<Options> {
-        let mut options = self.options.apply(options);
+        let mut options = self.options.apply(options.clone()).or(options);
         options.tidy_revoked_certs |= crate::fields::is_set(self.tidy_revocation_list);
         options.check().map(|()| options)
     }
@@ -43,10 +43,11 @@ async fn start(mut cx: Context<'_>, body: TidyRequest) -> Result<Response> {
     } else {
         "nothing will be deleted; set an option such as tidy_cert_store"
     };
+    let warnings = [message.to_owned()].into_iter().chain(options.warnings()).collect();
     if !Run::start(&mut cx, options)? {
         return Ok(warning("a tidy operation is already in progress"));
     }
-    Ok(Response { status: Some(202), ..warning(message) })
+    Ok(Response { status: Some(202), warnings, ..Response::default() })
 }
 
 async fn cancel(mut cx: Context<'_>) -> Result<Response> {
@@ -95,15 +96,20 @@ struct AutoTidyRequest {
     tidy: TidyRequest,
 }
 
-async fn write_schedule(mut cx: Context<'_>, body: AutoTidyRequest) -> Result<Json<AutoTidy>> {
+async fn write_schedule(mut cx: Context<'_>, body: AutoTidyRequest) -> Result<Reply<AutoTidy>> {
     let old = AutoTidy::load(&mut cx)?;
-    let (schedule, options) = (body.schedule.apply(old.schedule), body.tidy.apply(old.options)?);
-    ensure!(schedule.interval_duration > 0, "interval_duration must be greater than zero");
+    let schedule = body.schedule.apply(old.schedule.clone()).or(&old.schedule);
+    let options = body.tidy.apply(old.options)?;
     let has_work = options.selects_any() || !schedule.enabled;
     ensure!(has_work, "auto-tidy needs an option such as tidy_cert_store");
+    ensure!(
+        schedule.min_startup_backoff_duration <= schedule.max_startup_backoff_duration,
+        "max_startup_backoff_duration must not be less than min_startup_backoff_duration"
+    );
+    let warnings = [schedule.warnings(), options.warnings()].concat();
     let config = AutoTidy { schedule, options };
     config.save(&mut cx)?;
-    Ok(Json(config))
+    Ok(Reply::new(&config)?.with_warnings(warnings))
 }
 
 /// Vault's counters for kinds of record that do not exist here.

@@ -89,6 +89,11 @@ pub(crate) fn revoke(
     Ok(revoked_ms)
 }
 
+/// Estimates the number of all revocations from the row of one serial number.
+pub(crate) fn estimate(cx: &mut Context<'_>, serial: &Serial) -> Result<usize> {
+    Ok(cx.cached::<Shard, _>(&row(serial), Ok)?.map_or(0, |shard| shard.entries.len() * 256))
+}
+
 pub(crate) fn all(cx: &mut Context<'_>) -> Result<Vec<Arc<Shard>>> {
     let names = children(cx, DIRECTORY)?;
     let shards = names.iter().map(|name| cx.cached(&format!("{DIRECTORY}/{name}"), Ok));

@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use super::AUTO_JOB;
 use crate::error::{Result, ensure};
-use crate::fields::seconds;
+use crate::fields::{no_effect, seconds};
 use crate::settings::settings;
 use crate::store::expiry::DAY;
 
@@ -58,6 +58,17 @@ settings! {
 }
 
 impl Options {
+    /// Keeps the `previous` value where a client sent an empty one.
+    pub(crate) fn or(mut self, previous: Self) -> Self {
+        if self.pause_duration.is_empty() {
+            self.pause_duration = previous.pause_duration;
+        }
+        if self.revocation_queue_safety_buffer == 0 {
+            self.revocation_queue_safety_buffer = previous.revocation_queue_safety_buffer;
+        }
+        self
+    }
+
     pub(crate) fn check(&self) -> Result<()> {
         for (buffer, field) in [
             (self.safety_buffer, "safety_buffer"),
@@ -67,6 +78,21 @@ impl Options {
             ensure!(buffer > 0, "{field} must be greater than zero");
         }
         self.pause().map(drop)
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let buffer = self.revocation_queue_safety_buffer;
+        let has_buffer = buffer != 0 && buffer != Self::initial().revocation_queue_safety_buffer;
+        let fields = [
+            ("tidy_revoked_cert_issuer_associations", self.tidy_revoked_cert_issuer_associations),
+            ("tidy_move_legacy_ca_bundle", self.tidy_move_legacy_ca_bundle),
+            ("tidy_revocation_queue", self.tidy_revocation_queue),
+            ("tidy_cross_cluster_revoked_certs", self.tidy_cross_cluster_revoked_certs),
+            ("tidy_cert_metadata", self.tidy_cert_metadata),
+            ("tidy_cmpv2_nonce_store", self.tidy_cmpv2_nonce_store),
+            ("revocation_queue_safety_buffer", has_buffer),
+        ];
+        no_effect(fields, "a mount has no such records")
     }
 
     pub(crate) fn selects_any(&self) -> bool {
@@ -105,6 +131,31 @@ settings! {
             /// Stored for Vault's clients: the schedule survives restarts.
             6 max_startup_backoff_duration = 900,
         }
+    }
+}
+
+impl Schedule {
+    /// Keeps the `previous` duration where a client sent 0.
+    pub(crate) fn or(mut self, previous: &Self) -> Self {
+        for (new, old) in [
+            (&mut self.interval_duration, previous.interval_duration),
+            (&mut self.min_startup_backoff_duration, previous.min_startup_backoff_duration),
+            (&mut self.max_startup_backoff_duration, previous.max_startup_backoff_duration),
+        ] {
+            *new = if *new == 0 { old } else { *new };
+        }
+        self
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let backoff =
+            |one: &Self| [one.min_startup_backoff_duration, one.max_startup_backoff_duration];
+        let ([min, max], [initial_min, initial_max]) = (backoff(self), backoff(&Self::initial()));
+        let fields = [
+            ("min_startup_backoff_duration", min != 0 && min != initial_min),
+            ("max_startup_backoff_duration", max != 0 && max != initial_max),
+        ];
+        no_effect(fields, "the schedule survives restarts, so a start-up begins no run")
     }
 }
 

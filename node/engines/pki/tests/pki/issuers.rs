@@ -154,7 +154,7 @@ fn names_must_meet_the_constraints_of_the_cas_above() {
         let body = |name: &str| json!({field: name, "csr": csr(&json!({field: name}))});
         for path in ["issue/any", "sign/any", "sign-verbatim/any", "root/sign-intermediate"] {
             pki.post(path, body(allowed));
-            pki.rejects(path, body(forbidden), "name constraints of CN=root");
+            pki.rejects(path, body(forbidden), "name constraints of \"CN=root\"");
         }
     }
 }

@@ -151,8 +151,8 @@ fn ocsp_vouches_only_for_its_own_issuers() {
 #[test]
 fn crls_are_signed_and_merged_on_request() {
     let mut pki = Pki::new();
-    let crls =
-        [("1:00", json!("2001-01-01T00:00:00Z")), ("256", json!(5))].map(|(serial, time)| {
+    let crls = [("1:00", json!("2001-01-01T00:00:00Z")), ("256", json!(5)), ("0100", json!(6))]
+        .map(|(serial, time)| {
             let body =
                 json!({"revoked_certs": [{"serial_number": serial, "revocation_time": time}]});
             pki.post("issuer/root/sign-revocation-list", body)["crl"].take()
@@ -162,6 +162,31 @@ fn crls_are_signed_and_merged_on_request() {
     let merged = pki.post("issuer/root/resign-crls", request);
     let crl = Crl::parse(text(&merged["crl"]).as_bytes()).unwrap();
     assert_eq!((crl.number(), crl.entries.len(), crl.entries[0].revoked_at), (Some(7), 1, 5));
+}
+
+#[test]
+fn every_crl_in_a_pem_file_is_merged() {
+    let mut pki = Pki::new();
+    let crls = [1, 2].map(|serial| {
+        let body = json!({"revoked_certs": [{"serial_number": serial, "revocation_time": 5}]});
+        text(&pki.post("issuer/root/sign-revocation-list", body)["crl"]).to_owned()
+    });
+    let merged = pki.post("issuer/root/resign-crls", json!({"crls": [crls.join("\n")]}));
+    assert_eq!(Crl::parse(text(&merged["crl"]).as_bytes()).unwrap().entries.len(), 2);
+}
+
+#[test]
+fn a_crl_beyond_max_crl_entries_is_published_with_a_warning() {
+    let mut pki = Pki::new();
+    pki.post("config/crl", json!({"max_crl_entries": 1}));
+    assert_eq!(pki.post("config/crl", json!({"max_crl_entries": 0}))["max_crl_entries"], 1);
+    let [first, second] =
+        [(); 2].map(|()| json!({"serial_number": pki.issue("1h").serial.to_string()}));
+    assert_eq!(pki.warnings("revoke", first), "");
+    pki.warns("revoke", second.clone(), "2 entries, but max_crl_entries is 1");
+    assert_eq!(pki.crl("crl").entries.len(), 2);
+    pki.post("config/crl", json!({"max_crl_entries": -1}));
+    assert_eq!(pki.warnings("revoke", second), "");
 }
 
 #[test]

@@ -76,6 +76,19 @@ impl Pki {
         assert!(before == self.0.mount.rows.rows);
     }
 
+    /// Expects a success, and returns its warnings.
+    #[track_caller]
+    pub(crate) fn warnings(&mut self, path: &str, body: Value) -> String {
+        block_on(self.0.respond(Operation::Write, path, &body)).expect(path).warnings.join("\n")
+    }
+
+    /// Expects a success with a warning that mentions `cause`.
+    #[track_caller]
+    pub(crate) fn warns(&mut self, path: &str, body: Value, cause: &str) {
+        let warnings = self.warnings(path, body);
+        assert!(warnings.contains(cause), "{path} lacks {cause:?}: {warnings}");
+    }
+
     pub(crate) fn now(&self) -> u64 {
         self.0.mount.now_ms / 1000
     }

@@ -1,9 +1,11 @@
-//! The PKI engine with OpenSSL, nginx, certbot and lego.
+//! The PKI engine with OpenSSL, Vault, pkilint, nginx, certbot and lego.
 
 mod acme;
 mod cluster;
 mod dns;
+mod lint;
 mod openssl;
+mod signing;
 
 use conclave_e2e::{Api, Cluster};
 use conclave_testkit::program;

@@ -13,6 +13,9 @@ fn openssl_and_the_engine_understand_each_other() {
     delta_crl(cluster);
     key_types(cluster);
     imports(cluster);
+    public_roots_are_imported(cluster);
+    a_brainpool_root_is_linked_with_a_warning(cluster);
+    a_csr_is_signed_or_its_algorithm_is_named(cluster);
 }
 
 fn extensions(cluster: &Cluster) {
@@ -123,5 +126,43 @@ fn imports(cluster: &Cluster) {
         save(cluster, "leaf.base64", &leaf["certificate"]);
         openssl(cluster, "base64 -d -A -in leaf.base64 -out leaf.der", &[]);
         openssl(cluster, "verify -CAfile ca.pem -verify_hostname b leaf.der", &["leaf.der: OK"]);
+    }
+}
+
+fn public_roots_are_imported(cluster: &Cluster) {
+    let api = cluster.api();
+    mount(&api, "public");
+    let bundle = std::fs::read_to_string("/etc/ssl/certs/ca-certificates.crt").expect("the roots");
+    let imported = post(&api, "public/issuers/import/cert", json!({"pem_bundle": bundle}));
+    let count = |field: &str| imported[field].as_array().map_or(0, Vec::len);
+    let expected = bundle.matches("BEGIN CERTIFICATE").count();
+    assert_eq!(count("imported_issuers") + count("existing_issuers"), expected);
+}
+
+fn a_brainpool_root_is_linked_with_a_warning(cluster: &Cluster) {
+    let api = cluster.api();
+    mount(&api, "below");
+    let new = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve";
+    let root = "-subj /CN=Brainpool -addext 2.999.1=ASN1:NULL -keyout top.key -out top.pem";
+    openssl(cluster, &format!("{new}:brainpoolP256r1 {root}"), &[]);
+    let ca = "-subj /CN=Below -CA top.pem -CAkey top.key -keyout below.key -out below.pem";
+    openssl(cluster, &format!("{new}:P-256 {ca}"), &[]);
+    let bundle = ["below.key", "below.pem", "top.pem"].map(|file| read(cluster, file)).concat();
+    let warnings = api.post("below/config/ca", json!({"pem_bundle": bundle}))["warnings"].take();
+    assert!(text(&warnings[0]).contains("CN=Brainpool"), "{warnings}");
+    assert_eq!(api.get("below/issuer/default")["data"]["ca_chain"][1], read(cluster, "top.pem"));
+}
+
+fn a_csr_is_signed_or_its_algorithm_is_named(cluster: &Cluster) {
+    for (options, expected) in [
+        ("P-384 -sha1", "BEGIN CERTIFICATE"),
+        ("P-521 -sha1", "BEGIN CERTIFICATE"),
+        ("P-256 -sha224", "ECDSA with SHA-224"),
+    ] {
+        let new = "req -new -nodes -subj /CN=a -keyout key.pem -out a.csr -newkey ec";
+        openssl(cluster, &format!("{new} -pkeyopt ec_paramgen_curve:{options}"), &[]);
+        let request = json!({"csr": read(cluster, "a.csr")});
+        let (_, body) = cluster.api().request("POST", "own/sign/any", request);
+        assert!(body.to_string().contains(expected), "{options}: {body}");
     }
 }

@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! mounts                        the mount table
+//! mount-extras                  further mount settings; see `conclave-sys-api`
 //! token-roles/<name>            a token role
 //! policies/<name…>              an ACL policy; slashes in a name form directories
 //! policies-on-logins            set once a policy template uses alias metadata
@@ -28,6 +29,7 @@
 //! join-tokens/<id>    flat      a join token that was not used yet
 //! lock-outs/<bucket>  flat      failed login counts and lockouts
 //! quotas                        rate quotas, and how they are applied
+//! quota-options                 further settings of rate quotas
 //! versions                      the version history
 //! rekey-backups/<kind>          PGP-encrypted shares of the last rekey that requested a backup
 //! autopilot                     the autopilot configuration
@@ -70,6 +72,11 @@ pub fn write(tx: &mut Transaction, row: &Path, record: &impl Message) -> Result<
 
 pub(crate) fn mounts() -> Path {
     path(&["mounts"], false)
+}
+
+/// The mount settings that are not in the mount table.
+pub fn mount_extras() -> Path {
+    path(&["mount-extras"], false)
 }
 
 pub(crate) fn cluster_secret(name: &str) -> Path {
@@ -213,6 +220,11 @@ pub fn rekey_backup(kind: &str) -> Path {
 
 pub(crate) fn quotas() -> Path {
     cluster(&["quotas"], false)
+}
+
+/// The further settings of rate quotas.
+pub fn quota_options() -> Path {
+    cluster(&["quota-options"], false)
 }
 
 pub(crate) fn password_policy(name: &str) -> Path {

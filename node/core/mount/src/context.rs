@@ -38,12 +38,14 @@ pub struct Context<'a> {
     pub(crate) headers: Option<&'a Headers>,
     pub(crate) backend: Backend<'a>,
     pub(crate) rendered: Rendered,
+    /// Replaces the node's workers.
+    pub(crate) workers: Option<&'a dyn Workers>,
 }
 
-/// What backs a [`Context`]: the node's transaction and services, or only storage and workers.
+/// What backs a [`Context`]: the node's transaction and services, or only storage.
 pub(crate) enum Backend<'a> {
     Node(&'a mut dyn Host, &'a Services),
-    StorageOnly(&'a mut dyn Storage, Option<&'a dyn Workers>),
+    StorageOnly(&'a mut dyn Storage),
 }
 
 impl<'a> Backend<'a> {
@@ -197,7 +199,14 @@ impl<'a> Context<'a> {
     /// A context for one attempt at `request`.
     pub fn new(request: &'a Request, services: &'a Services, host: &'a mut dyn Host) -> Self {
         let backend = Backend::Node(host, services);
-        Self { request, pattern: "", headers: None, backend, rendered: Rendered::default() }
+        Self {
+            request,
+            pattern: "",
+            headers: None,
+            backend,
+            rendered: Rendered::default(),
+            workers: None,
+        }
     }
 
     /// A context with only `storage` and `workers`. Using anything else, such as jobs, the network or
@@ -211,9 +220,26 @@ impl<'a> Context<'a> {
             request,
             pattern: "",
             headers: None,
-            backend: Backend::StorageOnly(storage, workers),
+            backend: Backend::StorageOnly(storage),
             rendered: Rendered::default(),
+            workers,
         }
+    }
+
+    /// The same context with other [workers](Self::workers).
+    #[must_use]
+    pub fn with_workers(self, workers: &'a dyn Workers) -> Self {
+        Self { workers: Some(workers), ..self }
+    }
+
+    /// The same context for a changed request.
+    pub(crate) fn for_request<'b>(&'b mut self, request: &'b Request) -> Context<'b> {
+        let Self { pattern, headers, workers, .. } = *self;
+        let backend = match &mut self.backend {
+            Backend::Node(host, services) => Backend::Node(&mut **host, services),
+            Backend::StorageOnly(storage) => Backend::StorageOnly(&mut **storage),
+        };
+        Context { request, pattern, headers, backend, rendered: Rendered::default(), workers }
     }
 
     /// The path segment that matched `:name` or `*name`; empty if the pattern has no such name.
@@ -225,14 +251,14 @@ impl<'a> Context<'a> {
     pub fn storage(&mut self) -> &mut dyn Storage {
         match &mut self.backend {
             Backend::Node(host, _) => *host,
-            Backend::StorageOnly(storage, _) => *storage,
+            Backend::StorageOnly(storage) => *storage,
         }
     }
 
     pub(crate) fn into_storage(self) -> &'a mut dyn Storage {
         match self.backend {
             Backend::Node(host, _) => host,
-            Backend::StorageOnly(storage, _) => storage,
+            Backend::StorageOnly(storage) => storage,
         }
     }
 
@@ -334,10 +360,7 @@ impl<'a> Context<'a> {
 
     /// The threads that run [`blocking`](Self::blocking) work.
     pub fn workers(&self) -> &'a dyn Workers {
-        match self.backend {
-            Backend::StorageOnly(_, Some(workers)) => workers,
-            _ => &*self.backend.services().workers,
-        }
+        self.workers.unwrap_or_else(|| &*self.backend.services().workers)
     }
 
     /// Schedules a durable job, replacing any earlier schedule of that name, even one that is being

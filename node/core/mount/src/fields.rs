@@ -2,7 +2,8 @@
 //!
 //! Vault's clients send numbers and booleans as strings, and lists as comma-separated strings.
 //! These types accept such forms and reject anything ambiguous. In an `Option`, `null` means that
-//! the field was omitted; [`present`] and [`nullable`] change that.
+//! the field was omitted; [`present`] and [`nullable`] change that. On a route that stores settings,
+//! the [`Router`](crate::Router) first replaces `null` with the field's empty value.
 //!
 //! [`Request::parse`] also converts scalars for plain `String`, `bool` and integer fields. It cannot
 //! do so inside a `#[serde(flatten)]` struct, so use [`Integer`] and [`Boolean`] there.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::context::Backend;
 use crate::{Context, TokenFields};
 
 /// The maximum size of the data of [`Context::keep_with_token`].
@@ -100,7 +101,9 @@ impl Context<'_> {
     /// Sets the custom metadata of the login's entity alias, if this login creates it. An existing
     /// alias keeps its custom metadata, which operators may have changed.
     pub fn set_alias_custom_metadata(&mut self, metadata: BTreeMap<String, String>) {
-        if let Some(details) = self.backend.host().login_details() {
+        if let Backend::Node(host, _) = &mut self.backend
+            && let Some(details) = host.login_details()
+        {
             details.alias_custom_metadata = metadata;
         }
     }

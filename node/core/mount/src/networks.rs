@@ -19,6 +19,19 @@ impl Networks {
         strings.iter().map(|text| parse_one(text)).collect::<Result<_, _>>().map(Self)
     }
 
+    /// Writes each block of a single address without its prefix length, as Vault does.
+    #[must_use]
+    pub fn shorten(mut strings: Vec<String>) -> Vec<String> {
+        for text in &mut strings {
+            if let Ok(net) = text.parse::<IpNet>()
+                && net.prefix_len() == net.max_prefix_len()
+            {
+                *text = net.addr().to_string();
+            }
+        }
+        strings
+    }
+
     /// Whether the list is empty or contains `address`. Only an empty list admits an unknown
     /// address.
     #[must_use]

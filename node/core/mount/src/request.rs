@@ -164,6 +164,20 @@ impl Request {
         lenient::parse(&serde_json::to_vec(&self.query).unwrap_or_default())
     }
 
+    /// The same request with another body.
+    pub(crate) fn with_body(&self, body: Bytes) -> Self {
+        Self {
+            body,
+            path: self.path.clone(),
+            query: self.query.clone(),
+            page: self.page.clone(),
+            computed: self.computed.clone(),
+            caller: self.caller.clone(),
+            mount: self.mount.clone(),
+            ..*self
+        }
+    }
+
     /// The request that a job or lease hook sees. No client sent it.
     pub fn internal(path: &str, now_ms: u64, mount: Arc<MountView>) -> Self {
         Self {

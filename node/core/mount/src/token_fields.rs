@@ -22,7 +22,7 @@ const ENTRY_BYTES_MAX: usize = 256;
 /// The token settings as they are stored in a user's or role's record. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct TokenFields {
-    /// Policy names: lower case, sorted and unique.
+    /// Policy names as the client wrote them. [`Self::policy_names`] normalizes them.
     #[prost(string, repeated, tag = "1")]
     pub policies: Vec<String>,
     /// The initial TTL; 0 means the mount's default.
@@ -40,7 +40,7 @@ pub struct TokenFields {
     /// The number of uses; 0 means unlimited.
     #[prost(uint64, tag = "6")]
     pub num_uses: u64,
-    /// Valid CIDR blocks or addresses, as the client wrote them.
+    /// Valid CIDR blocks or addresses, in the order that the client wrote them.
     #[prost(string, repeated, tag = "7")]
     pub bound_cidrs: Vec<String>,
     /// Whether the `default` policy is omitted.
@@ -105,7 +105,7 @@ impl TokenFieldsBody {
     /// `InvalidRequest`, naming the field.
     pub fn apply(self, fields: &mut TokenFields) -> Result<(), EngineError> {
         if let Some(StringList(policies)) = self.token_policies {
-            fields.set_policies(policies)?;
+            fields.set_policies_as_written(policies)?;
         }
         if let Some(StringList(networks)) = self.token_bound_cidrs {
             fields.set_bound_cidrs(networks)?;
@@ -138,7 +138,33 @@ impl TokenFieldsBody {
 }
 
 impl TokenFields {
-    /// Replaces the policies.
+    /// The policy names in lower case, sorted and unique.
+    #[must_use]
+    pub fn policy_names(&self) -> Vec<String> {
+        let names: BTreeSet<_> = self.policies.iter().map(|name| name.to_lowercase()).collect();
+        names.into_iter().collect()
+    }
+
+    /// Replaces the policies, and keeps their order and case for clients that compare what they read.
+    ///
+    /// # Errors
+    /// As [`Self::set_policies`].
+    pub fn set_policies_as_written(
+        &mut self,
+        mut policies: Vec<String>,
+    ) -> Result<(), EngineError> {
+        self.set_policies(policies.clone())?;
+        // Older nodes recognize only this spelling when they refuse a login with the root policy.
+        for policy in
+            policies.iter_mut().filter(|policy| policy.trim().eq_ignore_ascii_case("root"))
+        {
+            "root".clone_into(policy);
+        }
+        self.policies = policies;
+        Ok(())
+    }
+
+    /// Replaces the policies with their normalized names.
     ///
     /// # Errors
     /// `InvalidRequest` if there are too many, or if a name is invalid or too long.
@@ -161,7 +187,7 @@ impl TokenFields {
                 "'token_bound_cidrs' must hold IP addresses or CIDR blocks, such as 10.1.0.0/16",
             ));
         }
-        self.bound_cidrs = networks;
+        self.bound_cidrs = Networks::shorten(networks);
         Ok(())
     }
 
@@ -231,7 +257,7 @@ impl TokenFields {
             alias: alias.to_owned(),
             groups: Vec::new(),
             display_name: alias.to_owned(),
-            policies: self.policies.clone(),
+            policies: self.policy_names(),
             metadata,
             ttl_ms: self.ttl_ms,
             max_ttl_ms: self.max_ttl_ms,

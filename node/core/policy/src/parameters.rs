@@ -144,7 +144,7 @@ fn any_part_in(value: &Value, values: &[Value]) -> bool {
 }
 
 /// Whether a handler might parse `value` as `listed`. Handlers fold names, and read `"t"` as
-/// `true`, `"07"` as 7, `"1m"` as 60 and `null` as an empty list.
+/// `true`, `"07"` as 7, `"1m"` as 60 and `null` as an empty list, 0 or `false`.
 fn may_parse_as(listed: &Value, value: &Value) -> bool {
     fn parse_equal<T: DeserializeOwned + PartialEq>(one: &Value, other: &Value) -> bool {
         T::deserialize(one).is_ok_and(|one| T::deserialize(other).is_ok_and(|other| one == other))
@@ -163,6 +163,7 @@ fn may_parse_as(listed: &Value, value: &Value) -> bool {
     is_named
         || integer(listed).is_some_and(|listed| integer(value) == Some(listed))
         || (is_empty_value(listed) && is_empty_value(value))
+        || (value.is_null() && may_parse_as(listed, &"".into()))
         || parse_equal::<Flag>(listed, value)
         || parse_equal::<Whole>(listed, value)
         || parse_equal::<DurationMs>(listed, value)
@@ -308,7 +309,8 @@ mod tests {
             (json!(true), json!(["true", "T", "1", 1]), json!([false, "false", "0"])),
             (json!("12*"), json!([123, 1.5]), json!([21, true])),
             (json!(-1), json!(["-1", "-01"]), json!([1, "1"])),
-            (json!(0), json!(["0", "+00", "", "0s"]), json!([1, "1"])),
+            (json!(0), json!(["0", "+00", "", "0s", null]), json!([1, "1"])),
+            (json!(false), json!(["f", "", null]), json!([true])),
             (json!([]), json!([null, "", " , ", [""], {}]), json!([0, "a", ["a"]])),
             (json!("1h"), json!([3600, "3600", "60m"]), json!([1, "2h"])),
         ] {

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Engine, Workers};
+use conclave_mount::{Engine, Workers, names};
 
 /// The storage-only engines, which every feature level has. They are created at each unseal, with
 /// the node's worker threads.
@@ -20,27 +20,34 @@ pub(crate) fn storage_engines(workers: Arc<dyn Workers>) -> Vec<Arc<dyn Engine>>
 /// The engines and auth methods of `conclaved`, except KV, cubbyhole, userpass and AppRole.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
     let level_2 = [
-        conclave_aws::auth(),
-        conclave_aws::engine(),
-        conclave_azure::auth(),
-        conclave_azure::engine(),
-        conclave_cert::auth(),
-        conclave_database::engine(),
-        conclave_gcp::auth(),
-        conclave_gcp::engine(),
-        conclave_github::auth(),
-        conclave_jwt::jwt(),
-        conclave_jwt::oidc(),
-        conclave_kubernetes::auth(),
-        conclave_kubernetes::engine(),
+        conclave_aws::auth().with_name_rule(names::is_generic),
+        conclave_aws::engine().with_name_rule(names::is_generic_or_address),
+        conclave_azure::auth().with_name_rule(names::is_generic),
+        conclave_azure::engine().with_name_rule(names::is_generic),
+        conclave_cert::auth().with_name_rule(names::is_generic),
+        conclave_database::engine().with_name_rule(names::is_generic),
+        conclave_gcp::auth().with_name_rule(names::is_generic),
+        conclave_gcp::engine().with_name_rule(names::is_generic),
+        conclave_github::auth().with_name_rule(is_github_name),
+        conclave_jwt::jwt().with_name_rule(names::is_generic),
+        conclave_jwt::oidc().with_name_rule(names::is_generic),
+        conclave_kubernetes::auth().with_name_rule(names::is_generic),
+        conclave_kubernetes::engine().with_name_rule(names::is_generic),
         conclave_ldap::auth(),
-        conclave_ldap::engine(),
-        conclave_ldap::openldap(),
-        conclave_pki::engine(),
-        conclave_ssh::engine(),
-        conclave_totp::engine(),
-        conclave_transit::engine(),
+        conclave_ldap::engine().with_name_rule(names::is_generic),
+        conclave_ldap::openldap().with_name_rule(names::is_generic),
+        conclave_pki::engine().with_name_rule(names::is_generic),
+        conclave_ssh::engine().with_name_rule(names::is_generic_or_address),
+        conclave_totp::engine().with_name_rule(names::is_generic_or_address),
+        conclave_transit::engine().with_name_rule(names::is_generic),
         conclave_webhook::engine(),
     ];
-    level_2.into_iter().map(|router| Arc::new(router.since_level(2)) as _).collect()
+    level_2
+        .into_iter()
+        .map(|router| Arc::new(router.with_complete_fields().since_level(2)) as _)
+        .collect()
+}
+
+fn is_github_name(name: &str) -> bool {
+    name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }

@@ -82,10 +82,12 @@ fn authorize(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<Permit, Error> {
+    let ignored = || target.ok()?.ignored(&request.body);
     let open = kernel.operator.are_open();
     if target.is_ok_and(|target| target.needs_no_token(request, open)) {
         let acl = Arc::new(Acl::compile(&[], None, now_ms));
-        return Ok(Permit::bare(TokenRights { acl, identity: None }, Basis::Open));
+        let permit = Permit::bare(TokenRights { acl, identity: None }, Basis::Open);
+        return Ok(Permit { ignored: ignored(), ..permit });
     }
     let (caller, rights) = authenticate(kernel, request, &location.namespace, now_ms, tx)?;
     let capability = capability(request, target, &caller, tx)?;
@@ -128,13 +130,9 @@ fn authorize(
     }
     let (sudo, shown) = (decision.sudo, ListPage::new(request, &decision)?);
     let basis = Basis::Policy { capability, acl: acl.clone(), rule: decision.rule };
-    let ignored = match target {
-        Ok(target) => target.ignored(&request.body),
-        Err(_) => Vec::new(),
-    };
     let is_free = caller.record.uses_left > 0 && is_free(request, target, &caller);
     let permit = Permit::bare(rights, basis);
-    Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored, is_free, ..permit })
+    Ok(Permit { caller: Some(caller), sudo, shown, usage, ignored: ignored(), is_free, ..permit })
 }
 
 /// The values that usage conditions are evaluated against.

@@ -23,8 +23,8 @@ pub struct Permit {
     pub shown: ListPage,
     /// The values that usage conditions are checked against, if the caller's policies have any.
     pub(crate) usage: Option<Arc<Usage>>,
-    /// Unrecognized body fields.
-    pub(super) ignored: Vec<String>,
+    /// The warning about unrecognized body fields.
+    pub(super) ignored: Option<String>,
     /// Whether the request is exempt from the token's use count.
     pub(super) is_free: bool,
     pub(super) rights: TokenRights,
@@ -48,7 +48,7 @@ pub(super) enum Basis {
 
 impl Permit {
     pub(super) fn bare(rights: TokenRights, basis: Basis) -> Self {
-        let (shown, ignored) = (ListPage::default(), Vec::new());
+        let (shown, ignored) = (ListPage::default(), None);
         Self {
             caller: None,
             sudo: false,
@@ -118,11 +118,7 @@ impl Permit {
 
     /// Warns about request fields that were ignored.
     pub(crate) fn add_warnings(&self, mut response: Response) -> Response {
-        if !self.ignored.is_empty() {
-            let names = self.ignored.join(" ");
-            let warning = format!("Endpoint ignored these unrecognized parameters: [{names}]");
-            response.warnings.push(warning);
-        }
+        response.warnings.extend(self.ignored.clone());
         response
     }
 

@@ -46,8 +46,9 @@ pub fn is_still_granted(
 }
 
 pub(crate) fn grants_policies(fields: &TokenFields, token: &TokenRecord) -> bool {
+    let granted = fields.policy_names();
     token.policies.iter().all(|policy| {
-        fields.policies.contains(policy) || (policy == DEFAULT_POLICY && !fields.no_default_policy)
+        granted.contains(policy) || (policy == DEFAULT_POLICY && !fields.no_default_policy)
     })
 }
 

@@ -22,6 +22,7 @@ pub struct Endpoint {
     token: TokenRule,
     is_uncounted: bool,
     exists: Option<Exists>,
+    pub(crate) stores_settings: bool,
 }
 
 conclave_mount::endpoint_constructors!(SystemApi => Endpoint);
@@ -78,6 +79,11 @@ impl Endpoint {
         Self { exists: Some(exists), ..self }
     }
 
+    /// Treats `null` as a field's empty value. See [`Route::with_nulls_emptied`].
+    pub fn stores_settings(self) -> Self {
+        Self { stores_settings: true, ..self }
+    }
+
     /// Serves the route without a token.
     pub fn public(self) -> Self {
         Self { base: self.base.public(), ..self }
@@ -105,14 +111,17 @@ impl Endpoint {
 
     pub(crate) fn route(&self) -> SystemRoute {
         let Self { effect, token, is_uncounted, exists, .. } = *self;
-        SystemRoute { route: *self.as_ref(), effect, token, is_uncounted, exists }
+        let route = *self.as_ref();
+        let route = if effect == Effect::Stream { route } else { route.with_complete_fields() };
+        SystemRoute { route, effect, token, is_uncounted, exists }
     }
 }
 
 impl From<conclave_mount::Endpoint<SystemApi>> for Endpoint {
     fn from(base: conclave_mount::Endpoint<SystemApi>) -> Self {
         let effect = if base.as_ref().operations[0].reads() { Effect::Read } else { Effect::Write };
-        Self { base, effect, token: TokenRule::Required, is_uncounted: false, exists: None }
+        let token = TokenRule::Required;
+        Self { base, effect, token, is_uncounted: false, exists: None, stores_settings: false }
     }
 }
 

@@ -84,8 +84,8 @@ fn of_entity(tx: &mut Transaction, entity: EntityRecord) -> Result<Identity, Err
         aliases.extend(ENTITY_ALIASES.load(tx, id)?);
     }
     let policies = direct.iter().flat_map(|group| &group.policies).chain(&entity.policies);
-    let policies: BTreeSet<&String> = policies.filter(|policy| *policy != ROOT_POLICY).collect();
-    let policies = policies.into_iter().cloned().collect();
+    let policies: BTreeSet<String> = policies.map(|policy| policy.to_lowercase()).collect();
+    let policies = policies.into_iter().filter(|policy| policy != ROOT_POLICY).collect();
     let view = IdentityView {
         id: entity.id,
         name: entity.name,

@@ -39,7 +39,8 @@ pub fn alias_name(name: &str) -> Result<(), Error> {
     }
 }
 
-/// Normalizes, sorts and deduplicates policy names, and refuses `root`.
+/// Sorts and deduplicates policy names, and refuses `root`. A name with capitals is stored as it was
+/// written, for [`written_policies`], and also in lower case, which is the form that takes effect.
 pub fn policies(requested: &[String]) -> Result<Vec<String>, Error> {
     if requested.len() > POLICIES_MAX {
         return Err(Error::invalid(format!(
@@ -47,12 +48,20 @@ pub fn policies(requested: &[String]) -> Result<Vec<String>, Error> {
         )));
     }
     requested.iter().try_for_each(|policy| check_policy_name(policy))?;
-    let policies: BTreeSet<String> =
-        requested.iter().map(|policy| policy.trim().to_lowercase()).collect();
+    let forms = |policy: &String| [policy.trim().to_owned(), policy.trim().to_lowercase()];
+    let policies: BTreeSet<String> = requested.iter().flat_map(forms).collect();
     if policies.contains(ROOT_POLICY) {
         return Err(Error::invalid("policies cannot contain root"));
     }
     Ok(policies.into_iter().collect())
+}
+
+/// Stored policy names as the client wrote them.
+pub fn written_policies(stored: &[String]) -> Vec<&String> {
+    let folded = stored.iter().map(|name| (name, name.to_lowercase()));
+    let added: BTreeSet<_> =
+        folded.filter(|(name, lower)| *name != lower).map(|pair| pair.1).collect();
+    stored.iter().filter(|name| !added.contains(*name)).collect()
 }
 
 /// Checks the size of metadata.

@@ -9,7 +9,6 @@ use super::origin::Origin;
 use super::revoke::Issuer;
 use crate::call::Call;
 use crate::engine_host::MountHost;
-use crate::routing::Target;
 use crate::{Error, Kernel, Response};
 
 impl Origin {
@@ -34,20 +33,14 @@ impl Origin {
             )));
         }
         let view = Arc::new(mount.view(&kernel.settings));
-        let request = conclave_mount::Request { mount: view.clone(), ..call.system_request(path) };
+        let request = conclave_mount::Request { mount: view, ..call.system_request(path) };
         let here = tx.namespace();
         kernel.enter(tx, self.namespace)?;
         let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
         let served = engine.serve(host.context(&request)).await;
         kernel.enter(tx, here)?;
         let conclave_mount::Response { data, mut warnings, .. } = served?;
-        let (engine, mount, path) = (engine.clone(), mount.clone(), path.to_owned());
-        let ignored =
-            Target::Mount { engine, mount, view, route, path }.ignored(&call.request.body);
-        if !ignored.is_empty() {
-            let names = ignored.join(" ");
-            warnings.push(format!("Endpoint ignored these unrecognized parameters: [{names}]"));
-        }
+        warnings.extend(route.and_then(|route| route.warn_of_unknown_fields(&call.request.body)));
         Ok(Response { data, warnings, ..Response::empty() })
     }
 }

@@ -138,7 +138,7 @@ async fn grant(
         ..NewToken::default()
     }
     .with_mount_ttls(mount, &kernel.settings);
-    if new.policies.iter().any(|policy| policy == policy_store::ROOT_POLICY) {
+    if new.policies.iter().any(|policy| policy.trim().to_lowercase() == policy_store::ROOT_POLICY) {
         return Err(Error::invalid("auth methods cannot create root tokens"));
     }
     let new = match second_factor(attempt, identity.as_ref(), new, tx).await? {

@@ -21,7 +21,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::{Error, ErrorCode};
 
-pub use store::{TEXT_BYTES_MAX, delete, load, names, put, text};
+pub use store::{TEXT_BYTES_MAX, delete, entropy_source, load, names, put, put_with_source, text};
 
 const LENGTH_MIN: usize = 4;
 const LENGTH_MAX: usize = 100;

@@ -14,6 +14,9 @@ pub const TEXT_BYTES_MAX: usize = 64 << 10;
 struct PasswordPolicyRecord {
     #[prost(string, tag = "1")]
     text: String,
+    /// As the client sent it. Passwords always come from the operating system's entropy.
+    #[prost(string, tag = "2")]
+    entropy_source: String,
 }
 
 /// The text of the policy with this name.
@@ -32,8 +35,24 @@ pub fn load(tx: &mut Transaction, name: &str) -> Result<Option<PasswordPolicy>, 
 
 /// Stores a policy that was parsed and checked.
 pub fn put(tx: &mut Transaction, name: &str, text: String) -> Result<(), Error> {
-    let record = PasswordPolicyRecord { text };
+    put_with_source(tx, name, text, String::new())
+}
+
+/// As [`put`], with an entropy source.
+pub fn put_with_source(
+    tx: &mut Transaction,
+    name: &str,
+    text: String,
+    source: String,
+) -> Result<(), Error> {
+    let record = PasswordPolicyRecord { text, entropy_source: source };
     rows::write(tx, &rows::password_policy(name), &record)
+}
+
+/// The entropy source of a policy; empty if it has none.
+pub fn entropy_source(tx: &mut Transaction, name: &str) -> Result<String, Error> {
+    let record: Option<PasswordPolicyRecord> = rows::read(tx, &rows::password_policy(name))?;
+    Ok(record.unwrap_or_default().entropy_source)
 }
 
 /// Deletes a policy if it exists.
@@ -53,7 +72,7 @@ mod tests {
 
     #[test]
     fn golden_layout() {
-        let record = PasswordPolicyRecord { text: "t".into() };
+        let record = PasswordPolicyRecord { text: "t".into(), entropy_source: String::new() };
         assert_eq!(hex::encode(record.encode_to_vec()), "0a0174");
     }
 }

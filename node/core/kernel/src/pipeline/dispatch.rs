@@ -57,12 +57,14 @@ async fn run_handler(
     if route.acts_outside() {
         run.progress.begin();
     }
-    let request = &call.system_request(path);
+    let mut request = call.system_request(path);
+    let emptied = endpoint.stores_settings.then(|| route.with_nulls_emptied(&request.body));
+    request.body = emptied.flatten().unwrap_or(request.body);
     let mut cx = Context {
         kernel,
         call,
         progress: run.progress,
-        request,
+        request: &request,
         tx,
         route,
         released: &mut follow_up.released,

@@ -52,17 +52,21 @@ struct Table {
 }
 
 impl Rate {
+    pub(super) fn new(quota: &QuotaRecord) -> Self {
+        Self::with_rate(quota, quota.rate)
+    }
+
     #[expect(
         clippy::cast_possible_truncation,
         clippy::cast_sign_loss,
         clippy::cast_precision_loss,
         reason = "a quota is validated as positive and bounded when it is written; a step is rounded"
     )]
-    pub(super) fn new(quota: &QuotaRecord) -> Self {
+    pub(super) fn with_rate(quota: &QuotaRecord, rate: f64) -> Self {
         let interval_us = quota.interval_ms.max(1) as f64 * 1000.0;
         Self {
-            burst: (quota.rate as u64).max(1),
-            step_us: ((interval_us / quota.rate) as u64).max(1),
+            burst: (rate as u64).max(1),
+            step_us: ((interval_us / rate) as u64).max(1),
             block_us: quota.block_ms.saturating_mul(1000),
         }
     }

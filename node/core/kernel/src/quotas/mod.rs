@@ -8,6 +8,7 @@
 //! - Only the most specific quota applies: role, path, longest prefix, mount, then global.
 
 mod limiter;
+mod options;
 mod refusals;
 mod rules;
 
@@ -22,9 +23,11 @@ use prost::Message;
 use crate::canonical::CanonicalPath;
 use crate::mounts::MountStorage;
 use crate::routing::{self, Target};
-use crate::{Error, Kernel, Operation, Request, Token, leases, request, rows};
-use limiter::{Limiter, Subject};
+use crate::{Error, Kernel, Operation, Request, Token, errors, leases, request, rows};
+use limiter::Limiter;
 use rules::Rules;
+
+pub use options::{Fallback, QuotaOptions};
 
 #[doc(hidden)]
 pub use crate::deprecated::quotas::*;
@@ -195,9 +198,9 @@ impl Quotas {
             .then(token)
             .flatten()
             .and_then(|token| entity_id_of(kernel, &token, client));
-        let subject = identity.as_deref().map_or(Subject::Address(client), Subject::Entity);
+        let (rate, subject) = rule.counter(identity.as_deref(), client);
         let now = kernel.ports.clock.monotonic();
-        let status = self.limiter.charge(rule.id, &rule.rate_limit, subject, now, &kernel.ports);
+        let status = self.limiter.charge(rule.id, &rate, subject, now, &kernel.ports);
         if !status.allowed {
             self.record_refusal(kernel, &rules, path, client);
         }
@@ -242,8 +245,9 @@ impl Quotas {
         let Some((path, role)) = login else { return Ok(()) };
         let rule = rules.find(&path, Some(&role)).filter(|rule| rule.has_role());
         let Some(rule) = rule else { return Ok(()) };
-        let (subject, now) = (Subject::Address(request.client), kernel.ports.clock.monotonic());
-        if self.limiter.charge(rule.id, &rule.rate_limit, subject, now, &kernel.ports).allowed {
+        let ((rate, subject), now) =
+            (rule.counter(None, request.client), kernel.ports.clock.monotonic());
+        if self.limiter.charge(rule.id, &rate, subject, now, &kernel.ports).allowed {
             return Ok(());
         }
         self.record_refusal(kernel, &rules, &path, request.client);
@@ -260,8 +264,9 @@ impl Quotas {
         }
         let mut tx = kernel.barrier.transaction(ledger.view());
         let changed = tx.view().core_revision();
-        let row = match tx.get(&rows::quotas()) {
-            Ok(row) => row,
+        let row = tx.get(&rows::quotas()).map_err(errors::from_barrier);
+        let (row, options) = match row.and_then(|row| Ok((row, QuotaOptions::load(&mut tx)?))) {
+            Ok(rows) => rows,
             Err(error) => {
                 tracing::warn!(%error, "cannot read the quotas; the previous ones stay in effect");
                 return known;
@@ -273,7 +278,7 @@ impl Quotas {
         };
         let rules = match table {
             Ok(_) if revision == known.revision => known,
-            Ok(table) => Arc::new(Rules::new(&table, revision, &known, &kernel.routes)),
+            Ok(table) => Arc::new(Rules::new((&table, &options), revision, &known, &kernel.routes)),
             Err(error) => {
                 tracing::error!(%error, "the stored quotas are corrupt; the previous ones stay in effect");
                 return known;

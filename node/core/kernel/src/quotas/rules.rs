@@ -1,12 +1,13 @@
 //! Matches requests to quotas.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use conclave_mount::RouteTable;
 use conclave_policy::fold::{fold_name, fold_path};
 
-use super::limiter::Rate;
-use super::{QuotaRecord, QuotaTable};
+use super::limiter::{Rate, Subject};
+use super::{Fallback, QuotaOptions, QuotaRecord, QuotaTable};
 use crate::system_route::{self, SystemRoute};
 
 /// The compiled quota table.
@@ -25,7 +26,7 @@ pub(super) struct Rule {
     /// counters.
     pub(super) id: u64,
     record: QuotaRecord,
-    pub(super) rate_limit: Rate,
+    fallback: Fallback,
     scope: Scope,
     /// The login role that the rule is limited to, trimmed and lower-cased.
     role: Option<String>,
@@ -35,6 +36,18 @@ pub(super) struct Rule {
 impl Rule {
     pub(super) fn has_role(&self) -> bool {
         self.role.is_some()
+    }
+
+    /// The rate and the counter of a request. `entity` is set only if the rule counts by entity.
+    pub(super) fn counter<'a>(
+        &self,
+        entity: Option<&'a str>,
+        client: Option<IpAddr>,
+    ) -> (Rate, Subject<'a>) {
+        let Fallback { is_shared, rate } = self.fallback;
+        let rate = if entity.is_none() && rate > 0.0 { rate } else { self.record.rate };
+        let address = Subject::Address(client.filter(|_| !is_shared));
+        (Rate::with_rate(&self.record, rate), entity.map_or(address, Subject::Entity))
     }
 }
 
@@ -88,22 +101,24 @@ impl Scope {
 impl Rules {
     /// Compiles the table. Quotas that are unchanged since `before` keep their counters.
     pub(super) fn new(
-        table: &QuotaTable,
+        (table, options): (&QuotaTable, &QuotaOptions),
         revision: u64,
         before: &Self,
         routes: &[SystemRoute],
     ) -> Self {
         let known: BTreeMap<&str, &Rule> =
             before.rules.iter().map(|rule| (rule.record.name.as_str(), rule)).collect();
-        let exempt = table.exempt_paths().into_iter().map(|path| Scope::new(&fold_path(&path)));
+        let exempt = table.exempt_paths().into_iter().chain(options.exempt_paths.iter().cloned());
+        let exempt = exempt.map(|path| Scope::new(&fold_path(&path)));
+        let fallback = |name: &str| options.fallbacks.get(name).copied().unwrap_or_default();
         let numbered = table.quotas.iter().zip(0_u64..);
         let rule = |(quota, number): (&QuotaRecord, u64)| Rule {
             id: known
                 .get(quota.name.as_str())
-                .filter(|rule| rule.record == *quota)
+                .filter(|rule| rule.record == *quota && rule.fallback == fallback(&quota.name))
                 .map_or((revision << 16) | number, |rule| rule.id),
             record: quota.clone(),
-            rate_limit: Rate::new(quota),
+            fallback: fallback(&quota.name),
             scope: Scope::new(&quota.path),
             role: Some(fold_name(&quota.role)).filter(|role| !role.is_empty()),
             by_entity: quota.by_entity,

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use conclave_mount::Route;
 
-use super::limiter::Rate;
+use super::limiter::{Rate, Subject};
 use super::*;
 use crate::system_route::{Effect, SystemRoute, TokenRule};
 use crate::testing::World;
@@ -54,7 +54,7 @@ fn the_most_specific_quota_applies() {
         role,
     ];
     let table = QuotaTable { quotas, ..QuotaTable::default() };
-    let rules = Rules::new(&table, 1, &Rules::default(), &routes());
+    let rules = Rules::new((&table, &QuotaOptions::default()), 1, &Rules::default(), &routes());
     let find = |path, role| rules.find(path, role).map(|rule| rule.id & 0xffff);
     assert_eq!(find("sys/mounts", None), Some(0));
     assert_eq!(find("secretx/data", None), Some(0));
@@ -77,7 +77,7 @@ fn the_most_specific_quota_applies() {
     assert!(!rules.exempts("sys/generate-recovery-token/update"), "there is no such route");
     let own =
         QuotaTable { exempt_paths: Some(PathList { paths: vec!["sys/int*".into()] }), ..table };
-    let rules = Rules::new(&own, 1, &Rules::default(), &routes());
+    let rules = Rules::new((&own, &QuotaOptions::default()), 1, &Rules::default(), &routes());
     assert!(rules.exempts("sys/internal/ui/mounts"));
     assert!(!rules.exempts("sys/generate-root/update"));
 }

@@ -1,12 +1,9 @@
 //! The system route or engine that serves a path.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_mount::{Access, Engine, MountView, Operation, Route, RouteTable, pattern};
-use serde_json::Value;
-use serde_json::value::RawValue;
+use conclave_mount::{Access, Engine, MountView, Operation, Route, RouteTable};
 
 use crate::canonical::CanonicalPath;
 use crate::mounts::{MountRecord, MountTable};
@@ -147,22 +144,9 @@ impl Target {
         }
     }
 
-    /// Unrecognized body fields. Path parameters and zero values are excluded, because clients send
-    /// them routinely.
-    pub(crate) fn ignored(&self, body: &[u8]) -> Vec<String> {
-        let Some(&Route { pattern, bodies, .. }) = self.route() else { return Vec::new() };
-        if body.is_empty() || bodies.is_empty() {
-            return Vec::new();
-        }
-        let is_read = |name: &str| {
-            bodies.iter().any(|body| body.reads(name))
-                || pattern::parameters(pattern).any(|known| known == name)
-        };
-        // Values stay unparsed, because unrecognized fields are rare.
-        let mut sent: BTreeMap<String, &RawValue> =
-            serde_json::from_slice(body).unwrap_or_default();
-        sent.retain(|name, value| !is_read(name) && !is_zero_value(value));
-        sent.into_keys().take(IGNORED_MAX).collect()
+    /// The warning about the body's unrecognized fields.
+    pub(crate) fn ignored(&self, body: &[u8]) -> Option<String> {
+        self.route()?.warn_of_unknown_fields(body)
     }
 
     /// The route pattern, without parameter values.
@@ -177,18 +161,3 @@ impl Target {
         }
     }
 }
-
-/// Whether the value is a Go zero value, which clients send for unset fields.
-fn is_zero_value(value: &RawValue) -> bool {
-    match serde_json::from_str(value.get()) {
-        Ok(Value::Null | Value::Bool(false)) => true,
-        Ok(Value::Number(number)) => number.as_f64() == Some(0.0),
-        Ok(Value::String(text)) => text.is_empty(),
-        Ok(Value::Array(values)) => values.is_empty(),
-        Ok(Value::Object(fields)) => fields.is_empty(),
-        Ok(Value::Bool(true)) | Err(_) => false,
-    }
-}
-
-/// The most ignored fields that a warning lists.
-const IGNORED_MAX: usize = 16;

@@ -173,3 +173,23 @@ fn the_published_key_verifies_a_workload_token() {
     assert_eq!((&claims["iss"], &claims["aud"]), (&discovery["issuer"], &json!(["cloud"])));
     assert!(claims["sub"].as_str().unwrap().starts_with("plugin-identity:root:secret:e_"));
 }
+
+#[test]
+fn a_mount_chooses_the_key_of_its_workload_tokens() {
+    let bench = bench();
+    let choose = |key| bench.write("sys/mounts/e/tune", &json!({"identity_token_key": key}));
+    assert_invalid(choose("own"));
+    let key = json!({"algorithm": "ES256", "allowed_client_ids": "cloud"});
+    bench.write("identity/oidc/key/own", &key).unwrap();
+    choose("own").unwrap();
+    assert_eq!(bench.read("sys/mounts/e").unwrap()["config"]["identity_token_key"], "own");
+    let token = bench.read("e/token").unwrap();
+    let header = token.as_str().unwrap().split('.').next().unwrap();
+    let header = parsed(Some(BASE64_URL_SAFE_NO_PAD.decode(header).unwrap().into()));
+    assert_eq!(header["alg"], "ES256");
+    let keys = bench.read("identity/oidc/plugins/.well-known/keys").unwrap();
+    assert!(keys["keys"].as_array().unwrap().iter().any(|key| key["kid"] == header["kid"]));
+    assert_invalid(bench.delete("identity/oidc/key/own"));
+    bench.delete("sys/mounts/e").unwrap();
+    bench.delete("identity/oidc/key/own").unwrap();
+}

@@ -108,6 +108,10 @@ fn unrecognized_fields_produce_a_warning() {
     let repeated = json!({"description": "d", "path": "secret", "x": false, "y": null, "z": ""});
     assert_eq!(warnings("sys/mounts/secret/tune", &repeated), [""; 0]);
     assert_eq!(warnings("cubbyhole/x", &json!({"a": 1})), [""; 0]);
+    let (without_fields, public) = ("auth/token/lookup-self", "sys/internal/specs/openapi");
+    for path in [without_fields, public] {
+        assert_eq!(warnings(path, &json!({"a": 1, "b": 2})), [message], "{path}");
+    }
 }
 
 /// The pipeline parses parameters only for a caller whose policies have rules on them.

@@ -133,3 +133,31 @@ fn a_watch_is_charged_to_the_quota_of_the_namespace_in_its_prefix() {
     assert_eq!(watch("", "other/secret/"), ErrorCode::PermissionDenied);
     assert_eq!(watch("team", "app/secret/"), ErrorCode::PermissionDenied, "the gateway counted it");
 }
+
+#[test]
+fn requests_without_an_entity_can_share_a_secondary_rate() {
+    let bench = Bench::new();
+    let is_allowed = |address: &str| {
+        let client = Some(address.parse().unwrap());
+        bench.core.within_quota("secret/data/a", client, &|| None, &|| true).unwrap().allowed
+    };
+    let quota =
+        json!({"rate": 9, "interval": "1h", "group_by": "entity_then_none", "secondary_rate": 2});
+    bench.write("sys/quotas/rate-limit/q", &quota).unwrap();
+    assert_eq!(["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(is_allowed), [true, true, false]);
+    let shown = bench.read("sys/quotas/rate-limit/q").unwrap();
+    assert_eq!((&shown["group_by"], &shown["secondary_rate"]), (&quota["group_by"], &json!(2.0)));
+    bench.write("sys/quotas/rate-limit/q", &json!({"rate": 1, "interval": "1h"})).unwrap();
+    assert_eq!(["10.0.0.1", "10.0.0.2", "10.0.0.2"].map(is_allowed), [true, true, false]);
+}
+
+#[test]
+fn absolute_exempt_paths_are_read_back_and_not_counted() {
+    let bench = Bench::new();
+    let is_counted = |path| bench.core.within_quota(path, None, &|| None, &|| true).is_some();
+    bench.write("sys/quotas/rate-limit/q", &json!({"rate": 1})).unwrap();
+    let field = "absolute_rate_limit_exempt_paths";
+    bench.write("sys/quotas/config", &json!({field: ["secret/data/free"]})).unwrap();
+    assert_eq!(bench.read("sys/quotas/config").unwrap()[field], json!(["secret/data/free"]));
+    assert_eq!(["secret/data/free", "secret/data/a"].map(is_counted), [false, true]);
+}

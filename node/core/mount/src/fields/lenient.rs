@@ -84,7 +84,7 @@ fn plain(expected: &str) -> &str {
 type Member<'a> = (&'a RawValue, &'a RawValue);
 
 /// An object's members in order, duplicates included.
-struct Members<'a>(Vec<Member<'a>>);
+pub(crate) struct Members<'a>(pub(crate) Vec<Member<'a>>);
 
 impl<'a> Deserialize<'a> for Members<'a> {
     fn deserialize<D: Deserializer<'a>>(deserializer: D) -> Result<Self, D::Error> {

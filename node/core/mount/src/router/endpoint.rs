@@ -16,6 +16,7 @@ pub struct Endpoint<A: Api = EngineApi> {
     pub(super) access: Access,
     pub(super) lowercase: bool,
     pub(super) head: bool,
+    pub(super) keeps_null: bool,
     pub(super) response_schema: fn() -> Option<Value>,
     creates: Option<Existence>,
 }
@@ -83,6 +84,7 @@ impl<A: Api> Endpoint<A> {
             access: if reads { Access::Read } else { Access::Write },
             lowercase: false,
             head: false,
+            keeps_null: false,
             response_schema: R::schema,
             creates: None,
         }
@@ -137,6 +139,11 @@ impl Endpoint {
     /// Lets a GET route serve HEAD too. See [`Context::is_head`](crate::Context::is_head).
     pub fn head(self) -> Self {
         Self { head: true, ..self }
+    }
+
+    /// Passes `null` to the handler unchanged, although the route also has a GET.
+    pub fn keeps_null(self) -> Self {
+        Self { keeps_null: true, ..self }
     }
 
     /// Requires the `create` capability instead of `update` while the storage path `row`, such as

@@ -1,10 +1,14 @@
 //! An engine as a table of routes and typed handlers.
 
 mod api;
+mod body;
 mod endpoint;
 mod handler;
 mod reply;
 mod table;
+
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -21,7 +25,7 @@ pub use table::RouteTable;
 
 use crate::{
     Access, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin, Lease,
-    MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges,
+    MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges, names,
     pattern,
 };
 use handler::{Argument, BoxedHandler, Renewing};
@@ -36,6 +40,9 @@ type TokenFieldsHook =
 
 /// An [`Engine`] made of a route table. Dispatch, 404 and 405 responses, help and OpenAPI follow from
 /// the table. The first route that matches the operation and path serves a request.
+///
+/// A POST *stores settings* if its pattern also has a GET, or ends in `config`. There, `null` is a
+/// field's empty value, as in Vault. See [`Route::with_nulls_emptied`] and [`Endpoint::keeps_null`].
 #[must_use]
 pub struct Router {
     kind: &'static str,
@@ -58,6 +65,7 @@ pub struct Router {
     lockout: Option<&'static str>,
     is_case_sensitive: Option<CaseHook>,
     unknown_path: fn(&str) -> EngineError,
+    is_name: Option<fn(&str) -> bool>,
 }
 
 impl Router {
@@ -83,6 +91,7 @@ impl Router {
             lockout: None,
             is_case_sensitive: None,
             unknown_path: |_| EngineError::new(ErrorCode::NotFound, "unsupported path"),
+            is_name: None,
         }
     }
 
@@ -183,9 +192,43 @@ impl Router {
         Self { unknown_path, ..self }
     }
 
+    /// Returns 404 for a path with a name that `is_name` refuses, unless an object with that name is
+    /// stored. See [`names`]. Logins are not checked.
+    pub fn with_name_rule(self, is_name: fn(&str) -> bool) -> Self {
+        Self { is_name: Some(is_name), ..self }
+    }
+
+    /// Applies [`Route::with_complete_fields`] to the routes so far. No handler among them may read a
+    /// body that it does not declare.
+    pub fn with_complete_fields(mut self) -> Self {
+        for endpoint in &mut self.endpoints {
+            endpoint.route = endpoint.route.with_complete_fields();
+        }
+        self
+    }
+
     /// Whether a route matches `path`, with any operation.
     pub fn has_path(&self, path: &str) -> bool {
         self.endpoints.find_path(path).is_some()
+    }
+
+    fn check_names(&self, route: &Route, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        let request = cx.request;
+        let is_login = route.public && request.operation == Operation::Write;
+        let Some(is_name) = self.is_name.filter(|_| !is_login) else { return Ok(()) };
+        let routes = self.routes(&request.mount.options);
+        names::check_path((route.pattern, &request.path), is_name, routes, cx.storage())
+    }
+
+    /// The request with its nulls emptied, if it has any and the endpoint stores settings.
+    fn without_nulls(&self, endpoint: &Endpoint, request: &Request) -> Option<Request> {
+        let Route { pattern, public, .. } = endpoint.route;
+        let stores_settings = request.operation == Operation::Write
+            && !(public || endpoint.keeps_null)
+            && (pattern.ends_with("config")
+                || self.endpoints.find_pattern(Operation::Read, pattern).is_some());
+        let body = stores_settings.then(|| endpoint.route.with_nulls_emptied(&request.body))??;
+        Some(request.with_body(body))
     }
 
     fn unmatched(&self, path: &str) -> EngineError {
@@ -277,7 +320,13 @@ impl Engine for Router {
             return ready(Err(self.unmatched(&cx.request.path))).boxed();
         };
         cx.pattern = endpoint.route.pattern;
-        endpoint.call(cx)
+        if let Err(error) = self.check_names(&endpoint.route, &mut cx) {
+            return ready(Err(error)).boxed();
+        }
+        match self.without_nulls(endpoint, cx.request) {
+            Some(request) => async move { endpoint.call(cx.for_request(&request)).await }.boxed(),
+            None => endpoint.call(cx),
+        }
     }
 
     fn serves_head(&self, path: &str) -> bool {

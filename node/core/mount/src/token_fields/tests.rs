@@ -25,7 +25,7 @@ fn full() -> TokenFields {
         "token_period": "3600",
         "token_explicit_max_ttl": "1d",
         "token_num_uses": "3",
-        "token_bound_cidrs": ["10.0.0.0/8", "192.0.2.1"],
+        "token_bound_cidrs": ["10.0.0.0/8", "192.0.2.1/32"],
         "token_no_default_policy": "true",
         "token_type": "service",
         "token_strictly_bind_ip": true,
@@ -41,6 +41,14 @@ fn a_policy_name_is_measured_in_lower_case() {
 }
 
 #[test]
+fn a_login_gets_normalized_policies() {
+    let mut fields = TokenFields::default();
+    apply(&mut fields, r#"{"token_policies": ["b", "Root", "A", "b"]}"#).unwrap();
+    assert_eq!(fields.policies, ["b", "root", "A", "b"]);
+    assert_eq!(fields.login("anna", BTreeMap::new(), None).unwrap().policies, ["a", "b", "root"]);
+}
+
+#[test]
 fn the_response_has_every_field() {
     let expected = json!({
         "token_bound_cidrs": ["10.0.0.0/8", "192.0.2.1"],
@@ -49,7 +57,7 @@ fn the_response_has_every_field() {
         "token_no_default_policy": true,
         "token_num_uses": 3,
         "token_period": 3600,
-        "token_policies": ["dev", "ops"],
+        "token_policies": ["ops", "Dev", "ops"],
         "token_strictly_bind_ip": true,
         "token_ttl": 3600,
         "token_type": "service",

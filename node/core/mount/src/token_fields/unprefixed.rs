@@ -56,13 +56,17 @@ impl DeprecatedTokenFields {
 }
 
 impl TokenFields {
-    /// Adds the settings to the JSON object of a role, and repeats them under the old names in `used`.
+    /// Adds the settings to the JSON object of a role, and repeats those that are set under the old
+    /// names in `used`.
     pub fn extend_response(&self, data: &mut Value, used: &[String]) {
         if let Value::Object(token) = json!(self.view()) {
             token.into_iter().for_each(|(name, value)| data[name] = value);
         }
         for name in used {
-            data[name] = data[format!("token_{name}")].clone();
+            let value = data[format!("token_{name}")].clone();
+            if value != json!(0) && value != json!([]) {
+                data[name] = value;
+            }
         }
     }
 }

@@ -153,3 +153,9 @@ fn configured_headers_and_the_forwarding_node_are_logged() {
     }
     assert!(!node.devices.sink("file/").text().contains("canary-1"));
 }
+
+#[test]
+fn an_unknown_audited_header_gets_the_message_that_terraform_compares() {
+    let error = Bench::new().read("sys/config/auditing/request-headers/unknown").unwrap_err();
+    assert_eq!(error.message, "Could not find header in config");
+}

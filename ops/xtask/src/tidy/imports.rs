@@ -72,7 +72,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-identity-api", &["barrier", "kernel", "mfa", "mount"]),
     (
         "conclave-sys-api",
-        &["barrier", "hcl", "identity-api", "kernel", "mount", "policy", "token-api"],
+        &["barrier", "hcl", "identity-api", "kernel", "mount", "oidc", "policy", "token-api"],
     ),
     (
         "conclave-core",

@@ -1,8 +1,8 @@
 //! Claim templates, such as `{"team": {{identity.entity.metadata.team}}}`.
 //!
 //! A template is parsed first, and placeholders are then replaced by JSON values, so metadata
-//! cannot inject a claim. A placeholder cannot be part of a name or a string. A missing value
-//! becomes an empty string, list or object, as in Vault.
+//! cannot inject a claim. A placeholder cannot be part of a name or a string, but it may be in
+//! quotes. A missing value becomes an empty string, list or object, as in Vault.
 
 use std::collections::BTreeMap;
 
@@ -45,6 +45,8 @@ enum Selector {
     },
     /// The offset from now, in seconds.
     Time(i64),
+    /// The same in quotes, which makes it a string.
+    QuotedTime(i64),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,7 +96,7 @@ impl Template {
             || seen.contains(&false)
         {
             return Err(Error::invalid(
-                "error parsing template: '{{…}}' must replace a whole value, outside quotes, and \
+                "error parsing template: '{{…}}' must replace a whole value, and \
                  no string may start with a NUL character",
             ));
         }
@@ -140,13 +142,19 @@ fn mark(text: &str) -> Result<(String, Vec<Selector>), Error> {
         let (selector, after) = after.split_once("}}").ok_or_else(|| {
             Error::invalid("error parsing template: unbalanced templating characters")
         })?;
+        let unquoted = before.strip_suffix('"').zip(after.strip_prefix('"'));
+        let (before, after) = unquoted.unwrap_or((before, after));
         marked.push_str(before);
         marked.push_str(&json!(format!("{MARK}{}", selectors.len())).to_string());
-        selectors.push(Selector::parse(selector.trim()).ok_or_else(|| {
+        let selector = Selector::parse(selector.trim()).ok_or_else(|| {
             Error::invalid(
                 "error parsing template: no value could be found for one of the template directives",
             )
-        })?);
+        })?;
+        selectors.push(match selector {
+            Selector::Time(shift_s) if unquoted.is_some() => Selector::QuotedTime(shift_s),
+            selector => selector,
+        });
         rest = after;
     }
     marked.push_str(rest);
@@ -234,6 +242,9 @@ impl Selector {
                 }
             }
             Self::Time(shift_s) => json!((now_ms / 1000).saturating_add_signed(*shift_s)),
+            Self::QuotedTime(shift_s) => {
+                Self::Time(*shift_s).value(entity, now_ms).to_string().into()
+            }
         }
     }
 }
@@ -347,6 +358,12 @@ mod tests {
     }
 
     #[test]
+    fn a_placeholder_may_be_in_quotes() {
+        let template = r#"{"groups":"{{identity.entity.groups.names}}","at":"{{time.now}}"}"#;
+        assert_eq!(claims(template), json!({"groups": ["n-g-1", "n-g-2"], "at": "1700000000"}));
+    }
+
+    #[test]
     fn invalid_templates_are_rejected() {
         for template in [
             "[]",
@@ -357,7 +374,8 @@ mod tests {
             r#"{"a": {{identity.entity.metadatax}}}"#,
             r#"{"a": {{time.now.plus.x}}}"#,
             r#"{"a": {{time.then}}}"#,
-            r#"{"a": "{{identity.entity.id}}"}"#,
+            r#"{"{{identity.entity.id}}": 1}"#,
+            r#"{"a": "x\"{{identity.entity.id}}"}"#,
             r#"{"a": "x-{{identity.entity.id}}"}"#,
             r#"{{{identity.entity.name}}: 1}"#,
             r#"{"a": {{{identity.entity.name}}: 1}}"#,

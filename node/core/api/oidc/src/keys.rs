@@ -57,8 +57,13 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     if name == KeyRecord::BUILT_IN {
         return Err(Error::invalid(format!("deletion of key {name:?} not allowed")));
     }
-    for (user, kind) in [(User::Role, "roles"), (User::Client, "clients")] {
-        let users = key_users::of(cx.tx, &name, user)?;
+    store::check_name(&name)?;
+    let mounts = crate::mount_keys(cx.tx)?.into_iter().filter(|(_, key)| *key == name);
+    for (kind, users) in [
+        ("roles", key_users::of(cx.tx, &name, User::Role)?),
+        ("clients", key_users::of(cx.tx, &name, User::Client)?),
+        ("mounts", mounts.map(|(accessor, _)| accessor).collect()),
+    ] {
         if !users.is_empty() {
             return Err(Error::invalid(format!(
                 "unable to delete key {name:?} because it is currently referenced by these {kind}: \

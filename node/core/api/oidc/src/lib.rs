@@ -5,6 +5,7 @@
 //! keys/<name>                                    a named key and its public keys
 //! private-keys/<id>                              a private key, until it is retired
 //! key-users/<key>/<kind>/…                       the roles and clients that use a key
+//! mount-keys                                     the keys that mounts have chosen
 //! {roles,providers,clients,scopes,assignments}/<name>
 //! client-ids/<id>                                a client's name
 //! ```
@@ -17,6 +18,7 @@ mod introspect;
 mod jws;
 mod key_users;
 mod keys;
+mod mount_keys;
 pub mod provider;
 mod roles;
 mod rotation;
@@ -28,6 +30,7 @@ mod workload;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
+pub use mount_keys::{mount_keys, set_mount_key};
 pub use rotation::{RotationSchedule, rotate_due_key};
 pub use workload::workload_token;
 
@@ -35,10 +38,12 @@ pub use workload::workload_token;
 pub fn routes() -> Vec<Endpoint> {
     vec![
         get("identity/oidc/config", "Read the identity token configuration.", config::read),
-        post("identity/oidc/config", "Update the identity token configuration.", config::write),
+        post("identity/oidc/config", "Update the identity token configuration.", config::write)
+            .stores_settings(),
         list("identity/oidc/key", "List signing keys.", keys::list),
         get("identity/oidc/key/:name", "Read a key's settings.", keys::read),
         post("identity/oidc/key/:name", "Create or update a key.", keys::write)
+            .stores_settings()
             .creates(store::exists::<signing_key::KeyRecord>)
             .body::<keys::Body>(),
         delete("identity/oidc/key/:name", "Delete a key.", keys::delete),
@@ -46,6 +51,7 @@ pub fn routes() -> Vec<Endpoint> {
         list("identity/oidc/role", "List roles.", roles::list),
         get("identity/oidc/role/:name", "Read a role.", roles::read),
         post("identity/oidc/role/:name", "Create or update a role.", roles::write)
+            .stores_settings()
             .creates(store::exists::<roles::RoleRecord>)
             .body::<roles::Body>(),
         delete("identity/oidc/role/:name", "Delete a role.", roles::delete),

@@ -34,6 +34,7 @@ pub(crate) fn put<T: Named>(tx: &mut Transaction, name: &str, record: &T) -> Res
 }
 
 pub(crate) fn delete<T: Named>(tx: &mut Transaction, name: &str) -> Result<(), Error> {
+    check_name(name)?;
     tx.delete(&rows::oidc(&[T::DIRECTORY, name])).map_err(errors::from_barrier)
 }
 
@@ -66,19 +67,10 @@ pub(crate) fn has_any(tx: &mut Transaction, directory: &[&str]) -> Result<bool, 
 
 /// Names appear in URLs that are compared bytewise, so they must need no escaping.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-    let inside = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.');
-    let at_end = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let fits = (1..=NAME_BYTES_MAX).contains(&name.len())
-        && name.chars().all(inside)
-        && name.starts_with(at_end)
-        && name.ends_with(at_end);
-    if fits {
-        return Ok(());
+    if name.len() > NAME_BYTES_MAX {
+        return Err(Error::invalid(format!("a name may have up to {NAME_BYTES_MAX} bytes")));
     }
-    Err(Error::invalid(format!(
-        "a name may have up to {NAME_BYTES_MAX} letters, digits, '_', '-' and '.', and cannot \
-         start or end with '-' or '.'"
-    )))
+    conclave_mount::names::check(name, false)
 }
 
 #[cfg(test)]

@@ -37,9 +37,10 @@ pub(crate) async fn enable(cx: &mut Context<'_>, body: Body) -> Result<Response,
         return Err(Error::invalid("path already in use; disable the existing device first"));
     }
     cx.kernel.audit_devices.places.probe(&record.wanted()?, &others).await?;
+    let warnings = crate::no_effect([("local", record.local, crate::NOT_REPLICATED)]);
     table.devices.push(record);
     write_table(cx.tx, &table)?;
-    Ok(Response::empty())
+    Ok(Response { warnings, ..Response::empty() })
 }
 
 /// Succeeds even if it does not exist.
@@ -122,7 +123,7 @@ pub(crate) struct Body {
     description: Option<String>,
     /// Device options, as strings by name.
     options: Option<BTreeMap<String, Value>>,
-    /// Stored for compatibility; has no effect.
+    /// Causes a warning: nothing is replicated to other clusters.
     local: Option<Boolean>,
 }
 

@@ -24,9 +24,8 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (table, name) = (read_table(cx.tx)?, cx.name().to_owned());
     let found = table.headers.iter().find(|header| header.name == name);
-    let found = found.ok_or_else(|| {
-        Error::invalid("could not find header in config; `request-headers` lists them")
-    })?;
+    // Terraform compares this message for equality.
+    let found = found.ok_or_else(|| Error::invalid("Could not find header in config"))?;
     Response::json(&BTreeMap::from([(cx.name_as_sent(), view(found))]))
 }
 

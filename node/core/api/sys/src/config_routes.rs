@@ -51,6 +51,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         get("sys/plugins/catalog/:type/:name", "Read a built-in plugin.", plugins::read).sudo(),
         post("sys/plugins/catalog/:type/:name", NO_PLUGINS, plugins::refuse).read_only().sudo(),
         delete("sys/plugins/catalog/:type/:name", NO_PLUGINS, plugins::refuse).read_only().sudo(),
+        post("sys/plugins/reload/backend", RELOAD, plugins::reload).read_only(),
+        post("sys/plugins/reload/:type/:name", RELOAD, plugins::reload_one).read_only(),
     ]
 }
 
@@ -63,3 +65,4 @@ fn hash(pattern: &'static str) -> Endpoint {
 }
 
 const NO_PLUGINS: &str = "Not supported: there are no external plugins.";
+const RELOAD: &str = "Confirm that engines use their current settings. They always do.";

@@ -40,6 +40,9 @@ pub const STANDARD_HEADERS: [&str; 12] = [
     "Idempotency-Key",
 ];
 
+/// Standard headers that Vault does not list. Terraform would take them for configured ones.
+const UNREPORTED_HEADERS: [&str; 2] = ["X-Vault-Namespace", "Idempotency-Key"];
+
 /// Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct CorsRecord {
@@ -123,11 +126,13 @@ impl CorsCache {
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Some(record) = load(cx.tx)? else { return Response::json(&json!({"enabled": false})) };
-    let rules = CorsRules::new(record);
+    let standard = STANDARD_HEADERS.iter().filter(|header| !UNREPORTED_HEADERS.contains(header));
+    let headers: Vec<_> =
+        standard.copied().chain(record.headers.iter().map(String::as_str)).collect();
     Response::json(&json!({
         "enabled": true,
-        "allowed_origins": rules.origins,
-        "allowed_headers": rules.headers,
+        "allowed_origins": record.origins,
+        "allowed_headers": headers,
     }))
 }
 

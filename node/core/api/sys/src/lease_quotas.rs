@@ -6,6 +6,7 @@ use conclave_kernel::mounts::AUTH_PREFIX;
 use conclave_kernel::quotas::{QUOTAS_MAX, TEXT_BYTES_MAX};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::{Boolean, Integer};
+use conclave_mount::names;
 use conclave_mount::path::is_plain;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -27,12 +28,14 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let quota = table.quotas.iter().find(|quota| quota.name == cx.name());
     let quota = quota.ok_or_else(Error::not_found)?;
     let with_slash = [quota.path.as_str(), "/"].concat();
+    // A namespace or a mount is shown with its slash.
+    let canonical = quotas::path(cx, &quota.path, "").ok().filter(|path| *path == with_slash);
     Response::json(&json!({
         "counter": quota.count(cx.kernel, cx.tx, false)?,
         "inheritable": quota.path.is_empty() || quotas::is_namespace(cx, &with_slash)?,
         "max_leases": quota.leases_max,
         "name": quota.name,
-        "path": quota.path,
+        "path": canonical.as_ref().unwrap_or(&quota.path),
         "role": "",
         "type": "lease-count",
     }))
@@ -66,6 +69,7 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     let covers_namespace = quotas::inheritable(cx, body.inheritable, &path)?;
     let quota = LeaseQuota { name, path: path.trim_end_matches('/').to_owned(), leases_max };
     let mut table = LeaseQuotas::load(cx.tx)?;
+    names::check(&quota.name, table.quotas.iter().any(|other| other.name == quota.name))?;
     table.quotas.retain(|other| other.name != quota.name);
     if let Some(other) = table.quotas.iter().find(|other| other.path == quota.path) {
         return Err(Error::invalid(format!(
@@ -89,6 +93,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut table = LeaseQuotas::load(cx.tx)?;
     let before = table.quotas.len();
     table.quotas.retain(|quota| quota.name != cx.name());
+    names::check(cx.name(), table.quotas.len() < before)?;
     if table.quotas.len() < before {
         table.store(cx.tx)?;
     }
@@ -102,7 +107,7 @@ pub(crate) struct Body {
     max_leases: Option<Integer>,
     /// The namespace, mount or path that the quota covers. Empty covers everything.
     path: Option<String>,
-    /// Not used: tokens are not counted.
+    /// Must be empty: tokens are not counted.
     role: Option<String>,
     /// Whether the quota covers child namespaces. A namespace's quota always does.
     inheritable: Option<Boolean>,

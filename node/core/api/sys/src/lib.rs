@@ -56,6 +56,15 @@ fn is_header_name(text: &str) -> bool {
     !text.is_empty() && text.chars().all(token)
 }
 
+/// The warnings for settings that are stored but have no effect. Each entry has a field's name,
+/// whether it is set, and the reason.
+fn no_effect<const N: usize>(settings: [(&str, bool, &str); N]) -> Vec<String> {
+    let set = settings.into_iter().filter(|(_, is_set, _)| *is_set);
+    set.map(|(name, _, reason)| format!("{name:?} is stored but has no effect: {reason}")).collect()
+}
+
+const NOT_REPLICATED: &str = "nothing is replicated to other clusters";
+
 /// The routes of `sys/`.
 pub fn routes() -> Vec<Endpoint> {
     let tables = [
@@ -141,7 +150,7 @@ fn mount_routes() -> Vec<Endpoint> {
             .public(),
         get("sys/mounts", "List enabled secrets engines.", mounts::all),
         get("sys/mounts/*path/tune", "Read a mount's settings.", mounts::read_tuning),
-        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune),
+        post("sys/mounts/*path/tune", "Tune a mount's settings.", mounts::tune).stores_settings(),
         get("sys/mounts/*path", "Read a secrets engine mount.", mounts::one),
         post("sys/mounts/*path", "Enable a secrets engine.", mounts::enable)
             .body::<mounts::EnableBody>(),
@@ -152,7 +161,9 @@ fn mount_routes() -> Vec<Endpoint> {
         ),
         get("sys/auth", "List enabled auth methods.", mounts::all_auth),
         get("sys/auth/*path/tune", "Read an auth mount's settings.", mounts::read_tuning).sudo(),
-        post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune).sudo(),
+        post("sys/auth/*path/tune", "Tune an auth mount's settings.", mounts::tune)
+            .stores_settings()
+            .sudo(),
         get("sys/auth/*path", "Read an auth mount.", mounts::one).sudo(),
         post("sys/auth/*path", "Enable an auth method.", mounts::enable)
             .body::<mounts::EnableBody>()

@@ -17,7 +17,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             locked_users::unlock,
         ),
         get("sys/quotas/config", "Read the rate limit configuration.", quotas::read_config),
-        post("sys/quotas/config", "Update the rate limit configuration.", quotas::write_config),
+        post("sys/quotas/config", "Update the rate limit configuration.", quotas::write_config)
+            .stores_settings(),
         list("sys/quotas/rate-limit", "List rate limit quotas.", quotas::list),
         get("sys/quotas/rate-limit/:name", "Read a rate limit quota.", quotas::read),
         post("sys/quotas/rate-limit/:name", "Create or update a rate limit quota.", quotas::write),

@@ -21,11 +21,20 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let text = password_policy::text(cx.tx, cx.name())?.ok_or_else(Error::not_found)?;
-    Response::json(&json!({"policy": text}))
+    let mut data = json!({"policy": text});
+    let source = password_policy::entropy_source(cx.tx, cx.name())?;
+    if !source.is_empty() {
+        data["entropy_source"] = source.into();
+    }
+    Response::json(&data)
 }
 
-pub(crate) fn write(cx: &mut Context<'_>, Body { policy }: Body) -> Result<Response, Error> {
-    let text = policy.filter(|text| !text.trim().is_empty());
+pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let source = body.entropy_source.unwrap_or_default();
+    if !matches!(source.as_str(), "" | "platform") {
+        return Err(Error::invalid("'entropy_source' must be 'platform': seals supply no entropy"));
+    }
+    let text = body.policy.filter(|text| !text.trim().is_empty());
     let text = text.ok_or_else(|| Error::invalid("'policy' parameter not supplied or empty"))?;
     if text.len() > TEXT_BYTES_MAX || cx.name().len() > NAME_BYTES_MAX {
         return Err(Error::invalid(format!(
@@ -37,7 +46,7 @@ pub(crate) fn write(cx: &mut Context<'_>, Body { policy }: Body) -> Result<Respo
     let policy = PasswordPolicy::parse(&text).map_err(|error| Error::invalid(error.to_string()))?;
     let rng = cx.kernel.ports.rng.as_ref();
     policy.check(rng).map_err(|error| Error::invalid(error.to_string()))?;
-    password_policy::put(cx.tx, cx.name(), text)?;
+    password_policy::put_with_source(cx.tx, cx.name(), text, source)?;
     Ok(Response::empty())
 }
 
@@ -59,4 +68,6 @@ pub(crate) struct Body {
     #[serde(default, deserialize_with = "present")]
     #[schemars(required, !default)]
     policy: Option<String>,
+    /// The source of randomness: `platform`, which is the default.
+    entropy_source: Option<String>,
 }

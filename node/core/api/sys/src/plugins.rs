@@ -1,10 +1,13 @@
 //! `sys/plugins/catalog`: the built-in engines. External plugins are never registered or executed.
 
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::mounts::is_mountable;
+use conclave_kernel::ids::make_id;
+use conclave_kernel::mounts::{AUTH_PREFIX, is_mountable};
 use conclave_kernel::{Error, Response};
+use conclave_mount::fields::StringList;
 use conclave_mount::{Class, Engine};
-use serde::Serialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 const VERSION: &str = concat!("v", env!("CARGO_PKG_VERSION"), "+builtin");
@@ -66,6 +69,53 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn refuse(_: &mut Context<'_>) -> Result<Response, Error> {
     Err(Error::invalid("external plugins are not supported: every engine is built in"))
+}
+
+/// A changed setting takes effect at once on every node, so a reload only checks its target.
+pub(crate) fn reload(cx: &mut Context<'_>, body: ReloadBody) -> Result<Response, Error> {
+    let (plugin, StringList(paths)) =
+        (body.plugin.unwrap_or_default(), body.mounts.unwrap_or_default());
+    if plugin.is_empty() == paths.is_empty() {
+        return Err(Error::invalid("specify either 'plugin' or 'mounts'"));
+    }
+    let table = cx.kernel.mounts.at(cx.tx)?;
+    for path in &paths {
+        let path = [path.trim_matches('/'), "/"].concat();
+        let path =
+            path.strip_prefix("sys/").filter(|rest| rest.starts_with(AUTH_PREFIX)).unwrap_or(&path);
+        if !table.listed().any(|mount| mount.path == path) {
+            return Err(Error::invalid(format!("'mounts' has {path:?}, where nothing is mounted")));
+        }
+    }
+    reloaded(cx, body.scope)
+}
+
+pub(crate) fn reload_one(cx: &mut Context<'_>, body: ReloadScope) -> Result<Response, Error> {
+    known_type(cx.request.path.split('/').nth(3).unwrap_or_default())?;
+    reloaded(cx, body)
+}
+
+fn reloaded(cx: &Context<'_>, ReloadScope { scope }: ReloadScope) -> Result<Response, Error> {
+    if !matches!(scope.as_deref(), None | Some("" | "global")) {
+        return Err(Error::invalid("'scope' must be 'global' or empty"));
+    }
+    Response::json(&json!({"reload_id": make_id(&cx.kernel.ports)}))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ReloadBody {
+    /// The name of an engine or auth method, instead of `mounts`.
+    plugin: Option<String>,
+    /// Mount paths, instead of `plugin`.
+    mounts: Option<StringList>,
+    #[serde(flatten)]
+    scope: ReloadScope,
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ReloadScope {
+    /// `global` for all nodes, or empty for this one.
+    scope: Option<String>,
 }
 
 fn known_type(kind: &str) -> Result<&'static str, Error> {

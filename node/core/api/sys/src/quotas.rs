@@ -1,12 +1,14 @@
 //! `sys/quotas`: rate limit quotas.
 
-use conclave_barrier::NamespaceId;
+use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::quotas::{
-    self, EXEMPT_PATHS_MAX, PathList, QUOTAS_MAX, QuotaRecord, QuotaTable, TEXT_BYTES_MAX,
+    self, EXEMPT_PATHS_MAX, Fallback, PathList, QUOTAS_MAX, QuotaOptions, QuotaRecord, QuotaTable,
+    TEXT_BYTES_MAX,
 };
-use conclave_kernel::{Error, Response, system_route};
+use conclave_kernel::{Error, Response, rows, system_route};
 use conclave_mount::fields::{Boolean, DurationMs, StringList, present};
+use conclave_mount::names;
 use conclave_mount::path::is_plain;
 use conclave_policy::fold::fold_name;
 use schemars::JsonSchema;
@@ -16,9 +18,13 @@ use serde_json::{Value, json};
 /// Requests in an interval.
 const RATE_MAX: f64 = 1e9;
 const INTERVAL_MS_DEFAULT: u64 = 1000;
-/// Values of `group_by`.
-const BY_ADDRESS: &str = "ip";
-const BY_ENTITY: &str = "entity_then_ip";
+/// Each value of `group_by`, whether it counts by entity, and whether other requests share a counter.
+const GROUPINGS: [(&str, bool, bool); 4] = [
+    ("ip", false, false),
+    ("none", false, true),
+    ("entity_then_ip", true, false),
+    ("entity_then_none", true, true),
+];
 /// Limits both `interval` and `block_interval`.
 const INTERVAL_MS_MAX: u64 = 30 * 24 * 3600 * 1000;
 
@@ -35,23 +41,30 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = QuotaTable::load(cx.tx)?;
     let quota = table.quotas.iter().find(|quota| quota.name == cx.name());
     let quota = quota.ok_or_else(Error::not_found)?;
+    let fallback = QuotaOptions::load(cx.tx)?.fallbacks.remove(&quota.name).unwrap_or_default();
+    let grouping =
+        GROUPINGS.iter().find(|known| (known.1, known.2) == (quota.by_entity, fallback.is_shared));
     Response::json(&json!({
         "block_interval": quota.block_ms / 1000,
-        "group_by": if quota.by_entity { BY_ENTITY } else { BY_ADDRESS },
+        "group_by": grouping.map(|grouping| grouping.0),
         "inheritable": quota.inheritable,
         "interval": quota.interval_ms / 1000,
         "name": quota.name,
         "path": quota.path,
         "rate": quota.rate,
         "role": quota.role,
+        "secondary_rate": if quota.by_entity && fallback.rate == 0.0 { quota.rate } else { fallback.rate },
         "type": "rate-limit",
     }))
 }
 
 /// Replaces the quota. Omitted fields take their defaults.
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
-    let quota = body.into_record(cx)?;
+    let (quota, fallback) = body.into_record(cx)?;
     let mut table = QuotaTable::load(cx.tx)?;
+    names::check(&quota.name, table.quotas.iter().any(|other| other.name == quota.name))?;
+    let mut options = QuotaOptions::load(cx.tx)?;
+    options.fallbacks.insert(quota.name.clone(), fallback);
     let role = fold_name(&quota.role);
     let is_like = |other: &&QuotaRecord| other.path == quota.path && fold_name(&other.role) == role;
     let mut others = table.quotas.iter().filter(|other| other.name != quota.name);
@@ -67,7 +80,22 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     }
     let at = table.quotas.partition_point(|other| other.name < quota.name);
     table.quotas.insert(at, quota);
-    table.store(cx.tx)?;
+    store(cx.tx, &table, options)
+}
+
+/// Stores both rows: nodes reload them when the table's revision changes.
+fn store(
+    tx: &mut Transaction,
+    table: &QuotaTable,
+    mut options: QuotaOptions,
+) -> Result<Response, Error> {
+    options.fallbacks.retain(|name, fallback| {
+        *fallback != Fallback::default() && table.quotas.iter().any(|quota| quota.name == *name)
+    });
+    if options != QuotaOptions::load(tx)? {
+        rows::write(tx, &rows::quota_options(), &options)?;
+    }
+    table.store(tx)?;
     Ok(Response::empty())
 }
 
@@ -76,6 +104,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut table = QuotaTable::load(cx.tx)?;
     let before = table.quotas.len();
     table.quotas.retain(|quota| quota.name != cx.name());
+    names::check(cx.name(), table.quotas.len() < before)?;
     if table.quotas.len() < before {
         table.store(cx.tx)?;
     }
@@ -85,7 +114,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn read_config(cx: &mut Context<'_>) -> Result<Response, Error> {
     let table = QuotaTable::load(cx.tx)?;
     Response::json(&json!({
-        "absolute_rate_limit_exempt_paths": [],
+        "absolute_rate_limit_exempt_paths": QuotaOptions::load(cx.tx)?.exempt_paths,
         "enable_rate_limit_audit_logging": table.audits_refusals,
         "enable_rate_limit_response_headers": table.shows_headers,
         "rate_limit_exempt_paths": table.exempt_paths(),
@@ -101,17 +130,24 @@ pub(crate) fn write_config(cx: &mut Context<'_>, body: ConfigBody) -> Result<Res
         table.shows_headers = shows;
     }
     if let Some(StringList(paths)) = body.rate_limit_exempt_paths {
-        let too_long = paths.iter().any(|path| path.len() > TEXT_BYTES_MAX || !is_plain(path));
-        if paths.len() > EXEMPT_PATHS_MAX || too_long {
-            return Err(Error::invalid(format!(
-                "'rate_limit_exempt_paths' may have at most {EXEMPT_PATHS_MAX} paths of \
-                 {TEXT_BYTES_MAX} bytes"
-            )));
-        }
-        table.exempt_paths = Some(PathList { paths });
+        table.exempt_paths =
+            Some(PathList { paths: check_exempt("rate_limit_exempt_paths", paths)? });
     }
-    table.store(cx.tx)?;
-    Ok(Response::empty())
+    let mut options = QuotaOptions::load(cx.tx)?;
+    if let Some(StringList(paths)) = body.absolute_rate_limit_exempt_paths {
+        options.exempt_paths = check_exempt("absolute_rate_limit_exempt_paths", paths)?;
+    }
+    store(cx.tx, &table, options)
+}
+
+fn check_exempt(field: &str, paths: Vec<String>) -> Result<Vec<String>, Error> {
+    let too_long = paths.iter().any(|path| path.len() > TEXT_BYTES_MAX || !is_plain(path));
+    if paths.len() > EXEMPT_PATHS_MAX || too_long {
+        return Err(Error::invalid(format!(
+            "'{field}' may have at most {EXEMPT_PATHS_MAX} paths of {TEXT_BYTES_MAX} bytes"
+        )));
+    }
+    Ok(paths)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -123,6 +159,8 @@ pub(crate) struct ConfigBody {
     /// Paths that are exempt from rate limits.
     #[serde(default, deserialize_with = "present")]
     rate_limit_exempt_paths: Option<StringList>,
+    /// More exempt paths, which start at the root namespace.
+    absolute_rate_limit_exempt_paths: Option<StringList>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -141,15 +179,18 @@ pub(crate) struct Body {
     role: Option<String>,
     /// Whether the quota covers child namespaces. A namespace's quota always does.
     inheritable: Option<Boolean>,
-    /// How clients are counted: `ip` or `entity_then_ip`.
+    /// How clients are counted: `ip`, `none`, `entity_then_ip` or `entity_then_none`.
     group_by: Option<String>,
+    /// The rate of requests without an entity, if clients are counted by entity. Defaults to `rate`.
+    #[schemars(with = "Option<f64>")]
+    secondary_rate: Option<Value>,
     /// `rate-limit`.
     #[serde(rename = "type")]
     kind: Option<String>,
 }
 
 impl Body {
-    fn into_record(self, cx: &mut Context<'_>) -> Result<QuotaRecord, Error> {
+    fn into_record(self, cx: &mut Context<'_>) -> Result<(QuotaRecord, Fallback), Error> {
         let name = cx.name().to_owned();
         let rate = self.rate.as_ref().and_then(number);
         let rate = rate.filter(|rate| (f64::MIN_POSITIVE..=RATE_MAX).contains(rate));
@@ -158,15 +199,7 @@ impl Body {
         if !matches!(self.kind.as_deref(), None | Some("" | "rate-limit")) {
             return Err(Error::invalid("'type' must be 'rate-limit'"));
         }
-        let by_entity = match self.group_by.as_deref() {
-            None | Some("" | BY_ADDRESS) => false,
-            Some(BY_ENTITY) => true,
-            Some(_) => {
-                return Err(Error::invalid(format!(
-                    "'group_by' must be {BY_ADDRESS:?} or {BY_ENTITY:?}"
-                )));
-            }
-        };
+        let (by_entity, fallback) = self.grouping()?;
         let ms = |requested: Option<DurationMs>| requested.map_or(0, |DurationMs(ms)| ms);
         let (interval_ms, block_ms) = (ms(self.interval), ms(self.block_interval));
         let interval_ms = if interval_ms == 0 { INTERVAL_MS_DEFAULT } else { interval_ms };
@@ -181,7 +214,32 @@ impl Body {
             )));
         }
         let inheritable = inheritable(cx, self.inheritable, &path)?;
-        Ok(QuotaRecord { name, path, role, rate, interval_ms, block_ms, inheritable, by_entity })
+        let quota =
+            QuotaRecord { name, path, role, rate, interval_ms, block_ms, inheritable, by_entity };
+        Ok((quota, fallback))
+    }
+
+    /// Whether the quota counts by entity, and how it counts other requests.
+    fn grouping(&self) -> Result<(bool, Fallback), Error> {
+        let name = self.group_by.as_deref().filter(|name| !name.is_empty()).unwrap_or("ip");
+        let Some(&(_, by_entity, is_shared)) = GROUPINGS.iter().find(|known| known.0 == name)
+        else {
+            return Err(Error::invalid(
+                "'group_by' must be ip, none, entity_then_ip or entity_then_none",
+            ));
+        };
+        let rate = self.secondary_rate.as_ref().map_or(Some(0.0), number);
+        let rate = rate.filter(|rate| (0.0..=RATE_MAX).contains(rate));
+        let rate =
+            rate.ok_or_else(|| Error::invalid("'secondary_rate' must be a positive number"))?;
+        if rate > 0.0 && !by_entity {
+            return Err(Error::invalid(
+                "'secondary_rate' requires a 'group_by' that counts by entity",
+            ));
+        }
+        let mut fallback = Fallback::default();
+        (fallback.is_shared, fallback.rate) = (is_shared, rate);
+        Ok((by_entity, fallback))
     }
 }
 

@@ -7,13 +7,15 @@ use conclave_kernel::wrapping::{self, WrappingToken};
 use conclave_kernel::{Error, Response, Token};
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::control_groups;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
-        post("sys/wrapping/wrap", "Wrap data in a single-use wrapping token.", wrap).read_only(),
+        post("sys/wrapping/wrap", "Wrap data in a single-use wrapping token.", wrap)
+            .read_only()
+            .body::<Map<String, Value>>(),
         get("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup_own)
             .public(),
         post("sys/wrapping/lookup", "Look up a wrapping token's creation path and TTL.", lookup)

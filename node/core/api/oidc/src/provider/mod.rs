@@ -30,30 +30,43 @@ macro_rules! at {
 
 /// The routes of the provider and its configuration.
 pub fn routes() -> Vec<Endpoint> {
+    [configuration_routes(), protocol_routes()].into_iter().flatten().collect()
+}
+
+fn configuration_routes() -> Vec<Endpoint> {
     vec![
         list(at!("provider"), "List OIDC providers.", providers::list),
         get(at!("provider/:name"), "Read a provider.", providers::read),
         post(at!("provider/:name"), "Create or update a provider.", providers::write)
+            .stores_settings()
             .creates(exists::<providers::ProviderRecord>),
         delete(at!("provider/:name"), "Delete a provider.", providers::delete),
         list(at!("client"), "List clients, without their secrets.", clients::list),
         get(at!("client/:name"), "Read a client, including its secret.", clients::read),
         post(at!("client/:name"), "Create or update a client.", clients::write)
+            .stores_settings()
             .creates(exists::<clients::ClientRecord>)
             .body::<clients::Body>(),
         delete(at!("client/:name"), "Delete a client.", clients::delete),
         list(at!("scope"), "List scopes.", scopes::list),
         get(at!("scope/:name"), "Read a scope.", scopes::read),
         post(at!("scope/:name"), "Create or update a scope.", scopes::write)
+            .stores_settings()
             .creates(exists::<scopes::ScopeRecord>)
             .body::<scopes::Body>(),
         delete(at!("scope/:name"), "Delete a scope.", scopes::delete),
         list(at!("assignment"), "List assignments.", assignments::list),
         get(at!("assignment/:name"), "Read an assignment.", assignments::read),
         post(at!("assignment/:name"), "Create or update an assignment.", assignments::write)
+            .stores_settings()
             .creates(exists::<assignments::AssignmentRecord>)
             .body::<assignments::Body>(),
         delete(at!("assignment/:name"), "Delete an assignment.", assignments::delete),
+    ]
+}
+
+fn protocol_routes() -> Vec<Endpoint> {
+    vec![
         get(
             at!("provider/:name/.well-known/openid-configuration"),
             "Read a provider's OpenID discovery document.",

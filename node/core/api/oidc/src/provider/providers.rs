@@ -94,7 +94,7 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
         provider.issuer = issuer;
     }
     if let Some(StringList(ids)) = body.allowed_client_ids {
-        provider.allowed_client_ids = ids;
+        provider.allowed_client_ids = BTreeSet::from_iter(ids).into_iter().collect();
     }
     if let Some(StringList(scopes)) = body.scopes_supported {
         provider.scopes = scopes.into_iter().collect::<BTreeSet<_>>().into_iter().collect();

@@ -16,6 +16,7 @@ use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Object;
 use schemars::JsonSchema;
 use serde::Deserialize;
+use serde_json::{Map, Value};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
@@ -57,7 +58,9 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         .cluster_action()
         .sudo(),
         get(REPAIR, "Read a removed mount's settings for revocation.", resolve::repair).sudo(),
-        post(REPAIR, "Correct a removed mount's settings for revocation.", resolve::repair).sudo(),
+        post(REPAIR, "Correct a removed mount's settings for revocation.", resolve::repair)
+            .body::<Map<String, Value>>()
+            .sudo(),
     ]
 }
 

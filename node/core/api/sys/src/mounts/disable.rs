@@ -6,6 +6,7 @@ use conclave_kernel::mounts::disabled;
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, Response, leases, quotas};
 
+use super::extras::Extras;
 use super::path_to_change;
 
 pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -15,6 +16,7 @@ pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(mount) = table.get(&path) {
         leases::revoke_mount(cx.tx, mount, &cx.call.unique, cx.call.now_ms)?;
         disabled::add(cx.tx, mount)?;
+        Extras::default().store(cx.tx, &mount.accessor)?;
         super::emit_for_mount(cx, "mount/disable", &path)?;
         table.rewrite(cx.tx, |mounts| mounts.retain(|mount| mount.path != path))?;
         quotas::follow_mount(cx.tx, &cx.call.location.full_path(&path), None)?;

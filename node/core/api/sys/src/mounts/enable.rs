@@ -9,14 +9,21 @@ use conclave_mount::{Class, Engine};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::tune::Tuning;
+use super::extras::Extras;
+use super::tune::{Plugin, Tuning};
 use super::{check_addressable, check_free, path_to_change};
+use crate::{NOT_REPLICATED, no_effect};
 
 pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
     check_addressable(&path)?;
     let Object(body): Object<Body> = cx.request.parse()?;
-    let requested = body.kind.as_deref().unwrap_or_default();
+    let Object(tuning) = body.config.unwrap_or_default();
+    let requested = match body.kind.as_deref().unwrap_or_default() {
+        // Older clients name the type in a field of its own.
+        "plugin" => body.plugin.name().or(tuning.plugin.name()).unwrap_or_default(),
+        kind => kind,
+    };
     check_kind(requested)?;
     let (kind, version) = cx.kernel.engines.resolve(requested);
     let auth = path.starts_with(AUTH_PREFIX);
@@ -43,12 +50,20 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         mount.options.insert("version".into(), version.into());
     }
     check_version(&mount, &**engine)?;
-    let mut warnings = Vec::new();
-    if let Some(Object(tuning)) = body.config {
-        warnings = tuning.warnings(cx.kernel, &mount);
-        tuning.of_config().apply(cx.kernel, &mut mount)?;
-    }
+    body.plugin.check(cx.kernel, &mount)?;
+    let external_entropy_access = matches!(body.external_entropy_access, Some(Boolean(true)));
+    let mut warnings = no_effect([
+        ("local", mount.local, NOT_REPLICATED),
+        ("seal_wrap", mount.seal_wrap, "the barrier encrypts every value, the seal only its key"),
+        ("external_entropy_access", external_entropy_access, "seals supply no entropy"),
+    ]);
+    warnings.extend(super::tune::unused_options(&mount, &mount.options));
+    let tuning = tuning.of_config();
+    warnings.extend(tuning.warnings(cx.kernel, &mount));
+    let mut extras = Extras { external_entropy_access, ..Extras::default() };
+    tuning.apply(cx.kernel, &mut mount, &mut extras)?;
     mount.check_sizes()?;
+    extras.store(cx.tx, &mount.accessor)?;
     if auth {
         mount = auth_mount::create_parent(&cx.kernel.ports, cx.tx, mount)?;
     }
@@ -87,8 +102,12 @@ pub(crate) struct Body {
     config: Option<Object<Tuning>>,
     /// Options of this mount type, as strings by name.
     options: Option<StringMap>,
-    /// Stored for compatibility; has no effect.
+    /// Causes a warning: nothing is replicated to other clusters.
     local: Option<Boolean>,
-    /// Stored for compatibility; all values are always encrypted.
+    /// Causes a warning: the barrier encrypts every value.
     seal_wrap: Option<Boolean>,
+    /// Causes a warning: seals supply no entropy.
+    external_entropy_access: Option<Boolean>,
+    #[serde(flatten)]
+    plugin: Plugin,
 }

@@ -2,6 +2,7 @@
 
 mod disable;
 mod enable;
+mod extras;
 mod remount;
 mod tune;
 mod ui;
@@ -16,6 +17,7 @@ use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, MountTable};
 use conclave_kernel::{Error, Operation, Response};
 use conclave_mount::{Event, StorageError};
 
+use extras::ExtrasTable;
 use view::MountView;
 
 pub(crate) use disable::disable;
@@ -25,24 +27,27 @@ pub(crate) use tune::{read as read_tuning, write as tune};
 pub(crate) use ui::{all as ui_all, one as ui_one};
 
 pub(crate) fn all(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = cx.kernel.mounts.at(cx.tx)?;
+    let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
     let engines = table.listed().filter(|mount| !mount.is_auth());
-    let views: BTreeMap<_, _> = engines.map(|mount| (&mount.path, MountView::new(mount))).collect();
+    let views: BTreeMap<_, _> =
+        engines.map(|mount| (&mount.path, MountView::new(mount, &extras))).collect();
     Response::json(&views)
 }
 
 pub(crate) fn all_auth(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = cx.kernel.mounts.at(cx.tx)?;
+    let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
     let views: BTreeMap<_, _> = table
         .listed()
-        .filter_map(|mount| Some((mount.path.strip_prefix(AUTH_PREFIX)?, MountView::new(mount))))
+        .filter_map(|mount| {
+            Some((mount.path.strip_prefix(AUTH_PREFIX)?, MountView::new(mount, &extras)))
+        })
         .collect();
     Response::json(&views)
 }
 
 pub(crate) fn one(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let table = cx.kernel.mounts.at(cx.tx)?;
-    Response::json(&MountView::new(listed_at(&table, &path(cx))?))
+    let (table, extras) = (cx.kernel.mounts.at(cx.tx)?, ExtrasTable::load(cx.tx)?);
+    Response::json(&MountView::new(listed_at(&table, &path(cx))?, &extras))
 }
 
 fn listed_at<'t>(table: &'t MountTable, path: &str) -> Result<&'t MountRecord, Error> {

@@ -12,8 +12,10 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::view::LockoutView;
+use super::extras::{Extras, ExtrasTable};
+use super::view::{ExtrasView, LockoutView};
 use super::{listed_at, path};
+use crate::no_effect;
 
 /// Mount settings. Omitted fields are unchanged.
 #[derive(Default, Deserialize, JsonSchema)]
@@ -32,19 +34,26 @@ pub(crate) struct Tuning {
     audit_non_hmac_request_keys: Option<StringList>,
     /// Response fields that audit logs show unhashed.
     audit_non_hmac_response_keys: Option<StringList>,
-    /// Stored for compatibility; no engine reads request headers.
+    /// Causes a warning: each engine gets the request headers that it needs.
     passthrough_request_headers: Option<StringList>,
-    /// Stored for compatibility; no engine sets response headers.
+    /// Causes a warning: each engine may set the response headers that it needs.
     allowed_response_headers: Option<StringList>,
     /// Token type for logins whose user or role does not specify one.
     token_type: Option<String>,
     /// User lockout settings.
     user_lockout_config: Option<Object<LockoutBody>>,
-    /// Stored for compatibility; has no effect.
+    /// Causes a warning: caches are never stale.
     force_no_cache: Option<Boolean>,
-    /// Ignored: there are no external plugins.
-    #[serde(rename = "plugin_name")]
-    _plugin_name: Option<String>,
+    /// The OIDC key that signs the mount's workload identity tokens. Defaults to `default`.
+    identity_token_key: Option<String>,
+    /// Causes a warning: there are no managed keys.
+    allowed_managed_keys: Option<StringList>,
+    /// Causes a warning: no engine delegates authentication.
+    delegated_auth_accessors: Option<StringList>,
+    /// Causes a warning: only the path of a list may end in a slash.
+    trim_request_trailing_slashes: Option<Boolean>,
+    #[serde(flatten)]
+    pub(super) plugin: Plugin,
     /// A description.
     description: Option<String>,
     /// Options of this mount type, as strings by name.
@@ -59,32 +68,44 @@ impl Tuning {
 
     /// Warns about settings that have no effect.
     pub(super) fn warnings(&self, kernel: &Kernel, mount: &MountRecord) -> Vec<String> {
-        let lists = [
-            ("passthrough_request_headers", &self.passthrough_request_headers),
-            ("allowed_response_headers", &self.allowed_response_headers),
-        ];
-        let non_empty =
-            |list: &Option<StringList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
-        let non_empty = lists.into_iter().filter(|(_, list)| non_empty(list));
-        let mut warnings: Vec<String> = non_empty
-            .map(|(name, _)| {
-                format!("{name:?} is stored but has no effect: no engine uses headers")
-            })
-            .collect();
+        let has = |list: &Option<StringList>| list.as_ref().is_some_and(|list| !list.0.is_empty());
+        let is_on = |flag: Option<Boolean>| flag == Some(Boolean(true));
         let enables_lockout =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.enables_lockout());
         let locks = kernel.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
-        if enables_lockout && !locks {
-            warnings.push(
-                "\"user_lockout_config\" is stored but has no effect: this auth method has no \
-                 lockout; use a rate limit quota"
-                    .into(),
-            );
-        }
+        let headers = "each engine has the headers that it needs";
+        let mut warnings = no_effect([
+            ("passthrough_request_headers", has(&self.passthrough_request_headers), headers),
+            ("allowed_response_headers", has(&self.allowed_response_headers), headers),
+            ("force_no_cache", is_on(self.force_no_cache), "caches are never stale"),
+            ("allowed_managed_keys", has(&self.allowed_managed_keys), "there are no managed keys"),
+            (
+                "delegated_auth_accessors",
+                has(&self.delegated_auth_accessors),
+                "no engine delegates authentication",
+            ),
+            (
+                "trim_request_trailing_slashes",
+                is_on(self.trim_request_trailing_slashes),
+                "only the path of a list may end in a slash",
+            ),
+            (
+                "user_lockout_config",
+                enables_lockout && !locks,
+                "this auth method has no lockout; use a rate limit quota",
+            ),
+        ]);
+        warnings.extend(self.options.iter().flat_map(|options| unused_options(mount, &options.0)));
         warnings
     }
 
-    pub(super) fn apply(self, kernel: &Kernel, mount: &mut MountRecord) -> Result<(), Error> {
+    pub(super) fn apply(
+        self,
+        kernel: &Kernel,
+        mount: &mut MountRecord,
+        extras: &mut Extras,
+    ) -> Result<(), Error> {
+        self.plugin.check(kernel, mount)?;
         let ms = |slot: &mut u64, requested: Option<DurationMs>| {
             if let Some(DurationMs(ms)) = requested {
                 *slot = ms;
@@ -101,13 +122,23 @@ impl Tuning {
         list(&mut mount.audit_non_hmac_response_keys, self.audit_non_hmac_response_keys);
         list(&mut mount.passthrough_request_headers, self.passthrough_request_headers);
         list(&mut mount.allowed_response_headers, self.allowed_response_headers);
+        list(&mut extras.allowed_managed_keys, self.allowed_managed_keys);
+        list(&mut extras.delegated_auth_accessors, self.delegated_auth_accessors);
+        if let Some(Boolean(trims)) = self.trim_request_trailing_slashes {
+            extras.trim_request_trailing_slashes = trims;
+        }
+        if let Some(key) = self.identity_token_key {
+            extras.identity_token_key = key;
+        }
         if let Some(visibility) = self.listing_visibility {
             mount.listing_visibility = check_visibility(visibility)?;
         }
         if let Some(kind) = self.token_type {
             mount.token_type = check_token_type(mount, kind)?;
         }
-        if let Some(Object(body)) = self.user_lockout_config {
+        if let Some(Object(body)) = self.user_lockout_config
+            && body != LockoutBody::default()
+        {
             mount.lock_out = Some(body.apply(mount)?);
         }
         if let Some(Boolean(requested)) = self.force_no_cache {
@@ -127,6 +158,49 @@ impl Tuning {
     }
 }
 
+/// The fields that select a plugin. They must name the mount's built-in engine.
+#[derive(Default, Deserialize, JsonSchema)]
+pub(super) struct Plugin {
+    /// The mount's type.
+    plugin_name: Option<String>,
+    /// Empty, or a version that ends in `+builtin`: there are no external plugins.
+    plugin_version: Option<String>,
+}
+
+impl Plugin {
+    pub(super) fn name(&self) -> Option<&str> {
+        self.plugin_name.as_deref().filter(|name| !name.is_empty())
+    }
+
+    pub(super) fn check(&self, kernel: &Kernel, mount: &MountRecord) -> Result<(), Error> {
+        if self.name().is_some_and(|name| kernel.engines.resolve(name).0 != mount.kind) {
+            return Err(Error::invalid("'plugin_name' must be the mount's type, or empty"));
+        }
+        match self.plugin_version.as_deref() {
+            Some(version) if !version.is_empty() && !version.contains("+builtin") => {
+                Err(Error::invalid(
+                    "plugin not found in the catalog: every engine is built in; omit 'plugin_version'",
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The warnings for the options that a KV mount does not read.
+pub(super) fn unused_options(
+    mount: &MountRecord,
+    options: &BTreeMap<String, String>,
+) -> Vec<String> {
+    let is_unused = |(name, value): (&String, &String)| {
+        !value.is_empty() && !["version", "list_filter"].contains(&name.as_str())
+    };
+    let has_unused = mount.kind == "kv" && options.iter().any(is_unused);
+    let warning =
+        "KV reads only the options \"version\" and \"list_filter\"; the others have no effect";
+    Vec::from_iter(has_unused.then(|| warning.to_owned()))
+}
+
 /// Vault's Go client sends an empty string for an omitted TTL, and `system` for the default.
 fn lease_ttl<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DurationMs>, D::Error> {
     match Option::<Value>::deserialize(deserializer)? {
@@ -138,7 +212,7 @@ fn lease_ttl<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Durati
 }
 
 /// 0 means the default.
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Default, PartialEq, Deserialize, JsonSchema)]
 struct LockoutBody {
     lockout_threshold: Option<Integer>,
     lockout_duration: Option<DurationMs>,
@@ -237,8 +311,10 @@ pub(crate) fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Er
     let mount = listed_at(&table, &path)?;
     let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
     let mut tuned = mount.clone();
-    tuning.apply(cx.kernel, &mut tuned)?;
+    let mut extras = ExtrasTable::load(cx.tx)?.of(&mount.accessor);
+    tuning.apply(cx.kernel, &mut tuned, &mut extras)?;
     tuned.check_sizes()?;
+    extras.store(cx.tx, &mount.accessor)?;
     if path == BuiltIn::TOKEN.path {
         check_token_mount(&tuned)?;
         return table.tune_tokens(cx.tx, tuned).map(|()| done);
@@ -280,8 +356,10 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
         Error::invalid(format!("cannot fetch sysview for path {path:?}; nothing is mounted there"))
     };
     let mount = listed_at(&table, &path).map_err(missing)?;
-    let settings = &cx.kernel.settings;
+    let (settings, extras) = (&cx.kernel.settings, ExtrasTable::load(cx.tx)?.of(&mount.accessor));
     Response::json(&TuningView {
+        external_entropy_access: extras.external_entropy_access,
+        extras: extras.into(),
         allowed_response_headers: &mount.allowed_response_headers,
         audit_non_hmac_request_keys: &mount.audit_non_hmac_request_keys,
         audit_non_hmac_response_keys: &mount.audit_non_hmac_response_keys,
@@ -316,6 +394,7 @@ struct TuningView<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     listing_visibility: &'a str,
     max_lease_ttl: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
     options: Option<&'a BTreeMap<String, String>>,
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     passthrough_request_headers: &'a [String],
@@ -323,4 +402,8 @@ struct TuningView<'a> {
     token_type: Option<&'a str>,
     #[serde(flatten)]
     user_lockout: Option<LockoutView>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    external_entropy_access: bool,
+    #[serde(flatten)]
+    extras: ExtrasView,
 }

@@ -7,6 +7,8 @@ use conclave_kernel::ids::format_uuid;
 use conclave_kernel::mounts::{LockoutSettings, MountRecord};
 use serde::Serialize;
 
+use super::extras::{Extras, ExtrasTable};
+
 #[derive(Serialize)]
 pub(super) struct MountView<'a> {
     accessor: &'a str,
@@ -46,6 +48,31 @@ struct ConfigView<'a> {
     token_type: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     user_lockout_config: Option<LockoutView>,
+    #[serde(flatten)]
+    extras: ExtrasView,
+}
+
+#[derive(Serialize)]
+pub(super) struct ExtrasView {
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    allowed_managed_keys: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    delegated_auth_accessors: Vec<String>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    identity_token_key: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    trim_request_trailing_slashes: bool,
+}
+
+impl From<Extras> for ExtrasView {
+    fn from(extras: Extras) -> Self {
+        Self {
+            allowed_managed_keys: extras.allowed_managed_keys,
+            delegated_auth_accessors: extras.delegated_auth_accessors,
+            identity_token_key: extras.identity_token_key,
+            trim_request_trailing_slashes: extras.trim_request_trailing_slashes,
+        }
+    }
 }
 
 /// Durations are in seconds.
@@ -69,7 +96,9 @@ impl LockoutView {
 }
 
 impl<'a> MountView<'a> {
-    pub(super) fn new(mount: &'a MountRecord) -> Self {
+    pub(super) fn new(mount: &'a MountRecord, extras: &ExtrasTable) -> Self {
+        let extras = extras.of(&mount.accessor);
+        let external_entropy_access = extras.external_entropy_access;
         let kind = if mount.token_type.is_empty() { "default-service" } else { &mount.token_type };
         Self {
             accessor: &mount.accessor,
@@ -84,10 +113,11 @@ impl<'a> MountView<'a> {
                 passthrough_request_headers: &mount.passthrough_request_headers,
                 token_type: mount.is_auth().then_some(kind),
                 user_lockout_config: mount.lock_out.as_ref().map(LockoutView::new),
+                extras: extras.into(),
             },
             deprecation_status: "supported",
             description: &mount.description,
-            external_entropy_access: false,
+            external_entropy_access,
             local: mount.local,
             options: (!mount.options.is_empty()).then_some(&mount.options),
             plugin_version: "",
@@ -99,9 +129,9 @@ impl<'a> MountView<'a> {
         }
     }
 
-    /// Shows the effective lease TTLs instead of 0.
+    /// Shows the effective lease TTLs instead of 0, and only the settings in the mount table.
     pub(super) fn effective(mount: &'a MountRecord, settings: &Settings) -> Self {
-        let mut view = Self::new(mount);
+        let mut view = Self::new(mount, &ExtrasTable::default());
         view.config.default_lease_ttl = mount.default_ttl_ms(settings) / 1000;
         view.config.max_lease_ttl = mount.max_ttl_ms(settings) / 1000;
         view

@@ -21,14 +21,17 @@ fn rules_are_written_read_applied_and_removed() {
     assert_eq!(shown["enabled"], true);
     assert_eq!(shown["allowed_origins"], json!(["https://a", "https://b"]));
     let headers = shown["allowed_headers"].as_array().unwrap();
-    assert_eq!(headers.len(), STANDARD_HEADERS.len() + 1, "no duplicates");
-    assert!(headers.contains(&json!("X-Own")) && headers.contains(&json!("X-Vault-Token")));
+    assert_eq!(
+        headers[9..],
+        ["X-Vault-Token", "X-Own", "x-vault-token"],
+        "Vault's, then as written"
+    );
     let rules = bench.core.cors();
     assert!(rules.allows("https://a") && rules.allows("https://b"));
     for other in ["https://c", "https://a.example", "null", "", "*"] {
         assert!(!rules.allows(other), "{other}");
     }
-    assert_eq!(rules.allowed_headers().len(), headers.len());
+    assert_eq!(rules.allowed_headers().len(), STANDARD_HEADERS.len() + 1, "no duplicates");
     assert!(bench.peer().cors().allows("https://a"), "every node has them");
     bench.delete(PATH).unwrap();
     assert!(!bench.core.cors().are_enabled() && !bench.peer().cors().allows("https://a"));

@@ -302,3 +302,33 @@ fn a_type_that_an_older_member_lacks_cannot_be_mounted() {
         bench.write(path, &json!({"type": "new"})).unwrap();
     }
 }
+
+#[test]
+fn settings_without_effect_are_read_back_and_cause_warnings() {
+    let bench = Bench::new();
+    let config = json!({"force_no_cache": true, "allowed_managed_keys": ["b", "a"]});
+    let body =
+        json!({"type": "kv", "external_entropy_access": true, "seal_wrap": true, "config": config});
+    let warnings = bench.post("sys/mounts/a", &body).unwrap().warnings;
+    let named: Vec<_> = warnings.iter().filter_map(|warning| warning.split('"').nth(1)).collect();
+    assert_eq!(
+        named,
+        ["seal_wrap", "external_entropy_access", "force_no_cache", "allowed_managed_keys"]
+    );
+    bench.write("sys/remount", &json!({"from": "a", "to": "b"})).unwrap();
+    let shown = &bench.read("sys/mounts").unwrap()["b/"];
+    assert_eq!(shown["external_entropy_access"], true);
+    assert_eq!(shown["config"]["allowed_managed_keys"], json!(["b", "a"]));
+    bench.write("sys/mounts/b/tune", &json!({"allowed_managed_keys": null})).unwrap();
+    assert_eq!(bench.read("sys/mounts/b/tune").unwrap().get("allowed_managed_keys"), None);
+}
+
+#[test]
+fn the_plugin_fields_must_name_the_built_in_engine() {
+    let bench = Bench::new();
+    let enable = |body| bench.write("sys/mounts/a", &body);
+    assert_invalid(enable(json!({"type": "kv", "plugin_name": "other"})));
+    assert_invalid(enable(json!({"type": "kv", "config": {"plugin_version": "v1.0.0"}})));
+    enable(json!({"type": "plugin", "plugin_name": "kv", "plugin_version": ""})).unwrap();
+    assert_eq!(bench.read("sys/mounts/a").unwrap()["type"], "kv");
+}

@@ -39,3 +39,12 @@ fn a_bad_policy_is_not_stored() {
     let read = bench.call(Operation::Read, "sys/policies/password/p", &json!({}));
     assert_eq!(code(read), ErrorCode::NotFound);
 }
+
+#[test]
+fn only_the_platform_is_an_entropy_source() {
+    let (bench, path) = (Bench::new(), "sys/policies/password/p");
+    assert_invalid(bench.write(path, &json!({"policy": TEXT, "entropy_source": "seal"})));
+    let body = json!({"policy": TEXT, "entropy_source": "platform"});
+    bench.write(path, &body).unwrap();
+    assert_eq!(bench.read(path).unwrap(), body);
+}

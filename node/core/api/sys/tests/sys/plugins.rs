@@ -25,3 +25,21 @@ fn the_catalog_lists_built_in_engines_and_is_read_only() {
     let gone = bench.delete("sys/plugins/catalog/secret/kv");
     assert_invalid(gone);
 }
+
+#[test]
+fn a_reload_succeeds_for_a_plugin_or_for_mounts() {
+    let bench = Bench::new();
+    let reload = |body| bench.write("sys/plugins/reload/backend", &body);
+    for body in
+        [json!({"mounts": ["secret/", "auth/token"]}), json!({"plugin": "kv", "scope": "global"})]
+    {
+        assert!(reload(body).unwrap()["reload_id"].is_string());
+    }
+    for body in [json!({}), json!({"mounts": "none"}), json!({"plugin": "kv", "mounts": "secret"})]
+    {
+        assert_invalid(reload(body));
+    }
+    assert!(
+        bench.write("sys/plugins/reload/secret/kv", &json!({})).unwrap()["reload_id"].is_string()
+    );
+}

@@ -17,7 +17,8 @@ fn a_quota_is_written_read_listed_and_deleted() {
     assert_eq!(
         read,
         json!({"block_interval": 10, "group_by": "ip", "inheritable": false, "interval": 60,
-                   "name": "a", "path": "secret/", "rate": 2.5, "role": "", "type": "rate-limit"})
+                   "name": "a", "path": "secret/", "rate": 2.5, "role": "", "secondary_rate": 0.0,
+                   "type": "rate-limit"})
     );
     assert_eq!(bench.read("sys/quotas/rate-limit/0").unwrap()["inheritable"], true);
     let twice = bench.write("sys/quotas/rate-limit/b", &json!({"rate": 1, "path": "secret/"}));
@@ -51,7 +52,9 @@ fn invalid_quotas_are_refused() {
         json!({"rate": 1, "role": "r"}),
         json!({"rate": 1, "inheritable": false}),
         json!({"rate": 1, "path": "secret/", "inheritable": true}),
-        json!({"rate": 1, "group_by": "none"}),
+        json!({"rate": 1, "group_by": "other"}),
+        json!({"rate": 1, "secondary_rate": 2}),
+        json!({"rate": 1, "group_by": "entity_then_ip", "secondary_rate": -1}),
         json!({"rate": 1, "interval": "31d"}),
         json!({"rate": 1, "interval": -1}),
     ];
@@ -111,4 +114,28 @@ fn a_configuration_write_keeps_omitted_fields() {
     let audit = json!({"enable_rate_limit_audit_logging": true});
     bench.write("sys/quotas/config", &audit).unwrap();
     assert_eq!(bench.read("sys/quotas/config").unwrap()["enable_rate_limit_audit_logging"], true);
+}
+
+#[test]
+fn a_lease_quota_shows_a_namespace_or_mount_with_its_slash() {
+    let bench = Bench::new();
+    bench.write("sys/namespaces/n", &json!({})).unwrap();
+    for (written, shown) in
+        [("n/", "n/"), ("secret", "secret/"), ("secret/a", "secret/a"), ("", "")]
+    {
+        bench
+            .write("sys/quotas/lease-count/q", &json!({"path": written, "max_leases": 1}))
+            .unwrap();
+        assert_eq!(bench.read("sys/quotas/lease-count/q").unwrap()["path"], shown);
+    }
+}
+
+#[test]
+fn a_malformed_quota_name_is_an_unsupported_path() {
+    let bench = Bench::new();
+    for path in ["sys/quotas/rate-limit/a b", "sys/quotas/lease-count/a b"] {
+        let error = bench.write(path, &json!({"rate": 1, "max_leases": 1})).unwrap_err();
+        assert!(error.message.starts_with("unsupported path"), "{}", error.message);
+        assert_eq!(code(bench.delete(path)), ErrorCode::NotFound);
+    }
 }

@@ -44,6 +44,7 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
     })?;
     // The token is named after the mount alone, because a role ID means nothing to a reader.
     login.display_name.clear();
+    cx.set_alias_custom_metadata(role.alias_metadata);
     Ok(login)
 }
 

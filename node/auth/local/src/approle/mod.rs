@@ -51,9 +51,10 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use conclave_mount::{
-    Class, Engine, EngineError, MountOptions, Request, Router, Storage, TokenFields, delete, get,
-    list, post,
+    Class, Context, Engine, EngineError, MountOptions, Request, Response, Router, Storage,
+    TokenFields, delete, get, list, post,
 };
+use futures::future::BoxFuture;
 
 use issued::{AccessorBody, SecretIdBody, destroy, look_up};
 use record::RoleRecord;
@@ -108,6 +109,7 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
             get("role/:role/local-secret-ids", local, single::read_local),
             post("tidy/secret-id", "Remove expired secret IDs from storage.", sweep::tidy),
         ])
+        .with_complete_fields()
         .on_unknown_path(|path| {
             crate::unknown_path(path == "role" || ROUTER.has_path(path.trim_end_matches('/')))
         })
@@ -162,6 +164,10 @@ impl Engine for AppRole {
     ) -> Result<Option<TokenFields>, EngineError> {
         let Some(name) = metadata.get(login::ROLE_NAME) else { return Ok(None) };
         Ok(RoleRecord::load(storage, name)?.map(|role| role.token))
+    }
+
+    fn serve<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
+        ROUTER.serve(cx)
     }
 
     fn sweep(&self, now_ms: u64, storage: &mut dyn Storage) -> Result<(), EngineError> {

@@ -1,5 +1,7 @@
 //! The stored record of a role, and the index from role IDs to roles.
 
+use std::collections::BTreeMap;
+
 use conclave_mount::{EngineError, ErrorCode, Storage, TokenFields};
 use prost::Message;
 use ring::digest;
@@ -44,6 +46,9 @@ pub(super) struct RoleRecord {
     /// It has no effect, and is stored only for clients that read it back.
     #[prost(bool, tag = "9")]
     pub(super) local_secret_ids: bool,
+    /// The custom metadata of the aliases that logins create.
+    #[prost(btree_map = "string, string", tag = "10")]
+    pub(super) alias_metadata: BTreeMap<String, String>,
 }
 
 /// An entry of the role ID index. Tags are never reused.
@@ -197,6 +202,7 @@ mod tests {
             secret_id_uses: 1,
             secret_id_ttl_ms: 2,
             local_secret_ids: true,
+            alias_metadata: BTreeMap::new(),
         };
         let expected = "0a0210031201721a0170220107280132016338014002\
                         4801";

@@ -1,7 +1,9 @@
 //! The request and response bodies of a role.
 
+use std::collections::BTreeMap;
+
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList, present};
-use conclave_mount::{EngineError, Networks, TokenFieldsBody, TokenFieldsView};
+use conclave_mount::{AliasMetadataBody, EngineError, Networks, TokenFieldsBody, TokenFieldsView};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +32,7 @@ pub(super) struct Settings {
     secret_id_num_uses: Option<Integer>,
     /// TTL of new secret IDs; 0 means no expiry.
     secret_id_ttl: Option<DurationMs>,
-    /// Stored for compatibility. Secret IDs are always local to the cluster.
+    /// Causes a warning: secret IDs are always local to the cluster.
     local_secret_ids: Option<Boolean>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
@@ -39,6 +41,8 @@ pub(super) struct Settings {
     period: Option<DurationMs>,
     #[serde(flatten)]
     token: TokenFieldsBody,
+    #[serde(flatten)]
+    alias_metadata: AliasMetadataBody,
 }
 
 impl Settings {
@@ -74,6 +78,7 @@ impl Settings {
         if let Some(DurationMs(ms)) = self.period {
             role.token.period_ms = ms;
         }
+        self.alias_metadata.apply(&mut role.alias_metadata)?;
         self.token.apply(&mut role.token)
     }
 }
@@ -92,6 +97,7 @@ pub(super) fn check_networks(name: &str, nets: Vec<String>) -> Result<Vec<String
 /// A role in a response.
 #[derive(Serialize)]
 pub(super) struct RoleView<'a> {
+    alias_metadata: &'a BTreeMap<String, String>,
     bind_secret_id: bool,
     local_secret_ids: bool,
     secret_id_bound_cidrs: &'a [String],
@@ -100,8 +106,8 @@ pub(super) struct RoleView<'a> {
     #[serde(flatten)]
     token: TokenFieldsView<'a>,
     /// The deprecated names, which older tools read. They are omitted if unset.
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    policies: &'a [String],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    policies: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     period: Option<u64>,
 }
@@ -110,13 +116,14 @@ impl<'a> RoleView<'a> {
     pub(super) fn new(role: &'a RoleRecord) -> Self {
         let period = role.token.period_ms / 1000;
         Self {
+            alias_metadata: &role.alias_metadata,
             bind_secret_id: role.binds_secret_id,
             local_secret_ids: role.local_secret_ids,
             secret_id_bound_cidrs: &role.login_cidrs,
             secret_id_num_uses: role.secret_id_uses,
             secret_id_ttl: role.secret_id_ttl_ms / 1000,
             token: role.token.view(),
-            policies: &role.token.policies,
+            policies: role.token.policy_names(),
             period: (period > 0).then_some(period),
         }
     }

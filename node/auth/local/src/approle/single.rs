@@ -111,8 +111,12 @@ fn write(cx: Context<'_>, fields: &[&str]) -> Result<(), EngineError> {
     }
 }
 
-/// Restores the value that a new role has.
-fn reset(cx: Context<'_>, field: &str) -> Result<(), EngineError> {
+/// Restores the value that a new role has, if the role exists.
+fn reset(mut cx: Context<'_>, field: &str) -> Result<(), EngineError> {
+    let name = check_name(cx.param("role"))?;
+    if RoleRecord::load(cx.storage(), name)?.is_none() {
+        return Ok(());
+    }
     let defaults = json!(RoleView::new(&RoleRecord::new(&cx.request.unique)));
     update(cx, field, &defaults[field])
 }

@@ -26,6 +26,7 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
         return Err(EngineError::new(ErrorCode::PermissionDenied, "permission denied"));
     };
     let metadata = BTreeMap::from([(USERNAME.to_owned(), name.clone())]);
+    cx.set_alias_custom_metadata(record.alias_metadata);
     record.token.login(&name, metadata, cx.request.caller.address)
 }
 

@@ -104,6 +104,10 @@ impl Engine for Userpass {
         Ok(UserRecord::load(storage, name)?.map(|user| user.token))
     }
 
+    fn serve<'a>(&'a self, cx: Context<'a>) -> BoxFuture<'a, Result<Response, EngineError>> {
+        ROUTER.serve(cx.with_workers(&*self.workers))
+    }
+
     fn handle<'a>(
         &'a self,
         request: &'a Request,

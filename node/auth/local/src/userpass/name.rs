@@ -1,21 +1,28 @@
 //! Usernames.
 
-use conclave_mount::EngineError;
+use conclave_mount::{EngineError, names};
 
-use crate::name::{self, NAME_BYTES_MAX};
+use crate::name::NAME_BYTES_MAX;
+
+/// The punctuation inside a name. Spaces, slashes and look-alike letters would let one user pass for
+/// another.
+const PUNCTUATION: &[u8] = b".-+@";
 
 /// The canonical form of a username, or `None` if it is invalid.
 pub(super) fn canonical(name: &str) -> Option<String> {
-    name::is_name(name, b".-+@").then(|| name.to_ascii_lowercase())
+    (name.len() <= NAME_BYTES_MAX && names::is_joined_by(name, PUNCTUATION))
+        .then(|| name.to_ascii_lowercase())
 }
 
 /// Requires a canonical name, for requests that manage users. The core has lower-cased the name
 /// before the policy check, so any other form would bypass that check.
 pub(super) fn check(name: &str) -> Result<String, EngineError> {
+    if !names::is_joined_by(name, PUNCTUATION) {
+        return Err(names::malformed());
+    }
     canonical(name).filter(|canonical| canonical == name).ok_or_else(|| {
         EngineError::invalid(format!(
-            "a user name has at most {NAME_BYTES_MAX} letters (a-z), digits, '_', and between \
-             them '.', '-', '+', '@'; choose another name"
+            "a user name has at most {NAME_BYTES_MAX} bytes, in lower case"
         ))
     })
 }

@@ -16,7 +16,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: PoliciesBody) -> Result<(),
         .token_policies
         .or(body.policies)
         .ok_or_else(|| EngineError::invalid("'token_policies' is required"))?;
-    record.token.set_policies(policies)?;
+    record.token.set_policies_as_written(policies)?;
     record.store(cx.storage(), &name)
 }
 

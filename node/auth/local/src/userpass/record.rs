@@ -1,5 +1,7 @@
 //! The stored records of userpass.
 
+use std::collections::BTreeMap;
+
 use conclave_mount::{EngineError, SWEEP_ROWS_MAX, Storage, TokenFields};
 use prost::Message;
 
@@ -97,6 +99,9 @@ pub(super) struct UserRecord {
     /// The settings of the user's tokens.
     #[prost(message, required, tag = "2")]
     pub(super) token: TokenFields,
+    /// The custom metadata of the alias that a login creates.
+    #[prost(btree_map = "string, string", tag = "3")]
+    pub(super) alias_metadata: BTreeMap<String, String>,
 }
 
 impl UserRecord {
@@ -137,7 +142,7 @@ mod tests {
     #[test]
     fn golden_layout() {
         let token = TokenFields { ttl_ms: 3, ..TokenFields::default() };
-        let record = UserRecord { password_hash: "h".into(), token };
+        let record = UserRecord { password_hash: "h".into(), token, ..UserRecord::default() };
         assert_eq!(record.encode_to_vec(), [0x0a, 1, b'h', 0x12, 2, 0x10, 3]);
         let cost = CostRecord { highest: 12, is_needed: true, after: "a".into(), seen: 11 };
         assert_eq!(cost.encode_to_vec(), [0x08, 12, 0x10, 1, 0x1a, 1, b'a', 0x20, 11]);

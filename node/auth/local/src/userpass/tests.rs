@@ -348,7 +348,8 @@ fn a_corrupt_user_is_an_internal_error() {
     mount.rows.rows.insert("users/anna".into(), vec![0xff; 9].into());
     assert_eq!(log_in(&mut mount, "anna", &json!("x")).unwrap_err().code, ErrorCode::Internal);
     let token = conclave_mount::TokenFields::default();
-    let record = super::UserRecord { password_hash: "\u{e4}".repeat(30), token };
+    let record =
+        super::UserRecord { password_hash: "\u{e4}".repeat(30), token, ..Default::default() };
     record.store(&mut mount.rows, "bert").unwrap();
     assert_eq!(log_in(&mut mount, "bert", &json!("x")).unwrap_err().code, ErrorCode::Internal);
 }

@@ -1,8 +1,10 @@
 //! `users/` and `users/:user`: user management.
 
+use std::collections::BTreeMap;
+
 use conclave_mount::fields::{DurationMs, StringList, present};
 use conclave_mount::{
-    Context, EngineError, Response, TokenFields, TokenFieldsBody, TokenFieldsView,
+    AliasMetadataBody, Context, EngineError, Response, TokenFieldsBody, TokenFieldsView,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,7 +21,7 @@ pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
 pub(super) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let name = name::check(cx.param("user"))?;
     let record = UserRecord::load(cx.storage(), &name)?.ok_or_else(EngineError::not_found)?;
-    Response::json(&UserView::new(&record.token))
+    Response::json(&UserView::new(&record))
 }
 
 /// Creates a user, which requires a password, or updates the given fields.
@@ -28,7 +30,7 @@ pub(super) async fn write(mut cx: Context<'_>, body: UserBody) -> Result<(), Eng
     let known = UserRecord::load(cx.storage(), &name)?;
     let is_new = known.is_none();
     let mut record = known.unwrap_or_default();
-    let password = body.apply(&mut record.token)?;
+    let password = body.apply(&mut record)?;
     match password.hash(cx.workers(), cx.request).await? {
         Some(hash) => record.password_hash = hash,
         None if is_new => return Err(EngineError::invalid("missing password")),
@@ -53,6 +55,8 @@ pub(super) struct UserBody {
     password_hash: Option<String>,
     #[serde(flatten)]
     token: TokenFieldsBody,
+    #[serde(flatten)]
+    alias_metadata: AliasMetadataBody,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
     policies: Option<StringList>,
@@ -66,8 +70,11 @@ pub(super) struct UserBody {
 }
 
 impl UserBody {
-    /// Applies the token settings and returns the password fields. A field overrides its alias.
-    fn apply(self, token: &mut TokenFields) -> Result<PasswordBody, EngineError> {
+    /// Applies the settings and returns the password fields that are not empty. A field overrides its
+    /// alias.
+    fn apply(self, user: &mut UserRecord) -> Result<PasswordBody, EngineError> {
+        self.alias_metadata.apply(&mut user.alias_metadata)?;
+        let token = &mut user.token;
         if let Some(StringList(policies)) = self.policies {
             token.set_policies(policies)?;
         }
@@ -81,17 +88,22 @@ impl UserBody {
             token.max_ttl_ms = ms;
         }
         self.token.apply(token)?;
-        Ok(PasswordBody { password: self.password, password_hash: self.password_hash })
+        let given = |text: Option<String>| text.filter(|text| !text.is_empty());
+        Ok(PasswordBody {
+            password: given(self.password),
+            password_hash: given(self.password_hash),
+        })
     }
 }
 
 #[derive(Serialize)]
 struct UserView<'a> {
+    alias_metadata: &'a BTreeMap<String, String>,
     #[serde(flatten)]
     token: TokenFieldsView<'a>,
     /// The deprecated names of fields, which older tools read back.
-    #[serde(skip_serializing_if = "<[String]>::is_empty")]
-    policies: &'a [String],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    policies: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,11 +113,12 @@ struct UserView<'a> {
 }
 
 impl<'a> UserView<'a> {
-    fn new(token: &'a TokenFields) -> Self {
+    fn new(UserRecord { token, alias_metadata, .. }: &'a UserRecord) -> Self {
         let seconds = |ms: u64| (ms > 0).then_some(ms / 1000);
         Self {
+            alias_metadata,
             token: token.view(),
-            policies: &token.policies,
+            policies: token.policy_names(),
             ttl: seconds(token.ttl_ms),
             max_ttl: seconds(token.max_ttl_ms),
             bound_cidrs: &token.bound_cidrs,

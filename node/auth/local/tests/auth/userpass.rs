@@ -150,3 +150,24 @@ fn a_quota_counts_every_variant_of_its_path() {
         assert_eq!(variants.map(allowed), [Some(true), Some(false)], "{path}");
     }
 }
+
+#[test]
+fn a_new_alias_gets_the_alias_metadata_of_its_user() {
+    let bench = bench();
+    bench.write(ANNA, &json!({"alias_metadata": {"team": "shop"}, "password": ""})).unwrap();
+    assert_eq!(bench.read(ANNA).unwrap()["alias_metadata"], json!({"team": "shop"}));
+    let auth = log_in(&bench).unwrap();
+    let entity = bench.read(&format!("identity/entity/id/{}", auth["entity_id"].as_str().unwrap()));
+    assert_eq!(entity.unwrap()["aliases"][0]["custom_metadata"], json!({"team": "shop"}));
+}
+
+#[test]
+fn policies_with_capitals_are_read_back_as_written_and_allow_renewal() {
+    let bench = bench();
+    bench.write(ANNA, &json!({"token_policies": ["b", "A"]})).unwrap();
+    assert_eq!(bench.read(ANNA).unwrap()["token_policies"], json!(["b", "A"]));
+    let renewed = renew_self(&bench, &log_in(&bench).unwrap(), &json!({})).unwrap();
+    assert_eq!(renewed["policies"], json!(["a", "b", "default"]));
+    bench.write(ANNA, &json!({"token_policies": "ROOT"})).unwrap();
+    assert_invalid(log_in(&bench));
+}

@@ -32,7 +32,7 @@ pub(crate) async fn write_by_name(cx: &mut Context<'_>, body: Body) -> Result<Re
 pub(crate) async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let before = GROUPS.select(cx.tx, body.id.as_deref(), body.name.as_deref())?;
     let mut group = before.clone().unwrap_or_default();
-    let members = body.apply(before.is_none(), &mut group)?;
+    let members: MemberLists = body.apply(before.is_none(), &mut group)?;
     let is_same = before.as_ref() == Some(&group);
     if before.is_none() {
         group.id = member_lists::staged_group_id(cx)?.unwrap_or_else(|| make_id(&cx.kernel.ports));
@@ -160,11 +160,14 @@ impl Body {
         }
         let requested =
             [(Member::Entity, self.member_entity_ids), (Member::Group, self.member_group_ids)];
-        let members: Vec<_> = requested
+        let members: MemberLists = requested
             .into_iter()
             .filter_map(|(kind, ids)| ids.map(|StringList(ids)| (kind, ids.into_iter().collect())))
             .collect();
-        if group.external && !members.is_empty() {
+        if group.external && members.iter().all(|(_, ids)| ids.is_empty()) {
+            return Ok(MemberLists::new());
+        }
+        if group.external {
             return Err(Error::invalid(
                 "members can't be set manually for external groups: logins determine them",
             ));

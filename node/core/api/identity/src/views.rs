@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::alias_metadata::{self, AliasMetadata};
 use conclave_kernel::identity::membership::{self, Above, Member};
+use conclave_kernel::identity::validate::written_policies;
 use conclave_kernel::identity::{
     AliasRecord, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GroupRecord,
 };
@@ -56,7 +57,7 @@ pub(crate) fn entity(cx: &mut Context<'_>, entity: &EntityRecord) -> Result<Resp
         metadata: pairs(&entity.metadata),
         name: &entity.name,
         namespace_id: &namespace,
-        policies: &entity.policies,
+        policies: written_policies(&entity.policies),
     })
 }
 
@@ -82,7 +83,7 @@ pub(crate) fn group(cx: &mut Context<'_>, group: &GroupRecord) -> Result<Respons
         name: &group.name,
         namespace_id: &namespace,
         parent_group_ids: strings(&parents),
-        policies: &group.policies,
+        policies: written_policies(&group.policies),
         kind: if group.external { "external" } else { "internal" },
     })
 }
@@ -123,7 +124,7 @@ struct EntityView<'a> {
     metadata: Pairs<'a>,
     name: &'a str,
     namespace_id: &'a str,
-    policies: &'a [String],
+    policies: Vec<&'a String>,
 }
 
 #[derive(Serialize)]
@@ -139,7 +140,7 @@ struct GroupView<'a> {
     name: &'a str,
     namespace_id: &'a str,
     parent_group_ids: Strings<'a>,
-    policies: &'a [String],
+    policies: Vec<&'a String>,
     #[serde(rename = "type")]
     kind: &'a str,
 }

@@ -8,6 +8,7 @@ use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::StringList;
+use conclave_mount::names;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,6 +21,7 @@ const LIST_ITEMS_MAX: usize = 256;
 
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let (mut settings, name) = (settings::load(cx.tx)?, cx.name().to_owned());
+    names::check(&name, settings.enforcement(&name).is_some())?;
     validate::name(&name)?;
     let known = settings.enforcement(&name).cloned().unwrap_or_else(|| {
         let id = make_id(&cx.kernel.ports);
@@ -110,7 +112,9 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let mut settings = settings::load(cx.tx)?;
-    if settings.enforcement(cx.name()).is_some() {
+    let is_stored = settings.enforcement(cx.name()).is_some();
+    names::check(cx.name(), is_stored)?;
+    if is_stored {
         settings.enforcements.retain(|other| other.name != cx.name());
         settings::store(cx.tx, &settings)?;
     }

@@ -43,7 +43,8 @@ pub fn routes() -> Vec<Endpoint> {
         list("identity/mfa/method", "List MFA methods.", methods::list),
         get("identity/mfa/method/:id", "Read an MFA method.", methods::read),
         list("identity/mfa/method/totp", "List TOTP MFA methods.", methods::list),
-        post("identity/mfa/method/totp", "Create a TOTP MFA method.", methods::create),
+        post("identity/mfa/method/totp", "Create a TOTP MFA method.", methods::create)
+            .stores_settings(),
         post(
             "identity/mfa/method/totp/generate",
             "Generate a TOTP secret for the caller's entity.",
@@ -60,7 +61,8 @@ pub fn routes() -> Vec<Endpoint> {
             keys::destroy,
         ),
         get("identity/mfa/method/totp/:id", "Read a TOTP MFA method.", methods::read),
-        post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change),
+        post("identity/mfa/method/totp/:id", "Update a TOTP MFA method.", methods::change)
+            .stores_settings(),
         delete("identity/mfa/method/totp/:id", "Delete a TOTP MFA method.", methods::delete),
         list("identity/mfa/login-enforcement", "List login enforcements.", enforcements::list),
         get(
@@ -72,7 +74,8 @@ pub fn routes() -> Vec<Endpoint> {
             "identity/mfa/login-enforcement/:name",
             "Create or update a login enforcement, which selects the logins that require MFA.",
             enforcements::write,
-        ),
+        )
+        .stores_settings(),
         delete(
             "identity/mfa/login-enforcement/:name",
             "Delete a login enforcement.",

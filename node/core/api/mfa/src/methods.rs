@@ -17,6 +17,7 @@ use crate::settings;
 
 const PERIOD_S_MAX: u64 = 300;
 const KEY_BYTES: std::ops::RangeInclusive<u64> = 16..=64;
+const ATTEMPTS_DEFAULT: u64 = 5;
 const QR_PIXELS_MAX: u64 = 1000;
 const NAME_BYTES_MAX: usize = 256;
 
@@ -28,7 +29,7 @@ pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error
         qr_pixels: 200,
         digits: 6,
         skew: 1,
-        attempts_max: 5,
+        attempts_max: ATTEMPTS_DEFAULT,
         ..MethodRecord::default()
     };
     let id = new.id.clone();
@@ -145,7 +146,7 @@ pub(crate) struct Body {
     digits: Option<Integer>,
     /// Adjacent periods whose codes are also accepted: 0 or 1.
     skew: Option<Integer>,
-    /// Consecutive failures before validation is temporarily blocked.
+    /// Consecutive failures before validation is temporarily blocked. 0 means the default, 5.
     max_validation_attempts: Option<Integer>,
 }
 
@@ -168,7 +169,10 @@ impl Body {
             algorithm: algorithm as i32,
             digits: u32::try_from(integer(self.digits, known.digits.into())).unwrap_or_default(),
             skew: integer(self.skew, known.skew),
-            attempts_max: integer(self.max_validation_attempts, known.attempts_max),
+            attempts_max: match integer(self.max_validation_attempts, known.attempts_max) {
+                0 => ATTEMPTS_DEFAULT,
+                attempts => attempts,
+            },
             id: known.id,
         };
         check(&method).map_err(Error::invalid)?;
@@ -198,9 +202,6 @@ fn check(method: &MethodRecord) -> Result<(), &'static str> {
     }
     if method.skew > 1 {
         return Err("skew can only be 0 or 1");
-    }
-    if method.attempts_max == 0 {
-        return Err("max_validation_attempts must be greater than zero");
     }
     Ok(())
 }

@@ -28,6 +28,7 @@ pub(crate) fn orphan(cx: &mut Context<'_>) -> Result<Response, Error> {
 pub(crate) fn by_role(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
     let role = tokens::load_role(cx.tx, &name)?;
+    conclave_mount::names::check(&name, role.is_some())?;
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role {name}")));
     let role = deny_replay(cx, role)?;
     create(cx, role.orphan, Some((&name, &role)))

@@ -55,7 +55,8 @@ pub fn routes() -> Vec<Endpoint> {
         list("auth/token/roles", "List token roles.", roles::list),
         get("auth/token/roles/:name", "Read a token role.", roles::read),
         post("auth/token/roles/:name", "Create or update a token role.", roles::write)
-            .creates(roles::exists),
+            .creates(roles::exists)
+            .stores_settings(),
         delete("auth/token/roles/:name", "Delete a token role.", roles::delete),
         list("auth/token/accessors", "List token accessors.", accessors::list).sudo(),
         post(

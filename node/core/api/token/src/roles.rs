@@ -1,5 +1,7 @@
 //! `auth/token/roles`: token roles.
 
+use std::collections::BTreeSet;
+
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::policy_store::DEFAULT_POLICY;
@@ -7,7 +9,7 @@ use conclave_kernel::tokens::{self, RoleRecord};
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
 use conclave_mount::pattern::check_comparisons;
-use conclave_mount::{Networks, check_policy_name};
+use conclave_mount::{Networks, check_policy_name, names};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +36,9 @@ pub(crate) fn exists(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
 
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let name = cx.name().to_owned();
-    let mut role = tokens::load_role(cx.tx, &name)?.unwrap_or_default();
+    let role = tokens::load_role(cx.tx, &name)?;
+    names::check(&name, role.is_some())?;
+    let mut role = role.unwrap_or_default();
     body.apply(&mut role)?;
     if role.kind == "batch" && (role.period_ms > 0 || role.num_uses > 0) {
         return Err(Error::invalid(
@@ -47,6 +51,7 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
+    names::check(cx.name(), exists(cx.tx, cx.name())?)?;
     tokens::delete_role(cx.tx, cx.name())?;
     Ok(Response::empty())
 }
@@ -136,7 +141,8 @@ impl Body {
         };
         let lower = |list: Option<StringList>| {
             list.map(|StringList(texts)| {
-                StringList(texts.iter().map(|t| t.to_lowercase()).collect())
+                let texts: BTreeSet<_> = texts.iter().map(|text| text.to_lowercase()).collect();
+                StringList(texts.into_iter().collect())
             })
         };
         for StringList(names) in self.allowed_policies.iter().chain(&self.disallowed_policies) {
@@ -149,7 +155,7 @@ impl Body {
         set(&mut role.allowed_entity_aliases, lower(self.allowed_entity_aliases));
         if let Some(StringList(cidrs)) = self.token_bound_cidrs.or(self.bound_cidrs) {
             Networks::parse(&cidrs)?;
-            role.bound_cidrs = cidrs;
+            role.bound_cidrs = Networks::shorten(cidrs);
         }
         if let Some(suffix) = self.path_suffix {
             role.path_suffix = check_suffix(suffix)?;

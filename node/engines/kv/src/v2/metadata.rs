@@ -1,5 +1,6 @@
 //! `metadata/*path`: lists and deletes secrets, and reads and updates their metadata.
 
+use conclave_mount::fields::parse_bool;
 use conclave_mount::{Context, EngineError, Operation, Page, Request, Response, Storage};
 
 use super::events::EventType;
@@ -9,9 +10,40 @@ use super::view::MetadataView;
 use crate::listing::{self, Names};
 use crate::unversioned;
 
+/// The most secrets in a page that excludes deleted ones. Each costs a row read.
+const LOADS_MAX: usize = 10_000;
+
 /// Lists the secrets and directories in a directory. SCAN lists secrets recursively.
 pub(super) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
-    names(cx.request, cx.param("path"), &cx.request.page, |_| true, cx.storage())?.into_response()
+    let (request, directory) = (cx.request, cx.param("path"));
+    let excludes =
+        request.query.get("exclude_deleted").map_or(Some(false), |text| parse_bool(text));
+    let excludes =
+        excludes.ok_or_else(|| EngineError::invalid("'exclude_deleted' must be true or false"))?;
+    let mut page = request.page.clone();
+    if !excludes {
+        return names(request, directory, &page, |_| true, cx.storage())?.into_response();
+    }
+    let (mut live, mut examined) = (Names { keys: Vec::new(), more: true }, 0);
+    page = page.at_most(LOADS_MAX);
+    while live.keys.is_empty() && live.more && examined < LOADS_MAX {
+        let found = names(request, directory, &page, |_| true, cx.storage())?;
+        (live.more, page.after) = (found.more, found.keys.last().cloned());
+        examined += if found.keys.is_empty() { LOADS_MAX } else { found.keys.len() };
+        for key in found.keys {
+            if key.ends_with('/') || is_live(&mut cx, &[directory, &key].concat())? {
+                live.keys.push(key);
+            }
+        }
+    }
+    live.into_response()
+}
+
+/// Whether a secret's current version is neither deleted nor destroyed.
+fn is_live(cx: &mut Context<'_>, name: &str) -> Result<bool, EngineError> {
+    let record = SecretRecord::load(cx.storage(), name)?;
+    let current = record.as_ref().and_then(|record| record.version(0));
+    Ok(current.is_none_or(|version| version.is_readable(cx.request.now_ms)))
 }
 
 /// A page of the names in `directory` that the caller may see and that `filter` accepts.

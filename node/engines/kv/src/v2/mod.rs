@@ -50,7 +50,10 @@ pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
         get("config", "Read or update the mount's settings.", config::read),
         post("config", "Read or update the mount's settings.", config::write),
         get("data/*path", data, data::read),
-        post("data/*path", data, data::write).body::<WriteRequest<'_>>().creates_unless(exists),
+        post("data/*path", data, data::write)
+            .body::<WriteRequest<'_>>()
+            .keeps_null()
+            .creates_unless(exists),
         patch("data/*path", data, data::patch).body::<WriteRequest<'_>>(),
         delete("data/*path", data, versions::delete_latest),
         get("subkeys/*path", "Read a version's keys without their values.", subkeys::read),

@@ -12,7 +12,7 @@ fn an_entity_is_created_updated_looked_up_and_deleted() {
     let id = created["id"].as_str().unwrap();
     assert_eq!(created, json!({"id": id, "name": "Bob-Smith", "aliases": null}));
     let shown = bench.read("identity/entity/name/bob-smith").unwrap();
-    assert_eq!(shown["policies"], json!(["a", "b"]));
+    assert_eq!(shown["policies"], json!(["A", "b"]));
     assert_eq!(shown["metadata"], json!({"team": "QA", "x": "1=2"}));
     assert_eq!((&shown["group_ids"], &shown["aliases"]), (&json!([]), &json!([])));
     for by in [json!({"id": id}), json!({"name": "BOB-SMITH"})] {
@@ -222,4 +222,17 @@ fn a_write_by_name_preserves_the_case_of_the_name() {
         bench.write(&path, &json!({"policies": "z"})).unwrap();
         assert_eq!(bench.read(&path).unwrap()["name"], "Ext");
     }
+}
+
+#[test]
+fn a_policy_name_is_read_back_as_written_and_applies_in_lower_case() {
+    let bench = LoginBench::new();
+    bench.reader_policy("reader", "a");
+    let auth = bench.log_in("anna", &json!({}));
+    let entity = format!("identity/entity/id/{}", entity_id(&auth));
+    bench.write(&entity, &json!({"policies": ["Reader"]})).unwrap();
+    assert_eq!(bench.read(&entity).unwrap()["policies"], json!(["Reader"]));
+    assert!(bench.can_read(&auth, "a"));
+    bench.write(&entity, &json!({"policies": null})).unwrap();
+    assert!(!bench.can_read(&auth, "a"));
 }

@@ -29,6 +29,17 @@ fn names_are_listed_by_directory() {
 }
 
 #[test]
+fn a_list_can_exclude_deleted_secrets() {
+    let mut mount = filled(&[("version", "2")]);
+    mount.call_raw(Operation::Delete, "data/a", b"", &[]).unwrap();
+    let mut list =
+        |query: &[(&str, &str)]| mount.names(Operation::List, "metadata/", query).unwrap().0;
+    assert_eq!(list(&[("exclude_deleted", "true")]), ["a/", "z"]);
+    assert_eq!(list(&[("exclude_deleted", "true"), ("limit", "1")]), ["a/"]);
+    assert_eq!(list(&[("exclude_deleted", "false")]), ["a", "a/", "z"]);
+}
+
+#[test]
 fn a_scan_lists_everything_below() {
     let mut mount = filled(&[("version", "2")]);
     let mut scan =

@@ -39,6 +39,7 @@ async fn verify(cx: &mut Context<'_>, token: &str) -> Result<(Member, TokenField
     let (github, id) =
         (GitHub::new(cx.network(), &config.base_url, token)?, config.organization_id);
     let member = cx.once((config.base_url, id), github.member(id)).await?;
+    config.alias_metadata.attach(cx);
     let mut fields = config.token.0;
     let mut policies = BTreeSet::from_iter(fields.policies.clone());
     let teams = member.teams.iter().map(|team| ("teams", team.as_str()));

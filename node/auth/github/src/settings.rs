@@ -1,7 +1,7 @@
 //! The organization, and the policies of its teams and users.
 
 use conclave_mount::{Context, EngineError, Response, check_policy_name};
-use conclave_provider::{List, Setting, TokenSettings, require, settings};
+use conclave_provider::{AliasMetadata, List, Setting, TokenSettings, require, settings};
 use serde_json::json;
 
 use crate::api::GitHub;
@@ -17,6 +17,7 @@ settings! {
     }
     flatten {
         token: TokenSettings = 4,
+        alias_metadata: AliasMetadata = 5,
     }
 }
 
@@ -24,6 +25,8 @@ settings! {
     pub(crate) struct Mapping, MappingRequest {
         /// The policies to grant.
         value: List = 1,
+        /// The name as reads return it. It may differ from the one in the path only in case.
+        key: String = 2,
     }
 }
 
@@ -36,22 +39,33 @@ pub(crate) async fn write_config(
     config.update(body)?;
     require!(!config.organization.is_empty(), "organization is a required parameter");
     let github = GitHub::new(cx.network(), &config.base_url, "")?;
-    let target = (config.base_url.clone(), config.organization.clone());
-    if config.organization_id == 0 || (!has_id && target != (old.base_url, old.organization)) {
-        let id = cx.once(target, github.organization_id(&config.organization)).await;
+    if config.organization_id == 0 || (!has_id && config.target() != old.target()) {
+        let id = cx.once(config.target(), github.organization_id(&config.organization)).await;
         config.organization_id = id.map_err(|error| {
             EngineError::invalid(format!("cannot look up 'organization_id'; set it: {error}"))
         })?;
     }
+    if !config.base_url.is_empty() && !config.base_url.ends_with('/') {
+        config.base_url.push('/');
+    }
     cx.store("config", &config)
+}
+
+impl Config {
+    /// The server and the name that `organization_id` belongs to.
+    fn target(&self) -> (String, String) {
+        (self.base_url.trim_end_matches('/').to_owned(), self.organization.clone())
+    }
 }
 
 /// As in Vault, a missing mapping is an empty response and not a 404.
 pub(crate) async fn read_mapping(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let mapping = cx.load::<Mapping>(&cx.request.path)?;
-    Response::json(
-        &mapping.map(|one| json!({"key": cx.param("name"), "value": one.value.join(",")})),
-    )
+    Response::json(&mapping.map(|Mapping { value, key }| {
+        // The path is in lower case, but Terraform expects the name that it wrote.
+        let key = if key.to_lowercase() == cx.param("name") { &key } else { cx.param("name") };
+        json!({"key": key, "value": value.join(",")})
+    }))
 }
 
 pub(crate) async fn write_mapping(

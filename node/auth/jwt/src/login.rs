@@ -81,6 +81,7 @@ pub(crate) async fn identify(
     login.metadata =
         claims::metadata(claims, &record.claim_mappings).map_err(EngineError::invalid)?;
     login.metadata.insert(crate::role::METADATA_KEY.to_owned(), role.name.clone());
+    cx.set_alias_custom_metadata(record.alias_metadata.clone());
     login.groups =
         groups::of_user(cx, provider, claims, &record.groups_claim, access_token).await?;
     Ok(login)

@@ -36,7 +36,7 @@ impl Provider {
         }
         let pairs = config.jwks_pairs.iter();
         let mut sources: Vec<_> =
-            pairs.map(|pair| KeySource::jwks(&pair.jwks_url, &pair.jwks_ca_pem)).collect();
+            pairs.map(|pair| KeySource::jwks(&pair.jwks_url, pair.jwks_ca_pem())).collect();
         if !config.jwks_url.is_empty() {
             sources.push(KeySource::jwks(&config.jwks_url, &config.jwks_ca_pem));
         }

@@ -24,7 +24,10 @@ fn members_get_the_policies_of_their_teams_until_they_leave() {
     let (cluster, fake) = (Cluster::start(1), Fake::start(7, github));
     let (api, base_url) = (cluster.api(), format!("{}/api/v3", fake.url));
     api.post("sys/auth/github", json!({"type": "github"}));
-    api.post("auth/github/config", json!({"organization": "acme", "base_url": base_url}));
+    let config =
+        json!({"organization": "acme", "base_url": base_url, "alias_metadata": "via=github"});
+    api.post("auth/github/config", config);
+    assert_eq!(api.get("auth/github/config")["data"]["base_url"], format!("{base_url}/"));
     for (name, value) in [("teams/Dev-Ops", "a,b"), ("teams/admins", "x"), ("users/builder", "c")] {
         api.post(&format!("auth/github/map/{name}"), json!({"value": value}));
     }
@@ -35,6 +38,9 @@ fn members_get_the_policies_of_their_teams_until_they_leave() {
     let token = run(&mut cluster.cli(&["login", "-token-only", "-method=github", "token=valid"]));
     let renew = || api.with_token(&token).request("POST", "auth/token/renew-self", Value::Null);
     assert_eq!(renew().1["auth"]["policies"], json!(["a", "b", "c", "default"]));
+    let id = api.with_token(&token).get("auth/token/lookup-self")["data"]["entity_id"].take();
+    let entity = api.get(&format!("identity/entity/id/{}", id.as_str().unwrap()));
+    assert_eq!(entity["data"]["aliases"][0]["custom_metadata"], json!({"via": "github"}));
 
     let login = |token| api.request("POST", "auth/github/login", json!({"token": token})).0;
     assert_eq!(["wrong", " ", "a\r\nb"].map(login), [403, 400, 400]);

@@ -6,7 +6,8 @@ use conclave_jose::Algorithm;
 use conclave_mount::fields::StringList;
 use conclave_mount::{Context, EngineError, Json, Response};
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 pub(crate) use record::{ConfigRecord, JwksPair};
@@ -36,7 +37,8 @@ pub(crate) struct ConfigRequest {
     /// CA certificates for `jwks_url`, in PEM format; the system's by default.
     jwks_ca_pem: Option<String>,
     /// Several key sets, each an object with `jwks_url` and `jwks_ca_pem`.
-    jwks_pairs: Option<Vec<JwksPair>>,
+    #[serde(default, deserialize_with = "one_or_many")]
+    jwks_pairs: Vec<JwksPair>,
     /// Public keys or certificates in PEM format.
     jwt_validation_pubkeys: Option<StringList>,
     /// Allowed signature algorithms; all RSA, ECDSA and EdDSA algorithms by default.
@@ -122,7 +124,7 @@ impl ConfigRequest {
             response_types: self.oidc_response_types.unwrap_or_default().0,
             jwks_url: trimmed(self.jwks_url),
             jwks_ca_pem: self.jwks_ca_pem.unwrap_or_default(),
-            jwks_pairs: self.jwks_pairs.unwrap_or_default(),
+            jwks_pairs: self.jwks_pairs,
             public_keys: self.jwt_validation_pubkeys.unwrap_or_default().0,
             algorithms: self.jwt_supported_algs.unwrap_or_default().0,
             bound_issuer: self.bound_issuer.unwrap_or_default(),
@@ -132,6 +134,18 @@ impl ConfigRequest {
             critical_extensions: self.unsupported_critical_cert_extensions.unwrap_or_default().0,
         })
     }
+}
+
+/// A single key set needs no list around it.
+fn one_or_many<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<JwksPair>, D::Error> {
+    let pairs = match Value::deserialize(deserializer)? {
+        Value::Null => Vec::new(),
+        Value::String(text) if text.is_empty() => Vec::new(),
+        Value::Object(pair) if pair.is_empty() => Vec::new(),
+        Value::Array(pairs) => pairs,
+        pair => vec![pair],
+    };
+    serde_json::from_value(pairs.into()).map_err(|_| D::Error::custom("not a list of key sets"))
 }
 
 fn check(config: &ConfigRecord) -> Result<(), &'static str> {

@@ -53,8 +53,9 @@ pub(crate) struct JwksPair {
     #[prost(string, tag = "1")]
     pub(crate) jwks_url: String,
     /// CA certificates in PEM format; the system's by default.
-    #[prost(string, tag = "2")]
-    pub(crate) jwks_ca_pem: String,
+    #[prost(string, optional, tag = "2")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) jwks_ca_pem: Option<String>,
 }
 
 impl ConfigRecord {

@@ -54,7 +54,6 @@ pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Resp
             "token_max_ttl is greater than the mount's maximum TTL, which limits issued tokens",
         ),
         (role.verbose_oidc_logging, "verbose_oidc_logging has no effect: tokens are never logged"),
-        (!role.alias_metadata.is_empty(), "alias_metadata has no effect; use claim_mappings"),
     ];
     let warnings = warnings.into_iter().filter(|(applies, _)| *applies);
     Ok(Response { warnings: warnings.map(|(_, text)| text.into()).collect(), ..Response::empty() })

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use conclave_mount::fields::{Boolean, DurationMs, Pairs, StringList, present};
-use conclave_mount::{DeprecatedTokenFields, EngineError, TokenFieldsBody, parse_duration};
+use conclave_mount::{
+    AliasMetadataBody, DeprecatedTokenFields, EngineError, TokenFieldsBody, parse_duration,
+};
 use schemars::JsonSchema;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
@@ -53,12 +55,11 @@ pub(crate) struct RoleRequest {
     #[serde(default, deserialize_with = "present")]
     oidc_scopes: Option<StringList>,
     /// The longest time since the user last authenticated at the provider.
-    #[schemars(with = "Option<DurationMs>")]
-    max_age: Option<Seconds>,
+    max_age: Option<DurationMs>,
     /// Stored for compatibility. Tokens and claims are never logged.
     verbose_oidc_logging: Option<Boolean>,
-    /// Stored for compatibility. It is not copied to entity aliases.
-    alias_metadata: Option<Pairs>,
+    #[serde(flatten)]
+    alias_metadata: AliasMetadataBody,
     #[serde(flatten)]
     deprecated: DeprecatedTokenFields,
     #[serde(flatten)]
@@ -85,9 +86,9 @@ impl RoleRequest {
         }
         set(&mut role.allowed_redirect_uris, self.allowed_redirect_uris.map(|list| list.0));
         set(&mut role.oidc_scopes, self.oidc_scopes.map(|list| list.0));
-        set(&mut role.max_age, self.max_age.map(|seconds| seconds.0.max(0)));
+        set(&mut role.max_age, self.max_age.map(|age| (age.0 / 1000).cast_signed()));
         set(&mut role.verbose_oidc_logging, self.verbose_oidc_logging.map(|flag| flag.0));
-        set(&mut role.alias_metadata, self.alias_metadata.map(|pairs| pairs.0));
+        self.alias_metadata.apply(&mut role.alias_metadata)?;
         role.is_oidc = match self.role_type.as_deref() {
             Some("oidc") => true,
             Some("jwt") => false,

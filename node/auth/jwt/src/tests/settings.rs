@@ -110,11 +110,41 @@ async fn a_role_reads_back_as_in_vault_and_updates_keep_omitted_fields() {
         (json!({"claim_mappings": "a=role"}), "is reserved"),
         (json!({"claim_mappings": ["a=x", "b=x"]}), "multiple keys are mapped"),
         (json!({"max_age": "soon"}), "'max_age'"),
+        (json!({"max_age": -1}), "'max_age'"),
         (json!({"ttl": 10, "max_ttl": 5}), "cannot be greater"),
     ] {
         assert_refused(mount.write("role/new", &merged(role.clone(), changes)).await, error);
     }
     assert_eq!(mount.read("role/new").await.unwrap_err().code, ErrorCode::NotFound);
+}
+
+#[tokio::test]
+async fn null_clears_a_field_of_a_role() {
+    let mut fixture = Fixture::with_jwks().await;
+    let plain = fixture.mount.read("role/ci").await.unwrap();
+    let mut fields = json!({
+        "bound_subject": "a", "groups_claim": "b", "user_claim_json_pointer": true,
+        "claim_mappings": {"c": "d"}, "verbose_oidc_logging": true, "alias_metadata": {"e": "f"},
+    });
+    fixture.role(fields.clone()).await;
+    fields.as_object_mut().unwrap().values_mut().for_each(|value| *value = Value::Null);
+    fixture.mount.write("role/ci", &fields).await.unwrap();
+    assert_eq!(fixture.mount.read("role/ci").await.unwrap(), plain);
+}
+
+#[tokio::test]
+async fn key_sets_read_back_with_the_keys_that_were_written() {
+    let pair = json!({"jwks_url": format!("{ISSUER}/keys")});
+    let mut fixture = Fixture::new(json!({"jwks_pairs": pair})).await;
+    assert_eq!(fixture.mount.read("config").await.unwrap()["jwks_pairs"], json!([pair]));
+}
+
+#[tokio::test]
+async fn a_login_passes_the_alias_metadata_of_its_role_to_the_core() {
+    let mut fixture = Fixture::with_jwks().await;
+    fixture.role(json!({"alias_metadata": {"team": "shop"}})).await;
+    assert!(!fixture.login(json!({})).await.unwrap().metadata.contains_key("team"));
+    assert_eq!(fixture.mount.login.alias_custom_metadata["team"], "shop");
 }
 
 #[tokio::test]
@@ -150,7 +180,7 @@ fn the_configuration_layout_is_stable() {
         response_types: vec!["f".into()],
         jwks_url: "g".into(),
         jwks_ca_pem: "h".into(),
-        jwks_pairs: vec![JwksPair { jwks_url: "i".into(), jwks_ca_pem: "j".into() }],
+        jwks_pairs: vec![JwksPair { jwks_url: "i".into(), jwks_ca_pem: Some("j".into()) }],
         public_keys: vec!["k".into()],
         algorithms: vec!["l".into()],
         bound_issuer: "m".into(),

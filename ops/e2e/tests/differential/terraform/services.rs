@@ -1,0 +1,86 @@
+//! The loopback servers that the configured engines and auth methods talk to.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+use conclave_e2e::run;
+use conclave_fakes::{Azure, Fake, Google, Request};
+use conclave_testkit::{Postgres, Slapd, program};
+use serde_json::{Value, json};
+
+pub(super) struct Services {
+    postgres: Postgres,
+    slapd: Slapd,
+    aws: Fake<()>,
+    azure: Fake<Azure>,
+    google: Fake<Google>,
+    kubernetes: Fake<()>,
+    /// PostgreSQL's certificate, which also stands in wherever any certificate will do.
+    certificate: String,
+}
+
+impl Services {
+    pub(super) fn start(directory: &Path) -> Result<Self> {
+        let request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=server -keyout server.key \
+                       -out server.crt -addext subjectAltName=IP:127.0.0.1";
+        run(Command::new(program("openssl")).args(request.split(' ')).current_dir(directory));
+        let read = |name| std::fs::read_to_string(directory.join(name));
+        let (certificate, key) = (read("server.crt")?, read("server.key")?);
+        let files = [("server.crt", certificate.as_str()), ("server.key", &key)];
+        let postgres = Postgres::start_with(&["ssl=on"], &files);
+        postgres.query("CREATE ROLE app LOGIN").map_err(anyhow::Error::msg)?;
+        let token = |(): &mut (), _: &Request| (201, json!({"status": {"token": "example"}}));
+        Ok(Self {
+            postgres,
+            slapd: Slapd::start(directory),
+            aws: Fake::start((), aws),
+            azure: Azure::start(),
+            google: Google::start(),
+            kubernetes: Fake::start((), token),
+            certificate,
+        })
+    }
+
+    /// The node's environment. No field of Azure's mounts sets these addresses.
+    pub(super) fn environment(&self) -> [(&str, &str); 3] {
+        ["AZURE_AUTHORITY_HOST", "AZURE_GRAPH_ENDPOINT", "AZURE_RESOURCE_MANAGER_ENDPOINT"]
+            .map(|name| (name, self.azure.url.as_str()))
+    }
+
+    /// The value of the configuration's variable `services`.
+    pub(super) fn variables(&self) -> Value {
+        json!({
+            "aws": self.aws.url,
+            "azure": self.azure.url,
+            "certificate": self.certificate,
+            "google": self.google.url,
+            "google_key": self.google.state().key_file(&self.google.url),
+            "kubernetes": self.kubernetes.url,
+            "ldap": self.slapd.url,
+            "ldap_password": Slapd::PASSWORD,
+            "postgres": self.postgres.connection_url(),
+            "postgres_password": Postgres::PASSWORD,
+        })
+    }
+}
+
+/// Grants every IAM and STS request. Moto would need a signed login, which Terraform cannot make.
+fn aws((): &mut (), request: &Request) -> (u16, Value) {
+    let user = "<Arn>arn:aws:iam::123456789012:user/job</Arn><UserId>AIDAEXAMPLE</UserId>";
+    let key = "<AccessKeyId>AKIAEXAMPLE</AccessKeyId><SecretAccessKey>example</SecretAccessKey>";
+    let action = request.get("Action");
+    let result = match action {
+        "GetCallerIdentity" => format!("{user}<Account>123456789012</Account>"),
+        "GetUser" => format!("<User>{user}</User>"),
+        "ListAccessKeys" => "<AccessKeyMetadata/>".to_owned(),
+        "CreateAccessKey" => format!("<AccessKey>{key}</AccessKey>"),
+        "AssumeRole" | "AssumeRoleWithWebIdentity" => format!(
+            "<Credentials>{key}<SessionToken>example</SessionToken>\
+             <Expiration>2099-01-01T00:00:00Z</Expiration></Credentials>"
+        ),
+        _ => String::new(),
+    };
+    let result = format!("<{action}Result>{result}</{action}Result>");
+    (200, json!(format!("<{action}Response>{result}</{action}Response>")))
+}

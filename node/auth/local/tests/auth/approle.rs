@@ -136,3 +136,12 @@ fn configuring_lockout_warns_that_approle_has_none() {
     let off = json!({"user_lockout_config": {"lockout_disable": true}});
     assert!(warnings("sys/auth/approle/tune", off).is_empty());
 }
+
+#[test]
+fn a_new_alias_gets_the_alias_metadata_of_its_role() {
+    let bench = bench();
+    bench.write("auth/approle/role/web", &json!({"alias_metadata": "team=shop"})).unwrap();
+    let auth = log_in(&bench, &new_secret_id(&bench, &json!({}))).unwrap();
+    let entity = bench.read(&format!("identity/entity/id/{}", entity_id(&auth))).unwrap();
+    assert_eq!(entity["aliases"][0]["custom_metadata"], json!({"team": "shop"}));
+}

@@ -186,12 +186,9 @@ pub(crate) struct Body {
     /// Accessor of the auth mount.
     mount_accessor: Option<String>,
     /// ID of the entity. A new entity is created if omitted.
-    #[serde(alias = "entity_id")]
     canonical_id: Option<String>,
     /// Deprecated alias of `canonical_id`.
-    #[serde(skip)] // Serde parses the alias. This field only documents it.
-    #[schemars(!skip, rename = "entity_id")]
-    _entity_id: Option<String>,
+    entity_id: Option<String>,
     /// Metadata. Policy templates can use it.
     custom_metadata: Option<Pairs>,
 }
@@ -202,7 +199,8 @@ impl Body {
             id: non_empty(self.id),
             name: non_empty(self.name),
             mount_accessor: non_empty(self.mount_accessor),
-            canonical_id: non_empty(self.canonical_id),
+            canonical_id: non_empty(self.canonical_id).or(non_empty(self.entity_id)),
+            entity_id: None,
             ..self
         }
     }

@@ -12,10 +12,6 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    pub(crate) fn conclave() -> anyhow::Result<Self> {
-        Self::start(&built("conclaved"), json!({}), &[])
-    }
-
     /// Vault and Conclave, with only these environment variables.
     pub(crate) fn pair(environment: &[(&str, &str)]) -> anyhow::Result<[Self; 2]> {
         let vault = Self::start(&program("vault"), json!({"raft": null, "inmem": {}}), environment);

@@ -125,6 +125,7 @@ impl<'a, 's> RoundTrip<'a, 's> {
         let set = self.write(&full)?;
         let [vault, conclave] = &set.written;
         let is_unknown = !self.vault_keys.contains(name)
+            && !self.route.base.contains_key(name)
             && self.stable(set.data(0)) == self.stable(created.data(0));
         if is_unknown || LACKING.iter().any(|text| vault.body["errors"].to_string().contains(text))
         {

@@ -86,6 +86,7 @@ impl Fixtures {
 }
 
 /// Returns the server's URL, and the first line of each request.
+#[expect(clippy::disallowed_methods, reason = "the server lives as long as the test")]
 fn serve_not_found() -> anyhow::Result<(String, Receiver<String>)> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let url = format!("http://{}", listener.local_addr()?);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::LogicalResponse;
@@ -9,8 +10,8 @@ use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, Response, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use serde_json::Value;
 use serde_json::value::RawValue;
+use serde_json::{Value, json};
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
@@ -78,14 +79,24 @@ pub(super) async fn parse(response: Response<Incoming>) -> Result<LogicalRespons
         }),
         Some(_) => Ok(LogicalResponse { data: body.clone(), bare: true, ..empty }),
         None if body.is_empty() && head.status != StatusCode::OK => Ok(empty),
-        None if header(&head.headers, CONTENT_TYPE.as_str()).starts_with(PROMETHEUS) => {
-            let data = Value::from(String::from_utf8_lossy(&body)).to_string().into();
+        None if is_raw(&head.headers) => {
+            let binary = |_| json!({ "http_raw_body": BASE64_STANDARD.encode(&body) });
+            let data = str::from_utf8(&body).map_or_else(binary, Value::from).to_string().into();
             Ok(LogicalResponse { data, bare: true, ..empty })
         }
         None => Err(Status::unavailable(
             "the response is not JSON; check that the address leads to a Conclave node",
         )),
     }
+}
+
+/// Whether a body that is not JSON comes from a node, as PEM, DER and metrics do, and not from
+/// another server at the address.
+fn is_raw(headers: &HeaderMap) -> bool {
+    let media_type = header(headers, CONTENT_TYPE.as_str());
+    let is_page = media_type.contains("html") || media_type.contains("json");
+    media_type.starts_with(PROMETHEUS)
+        || (!is_page && header(headers, "x-content-type-options") == "nosniff")
 }
 
 /// Whether a response to `sys/health` describes the node, rather than reporting an error.

@@ -41,10 +41,10 @@ impl Logical for Handlers {
         };
         let reply = self.call(context.in_namespace(message.namespace), call).await;
         let reply = reply.map_err(|error| status_with_data_limit(error, data_bytes_max))?;
-        let text = raw_text(&reply.response);
+        let raw = raw_data(&reply.response)?;
         Ok(Response::new(LogicalResponse {
-            bare: (bare || text.is_some()) && reply.response.wrap_info.is_none(),
-            data: text.or(reply.response.data).unwrap_or_default(),
+            bare: (bare || raw.is_some()) && reply.response.wrap_info.is_none(),
+            data: raw.or(reply.response.data).unwrap_or_default(),
             warnings: reply.response.warnings,
             request_id: reply.id,
             revision: reply.response.revision,
@@ -65,15 +65,24 @@ impl Handlers {
     }
 }
 
-/// Converts a successful raw response to JSON: an object stays as it is, and other UTF-8 text
-/// becomes a string.
-fn raw_text(response: &core::Response) -> Option<Bytes> {
-    let status = response.status.filter(|status| *status < 300);
-    let body = core::Raw::decode(status, response.data.as_deref())?.body;
-    if body.starts_with(b"{") {
-        return Some(body);
+/// Converts a raw response to JSON: an object stays as it is, other UTF-8 text becomes a string,
+/// and any other body stays in base64 in `http_raw_body`. An error status becomes an error.
+fn raw_data(response: &core::Response) -> Result<Option<Bytes>, ApiError> {
+    let Some(raw) = core::Raw::decode(response.status, response.data.as_deref()) else {
+        return Ok(None);
+    };
+    let text = std::str::from_utf8(&raw.body).ok();
+    if raw.status >= 400 {
+        let code = ErrorCode::ALL.into_iter().find(|code| code.http_status() == raw.status);
+        let problem = text.filter(|text| text.starts_with('{'));
+        let message = problem.map_or_else(|| format!("HTTP {}", raw.status), str::to_owned);
+        return Err(ApiError::new(code.unwrap_or(ErrorCode::InvalidRequest), message));
     }
-    serde_json::to_vec(std::str::from_utf8(&body).ok()?).ok().map(Bytes::from)
+    Ok(match text {
+        Some(text) if text.starts_with('{') => Some(raw.body.clone()),
+        Some(text) => serde_json::to_vec(text).ok().map(Bytes::from),
+        None => response.data.clone(),
+    })
 }
 
 /// The client's limit on the size of an error's data.

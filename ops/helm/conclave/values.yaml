@@ -64,6 +64,15 @@ secretsEngine:
 injector:
   enabled: true
   replicas: 2
+  # The API server must reach this port. A private GKE cluster's firewall allows 10250.
+  port: 8080
+  # For a control plane that cannot reach pod addresses, such as EKS with Calico or Cilium.
+  hostNetwork: false
+  # Defaults of the pods' annotations, without the prefix, such as `agent-limits-mem: 256Mi`.
+  agentDefaults: {}
+  nodeSelector: {}
+  tolerations: []
+  priorityClassName: ""
   # Only pods with the agent-inject annotation depend on the webhook.
   failurePolicy: Fail
   namespaceSelector: {}
@@ -77,7 +86,10 @@ serviceMonitor:
   interval: 30s
   labels: {}
 
-# On OpenShift, set the three IDs to null.
+# Leaves the user and group IDs of all pods and injected agents to the platform. It is implied on a
+# cluster that has OpenShift's API.
+openshift: false
+
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 100

@@ -43,6 +43,14 @@ securityContext:
   capabilities: { drop: [ALL] }
 {{- end }}
 
+{{- define "conclave.podSecurityContext" -}}
+{{- $context := .Values.podSecurityContext | default dict -}}
+{{- if or .Values.openshift (.Capabilities.APIVersions.Has "security.openshift.io/v1") -}}
+{{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" -}}
+{{- end -}}
+{{ toJson $context }}
+{{- end }}
+
 {{- define "conclave.tlsSecret" -}}
 {{ .Values.tls.existingSecret | default (printf "%s-tls" (include "conclave.name" .)) }}
 {{- end }}

@@ -4,6 +4,13 @@
 {{- $metadata := include "conclave.metadata" (list . "-injector") | nindent 2 }}
 {{- $labels := set (include "conclave.labels" . | fromYaml) "app.kubernetes.io/component" "injector" | toJson }}
 {{- $tls := include "conclave.certificate" (dict "namespace" .Release.Namespace "secret" $name "hosts" (list $host)) | fromYaml }}
+{{- $port := .Values.injector.port | default 8080 | int }}
+{{- $context := include "conclave.podSecurityContext" . | fromJson }}
+{{- /* Where the platform assigns the IDs, it does so for the agents too. */}}
+{{- $defaults := hasKey $context "runAsUser" | ternary dict (dict "agent-run-as-user" "" "agent-run-as-group" "") }}
+{{- range $key, $value := .Values.injector.agentDefaults }}
+{{- $_ := set $defaults $key $value }}
+{{- end }}
 apiVersion: v1
 kind: Secret
 metadata: {{- $metadata }}
@@ -15,6 +22,11 @@ kind: Deployment
 metadata: {{- $metadata }}
 spec:
   replicas: {{ .Values.injector.replicas }}
+  {{- if .Values.injector.hostNetwork }}
+  # A new pod may need the port of an old one.
+  strategy:
+    rollingUpdate: { maxSurge: 0, maxUnavailable: 1 }
+  {{- end }}
   selector:
     matchLabels: {{ $labels }}
   template:
@@ -23,21 +35,29 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      securityContext: {{ toJson .Values.podSecurityContext }}
+      hostNetwork: {{ .Values.injector.hostNetwork | default false }}
+      nodeSelector: {{ toJson .Values.injector.nodeSelector }}
+      tolerations: {{ toJson .Values.injector.tolerations }}
+      priorityClassName: {{ .Values.injector.priorityClassName | default "" | quote }}
+      securityContext: {{ toJson $context }}
       imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
       containers:
         - name: injector
           {{- include "conclave.container" . | nindent 10 }}
           command: [conclave, injector]
           args:
-            - -listen={{ .Values.server.listenHost }}:8080
+            - -listen={{ .Values.server.listenHost }}:{{ $port }}
             - -tls-cert-file=/vault/tls/tls.crt
             - -tls-key-file=/vault/tls/tls.key
             - -image={{ include "conclave.image" . }}
             - -server-address=https://{{ include "conclave.host" . }}:8200
             - -server-ca-file=/vault/ca/ca.crt
+            {{- range $key, $value := $defaults }}
+            {{- /* JSON prints a large ID without an exponent. */}}
+            - {{ printf "-annotation=%s=%s" $key (kindIs "string" $value | ternary $value (toJson $value)) | quote }}
+            {{- end }}
           ports:
-            - { name: https, containerPort: 8080 }
+            - { name: https, containerPort: {{ $port }} }
           readinessProbe:
             httpGet: { scheme: HTTPS, port: https, path: /health/ready }
           lifecycle:

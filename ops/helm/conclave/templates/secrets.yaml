@@ -18,6 +18,8 @@ data:
 apiVersion: v1
 kind: Secret
 metadata: {{- include "conclave.metadata" (list . "-tls") | nindent 2 }}
+  # Running agents and other clients trust this CA, also after a reinstallation.
+  annotations: { helm.sh/resource-policy: keep }
 type: kubernetes.io/tls
 data: {{- include "conclave.certificate" (dict "namespace" .Release.Namespace "secret" (include "conclave.tlsSecret" .) "hosts" (concat $hosts .Values.tls.extraNames)) | nindent 2 }}
 {{- end }}

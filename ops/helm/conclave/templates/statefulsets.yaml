@@ -30,7 +30,7 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
-      securityContext: {{ toJson $.Values.podSecurityContext }}
+      securityContext: {{ include "conclave.podSecurityContext" $ }}
       imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
       nodeSelector: {{ toJson $server.nodeSelector }}
       tolerations: {{ toJson $server.tolerations }}

@@ -101,7 +101,28 @@ fn install_and_upgrade(kube: &ApiServer) {
            election_timeout_ms_max = 4000
          }",
     ];
-    assert!(apply("install", &[]) == apply("upgrade", &values), "an upgrade keeps all keys");
+    let platform = "--set=openshift=true,injector.hostNetwork=true,injector.port=10250";
+    let [seal, tls, _] = apply("install", &[platform]);
+    check_platform_values(kube);
+    run(kube.helm().args(["uninstall", "conclave", "--namespace=conclave"]));
+    let reinstalled = apply("install", &[]);
+    assert!(reinstalled[..2] == [seal, tls], "a reinstallation keeps the seal key and the CA");
+    assert!(reinstalled == apply("upgrade", &values), "an upgrade keeps all keys");
+}
+
+/// The values for OpenShift, and for a control plane that cannot reach the pods.
+fn check_platform_values(kube: &ApiServer) {
+    let pod = |path| {
+        kube.get(&format!("/apis/apps/v1/namespaces/conclave/{path}"))["spec"]["template"]["spec"]
+            .take()
+    };
+    let (injector, server) = (pod("deployments/conclave-injector"), pod("statefulsets/conclave"));
+    assert_eq!(injector["hostNetwork"], true);
+    assert_eq!(injector["containers"][0]["ports"][0]["containerPort"], 10250);
+    for argument in ["-listen=0.0.0.0:10250", "-annotation=agent-run-as-user="] {
+        assert!(items(&injector["containers"][0]["args"]).contains(&json!(argument)), "{argument}");
+    }
+    assert!([injector, server].iter().all(|pod| pod["securityContext"]["runAsUser"].is_null()));
 }
 
 /// Creates the pods of every workload of one kind, as its controller would.

@@ -20,6 +20,9 @@ pub(super) fn the_init_container_writes_secrets(release: &Release) {
     let manifest = example(&[
         ("agent-inject-secret-plain", "secret/data/shop/database"),
         ("agent-inject-token", "true"),
+        ("agent-inject-secret-unset", ""),
+        ("agent-inject-template-pod", r#"{{ env "NAMESPACE" }} {{ env "POD_IP" }}"#),
+        ("agent-inject-command-pod", "kill -HUP $(pidof absent)"),
     ]);
     let pod = kubelet.pod(kube, kube.create(PODS, manifest));
     let spec = &pod.object["spec"];
@@ -31,7 +34,33 @@ pub(super) fn the_init_container_writes_secrets(release: &Release) {
     run(&mut pod.command(named(&spec["initContainers"], "vault-agent-init")));
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
     assert!(read("plain").starts_with("data: map[password:correct-horse]\nmetadata: "));
+    assert_eq!(read("pod"), "shop 127.0.0.1");
     admin.with_token(&read("token")).get("secret/data/shop/database");
+}
+
+pub(super) fn a_config_map_needs_no_address(release: &Release) {
+    let Release { kube, kubelet, .. } = release;
+    let config = r#"
+        exit_after_auth = true
+        auto_auth {
+          method "kubernetes" {
+            config = { role = "apps", token_path = "/var/run/secrets/vault.hashicorp.com/serviceaccount/token" }
+          }
+        }
+        template {
+          destination = "/vault/secrets/own"
+          contents    = "{{ (secret `secret/shop/database`).Data.data.password }}"
+        }"#;
+    let map = json!({"metadata": {"name": "agent"}, "data": {"config-init.hcl": config}});
+    kube.create("/api/v1/namespaces/shop/configmaps", map);
+    let mut manifest = example(&[("agent-configmap", "agent"), ("agent-image", "mirror/agent")]);
+    manifest["metadata"]["name"] = "configured".into();
+    let pod = kubelet.pod(kube, kube.create(PODS, manifest));
+    run(&mut pod.command(named(&pod.object["spec"]["initContainers"], "vault-agent-init")));
+    assert_eq!(
+        std::fs::read_to_string(pod.root.join("vault/secrets/own")).unwrap(),
+        "correct-horse"
+    );
 }
 
 pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Release) {
@@ -48,6 +77,8 @@ pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Relea
     manifest["metadata"]["name"] = "cached".into();
     let pod = kubelet.pod(kube, kube.create(PODS, manifest));
     let read = |name| std::fs::read_to_string(pod.root.join("vault/secrets").join(name)).unwrap();
+    run(&mut pod.command(named(&pod.object["spec"]["initContainers"], "vault-agent-init")));
+    let token = read("token");
     let sidecar = named(&pod.object["spec"]["initContainers"], "vault-agent");
     assert_eq!(sidecar["restartPolicy"], "Always");
     let mut agent = pod.command(sidecar);
@@ -58,11 +89,11 @@ pub(super) fn a_caching_sidecar_starts_first_and_updates_secrets(release: &Relea
     let _sidecar = Service::start(&mut agent, port, &pod.root.join("log"));
     wait_for("the startup probe", || has_started().then_some(()));
     assert_eq!(read("database"), "PASSWORD=correct-horse\n");
-    let token = read("token");
     let proxy = Api::new(&format!("http://127.0.0.1:{port}"), "", None);
     proxy.wait_for_status("secret/data/shop/database", 200);
     admin.post("secret/data/shop/database", json!({"data": {"password": "rotated"}}));
     wait_for("the new password", || (read("database") == "PASSWORD=rotated\n").then_some(()));
+    assert_eq!(read("token"), token, "the sidecar continues with the init container's token");
 
     run(&mut pod.exec(sidecar, items(&sidecar["lifecycle"]["preStop"]["exec"]["command"])));
     let lookup = admin.with_token(&token).request("GET", "auth/token/lookup-self", Value::Null);

@@ -80,7 +80,10 @@ impl Pod<'_> {
             fs::set_permissions(&directory, Permissions::from_mode(0o2777)).unwrap();
             let volume = named(&self.object["spec"]["volumes"], text(&mount["name"]));
             for (name, content) in self.files(volume) {
-                fs::write(directory.join(name), content).unwrap();
+                // Containers that share a volume see the same token.
+                if !directory.join(&name).exists() {
+                    fs::write(directory.join(name), content).unwrap();
+                }
             }
         }
         self.exec(container, &[items(&container["command"]), items(&container["args"])].concat())
@@ -136,7 +139,10 @@ impl Pod<'_> {
     }
 
     fn field(&self, source: &Value) -> &str {
-        let path = text(&source["fieldRef"]["fieldPath"]).strip_prefix("metadata.").unwrap();
+        let Some(path) = text(&source["fieldRef"]["fieldPath"]).strip_prefix("metadata.") else {
+            // The pod's or the host's address.
+            return "127.0.0.1";
+        };
         let keys = path.trim_end_matches("']").split("['");
         text(keys.fold(&self.object["metadata"], |object, key| &object[key]))
     }

@@ -38,6 +38,7 @@ fn the_chart_serves_logins_tokens_pods_and_operators() {
     operators::external_secrets(&release);
     operators::csi_provider(&release);
     injector::the_init_container_writes_secrets(&release);
+    injector::a_config_map_needs_no_address(&release);
     injector::a_caching_sidecar_starts_first_and_updates_secrets(&release);
     operators::cert_manager(&release);
 }

@@ -1,5 +1,6 @@
 //! Configured commands. Messages never quote one, because its arguments may hold a password.
 
+use std::ffi::OsString;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -33,8 +34,14 @@ impl CommandLine {
     }
 
     /// Runs the command to completion, or kills it and its children after `timeout`.
-    pub(crate) async fn run(&self, timeout: Duration) -> Result<(), String> {
-        let process = self.prepare().stdin(Stdio::null()).process_group(0).spawn();
+    pub(crate) async fn run(
+        &self,
+        timeout: Duration,
+        variables: &[(String, OsString)],
+    ) -> Result<(), String> {
+        let mut command = self.prepare();
+        let process =
+            command.envs(variables.iter().cloned()).stdin(Stdio::null()).process_group(0).spawn();
         let mut process = process.map_err(|error| format!("cannot start the command: {error}"))?;
         match time::within(timeout, process.wait()).await {
             Some(Ok(status)) if status.success() => Ok(()),

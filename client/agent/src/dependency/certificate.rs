@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
-use std::path::Path;
 use std::time::Duration;
 
-use pem::{EncodeConfig, LineEnding};
+use pem::{EncodeConfig, LineEnding, Pem};
+use rustls::pki_types::PrivateKeyDer;
 use serde_json::Value;
 use x509_parser::prelude::{GeneralName, X509Certificate, parse_x509_certificate};
 
 use super::{Parameters, Schedule};
-use crate::{files, time};
+use crate::time;
 
 /// PEM blocks, each with a final newline.
 #[derive(Clone, Default, PartialEq)]
@@ -21,59 +21,97 @@ pub(crate) struct Bundle {
     pub(crate) chain: Vec<String>,
     /// In Unix seconds.
     pub(super) validity: Range<u64>,
-    names: BTreeSet<String>,
-}
-
-/// Returns the certificate in `file` and the time until its renewal, if it has a key and all the
-/// requested names. A restart then issues no new one.
-pub(super) fn restore(
-    file: &Path,
-    parameters: &Parameters,
-    schedule: Schedule,
-) -> Option<(Bundle, Duration)> {
-    let bundle = Bundle::parse(&files::read_destination(file).ok()?)?;
-    let lists = ["common_name", "alt_names", "ip_sans", "uri_sans"].map(|key| parameters.get(key));
-    let mut names = lists.into_iter().flatten().flat_map(|list| list.split_terminator(','));
-    let fits = names.all(|name| bundle.names.contains(&name.trim().to_lowercase()));
-    let Range { start, end } = bundle.validity;
-    let due = Duration::from_secs(start) + schedule.replace_after(end.checked_sub(start)?);
-    (fits && !bundle.key.is_empty()).then_some((bundle, due.checked_sub(time::unix())?))
 }
 
 impl Bundle {
     pub(super) fn from_response(data: &Value) -> Option<Self> {
         let fields = ["certificate", "private_key", "issuing_ca"].map(|name| &data[name]);
-        let blocks = fields.into_iter().chain(data["ca_chain"].as_array().into_iter().flatten());
-        Self::parse(blocks.filter_map(Value::as_str).collect::<Vec<_>>().join("\n").as_bytes())
+        let fields = fields.into_iter().chain(data["ca_chain"].as_array().into_iter().flatten());
+        let blocks = blocks(fields.filter_map(Value::as_str));
+        let (leaf, certificate) = certificates(&blocks).next()?;
+        let key = blocks.iter().find(|block| block.tag().ends_with("PRIVATE KEY"));
+        let chain = certificates(&blocks).skip(1).map(|(block, _)| block);
+        Some(Self::new(leaf, &certificate, key, chain))
     }
 
-    /// `None` unless the text has exactly one end-entity certificate and at most one key.
-    fn parse(text: &[u8]) -> Option<Self> {
-        let (mut bundle, mut seen) = (Self::default(), BTreeSet::new());
-        for block in pem::parse_many(text).ok()? {
-            let encoded =
-                pem::encode_config(&block, EncodeConfig::new().set_line_ending(LineEnding::LF));
-            if !seen.insert(encoded.clone()) {
-                continue;
-            }
-            if block.tag().ends_with("PRIVATE KEY") && bundle.key.is_empty() {
-                bundle.key = encoded;
-                continue;
-            }
-            let (_, certificate) = parse_x509_certificate(block.contents()).ok()?;
-            if certificate.is_ca() {
-                bundle.chain.push(encoded);
-            } else if bundle.certificate.is_empty() {
-                let times = [certificate.validity().not_before, certificate.validity().not_after];
-                let [start, end] = times.map(|time| time.timestamp().try_into().unwrap_or(0));
-                let names = names(&certificate);
-                bundle = Self { certificate: encoded, validity: start..end, names, ..bundle };
-            } else {
-                return None;
-            }
+    /// The certificate in `texts` that has all the requested names, if there is exactly one. Its
+    /// key and its issuers are included as far as they are there.
+    pub(crate) fn find(
+        texts: impl Iterator<Item = Vec<u8>>,
+        parameters: &Parameters,
+    ) -> Option<Self> {
+        let blocks = blocks(texts);
+        let lists =
+            ["common_name", "alt_names", "ip_sans", "uri_sans"].map(|it| parameters.get(it));
+        let requested = lists.into_iter().flatten().flat_map(|list| list.split_terminator(','));
+        let requested = BTreeSet::from_iter(requested.map(|name| name.trim().to_lowercase()));
+        let (mut issuers, mut leaves): (Vec<_>, Vec<_>) =
+            certificates(&blocks).partition(|(_, certificate)| certificate.is_ca());
+        leaves.retain(|(_, certificate)| names(certificate).is_superset(&requested));
+        let [(leaf, certificate)] = &leaves[..] else { return None };
+        let (mut chain, mut name) = (Vec::new(), certificate.issuer().as_raw().to_vec());
+        while let Some(index) = issuers.iter().position(|(_, it)| it.subject().as_raw() == name) {
+            let (block, issuer) = issuers.remove(index);
+            name = issuer.issuer().as_raw().to_vec();
+            chain.push(block);
         }
-        (!bundle.certificate.is_empty()).then_some(bundle)
+        let public_key = Some(certificate.public_key().raw);
+        let key = blocks.iter().find(|block| public_key_of(block).as_deref() == public_key);
+        Some(Self::new(leaf, certificate, key, chain.into_iter()))
     }
+
+    /// Puts `text` in the place of each missing part.
+    pub(crate) fn filled_with(mut self, text: &str) -> Self {
+        self.chain.resize(self.chain.len().max(1), String::new());
+        let parts = [&mut self.certificate, &mut self.key].into_iter().chain(&mut self.chain);
+        parts.filter(|part| part.is_empty()).for_each(|part| *part = format!("{text}\n"));
+        self
+    }
+
+    /// The time until it must be replaced; `None` if that has passed.
+    pub(super) fn remaining(&self, schedule: Schedule) -> Option<Duration> {
+        let Range { start, end } = self.validity;
+        let due = Duration::from_secs(start) + schedule.replace_after(end.checked_sub(start)?);
+        due.checked_sub(time::unix())
+    }
+
+    fn new<'a>(
+        leaf: &Pem,
+        certificate: &X509Certificate,
+        key: Option<&Pem>,
+        chain: impl Iterator<Item = &'a Pem>,
+    ) -> Self {
+        let times = [certificate.validity().not_before, certificate.validity().not_after];
+        let [start, end] = times.map(|time| time.timestamp().try_into().unwrap_or(0));
+        Self {
+            certificate: encode(leaf),
+            key: key.map(encode).unwrap_or_default(),
+            chain: chain.map(encode).collect(),
+            validity: start..end,
+        }
+    }
+}
+
+/// The distinct PEM blocks, in order.
+fn blocks(texts: impl Iterator<Item = impl AsRef<[u8]>>) -> Vec<Pem> {
+    let mut seen = BTreeSet::new();
+    let all = texts.flat_map(|text| pem::parse_many(text).unwrap_or_default());
+    all.filter(|block| seen.insert(block.contents().to_vec())).collect()
+}
+
+fn certificates(blocks: &[Pem]) -> impl Iterator<Item = (&Pem, X509Certificate<'_>)> {
+    blocks.iter().filter_map(|it| Some((it, parse_x509_certificate(it.contents()).ok()?.1)))
+}
+
+fn encode(block: &Pem) -> String {
+    pem::encode_config(block, EncodeConfig::new().set_line_ending(LineEnding::LF))
+}
+
+/// The `SubjectPublicKeyInfo` of a private key.
+fn public_key_of(block: &Pem) -> Option<Vec<u8>> {
+    let key = PrivateKeyDer::try_from(block.contents()).ok()?;
+    let key = rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).ok()?;
+    key.public_key().map(|public_key| public_key.to_vec())
 }
 
 fn names(certificate: &X509Certificate) -> BTreeSet<String> {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::certificate::Bundle;
 use super::{Data, Query};
 use crate::block::Block;
+use crate::path::Target;
 use crate::time;
 
 /// The timing settings of `template_config`.
@@ -16,6 +17,8 @@ use crate::time;
 pub(crate) struct Schedule {
     static_interval: Duration,
     threshold: f64,
+    /// How many secrets are fetched at once.
+    pub(super) requests_max: usize,
 }
 
 /// When data must be fetched again.
@@ -34,7 +37,10 @@ impl Schedule {
         let fraction = |text: &str| text.parse().ok().filter(|it: &f64| *it > 0.0 && *it <= 1.0);
         let threshold = block.parsed("lease_renewal_threshold", "between 0 and 1", fraction)?;
         let interval = block.duration("static_secret_render_interval")?;
+        let connections = block.integer("max_connections_per_host")?.filter(|count| *count > 0);
         Ok(Self {
+            requests_max: connections
+                .map_or(REQUESTS_MAX, |count| REQUESTS_MAX.min(count as usize)),
             static_interval: interval.unwrap_or(Duration::from_secs(300)),
             threshold: threshold.unwrap_or(0.9),
         })
@@ -55,11 +61,10 @@ impl Schedule {
 pub(super) async fn fetch(
     client: &Client,
     query: &Query,
-    path: &str,
+    target: &Target,
     schedule: Schedule,
 ) -> Result<(Data, Lifetime), Error> {
-    let (path, options) = path.split_once('?').unwrap_or((path, ""));
-    let options = url::form_urlencoded::parse(options.as_bytes()).into_owned().collect();
+    let (path, options) = (target.path.as_str(), &target.options);
     let kv2 = split_kv2(client, path).await?;
     let under = |prefixes: &[&str]| match kv2 {
         Some((mount, name)) if !prefixes.iter().any(|it| format!("{name}/").starts_with(it)) => {
@@ -83,7 +88,7 @@ pub(super) async fn fetch(
     let operation = if body.is_some() { Operation::Write } else { Operation::Read };
     let path = under(&["data/", "metadata/", "subkeys/"]);
     let response =
-        client.logical().call_with_query(operation, &path, &options, body.as_ref()).await?;
+        client.logical().call_with_query(operation, &path, options, body.as_ref()).await?;
     if let Query::Certificate(..) = query {
         let missing = || Error::Argument { message: "the response has no certificate".into() };
         let bundle = Bundle::from_response(&response.value()?).ok_or_else(missing)?;
@@ -153,3 +158,5 @@ async fn lifetime(
     let hint = hint.or(after(Some(response.lease_duration_s)));
     Ok(Lifetime::Static(hint.map_or(interval, |hint| hint.min(interval))))
 }
+
+const REQUESTS_MAX: usize = 1024;

@@ -62,7 +62,7 @@ impl Destination {
 /// Returns whether the file changed.
 pub(super) fn write_extra(file: &ExtraFile) -> io::Result<bool> {
     files::create_parent(&file.path)?;
-    let appends = file.append && file.path.exists();
+    let appends = file.append && files::is_regular(&file.path);
     let mut contents = if appends { files::read_destination(&file.path)? } else { Vec::new() };
     contents.extend(&file.contents);
     files::write(&file.path, &contents, file.attributes)

@@ -3,9 +3,11 @@
 //! Each pass writes every changed file before it runs any command, so a reload sees a certificate
 //! together with its key.
 
+mod certificate;
 mod destination;
 mod output;
 
+use std::ffi::OsString;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -24,6 +26,8 @@ pub(crate) struct Settings {
     pub(crate) schedule: Schedule,
     exit_on_retry_failure: bool,
     retries: u32,
+    /// Additional variables for commands.
+    environment: Vec<(String, OsString)>,
 }
 
 impl Settings {
@@ -34,7 +38,16 @@ impl Settings {
         }
         let mut block = root.block("template_config")?;
         let exit_on_retry_failure = block.flag("exit_on_retry_failure", false)?;
-        Ok(Self { outputs, schedule: Schedule::parse(&mut block)?, exit_on_retry_failure, retries })
+        let schedule = Schedule::parse(&mut block)?;
+        Ok(Self { outputs, schedule, exit_on_retry_failure, retries, environment: Vec::new() })
+    }
+
+    /// Sets variables for `env` and for commands.
+    pub(crate) fn set_environment(&mut self, environment: Vec<(String, OsString)>) {
+        for output in &mut self.outputs {
+            output.template.options.environment.clone_from(&environment);
+        }
+        self.environment = environment;
     }
 
     pub(crate) fn has_variables(&self) -> bool {
@@ -88,8 +101,9 @@ impl Settings {
             }
         }
         for ((command, timeout), name) in commands {
-            if let Err(message) = command.run(timeout).await {
-                fail(format!("template {name}: {message}"), is_strict);
+            // A reload fails in an init container, where the application has not started yet.
+            if let Err(message) = command.run(timeout, &self.environment).await {
+                fail(format!("template {name}: {message}"), false);
             }
         }
         if self.exit_on_retry_failure

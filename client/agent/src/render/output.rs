@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::info;
 
+use super::certificate;
 use super::destination::{self, Destination};
 use crate::block::{self, Block};
 use crate::command::CommandLine;
@@ -17,7 +18,7 @@ use crate::template::{Options, Rendered, Template};
 use crate::{Error, files, metrics};
 
 pub(crate) struct Output {
-    template: Template,
+    pub(super) template: Template,
     target: Target,
     /// A change is written after the first duration without another, or at most the second.
     wait: (Duration, Duration),
@@ -53,8 +54,8 @@ impl Output {
             Target::Variable(name) => (name.clone(), None),
         };
         let (name, source) = match (block.path("source")?, block.text("contents")?) {
-            (Some(path), None) => (path.display().to_string(), files::read_text(&path)?),
-            (None, Some(contents)) => (name, contents),
+            (Some(path), None) => (path.display().to_string(), files::read_template(&path)?),
+            (None, Some(contents)) => (name, contents.into_bytes()),
             _ => return Err(block.error("specify either source or contents")),
         };
         let denied = [block.list("function_denylist")?, block.list("function_blacklist")?];
@@ -65,6 +66,7 @@ impl Output {
             function_denylist: denied.concat(),
             sandbox: block.path("sandbox_path")?,
             destination,
+            ..Options::default()
         };
         Ok(Self {
             template: Template::parse(name, &source, options).map_err(Error)?,
@@ -124,11 +126,16 @@ impl Output {
         let inputs = self.inputs.get_or_insert_default();
         inputs.values_mut().for_each(|(input, seen)| *seen = input.version());
         let mut used = BTreeMap::new();
-        let outcome = self.template.render(&mut |query| {
-            let input = dependencies.get(&query);
+        let mut lookup = |query: Query| {
+            let input = dependencies.get(&query, None);
             let (version, data) = (input.version(), input.data());
             used.insert(query, (input, version));
             data
+        };
+        let outcome = self.template.render(&mut |query| {
+            let earlier = certificate::restore(&self.template, &query, dependencies, &mut lookup)?;
+            let _started = dependencies.get(&query, earlier);
+            lookup(query)
         });
         // After an incomplete render the previous file stays, and so must its leases.
         if outcome.is_ok() {

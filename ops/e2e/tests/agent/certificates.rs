@@ -30,6 +30,8 @@ fn a_certificate_survives_a_restart_and_is_renewed() {
     assert_ne!(ours, theirs);
     assert_eq!(render(program("vault"), "`common_name=b`"), ours);
 
+    a_certificate_in_several_files_is_kept(&cluster);
+
     let ca_file = cluster.directory().join("ca.pem");
     fs::write(&ca_file, root.as_str().unwrap()).unwrap();
     let listener = r#"listener "tcp" {
@@ -46,4 +48,31 @@ fn a_certificate_survives_a_restart_and_is_renewed() {
     let agent = Agent::start(&cluster, &certificate("`common_name=c` `ttl=3s`"));
     let first = agent.next("../web.pem", &ours);
     assert_eq!(agent.next("../web.pem", &first).matches("-----BEGIN").count(), 3);
+}
+
+fn a_certificate_in_several_files_is_kept(cluster: &Cluster) {
+    let write = |part: &str| format!("{{{{ .{part} | writeToFile `{part}` `` `` `600` }}}}");
+    let [certificate, key, ca] = ["Cert", "Key", "CA"].map(write);
+    let agent = |destination: &str, body: &str| {
+        let contents = ["{{ with pkiCert `pki/issue/web` `common_name=a` }}", body, "{{ end }}"];
+        let config = AUTH.to_owned() + &template(destination, &contents.concat(), "");
+        Agent::new(cluster, &built("conclave"), "agent", &config)
+    };
+    let files = |agent: &mut Agent| {
+        agent.run_once();
+        ["out", "Cert", "Key", "CA"].map(|name| agent.read(name))
+    };
+    let mut bundle = agent("out", &["{{ .Cert }}{{ .CA }}{{ .Key }}", &key].concat());
+    let first = files(&mut bundle);
+    fs::remove_file(bundle.path("Key")).unwrap();
+    assert_eq!(files(&mut bundle), first);
+
+    let mut parts = agent("/dev/null", &[certificate, key, ca].concat());
+    let second = files(&mut parts);
+    assert_eq!(files(&mut parts), second);
+    fs::write(parts.path("Key"), &first[2]).unwrap();
+    let third = files(&mut parts);
+    assert!(third[1] != second[1] && third[2] != first[2], "another certificate's key");
+    fs::remove_file(parts.path("CA")).unwrap();
+    assert_eq!(files(&mut parts)[3], third[3]);
 }

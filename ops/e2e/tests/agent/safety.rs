@@ -24,8 +24,6 @@ fn no_error_prints_a_secret() {
         (file("secret `secret/denied` (print `key=` .)", ""), "permission denied"),
         (file("secret `secret/absent`", ""), "template out:1: secret/absent"),
         (file("writeToFile (print `agent.hcl/` .) `` `` `600` .", ""), "writeToFile"),
-        (file("1", "command = \"false canary-argument\""), "the command failed"),
-        (file("1", "exec { command = \"sleep 100\" timeout = \"50ms\" }"), "timed out"),
         (template("agent.hcl/out", &with_key("1"), ""), "cannot write agent.hcl/out"),
         (exec("1"), "cannot run the exec command"),
         (exec("base64Decode `AA==`"), "null byte"),

@@ -8,6 +8,7 @@ use futures::future::{LocalBoxFuture, join_all};
 use tracing::{error, info};
 
 use crate::block::Block;
+use crate::persist::Store;
 use crate::sink::Sink;
 use crate::{Error, metrics, time};
 
@@ -77,13 +78,18 @@ impl AutoAuth {
     pub(crate) fn start(
         self,
         client: &Client,
+        store: Store,
         once: bool,
     ) -> (Option<TokenSource>, LocalBoxFuture<'_, Result<(), Error>>) {
         if let Some(ttl) = self.wrap_ttl {
             return (None, self.deliver_wrapped(client, ttl).boxed_local());
         }
-        let tokens = TokenSource::start_with(client, self.login, self.backoff);
-        let job = deliver(tokens.clone(), self.sinks, self.exit_on_error, once);
+        let login = match store.token() {
+            Some(token) => self.login.resuming(token),
+            None => self.login,
+        };
+        let tokens = TokenSource::start_with(client, login, self.backoff);
+        let job = deliver(tokens.clone(), self.sinks, store, self.exit_on_error, once);
         (Some(tokens), job.boxed_local())
     }
 
@@ -106,6 +112,7 @@ impl AutoAuth {
 async fn deliver(
     mut tokens: TokenSource,
     sinks: Vec<Sink>,
+    store: Store,
     exit_on_error: bool,
     once: bool,
 ) -> Result<(), Error> {
@@ -115,6 +122,7 @@ async fn deliver(
             attempt = tokens.changed().await;
             continue;
         };
+        store.set_token(&auth);
         let writes = sinks.iter().map(|sink| sink.deliver(&auth.client, auth.token.expose()));
         attempt = tokio::select! {
             newer = tokens.changed() => newer,
@@ -124,6 +132,7 @@ async fn deliver(
 }
 
 fn report<T>(attempt: Result<T, conclave_sdk::Error>, is_fatal: bool) -> Result<Option<T>, Error> {
+    metrics::AUTHENTICATED.set(attempt.is_ok().into());
     match &attempt {
         Ok(_) => {
             metrics::LOGINS.increment();

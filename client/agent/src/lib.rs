@@ -11,8 +11,10 @@ mod agent;
 mod config;
 
 mod auto_auth;
+mod connection;
 mod docker;
 mod exec;
+mod generate;
 mod log;
 mod proxy;
 mod render;
@@ -26,12 +28,17 @@ mod template;
 mod block;
 pub mod child;
 mod files;
+mod lease;
 mod metrics;
 mod mode;
+mod path;
+mod persist;
+mod telemetry;
 mod time;
 
 pub use agent::run;
 pub use config::{Config, Source};
+pub use generate::generate_config;
 pub use mode::Mode;
 
 /// Why the agent could not start or continue. The message contains no secret.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tracing::Level;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
-use tracing_subscriber::{filter::Targets, fmt, prelude::*};
+use tracing_subscriber::{Registry, filter::Targets, fmt, prelude::*, reload};
 
 use crate::block::Block;
 use crate::{Error, files, time};
@@ -19,6 +19,9 @@ pub(crate) struct Settings {
     json: bool,
     file: Option<LogFile>,
 }
+
+/// Changes the level of the installed log.
+pub(crate) struct Handle(reload::Handle<Targets, Registry>);
 
 struct LogFile {
     path: PathBuf,
@@ -33,13 +36,13 @@ impl Settings {
     pub(crate) fn parse(root: &mut Block) -> Result<Self, Error> {
         let file = root.path("log_file")?.map(|path| LogFile::parse(path, root)).transpose()?;
         Ok(Self {
-            level: root.choice("log_level", LEVELS)?.unwrap_or(Level::INFO),
+            level: parse_level(root)?,
             json: root.choice("log_format", &[("standard", false), ("json", true)])? == Some(true),
             file,
         })
     }
 
-    pub(crate) fn install(self) -> Result<(), Error> {
+    pub(crate) fn install(self) -> Result<Handle, Error> {
         let writer = match self.file {
             Some(file) => {
                 file.open().map_err(Error::file("open", &file.path))?;
@@ -51,11 +54,26 @@ impl Settings {
         let layer = layer.log_internal_errors(false);
         let layer =
             if self.json { layer.json().flatten_event(true).boxed() } else { layer.boxed() };
-        // Libraries stay silent, because their traces can contain headers and bodies.
-        let own = Targets::new().with_target(env!("CARGO_CRATE_NAME"), self.level);
-        let installed = tracing_subscriber::registry().with(layer).with(own).try_init();
-        installed.map_err(|error| Error(error.to_string()))
+        let (filter, handle) = reload::Layer::new(targets(self.level));
+        let installed = tracing_subscriber::registry().with(filter).with(layer).try_init();
+        installed.map(|()| Handle(handle)).map_err(|error| Error(error.to_string()))
     }
+}
+
+impl Handle {
+    pub(crate) fn set_level(&self, level: Level) {
+        // It fails only if the logger has been dropped.
+        let _ = self.0.reload(targets(level));
+    }
+}
+
+pub(crate) fn parse_level(root: &mut Block) -> Result<Level, Error> {
+    Ok(root.choice("log_level", LEVELS)?.unwrap_or(Level::INFO))
+}
+
+/// Libraries stay silent, because their traces can contain headers and bodies.
+fn targets(level: Level) -> Targets {
+    Targets::new().with_target(env!("CARGO_CRATE_NAME"), level)
 }
 
 impl LogFile {

@@ -8,3 +8,12 @@ pub enum Mode {
     /// `conclave proxy`, which has no templates and no child process.
     Proxy,
 }
+
+impl Mode {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Agent => "agent",
+            Self::Proxy => "proxy",
+        }
+    }
+}

@@ -3,9 +3,13 @@
 use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 
+use conclave_hcl::Body;
+use tracing::Level;
+
 use crate::auto_auth::AutoAuth;
 use crate::block::Block;
 use crate::exec::Exec;
+use crate::telemetry::Telemetry;
 use crate::{Error, Mode, docker, files, log, proxy, render};
 
 /// Configuration text in HCL or JSON.
@@ -34,6 +38,24 @@ impl Source {
     }
 }
 
+/// The sources of a running agent.
+#[derive(Default)]
+pub(crate) struct Sources(Vec<Source>);
+
+impl Sources {
+    /// The level that the files specify at this moment.
+    pub(crate) fn log_level(&self) -> Result<Level, Error> {
+        let reread = |Source { name, text }: &Source| {
+            let path = Path::new(name);
+            let text = if path.is_file() { files::read_text(path)? } else { text.clone() };
+            Ok(Source { name: name.clone(), text })
+        };
+        let sources = self.0.iter().map(reread).collect::<Result<Vec<_>, Error>>()?;
+        let (files, warnings) = (parse_all(&sources)?, RefCell::default());
+        log::parse_level(&mut Block::root(&files, &warnings))
+    }
+}
+
 /// A validated configuration with parsed templates.
 pub struct Config {
     pub(crate) auto_auth: Option<AutoAuth>,
@@ -42,9 +64,12 @@ pub struct Config {
     pub(crate) proxy: proxy::Settings,
     pub(crate) docker: Option<docker::Settings>,
     pub(crate) log: log::Settings,
+    pub(crate) telemetry: Telemetry,
     pub(crate) exit_after_auth: bool,
     pub(crate) pid_file: Option<PathBuf>,
     pub(crate) discover: bool,
+    pub(crate) keeps_connections: bool,
+    pub(crate) sources: Sources,
     pub(crate) warnings: Vec<String>,
     connection: Vec<(&'static str, String)>,
 }
@@ -52,18 +77,13 @@ pub struct Config {
 impl Config {
     /// Merges the sources: repeatable blocks add up, and a later value replaces an earlier one.
     pub fn parse(sources: &[Source], mode: Mode) -> Result<Self, Error> {
-        let mut files = Vec::new();
-        for Source { name, text } in sources {
-            let body = conclave_hcl::parse(text).map_err(|error| {
-                Error(format!("{name}:{}: {}", error.position.line, error.message))
-            })?;
-            files.push((name.as_str(), body));
-        }
-        let warnings = RefCell::default();
+        let (files, warnings) = (parse_all(sources)?, RefCell::default());
+        let copy = |it: &Source| Source { name: it.name.clone(), text: it.text.clone() };
+        let sources = Sources(sources.iter().map(copy).collect());
         let config = Self::from_root(&mut Block::root(&files, &warnings), mode)?;
         match config.conflict(mode) {
             Some(conflict) => Err(Error(format!("invalid configuration: {conflict}"))),
-            None => Ok(Self { warnings: warnings.take(), ..config }),
+            None => Ok(Self { sources, warnings: warnings.take(), ..config }),
         }
     }
 
@@ -93,9 +113,12 @@ impl Config {
             proxy: proxy::Settings::parse(root, mode)?,
             docker: root.section("docker_plugin", docker::Settings::parse)?,
             log: log::Settings::parse(root)?,
+            telemetry: Telemetry::parse(&mut root.block("telemetry")?, mode)?,
             exit_after_auth: root.flag("exit_after_auth", false)?,
             pid_file: root.path("pid_file")?,
             discover: vault.flag("discover", true)?,
+            keeps_connections: keeps_connections(root)?,
+            sources: Sources::default(),
             warnings: Vec::new(),
             connection,
         })
@@ -108,7 +131,8 @@ impl Config {
             _ if renders && mode == Mode::Proxy => "templates and exec need `conclave agent`",
             _ if self.templates.has_variables() && self.exec.is_none() => "env_template needs exec",
             None if needs_token => {
-                "templates, exec, docker_plugin and use_auto_auth_token need auto_auth"
+                "templates, exec, docker_plugin, cache_static_secrets and use_auto_auth_token need \
+                 auto_auth"
             }
             None if self.proxy.listeners.is_empty() => "there is no auto_auth or listener block",
             Some(auth) if auth.wraps() && needs_token => {
@@ -121,6 +145,35 @@ impl Config {
         })
     }
 }
+
+fn parse_all(sources: &[Source]) -> Result<Vec<(&str, Body)>, Error> {
+    let mut files = Vec::new();
+    for Source { name, text } in sources {
+        let body = conclave_hcl::parse(text)
+            .map_err(|error| Error(format!("{name}:{}: {}", error.position.line, error.message)))?;
+        files.push((name.as_str(), body));
+    }
+    Ok(files)
+}
+
+/// All components share one client, so naming any of them closes every connection after use.
+fn keeps_connections(root: &mut Block) -> Result<bool, Error> {
+    let mut keeps = true;
+    for key in ["disable_idle_connections", "disable_keep_alives"] {
+        let inherited = std::env::var(format!("VAULT_AGENT_{}", key.to_uppercase())).ok();
+        let configured = root.list(key)?.join(",");
+        let list = inherited.filter(|list| !list.is_empty()).unwrap_or(configured).to_lowercase();
+        for name in list.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            if !COMPONENTS.contains(&name) {
+                return Err(root.error(format!("{key} may only list {}", COMPONENTS.join(", "))));
+            }
+            keeps = false;
+        }
+    }
+    Ok(keeps)
+}
+
+const COMPONENTS: [&str; 4] = ["auto-auth", "caching", "proxying", "templating"];
 
 const CONNECTION: [(&str, &str); 7] = [
     ("address", "ADDR"),

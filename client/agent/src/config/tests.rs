@@ -33,6 +33,25 @@ fn later_files_override_and_unknown_keys_warn() {
 }
 
 #[test]
+fn the_cache_connection_and_telemetry_settings_of_vault_are_read() {
+    let text = r#"
+        cache {
+            persist = { type = "kubernetes" path = "." keep_after_import = true exit_on_err = true }
+            cache_static_secrets = true
+            static_secret_token_capability_refresh_interval = "1m"
+            static_secret_token_capability_refresh_behavior = "pessimistic"
+        }
+        api_proxy { enforce_consistency = "always" when_inconsistent = "retry" }
+        template_config { max_connections_per_host = 2 }
+        disable_idle_connections = ["auto-auth", "Templating"]
+        telemetry { disable_hostname = true prometheus_retention_time = "0s" circonus_api_app = "a" }"#;
+    let config = parse(&[AUTH, text]).unwrap();
+    assert_eq!(config.warnings, ["a.hcl:11: circonus_api_app is not supported and has no effect"]);
+    assert!(config.proxy.persist.is_some() && !config.keeps_connections);
+    assert_eq!(config.telemetry.prometheus(), None);
+}
+
+#[test]
 fn mistakes_name_their_cause() {
     for (text, expected) in [
         ("", "auto_auth needs a sink"),
@@ -47,6 +66,11 @@ fn mistakes_name_their_cause() {
         (r#"listener { address = "a" }"#, "needs a label or type"),
         ("template_config { lease_renewal_threshold = 2 }", "between 0 and 1"),
         ("docker_plugin {}", "service block"),
+        (r#"cache { persist "disk" { path = "." } }"#, "must be \"kubernetes\""),
+        (r#"cache { persist "kubernetes" { path = "absent" } }"#, "an existing directory"),
+        (r#"disable_keep_alives = ["all"]"#, "may only list"),
+        (r#"api_proxy { when_inconsistent = "wait" }"#, "one of fail, retry, forward"),
+        (r#"telemetry { prometheus_retention_time = "long" }"#, "must be a duration"),
         ("vault = 1", "vault must be a block"),
     ] {
         let error = parse(&[AUTH, text]).err().unwrap().0;

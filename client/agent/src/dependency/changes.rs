@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 use tracing::{debug, info};
 
 use super::login_after;
+use crate::lease;
 use crate::time::{self, Task};
 
 /// The watches in use. Clones share them.
@@ -110,7 +111,7 @@ impl Scope {
                 if reported.replace(error.code()) != Some(error.code()) {
                     info!("polling {}, because sys/events/subscribe failed: {error}", self.prefix);
                 }
-                let is_refused = error.code().is_some_and(|code| code.http_status() < 429);
+                let is_refused = lease::is_refusal(&error);
                 if is_refused {
                     tokens.check();
                 }

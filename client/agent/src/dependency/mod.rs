@@ -7,6 +7,7 @@
 mod certificate;
 mod changes;
 mod fetch;
+mod saved;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,20 +16,24 @@ use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use conclave_sdk::{Auth, Backoff, ErrorCode, Hold, Keeper, LogicalResponse, TokenSource};
-use tokio::sync::{Notify, watch};
+use conclave_sdk::{Auth, Backoff, Error, ErrorCode, Hold, Keeper, LogicalResponse, TokenSource};
+use serde::Serialize;
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::Instant;
 use tracing::{debug, warn};
 
+pub(crate) use self::certificate::Bundle;
 use self::changes::Changes;
 use self::fetch::Lifetime;
 pub(crate) use self::fetch::{Schedule, split_kv2};
+use crate::path::Target;
+use crate::persist::Store;
 use crate::time::{self, Task};
 use crate::{files, metrics};
 
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) enum Query {
-    /// A path, which may end in a query string.
+    /// A relative URL.
     Read(String),
     List(String),
     Write(String, Parameters),
@@ -44,7 +49,7 @@ pub(crate) type Parameters = BTreeMap<String, String>;
 pub(crate) enum Data {
     Secret(Arc<LogicalResponse>),
     Keys(Vec<String>),
-    Certificate(certificate::Bundle),
+    Certificate(Bundle),
     File(Vec<u8>),
 }
 
@@ -73,6 +78,8 @@ pub(crate) struct Dependencies {
     tokens: TokenSource,
     schedule: Schedule,
     changes: Option<Changes>,
+    requests: Arc<Semaphore>,
+    store: Store,
 }
 
 pub(crate) struct Dependency {
@@ -90,8 +97,10 @@ struct State {
 }
 
 impl Dependencies {
-    pub(crate) fn new(tokens: TokenSource, schedule: Schedule) -> Self {
-        Self { active: Rc::default(), changed: Arc::default(), tokens, schedule, changes: None }
+    pub(crate) fn new(tokens: TokenSource, schedule: Schedule, store: Store) -> Self {
+        let (active, changed) = (Rc::default(), Arc::default());
+        let requests = Arc::new(Semaphore::new(schedule.requests_max));
+        Self { active, changed, tokens, schedule, changes: None, requests, store }
     }
 
     /// Also refreshes KV secrets as soon as they change.
@@ -99,8 +108,13 @@ impl Dependencies {
         Self { changes: Some(Changes::new(self.tokens.clone())), ..self }
     }
 
-    /// Starts fetching a query, unless a template already uses it.
-    pub(crate) fn get(&self, query: &Query) -> Arc<Dependency> {
+    pub(crate) fn is_active(&self, query: &Query) -> bool {
+        self.active.borrow().get(query).is_some_and(|dependency| dependency.strong_count() > 0)
+    }
+
+    /// Starts fetching a query, unless a template already uses it. An `earlier` certificate is used
+    /// until it is due for replacement.
+    pub(crate) fn get(&self, query: &Query, earlier: Option<Bundle>) -> Arc<Dependency> {
         let mut active = self.active.borrow_mut();
         if let Some(dependency) = active.get(query).and_then(Weak::upgrade) {
             return dependency;
@@ -118,9 +132,14 @@ impl Dependencies {
                 .changes
                 .clone()
                 .filter(|_| matches!(query, Query::Read(_) | Query::List(_))),
+            requests: self.requests.clone(),
+            store: self.store.clone(),
         };
-        let dependency = Arc::new(Dependency { state, refresh, _task: Task::spawn(fetcher.run()) });
-        active.retain(|_, dependency| dependency.strong_count() > 0);
+        for (unused, _) in active.extract_if(.., |_, dependency| dependency.strong_count() == 0) {
+            saved::remove(&self.store, &unused);
+        }
+        let _task = Task::spawn(fetcher.run(earlier));
+        let dependency = Arc::new(Dependency { state, refresh, _task });
         active.insert(query.clone(), Arc::downgrade(&dependency));
         dependency
     }
@@ -168,33 +187,34 @@ struct Fetcher {
     tokens: TokenSource,
     schedule: Schedule,
     changes: Option<Changes>,
+    requests: Arc<Semaphore>,
+    store: Store,
 }
 
 impl Fetcher {
-    async fn run(self) {
+    async fn run(self, earlier: Option<Bundle>) {
+        if let Some(bundle) = earlier
+            && let Some(remaining) = bundle.remaining(self.schedule)
+        {
+            self.publish(Ok(Data::Certificate(bundle)));
+            time::sleep(remaining).await;
+        }
         match &self.query {
             Query::File(path, sandbox) => loop {
                 let contents = files::read(path, sandbox.as_deref());
                 self.publish(contents.map(Data::File).map_err(|error| format!("file: {error}")));
                 time::within(FILE_INTERVAL, self.refresh.notified()).await;
             },
-            Query::Certificate(path, parameters, file) => {
-                let restore = |file| certificate::restore(file, parameters, self.schedule);
-                if let Some((bundle, remaining)) = file.as_deref().and_then(restore) {
-                    self.publish(Ok(Data::Certificate(bundle)));
-                    time::sleep(remaining).await;
-                }
-                self.follow(path).await;
+            Query::Read(url) | Query::Certificate(url, ..) => {
+                self.follow(Target::from_url(url)).await
             }
-            Query::Read(path) | Query::List(path) | Query::Write(path, _) => {
-                self.follow(path).await
-            }
+            Query::List(path) | Query::Write(path, _) => self.follow(Target::from_path(path)).await,
         }
     }
 
-    async fn follow(&self, path: &str) {
+    async fn follow(&self, target: Target) {
         let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
-        let name = path.split('?').next().unwrap_or_default();
+        let name = target.path.as_str();
         // A lease stays renewed until its replacement has arrived.
         let mut current = None;
         let mut interest = self.changes.as_ref().map(|it| it.interest(name, &self.refresh));
@@ -203,7 +223,7 @@ impl Fetcher {
                 Ok(auth) => auth,
                 Err(_) => login_after(&self.tokens, None).await,
             };
-            match Box::pin(fetch::fetch(&auth.client, &self.query, path, self.schedule)).await {
+            match Box::pin(self.obtain(&auth, &target, current.is_none())).await {
                 Ok((data, lifetime)) => {
                     debug!("fetched {name}");
                     self.publish(Ok(data));
@@ -230,6 +250,24 @@ impl Fetcher {
                 }
             }
         }
+    }
+
+    /// Only the first value may come from the persistent cache.
+    async fn obtain(
+        &self,
+        auth: &Auth,
+        target: &Target,
+        is_first: bool,
+    ) -> Result<(Data, Lifetime), Error> {
+        let Self { query, store, .. } = self;
+        store.set_token(auth);
+        let _permit = self.requests.acquire().await;
+        if is_first && let Some(restored) = saved::restore(store, &auth.client, query).await? {
+            return Ok(restored);
+        }
+        let (data, lifetime) = fetch::fetch(&auth.client, query, target, self.schedule).await?;
+        saved::put(store, auth, query, &data, &lifetime);
+        Ok((data, lifetime))
     }
 
     async fn until_due(&self, lifetime: &mut Lifetime, auth: &Auth) {
@@ -283,7 +321,7 @@ impl Fetcher {
 }
 
 /// Waits for a token other than `previous`.
-async fn login_after(tokens: &TokenSource, previous: Option<&Auth>) -> Auth {
+pub(crate) async fn login_after(tokens: &TokenSource, previous: Option<&Auth>) -> Auth {
     let mut tokens = tokens.clone();
     loop {
         if let Ok(auth) = tokens.changed().await

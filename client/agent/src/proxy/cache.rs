@@ -5,48 +5,68 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
-use conclave_sdk::{Client, Error, LogicalResponse, Token};
-use http::{HeaderValue, Response, StatusCode};
+use conclave_sdk::{Client, Error, Keeper, Token};
+use futures::{FutureExt, StreamExt, stream};
+use http::{HeaderName, HeaderValue, Response, StatusCode};
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard};
+use tokio::sync::{Mutex as AsyncMutex, OwnedMutexGuard, RwLock};
 use tokio::time::Instant;
 
 use super::{NAMESPACE, header, text, token};
 use crate::listener::Request;
-use crate::metrics;
-use crate::time::Task;
+use crate::persist::{Section, Store};
+use crate::time::{self, Task};
+use crate::{lease, metrics};
 
-#[derive(Clone, Default)]
-pub(super) struct Cache(Arc<Mutex<State>>);
+#[derive(Clone)]
+pub(super) struct Cache {
+    state: Arc<Mutex<State>>,
+    store: Store,
+    /// Locked while the entries of an earlier process are checked.
+    restoring: Arc<RwLock<()>>,
+}
 
 #[derive(Default)]
 struct State {
-    entries: BTreeMap<Key, Entry>,
+    /// Each with its renewal.
+    entries: BTreeMap<Key, (Entry, Task)>,
     /// Requests in progress. Identical ones wait, so that they share one lease.
     flights: BTreeMap<Key, Weak<AsyncMutex<()>>>,
+    restoration: Option<Task>,
 }
 
-type Key = Vec<u8>;
+pub(super) type Key = String;
 
 /// A string that does not apply is empty.
+#[derive(Serialize, Deserialize)]
 struct Entry {
-    response: Response<Bytes>,
-    stored: Instant,
+    response: Stored,
     namespace: String,
     path: String,
     request_token: String,
     token: String,
     accessor: String,
     lease_id: String,
-    _renewal: Task,
+    lease_duration_s: u64,
 }
 
-pub(super) enum Lookup<'a> {
+/// A response with status 200.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Stored {
+    headers: Vec<(String, String)>,
+    pub(super) body: String,
+    /// In Unix seconds.
+    time_s: u64,
+}
+
+pub(super) enum Lookup<V> {
     Hit(Response<Bytes>),
-    Miss(Vacancy<'a>),
+    Miss(V),
 }
 
 pub(super) struct Vacancy<'a> {
@@ -59,7 +79,7 @@ pub(super) struct Vacancy<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Selector<'a> {
     All,
-    Key(&'a [u8]),
+    Key(&'a str),
     Path {
         namespace: &'a str,
         prefix: &'a str,
@@ -71,7 +91,33 @@ pub(super) enum Selector<'a> {
 }
 
 impl Cache {
-    pub(super) async fn lookup(&self, request: &Request) -> Lookup<'_> {
+    /// Starts with the entries in `store` that are still valid. Lookups wait for that check.
+    pub(super) fn restore(client: &Client, store: Store) -> Self {
+        let cache = Self { state: Arc::default(), store, restoring: Arc::default() };
+        let guard = cache.restoring.clone().try_write_owned();
+        let (restored, client) = (cache.clone(), client.clone());
+        let keys = stream::iter(cache.store.keys(Section::Responses));
+        let resume = move |key| restored.clone().resume(client.clone(), key);
+        let all = keys.for_each_concurrent(RESTORES_MAX, resume).boxed();
+        cache.lock().restoration = Some(Task::spawn(async move {
+            time::within(RESTORE_TIME_MAX, all).await;
+            drop(guard);
+        }));
+        cache
+    }
+
+    async fn resume(self, client: Client, key: Key) {
+        if let Some(entry) = self.store.get::<Entry>(Section::Responses, &key)
+            && let Ok(keeper) = entry.resume(&client).await
+        {
+            self.insert(&mut self.lock(), key, entry, async { Ok(keeper) });
+        } else {
+            self.store.remove(Section::Responses, &key);
+        }
+    }
+
+    pub(super) async fn lookup(&self, request: &Request) -> Lookup<Vacancy<'_>> {
+        drop(self.restoring.read().await);
         let key = key(request);
         let flight = self.flight(&key);
         let guard = flight.clone().try_lock_owned().ok();
@@ -79,43 +125,60 @@ impl Cache {
             drop(flight.lock().await);
         }
         let state = self.lock();
-        let Some(entry) = state.entries.get(&key) else {
-            return Lookup::Miss(Vacancy {
+        match state.entries.get(&key) {
+            Some((entry, _)) => Lookup::Hit(entry.response.serve()),
+            None => Lookup::Miss(Vacancy {
                 cache: self,
                 key,
                 requested_at: Instant::now(),
                 _flight: guard,
-            });
-        };
-        metrics::CACHE_HITS.increment();
-        let mut response = entry.response.clone();
-        response.headers_mut().insert("x-cache", HeaderValue::from_static("HIT"));
-        response.headers_mut().insert("age", entry.stored.elapsed().as_secs().into());
-        Lookup::Hit(response)
+            }),
+        }
     }
 
     /// Removes the selected entries, and everything that was obtained with their tokens.
     pub(super) fn evict(&self, selector: Selector) {
         let entries = &mut self.lock().entries;
         let mut removed: Vec<_> =
-            entries.extract_if(.., |key, it| selector.selects(key, it)).collect();
-        while let Some((_, parent)) = removed.pop() {
+            entries.extract_if(.., |key, (it, _)| selector.selects(key, it)).collect();
+        while let Some((key, (parent, _))) = removed.pop() {
+            self.store.remove(Section::Responses, &key);
             if !parent.token.is_empty() {
-                removed.extend(entries.extract_if(.., |_, it| it.request_token == parent.token));
+                removed
+                    .extend(entries.extract_if(.., |_, (it, _)| it.request_token == parent.token));
             }
         }
     }
 
-    fn flight(&self, key: &Key) -> Arc<AsyncMutex<()>> {
+    /// Keeps an entry until its replacement is due.
+    fn insert(
+        &self,
+        state: &mut State,
+        key: Key,
+        entry: Entry,
+        keeper: impl Future<Output = Result<Keeper, Error>> + Send + 'static,
+    ) {
+        let (cache, own_key) = (self.clone(), key.clone());
+        let renewal = Task::spawn(async move {
+            if let Ok(mut keeper) = keeper.await {
+                keeper.replacement_due().await;
+            }
+            cache.evict(Selector::Key(&own_key));
+        });
+        self.store.put(Section::Responses, &key, &entry);
+        state.entries.insert(key, (entry, renewal));
+    }
+
+    fn flight(&self, key: &str) -> Arc<AsyncMutex<()>> {
         let flights = &mut self.lock().flights;
         flights.retain(|_, flight| flight.strong_count() > 0);
         let flight = flights.get(key).and_then(Weak::upgrade).unwrap_or_default();
-        flights.insert(key.clone(), Arc::downgrade(&flight));
+        flights.insert(key.to_owned(), Arc::downgrade(&flight));
         flight
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().expect("no panic while the lock is held")
+        self.state.lock().expect("no panic while the lock is held")
     }
 }
 
@@ -139,34 +202,71 @@ impl Vacancy<'_> {
         if response.status() != StatusCode::OK || !(is_token || is_lease) || !is_repeatable {
             return;
         }
-        let entries = &mut self.cache.lock().entries;
+        let mut state = self.cache.lock();
         let is_managed = is_own
             || (is_token && path.contains("/login"))
-            || entries.values().any(|entry| entry.token == request_token);
-        if !is_managed || entries.len() >= ENTRIES_MAX || entries.contains_key(&self.key) {
+            || state.entries.values().any(|(entry, _)| entry.token == request_token);
+        if !is_managed
+            || state.entries.len() >= ENTRIES_MAX
+            || state.entries.contains_key(&self.key)
+        {
             return;
         }
-        let namespace = header(request, NAMESPACE).trim_matches('/');
-        let holder = Token::new(if is_token { text(&auth["client_token"]) } else { request_token });
-        let client = client.with_namespace(namespace).and_then(|it| it.with_token(&holder));
-        let Ok(client) = client else { return };
-        let lease = (!is_token).then(|| lease(&body, self.requested_at));
-        let (cache, key) = (self.cache.clone(), self.key.clone());
         let entry = Entry {
-            response: response.clone(),
-            stored: self.requested_at,
-            namespace: namespace.to_owned(),
+            response: Stored::new(response),
+            namespace: header(request, NAMESPACE).trim_matches('/').to_owned(),
             path: path.to_owned(),
             request_token: request_token.to_owned(),
             token: text(&auth["client_token"]).to_owned(),
             accessor: text(&auth["accessor"]).to_owned(),
             lease_id: text(&body["lease_id"]).to_owned(),
-            _renewal: Task::spawn(async move {
-                let _ = renew(&client, lease).await;
-                cache.evict(Selector::Key(&key));
-            }),
+            lease_duration_s: body["lease_duration"].as_u64().unwrap_or(0),
         };
-        entries.insert(self.key, entry);
+        let Ok(client) = entry.client(client) else { return };
+        let lease = lease::response(&entry.lease_id, entry.lease_duration_s, self.requested_at);
+        let keeper =
+            async move { if is_token { client.keep_token().await } else { client.keep(&lease) } };
+        self.cache.insert(&mut state, self.key, entry, keeper);
+    }
+}
+
+impl Entry {
+    /// A client that may renew the token or lease.
+    fn client(&self, client: &Client) -> Result<Client, Error> {
+        let token = if self.token.is_empty() { &self.request_token } else { &self.token };
+        client.with_namespace(&self.namespace)?.with_token(&Token::new(token))
+    }
+
+    async fn resume(&self, client: &Client) -> Result<Keeper, Error> {
+        let client = self.client(client)?;
+        match self.token.is_empty() {
+            true => lease::resume(&client, &self.lease_id, self.lease_duration_s).await,
+            false => client.keep_token().await,
+        }
+    }
+}
+
+impl Stored {
+    pub(super) fn new(response: &Response<Bytes>) -> Self {
+        let headers = response.headers().iter();
+        let headers =
+            headers.filter_map(|(name, it)| Some((name.to_string(), it.to_str().ok()?.into())));
+        let body = String::from_utf8_lossy(response.body()).into_owned();
+        Self { headers: headers.collect(), body, time_s: time::unix().as_secs() }
+    }
+
+    pub(super) fn serve(&self) -> Response<Bytes> {
+        metrics::CACHE_HITS.increment();
+        let mut response = Response::new(Bytes::from(self.body.clone()));
+        let headers = response.headers_mut();
+        for (name, value) in &self.headers {
+            if let (Ok(name), Ok(value)) = (name.parse::<HeaderName>(), value.parse()) {
+                headers.append(name, value);
+            }
+        }
+        headers.insert("x-cache", HeaderValue::from_static("HIT"));
+        headers.insert("age", time::unix().as_secs().saturating_sub(self.time_s).into());
+        response
     }
 }
 
@@ -186,7 +286,7 @@ impl<'a> Selector<'a> {
         })
     }
 
-    fn selects(self, key: &[u8], entry: &Entry) -> bool {
+    fn selects(self, key: &str, entry: &Entry) -> bool {
         match self {
             Self::All => true,
             Self::Key(selected) => key == selected,
@@ -204,35 +304,8 @@ impl<'a> Selector<'a> {
     }
 }
 
-/// Renews the lease, or else the client's token, until a replacement is due.
-async fn renew(client: &Client, lease: Option<LogicalResponse>) -> Result<(), Error> {
-    let mut keeper = match lease {
-        Some(lease) => client.keep(&lease)?,
-        None => client.keep_token().await?,
-    };
-    keeper.replacement_due().await;
-    Ok(())
-}
-
-fn lease(body: &Value, requested_at: Instant) -> LogicalResponse {
-    LogicalResponse {
-        lease_id: text(&body["lease_id"]).to_owned(),
-        lease_duration_s: body["lease_duration"].as_u64().unwrap_or(0),
-        renewable: true,
-        asked: requested_at.into_std(),
-        data: Bytes::new(),
-        warnings: Vec::new(),
-        request_id: String::new(),
-        revision: 0,
-        auth: None,
-        wrap_info: None,
-        goes_on: false,
-        bare: false,
-    }
-}
-
 /// Covers every header that may carry a credential, but not those that differ in each request.
-fn key(request: &Request) -> Key {
+pub(super) fn key(request: &Request) -> Key {
     let mut hash = Context::new(&SHA256);
     hash.update(format!("{} {}\n", request.method(), request.uri()).as_bytes());
     let mut headers: Vec<_> =
@@ -244,7 +317,7 @@ fn key(request: &Request) -> Key {
     }
     hash.update(b"\n");
     hash.update(request.body());
-    hash.finish().as_ref().to_vec()
+    hex::encode(hash.finish())
 }
 
 const UNKEYED_HEADERS: [&str; 8] = [
@@ -259,3 +332,5 @@ const UNKEYED_HEADERS: [&str; 8] = [
 ];
 
 const ENTRIES_MAX: usize = 100_000;
+const RESTORES_MAX: usize = 16;
+const RESTORE_TIME_MAX: Duration = Duration::from_secs(30);

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tracing::warn;
 
 use super::cache::{Cache, Lookup, Selector};
+use super::static_cache::StaticCache;
 use super::{NAMESPACE, TOKEN, header, token};
 use crate::listener::{self, JSON, Request, Response};
 use crate::{Error, metrics};
@@ -22,35 +23,54 @@ pub(super) enum TokenUse {
     Always,
 }
 
-pub(super) struct Forwarder {
+pub(crate) struct Forwarder {
     pub(super) client: Client,
     pub(super) tokens: Option<TokenSource>,
     pub(super) token_use: TokenUse,
     /// Precedes the namespace of each request, unless it is empty.
     pub(super) namespace: String,
     pub(super) cache: Option<Cache>,
+    pub(super) static_cache: Option<StaticCache>,
 }
 
 impl Forwarder {
     pub(super) async fn forward(&self, request: Request) -> Response {
-        self.try_forward(request).await.unwrap_or_else(|error| {
+        let response = self.try_forward(request).await.unwrap_or_else(|error| {
             metrics::FORWARD_FAILURES.increment();
             warn!("cannot forward a request: {error}");
             listener::error(StatusCode::BAD_GATEWAY, &error.0)
-        })
+        });
+        match response.status().as_u16() {
+            ..400 => metrics::SUCCESSES.increment(),
+            400..500 => metrics::CLIENT_ERRORS.increment(),
+            _ => metrics::SERVER_ERRORS.increment(),
+        }
+        response
     }
 
     async fn try_forward(&self, mut request: Request) -> Result<Response, Error> {
         let injected = self.prepare(&mut request).await?;
-        let mut vacancy = None;
+        let (mut vacancy, mut static_vacancy) = (None, None);
+        if let Some(cache) = &self.static_cache {
+            match Box::pin(cache.lookup(&request)).await {
+                Lookup::Hit(response) => return Ok(buffered(response)),
+                Lookup::Miss(vacant) => static_vacancy = vacant,
+            }
+        }
         if let Some(cache) = &self.cache {
             match cache.lookup(&request).await {
                 Lookup::Hit(response) => return Ok(buffered(response)),
                 Lookup::Miss(vacant) => vacancy = Some(vacant),
             }
         }
+        if self.cache.is_some() || self.static_cache.is_some() {
+            metrics::CACHE_MISSES.increment();
+        }
         metrics::FORWARDED.increment();
-        let (mut head, body) = self.client.forward(&request).await?.into_parts();
+        let outcome = self.client.forward(&request).await;
+        // A write without a response may have taken effect.
+        self.static_cache.iter().for_each(|cache| cache.observe(&request));
+        let (mut head, body) = outcome?.into_parts();
         remove_hop_headers(&mut head.headers);
         head.headers.insert("x-cache", HeaderValue::from_static("MISS"));
         let own = self.tokens.as_ref().and_then(|tokens| tokens.auth().now_or_never()?.ok());
@@ -70,6 +90,9 @@ impl Forwarder {
         if let Some(vacancy) = vacancy {
             let is_own = own.is_some_and(|auth| auth.token.expose() == token(&request));
             vacancy.fill(&self.client, &request, &response, is_own);
+        }
+        if let Some(vacancy) = static_vacancy {
+            Box::pin(vacancy.fill(&request, &response)).await;
         }
         Ok(buffered(response))
     }

@@ -2,6 +2,7 @@
 
 mod cache;
 mod forward;
+mod static_cache;
 
 use std::sync::Arc;
 
@@ -12,15 +13,20 @@ use tokio::sync::Notify;
 
 use self::cache::{Cache, Selector};
 use self::forward::{Forwarder, TokenUse};
+use self::static_cache::StaticCache;
 use crate::block::{self, Block};
 use crate::listener::{self, Address, Handler, Listener, Request, Response, Tls, error, ok};
-use crate::{Error, Mode, metrics};
+use crate::persist::{self, Store};
+use crate::telemetry::Telemetry;
+use crate::{Error, Mode};
 
 /// The `listener`, `api_proxy` and `cache` blocks.
 pub(crate) struct Settings {
     pub(crate) listeners: Vec<(Address, Option<Tls>, Rules)>,
+    pub(crate) persist: Option<persist::Settings>,
     token_use: TokenUse,
     caches: bool,
+    static_cache: Option<static_cache::Settings>,
     prepends_namespace: bool,
 }
 
@@ -36,6 +42,7 @@ pub(crate) struct Rules {
 struct Routes {
     rules: Rules,
     forwarder: Arc<Forwarder>,
+    telemetry: Arc<Telemetry>,
     quit: Arc<Notify>,
 }
 
@@ -52,6 +59,13 @@ impl Settings {
             };
             let parsed = block.parsed("use_auto_auth_token", "true, false or \"force\"", parse)?;
             token_use = parsed.unwrap_or(token_use);
+            // Every read is linearizable, which satisfies each of these choices.
+            block.choice("enforce_consistency", &[("always", ()), ("never", ())])?;
+            block.choice("when_inconsistent", &[("fail", ()), ("retry", ()), ("forward", ())])?;
+        }
+        let mut persist = cache.labeled("persist", persist::Settings::parse)?;
+        if persist.len() > 1 {
+            return Err(cache.error("only one persist block is allowed"));
         }
         Ok(Self {
             listeners: root.labeled("listener", |kind, block| {
@@ -61,6 +75,8 @@ impl Settings {
                     Rules::parse(block, mode)?,
                 ))
             })?,
+            persist: persist.pop(),
+            static_cache: static_cache::Settings::parse(&mut cache)?,
             token_use,
             caches: has_cache && !cache.flag("disable_caching_dynamic_secrets", false)?,
             prepends_namespace: proxy.flag("prepend_configured_namespace", false)?,
@@ -68,29 +84,39 @@ impl Settings {
     }
 
     pub(crate) fn uses_token(&self) -> bool {
-        self.token_use != TokenUse::Never
+        self.token_use != TokenUse::Never || self.static_cache.is_some()
     }
 
-    pub(crate) fn start(
-        self,
+    pub(crate) fn forwarder(
+        &self,
         client: &Client,
         namespace: String,
         tokens: Option<TokenSource>,
-        quit: &Arc<Notify>,
-    ) -> Result<Vec<Listener>, Error> {
-        let forwarder = Arc::new(Forwarder {
+        store: Store,
+    ) -> Forwarder {
+        Forwarder {
             client: client.clone(),
-            tokens,
             token_use: self.token_use,
             namespace: if self.prepends_namespace { namespace } else { String::new() },
-            cache: self.caches.then(Cache::default),
-        });
+            cache: self.caches.then(|| Cache::restore(client, store)),
+            static_cache: self
+                .static_cache
+                .zip(tokens.clone())
+                .map(|(settings, tokens)| StaticCache::new(settings, tokens)),
+            tokens,
+        }
+    }
+
+    pub(crate) fn listen(
+        self,
+        forwarder: Forwarder,
+        telemetry: &Arc<Telemetry>,
+        quit: &Arc<Notify>,
+    ) -> Result<Vec<Listener>, Error> {
+        let forwarder = Arc::new(forwarder);
         let start = |(address, tls, rules)| {
-            Listener::start(
-                address,
-                tls,
-                Routes { rules, forwarder: forwarder.clone(), quit: quit.clone() },
-            )
+            let (forwarder, telemetry, quit) = (forwarder.clone(), telemetry.clone(), quit.clone());
+            Listener::start(address, tls, Routes { rules, forwarder, telemetry, quit })
         };
         self.listeners.into_iter().map(start).collect()
     }
@@ -98,7 +124,10 @@ impl Settings {
 
 impl Rules {
     fn parse(block: &mut Block, mode: Mode) -> Result<Self, Error> {
-        let name = if mode == Mode::Agent { "agent" } else { "proxy" };
+        let name = mode.name();
+        if !block.block("telemetry")?.flag("unauthenticated_metrics_access", true)? {
+            block.warn("metrics need no token, whatever unauthenticated_metrics_access says");
+        }
         let role = block.choice("role", &[("default", false), ("metrics_only", true)])?;
         Ok(Self {
             local_prefix: format!("/{name}/v1/"),
@@ -128,14 +157,16 @@ impl Handler for Routes {
             Some("quit") if !rules.metrics_only && rules.allows_quit => true,
             _ => return error(StatusCode::NOT_FOUND, "unsupported path"),
         };
-        // A web page or a forged server-side request cannot set this header.
-        if (changes_state || rules.requires_header) && header(&request, "x-vault-request") != "true"
+        // A web page cannot omit the first header from a POST, nor add the second.
+        let is_from_browser = changes_state && request.headers().contains_key("origin");
+        if (is_from_browser || rules.requires_header)
+            && header(&request, "x-vault-request") != "true"
         {
             return error(StatusCode::PRECONDITION_FAILED, "missing 'X-Vault-Request' header");
         }
         match (local, request.method()) {
             (None, _) => Box::pin(self.forwarder.forward(request)).await,
-            (Some("metrics"), &Method::GET) => report_metrics(&request),
+            (Some("metrics"), &Method::GET) => self.report_metrics(&request),
             (Some("cache-clear"), &Method::POST | &Method::PUT) => self.clear_cache(&request),
             (Some("quit"), &Method::POST) => {
                 self.quit.notify_one();
@@ -163,20 +194,21 @@ impl Routes {
             }
         };
         self.forwarder.cache.iter().for_each(|cache| cache.evict(selector));
+        self.forwarder.static_cache.iter().for_each(StaticCache::clear);
         ok(&json!({}))
     }
-}
 
-fn report_metrics(request: &Request) -> Response {
-    let wanted = [request.uri().query().unwrap_or_default(), header(request, "accept")].concat();
-    if wanted.contains("prometheus") || wanted.contains("openmetrics") {
-        return listener::response(
-            StatusCode::OK,
-            "text/plain; version=0.0.4",
-            metrics::prometheus(),
-        );
+    fn report_metrics(&self, request: &Request) -> Response {
+        let wanted =
+            [request.uri().query().unwrap_or_default(), header(request, "accept")].concat();
+        if !wanted.contains("prometheus") && !wanted.contains("openmetrics") {
+            return ok(&self.telemetry.json());
+        }
+        match self.telemetry.prometheus() {
+            Some(text) => listener::response(StatusCode::OK, "text/plain; version=0.0.4", text),
+            None => error(StatusCode::BAD_REQUEST, "prometheus is not enabled"),
+        }
     }
-    ok(&metrics::json())
 }
 
 fn header<'a>(request: &'a Request, name: &str) -> &'a str {

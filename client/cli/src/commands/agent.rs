@@ -2,8 +2,8 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
 use clap::builder::BoolishValueParser;
+use clap::{Args, Subcommand};
 use conclave_agent::{Config, Mode, Source};
 use serde_json::json;
 
@@ -35,10 +35,40 @@ pub(crate) struct Agent {
     /// Number of rotated log files to keep; 0 keeps all and -1 none
     #[arg(long, value_name = "COUNT")]
     log_rotate_max_files: Option<i64>,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Write an agent configuration that runs a program with KV secrets in its environment
+    #[command(
+        after_help = "Example:\n  conclave agent generate-config -path='secret/web/*' -exec=./server"
+    )]
+    GenerateConfig(GenerateConfig),
+}
+
+#[derive(Debug, Args)]
+struct GenerateConfig {
+    /// Kind of configuration
+    #[arg(long = "type", value_name = "TYPE", value_parser = ["env-template"])]
+    _kind: Option<String>,
+    /// A secret, or all secrets below FOLDER/*; can be repeated
+    #[arg(long, value_name = "PATH")]
+    path: Vec<String>,
+    /// The program and its arguments
+    #[arg(long, value_name = "COMMAND", default_value = "env")]
+    exec: String,
+    /// File to write
+    #[arg(default_value = "agent.hcl")]
+    file: PathBuf,
 }
 
 impl Agent {
     pub(crate) async fn run(self, mode: Mode, context: &Context) -> Result<Output, Failure> {
+        if let Some(Command::GenerateConfig(command)) = &self.command {
+            return Box::pin(command.run(context)).await;
+        }
         let config = Config::parse(&self.sources(context)?, mode)?;
         let (cluster, options) = context.agent_connection(config.connection())?;
         let code = Box::pin(conclave_agent::run(config, cluster, options)).await?;
@@ -67,6 +97,21 @@ impl Agent {
         });
         sources.push(Source { name: "command line".into(), text: flags.to_string() });
         Ok(sources)
+    }
+}
+
+impl GenerateConfig {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (client, address) = (context.client().await?, context.addresses().join(","));
+        let text =
+            conclave_agent::generate_config(&client, &address, &self.path, &self.exec).await?;
+        let name = self.file.display();
+        std::fs::write(&self.file, text)
+            .map_err(|error| Failure::local(format!("cannot write {name}: {error}")))?;
+        let message = format!(
+            "Wrote {name}. It uses your own token; choose another auto_auth method for production."
+        );
+        Ok(Output::message(context.message_format()?, &message))
     }
 }
 

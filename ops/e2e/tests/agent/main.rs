@@ -3,13 +3,16 @@
 #![cfg(test)]
 
 mod auth;
+mod cache;
 mod certificates;
 mod docker;
 mod exec;
+mod files;
 mod namespaces;
 mod proxy;
 mod rotation;
 mod safety;
+mod telemetry;
 mod templates;
 mod watch;
 
@@ -93,6 +96,18 @@ impl Agent {
     fn spawn(mut self) -> Self {
         self.process = Some(self.command.spawn().unwrap());
         self
+    }
+
+    /// Runs the agent until it has written its files.
+    #[track_caller]
+    fn run_once(&mut self) {
+        let mut command = Command::new(self.command.get_program());
+        let variables = self.command.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        command.env_clear().envs(variables).current_dir(&self.directory);
+        let log = File::create(self.path("output")).unwrap();
+        command.args(self.command.get_args()).arg("-exit-after-auth");
+        self.process = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        assert_eq!(self.exit_code(), 0);
     }
 
     fn path(&self, name: &str) -> PathBuf {

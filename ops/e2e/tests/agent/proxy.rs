@@ -5,6 +5,7 @@ use conclave_e2e::Api;
 use super::*;
 
 const HEADER: &str = "-HX-Vault-Request: true";
+const BROWSER: &str = "-HOrigin: https://example.test";
 
 #[test]
 fn the_proxy_adds_its_token_and_caches_leases_until_they_are_revoked() {
@@ -85,9 +86,10 @@ fn listeners_check_the_peer_and_the_request_header() {
         ("strict", lookup, &[HEADER, "-d12345"], 413),
         ("strict", "/agent/v1/quit", &[HEADER, "-XPOST"], 404),
         ("metrics", lookup, &[], 404),
-        ("mine", "/agent/v1/quit", &["-XPOST"], 412),
+        ("mine", "/agent/v1/quit", &[BROWSER, "-XPOST"], 412),
         ("mine", "/agent/v1/quit", &[HEADER], 405),
-        ("mine", "/agent/v1/cache-clear", &[r#"-d{"type":"all"}"#], 412),
+        ("mine", "/agent/v1/cache-clear", &[BROWSER, r#"-d{"type":"all"}"#], 412),
+        ("mine", "/agent/v1/cache-clear", &[r#"-d{"type":"all"}"#], 200),
         ("mine", "/agent/v1/cache-clear", &[HEADER, "-d{"], 400),
     ] {
         assert_eq!(agent.curl(socket, path, arguments).0, status, "{socket} {path} {arguments:?}");
@@ -95,7 +97,7 @@ fn listeners_check_the_peer_and_the_request_header() {
     let metrics = agent.curl("metrics", "/agent/v1/metrics?format=prometheus", &[]).1;
     assert!(metrics.as_str().unwrap().contains("\nconclave_agent_proxy_requests_total 2\n"));
     assert_eq!([agent.mode("mine"), agent.mode("strict")], [0o666, 0o600]);
-    assert_eq!(agent.curl("mine", "/agent/v1/quit", &[HEADER, "-XPOST"]).0, 200);
+    assert_eq!(agent.curl("mine", "/agent/v1/quit", &["-XPOST"]).0, 200);
     assert_eq!(agent.exit_code(), 0);
     assert!(!agent.path("mine").exists());
 }

@@ -5,8 +5,8 @@
 //! key  = HKDF-SHA256(service account token, salt, info = HEADER)                      RFC 5869
 //! ```
 //!
-//! Each write has a new salt, so a key is used once. **The file holds no key.** Whoever can read the
-//! service account token can decrypt it.
+//! Each write has a new salt, so a key is used once. **The file holds no key.** Decrypting it
+//! requires the service account token.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -30,7 +30,6 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["osslsigncode"], Package::Debian("osslsigncode")),
     (&["rsyslogd"], Package::Debian("rsyslog")),
     (&["node"], Package::Debian("nodejs")),
-    (&["python-dotenv"], Package::Debian("python3-dotenv")),
     (&["npm"], Package::Debian("npm")),
     (&["javac"], Package::Debian("default-jdk-headless")),
     (&["mvn"], Package::Debian("maven")),

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use gotmpl::{Result, Template, TemplateError, Value};
 
-use crate::{Environment, TEXT_BYTES_MAX, layout};
+use crate::{Environment, Operand, Shape, TEXT_BYTES_MAX, layout};
 
 /// The bytes that all calls of one rendering may read and write. Each call and each argument adds
 /// [`OVERHEAD_BYTES`].
@@ -128,10 +128,11 @@ impl<'a> Arguments<'a> {
     }
 
     fn fits(self, bytes: usize) -> Result<()> {
-        if bytes <= TEXT_BYTES_MAX {
-            return Ok(());
-        }
-        Err(self.error(&format!("produces more than {TEXT_BYTES_MAX} bytes")))
+        if bytes <= TEXT_BYTES_MAX { Ok(()) } else { Err(self.too_long()) }
+    }
+
+    fn too_long(self) -> TemplateError {
+        self.error(&format!("produces more than {TEXT_BYTES_MAX} bytes"))
     }
 
     fn spend(self, spent: &AtomicUsize, bytes: usize) -> Result<()> {
@@ -154,22 +155,27 @@ fn built_in(arguments: Arguments<'_>) -> Result<String> {
     gotmpl::execute(&source, &arguments.values.to_vec().into())
 }
 
-/// Limits widths and precisions first: the library panics on the largest precisions.
 fn printf(arguments: Arguments<'_>) -> Result<String> {
-    let is_modifier = |c: char| c.is_ascii_digit() || "+-# .*[]".contains(c);
-    for directive in arguments.text(0)?.split('%').skip(1) {
-        let modifiers = directive.split(|c| !is_modifier(c)).next().unwrap_or_default();
-        for digits in modifiers.split(|c: char| !c.is_ascii_digit()).filter(|d| !d.is_empty()) {
-            arguments.fits(digits.parse().unwrap_or(usize::MAX))?;
+    let operands: Vec<_> = arguments.values.iter().skip(1).map(operand).collect();
+    let text = crate::printf(arguments.text(0)?.as_bytes(), &operands, TEXT_BYTES_MAX);
+    Ok(String::from_utf8_lossy(&text.ok_or_else(|| arguments.too_long())?).into_owned())
+}
+
+/// A template cannot build lists or maps, so only its data is nested.
+fn operand(value: &Value) -> Operand {
+    let string = |text: &str| Operand::new("string", Shape::String(text.into()));
+    match value {
+        Value::Nil => Operand::new("<nil>", Shape::Nil),
+        Value::Bool(value) => Operand::new("bool", Shape::Bool(*value)),
+        Value::Int(value) => Operand::new("int", Shape::Int((*value).into())),
+        Value::Uint(value) => Operand::new("uint64", Shape::Int((*value).into())),
+        Value::Float(value) => Operand::new("float64", Shape::Float(*value)),
+        Value::Map(fields) => {
+            let entries = fields.iter().map(|(name, value)| (string(name), operand(value)));
+            Operand::new("map[string]string", Shape::Map(entries.collect()))
         }
-        // `*` takes the number from an argument.
-        if modifiers.contains('*') {
-            for number in arguments.values.iter().filter_map(Value::as_int) {
-                arguments.fits(number.unsigned_abs().try_into().unwrap_or(usize::MAX))?;
-            }
-        }
+        other => string(&other.to_string()),
     }
-    built_in(arguments)
 }
 
 fn replace(arguments: Arguments<'_>) -> Result<String> {

@@ -3,6 +3,8 @@
 //! This crate reads no clock and no random source: the caller passes both in. Rendering takes
 //! bounded time and memory, so a template may come from any mount's administrator.
 //!
+//! The agent has its own evaluator and functions, and shares [`printf`] and the time layouts.
+//!
 //! ```
 //! use std::sync::Arc;
 //!
@@ -15,6 +17,7 @@
 
 mod functions;
 mod layout;
+mod printf;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +27,8 @@ use std::sync::Arc;
 
 use gotmpl::{MissingKey, Value};
 
-pub use layout::format as format_time;
+pub use layout::{format as format_time, format_zoned as format_zoned_time, parse as parse_time};
+pub use printf::{Operand, Shape, printf};
 
 /// A parsed template.
 pub struct Template(gotmpl::Template);

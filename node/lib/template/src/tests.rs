@@ -20,6 +20,10 @@ fn functions_match_vault() {
             r#"{{timestamp "Mon Jan _2 3:4:5pm -0700 MST 002 Month _2006"}}"#,
             "Tue Dec 29 1:14:12am +0000 UTC 363 Month _2026",
         ),
+        (
+            r#"{{printf "%T|%#q|%+05d|%d|%[1]x" .Name "a" 7 "b"}}"#,
+            "string|`a`|+0007|%!d(string=b)|5a6fc3ab",
+        ),
         (" {{.RoleName}}\n", " t-role\n"),
     ];
     for (source, expected) in cases {
@@ -102,12 +106,11 @@ fn the_deepest_templates_fit_into_half_a_stack() {
     std::thread::Builder::new().stack_size(1 << 20).spawn(deepest).unwrap().join().unwrap();
 }
 
-/// The library catches a function's panic only in builds that unwind. A release build would abort.
 #[test]
 fn large_precisions_are_refused_before_formatting() {
     for call in [
         r#""%.65535e" 1.5"#,
-        r#""%[1].99999999999999999999E" 1.5"#,
+        r#""%999999s" "a""#,
         r#""%s%+.65535g" "a" 0.001"#,
         r#""%.*e" 65535 1.5"#,
     ] {

@@ -1,14 +1,17 @@
 //! Walks a template's syntax tree.
 
+use std::collections::BTreeMap;
+use std::os::unix::ffi::OsStringExt;
+
 use conclave_glob::matches_glob;
 use gotmpl::parse::{BranchNode, Expr, ListNode, Node, Number, PipeNode, SmolStr};
 
 use super::budget::{self, Budget};
 use super::functions::{self, Args};
+use super::heap::Heap;
 use super::value::{Map, Value};
-use super::{ExtraFile, Lookup, OUTPUT_BYTES_MAX, Rendered, Template, secrets};
+use super::{Lookup, OUTPUT_BYTES_MAX, Rendered, Template, bytes, secrets, write_to_file};
 use crate::dependency::{Query, Stop};
-use crate::files::{self, Account, Attributes};
 
 pub(super) fn run(template: &Template, lookup: Lookup<'_>) -> Result<Rendered, Stop> {
     let mut evaluator = Evaluator {
@@ -17,6 +20,8 @@ pub(super) fn run(template: &Template, lookup: Lookup<'_>) -> Result<Rendered, S
         output: Rendered::default(),
         variables: vec![("$", Value::Nil)],
         scratch: Map::default(),
+        responses: BTreeMap::new(),
+        heap: Heap::default(),
         line: 1,
         depth: 0,
         budget: Budget::default(),
@@ -38,6 +43,9 @@ struct Evaluator<'a> {
     /// The innermost scope comes last.
     variables: Vec<(&'a str, Value)>,
     scratch: Map,
+    /// Equal calls return the same maps, so a change to one is seen by all.
+    responses: BTreeMap<Query, Value>,
+    heap: Heap,
     line: usize,
     depth: usize,
     budget: Budget,
@@ -70,11 +78,10 @@ impl<'a> Evaluator<'a> {
 
     fn node(&mut self, node: &'a Node, dot: &Value) -> Result<Flow, Stop> {
         match node {
-            Node::Text(text) => self.write(text.text.as_bytes())?,
+            Node::Text(text) => self.write(&bytes::unescape(&text.text))?,
             Node::Action(action) => match self.pipeline(&action.pipe, dot)? {
                 value if !action.pipe.decl.is_empty() => self.bind(&action.pipe, &[value])?,
-                Value::Nil => self.write(b"<no value>")?,
-                value => self.write(&value.printed())?,
+                value => self.print(&value)?,
             },
             Node::If(branch) | Node::With(branch) => {
                 let value = self.pipeline(&branch.pipe, dot)?;
@@ -105,11 +112,13 @@ impl<'a> Evaluator<'a> {
 
     fn range(&mut self, branch: &'a BranchNode, dot: &Value) -> Result<Flow, Stop> {
         let subject = match self.pipeline(&branch.pipe, dot)? {
-            Value::Int(count) => functions::sequence(0, count, 1)?,
+            count @ (Value::Int(_) | Value::Typed(..)) => {
+                Value::list(functions::sequence(0, Args(&[count]).int(0)?, 1)?)
+            }
             other => other,
         };
         let pairs: Vec<[Value; 2]> = match &subject {
-            Value::List(items) => {
+            Value::List(items, _) => {
                 (0..).zip(items.iter()).map(|(at, item)| [Value::Int(at), item.clone()]).collect()
             }
             Value::Map(_) | Value::Nil => {
@@ -200,9 +209,12 @@ impl<'a> Evaluator<'a> {
             Expr::Variable(_, name, fields) => (self.variable(name)?.clone(), fields),
             Expr::Chain(_, inner, fields) => (self.command(inner, &[], None, dot)?, fields),
             Expr::Pipe(_, pipe) => (self.pipeline(pipe, dot)?, &[]),
-            Expr::String(_, text) => (Value::from(&**text), &[]),
+            Expr::String(position, text) => {
+                let source = self.template.source.get(position.offset..).unwrap_or_default();
+                (bytes::literal(source, text).into(), &[])
+            }
             Expr::Number(_, Number::Int(number)) => (Value::Int(*number), &[]),
-            Expr::Number(_, Number::Uint(number)) => (Value::Float(*number as f64), &[]),
+            Expr::Number(_, Number::Uint(number)) => (Value::from(*number), &[]),
             Expr::Number(_, Number::Float(number)) => (Value::Float(*number), &[]),
             Expr::Bool(_, value) => (Value::Bool(*value), &[]),
             Expr::Nil(_) => (Value::Nil, &[]),
@@ -210,36 +222,53 @@ impl<'a> Evaluator<'a> {
         Ok(self.select(receiver, fields, Args(&arguments))?)
     }
 
-    fn select(&self, mut value: Value, fields: &[SmolStr], args: Args) -> Result<Value, String> {
-        let strict = self.template.options.error_on_missing_key;
-        match (&value, fields) {
-            (Value::Scratch, [method]) => return functions::scratch(&self.scratch, method, args),
-            _ if !args.0.is_empty() => return Err("only a function takes arguments".into()),
-            (Value::Nil, _) if !strict => return Ok(value),
+    /// Follows a chain of fields and methods. The arguments belong to the last.
+    fn select(
+        &mut self,
+        mut value: Value,
+        fields: &[SmolStr],
+        args: Args,
+    ) -> Result<Value, String> {
+        let has_fields = |it: &Value| matches!(it, Value::Map(_) | Value::Struct(_) | Value::Nil);
+        match (&value, args.0) {
+            (Value::Nil, []) if !self.template.options.error_on_missing_key => return Ok(value),
+            (_, [_, ..]) if fields.is_empty() => return Err(NO_FUNCTION.into()),
             _ => {}
         }
-        for field in fields {
-            value = match (value.get(field), &value, field.as_str()) {
-                (Some(found), ..) => found,
-                (_, Value::Map(_), _) if !strict => Value::Nil,
-                (_, Value::Map(_), _) => return Err(format!("map has no entry for key {field:?}")),
-                // The result of `pkiCert` has its fields under `.Data` too.
-                (_, Value::Struct(_), "Data") => value,
-                (_, Value::Number(digits), "String") => Value::from(&**digits),
-                (_, Value::Number(_), "Int64") => Args(&[value]).int(0)?.into(),
-                (_, Value::Number(_), "Float64") => Args(&[value]).float(0)?.into(),
-                (_, Value::Nil, _) => {
-                    return Err(format!("cannot read .{field} of a missing value"));
-                }
-                _ => return Err(format!("a {} has no field {field}", value.kind())),
+        for (index, field) in fields.iter().enumerate() {
+            let args = if index + 1 == fields.len() { args } else { Args(&[]) };
+            value = match &value {
+                Value::Scratch => functions::scratch(&self.scratch, field, args, &mut self.heap)?,
+                _ if !has_fields(&value) => functions::method(&value, field, args)?,
+                _ if args.0.is_empty() => self.field(&value, field)?,
+                _ => return Err(NO_FUNCTION.into()),
             };
+            if !args.0.is_empty() {
+                self.budget.add_result(&value)?;
+            }
         }
         Ok(value)
+    }
+
+    fn field(&self, value: &Value, field: &str) -> Result<Value, String> {
+        let strict = self.template.options.error_on_missing_key;
+        match (value.get(field), value) {
+            (Some(found), _) => Ok(found),
+            (_, Value::Map(_)) if !strict => Ok(value.zero_element()),
+            (_, Value::Map(_)) => Err(format!("map has no entry for key {field:?}")),
+            // The result of `pkiCert` has its fields under `.Data` too.
+            (_, Value::Struct(_)) if field == "Data" => Ok(value.clone()),
+            (_, Value::Nil) => Err(format!("cannot read .{field} of a missing value")),
+            _ => Err(format!("a struct has no field {field}")),
+        }
     }
 
     fn bounded_call(&mut self, name: &str, args: Args) -> Result<Value, Stop> {
         // Half, because two values of the largest size can be compared.
         budget::check_size(args.0.iter().filter_map(Value::length).sum::<usize>() / 2)?;
+        if functions::walks_arguments(name) {
+            args.0.iter().try_for_each(|value| self.budget.add_walk(value))?;
+        }
         let result = self.call(name, args)?;
         self.budget.add_result(&result)?;
         Ok(result)
@@ -251,6 +280,11 @@ impl<'a> Evaluator<'a> {
             return Err("disabled by function_denylist".to_owned().into());
         }
         let query = match name {
+            "secret" if args.0.is_empty() => return Ok(Value::Nil),
+            "secrets" if args.text(0)?.is_empty() => {
+                return Ok(Value::list_of::<Value>("[]string", []));
+            }
+            "file" if args.text(0)?.is_empty() => return Ok("".into()),
             "secret" if args.0.len() == 1 => Query::Read(secrets::path(args)?),
             "secret" => Query::Write(secrets::path(args)?, secrets::parameters(args)?),
             "secrets" => Query::List(secrets::path(args)?),
@@ -259,52 +293,50 @@ impl<'a> Evaluator<'a> {
                 Query::Certificate(secrets::path(args)?, secrets::parameters(args)?, destination)
             }
             "file" => Query::File(args.text(0)?.trim().into(), options.sandbox.clone()),
+            "env" | "envOrDefault" | "mustEnv" => return Ok(self.environment(name, args)?),
             "scratch" => return Ok(Value::Scratch),
-            "writeToFile" => return Ok(self.write_to_file(args)?),
+            "writeToFile" => {
+                return Ok(write_to_file::call(&mut self.output.files, options, args)?);
+            }
             "executeTemplate" => {
                 let start = self.output.contents.len();
                 self.include(args.text(0)?, args.0.get(1).cloned().unwrap_or_default())?;
                 return Ok(self.output.contents.split_off(start).into());
             }
-            _ => return Ok(functions::call(name, args)?),
+            _ => return Ok(functions::call(name, args, &mut self.heap)?),
         };
-        Ok(secrets::value(&(self.lookup)(query)?)?)
+        if let Some(response) = self.responses.get(&query) {
+            return Ok(response.clone());
+        }
+        let response = secrets::value(&(self.lookup)(query.clone())?)?;
+        self.responses.insert(query, response.clone());
+        Ok(response)
     }
 
-    /// `writeToFile PATH USER GROUP MODE [FLAGS] CONTENTS`
-    fn write_to_file(&mut self, args: Args) -> Result<Value, String> {
-        let (flags, contents) = match args.0.len() {
-            5 => ("", args.bytes(4)?),
-            6 => (args.text(4)?, args.bytes(5)?),
-            _ => return Err("expected 5 or 6 arguments".into()),
-        };
-        let mut contents = contents.to_vec();
-        contents.extend(flags.contains("newline").then_some(b'\n'));
-        let id = |account: Account, index| match args.text(index)? {
-            "" => Ok(None),
-            name => account.id(name).map(Some).ok_or_else(|| "unknown user or group".to_owned()),
-        };
-        let attributes = Attributes {
-            user: id(Account::User, 1)?,
-            group: id(Account::Group, 2)?,
-            mode: Some(files::parse_mode(args.text(3)?).ok_or("the mode must be octal")?),
-        };
-        let mut path = std::path::PathBuf::from(args.text(0)?);
-        if let Some(sandbox) = &self.template.options.sandbox {
-            path = files::confine(&path, sandbox).map_err(|error| error.to_string())?;
-        }
-        let mut append = flags.contains("append");
-        // Several calls for one file become one atomic write.
-        if let Some(index) = self.output.files.iter().position(|file| file.path == path) {
-            let earlier = self.output.files.remove(index);
-            if append {
-                (contents, append) = ([earlier.contents, contents].concat(), earlier.append);
+    fn environment(&self, function: &str, args: Args) -> Result<Value, String> {
+        let name = args.text(0)?;
+        let configured = self.template.options.environment.iter().find(|(known, _)| known == name);
+        let found = configured.map(|(_, value)| value.clone()).or_else(|| std::env::var_os(name));
+        let value = found.map(|value| Value::from(value.into_vec()));
+        match (function, args.0) {
+            ("env", [_]) => Ok(value.unwrap_or("".into())),
+            ("envOrDefault", [_, default]) => Ok(value.unwrap_or(default.clone())),
+            ("mustEnv", [_]) => {
+                Ok(value.filter(Value::is_true).ok_or("the variable is not set")?)
             }
+            _ => Err("wrong number of arguments".into()),
         }
-        let written = self.output.files.iter().map(|file| file.contents.len()).sum::<usize>();
-        budget::check_size(written + contents.len())?;
-        self.output.files.push(ExtraFile { path, contents, attributes, append });
-        Ok("".into())
+    }
+
+    fn print(&mut self, value: &Value) -> Result<(), String> {
+        self.budget.add_walk(value)?;
+        let text = value.printed();
+        match value {
+            Value::Nil => self.write(b"<no value>"),
+            // An action prints what a pointer points to.
+            Value::Struct(_) => self.write(text.strip_prefix(b"&").unwrap_or(&text)),
+            _ => self.write(&text),
+        }
     }
 
     fn write(&mut self, bytes: &[u8]) -> Result<(), String> {
@@ -317,3 +349,5 @@ impl<'a> Evaluator<'a> {
 }
 
 const DEPTH_MAX: usize = 100;
+
+const NO_FUNCTION: &str = "only a function takes arguments";

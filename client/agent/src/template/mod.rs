@@ -1,18 +1,24 @@
 //! Go templates with the functions of consul-template and Sprig.
 //!
 //! `gotmpl` parses them. The evaluator is ours, because secret templates need what its own lacks:
-//! binary strings, methods, mutable maps, and line numbers in errors.
+//! binary strings, methods, maps as references, and line numbers in errors.
 //!
 //! Rendering writes no file and sends no request. **An error never quotes a value.**
 
 mod budget;
+mod bytes;
 mod evaluate;
 mod formats;
 mod functions;
+mod heap;
+mod print;
 mod secrets;
 mod value;
+mod version;
+mod write_to_file;
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::path::PathBuf;
 
 use gotmpl::parse::{ListNode, Node, Parser};
@@ -23,7 +29,9 @@ use crate::files::Attributes;
 /// A parsed template.
 pub(crate) struct Template {
     pub(crate) name: String,
-    options: Options,
+    pub(crate) options: Options,
+    /// As the parser read it, with [`bytes::escape`].
+    source: String,
     body: ListNode,
     definitions: BTreeMap<String, ListNode>,
 }
@@ -38,6 +46,8 @@ pub(crate) struct Options {
     pub(crate) sandbox: Option<PathBuf>,
     /// Where `pkiCert` looks for the certificate of an earlier run.
     pub(crate) destination: Option<PathBuf>,
+    /// Variables that take precedence over those of the process.
+    pub(crate) environment: Vec<(String, OsString)>,
 }
 
 /// The result of a complete evaluation.
@@ -60,9 +70,12 @@ pub(crate) struct ExtraFile {
 pub(crate) type Lookup<'a> = &'a mut dyn FnMut(Query) -> Result<Data, Stop>;
 
 impl Template {
-    pub(crate) fn parse(name: String, source: &str, mut options: Options) -> Result<Self, String> {
-        // A destination that holds only part of a certificate cannot restore the other files.
-        options.destination.take_if(|_| source.contains("writeToFile"));
+    pub(crate) fn parse(
+        name: String,
+        source: impl AsRef<[u8]>,
+        options: Options,
+    ) -> Result<Self, String> {
+        let source = bytes::escape(source.as_ref());
         let left = options.left_delimiter.as_deref().unwrap_or("{{");
         let right = options.right_delimiter.as_deref().unwrap_or("}}");
         // The parser recurses for each `else if` and `else with`, and does not limit that.
@@ -78,14 +91,14 @@ impl Template {
             let parsed = Parser::with_name(Some(&name), text, left, right).and_then(Parser::parse);
             parsed.map_err(|error| error.to_string().replacen("template: ", "template ", 1))
         };
-        let (body, definitions) = parse(source)?;
+        let (body, definitions) = parse(&source)?;
         let last = parse(&marked)?.0.nodes.pop();
         if !matches!(&last, Some(Node::Action(action)) if action.pos.offset > source.len()) {
             let line = last.as_ref().map_or(1, last_line);
             return Err(format!("template {name}:{line}: missing or unexpected {left}end{right}"));
         }
         let definitions = definitions.into_iter().map(|it| (it.name.into(), it.body)).collect();
-        Ok(Self { name, options, body, definitions })
+        Ok(Self { name, options, source, body, definitions })
     }
 
     pub(crate) fn render(&self, lookup: Lookup<'_>) -> Result<Rendered, Stop> {

@@ -31,14 +31,14 @@ pub(super) fn parameters(args: Args) -> Result<Parameters, String> {
 pub(super) fn value(data: &Data) -> Result<Value, String> {
     Ok(match data {
         Data::Secret(response) => secret(response)?,
-        Data::Keys(keys) => Value::list(keys.iter().cloned()),
+        Data::Keys(keys) => Value::list_of("[]string", keys.iter().cloned()),
         Data::File(contents) => contents.clone().into(),
         Data::Certificate(bundle) => {
             let fields = [
                 ("Cert", bundle.certificate.as_str().into()),
                 ("Key", bundle.key.as_str().into()),
                 ("CA", bundle.chain.first().map_or("", String::as_str).into()),
-                ("CAChain", Value::list(bundle.chain.iter().cloned())),
+                ("CAChain", Value::list_of("[]string", bundle.chain.iter().cloned())),
             ];
             Value::Struct(fields.into())
         }

@@ -71,14 +71,52 @@ fn time_memory_and_depth_are_bounded() {
 }
 
 #[test]
+fn walking_a_map_that_contains_itself_is_an_error() {
+    let cycle =
+        "{{ $m := sprig_dict }}{{ $_ := sprig_set $m `a` $m }}{{ $_ = sprig_set $m `b` $m }}";
+    for action in
+        ["$m", "toJSON $m", "printf `%v` $m", "eq $m $m", "sprig_merge $m $m", "sprig_dict $m"]
+    {
+        let error = render(&format!("{cycle}{{{{ {action} }}}}")).err().unwrap_or_default();
+        assert!(error.contains("contains itself"), "{action}: {error}");
+    }
+}
+
+#[test]
+fn changed_maps_have_a_total_size_limit() {
+    let fill = |key: &str| {
+        let long = "{{ $x := sprig_repeat 1000000 `a` }}";
+        render(&format!("{long}{{{{ range 300 }}}}{{{{ scratch.Set {key} $x }}}}{{{{ end }}}}"))
+    };
+    assert!(fill("(print .)").is_err_and(|error| error.contains("changed maps exceed")));
+    assert!(fill("`same`").is_ok());
+}
+
+#[test]
+fn times_are_formatted_in_a_zone() {
+    let source = "{{ $t := sprig_toDate `2006-01-02 MST` `2024-07-01 UTC` | sprig_dateModify `-1h` }}\
+                  {{ sprig_dateInZone `15:04 MST` $t `UTC` }} {{ sprig_htmlDateInZone 86400 `UTC` }}";
+    assert_eq!(render(source).unwrap().contents, b"23:00 UTC 1970-01-02");
+}
+
+#[test]
 fn no_function_panics_or_quotes_its_arguments() {
     let operands = ["$s", "-1", "nil", "(sprig_list $s)", "$m"];
     let mut calls = vec![String::new()];
     for index in 0..31 {
         calls.extend(operands.map(|operand| format!("{} {operand}", calls[index])));
     }
-    let special =
-        ["secret", "pkiCert", "executeTemplate", "scratch.MapSet", "writeToFile $s $s $s"];
+    let special = [
+        "secret",
+        "pkiCert",
+        "executeTemplate",
+        "scratch.MapSet",
+        "writeToFile $s $s $s",
+        "mustEnv",
+        "sprig_set $m $s $m | sprig_dict",
+        "(sprig_toDate $s $s).AddDate",
+        "(sprig_semver `1`).Compare",
+    ];
     let mut errors = 0;
     for name in functions::names().chain(special) {
         for arguments in &calls {

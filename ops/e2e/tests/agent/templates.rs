@@ -22,7 +22,11 @@ fn templates_render_byte_for_byte_as_with_vault_agent() {
     config += "template_config { exit_on_retry_failure = true }\n";
     let delimiters = "left_delimiter = \"[[\"\nright_delimiter = \"]]\"\nperms = 0440";
     config += &template("out/delimiters", "{{ a }}\r\n[[ env `STAGE` ]]", delimiters);
-    let mut names = vec!["delimiters", "extra"];
+    let latin1 =
+        b"Gr\xfc\xdfe {{/* \xe9 */}}{{ printf `%s\r\n%x` \"\xe9\" `\xe9\xf4\x8f\xbf\xbf` }}\xff";
+    fs::write(cluster.directory().join("latin1"), latin1).unwrap();
+    config += "template {\nsource = \"../latin1\"\ndestination = \"out/latin1\"\n}\n";
+    let mut names = vec!["delimiters", "extra", "latin1"];
     for case in include_str!("templates.txt").split("=== ").skip(1) {
         let (name, contents) = case.split_once('\n').unwrap();
         config += &template(&format!("out/{name}"), contents, "");
@@ -42,7 +46,9 @@ fn templates_render_byte_for_byte_as_with_vault_agent() {
                 fs::read(agent.path(&name)).unwrap().escape_ascii()
             )
         });
-        (theirs != ours).then(|| format!("{name}\n   vault: {theirs}\nconclave: {ours}\n"))
+        let [theirs, ours] = [&theirs, &ours].map(|text| text.split("\\n").chain(["(end)"]));
+        let (theirs, ours) = theirs.zip(ours).find(|(theirs, ours)| theirs != ours)?;
+        Some(format!("{name}\n   vault: {theirs}\nconclave: {ours}\n"))
     });
     let differences: String = differences.collect();
     assert!(differences.is_empty(), "{differences}");

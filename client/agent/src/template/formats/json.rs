@@ -33,7 +33,7 @@ fn convert(raw: &RawValue, numbers: Numbers, depth: usize) -> serde_json::Result
         }
         (Some(b'['), ..) => {
             let items: Vec<&RawValue> = serde_json::from_str(text)?;
-            Value::List(items.into_iter().map(nested).collect::<Result<_, _>>()?)
+            Value::list(items.into_iter().map(nested).collect::<Result<Vec<_>, _>>()?)
         }
         (Some(b'"'), ..) => serde_json::from_str::<String>(text)?.into(),
         (Some(b't' | b'f'), ..) => Value::Bool(text == "true"),
@@ -64,10 +64,13 @@ fn finish(json: serde_json::Result<String>) -> Result<String, String> {
 impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let literal = match self {
-            Self::String(_) => return serializer.collect_str(self),
-            Self::List(items) => return serializer.collect_seq(items.iter()),
+            Self::String(_) | Self::Version(_) => return serializer.collect_str(self),
+            Self::Time(time) => return serializer.serialize_str(&super::rfc3339(time)),
+            Self::Typed(_, number) => number.to_string(),
+            Self::List(items, _) => return serializer.collect_seq(items.iter()),
             Self::Map(_) | Self::Struct(_) => return serializer.collect_map(self.entries()),
             Self::Nil => "null".to_owned(),
+            Self::Scratch => "{}".to_owned(),
             Self::Float(number) if (1e-6..1e21).contains(&number.abs()) => number.to_string(),
             Self::Float(_) => self.to_string().replace("e-0", "e-"),
             _ => self.to_string(),

@@ -14,7 +14,7 @@ pub(in crate::template) fn document(value: &Value) -> String {
 fn table(text: &mut String, path: &[String], value: &Value) {
     let indent = "  ".repeat(path.len());
     let (tables, values): (Vec<_>, Vec<_>) = present(value).partition(|(_, value)| match value {
-        Value::List(items) => !items.is_empty() && items.iter().all(is_table),
+        Value::List(items, _) => !items.is_empty() && items.iter().all(is_table),
         other => is_table(other),
     });
     for (key, value) in values {
@@ -23,7 +23,7 @@ fn table(text: &mut String, path: &[String], value: &Value) {
     for (key, value) in tables {
         let path = [path, &[key]].concat();
         let name = path.join(".");
-        if let Value::List(items) = &value {
+        if let Value::List(items, _) = &value {
             for item in items.iter() {
                 *text += &format!("\n{indent}[[{name}]]\n");
                 table(text, &path, item);
@@ -37,8 +37,9 @@ fn table(text: &mut String, path: &[String], value: &Value) {
 
 fn inline(value: &Value) -> String {
     match value {
-        Value::String(_) | Value::Nil => quoted(&value.to_string()),
-        Value::List(items) => {
+        Value::String(_) | Value::Version(_) | Value::Nil => quoted(&value.to_string()),
+        Value::Time(time) => super::rfc3339(time),
+        Value::List(items, _) => {
             format!("[{}]", items.iter().map(inline).collect::<Vec<_>>().join(", "))
         }
         Value::Map(_) | Value::Struct(_) => {

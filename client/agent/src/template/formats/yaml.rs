@@ -28,7 +28,7 @@ struct Writer {
 impl Writer {
     fn value(&mut self, value: &Value, indent: usize, after_key: bool) {
         let mut entries = value.entries();
-        if let Value::List(items) = value
+        if let Value::List(items, _) = value
             && !items.is_empty()
         {
             let indent = if after_key { indent - 2 } else { indent };
@@ -58,6 +58,7 @@ impl Writer {
         match value {
             Value::Nil => self.push("null"),
             Value::Map(_) => self.push("{}"),
+            Value::Time(time) => self.push(&super::rfc3339(time)),
             Value::Number(_) if value.int().is_none() && text.parse::<u64>().is_err() => {
                 self.push(&Value::Float(value.float().unwrap_or_default()).to_string());
             }

@@ -1,22 +1,15 @@
-//! Strings, paths and regular expressions.
+//! Strings and regular expressions.
 
-use heck::{ToKebabCase, ToSnakeCase, ToUpperCamelCase};
 use regex::{NoExpand, Regex};
 
-use super::builtin::printf;
-use super::{ANY, Args, Function, Outcome, Value, list, ok};
+use super::lists::to_strings;
+use super::{ANY, Args, Function, Outcome, Value, ok, string_list};
 use crate::template::budget::check_size;
+use crate::template::print::printf;
 
 pub(super) const ALL: &[Function] = &[
-    ("toLower sprig_lower", 1, |a| ok(map_case(a.text(0)?, char::to_lowercase))),
-    ("toUpper sprig_upper", 1, |a| ok(map_case(a.text(0)?, char::to_uppercase))),
-    ("toTitle", 1, |a| ok(title(a.text(0)?, "_'.:"))),
-    ("sprig_title", 1, |a| ok(title(a.text(0)?, "_"))),
-    ("sprig_snakecase", 1, |a| ok(a.text(0)?.to_snake_case())),
-    ("sprig_kebabcase", 1, |a| ok(a.text(0)?.to_kebab_case())),
-    ("sprig_camelcase", 1, |a| ok(a.text(0)?.to_upper_camel_case())),
     ("trimSpace sprig_trim", 1, |a| ok(a.text(0)?.trim())),
-    ("trim sprig_trimAll", 2, |a| {
+    ("trim sprig_trimAll sprig_trimall", 2, |a| {
         ok(a.text(1)?.trim_matches(a.text(0)?.chars().collect::<Vec<_>>().as_slice()))
     }),
     ("trimPrefix sprig_trimPrefix", 2, |a| {
@@ -31,46 +24,31 @@ pub(super) const ALL: &[Function] = &[
     ("sprig_hasPrefix", 2, |a| ok(a.text(1)?.starts_with(a.text(0)?))),
     ("sprig_hasSuffix", 2, |a| ok(a.text(1)?.ends_with(a.text(0)?))),
     ("sprig_repeat", 2, |a| ok(repeat(a.text(1)?, a.count(0)?)?)),
-    ("sprig_substr", 3, |a| substring(a.bytes(2)?, a.int(0)?, a.int(1)?)),
-    ("sprig_trunc", 2, |a| match (a.int(0)?, a.bytes(1)?) {
-        (count @ ..0, text) => substring(text, text.len() as i64 + count, -1),
-        (count, text) => substring(text, 0, count),
-    }),
+    ("sprig_plural", 3, |a| ok(a.text(usize::from(a.int(2)? != 1))?)),
     ("indent", 2, |a| ok(indent(a, |line| !line.is_empty())?)),
     ("sprig_indent", 2, |a| ok(indent(a, |_| true)?)),
     ("sprig_nindent", 2, |a| ok(format!("\n{}", indent(a, |_| true)?))),
-    ("sprig_toString", 1, |a| ok(a.any(0)?.printed())),
-    ("sprig_cat", ANY, |a| join(a.0, " ", Ok)),
-    ("sprig_squote", ANY, |a| join(a.0, " ", |text| Ok(format!("'{text}'")))),
-    ("sprig_quote", ANY, |a| join(a.0, " ", |text| printf(&["%q".into(), text.into()]))),
-    ("join", 2, |a| join(a.list(1)?, a.text(0)?, Ok)),
-    ("sprig_join", 2, |a| join(a.list(1).unwrap_or(a.rest()), a.text(0)?, Ok)),
     ("split", 2, |a| match a.text(1)?.trim() {
-        "" => list::<Value>([]),
-        text => list(split(text, a.text(0)?)),
+        "" => string_list::<Value>([]),
+        text => string_list(split(text, a.text(0)?, ANY)),
     }),
-    ("sprig_splitList", 2, |a| list(split(a.text(1)?, a.text(0)?))),
-    ("sprig_split", 2, |a| numbered(split(a.text(1)?, a.text(0)?))),
-    ("sprig_splitn", 3, |a| numbered(a.text(2)?.splitn(limit(a, 1)?, a.text(0)?))),
+    ("sprig_splitList", 2, |a| string_list(split(a.text(1)?, a.text(0)?, ANY))),
+    ("sprig_split", 2, |a| numbered(split(a.text(1)?, a.text(0)?, ANY))),
+    ("sprig_splitn", 3, |a| numbered(split(a.text(2)?, a.text(0)?, limit(a, 1)?))),
     ("splitToMap", 3, |a| {
-        let (pairs, separator) = (split(a.text(2)?.trim(), a.text(0)?), a.text(1)?);
-        let pairs = pairs.filter_map(|pair| pair.split_once(separator));
-        Ok(Value::map(pairs.map(|(key, value)| (key.to_owned(), value.into()))))
+        let (pairs, separator) = (split(a.text(2)?.trim(), a.text(0)?, ANY), a.text(1)?);
+        let pairs = pairs.into_iter().filter_map(|pair| pair.split_once(separator));
+        Ok(Value::map_of(true, pairs.map(|(key, value)| (key.to_owned(), value.into()))))
     }),
-    ("sprig_base", 1, |a| match a.text(0)? {
-        "" => ok("."),
-        path => ok(path.rsplit('/').find(|name| !name.is_empty()).unwrap_or("/")),
+    ("regexMatch sprig_mustRegexMatch", 2, |a| ok(regex(a)?.is_match(a.text(1)?))),
+    ("sprig_regexMatch", 2, |a| {
+        a.text(1).and_then(|it| ok(regex(a).is_ok_and(|r| r.is_match(it))))
     }),
-    ("sprig_dir", 1, |a| match a.text(0)?.rsplit_once('/') {
-        None => ok("."),
-        Some(("", _)) => ok("/"),
-        Some((directory, _)) => ok(directory),
+    ("sprig_regexQuoteMeta", 1, |a| {
+        let escape =
+            |it: char| r"\.+*?()|[]{}^$".contains(it).then_some('\\').into_iter().chain([it]);
+        ok(a.text(0)?.chars().flat_map(escape).collect::<String>())
     }),
-    ("sprig_ext", 1, |a| {
-        let name = a.text(0)?.rsplit('/').next().unwrap_or_default();
-        ok(name.rfind('.').map_or("", |dot| &name[dot..]))
-    }),
-    ("regexMatch sprig_regexMatch", 2, |a| ok(regex(a)?.is_match(a.text(1)?))),
     ("regexReplaceAll", 3, |a| replace_matches(&regex(a)?, a.text(2)?, a.text(1)?, true)),
     ("sprig_regexReplaceAll", 3, |a| replace_matches(&regex(a)?, a.text(1)?, a.text(2)?, true)),
     ("sprig_regexReplaceAllLiteral", 3, |a| {
@@ -78,29 +56,24 @@ pub(super) const ALL: &[Function] = &[
     }),
     ("sprig_regexFind", 2, |a| ok(regex(a)?.find(a.text(1)?).map_or("", |it| it.as_str()))),
     ("sprig_regexFindAll", 3, |a| {
-        list(regex(a)?.find_iter(a.text(1)?).take(limit(a, 2)?).map(|it| it.as_str()))
+        string_list(regex(a)?.find_iter(a.text(1)?).take(limit(a, 2)?).map(|it| it.as_str()))
     }),
-    ("sprig_regexSplit", 3, |a| {
-        list(regex(a)?.splitn(a.text(1)?, limit(a, 2)?).collect::<Vec<_>>())
-    }),
+    ("sprig_regexSplit", 3, |a| split_at_matches(&regex(a)?, a.text(1)?, limit(a, 2)?)),
 ];
 
-/// Go maps one character to one, so `ß` has no upper case.
-fn map_case<I: ExactSizeIterator<Item = char>>(text: &str, map: fn(char) -> I) -> String {
-    let single = |character| Some(map(character)).filter(|mapped| mapped.len() == 1)?.next();
-    text.chars().map(|character| single(character).unwrap_or(character)).collect()
-}
-
-/// Capitalizes each word. `joiners` do not end a word.
-fn title(text: &str, joiners: &str) -> String {
-    let mut output = String::new();
-    for word in text.split_inclusive(|c: char| !c.is_alphanumeric() && !joiners.contains(c)) {
-        let mut characters = word.chars();
-        output.extend(characters.next().into_iter().flat_map(char::to_uppercase));
-        output.extend(characters);
-    }
-    output
-}
+pub(super) const BYTEWISE: &[Function] = &[
+    ("sprig_substr", 3, |a| substring(a.bytes(2)?, a.int(0)?, a.int(1)?)),
+    ("sprig_trunc", 2, |a| match (a.int(0)?, a.bytes(1)?) {
+        (count @ ..0, text) => substring(text, text.len() as i64 + count, -1),
+        (count, text) => substring(text, 0, count),
+    }),
+    ("sprig_toString", 1, |a| ok(a.any(0)?.printed())),
+    ("sprig_cat", ANY, |a| format_each("%s", a)),
+    ("sprig_squote", ANY, |a| format_each("'%s'", a)),
+    ("sprig_quote", ANY, |a| format_each("%q", a)),
+    ("join", 2, |a| a.list(1).and_then(|_| join(a))),
+    ("sprig_join", 2, join),
+];
 
 fn repeat(text: &str, count: usize) -> Result<String, String> {
     check_size(text.len().saturating_mul(count)).map(|()| text.repeat(count))
@@ -131,18 +104,39 @@ fn indent(args: Args, applies: fn(&str) -> bool) -> Result<String, String> {
     Ok(args.text(1)?.split('\n').map(pad).collect::<Vec<_>>().join("\n"))
 }
 
-fn join(values: &[Value], separator: &str, map: fn(String) -> Result<String, String>) -> Outcome {
-    check_size(values.len().saturating_mul(separator.len()))?;
-    let parts = values.iter().filter(|it| **it != Value::Nil).map(|it| map(it.to_string()));
-    ok(parts.collect::<Result<Vec<_>, _>>()?.join(separator))
+fn format_each(format: &str, args: Args) -> Outcome {
+    let parts: Vec<_> = to_strings(&Value::list(args.0)).into_iter().map(Value::from).collect();
+    ok(printf(vec![format; parts.len()].join(" ").as_bytes(), &parts)?)
 }
 
-fn split<'a>(text: &'a str, separator: &'a str) -> impl Iterator<Item = &'a str> {
-    text.split(separator).filter(|part| !separator.is_empty() || !part.is_empty())
+fn join(args: Args) -> Outcome {
+    let (separator, parts) = (args.bytes(0)?, to_strings(args.any(1)?));
+    check_size(parts.len().saturating_mul(separator.len()))?;
+    ok(parts.join(separator))
 }
 
-fn numbered<'a>(parts: impl Iterator<Item = &'a str>) -> Outcome {
-    Ok(Value::map(parts.enumerate().map(|(index, part)| (format!("_{index}"), part.into()))))
+/// Into at most `limit` parts. An empty separator is found between characters.
+fn split<'a>(text: &'a str, separator: &str, limit: usize) -> Vec<&'a str> {
+    if !separator.is_empty() || limit == 0 {
+        return text.splitn(limit, separator).collect();
+    }
+    text.splitn(limit.saturating_add(1), "").filter(|part| !part.is_empty()).collect()
+}
+
+/// Like Go, ignores an empty match at either end.
+fn split_at_matches(regex: &Regex, text: &str, limit: usize) -> Outcome {
+    let matches = regex.find_iter(text).filter(|it| it.end() > 0 && it.start() < text.len());
+    let (mut parts, mut start) = (Vec::new(), 0);
+    for found in matches.take(limit.saturating_sub(1)) {
+        parts.push(&text[start..found.start()]);
+        start = found.end();
+    }
+    string_list(parts.into_iter().chain([&text[start..]]).take(limit))
+}
+
+fn numbered(parts: Vec<&str>) -> Outcome {
+    let parts = parts.into_iter().enumerate();
+    Ok(Value::map_of(true, parts.map(|(index, part)| (format!("_{index}"), part.into()))))
 }
 
 /// A negative limit means none.

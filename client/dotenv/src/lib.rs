@@ -1,4 +1,7 @@
 //! Reads and writes `.env` files. Nothing is expanded, and errors never quote a value.
+//!
+//! The format has no standard. Its references here are POSIX shells, Node's dotenv and
+//! python-dotenv.
 
 /// Returns the assignments in order. An error starts with the line number.
 pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
@@ -23,24 +26,34 @@ pub fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
 }
 
 fn assignment(rest: &mut &str) -> Result<(String, String), &'static str> {
-    let (name, after) = rest.split_once('=').ok_or(NO_ASSIGNMENT)?;
+    let (name, after) = rest.split_once(['=', ':']).ok_or(NO_ASSIGNMENT)?;
+    // Node's dotenv also reads `NAME: value`.
+    let is_separated = rest[name.len()..].starts_with('=') || after.starts_with(BLANK);
     let exported = name.strip_prefix("export").filter(|name| name.starts_with(BLANK));
     let name = exported.unwrap_or(name).trim_matches(BLANK);
-    if name.is_empty() || !name.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c)) {
+    let name = name.strip_prefix('\'').and_then(|name| name.strip_suffix('\'')).unwrap_or(name);
+    let is_name =
+        !name.is_empty() && name.chars().all(|c| c.is_alphanumeric() || "_.-".contains(c));
+    if !is_name || !is_separated {
         return Err(NO_ASSIGNMENT);
     }
+    let start = after.trim_start_matches(BLANK);
+    if start.starts_with(['\'', '"', '`']) {
+        let readers: [fn(&mut &str) -> Option<String>; 3] = [quoted, python_quoted, node_quoted];
+        for read in readers {
+            *rest = start;
+            if let Some(value) = read(rest).filter(|_| is_blank(take_line(rest))) {
+                return Ok((name.into(), value));
+            }
+        }
+    }
+    if start.starts_with(['\'', '"']) {
+        return Err("the closing quote is missing, or text follows it");
+    }
     *rest = after;
-    if !after.trim_start_matches(BLANK).starts_with(['\'', '"']) {
-        let line = take_line(rest);
-        let comment = [" #", "\t#"].into_iter().filter_map(|start| line.find(start)).min();
-        return Ok((name.into(), line[..comment.unwrap_or(line.len())].trim_ascii().into()));
-    }
-    *rest = after.trim_start_matches(BLANK);
-    let value = quoted(rest).ok_or("the closing quote is missing")?;
-    match take_line(rest).trim_start().chars().next() {
-        None | Some('#') => Ok((name.into(), value)),
-        Some(_) => Err("unexpected text after the closing quote"),
-    }
+    let line = take_line(rest);
+    let comment = [" #", "\t#"].into_iter().filter_map(|start| line.find(start)).min();
+    Ok((name.into(), line[..comment.unwrap_or(line.len())].trim_ascii().into()))
 }
 
 /// Joins adjacent quoted parts as a shell does, so `'it'\''s'` is one value.
@@ -80,6 +93,42 @@ fn double_quoted<'a>(inside: &'a str, value: &mut String) -> Option<&'a str> {
     }
 }
 
+/// Single quotes with `\'` and `\\` inside, which python-dotenv writes.
+fn python_quoted(rest: &mut &str) -> Option<String> {
+    let (mut value, mut characters) = (String::new(), rest.strip_prefix('\'')?.chars());
+    loop {
+        match characters.next()? {
+            '\'' => break,
+            '\\' if characters.as_str().starts_with(['\'', '\\']) => {
+                value.extend(characters.next())
+            }
+            other => value.push(other),
+        }
+    }
+    *rest = characters.as_str();
+    Some(value)
+}
+
+/// Backquotes, or one line with quotes inside its quotes, such as `"{"a": 1}"`.
+fn node_quoted(rest: &mut &str) -> Option<String> {
+    let (quote, inside) = rest.split_at_checked(1)?;
+    let scope = if quote == "`" { inside } else { inside.lines().next()? };
+    let mut ends = scope.match_indices(quote).map(|(end, _)| end);
+    let ends_line = |end: &usize| {
+        let after = inside[end + 1..].trim_start_matches([' ', '\t', '\r']);
+        after.is_empty() || after.starts_with(['\n', '#'])
+    };
+    let end = if quote == "`" { ends.next() } else { ends.find(ends_line) }?;
+    *rest = &inside[end + 1..];
+    let value = inside[..end].to_owned();
+    Some(if quote == "\"" { value.replace(r"\n", "\n").replace(r"\r", "\r") } else { value })
+}
+
+/// Whether the rest of a line has at most a comment.
+fn is_blank(line: &str) -> bool {
+    matches!(line.trim_start().chars().next(), None | Some('#'))
+}
+
 fn take_line<'a>(rest: &mut &'a str) -> &'a str {
     let (line, after) = rest.split_once('\n').unwrap_or((rest, ""));
     *rest = after;
@@ -90,6 +139,26 @@ fn take_line<'a>(rest: &mut &'a str) -> &'a str {
 pub fn line(name: &str, value: &str) -> Result<String, String> {
     check_variable(name, value)?;
     Ok(format!("{name}='{}'\n", value.replace('\'', r"'\''")))
+}
+
+/// An assignment that a POSIX shell, Node's dotenv and python-dotenv read alike. Returns `None` if
+/// there is none for this value, because they have no escape sequence in common.
+pub fn portable_line(name: &str, value: &str) -> Result<Option<String>, String> {
+    check_variable(name, value)?;
+    let followers =
+        |mark: char| value.match_indices(mark).map(|(at, _)| value[at + 1..].chars().next());
+    let backslashes_precede_none_of =
+        |special: &str| followers('\\').all(|next| next.is_some_and(|c| !special.contains(c)));
+    // Both libraries change line endings, and python-dotenv expands `${NAME}` even in single quotes.
+    let is_altered =
+        value.contains('\r') || value.split_once("${").is_some_and(|it| it.1.contains('}'));
+    let fits_single_quotes = !value.contains('\'') && backslashes_precede_none_of("\\");
+    let fits_double_quotes = !value.contains(['"', '`'])
+        && followers('$').all(|next| next.is_none_or(|c| c.is_ascii_whitespace()))
+        && backslashes_precede_none_of("$\\\n'abfnrtv");
+    let quote = if fits_single_quotes { '\'' } else { '"' };
+    let fits = !is_altered && (fits_single_quotes || fits_double_quotes);
+    Ok(fits.then(|| format!("{name}={quote}{value}{quote}\n")))
 }
 
 /// Checks that a shell variable can have this name and value.
@@ -119,6 +188,13 @@ mod tests {
             ("A=#b#c==", "#b#c=="),
             ("A= # note", ""),
             ("A=it's", "it's"),
+            (r"A='it\'s \\ \d'", r"it's \ \d"),
+            ("A='it's' # note", "it's"),
+            (r#"A="{"b": 1}""#, r#"{"b": 1}"#),
+            (r#"A="C:\dir\""#, r"C:\dir\"),
+            ("A=`it's\n\"b\"` # note", "it's\n\"b\""),
+            ("A: b=c", "b=c"),
+            ("'A'=b:c", "b:c"),
             ("A='b\r\n# c' # note\r\n", "b\n# c"),
             (r#"A="b\n\"\d$X""#, "b\n\"\\d$X"),
         ] {

@@ -12,7 +12,7 @@ use crate::{Context, Failure, Format, Output};
 pub(crate) struct Export {
     #[command(flatten)]
     location: Location,
-    /// Syntax of the output; shell is env with `export` [default: that of -format, or env]
+    /// Syntax of the output; env suits shells and dotenv libraries, shell takes any value [default: that of -format, or env]
     #[arg(long, value_enum, ignore_case = true)]
     syntax: Option<Syntax>,
     /// Version to read [default: the latest]
@@ -38,6 +38,6 @@ impl Export {
         let data = api.read(&path, &BTreeMap::from_iter(query)).await?.unwrap_or_default().data;
         let fields = if target.has_versions() { &data["data"] } else { &data };
         let fields = fields.as_object().ok_or_else(|| Failure::no_value(&path))?;
-        Ok(Output::new(syntax.render(fields.clone())?))
+        syntax.render(fields.clone(), self.syntax.is_none())
     }
 }

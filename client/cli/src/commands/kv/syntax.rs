@@ -7,7 +7,7 @@ use serde::de::{Deserialize, DeserializeSeed, Deserializer, MapAccess, SeqAccess
 use serde_json::{Map, Value};
 use serde_saphyr::NonFiniteFloatPolicy;
 
-use crate::{Failure, numbers, output, values, yaml};
+use crate::{Failure, Output, numbers, output, values, yaml};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Syntax {
@@ -47,21 +47,42 @@ impl Syntax {
         fields.map_err(|problem| Failure::local(format!("{source}: {problem}")))
     }
 
-    pub(super) fn render(self, fields: Map<String, Value>) -> Result<String, Failure> {
-        let prefix = match self {
-            Self::Json => return Ok(output::pretty(&fields.into())),
-            Self::Yaml => return Ok(yaml::document(&fields.into())),
-            Self::Env => "",
-            Self::Shell => "export ",
-        };
-        let lines = fields.iter().map(|(name, value)| {
-            conclave_dotenv::line(name, &numbers::to_env_value(value))
-                .map(|line| format!("{prefix}{line}"))
-        });
-        let text: Result<String, String> = lines.collect();
-        text.map_err(|problem| Failure::local(format!("{problem}; use -syntax=json or yaml")))
+    /// An `env` value that not all readers can get is an error. With `is_lenient`, it is quoted
+    /// for a shell, with a warning.
+    pub(super) fn render(
+        self,
+        fields: Map<String, Value>,
+        is_lenient: bool,
+    ) -> Result<Output, Failure> {
+        match self {
+            Self::Json => return Ok(Output::new(output::pretty(&fields.into()))),
+            Self::Yaml => return Ok(Output::new(yaml::document(&fields.into()))),
+            Self::Env | Self::Shell => {}
+        }
+        let invalid = |problem| Failure::local(format!("{problem}; use -syntax=json or yaml"));
+        let mut output = Output::silent();
+        for (name, value) in &fields {
+            let value = numbers::to_env_value(value);
+            let for_shell = conclave_dotenv::line(name, &value).map_err(invalid)?;
+            output.text += &match conclave_dotenv::portable_line(name, &value).map_err(invalid)? {
+                _ if self == Self::Shell => format!("export {for_shell}"),
+                Some(line) => line,
+                None if is_lenient => {
+                    output.notes +=
+                        &format!("warning: {name} {NOT_PORTABLE}; it is quoted for a shell\n");
+                    for_shell
+                }
+                None => {
+                    let advice = "use -syntax=shell or json, or `conclave run`";
+                    return Err(Failure::local(format!("{name} {NOT_PORTABLE}; {advice}")));
+                }
+            };
+        }
+        Ok(output)
     }
 }
+
+const NOT_PORTABLE: &str = "has a value that shells and dotenv libraries cannot read alike";
 
 /// YAML's type inference would alter values such as `007`, `0x1F` and `1.10`. The first pass
 /// therefore finds only the structure, and the second reads each scalar's text.

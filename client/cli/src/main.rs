@@ -122,7 +122,9 @@ fn finish(result: Result<Output, Failure>, style: Style) -> ExitCode {
     };
     let _ = std::io::stderr().write_all(output.notes.as_bytes());
     let mut stdout = std::io::stdout().lock();
-    let Err(error) = stdout.write_all(output.text.as_bytes()).and_then(|()| stdout.flush()) else {
+    let written =
+        stdout.write_all(output.text.as_bytes()).and_then(|()| stdout.write_all(&output.bytes));
+    let Err(error) = written.and_then(|()| stdout.flush()) else {
         return ExitCode::from(output.code);
     };
     let lost = format!("the command succeeded, but its output could not be written: {error}");

@@ -34,6 +34,8 @@ impl Format {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Output {
     pub(crate) text: String,
+    /// A response that is not text, such as DER. It follows `text`.
+    pub(crate) bytes: Vec<u8>,
     /// For standard error.
     pub(crate) notes: String,
     pub(crate) code: u8,
@@ -44,7 +46,13 @@ pub(crate) struct Output {
 impl Output {
     /// Successful output.
     pub(crate) fn new(text: String) -> Self {
-        Self { text, notes: String::new(), code: exit::SUCCESS, advice_if_lost: None }
+        Self {
+            text,
+            bytes: Vec::new(),
+            notes: String::new(),
+            code: exit::SUCCESS,
+            advice_if_lost: None,
+        }
     }
 
     pub(crate) fn silent() -> Self {

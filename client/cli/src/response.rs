@@ -1,5 +1,8 @@
 //! The response to an API request, and its rendering in the formats of Vault's CLI.
 
+use std::io::IsTerminal;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use conclave_sdk::{Error, ErrorCode, LogicalResponse};
 use serde_json::{Map, Value, json};
 
@@ -118,12 +121,24 @@ impl Response {
             let shown = one_field(format, self.field(field), field)?;
             return Ok(shown.with_notes(&self.warning_text()));
         }
+        if let Some(body) = self.body().filter(|_| matches!(format, Format::Table | Format::Raw)) {
+            return Ok(unchanged(body)?.with_notes(&self.warning_text()));
+        }
         if !format.is_table() {
             return Ok(Output::document(format, &self.envelope()));
         }
         let rows = self.rows();
         let text = if rows.is_empty() { String::new() } else { output::pairs(rows) };
         Ok(Output::new(text).with_notes(&self.warning_text()))
+    }
+
+    /// The body, if it is not JSON. The SDK returns text as a string, and other bytes in base64.
+    pub(crate) fn body(&self) -> Option<Vec<u8>> {
+        match &self.data {
+            _ if !self.is_bare => None,
+            Value::String(text) => Some(text.clone().into_bytes()),
+            data => BASE64_STANDARD.decode(data["http_raw_body"].as_str()?).ok(),
+        }
     }
 
     /// The warnings, formatted for standard error.
@@ -184,6 +199,17 @@ impl Response {
         }
         rows
     }
+}
+
+/// A file or a pipe gets the exact bytes. A terminal gets only text, with a final newline.
+fn unchanged(body: Vec<u8>) -> Result<Output, Failure> {
+    if !std::io::stdout().is_terminal() {
+        return Ok(Output { bytes: body, ..Output::silent() });
+    }
+    let text = String::from_utf8(body).map_err(|_| {
+        Failure::local("the response is binary; redirect the output to a file".into())
+    })?;
+    Ok(Output::new(format!("{}\n", text.trim_end_matches('\n'))))
 }
 
 /// Renders the value that `-field` selected, or fails if it is missing.

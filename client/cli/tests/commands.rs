@@ -5,6 +5,8 @@
 mod pages;
 #[path = "commands/pgp.rs"]
 mod pgp;
+#[path = "commands/pki.rs"]
+mod pki;
 #[path = "commands/proxies.rs"]
 mod proxies;
 

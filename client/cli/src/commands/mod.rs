@@ -29,6 +29,7 @@ pub(crate) mod server;
 mod ssh;
 mod status;
 mod token;
+mod transit;
 mod txn;
 mod unwrap;
 pub(crate) mod version;
@@ -117,10 +118,17 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  conclave policy write dev dev.hcl")]
     #[command(subcommand)]
     Policy(policy::Policy),
-    /// Find certificates that expire soon
-    #[command(after_help = "Example:\n  conclave pki expiring -within=30d")]
+    /// Check PKI mounts, and issue and verify intermediate CAs
+    #[command(after_help = "Examples:
+  conclave pki health-check pki
+  conclave pki issue pki/issuer/default pki-int common_name=\"Example Intermediate\"")]
     #[command(subcommand)]
     Pki(pki::Pki),
+    /// Import keys into a transit secrets engine
+    #[command(after_help = "Example:
+  conclave transit import transit/keys/orders @key.b64 type=aes256-gcm96")]
+    #[command(subcommand)]
+    Transit(transit::Transit),
     /// Manage secrets engines
     #[command(after_help = "Example:\n  conclave secrets enable -path=team kv-v2")]
     #[command(subcommand)]
@@ -207,7 +215,8 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Watch(watch) => watch.run(context).await,
         Command::Token(token) => token.run(context).await,
         Command::Lease(lease) => lease.run(context).await,
-        Command::Pki(pki) => pki.run(context).await,
+        Command::Pki(pki) => Box::pin(pki.run(context)).await,
+        Command::Transit(transit) => transit.run(context).await,
         Command::Policy(policy) => policy.run(context).await,
         Command::Secrets(secrets) => secrets.run(context).await,
         Command::Auth(auth) => auth.run(context).await,

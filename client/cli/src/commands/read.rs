@@ -2,10 +2,9 @@
 
 use clap::Args;
 use conclave_sdk::Operation;
-use serde_json::Value;
 
 use crate::flags::is_true;
-use crate::{Context, Failure, Format, Output, path, values};
+use crate::{Context, Failure, Format, Output, Response, path, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct Read {
@@ -36,16 +35,19 @@ impl Read {
                 let message = format!("{}{}", response.warning_text(), Failure::no_value(&path));
                 return Err(Failure::Server(message));
             }
-            Some(response) => response,
-            None => return Err(Failure::no_value(&path)),
+            Some(response) if !is_blank(&response) => response,
+            _ => return Err(Failure::no_value(&path)),
         };
-        if is_raw && self.field.is_none() && response.is_bare {
-            let shown = match &response.data {
-                Value::String(text) => Output::new(text.clone()),
-                data => Output::document(format, data),
-            };
-            return Ok(shown.with_notes(&response.warning_text()));
+        if is_raw && self.field.is_none() && response.is_bare && response.body().is_none() {
+            return Ok(
+                Output::document(format, &response.data).with_notes(&response.warning_text())
+            );
         }
         response.show(format, self.field.as_deref())
     }
+}
+
+/// Whether there is nothing to print, as for `pki/ca/pem` before the mount has a CA.
+fn is_blank(response: &Response) -> bool {
+    response.is_empty() || (response.is_bare && response.data == "")
 }

@@ -1,17 +1,12 @@
-//! `conclave pki`: reports on PKI mounts.
+//! `conclave pki expiring`.
 
 use std::collections::BTreeMap;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use serde_json::{Map, Value};
 
+use super::issuer;
 use crate::{Context, Failure, Output, output, path};
-
-#[derive(Debug, Subcommand)]
-pub(crate) enum Pki {
-    /// List the issuers and stored certificates that expire soon
-    Expiring(Expiring),
-}
 
 #[derive(Debug, Args)]
 pub(crate) struct Expiring {
@@ -23,35 +18,30 @@ pub(crate) struct Expiring {
     within: String,
 }
 
-impl Pki {
-    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (Self::Expiring(command), format) = (self, context.format()?);
+impl Expiring {
+    pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let format = context.format()?;
         let mut certificates = Vec::new();
-        for mount in command.mounts(context).await? {
-            certificates.extend(command.certificates(context, &path::clean(&mount)?).await?);
+        for mount in self.mounts(context).await? {
+            certificates.extend(self.certificates(context, &path::clean(&mount)?).await?);
         }
         certificates.sort_by_key(|certificate| certificate["expiration"].as_u64());
         Ok(if !format.is_table() {
             Output::document(format, &certificates.into())
         } else if certificates.is_empty() {
-            Output::new(format!("No certificates expire within {}.\n", command.within))
+            Output::new(format!("No certificates expire within {}.\n", self.within))
         } else {
             let rows: Vec<_> = certificates.iter().map(row).collect();
             let titles = ["Expires", "Name", "CA", "Mount", "Role", "Serial Number"];
             Output::new(output::table(&titles, &rows))
         })
     }
-}
 
-impl Expiring {
     async fn mounts(&self, context: &Context) -> Result<Vec<String>, Failure> {
         if !self.mounts.is_empty() {
             return Ok(self.mounts.clone());
         }
-        let visible = read(context, "sys/internal/ui/mounts", &BTreeMap::new()).await?;
-        let all = visible["secret"].as_object().into_iter().flatten();
-        let mounts: Vec<_> =
-            all.filter(|(_, mount)| mount["type"] == "pki").map(|(path, _)| path.clone()).collect();
+        let mounts = issuer::visible_mounts(&context.api().await?).await?;
         if mounts.is_empty() {
             return Err(Failure::local("this token can see no PKI mount".into()));
         }

@@ -54,7 +54,7 @@ const LINTERS: [(&str, &str); 6] = [
         "ops/*.yml ops/*.yaml :!ops/helm/*/templates/* :!ops/clients",
     ),
     ("helm lint --set image.repository=conclave ops/helm/conclave --values", "*/values.yaml"),
-    ("terraform fmt -check", "ops/integrations/*.tf"),
+    ("terraform fmt -check", "ops/*.tf"),
     ("rubocop --lint", "*.rb"),
     ("puppet-lint --fail-on-warnings", "*.pp"),
 ];

@@ -37,6 +37,13 @@ fn malformed_schedules_name_the_field() {
 }
 
 #[test]
+fn a_line_is_trimmed_but_a_document_is_kept() {
+    for (sent, stored) in [("\u{feff} a\r\n", "a"), ("\u{feff}a\nb\n", "a\nb\n")] {
+        assert_eq!(schedule(json!({"rotation_schedule": sent})).rotation_schedule, stored);
+    }
+}
+
+#[test]
 fn golden_layout() {
     assert_layouts(&[
         crate::Federation::LAYOUT,

@@ -120,7 +120,7 @@ macro_rules! conversions {
 }
 
 conversions! {
-    String: |text: String| trimmed(&text),
+    String: |text: String| trimmed_line(&text),
     Secret: |text: String| Secret(trimmed(&text)),
     bool: |flag: Boolean| flag.0,
     i64: |number: i64| number,
@@ -132,4 +132,10 @@ conversions! {
 /// Values often come from files, with a byte order mark or a final newline.
 fn trimmed(text: &str) -> String {
     text.trim_start_matches('\u{feff}').trim().to_owned()
+}
+
+/// A document of several lines is kept as written, because clients compare what they read back.
+fn trimmed_line(text: &str) -> String {
+    let line = trimmed(text);
+    if line.contains('\n') { text.trim_start_matches('\u{feff}').to_owned() } else { line }
 }

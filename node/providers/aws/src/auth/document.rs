@@ -40,10 +40,7 @@ pub(crate) async fn register(
 ) -> Result<(), EngineError> {
     let new = || Certificate { r#type: "pkcs7".into(), ..Certificate::default() };
     let mut certificate = cx.load(&cx.request.path)?.unwrap_or_else(new);
-    // The final newline is kept, because Terraform compares the text.
-    let untrimmed = body.aws_public_cert.clone().filter(|text| text.starts_with("-----"));
     certificate.update(body)?;
-    certificate.aws_public_cert = untrimmed.unwrap_or(certificate.aws_public_cert);
     require!(
         matches!(&*certificate.r#type, "pkcs7" | "identity"),
         "'type' must be pkcs7 or identity"

@@ -86,7 +86,8 @@ pub(crate) fn apply(
     if let Some(policies) = field(tag, "p=") {
         let policies = policies.split_terminator(',').filter(|policy| *policy != "default");
         let policies: Vec<_> = policies.map(str::to_owned).collect();
-        let is_subset = policies.iter().all(|policy| token.policies.contains(policy));
+        let allowed = token.policy_names();
+        let is_subset = policies.iter().all(|policy| allowed.contains(policy));
         require!(is_subset, "the tag's 'policies' must be a subset of the role's");
         token.set_policies(policies)?;
     }

@@ -11,6 +11,14 @@ use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Agent {
+    #[command(flatten)]
+    daemon: Daemon,
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Daemon {
     /// Configuration file or directory; can be repeated [default: the text in CONCLAVE_AGENT_CONFIG]
     #[arg(long, value_name = "PATH")]
     config: Vec<PathBuf>,
@@ -35,8 +43,6 @@ pub(crate) struct Agent {
     /// Number of rotated log files to keep; 0 keeps all and -1 none
     #[arg(long, value_name = "COUNT")]
     log_rotate_max_files: Option<i64>,
-    #[command(subcommand)]
-    command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -65,10 +71,16 @@ struct GenerateConfig {
 }
 
 impl Agent {
-    pub(crate) async fn run(self, mode: Mode, context: &Context) -> Result<Output, Failure> {
-        if let Some(Command::GenerateConfig(command)) = &self.command {
-            return Box::pin(command.run(context)).await;
+    pub(crate) async fn run(self, context: &Context) -> Result<Output, Failure> {
+        match self.command {
+            Some(Command::GenerateConfig(command)) => Box::pin(command.run(context)).await,
+            None => self.daemon.run(Mode::Agent, context).await,
         }
+    }
+}
+
+impl Daemon {
+    pub(crate) async fn run(self, mode: Mode, context: &Context) -> Result<Output, Failure> {
         let config = Config::parse(&self.sources(context)?, mode)?;
         let (cluster, options) = context.agent_connection(config.connection())?;
         let code = Box::pin(conclave_agent::run(config, cluster, options)).await?;

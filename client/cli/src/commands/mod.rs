@@ -178,7 +178,7 @@ pub(crate) enum Command {
     Agent(agent::Agent),
     /// Serve the API locally, with automatic login and a cache of tokens and leases
     #[command(after_help = "Example:\n  conclave proxy -config=/etc/conclave/proxy.hcl")]
-    Proxy(agent::Agent),
+    Proxy(agent::Daemon),
     /// Serve the Kubernetes webhook that adds the agent to annotated pods
     #[command(after_help = "Example:
   conclave injector -tls-cert-file=tls.crt -tls-key-file=tls.key \\
@@ -229,7 +229,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Status(status) => status.run(context).await,
         Command::Monitor(monitor) => monitor.run(context).await,
         Command::Debug(debug) => debug.run(context).await,
-        Command::Agent(agent) => agent.run(conclave_agent::Mode::Agent, context).await,
+        Command::Agent(agent) => agent.run(context).await,
         Command::Proxy(proxy) => proxy.run(conclave_agent::Mode::Proxy, context).await,
         Command::Injector(injector) => injector.run().await,
         Command::Print(print) => print.run(context),

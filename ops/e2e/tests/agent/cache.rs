@@ -102,6 +102,6 @@ fn static_secrets_are_cached_until_they_change() {
     assert_eq!(read(&user, "secret/data/a"), "MISS ");
 
     expect("secret/data/a", "HIT 2");
-    cluster.kill_leader();
+    cluster.stop().unwrap();
     assert_eq!(read(&proxy, "secret/data/a"), "HIT 2");
 }

@@ -74,7 +74,7 @@ fn paths_are_cleaned_and_decoded(cluster: &Cluster) {
         "secret/two words",
     ];
     let reads = paths.map(|path| format!("{{{{ (secret `{path}`).Data.data.key }}}} ")).concat();
-    let contents = reads + "{{ secrets `secret//metadata/.` }}";
+    let contents = reads + "{{ secrets `secret//other/..` }}";
     let config = AUTH.to_owned() + &template("out", &contents, "");
     for program in [program("vault"), built("conclave")] {
         let mut agent = Agent::new(cluster, &program, "agent", &config);

@@ -1,7 +1,7 @@
 # The database engine, with PostgreSQL over TLS. The other connections are not verified.
 
 output "database" {
-  value = ["database/static-roles/app", "others/roles/reader", "others/config/sessions"]
+  value = ["database/static-roles/app", "others/roles/reader", "database/config/orders"]
 }
 
 resource "vault_mount" "database" {

@@ -23,7 +23,7 @@ fn templates_render_byte_for_byte_as_with_vault_agent() {
     let delimiters = "left_delimiter = \"[[\"\nright_delimiter = \"]]\"\nperms = 0440";
     config += &template("out/delimiters", "{{ a }}\r\n[[ env `STAGE` ]]", delimiters);
     let latin1 =
-        b"Gr\xfc\xdfe {{/* \xe9 */}}{{ printf `%s\r\n%x` \"\xe9\" `\xe9\xf4\x8f\xbf\xbf` }}\xff";
+        b"Gr\xfc\xdfe {{/* \xe9 */}}{{ printf `%s\r\n%x` `\xe9` `\xe9\xf4\x8f\xbf\xbf` }}\xff";
     fs::write(cluster.directory().join("latin1"), latin1).unwrap();
     config += "template {\nsource = \"../latin1\"\ndestination = \"out/latin1\"\n}\n";
     let mut names = vec!["delimiters", "extra", "latin1"];

@@ -11,7 +11,13 @@ pub(super) const ALL: &[Function] = &[
     ("toLower sprig_lower", 1, |a| ok(a.text(0)?.chars().map(lower).collect::<String>())),
     ("toUpper sprig_upper", 1, |a| ok(a.text(0)?.chars().map(upper).collect::<String>())),
     ("toTitle", 1, |a| ok(map_initials(a.text(0)?, |it| ends_word(it, "_'.:"), upper))),
-    ("sprig_title", 1, |a| ok(map_initials(a.text(0)?, |it| ends_word(it, "_"), upper))),
+    ("sprig_title", 1, |a| {
+        ok(map_initials(
+            a.text(0)?,
+            |it| it.is_whitespace() || (it.is_ascii() && ends_word(it, "_")),
+            upper,
+        ))
+    }),
     ("sprig_untitle", 1, |a| ok(map_initials(a.text(0)?, char::is_whitespace, lower))),
     ("sprig_swapcase", 1, |a| {
         let swap = |it: char| if it.is_lowercase() { upper(it) } else { lower(it) };

@@ -86,8 +86,8 @@ impl Printer {
         let is_pointer = operand.type_name.starts_with('*');
         let has_address = is_pointer || matches!(operand.shape, Shape::List(_) | Shape::Map(_));
         match (verb, &operand.shape) {
+            ('T' | 'v', Shape::Nil) => self.write(self.flags.pad("<nil>")),
             ('T', _) => self.write(text::string('s', operand.type_name.as_bytes(), self.flags)?),
-            ('v', Shape::Nil) => self.write(self.flags.pad("<nil>")),
             (_, Shape::Nil) => self.write(format!("%!{verb}(<nil>)")),
             ('p', _) if has_address => self.write(self.flags.pad(ADDRESS)),
             ('p' | 'w', _) => self.wrong_verb(verb, operand),

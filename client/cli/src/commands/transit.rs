@@ -65,6 +65,8 @@ impl Import {
         let mut body = values::parse(&self.data, std::io::stdin())?;
         let padding = padding(body.get("hash_function").and_then(Value::as_str))?;
 
+        // The first request makes the mount generate an RSA-4096 key.
+        context.allow_long_requests();
         let (api, source) = (context.api().await?, format!("{mount}/wrapping_key"));
         let (action, read) = (format!("reading {source}"), conclave_sdk::Operation::Read);
         let response = api.call(&action, read, &source, &BTreeMap::new(), None).await?;

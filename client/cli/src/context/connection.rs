@@ -10,8 +10,7 @@ use crate::flags::is_true;
 use crate::{Failure, Style, duration};
 
 impl Context {
-    /// For commands that may write a large group, which takes many log entries. Call it before
-    /// connecting.
+    /// For commands with slow requests, such as writing a large group. Call it before connecting.
     pub(crate) fn allow_long_requests(&self) {
         self.default_timeout.get_or_init(|| LONG_TIMEOUT);
     }

@@ -37,6 +37,8 @@ fn without_messages(results: &Value) -> Vec<String> {
         .flat_map(|(name, all)| all.as_array().into_iter().flatten().map(move |it| line(name, it)));
     let mut lines: Vec<_> = findings.collect();
     lines.sort();
+    // Vault's CLI repeats a denial for each issuer.
+    lines.dedup_by(|next, previous| next == previous && next.contains("insufficient"));
     lines
 }
 

@@ -74,6 +74,17 @@ fn null_clears_a_field_and_lists_are_sorted() {
 }
 
 #[test]
+fn namespaces_without_a_selector_remove_it() {
+    let (mut mount, field) =
+        (configured(auth(), "role/r", &auth_role()), "bound_service_account_namespace_selector");
+    block_on(mount.write("role/r", &json!({field: "matchLabels: {a: b}"}))).unwrap();
+    for (update, is_kept) in [(json!({"ttl": 5}), true), (auth_role(), false)] {
+        block_on(mount.write("role/r", &update)).unwrap();
+        assert_eq!(block_on(mount.read("role/r")).unwrap()[field] != "", is_kept);
+    }
+}
+
+#[test]
 fn invalid_fields_are_named_and_change_nothing() {
     let auth_cases = [
         ("config", "kubernetes_host", "ftp://h"),

@@ -89,6 +89,10 @@ pub(super) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<Resp
     body.deprecated.apply(&mut role.token, &mut role.deprecated_fields)?;
     body.token.apply(&mut role.token)?;
     update(&mut role.names, body.bound_service_account_names.map(|list| list.0));
+    // Terraform removes a selector by sending the namespaces without it.
+    if body.bound_service_account_namespaces.as_ref().is_some_and(|list| !list.0.is_empty()) {
+        role.selector.clear();
+    }
     update(&mut role.namespaces, body.bound_service_account_namespaces.map(|list| list.0));
     update(&mut role.selector, body.bound_service_account_namespace_selector);
     update(&mut role.audience, body.audience);

@@ -109,6 +109,7 @@ static ROUTER: LazyLock<Router> = LazyLock::new(|| {
             get("role/:role/local-secret-ids", local, single::read_local),
             post("tidy/secret-id", "Remove expired secret IDs from storage.", sweep::tidy),
         ])
+        .with_name_rule(conclave_mount::names::is_generic)
         .with_complete_fields()
         .on_unknown_path(|path| {
             crate::unknown_path(path == "role" || ROUTER.has_path(path.trim_end_matches('/')))

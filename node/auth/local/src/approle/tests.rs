@@ -187,7 +187,7 @@ fn a_variant_of_a_role_name_does_not_reach_the_role() {
     assert!(mount.read("role/web", &[]).is_ok());
     for name in ["web ", "w eb", "-web", "w\u{435}b"] {
         let error = mount.write(&format!("role/{name}"), &json!({})).unwrap_err();
-        assert_eq!(error.code, ErrorCode::InvalidRequest, "{name}");
+        assert_eq!(error.code, ErrorCode::NotFound, "{name}");
     }
 }
 
@@ -213,6 +213,7 @@ fn a_role_is_read_back_in_vaults_format() {
         "token_strictly_bind_ip": false,
         "token_ttl": 0,
         "token_type": "default",
+        "alias_metadata": {},
     });
     assert_eq!(mount.read("role/web", &[]).unwrap(), expected);
     let role_id = mount.read("role/web/role-id", &[]).unwrap()["role_id"].clone();

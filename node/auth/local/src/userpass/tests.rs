@@ -147,7 +147,9 @@ fn variants_of_a_username_are_rejected() {
     assert_eq!(mount.names(Operation::List, "users/", &[]).unwrap().0, ["anna"]);
     for name in ["ANNA", "Anna", "anna ", " anna", "an\u{200b}na", "\u{430}nna"] {
         let error = mount.write(&format!("users/{name}"), &json!({"password": "secret"}));
-        assert_eq!(error.unwrap_err().code, ErrorCode::InvalidRequest, "{name}");
+        let is_well_formed = name.eq_ignore_ascii_case("anna");
+        let expected = if is_well_formed { ErrorCode::InvalidRequest } else { ErrorCode::NotFound };
+        assert_eq!(error.unwrap_err().code, expected, "{name}");
     }
 }
 
@@ -188,6 +190,7 @@ fn a_user_is_read_back_without_the_password() {
         "token_ttl": 3600,
         "token_type": "default",
         "ttl": 3600,
+        "alias_metadata": {},
     });
     assert_eq!(mount.read("users/anna", &[]).unwrap(), expected);
     let record = super::UserRecord::load(&mut mount.rows, "anna").unwrap().unwrap();
@@ -236,7 +239,11 @@ fn an_empty_password_or_hash_is_ignored_if_the_other_is_set() {
     };
     set("other", "").unwrap();
     set("", SECRET).unwrap();
-    assert!(mount.write("users/anna", &json!({"password": "", "password_hash": ""})).is_err());
+    let neither = json!({"password": "", "password_hash": ""});
+    assert!(mount.write("users/bert", &neither).is_err());
+    assert!(mount.write("users/anna/password", &neither).is_err());
+    mount.write("users/anna", &neither).unwrap();
+    log_in(&mut mount, "anna", &json!("secret")).unwrap();
 }
 
 #[test]

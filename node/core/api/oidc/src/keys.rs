@@ -85,6 +85,7 @@ pub(crate) async fn rotate(
     RotateBody { verification_ttl }: RotateBody,
 ) -> Result<Response, Error> {
     let name = cx.name().to_owned();
+    store::check_name(&name)?;
     let key = store::load(cx.tx, &name)?;
     let mut key: KeyRecord =
         key.ok_or_else(|| Error::invalid(format!("no named key found at {name:?}")))?;

@@ -73,6 +73,7 @@ pub(crate) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
+    store::check_name(&name)?;
     if let Some(role) = store::load::<RoleRecord>(cx.tx, &name)? {
         key_users::reassign(cx.tx, User::Role, &name, Some(&role.key), None)?;
         store::delete::<RoleRecord>(cx.tx, &name)?;

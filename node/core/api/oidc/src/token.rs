@@ -13,6 +13,7 @@ use crate::{config, jws, store};
 
 pub(crate) fn generate(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
+    store::check_name(&name)?;
     let refuse = |text: String| Error::invalid(text);
     let role: Option<RoleRecord> = store::load(cx.tx, &name)?;
     let role = role.ok_or_else(|| refuse(format!("role {name:?} not found")))?;

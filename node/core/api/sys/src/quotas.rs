@@ -192,6 +192,7 @@ pub(crate) struct Body {
 impl Body {
     fn into_record(self, cx: &mut Context<'_>) -> Result<(QuotaRecord, Fallback), Error> {
         let name = cx.name().to_owned();
+        let (by_entity, fallback) = self.grouping()?;
         let rate = self.rate.as_ref().and_then(number);
         let rate = rate.filter(|rate| (f64::MIN_POSITIVE..=RATE_MAX).contains(rate));
         let rate =
@@ -199,7 +200,6 @@ impl Body {
         if !matches!(self.kind.as_deref(), None | Some("" | "rate-limit")) {
             return Err(Error::invalid("'type' must be 'rate-limit'"));
         }
-        let (by_entity, fallback) = self.grouping()?;
         let ms = |requested: Option<DurationMs>| requested.map_or(0, |DurationMs(ms)| ms);
         let (interval_ms, block_ms) = (ms(self.interval), ms(self.block_interval));
         let interval_ms = if interval_ms == 0 { INTERVAL_MS_DEFAULT } else { interval_ms };

@@ -310,7 +310,8 @@ fn lockout_is_tuned_per_mount() {
     {
         assert_invalid(tune(bad));
     }
-    let kv = bench.write("sys/mounts/secret/tune", &json!({"user_lockout_config": {}}));
+    let kv = bench
+        .write("sys/mounts/secret/tune", &json!({"user_lockout_config": {"lockout_threshold": 3}}));
     assert_invalid(kv);
 }
 

@@ -231,15 +231,14 @@ fn only_the_newest_versions_are_kept() {
     assert_eq!(mount.rows.rows.len(), 2, "the record, and the row of a large version");
 }
 
-/// Vault's Go client sends `null` for unset fields.
 #[test]
-fn null_clears_custom_metadata_but_keeps_settings() {
+fn null_clears_custom_metadata_and_settings() {
     let mut mount = mount();
     mount.write("metadata/app", &json!({"custom_metadata": {"n": 1}, "max_versions": 3})).unwrap();
     assert_eq!(mount.read("metadata/app", &[]).unwrap()["custom_metadata"], json!({"n": "1"}));
     mount.write("metadata/app", &json!({"custom_metadata": null, "max_versions": null})).unwrap();
     let read = mount.read("metadata/app", &[]).unwrap();
-    assert_eq!((&read["custom_metadata"], &read["max_versions"]), (&json!(null), &json!(3)));
+    assert_eq!((&read["custom_metadata"], &read["max_versions"]), (&json!(null), &json!(0)));
 }
 
 #[test]

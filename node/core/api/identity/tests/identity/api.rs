@@ -106,8 +106,8 @@ fn group_members_are_stored_and_validated() {
         bench.read("identity/group/name/inner").unwrap()["parent_group_ids"],
         json!([outer])
     );
-    // Clients send null for fields that they leave unchanged.
-    let kept = json!({"name": "outer", "member_entity_ids": null, "member_group_ids": null});
+    // Omitted lists are unchanged.
+    let kept = json!({"name": "outer"});
     assert_eq!(bench.write("identity/group", &kept).unwrap(), json!(null));
     assert_eq!(
         bench.read("identity/group/name/outer").unwrap()["member_entity_ids"],

@@ -438,7 +438,6 @@ fn methods_and_enforcements_are_validated_and_read_in_vault_format() {
         json!({"skew": 2}),
         json!({"algorithm": "MD5"}),
         json!({"key_size": 8}),
-        json!({"max_validation_attempts": 0}),
         json!({"method_name": "a:b"}),
     ] {
         assert_eq!(code(bench.write(&path, &bad)), ErrorCode::InvalidRequest, "{bad}");

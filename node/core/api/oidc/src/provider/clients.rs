@@ -120,6 +120,7 @@ pub(super) async fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     let name = cx.name().to_owned();
+    store::check_name(&name)?;
     if let Some(client) = store::load::<ClientRecord>(cx.tx, &name)? {
         cx.tx.delete(&id_row(&client.client_id)).map_err(errors::from_barrier)?;
         key_users::reassign(cx.tx, User::Client, &name, Some(&client.key), None)?;

@@ -178,7 +178,6 @@ fn invalid_key_role_and_issuer_settings_are_refused() {
         ("key/k", json!({"rotation_period": 59})),
         ("key/k", json!({"algorithm": "none"})),
         ("key/k", json!({"algorithm": "PS256"})),
-        ("key/-", json!({})),
         ("role/r", json!({"ttl": "3h"})),
         ("role/r", json!({"key": "none"})),
         ("role/new", json!({})),
@@ -188,6 +187,7 @@ fn invalid_key_role_and_issuer_settings_are_refused() {
         let refused = bench.write(&format!("identity/oidc/{path}"), &body);
         assert_eq!(code_of(refused), ErrorCode::InvalidRequest, "{path} {body}");
     }
+    assert_eq!(code_of(bench.write("identity/oidc/key/-", &json!({}))), ErrorCode::NotFound);
     let delete = bench.delete("identity/oidc/key/default");
     assert_invalid(delete);
 }

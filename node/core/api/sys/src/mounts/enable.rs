@@ -50,7 +50,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         mount.options.insert("version".into(), version.into());
     }
     check_version(&mount, &**engine)?;
-    body.plugin.check(cx.kernel, &mount)?;
+    body.plugin.check()?;
     let external_entropy_access = matches!(body.external_entropy_access, Some(Boolean(true)));
     let mut warnings = no_effect([
         ("local", mount.local, NOT_REPLICATED),
@@ -58,6 +58,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         ("external_entropy_access", external_entropy_access, "seals supply no entropy"),
     ]);
     warnings.extend(super::tune::unused_options(&mount, &mount.options));
+    warnings.extend(body.plugin.warning(cx.kernel, &mount));
     let tuning = tuning.of_config();
     warnings.extend(tuning.warnings(cx.kernel, &mount));
     let mut extras = Extras { external_entropy_access, ..Extras::default() };

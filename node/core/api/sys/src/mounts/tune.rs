@@ -96,6 +96,7 @@ impl Tuning {
             ),
         ]);
         warnings.extend(self.options.iter().flat_map(|options| unused_options(mount, &options.0)));
+        warnings.extend(self.plugin.warning(kernel, mount));
         warnings
     }
 
@@ -105,7 +106,7 @@ impl Tuning {
         mount: &mut MountRecord,
         extras: &mut Extras,
     ) -> Result<(), Error> {
-        self.plugin.check(kernel, mount)?;
+        self.plugin.check()?;
         let ms = |slot: &mut u64, requested: Option<DurationMs>| {
             if let Some(DurationMs(ms)) = requested {
                 *slot = ms;
@@ -158,10 +159,10 @@ impl Tuning {
     }
 }
 
-/// The fields that select a plugin. They must name the mount's built-in engine.
+/// The fields that select a plugin.
 #[derive(Default, Deserialize, JsonSchema)]
 pub(super) struct Plugin {
-    /// The mount's type.
+    /// The mount's type, if `type` is `plugin`.
     plugin_name: Option<String>,
     /// Empty, or a version that ends in `+builtin`: there are no external plugins.
     plugin_version: Option<String>,
@@ -172,10 +173,12 @@ impl Plugin {
         self.plugin_name.as_deref().filter(|name| !name.is_empty())
     }
 
-    pub(super) fn check(&self, kernel: &Kernel, mount: &MountRecord) -> Result<(), Error> {
-        if self.name().is_some_and(|name| kernel.engines.resolve(name).0 != mount.kind) {
-            return Err(Error::invalid("'plugin_name' must be the mount's type, or empty"));
-        }
+    pub(super) fn warning(&self, kernel: &Kernel, mount: &MountRecord) -> Option<String> {
+        let is_other = self.name().is_some_and(|name| kernel.engines.resolve(name).0 != mount.kind);
+        is_other.then(|| "\"plugin_name\" has no effect unless \"type\" is \"plugin\"".to_owned())
+    }
+
+    pub(super) fn check(&self) -> Result<(), Error> {
         match self.plugin_version.as_deref() {
             Some(version) if !version.is_empty() && !version.contains("+builtin") => {
                 Err(Error::invalid(

@@ -324,10 +324,11 @@ fn settings_without_effect_are_read_back_and_cause_warnings() {
 }
 
 #[test]
-fn the_plugin_fields_must_name_the_built_in_engine() {
+fn the_plugin_fields_select_only_built_in_engines() {
     let bench = Bench::new();
     let enable = |body| bench.write("sys/mounts/a", &body);
-    assert_invalid(enable(json!({"type": "kv", "plugin_name": "other"})));
+    let other = bench.post("sys/mounts/b", &json!({"type": "kv", "plugin_name": "other"}));
+    assert!(other.unwrap().warnings[0].contains("plugin_name"));
     assert_invalid(enable(json!({"type": "kv", "config": {"plugin_version": "v1.0.0"}})));
     enable(json!({"type": "plugin", "plugin_name": "kv", "plugin_version": ""})).unwrap();
     assert_eq!(bench.read("sys/mounts/a").unwrap()["type"], "kv");

@@ -115,7 +115,7 @@ fn a_quota_covers_a_namespace_or_a_path_in_it() {
     );
     bench.get("secret/keys/60").unwrap();
     let shown = bench.read(&format!("{quota}/team")).unwrap();
-    assert_eq!((&shown["path"], &shown["counter"]), (&json!("team"), &json!(3)));
+    assert_eq!((&shown["path"], &shown["counter"]), (&json!("team/"), &json!(3)));
 }
 
 /// Both requests see room for one more lease.

@@ -85,7 +85,7 @@ fn logins_renewals_and_revocations_hold_on_every_node() {
 
 #[test]
 fn enterprise_constraints_are_followed_and_the_log_names_a_violation() {
-    let cluster = Cluster::start(1);
+    let cluster = Cluster::start_with(1, &[], "");
     for line in [
         "secrets enable pki",
         "auth enable cert",

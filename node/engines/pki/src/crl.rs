@@ -74,28 +74,23 @@ settings! {
 }
 
 impl CrlConfig {
-    /// Keeps the `previous` value where a client sent an empty one.
-    pub(crate) fn or(self, previous: Self) -> Self {
-        let text = |new: String, old| if new.is_empty() { old } else { new };
-        let has_limit = matches!(self.max_crl_entries, -1 | 1..);
-        Self {
-            expiry: text(self.expiry, previous.expiry),
-            ocsp_expiry: text(self.ocsp_expiry, previous.ocsp_expiry),
-            auto_rebuild_grace_period: text(
-                self.auto_rebuild_grace_period,
-                previous.auto_rebuild_grace_period,
-            ),
-            delta_rebuild_interval: text(
-                self.delta_rebuild_interval,
-                previous.delta_rebuild_interval,
-            ),
-            max_crl_entries: if has_limit {
-                self.max_crl_entries
-            } else {
-                previous.max_crl_entries
-            },
-            ..self
+    /// An empty duration means the default, and an unusable limit keeps the previous one.
+    pub(crate) fn filled(mut self, previous_entries_max: i64) -> Self {
+        let initial = Self::initial();
+        for (text, default) in [
+            (&mut self.expiry, initial.expiry),
+            (&mut self.ocsp_expiry, initial.ocsp_expiry),
+            (&mut self.auto_rebuild_grace_period, initial.auto_rebuild_grace_period),
+            (&mut self.delta_rebuild_interval, initial.delta_rebuild_interval),
+        ] {
+            if text.is_empty() {
+                *text = default;
+            }
         }
+        if !matches!(self.max_crl_entries, -1 | 1..) {
+            self.max_crl_entries = previous_entries_max;
+        }
+        self
     }
 
     pub(crate) fn check(&self) -> Result<()> {

@@ -3,7 +3,7 @@
 /// Defines a stored record, which is also the response, and the request that changes it.
 ///
 /// `Record::initial()` has the defaults. `Update::apply(record)` keeps the fields that the request
-/// omits, and resets those that are `null`. Tags are never reused.
+/// omits or sets to `null`. Tags are never reused.
 macro_rules! settings {
     (
         $(#[$doc:meta])* $record:ident, $update:ident {
@@ -13,6 +13,7 @@ macro_rules! settings {
         settings!(@record [$(#[$doc])* $record] [] $($kind { $($(#[$help])* $tag $name,)* })*);
 
         impl $record {
+            #[allow(dead_code, reason = "a record that is part of another starts out empty")]
             pub(crate) fn initial() -> Self {
                 Self { $($($name: settings!(@default $kind $($default)?),)*)* }
             }
@@ -27,7 +28,11 @@ macro_rules! settings {
 
         impl $update {
             pub(crate) fn apply(self, record: $record) -> $record {
-                let initial = $record::initial();
+                self.patch(record.clone(), record)
+            }
+
+            /// Like `apply`, but takes the fields that are `null` from `initial`.
+            pub(crate) fn patch(self, record: $record, initial: $record) -> $record {
                 $record {$($(
                     $name: $crate::settings::merge(self.$name, record.$name, initial.$name),
                 )*)*}

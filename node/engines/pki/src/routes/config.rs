@@ -118,7 +118,7 @@ async fn read_crl(mut cx: Context<'_>) -> Result<Json<CrlConfig>> {
 async fn write_crl(mut cx: Context<'_>, body: CrlUpdate) -> Result<Reply<CrlConfig>> {
     let mut state = crl::State::load(&mut cx)?;
     let entries_max = state.config.max_crl_entries;
-    state.config = body.apply(state.config.clone()).or(state.config);
+    state.config = body.apply(state.config).filled(entries_max);
     state.config.check()?;
     let is_new = state.config.max_crl_entries != entries_max;
     let warning = if is_new { crl::excess(&mut cx, &state.config)? } else { None };

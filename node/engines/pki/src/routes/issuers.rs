@@ -64,10 +64,10 @@ fn view(issuer: &Issuer) -> Result<Response> {
 async fn write(mut cx: Context<'_>, body: IssuerUpdate) -> Result<Response> {
     let catalog = Catalog::load(&mut cx)?;
     let issuer = catalog.issuer(cx.param("issuer_ref"))?;
-    let mut settings = body.apply(match cx.request.operation {
-        Operation::Patch => issuer.record.settings.clone(),
-        _ => IssuerSettings::initial(),
-    });
+    let mut settings = match cx.request.operation {
+        Operation::Patch => body.patch(issuer.record.settings.clone(), IssuerSettings::initial()),
+        _ => body.apply(IssuerSettings::initial()),
+    };
     let behaviors = ["err", "always_enforce_err", "truncate", "permit"];
     let is_behavior = behaviors.contains(&&*settings.leaf_not_after_behavior);
     ensure!(is_behavior, "leaf_not_after_behavior must be one of {}", behaviors.join(", "));

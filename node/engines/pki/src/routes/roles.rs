@@ -30,10 +30,10 @@ async fn read(mut cx: Context<'_>) -> Result<Json<Role>> {
 
 async fn write(mut cx: Context<'_>, body: RoleUpdate) -> Result<Reply<Role>> {
     let name = cx.param("name");
-    let mut role = body.apply(match cx.request.operation {
-        Operation::Patch => Role::clone(&*Role::load(&mut cx, name)?),
-        _ => Role::initial(),
-    });
+    let mut role = match cx.request.operation {
+        Operation::Patch => body.patch(Role::clone(&*Role::load(&mut cx, name)?), Role::initial()),
+        _ => body.apply(Role::initial()),
+    };
     // Policies with qualifiers arrive as JSON inside a string, which must not be split at commas.
     let sent: Value = cx.request.parse()?;
     if let Some(policies) = sent["policy_identifiers"].as_str().and_then(usage::split_policies) {

@@ -58,10 +58,10 @@ settings! {
 }
 
 impl Options {
-    /// Keeps the `previous` value where a client sent an empty one.
+    /// An empty pause means none, and a queue buffer of 0 keeps the `previous` one.
     pub(crate) fn or(mut self, previous: Self) -> Self {
         if self.pause_duration.is_empty() {
-            self.pause_duration = previous.pause_duration;
+            self.pause_duration = Self::initial().pause_duration;
         }
         if self.revocation_queue_safety_buffer == 0 {
             self.revocation_queue_safety_buffer = previous.revocation_queue_safety_buffer;

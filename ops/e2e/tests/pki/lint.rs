@@ -43,7 +43,7 @@ fn certificates(cluster: &Cluster) -> Vec<String> {
         "allow_any_name": true, "key_type": "ec", "require_cn": false, "allowed_uri_sans": "*",
         "allowed_other_sans": "*", "allowed_user_ids": "*", "ext_key_usage": "TimeStamping",
         "basic_constraints_valid_for_non_ca": true,
-        "policy_identifiers": r#"[{"oid": "2.999.1", "cps": "http://example.test", "notice": "Ü"}]"#,
+        "policy_identifiers": r#"[{"oid": "1.2.3.4", "cps": "http://example.test", "notice": "Ü"}]"#,
     });
     api.post("pki/roles/rich", role);
     keep("pki/issue/rich", json!({"other_sans": "1.3.6.1.4.1.311.20.2.3;UTF8:me@example.test"}));

@@ -21,7 +21,7 @@ fn hierarchy(cluster: &Cluster) {
     save(
         cluster,
         "root.pem",
-        &post(&api, "root/root/generate/internal", ca("Root"))["certificate"],
+        &post(&api, "root/root/generate/internal", ca("Root CA"))["certificate"],
     );
     let csr = post(&api, "pki/intermediate/generate/internal", ca("Issuing CA"))["csr"].take();
     let request = json!({

@@ -20,7 +20,7 @@ fn every_signing_route_produces_what_vault_does() {
     servers.iter().for_each(|server| mount(&server.api, "pki"));
     openssl(cluster, "ecparam -name prime256v1 -genkey -out key.pem", &[]);
 
-    let mut failures = Vec::new();
+    let (mut failures, mut starts) = (Vec::new(), Vec::new());
     let lines = include_str!("signing.txt").lines();
     for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
         if let Some(arguments) = line.strip_prefix("req ") {
@@ -32,9 +32,11 @@ fn every_signing_route_produces_what_vault_does() {
         let intended = BTreeSet::from_iter(intended.split(", ").filter(|name| !name.is_empty()));
         let (status, request) = request.split_once(' ').expect("a status and a request");
         #[expect(clippy::disallowed_methods, reason = "the servers sign at different times")]
-        let started = Instant::now();
+        starts.push(Instant::now());
         let [theirs, ours] = servers.each_mut().map(|server| server.send(cluster, request));
-        let different = differences(&theirs, &ours, started.elapsed());
+        // A published CRL has the time of the previous request, which rotates it.
+        let elapsed = starts[starts.len().saturating_sub(2)].elapsed();
+        let different = differences(&theirs, &ours, elapsed);
         if ours["status"] != status || different != intended {
             let values = different.iter().map(|name| (name, theirs.get(*name), ours.get(*name)));
             let values = Vec::from_iter(values);
@@ -92,7 +94,7 @@ fn make_input(cluster: &Cluster, arguments: &str) -> String {
 /// are keys, signatures and serial numbers, are left out.
 fn parse(text: &str, depth: usize) -> Fields {
     let (mut fields, mut name, mut is_in_number) = (Fields::new(), "", false);
-    for line in text.lines() {
+    for line in text.lines().filter(|line| !line.trim().is_empty()) {
         let mut value = line.trim();
         let is_hex = value.chars().all(|c| c == ':' || c.is_ascii_hexdigit());
         if is_hex && (is_in_number || value.len() > 40) {

@@ -37,6 +37,11 @@ const SECRET_TYPES: &[&str] = &["Zeroizing", "Share", "Password"];
 const HARMLESS: &[(&str, &str, &str)] = &[
     ("node/keys/seal/src/attempts.rs", "attempt.nonce == nonce", "it has passed `check_nonce`"),
     ("node/keys/seal/src/attempts.rs", "attempt.nonce() == nonce", "both are the node's own"),
+    (
+        "node/lib/egress/src/certificate.rs",
+        "signed.signature != self.0.signature_algorithm",
+        "both are algorithm identifiers",
+    ),
 ];
 
 /// Reports variable-time comparisons of secrets, and unused allowlist entries.

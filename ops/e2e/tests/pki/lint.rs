@@ -10,7 +10,9 @@ use crate::{download, hierarchy, openssl, post, save};
 fn pkilint_and_vaults_health_check_accept_a_hierarchy() {
     let cluster = &Cluster::start_with(1, &["--plain-http"], "");
     hierarchy(cluster);
-    let mut files = vec!["root.pem".to_owned(), "ca.pem".to_owned()];
+    // pkilint reads one certificate per file, and `ca.pem` is a bundle.
+    download(cluster, &cluster.api(), "pki/ca/pem", "intermediate.pem");
+    let mut files = vec!["root.pem".to_owned(), "intermediate.pem".to_owned()];
     files.extend(certificates(cluster));
     files.extend(revocations(cluster));
     let python = python_environment("pkilint-0.13.3", &PACKAGES).join("bin/python");

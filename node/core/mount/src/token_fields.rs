@@ -154,7 +154,7 @@ impl TokenFields {
         mut policies: Vec<String>,
     ) -> Result<(), EngineError> {
         self.set_policies(policies.clone())?;
-        // Older nodes recognize only this spelling when they refuse a login with the root policy.
+        // Older nodes recognize only this form when they refuse a login with the root policy.
         for policy in
             policies.iter_mut().filter(|policy| policy.trim().eq_ignore_ascii_case("root"))
         {

@@ -5,7 +5,7 @@ use conclave_x509::{Certificate, oid};
 
 use crate::roles::RoleRecord;
 
-/// Each attempt checks up to 32 signatures, and usually one or two.
+/// Each attempt checks one signature for each presented certificate at most, and usually only one.
 const ATTEMPTS_MAX: usize = 100;
 
 /// Roughly the bytes that are parsed and compared.

@@ -1,5 +1,7 @@
 //! Finds a valid certification path from a client's certificate to one that a role trusts.
 
+use std::collections::BTreeMap;
+
 use conclave_x509::{CanonicalName, Certificate};
 
 use crate::budget::Budget;
@@ -102,8 +104,11 @@ impl<'a> Paths<'a> {
             if below.is_empty() || !budget.attempt() {
                 continue;
             }
+            // Many paths can end in the same certificate.
+            let mut verdicts = BTreeMap::new();
             for path in below {
-                if !path.top.is_signed_by(anchor) {
+                if !*verdicts.entry(&path.top.der).or_insert_with(|| path.top.is_signed_by(anchor))
+                {
                     bad_signature.get_or_insert(path.top);
                     continue;
                 }

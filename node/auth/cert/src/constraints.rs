@@ -40,6 +40,25 @@ pub(crate) fn check(role: &RoleRecord, leaf: &Certificate) -> Result<(), String>
     }
 }
 
+/// The name of the entity alias: the common name, or else the first alternative name that the role
+/// lists. The role does not vouch for the other names.
+pub(crate) fn alias(role: &RoleRecord, leaf: &Certificate) -> Option<String> {
+    let common_name = leaf.subject.common_name();
+    if !common_name.is_empty() {
+        return Some(common_name);
+    }
+    let alt = leaf.alt_names().ok()?;
+    let lists = [
+        (&role.allowed_uri_sans, alt.uris),
+        (&role.allowed_dns_sans, alt.dns),
+        (&role.allowed_email_sans, alt.emails),
+    ];
+    lists.into_iter().find_map(|(globs, names)| {
+        let is_listed = |name: &String| globs.iter().any(|glob| matches_glob(glob, name));
+        names.into_iter().filter(|name| !name.is_empty()).find(is_listed)
+    })
+}
+
 /// Identifies the certificate, and adds those of the named extensions that it has.
 pub(crate) fn metadata(leaf: &Certificate, extensions: &[String]) -> BTreeMap<String, String> {
     let standard = [

@@ -49,10 +49,13 @@ pub(crate) async fn login(mut cx: Context<'_>, body: LoginRequest) -> Result<Log
         }
         found => found?,
     };
-    let (role, alias) = (&role.record, presented.leaf.subject.common_name());
-    if alias.is_empty() {
-        return Err(EngineError::invalid("the client certificate has no common name"));
-    }
+    let role = &role.record;
+    let alias = constraints::alias(role, &presented.leaf).ok_or_else(|| {
+        EngineError::invalid(
+            "the client certificate has no common name; to identify it by another name, set the \
+             role's 'allowed_uri_sans', 'allowed_dns_sans' or 'allowed_email_sans'",
+        )
+    })?;
     let mut metadata = constraints::metadata(&presented.leaf, &role.allowed_metadata_extensions);
     metadata.insert(METADATA_KEY.into(), name);
     let mut alias_metadata = role.alias_metadata.clone();

@@ -251,6 +251,22 @@ fn every_constraint_is_applied() {
 }
 
 #[test]
+fn without_a_common_name_the_alias_is_a_name_that_the_role_lists() {
+    let root = Party::ca("root", None);
+    let (mut leaf, subject) = (root.issue("a"), Name::new([]).unwrap());
+    let uris = vec!["spiffe://b.test/admin".into(), "spiffe://a.test/web".into()];
+    let names = AltNames { dns: vec!["a.test".into()], uris, ..AltNames::default() };
+    let extensions = Vec::from_iter(names.to_extension(&subject).unwrap());
+    let unnamed = Template { subject, ..template("a", &leaf.key, extensions) };
+    leaf.certificate = unnamed.sign(&root.signer()).unwrap();
+    let alias = |role| login(&mut trusting(&[&root], role), &[&leaf]).map(|login| login.alias);
+    let by_uri = json!({"allowed_uri_sans": "spiffe://a.test/*"});
+    assert_eq!(alias(by_uri).unwrap(), "spiffe://a.test/web");
+    assert_eq!(alias(json!({"allowed_dns_sans": "*.test"})).unwrap(), "a.test");
+    assert!(alias(json!({})).unwrap_err().contains("no common name"));
+}
+
+#[test]
 fn a_renewal_needs_the_same_unrevoked_certificate() {
     let root = Party::ca("root", None);
     let mut mount = trusting(&[&root], json!({}));

@@ -54,9 +54,17 @@ pub(crate) fn check_purposes(certificate: &Certificate) -> Result<(), String> {
     let allows_clients = |purpose: &AnyRef<'_>| {
         [oid::CLIENT_AUTH, ANY_PURPOSE].iter().any(|id| id.as_bytes() == purpose.value())
     };
-    match purposes.is_none_or(|purposes| purposes.iter().any(allows_clients)) {
+    if purposes.is_some_and(|purposes| !purposes.iter().any(allows_clients)) {
+        return Err("has an extended key usage that does not allow client authentication".into());
+    }
+    if !certificate.extension(APPLICATION_POLICIES).is_some_and(|extension| extension.critical) {
+        return Ok(());
+    }
+    let policies = decode::<Vec<Vec<AnyRef<'_>>>>(certificate, APPLICATION_POLICIES)?;
+    let mut ids = policies.iter().flatten().filter_map(|policy| policy.first());
+    match ids.any(|id| allows_clients(id) || id.value() == ANY_APPLICATION.as_bytes()) {
         true => Ok(()),
-        false => Err("has an extended key usage that does not allow client authentication".into()),
+        false => Err("has application policies that do not allow client authentication".into()),
     }
 }
 
@@ -109,8 +117,14 @@ pub(crate) fn describe(name: &Name) -> String {
 const KEY_CERT_SIGN_BIT: usize = 5;
 const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
 
+/// Active Directory's counterpart of the extended key usage, encoded like certificate policies.
+const APPLICATION_POLICIES: Oid = Oid::new_unwrap("1.3.6.1.4.1.311.21.10");
+const ANY_APPLICATION: Oid = Oid::new_unwrap("1.3.6.1.4.1.311.10.12.1");
+const ISSUER_ALT_NAME: Oid = Oid::new_unwrap("2.5.29.18");
+const SUBJECT_INFO_ACCESS: Oid = Oid::new_unwrap("1.3.6.1.5.5.7.1.11");
+
 /// The extensions that validation processes, and those that only inform.
-const RECOGNIZED: [Oid; 13] = [
+const RECOGNIZED: [Oid; 17] = [
     oid::BASIC_CONSTRAINTS,
     oid::KEY_USAGE,
     oid::EXTENDED_KEY_USAGE,
@@ -124,4 +138,8 @@ const RECOGNIZED: [Oid; 13] = [
     oid::AUTHORITY_KEY_ID,
     oid::CRL_DISTRIBUTION_POINTS,
     oid::AUTHORITY_INFO_ACCESS,
+    oid::FRESHEST_CRL,
+    APPLICATION_POLICIES,
+    ISSUER_ALT_NAME,
+    SUBJECT_INFO_ACCESS,
 ];

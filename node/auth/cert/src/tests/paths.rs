@@ -115,6 +115,11 @@ fn extensions(words: &BTreeMap<&str, &str>, is_leaf: bool) -> Vec<Extension> {
         ("2.5.29.17", false, list("san", SEQUENCE, general_name)),
         ("2.5.29.30", true, pair([list("permit", 0xa0, subtree), list("exclude", 0xa1, subtree)])),
         ("2.5.29.32", true, list("policies", SEQUENCE, |id| encode(SEQUENCE, &identifier(id)))),
+        (
+            "1.3.6.1.4.1.311.21.10",
+            true,
+            list("applications", SEQUENCE, |id| encode(SEQUENCE, &identifier(id))),
+        ),
         ("2.5.29.33", true, list("map", SEQUENCE, mapping)),
         ("2.5.29.36", true, pair([number("explicit", 0x80), number("mapping", 0x81)])),
         ("2.5.29.54", true, number("any", 2)),

@@ -1,6 +1,7 @@
 //! The critical options and extensions of a certificate (OpenSSH's `PROTOCOL.certkeys`).
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use conclave_mount::fields::Pairs;
 use conclave_mount::{EngineError, Networks};
@@ -60,11 +61,24 @@ pub(crate) fn check(field: &str, options: &Options) -> Result<(), EngineError> {
             name if FLAGS.contains(&name) && !value.is_empty() => "must have an empty value",
             name if VALUED.contains(&name) && value.is_empty() => "needs a value",
             "source-address" if !are_networks(value) => "must list CIDR blocks, without spaces",
+            "source-address" if value.split(',').any(has_host_bits) => {
+                "must give each block by its first address, such as 10.0.0.0/8 for 10.1.2.3/8"
+            }
             _ => continue,
         };
         return Err(EngineError::invalid(format!("{name:.64} in '{field}' {problem}")));
     }
     Ok(())
+}
+
+fn has_host_bits(block: &str) -> bool {
+    let Some((address, length)) = block.split_once('/') else { return false };
+    let length = length.parse().unwrap_or(u32::MAX);
+    match address.parse() {
+        Ok(IpAddr::V4(address)) => address.to_bits().unbounded_shl(length) != 0,
+        Ok(IpAddr::V6(address)) => address.to_bits().unbounded_shl(length) != 0,
+        Err(_) => false,
+    }
 }
 
 /// A warning if a name cannot be one that any server knows, such as two names in one.

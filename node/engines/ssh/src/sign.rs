@@ -192,6 +192,9 @@ impl ClaimsRequest {
             options::check(field, values)?;
             warnings.extend(options::malformed_name(field, values));
         }
+        if kind == CertType::Host && !critical_options.is_empty() {
+            warnings.push("OpenSSH rejects a host certificate that has critical options".into());
+        }
         let now_s = cx.wall_time_ms() / 1000;
         Ok(Claims {
             nonce: cx.random(),
@@ -253,7 +256,9 @@ fn principals(
         }
         _ => name == entry,
     };
-    let is_allowed = |name: &str| list == "*" || allowed.iter().any(|entry| matches(name, entry));
+    // As a `default_user`, `*` is only a name.
+    let allows_all = list == "*" && (kind == CertType::Host || !role.allowed_users.is_empty());
+    let is_allowed = |name: &str| allows_all || allowed.iter().any(|entry| matches(name, entry));
     match principals.iter().find(|name| !is_allowed(name)) {
         Some(name) => {
             Err(EngineError::invalid(format!("{name} is not a valid value for valid_principals")))

@@ -211,12 +211,31 @@ fn options_that_would_corrupt_a_certificate_are_refused() {
         ("extensions", json!({"a": "\0"})),
         ("critical_options", json!({"force-command": ""})),
         ("critical_options", json!({"source-address": "10.0.0.0/8, ::1"})),
+        ("critical_options", json!({"source-address": "::1/128,10.1.2.3/8"})),
+        ("critical_options", json!({"source-address": "2001:db8::1/64"})),
     ] {
         assert!(sign(&mut mount, json!({field: options})).unwrap_err().contains(field));
         let field = format!("default_{field}");
         let role = json!({"key_type": "ca", "allow_user_certificates": true, &field: options});
         assert!(block_on(mount.write("roles/r", &role)).unwrap_err().message.contains(&field));
     }
+}
+
+#[test]
+fn a_star_as_the_default_user_allows_no_other_user() {
+    let mut mount = mount(json!({"default_user": "*"}));
+    assert!(sign(&mut mount, json!({"valid_principals": "root"})).is_err());
+}
+
+#[test]
+fn a_host_certificate_with_critical_options_gets_a_warning() {
+    let mut mount = mount(json!({
+        "allow_host_certificates": true, "allowed_domains": "*",
+        "default_critical_options": "source-address=10.0.0.1/32,0.0.0.0/0",
+    }));
+    let body = json!({"public_key": KEY, "cert_type": "host", "valid_principals": "a.test"});
+    let response = block_on(mount.respond(Operation::Write, "sign/r", &body)).unwrap();
+    assert!(response.warnings.concat().contains("critical options"));
 }
 
 #[test]

@@ -347,7 +347,12 @@ fn check_digest(input: &[u8], named: Option<Hash>) -> Result<(), EngineError> {
     };
     // The text of a SHA-256 digest is as long as a SHA-512 digest.
     let is_text = input.len() > 32 && input.iter().all(u8::is_ascii_graphic);
-    if has_length && !is_text {
+    // Sent without base64, that text decodes to the length of a SHA-384 digest.
+    let is_hex = |sent: String| {
+        sent.bytes().all(|byte| byte.is_ascii_hexdigit())
+            && sent.bytes().any(|byte| byte.is_ascii_digit())
+    };
+    if has_length && !is_text && !is_hex(text::encode(input)) {
         return Ok(());
     }
     Err(EngineError::invalid(

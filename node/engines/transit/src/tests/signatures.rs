@@ -107,6 +107,8 @@ fn ecdsa_refuses_a_prehashed_input_that_is_not_a_digest() {
         mount.refuses(&format!("verify/{path}"), proof, "must be a digest");
     }
     mount.refuses("sign/k", request(b"data"), "must be a digest");
+    let without_base64 = json!({"input": hex::encode(&short), "prehashed": true});
+    mount.refuses("sign/k", without_base64, "must be a digest");
     for (path, digest) in [("k", &short), ("k", &long), ("k/sha2-512", &long)] {
         let signed = mount.post(&format!("sign/{path}"), request(digest));
         let proof = merged(&signed, request(digest));

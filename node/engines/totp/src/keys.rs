@@ -112,8 +112,22 @@ impl KeyRequest {
         let has_no_barcode = is_imported || self.exported == Some(false);
         let is_given = |text: &Option<String>| text.as_ref().is_some_and(|text| !text.is_empty());
         let has_secret = self.url.as_ref().is_some_and(|url| url.contains("secret="));
+        let url = self.url.as_deref().and_then(|url| Url::parse(url).ok());
+        let is_overridden = |name: &str, given: Option<String>, default: &str| {
+            let mut pairs = url.iter().flat_map(Url::query_pairs);
+            let given = given.filter(|given| !given.is_empty() && given != default);
+            given.is_some_and(|given| {
+                pairs.any(|(key, value)| {
+                    key == name && !value.is_empty() && !value.eq_ignore_ascii_case(&given)
+                })
+            })
+        };
+        let period = self.period.map(|period| (period.0 / 1000).to_string());
         let fields = [
             ("'key'", has_secret && is_given(&self.key)),
+            ("'algorithm'", is_overridden("algorithm", self.algorithm.clone(), "SHA1")),
+            ("'digits'", is_overridden("digits", self.digits.map(|count| count.to_string()), "6")),
+            ("'period'", is_overridden("period", period, "30")),
             ("'key_size'", is_imported && !matches!(self.key_size, None | Some(0 | 20))),
             ("'qr_size'", has_no_barcode && !matches!(self.qr_size, None | Some(0 | 200))),
         ];

@@ -76,6 +76,11 @@ fn fields_without_effect_are_named() {
         warnings(json!({"url": url, "key": "MZ", "key_size": 32, "qr_size": 100})),
         ["no effect with the other fields: 'key', 'key_size', 'qr_size'"]
     );
+    let url = format!("{url}&digits=6&period=60&algorithm=sha256");
+    assert_eq!(
+        warnings(json!({"url": url, "digits": 8, "period": "1m", "algorithm": "SHA1"})),
+        ["no effect with the other fields: 'digits'"]
+    );
 }
 
 #[test]

@@ -3,7 +3,9 @@
 //! Checking here reports the cause before a certificate is deployed. An issuer's *path* is the
 //! issuer and the CAs above it, as far as a verifier has no choice of parent.
 
-use conclave_x509::{AltNames, Certificate, Extension, Name, Oid, extension, oid};
+use std::collections::BTreeSet;
+
+use conclave_x509::{AltNames, AnyOid, Certificate, Extension, Name, Oid, extension, oid};
 
 use super::Issuer;
 use crate::error::{Cause, Result, invalid};
@@ -53,7 +55,26 @@ impl Issuer {
         }
         let mut strict = self.constraining(0).map(|ca| ca.check_name_constraints(&planned));
         let error = strict.find_map(|verdict| verdict.err());
-        Ok(error.map(|error| format!("verifiers such as OpenSSL reject the certificate: {error}")))
+        Ok(error
+            .map(|error| format!("OpenSSL and certificate login reject the certificate: {error}")))
+    }
+
+    /// Warns if the path rules out a purpose of a new certificate, or requires a policy that it lacks.
+    pub(crate) fn usage_warnings(&self, extensions: &[Extension]) -> Vec<String> {
+        let requested = extension::purposes(extensions);
+        let by_purpose = self.path().filter(|_| !requested.is_empty()).find_map(|ca| {
+            let allowed = BTreeSet::from_iter(extension::purposes(&ca.extensions));
+            let is_limited = !allowed.is_empty() && !allowed.contains(&AnyOid::from(ANY_PURPOSE));
+            let denied = requested.iter().filter(|id| is_limited && !allowed.contains(id));
+            let (ids, name) = (enumerate(denied.map(AnyOid::to_string).collect())?, &ca.subject);
+            Some(format!("most verifiers reject the extended key usage {ids}, which {name} lacks"))
+        });
+        let has_policy = extensions.iter().any(|one| one.extn_id == oid::CERTIFICATE_POLICIES);
+        let mut cas = self.path().zip(1..).filter(|_| !has_policy);
+        let by_policy = cas.find(|(ca, below)| requires_policy(ca, *below)).map(|(ca, _)| {
+            format!("{} requires a certificate policy; set 'policy_identifiers'", ca.subject)
+        });
+        by_purpose.into_iter().chain(by_policy).collect()
     }
 
     /// The first CA whose path length is exceeded if `added` more CAs follow the issuer.
@@ -144,6 +165,17 @@ pub(crate) fn unknown_critical_extensions(name: &Name, extensions: &[Extension])
 fn may_sign(ca: &Certificate) -> bool {
     ca.key_usage().is_none_or(|usage| usage & extension::CERT_SIGN != 0)
 }
+
+/// Whether `requireExplicitPolicy` applies to a path with `below` certificates after `ca`. Verifiers
+/// ignore it in a root.
+fn requires_policy(ca: &Certificate, below: usize) -> bool {
+    let value = ca.extension(oid::POLICY_CONSTRAINTS).map(|one| one.extn_value.as_bytes());
+    // It is the first field of a sequence, with tag 0. No path is long enough for a second byte.
+    matches!(value, Some(&[0x30, _, 0x80, 1, skipped, ..]) if usize::from(skipped) <= below)
+        && !ca.subject.matches(&ca.issuer)
+}
+
+const ANY_PURPOSE: Oid = Oid::new_unwrap("2.5.29.37.0");
 
 /// Bounds the comparisons for one certificate. Verifiers still enforce the constraints further up.
 const CONSTRAINING_MAX: usize = 10;

@@ -106,6 +106,7 @@ impl<'a> Draft<'a> {
     pub(crate) fn sign(mut self, key: &PublicKey, ca: &Ca) -> Result<(Certificate, Vec<String>)> {
         self.warnings.extend(ca.issuer.check_path()?);
         self.warnings.extend(ca.issuer.check_names(&self.subject, &self.extensions)?);
+        self.warnings.extend(ca.issuer.usage_warnings(&self.extensions));
         if !ca.issuer.record.settings.disable_critical_extension_checks {
             self.warnings.extend(unknown_critical_extensions(&self.subject, &self.extensions));
         }

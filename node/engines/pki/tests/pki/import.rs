@@ -68,6 +68,21 @@ fn a_ca_below_a_path_length_of_zero_is_reported_and_does_not_issue() {
 }
 
 #[test]
+fn a_purpose_or_policy_that_the_chain_rules_out_gets_a_warning() {
+    let (mut pki, root) = (mount(), Ca::new("root", None, None, &[]));
+    let limits = [
+        extension::extended_key_usage(vec![oid::SERVER_AUTH]).unwrap().unwrap(),
+        extension::raw(oid::POLICY_CONSTRAINTS, true, vec![0x30, 3, 0x80, 1, 0]).unwrap(),
+    ];
+    pki.post("config/ca", Ca::new("ca", Some(&root), None, &limits).bundle(&[&root]));
+    pki.warns("issue/any", leaf(), "1.3.6.1.5.5.7.3.2, which CN=ca lacks");
+    pki.warns("issue/any", leaf(), "CN=ca requires a certificate policy");
+    let role = json!({"allow_any_name": true, "client_flag": false, "policy_identifiers": "1.2.3"});
+    pki.role("any", role);
+    assert_eq!(pki.warnings("issue/any", leaf()), "");
+}
+
+#[test]
 fn the_path_length_of_a_ca_further_up_stops_new_cas() {
     let (mut pki, root) = (mount(), Ca::new("root", None, Some(1), &[]));
     assert_eq!(

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use clap::Args;
-use conclave_x509::{Algorithm, Certificate, Hash, oid};
+use conclave_x509::{Algorithm, AnyOid, Certificate, Hash, Oid, oid};
 use serde_json::{Map, Value, json};
 
 use super::issue::Child;
@@ -42,7 +42,8 @@ impl Reissue {
             fields.remove("ttl");
         }
         fields.extend(changes);
-        self.child.issue(context, &self.parent, &self.mount, fields).await
+        let output = self.child.issue(context, &self.parent, &self.mount, fields).await?;
+        Ok(output.with_notes(&omissions(&template.certificate)))
     }
 
     fn key(&self, Issuer { certificate, data }: &Issuer) -> Result<Map<String, Value>, Failure> {
@@ -92,7 +93,27 @@ fn names(certificate: &Certificate) -> Result<Map<String, Value>, Failure> {
     })))
 }
 
-/// The lifetime, the key usage and the constraints. A constraint is never dropped silently.
+/// A warning that names what [`names`] and [`limits`] cannot copy, or nothing.
+fn omissions(certificate: &Certificate) -> String {
+    let is_copied = |id: &AnyOid| id.to_oid().is_some_and(|id| COPIED_ATTRIBUTES.contains(&id));
+    let attributes = certificate.subject.attributes().into_iter().filter(|(id, _)| !is_copied(id));
+    let extensions = OMITTED_LIMITS.iter().filter(|(id, _)| certificate.extension(*id).is_some());
+    let parts = Vec::from_iter(
+        attributes
+            .map(|(_, value)| format!("{value:?} in the subject"))
+            .chain(extensions.map(|(_, name)| format!("the {name}"))),
+    );
+    if parts.is_empty() {
+        return String::new();
+    }
+    format!(
+        "WARNING! Not copied from the template: {}.\nTo keep them, put them in a CSR, and send it \
+         to sign-intermediate with use_csr_values=true.\n",
+        parts.join(", ")
+    )
+}
+
+/// The lifetime, the key usage, the path length and the name constraints.
 fn limits(certificate: &Certificate) -> Result<Map<String, Value>, Failure> {
     let signs_data = certificate.key_usage().is_some_and(|usage| usage & 1 != 0);
     let mut fields = json!({
@@ -127,4 +148,52 @@ fn present(object: Value) -> Map<String, Value> {
     let Value::Object(mut fields) = object else { return Map::new() };
     fields.retain(|_, value| !value.is_null() && *value != "" && *value != json!([]));
     fields
+}
+
+const COPIED_ATTRIBUTES: [Oid; 9] = [
+    oid::COMMON_NAME,
+    oid::ORGANIZATIONAL_UNIT,
+    oid::ORGANIZATION,
+    oid::COUNTRY,
+    oid::LOCALITY,
+    oid::PROVINCE,
+    oid::STREET_ADDRESS,
+    oid::POSTAL_CODE,
+    oid::SERIAL_NUMBER,
+];
+
+const OMITTED_LIMITS: [(Oid, &str); 5] = [
+    (oid::EXTENDED_KEY_USAGE, "extended key usage"),
+    (oid::CERTIFICATE_POLICIES, "certificate policies"),
+    (oid::POLICY_MAPPINGS, "policy mappings"),
+    (oid::POLICY_CONSTRAINTS, "policy constraints"),
+    (oid::INHIBIT_ANY_POLICY, "inhibitAnyPolicy extension"),
+];
+
+#[cfg(test)]
+mod tests {
+    use conclave_x509::{KeyType, Name, PrivateKey, Serial, Signer, Template, extension};
+
+    use super::*;
+
+    #[test]
+    fn what_cannot_be_copied_is_named() {
+        let (key, values) = (PrivateKey::generate(KeyType::P256).unwrap(), ["corp".to_owned()]);
+        let warning = |attribute, purposes| {
+            let name = Name::new([(attribute, &values[..])]).unwrap();
+            let template = Template {
+                serial: Serial::new(&[1]),
+                subject: name.clone(),
+                not_before: 0,
+                not_after: 1,
+                public_key: key.public_key().clone(),
+                extensions: Vec::from_iter(extension::extended_key_usage(purposes).unwrap()),
+            };
+            let signer = Signer { name: &name, key: &key, algorithm: key.key_type().algorithm() };
+            omissions(&template.sign(&signer).unwrap())
+        };
+        assert_eq!(warning(oid::COMMON_NAME, Vec::new()), "");
+        let text = warning(oid::DOMAIN_COMPONENT, vec![oid::CLIENT_AUTH]);
+        assert!(text.contains("\"corp\" in the subject, the extended key usage."), "{text}");
+    }
 }

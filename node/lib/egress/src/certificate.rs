@@ -7,7 +7,7 @@ use rustls::{CertificateError, Error, OtherError};
 use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
-use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
+use x509_parser::oid_registry::{OID_X509_EXT_BASIC_CONSTRAINTS, OID_X509_EXT_NAME_CONSTRAINTS};
 use x509_parser::public_key::PublicKey;
 use x509_parser::x509::X509Version;
 
@@ -40,6 +40,10 @@ impl<'a> Certificate<'a> {
         self.0.public_key().raw
     }
 
+    pub(crate) fn extensions(&self) -> &[X509Extension<'a>] {
+        self.0.extensions()
+    }
+
     pub(crate) fn alt_names(&self) -> Result<&[GeneralName<'_>], Error> {
         let extension = self.0.subject_alternative_name().map_err(malformed)?;
         Ok(extension.map(|names| names.value.general_names.as_slice()).unwrap_or_default())
@@ -62,15 +66,34 @@ impl<'a> Certificate<'a> {
         if now > not_after {
             return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
         }
-        if self.0.extensions().iter().any(|one| one.critical && !is_understood(one)) {
-            return Err(CertificateError::UnhandledCriticalExtension.into());
-        }
+        self.check_extensions()?;
         match self.0.extended_key_usage().map_err(malformed)? {
             Some(usage) if !usage.value.server_auth && !usage.value.any => {
                 Err(CertificateError::InvalidPurpose.into())
             }
             _ => Ok(()),
         }
+    }
+
+    /// x509-parser accepts repeated and damaged extensions, whose restrictions would be lost.
+    fn check_extensions(&self) -> Result<(), Error> {
+        self.0.extensions_map().map_err(malformed)?;
+        self.0.key_usage().map_err(malformed)?;
+        self.0.policy_constraints().map_err(malformed)?;
+        self.0.policy_mappings().map_err(malformed)?;
+        self.0.inhibit_anypolicy().map_err(malformed)?;
+        let is_damaged = |one: &X509Extension<'_>| match one.parsed_extension() {
+            // In DER, true is 0xff.
+            ParsedExtension::BasicConstraints(_) => matches!(one.value, [_, _, 1, 1, 1..=0xfe, ..]),
+            _ => one.oid == OID_X509_EXT_BASIC_CONSTRAINTS,
+        };
+        if self.extensions().iter().any(is_damaged) || !self.alt_names()?.iter().all(is_readable) {
+            return Err(malformed(()));
+        }
+        if self.extensions().iter().any(|one| one.critical && !is_understood(one)) {
+            return Err(CertificateError::UnhandledCriticalExtension.into());
+        }
+        Ok(())
     }
 
     /// Checks that this may issue a certificate with `depth` CAs below itself (RFC 5280, 6.1.4).
@@ -131,16 +154,33 @@ impl<'a> Certificate<'a> {
     }
 }
 
-/// Policies restrict nothing unless a CA requires an explicit one, which is not evaluated.
+/// Other kinds of names are never used, so their content does not matter.
+fn is_readable(name: &GeneralName<'_>) -> bool {
+    use GeneralName::*;
+    match name {
+        DNSName(text) | RFC822Name(text) | URI(text) => text.is_ascii(),
+        IPAddress(bytes) => matches!(bytes.len(), 4 | 16),
+        // The tags of the three kinds of text.
+        Invalid(tag, _) => !matches!(tag.0, 1 | 2 | 6),
+        _ => true,
+    }
+}
+
 fn is_understood(extension: &X509Extension<'_>) -> bool {
     use ParsedExtension::*;
-    match extension.parsed_extension() {
-        BasicConstraints(_) | KeyUsage(_) | ExtendedKeyUsage(_) | NameConstraints(_) => true,
-        SubjectAlternativeName(_) | CRLDistributionPoints(_) => true,
-        CertificatePolicies(_) | PolicyMappings(_) | InhibitAnyPolicy(_) => true,
-        PolicyConstraints(constraints) => constraints.require_explicit_policy.is_none(),
-        _ => false,
-    }
+    matches!(
+        extension.parsed_extension(),
+        BasicConstraints(_)
+            | KeyUsage(_)
+            | ExtendedKeyUsage(_)
+            | NameConstraints(_)
+            | SubjectAlternativeName(_)
+            | CRLDistributionPoints(_)
+            | CertificatePolicies(_)
+            | PolicyMappings(_)
+            | PolicyConstraints(_)
+            | InhibitAnyPolicy(_)
+    )
 }
 
 /// The elements of the DER sequence that `der` starts with.

@@ -9,6 +9,7 @@ use rustls::{CertificateError, Error};
 
 use crate::certificate::{Algorithm, Certificate, refusal};
 use crate::names::Constraints;
+use crate::policies;
 use crate::trust::{Root, Trust};
 
 /// Accepts a certificate that is itself trusted, or that a trusted CA vouches for.
@@ -20,10 +21,11 @@ pub(crate) fn verify(
     now: UnixTime,
 ) -> Result<(), Error> {
     leaf.check(now)?;
+    let sent = intermediates.iter().map(|der| Certificate::parse(der));
+    let sent = sent.collect::<Result<Vec<_>, _>>()?;
     if trust.roots().iter().any(|root| *root.der == *leaf.der()) {
         return Ok(());
     }
-    let sent: Vec<_> = intermediates.iter().flat_map(|der| Certificate::parse(der)).collect();
     let is_named = |root: &&Root| {
         leaf.issuer() == root.subject || sent.iter().any(|one| one.issuer() == root.subject)
     };
@@ -81,8 +83,12 @@ impl<'a> Search<'a> {
     ) -> Result<(), Error> {
         issuer.check(self.now)?;
         issuer.check_authority(is_root, path.len() - 1)?;
-        let path = [path, &[issuer]].concat();
-        if is_root { self.check_names(&path) } else { self.complete(&path) }
+        let longer = [path, &[issuer]].concat();
+        if !is_root {
+            return self.complete(&longer);
+        }
+        self.check_names(&longer)?;
+        policies::verify(path)
     }
 
     /// Applies each CA's name constraints to the certificates below it.

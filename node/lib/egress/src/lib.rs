@@ -12,6 +12,7 @@ mod certificate;
 mod chain;
 mod names;
 mod pem;
+mod policies;
 
 mod proxy;
 mod proxy_rules;

@@ -44,7 +44,11 @@ impl<'a> Constraints<'a> {
     pub(crate) fn of(authority: &Certificate<'a>) -> Result<Option<Self>, Error> {
         let Some(extension) = authority.name_constraints()? else { return Ok(None) };
         let mut constraints = Self::default();
-        for list in sequence(extension.value)? {
+        let lists = sequence(extension.value)?;
+        if lists.iter().all(|list| list.data.is_empty()) {
+            return Err(malformed(()));
+        }
+        for list in lists {
             let bases = match list.tag().0 {
                 0 => &mut constraints.permitted,
                 1 => &mut constraints.excluded,
@@ -54,8 +58,14 @@ impl<'a> Constraints<'a> {
                 let base =
                     elements(subtree.data)?.into_iter().next().ok_or(()).map_err(malformed)?;
                 match GeneralName::try_from(base).map_err(malformed)? {
-                    base @ (DNSName(_) | IPAddress(_) | RFC822Name(_) | URI(_)) => bases.push(base),
-                    GeneralName::Invalid(..) => return Err(malformed(())),
+                    base if is_subtree(&base) => bases.push(base),
+                    DNSName(_)
+                    | IPAddress(_)
+                    | RFC822Name(_)
+                    | URI(_)
+                    | GeneralName::Invalid(..) => {
+                        return Err(malformed(()));
+                    }
                     _ if !extension.critical => {}
                     _ => return Err(CertificateError::UnhandledCriticalExtension.into()),
                 }
@@ -76,9 +86,53 @@ impl<'a> Constraints<'a> {
             (DNSName(pattern), DNSName(base)) if covers(pattern, base) => true,
             _ => is_within(name, base) == Some(true),
         };
-        (permitted.peek().is_none() || permitted.any(|within| within))
+        is_comparable(name)
+            && (permitted.peek().is_none() || permitted.any(|within| within))
             && !self.excluded.iter().any(is_excluded)
     }
+}
+
+/// Whether `base` is well formed and of a supported kind. A malformed one would exclude nothing.
+fn is_subtree(base: &GeneralName<'_>) -> bool {
+    match base {
+        RFC822Name(base) if base.contains('@') => mail_domain(base).is_some(),
+        URI(base) if base.parse::<IpAddr>().is_ok() => false,
+        DNSName(base) | RFC822Name(base) | URI(base) => {
+            base.is_empty() || is_domain(base.strip_prefix('.').unwrap_or(base))
+        }
+        IPAddress(base) if matches!(base.len(), 8 | 32) => {
+            let mut mask = base[base.len() / 2..].iter().skip_while(|byte| **byte == 0xff);
+            mask.next().is_none_or(|byte| byte.leading_ones() == byte.count_ones())
+                && mask.all(|byte| *byte == 0)
+        }
+        _ => false,
+    }
+}
+
+/// A name without a well-formed domain would escape every exclusion.
+fn is_comparable(name: &GeneralName<'_>) -> bool {
+    match name {
+        DNSName(name) => name.is_empty() || is_domain(name),
+        RFC822Name(name) => mail_domain(name).is_some(),
+        URI(name) => uri_domain(name).is_some(),
+        _ => true,
+    }
+}
+
+fn mail_domain(address: &str) -> Option<&str> {
+    let (user, domain) = address.rsplit_once('@')?;
+    (!user.is_empty() && is_domain(domain)).then_some(domain)
+}
+
+fn uri_domain(uri: &str) -> Option<String> {
+    let uri: http::Uri = uri.parse().ok()?;
+    let host = uri.scheme().and(uri.host())?;
+    let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
+    (is_domain(host) && !is_address).then(|| host.to_owned())
+}
+
+fn is_domain(name: &str) -> bool {
+    name.split('.').all(|label| !label.is_empty() && label.bytes().all(|b| b.is_ascii_graphic()))
 }
 
 /// Whether `name` is in the subtree `base`; `None` if they are of different kinds.
@@ -94,12 +148,9 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
             name.eq_ignore_ascii_case(base)
         }
         (RFC822Name(name), RFC822Name(base)) => {
-            name.rsplit_once('@').is_some_and(|(_, domain)| is_in_domain(domain, base))
+            mail_domain(name).is_some_and(|domain| is_in_domain(domain, base))
         }
-        (URI(name), URI(base)) => {
-            let uri = name.parse::<http::Uri>();
-            uri.is_ok_and(|uri| uri.host().is_some_and(|host| is_in_domain(host, base)))
-        }
+        (URI(name), URI(base)) => uri_domain(name).is_some_and(|host| is_in_domain(&host, base)),
         _ => return None,
     })
 }

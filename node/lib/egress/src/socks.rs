@@ -44,7 +44,9 @@ impl Proxy {
             (0, IPV6) => 16,
             (0, NAME) => stream.read_u8().await?.into(),
             _ => {
-                return Err(io::Error::other(format!("the SOCKS proxy replied with code {status}")));
+                return Err(io::Error::other(format!(
+                    "the SOCKS proxy replied with code {status}"
+                )));
             }
         };
         // The reply ends with the proxy's own address and port.

@@ -97,6 +97,49 @@ fn every_issuer_must_be_a_current_ca_for_this_purpose_and_name() {
 }
 
 #[test]
+fn a_policy_that_a_ca_requires_must_be_valid_in_the_whole_path() {
+    let mut pki = Pki::new();
+    let requires = format!("{CA};policyConstraints=requireExplicitPolicy:0");
+    // The trusted certificate's own policy constraints do not apply.
+    let root = pki.issue(None, &requires.replace("=req", "=critical,req"), "");
+    assert_verdict(&[&pki.issue(Some(&root), HOST, "")], &root, "");
+    for (of_issuer, of_leaf, cause) in [
+        ("1.2.3", "1.2.3", ""),
+        ("1.2.3", "1.2.4", "policy"),
+        ("anyPolicy", "1.2.4", ""),
+        ("1.2.3", "anyPolicy", ""),
+        ("1.2.3;inhibitAnyPolicy=0", "anyPolicy", "policy"),
+        ("1.2.3;policyMappings=1.2.3:1.2.4", "1.2.4", ""),
+        ("1.2.3;policyMappings=1.2.3:1.2.4", "1.2.3", "policy"),
+        ("1.2.3;policyMappings=1.2.3:anyPolicy", "1.2.3", "anyPolicy"),
+    ] {
+        let issuer =
+            pki.issue(Some(&root), &format!("{requires};certificatePolicies={of_issuer}"), "");
+        let leaf = pki.issue(Some(&issuer), &format!("{HOST};certificatePolicies={of_leaf}"), "");
+        assert_verdict(&[&leaf, &issuer], &root, cause);
+    }
+}
+
+#[test]
+fn malformed_names_and_constraints_are_refused() {
+    let mut pki = Pki::new();
+    for (of_root, name, cause) in [
+        ("nameConstraints=excluded|DNS:corp.test.", "DNS:a", "BadEncoding"),
+        ("nameConstraints=excluded|IP:10.0.0.0/255.0.0.255", "DNS:a", "BadEncoding"),
+        ("nameConstraints=excluded|IP:10.0.0.0/255.240.0.0", "IP:10.16.0.1", ""),
+        ("nameConstraints=DER:3000", "DNS:a", "BadEncoding"),
+        ("policyConstraints=DER:0400", "DNS:a", "BadEncoding"),
+        ("basicConstraints=DER:3003010101", "DNS:a", "BadEncoding"),
+        ("nameConstraints=excluded|URI:a.test", "URI:https://10.0.0.1/", "name constraints"),
+        ("nameConstraints=excluded|email:a.test", "email:a@a.test.", "name constraints"),
+        ("", "DNS:é.test", "BadEncoding"),
+    ] {
+        let root = pki.issue(None, &format!("{CA};{of_root}"), "");
+        assert_verdict(&[&pki.issue(Some(&root), &format!("{HOST},{name}"), "")], &root, cause);
+    }
+}
+
+#[test]
 fn a_chain_may_be_unordered_and_have_dead_ends() {
     let mut pki = Pki::new();
     let root = pki.issue(None, CA, "-subj /CN=root");

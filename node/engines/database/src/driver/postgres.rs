@@ -13,7 +13,7 @@ use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::{Client, Config, Error, SimpleQueryMessage};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
-use super::postgres_steps::{Step, steps};
+use super::postgres_steps::{Step, restore_role, steps};
 use super::postgres_url::{self, Target};
 use super::{Action, Change, Driver, Failure, FailureKind, Login, Node, Outcome, Session};
 use crate::details::{Details, NodeFiles};
@@ -168,7 +168,8 @@ impl Session for PostgresSession {
                 let folds = self.has_only_folded_role(&change.username).await;
                 change.folds_name = folds.map_err(|error| failure(&error))?;
             }
-            let statements = statements(&change)?;
+            let mut statements = statements(&change)?;
+            restore_role(&mut statements);
             let done = match change.action {
                 Action::Revoke => self.revoke(&change.username, &statements).await,
                 _ => self.run(&statements).await,

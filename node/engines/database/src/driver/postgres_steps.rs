@@ -37,6 +37,22 @@ pub(super) fn steps(all: &[String]) -> Vec<Step<'_>> {
     steps
 }
 
+/// Undoes the statements' changes of role, which would apply to the session's later requests.
+pub(super) fn restore_role(statements: &mut Vec<String>) {
+    for setting in ["SESSION AUTHORIZATION", "ROLE"] {
+        let sets = |statement: &String| {
+            let words: Vec<_> = statement.split_whitespace().take(4).collect();
+            let start = words.join(" ").to_ascii_uppercase();
+            ["SET", "SET SESSION"]
+                .iter()
+                .any(|verb| start.starts_with(&format!("{verb} {setting}")))
+        };
+        if statements.iter().any(sets) {
+            statements.push(format!("RESET {setting}"));
+        }
+    }
+}
+
 const ENDS: [&str; 4] = ["COMMIT", "END", "ROLLBACK", "ABORT"];
 
 #[cfg(test)]

@@ -15,6 +15,19 @@ async fn postgres_statements() {
     a_failing_revocation_still_ends_the_login(&server, &mut mount).await;
     an_unquoted_name_finds_a_role_in_lower_case(&server).await;
     statements_may_leave_the_transaction(&server).await;
+    a_change_of_role_ends_with_its_request(&server).await;
+}
+
+async fn a_change_of_role_ends_with_its_request(server: &Postgres) {
+    let mut mount = configured(server).await;
+    let create = r#"CREATE ROLE "{{name}}"; GRANT "{{name}}" TO CURRENT_USER"#;
+    for change in [r#"set role "{{name}}""#, r#"SET SESSION ROLE "{{name}}"; COMMIT"#] {
+        let role = json!({"creation_statements": [create, change], "revocation_statements": []});
+        put(&mut mount, "roles/app", role).await;
+        for _ in 0..2 {
+            issue(&mut mount, "app").await.unwrap();
+        }
+    }
 }
 
 async fn the_manuals_user_issues_and_reassigns(server: &Postgres) -> Mount {

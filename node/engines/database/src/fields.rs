@@ -109,8 +109,9 @@ impl<'de> Visitor<'de> for Statements {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(mut self, mut list: A) -> Result<Self, A::Error> {
-        while let Some(statement) = list.next_element()? {
-            self.0.push(statement);
+        // Terraform sends an empty string in a list as `null`.
+        while let Some(statement) = list.next_element::<Option<String>>()? {
+            self.0.extend(statement);
         }
         Ok(self)
     }

@@ -47,6 +47,13 @@ async fn connections_are_merged_and_read_without_secrets() {
 }
 
 #[tokio::test]
+async fn a_null_statement_is_empty() {
+    let mut mount = offline().await;
+    put(&mut mount, "roles/r", json!({"db_name": "pg", "creation_statements": [null, "a"]})).await;
+    assert_eq!(mount.read("roles/r").await.unwrap()["creation_statements"], json!(["a"]));
+}
+
+#[tokio::test]
 async fn roles_are_merged_listed_and_deleted() {
     let mut mount = offline().await;
     put(&mut mount, "roles/r", json!({"db_name": "pg", "creation_statements": "a, b; c"})).await;

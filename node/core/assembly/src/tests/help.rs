@@ -226,7 +226,7 @@ fn every_request_type_is_declared_by_a_route() {
     }
     assert!(count > 50, "{count}");
     // These are the types of single fields.
-    assert_eq!(Vec::from_iter(undeclared), ["LockoutBody", "PgpKeys", "Plugin"]);
+    assert_eq!(Vec::from_iter(undeclared), ["LockoutBody", "PgpKeys"]);
 }
 
 const OPENAPI: &str = "sys/internal/specs/openapi";

@@ -1,13 +1,11 @@
 //! Sprig's AES functions and derived passwords.
 
-use std::num::NonZeroU32;
-
 use aws_lc_rs::cipher::{
     AES_256, DecryptionContext, PaddedBlockDecryptingKey, PaddedBlockEncryptingKey,
     UnboundCipherKey,
 };
 use aws_lc_rs::error::Unspecified;
-use aws_lc_rs::{hmac, pbkdf2};
+use aws_lc_rs::hmac;
 use data_encoding::BASE64;
 
 use super::encoding::decode;
@@ -54,7 +52,9 @@ fn derive_password(args: Args) -> Outcome {
         [&b"com.lyndir.masterpassword"[..], &(name.len() as u32).to_be_bytes(), name].concat()
     };
     let (salt, site) = (scoped(args.bytes(3)?), scoped(args.bytes(4)?));
-    let key = hmac::Key::new(hmac::HMAC_SHA256, &scrypt(args.bytes(2)?, &salt, 32_768, 8, 2));
+    let (cost, mut key) = (scrypt::Params::new(15, 8, 2).map_err(|e| e.to_string())?, [0; 64]);
+    scrypt::scrypt(args.bytes(2)?, &salt, &cost, &mut key).map_err(|e| e.to_string())?;
+    let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
     let seed = hmac::sign(&key, &[&site[..], &counter.to_be_bytes()].concat());
     let pattern = &patterns[usize::from(seed.as_ref()[0]) % patterns.len()];
     let choose = |(class, byte): (u8, &u8)| {
@@ -93,70 +93,5 @@ fn characters(class: u8) -> &'static str {
         b'o' => "@&%?,=[]_:-+*$#!'^~;()/.",
         b'a' => "AEIOUaeiouBCDFGHJKLMNPQRSTVWXYZbcdfghjklmnpqrstvwxyz",
         _ => "AEIOUaeiouBCDFGHJKLMNPQRSTVWXYZbcdfghjklmnpqrstvwxyz0123456789!@#$%^&*()",
-    }
-}
-
-/// `scrypt(password, salt, N, r, p, 64)` of RFC 7914, which `aws-lc-rs` does not expose.
-fn scrypt(password: &[u8], salt: &[u8], n: usize, r: usize, p: usize) -> [u8; 64] {
-    let stretch = |salt: &[u8], output: &mut [u8]| {
-        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, NonZeroU32::MIN, salt, password, output);
-    };
-    let (mut lanes, mut key) = (vec![0; 128 * r * p], [0; 64]);
-    stretch(salt, &mut lanes);
-    for lane in lanes.as_chunks_mut::<4>().0.chunks_mut(32 * r) {
-        let mut x: Vec<u32> = lane.iter().copied().map(u32::from_le_bytes).collect();
-        let mut table = Vec::with_capacity(n);
-        for _ in 0..n {
-            let next = mix_block(&x);
-            table.push(std::mem::replace(&mut x, next));
-        }
-        for _ in 0..n {
-            let earlier = &table[x[x.len() - 16] as usize % n];
-            x = mix_block(&x.iter().zip(earlier).map(|(a, b)| a ^ b).collect::<Vec<_>>());
-        }
-        lane.iter_mut().zip(x).for_each(|(bytes, word)| *bytes = word.to_le_bytes());
-    }
-    stretch(&lanes, &mut key);
-    key
-}
-
-/// `scryptBlockMix` with Salsa20/8 (RFC 7914, sections 3 and 4).
-fn mix_block(input: &[u32]) -> Vec<u32> {
-    let blocks = input.as_chunks::<16>().0;
-    let (mut x, mut halves) = (blocks[blocks.len() - 1], [Vec::new(), Vec::new()]);
-    for (index, block) in blocks.iter().enumerate() {
-        let start: [u32; 16] = std::array::from_fn(|at| x[at] ^ block[at]);
-        x = start;
-        for &[a, b, c, d] in [&QUARTER_ROUNDS; 4].into_iter().flatten() {
-            x[b] ^= x[a].wrapping_add(x[d]).rotate_left(7);
-            x[c] ^= x[b].wrapping_add(x[a]).rotate_left(9);
-            x[d] ^= x[c].wrapping_add(x[b]).rotate_left(13);
-            x[a] ^= x[d].wrapping_add(x[c]).rotate_left(18);
-        }
-        x = std::array::from_fn(|at| x[at].wrapping_add(start[at]));
-        halves[index % 2].extend(x);
-    }
-    halves.concat()
-}
-
-/// The columns, then the rows.
-const QUARTER_ROUNDS: [[usize; 4]; 8] = [
-    [0, 4, 8, 12],
-    [5, 9, 13, 1],
-    [10, 14, 2, 6],
-    [15, 3, 7, 11],
-    [0, 1, 2, 3],
-    [5, 6, 7, 4],
-    [10, 11, 8, 9],
-    [15, 12, 13, 14],
-];
-
-#[cfg(test)]
-mod tests {
-    /// As OpenSSL computes it.
-    #[test]
-    fn scrypt_derives_the_standard_key() {
-        let key = super::scrypt(b"password", b"NaCl", 16, 8, 2);
-        assert_eq!(hex::encode(&key[..24]), "d8d4867127a6369b5f4ff8bb96fffc9dd38a73a5b4058cd1");
     }
 }

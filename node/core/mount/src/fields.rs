@@ -46,7 +46,7 @@ pub struct IntegerList(pub Vec<u64>);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StringList(pub Vec<String>);
 
-/// An object with string values. Numbers and booleans are converted to strings.
+/// An object with string values. Numbers and booleans are converted, and `null` is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct StringMap(pub BTreeMap<String, String>);
 
@@ -127,6 +127,7 @@ fn strings<E: Error>(values: BTreeMap<String, Value>) -> Result<BTreeMap<String,
     let string = |value: Value| match value {
         Value::String(text) => Ok(text),
         Value::Number(_) | Value::Bool(_) => Ok(value.to_string()),
+        Value::Null => Ok(String::new()),
         _ => Err(invalid(&PAIRS)),
     };
     values.into_iter().map(|(key, value)| Ok((key, string(value)?))).collect()
@@ -272,8 +273,9 @@ impl<'de> Visitor<'de> for StringListVisitor {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Vec<String>, A::Error> {
         let mut strings = Vec::new();
-        while let Some(text) = seq.next_element::<String>()? {
-            let text = text.trim();
+        // Terraform sends an empty string in a list as `null`.
+        while let Some(text) = seq.next_element::<Option<String>>()? {
+            let text = text.as_deref().unwrap_or_default().trim();
             if !text.is_empty() {
                 strings.push(text.to_owned());
             }
@@ -388,6 +390,7 @@ mod tests {
         for text in ["[\"a\",\" b \"]", "\"a,b\"", "\" a , b ,\"", "[\"a\",\"\",\"b\"]"] {
             assert_eq!(read::<StringList>(text), two, "{text}");
         }
+        assert_eq!(read::<StringList>("[\"a\",null,\"b\"]"), two);
         assert_eq!(read("null"), Some(StringList::default()));
         assert_eq!(read("1"), Some(StringList(vec!["1".into()])));
         for text in ["[[\"a\"]]", "{}", "true"] {
@@ -402,7 +405,8 @@ mod tests {
             assert_eq!(read(text), one, "{text}");
         }
         assert_eq!(read("{}"), Some(Pairs::default()));
-        for text in ["1", "\"a\"", "\"=1\"", "[\"a\"]", "[1]", "{\"a\":[]}", "{\"a\":null}"] {
+        assert_eq!(read::<Pairs>("{\"a\":null}"), read("\"a=\""));
+        for text in ["1", "\"a\"", "\"=1\"", "[\"a\"]", "[1]", "{\"a\":[]}"] {
             assert_eq!(read::<Pairs>(text), None, "{text}");
         }
     }

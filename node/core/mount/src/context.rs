@@ -164,6 +164,14 @@ pub trait Host: Storage {
         Ok(())
     }
 
+    /// See [`Context::require_feature_level`].
+    ///
+    /// # Errors
+    /// As that function.
+    fn require_feature_level(&self, _level: u32, _feature: &str) -> Result<(), EngineError> {
+        Ok(())
+    }
+
     /// See [`Context::job_failure`].
     ///
     /// # Errors
@@ -455,6 +463,15 @@ impl<'a> Context<'a> {
     /// `InvalidRequest` on such a cluster.
     pub fn refuse_on_copy(&mut self) -> Result<(), EngineError> {
         self.backend.host().refuse_on_copy()
+    }
+
+    /// Checks that all members support `feature`, which was introduced at `level`. Call it before
+    /// storing a new field that an older member must not ignore.
+    ///
+    /// # Errors
+    /// `InvalidRequest` until every member is upgraded.
+    pub fn require_feature_level(&mut self, level: u32, feature: &str) -> Result<(), EngineError> {
+        self.backend.host().require_feature_level(level, feature)
     }
 
     /// Outbound connections, within the connection limits of the mount's namespace.

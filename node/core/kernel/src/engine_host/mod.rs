@@ -179,6 +179,10 @@ impl Host for MountHost<'_> {
         if Pause::at(self.tx)?.is_copy() { Err(Pause::refusal()) } else { Ok(()) }
     }
 
+    fn require_feature_level(&self, level: u32, feature: &str) -> Result<(), Error> {
+        self.kernel.require_feature_level(level, feature)
+    }
+
     fn commit_on_error(&mut self) {
         self.commits_on_error = true;
     }

@@ -42,6 +42,8 @@ pub struct Harness<E> {
     pub identity: BTreeMap<String, String>,
     /// Whether the mount is outside the root namespace.
     pub is_tenant: bool,
+    /// The cluster's feature level. By default, every feature is available.
+    pub feature_level: u32,
     /// The alias metadata and private data that the last login handler set.
     pub login: LoginDetails,
     /// The private lease data that was committed before the last [`Context::issue`] ran.
@@ -73,6 +75,7 @@ impl<E: Engine> Harness<E> {
             client,
             identity,
             is_tenant,
+            feature_level: u32::MAX,
             login,
             intent,
             clock,
@@ -294,6 +297,7 @@ impl<E: Engine> Harness<E> {
             commit_on_error: false,
             identity: self.identity.clone(),
             is_tenant: self.is_tenant,
+            feature_level: self.feature_level,
             login: LoginDetails::default(),
             issue: None,
             reply: None,
@@ -337,6 +341,7 @@ struct Transaction {
     commit_on_error: bool,
     identity: BTreeMap<String, String>,
     is_tenant: bool,
+    feature_level: u32,
     login: LoginDetails,
     issue: Option<PendingIssue>,
     reply: Option<Bytes>,
@@ -415,6 +420,13 @@ impl Host for Transaction {
 
     fn is_root_namespace(&self) -> bool {
         !self.is_tenant
+    }
+
+    fn require_feature_level(&self, level: u32, feature: &str) -> Result<(), EngineError> {
+        if self.feature_level >= level {
+            return Ok(());
+        }
+        Err(EngineError::invalid(format!("{feature} needs feature level {level}")))
     }
 
     fn login_details(&mut self) -> Option<&mut LoginDetails> {

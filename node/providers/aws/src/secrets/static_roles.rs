@@ -87,6 +87,10 @@ pub(crate) async fn write(
         "'assume_role_arn' must be the ARN of a role; 'assume_role_session_name' and 'external_id' need it"
     );
     require!(role.rotation_period.0 >= 60, "'rotation_period' must be one minute or more");
+    if !role.assume_role_arn.is_empty() {
+        // An older member would replace the keys of the user with this name in the mount's account.
+        cx.require_feature_level(3, "'assume_role_arn'")?;
+    }
     if managed.is_empty() {
         let client = role.client(Config::client(&mut cx).await?).await?;
         let user: Entity = client.iam().get("GetUser", &[("UserName", &role.username)]).await?;

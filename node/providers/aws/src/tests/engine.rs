@@ -125,6 +125,9 @@ pub(super) async fn a_static_role_can_assume_a_role(aws: &Aws) {
     assert_fails(mount.write("static-roles/app", &role).await, "'assume_role_arn'");
     let arn = aws.create_role("/", "keeper").await;
     role["assume_role_arn"] = json!(arn);
+    mount.feature_level = 2;
+    assert_fails(mount.write("static-roles/app", &role).await, "feature level 3");
+    mount.feature_level = 3;
     assert_eq!(mount.write("static-roles/app", &role).await.unwrap()["assume_role_arn"], arn);
     assert!(works(aws, &mount.read("static-creds/app").await.unwrap()).await);
     // The mount's own user could delete the key, but the role no longer can.

@@ -114,9 +114,11 @@ impl<'a> Agent<'a> {
         directory: &str,
     ) -> Result<Vec<Value>, String> {
         let secrets = annotations.family("agent-inject-secret-");
-        let sources = annotations.family("agent-inject-template-file-");
+        let mut sources = annotations.family("agent-inject-template-file-");
         let mut inline = annotations.family("agent-inject-template-");
-        inline.retain(|name, _| !name.starts_with("file-"));
+        // The template of a secret named `file-db` is not the template file of `db`.
+        inline.retain(|name, _| !name.starts_with("file-") || secrets.contains_key(name));
+        sources.retain(|name, _| !inline.contains_key(format!("file-{name}").as_str()));
         let keep_case = annotations.flag("preserve-secret-case");
         let keep_case = annotations.tolerate(keep_case);
         let body = default_template(annotations)?;

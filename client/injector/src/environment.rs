@@ -29,6 +29,10 @@ impl Environment {
         for (name, variable) in VARIABLES {
             values.extend(annotations.text(name).map(|value| (variable, value.into())));
         }
+        // A negative number also means no retries, but the variable cannot hold one.
+        if values.get("VAULT_MAX_RETRIES").is_some_and(|count| count.starts_with('-')) {
+            values.insert("VAULT_MAX_RETRIES", "0".into());
+        }
         if annotations.is_true("tls-skip-verify")? {
             values.insert("VAULT_SKIP_VERIFY", "true".into());
         }

@@ -78,6 +78,20 @@ fn templates_see_the_namespace_and_the_addresses_of_the_pod() {
 }
 
 #[test]
+fn a_negative_number_of_retries_means_none() {
+    assert_eq!(variable(&mutated(&[("client-max-retries", "-1")]), "VAULT_MAX_RETRIES"), "0");
+}
+
+#[test]
+fn the_name_of_a_secret_may_start_with_file() {
+    let own =
+        [("agent-inject-secret-file-db", "secret/db"), ("agent-inject-template-file-db", "text")];
+    let template =
+        json!({"destination": "/vault/secrets/file-db", "perms": "0644", "contents": "text"});
+    assert_eq!(config(&mutated(&own))["template"], json!([template]));
+}
+
+#[test]
 fn a_job_can_tell_the_sidecar_to_quit() {
     let config = config(&mutated(&[("agent-enable-quit", "true")]));
     assert_eq!(config["listener"][0]["address"], "127.0.0.1:8200");

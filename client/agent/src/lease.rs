@@ -1,7 +1,7 @@
 //! Leases that the agent did not receive from the SDK: forwarded ones, and those of an earlier run.
 
 use bytes::Bytes;
-use conclave_sdk::{Client, Error, Keeper, LogicalResponse};
+use conclave_sdk::{Client, Error, ErrorCode, Keeper, LogicalResponse};
 use serde_json::json;
 use tokio::time::Instant;
 
@@ -30,6 +30,14 @@ pub(crate) async fn resume(client: &Client, id: &str, duration_s: u64) -> Result
     let is_capped = renewed.lease_duration_s < duration_s - duration_s / 10;
     let renewable = renewed.renewable && !is_capped;
     client.keep(&LogicalResponse { lease_id: id.to_owned(), renewable, ..renewed })
+}
+
+/// Checks a lease that cannot be renewed. One that the token may not look up counts as valid.
+pub(crate) async fn is_revoked(client: &Client, id: &str) -> Result<bool, Error> {
+    match Box::pin(client.write("sys/leases/lookup", &json!({"lease_id": id}))).await {
+        Err(error) if is_refusal(&error) => Ok(error.code() != Some(ErrorCode::PermissionDenied)),
+        outcome => outcome.map(|_| false),
+    }
 }
 
 /// Whether the cluster rejected a request, as opposed to being unable to serve it.

@@ -75,6 +75,9 @@ impl Saved {
         let auth: Value = self.auth.as_ref().and_then(|it| it.parse().ok()).unwrap_or_default();
         let token = auth["client_token"].as_str();
         if let Some(due_s) = self.due_s {
+            if !self.lease_id.is_empty() && lease::is_revoked(client, &self.lease_id).await? {
+                return Ok(None);
+            }
             let is_leased = token.is_some() || !self.lease_id.is_empty();
             let delay = Duration::from_secs(due_s).checked_sub(time::unix());
             return Ok(delay.map(if is_leased { Lifetime::Leased } else { Lifetime::Issued }));

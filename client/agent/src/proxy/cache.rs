@@ -3,13 +3,14 @@
 //! **A response is served only to an identical request with the same token.** An entry ends when
 //! its replacement is due, when the entry of its token ends, or when a revocation passes through.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use conclave_sdk::{Client, Error, Keeper, Token};
+use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
 use http::{HeaderName, HeaderValue, Response, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -26,6 +27,7 @@ use crate::{lease, metrics};
 #[derive(Clone)]
 pub(super) struct Cache {
     state: Arc<Mutex<State>>,
+    client: Client,
     store: Store,
     /// Locked while the entries of an earlier process are checked.
     restoring: Arc<RwLock<()>>,
@@ -37,6 +39,8 @@ struct State {
     entries: BTreeMap<Key, (Entry, Task)>,
     /// Requests in progress. Identical ones wait, so that they share one lease.
     flights: BTreeMap<Key, Weak<AsyncMutex<()>>>,
+    /// The entries of an earlier process that are only in the store so far.
+    unchecked: BTreeSet<Key>,
     restoration: Option<Task>,
 }
 
@@ -91,34 +95,55 @@ pub(super) enum Selector<'a> {
 }
 
 impl Cache {
-    /// Starts with the entries in `store` that are still valid. Lookups wait for that check.
+    /// Starts with the entries in `store` that are still valid. Lookups wait for the first check,
+    /// which is repeated while the cluster cannot answer it.
     pub(super) fn restore(client: &Client, store: Store) -> Self {
-        let cache = Self { state: Arc::default(), store, restoring: Arc::default() };
-        let guard = cache.restoring.clone().try_write_owned();
-        let (restored, client) = (cache.clone(), client.clone());
-        let keys = stream::iter(cache.store.keys(Section::Responses));
-        let resume = move |key| restored.clone().resume(client.clone(), key);
-        let all = keys.for_each_concurrent(RESTORES_MAX, resume).boxed();
+        let unchecked = store.keys(Section::Responses).into_iter().collect();
+        let state = Arc::new(Mutex::new(State { unchecked, ..State::default() }));
+        let cache = Self { state, client: client.clone(), store, restoring: Arc::default() };
+        let (guard, restored) = (cache.restoring.clone().try_write_owned(), cache.clone());
         cache.lock().restoration = Some(Task::spawn(async move {
-            time::within(RESTORE_TIME_MAX, all).await;
+            time::within(RESTORE_TIME_MAX, restored.resume_all()).await;
             drop(guard);
+            while !restored.lock().unchecked.is_empty() {
+                time::sleep(RESTORE_PAUSE).await;
+                restored.resume_all().await;
+            }
         }));
         cache
     }
 
-    async fn resume(self, client: Client, key: Key) {
-        if let Some(entry) = self.store.get::<Entry>(Section::Responses, &key)
-            && let Ok(keeper) = entry.resume(&client).await
-        {
-            self.insert(&mut self.lock(), key, entry, async { Ok(keeper) });
-        } else {
-            self.store.remove(Section::Responses, &key);
+    fn resume_all(&self) -> BoxFuture<'static, ()> {
+        let (cache, keys) = (self.clone(), stream::iter(self.lock().unchecked.clone()));
+        keys.for_each_concurrent(RESTORES_MAX, move |key| cache.clone().resume(key)).boxed()
+    }
+
+    /// Restores an unchecked entry, or drops it if the cluster rejects its token or lease.
+    async fn resume(self, key: Key) {
+        let mut valid = None;
+        if let Some(entry) = self.store.get::<Entry>(Section::Responses, &key) {
+            match entry.resume(&self.client).await {
+                Ok(keeper) => valid = Some((entry, keeper)),
+                Err(error) if lease::is_refusal(&error) => {}
+                Err(_) => return,
+            }
+        }
+        let mut state = self.lock();
+        match (state.unchecked.remove(&key), valid) {
+            (false, _) => {}
+            (true, None) => self.store.remove(Section::Responses, &key),
+            (true, Some((entry, keeper))) => {
+                self.insert(&mut state, key, entry, async { Ok(keeper) })
+            }
         }
     }
 
     pub(super) async fn lookup(&self, request: &Request) -> Lookup<Vacancy<'_>> {
         drop(self.restoring.read().await);
         let key = key(request);
+        if self.lock().unchecked.contains(&key) {
+            self.clone().resume(key.clone()).boxed().await;
+        }
         let flight = self.flight(&key);
         let guard = flight.clone().try_lock_owned().ok();
         if guard.is_none() {
@@ -138,7 +163,11 @@ impl Cache {
 
     /// Removes the selected entries, and everything that was obtained with their tokens.
     pub(super) fn evict(&self, selector: Selector) {
-        let entries = &mut self.lock().entries;
+        let State { entries, unchecked, .. } = &mut *self.lock();
+        let stored = |key: &Key| self.store.get::<Entry>(Section::Responses, key);
+        unchecked
+            .extract_if(.., |key| stored(key).is_some_and(|it| selector.selects(key, &it)))
+            .for_each(|key| self.store.remove(Section::Responses, &key));
         let mut removed: Vec<_> =
             entries.extract_if(.., |key, (it, _)| selector.selects(key, it)).collect();
         while let Some((key, (parent, _))) = removed.pop() {
@@ -166,6 +195,7 @@ impl Cache {
             cache.evict(Selector::Key(&own_key));
         });
         self.store.put(Section::Responses, &key, &entry);
+        state.unchecked.remove(&key);
         state.entries.insert(key, (entry, renewal));
     }
 
@@ -333,4 +363,5 @@ const UNKEYED_HEADERS: [&str; 8] = [
 
 const ENTRIES_MAX: usize = 100_000;
 const RESTORES_MAX: usize = 16;
+const RESTORE_PAUSE: Duration = Duration::from_secs(5);
 const RESTORE_TIME_MAX: Duration = Duration::from_secs(30);

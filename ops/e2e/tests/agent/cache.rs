@@ -58,6 +58,29 @@ fn the_token_and_its_leases_survive_a_restart_in_an_encrypted_file() {
 }
 
 #[test]
+fn a_revoked_lease_that_cannot_be_renewed_is_not_restored() {
+    let cluster = cluster(1);
+    let api = cluster.api();
+    api.post("sys/mounts/pki", json!({"type": "pki"}));
+    api.post("pki/root/generate/internal", json!({"common_name": "root", "key_type": "ec"}));
+    let role =
+        json!({"allow_any_name": true, "key_type": "ec", "generate_lease": true, "ttl": "1h"});
+    api.post("pki/roles/web", role);
+    fs::write(cluster.directory().join("account"), "jwt").unwrap();
+    let cache = r#"cache { persist "kubernetes" {
+        path = ".." service_account_token_file = "../account" keep_after_import = true
+    } }
+    "#;
+    let contents = "{{ (secret `pki/issue/web` `common_name=web`).LeaseID }}";
+    let config = [AUTH, cache, &template("out", contents, "")].concat();
+    let lease = || Agent::start(&cluster, &config).next("out", "");
+    let first = lease();
+    assert_eq!(lease(), first);
+    api.post("sys/leases/revoke", json!({"lease_id": first, "sync": true}));
+    assert_ne!(lease(), first);
+}
+
+#[test]
 fn static_secrets_are_cached_until_they_change() {
     let mut cluster = cluster(1);
     let api = cluster.api();

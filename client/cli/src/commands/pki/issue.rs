@@ -57,13 +57,14 @@ impl Child {
             return Err(Failure::local("PARENT must be MOUNT/issuer/NAME".into()));
         };
         let api = context.api().await?;
-        Issuer::read(&api, &parent).await?;
+        Issuer::read_visible(&api, &parent).await?;
+        let name = self.name.as_deref().unwrap_or_default();
+        check_name_is_free(&api, &mount, name).await?;
         let signed = self.sign(&api, &parent, &mount, data.into()).await?;
         let serial = output::plain(&signed.data["serial_number"]);
         let unfinished = |failure| {
             Failure::local(format!("{failure}; {parent} has signed the certificate {serial}"))
         };
-        let name = self.name.as_deref().unwrap_or_default();
         let path = import(&api, &mount, &signed.data["certificate"]).await.map_err(unfinished)?;
         let parent_copy =
             import(&api, &mount, &signed.data["issuing_ca"]).await.map_err(unfinished)?;
@@ -72,11 +73,8 @@ impl Child {
         }
         rename(&api, &path, name).await.map_err(unfinished)?;
 
-        let mut issuer = api.read(&path, &BTreeMap::new()).await?.unwrap_or_default();
-        // Each of the two routes reports the fields of the other as unrecognized.
-        issuer
-            .warnings
-            .extend(signed.warnings.into_iter().filter(|it| !it.contains("unrecognized")));
+        let data = Issuer::read_visible(&api, &path).await.map_err(unfinished)?.data;
+        let mut issuer = Response { data, warnings: signed.warnings, ..Response::default() };
         if let Err(failure) = rename(&api, &parent_copy, parent_name).await {
             issuer.warnings.push(failure.to_string());
         }
@@ -91,22 +89,50 @@ impl Child {
         mut data: Value,
     ) -> Result<Response, Failure> {
         let generate = format!("{mount}/intermediate/generate/{}", self.key_source);
-        let request =
-            api.write(&format!("generating a CSR in {mount}"), &generate, &data).await?.data;
+        let Response { data: request, warnings, .. } =
+            api.write(&format!("generating a CSR in {mount}"), &generate, &data).await?;
         if !request["csr"].is_string() {
             return Err(Failure::local(format!("{mount} is not a PKI mount")));
         }
         data["csr"] = request["csr"].clone();
         let sign = format!("{parent}/sign-intermediate");
-        api.write(&format!("signing with {parent}"), &sign, &data).await.map_err(|failure| {
+        let signed = api.write(&format!("signing with {parent}"), &sign, &data).await;
+        let mut signed = signed.map_err(|failure| {
             match request["key_id"].as_str().filter(|_| self.key_source == "internal") {
                 Some(id) => {
                     Failure::local(format!("{failure}; delete the unused key {mount}/key/{id}"))
                 }
                 None => failure,
             }
-        })
+        })?;
+        // Each of the two routes reports the fields of the other as unrecognized.
+        let mut unknown = unrecognized(&warnings);
+        unknown.retain(|field| unrecognized(&signed.warnings).contains(field));
+        signed.warnings.retain(|warning| !warning.starts_with(UNRECOGNIZED));
+        if !unknown.is_empty() {
+            signed.warnings.push(format!("{UNRECOGNIZED}[{}]", unknown.join(" ")));
+        }
+        Ok(signed)
     }
+}
+
+/// The fields that a route has reported as unrecognized.
+fn unrecognized(warnings: &[String]) -> Vec<&str> {
+    let lists = warnings.iter().filter_map(|warning| warning.strip_prefix(UNRECOGNIZED));
+    lists.flat_map(|list| list.trim_matches(['[', ']']).split(' ')).collect()
+}
+
+/// Fails before a CA is signed that could not get its name.
+async fn check_name_is_free(api: &Api, mount: &str, name: &str) -> Result<(), Failure> {
+    if name.is_empty() {
+        return Ok(());
+    }
+    let list = api.list(&format!("{mount}/issuers")).await?.unwrap_or_default().data;
+    let mut issuers = list["key_info"].as_object().into_iter().flatten();
+    if issuers.any(|(_, issuer)| issuer["issuer_name"] == name) {
+        return Err(Failure::local(format!("{mount} already has an issuer named {name}")));
+    }
+    Ok(())
 }
 
 /// Imports one certificate, and returns the path of its issuer.
@@ -126,3 +152,5 @@ async fn rename(api: &Api, path: &str, name: &str) -> Result<(), Failure> {
     let (action, body) = (format!("naming {path}"), json!({ "issuer_name": name }));
     api.call(&action, Operation::Patch, path, &BTreeMap::new(), Some(&body)).await.map(drop)
 }
+
+const UNRECOGNIZED: &str = "Endpoint ignored these unrecognized parameters: ";

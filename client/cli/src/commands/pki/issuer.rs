@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_sdk::ErrorCode;
 use conclave_x509::Certificate;
 use serde_json::Value;
 
@@ -18,6 +19,16 @@ impl Issuer {
         let response = api.read(path, &BTreeMap::new()).await?;
         let data = response.ok_or_else(|| Failure::no_value(path))?.data;
         Ok(Self { certificate: certificate(&data, path)?, data })
+    }
+
+    /// Like [`Self::read`], but a token that may not read the issuer gets its public fields.
+    pub(super) async fn read_visible(api: &Api, path: &str) -> Result<Self, Failure> {
+        match Self::read(api, path).await {
+            Err(denial) if denial.code() == Some(ErrorCode::PermissionDenied) => {
+                Self::read(api, &format!("{path}/json")).await.map_err(|_| denial)
+            }
+            result => result,
+        }
     }
 }
 

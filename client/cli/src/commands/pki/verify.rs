@@ -52,8 +52,8 @@ impl VerifySign {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
         let (parent, child) = (path::clean(&self.parent)?, path::clean(&self.child)?);
-        let signer = Issuer::read(&api, &parent).await?.certificate;
-        let matches = compare(&signer, &Issuer::read(&api, &child).await?);
+        let signer = Issuer::read_visible(&api, &parent).await?.certificate;
+        let matches = compare(&signer, &Issuer::read_visible(&api, &child).await?);
         let heading = format!("issuer:{parent}\nissued:{child}\n\n");
         Ok(show(format, &heading, ["field", "value"], &matches))
     }
@@ -62,7 +62,7 @@ impl VerifySign {
 impl ListIntermediates {
     pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, api) = (context.format()?, context.api().await?);
-        let parent = Issuer::read(&api, &path::clean(&self.parent)?).await?.certificate;
+        let parent = Issuer::read_visible(&api, &path::clean(&self.parent)?).await?.certificate;
         let required = [
             ("signature_match", self.direct_sign.unwrap_or(true)),
             ("trust_match", self.indirect_sign.unwrap_or(true)),
@@ -72,7 +72,7 @@ impl ListIntermediates {
         ];
         let mut results = BTreeMap::new();
         for path in self.paths(&api).await? {
-            let matches = compare(&parent, &Issuer::read(&api, &path).await?);
+            let matches = compare(&parent, &Issuer::read_visible(&api, &path).await?);
             results.insert(path, required.iter().all(|(name, wanted)| !wanted || matches[*name]));
         }
         Ok(show(format, "", ["intermediate", "match?"], &results))
@@ -82,6 +82,9 @@ impl ListIntermediates {
         let mut children = self.children.clone();
         if children.is_empty() {
             children = issuer::visible_mounts(api).await?;
+        }
+        if children.is_empty() {
+            return Err(Failure::local("the token sees no PKI mount; name one as CHILD".into()));
         }
         let mut paths = Vec::new();
         for child in children {

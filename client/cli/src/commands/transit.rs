@@ -7,6 +7,7 @@ use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded as _};
 use aws_lc_rs::rsa::{self, OaepAlgorithm, OaepPublicEncryptingKey, PublicEncryptingKey};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::{Args, Subcommand};
+use conclave_x509::PrivateKey;
 use serde_json::Value;
 
 use crate::{Context, Failure, Output, exit, input, path, values};
@@ -24,7 +25,7 @@ pub(crate) struct Import {
     /// API path of the key, such as `transit/keys/orders`
     #[arg(value_name = "PATH")]
     path: String,
-    /// The key in base64, or @file. A private key must be PKCS #8 DER
+    /// The key, or @file: a private key in PEM, or raw bytes or PKCS #8 DER in base64
     #[arg(value_name = "KEY")]
     key: String,
     /// Settings of the key as key=value, such as type=rsa-2048
@@ -86,12 +87,21 @@ impl Import {
                 .map_err(|error| Failure::local(format!("cannot read {file}: {error}")))?,
             None => self.key.clone(),
         };
+        if text.contains("-----BEGIN ") {
+            let der = PrivateKey::from_pem(&text).and_then(|key| key.pkcs8());
+            let der = der.map_err(|error| Failure::local(format!("cannot read KEY: {error}")))?;
+            return Ok(der.to_vec());
+        }
         text.retain(|character| !character.is_ascii_whitespace());
+        // Hex is also valid base64, of another key.
+        if text.len() >= 2 * KEY_BYTES_MIN && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return Err(Failure::local("KEY is hex; convert it with `xxd -r -p | base64`".into()));
+        }
         match BASE64_STANDARD.decode(text) {
             Ok(key) if key.len() >= KEY_BYTES_MIN => Ok(key),
             // Vault's CLI exits with 2 here.
             Ok(_) => Err(Failure::Server(format!("KEY has fewer than {KEY_BYTES_MIN} bytes"))),
-            Err(_) => Err(Failure::local("KEY is not base64".into())),
+            Err(_) => Err(Failure::local("KEY is neither PEM nor base64".into())),
         }
     }
 }

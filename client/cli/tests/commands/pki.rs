@@ -98,3 +98,40 @@ fn reissue_keeps_the_names_constraints_and_key_type() {
         "vault pki health-check secret\nnot a PKI mount\n[1]",
     ]);
 }
+
+#[test]
+fn issue_names_a_misspelled_field_and_signs_nothing_for_a_name_in_use() {
+    start().expect(&[
+        "vault pki issue -issuer_name=one pki/issuer/root int common_name=x key_type=ec\n\
+         already has an issuer named one\n[1]",
+        "test $(vault list -format=yaml pki/certs | wc -l) = 2",
+        "vault pki issue pki/issuer/root int common_name=x key_type=ec ttl=1h max_path_length=0 \
+         permited_dns_domains=a.test\nunrecognized parameters: [permited_dns_domains]",
+    ]);
+}
+
+#[test]
+fn a_token_needs_no_permission_to_read_issuers() {
+    start().expect(&[
+        r#"for path in pki/issuer/+/sign-intermediate 'int/intermediate/*' 'int/issuers/import/*'; do echo "path \"$path\" { capabilities = [\"update\"] }"; done | vault policy write signer -"#,
+        "vault token create -id=signer -policy=signer && vault token create -id=weak -policy=default",
+        "VAULT_TOKEN=signer vault pki issue pki/issuer/root int common_name=x key_type=ec ttl=1h\n\
+         BEGIN CERTIFICATE",
+        "VAULT_TOKEN=weak vault pki verify-sign pki/issuer/root int/issuer/one\npath_match         true",
+        "VAULT_TOKEN=weak vault pki list-intermediates pki/issuer/root\nsees no PKI mount\n[1]",
+    ]);
+}
+
+#[test]
+fn transit_import_takes_pem_and_refuses_hex() {
+    let openssl = program("openssl").display().to_string();
+    Dev::start("").expect(&[
+        "vault secrets enable transit",
+        &format!("{openssl} ecparam -genkey -name prime256v1 > key.pem"),
+        "vault transit import transit/keys/a @key.pem type=ecdsa-p256\nSuccess!",
+        &format!(
+            "vault transit import transit/keys/b {} type=hmac\nKEY is hex\n[1]",
+            "a1".repeat(32)
+        ),
+    ]);
+}

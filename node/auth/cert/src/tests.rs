@@ -326,10 +326,10 @@ fn only_a_fresh_signed_ocsp_response_about_the_certificate_counts() {
         };
     let good = Answer { status: Status::Good, this_update: NOW - 9, next_update: None };
     assert_eq!(verdicts(respond(&root, "a", good)), [true, true]);
-    assert_eq!(
-        verdicts(respond(&root, "a", Answer { status: Status::Revoked(NOW), ..good })),
-        [false, false]
-    );
+    for next_update in [None, Some(NOW - 1)] {
+        let revoked = Answer { status: Status::Revoked(NOW), next_update, ..good };
+        assert_eq!(verdicts(respond(&root, "a", revoked)), [false, false]);
+    }
     for unusable in [
         respond(&Party::ca("root", None), "a", good),
         respond(&root, "b", good),

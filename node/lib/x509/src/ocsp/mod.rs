@@ -84,7 +84,7 @@ pub fn request(certificate: &Certificate, issuer: &Certificate) -> Result<Vec<u8
     Ok(OcspRequest { content, signature: None }.to_der()?)
 }
 
-/// Returns the status of `certificate` from a DER response.
+/// Returns the status of `certificate` from a DER response. A revocation counts at any time.
 ///
 /// # Errors
 /// The response is not about this certificate, is not current at `now`, or was not signed by
@@ -110,7 +110,9 @@ pub fn verify(
         .ok_or_else(|| Error::new("the OCSP response is about another certificate"))?;
     let seconds = |time: GeneralizedTime| time.to_unix_duration().as_secs();
     let (this_update, next_update) = (seconds(single.this_update), single.next_update.map(seconds));
-    if this_update > now + CLOCK_SKEW_SECONDS_MAX || next_update.is_some_and(|next| next < now) {
+    let is_current =
+        this_update <= now + CLOCK_SKEW_SECONDS_MAX && next_update.is_none_or(|next| now <= next);
+    if !is_current && !matches!(single.status, CertStatus::Revoked(_)) {
         return Err(Error::new("the OCSP response has expired or is not yet valid"));
     }
     let status = match single.status {

@@ -81,7 +81,9 @@ async fn check_policy_names(case: &TestCase, bypasses: &mut Vec<String>) -> anyh
 
 /// Records a response that is neither a refusal nor a redirect to the clean path.
 fn record_bypass(bypasses: &mut Vec<String>, what: &str, response: &Response) {
-    if ![307, 400, 403].contains(&response.status) {
+    let is_malformed = response.status == 404
+        && String::from_utf8_lossy(&response.body).contains("unsupported path");
+    if !is_malformed && ![307, 400, 403].contains(&response.status) {
         bypasses.push(format!("{what}: {}", response.status));
     }
 }

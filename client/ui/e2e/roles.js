@@ -124,7 +124,10 @@ flow("editing a role keeps its other fields", async (tab) => {
     await tab.see(/^Delete$/);
     const after = await api(path);
     assert.match(`${after[edited]}`, /^(3600|1h0m0s)$/, kind);
-    assert.deepEqual({ kind, ...after, [edited]: before[edited] }, { kind, ...before });
+    // Some roles repeat a token setting under its deprecated name.
+    const names = [edited, edited.replace(/^token_/, "")].filter((name) => name in before);
+    const changes = Object.fromEntries(names.map((name) => [name, after[edited]]));
+    assert.deepEqual({ kind, ...after }, { kind, ...before, ...changes });
   }
 });
 

@@ -1,10 +1,9 @@
 //! The auth method's configuration.
 
-use conclave_mount::{Context, EngineError, Json, Response, Storage};
+use conclave_mount::{Context, EngineError, Reply, Storage};
 use conclave_ports::Ports;
 use conclave_provider::{
     Map, RotationPolicy, Schedule, Secret, Setting, TokenSettings, decode, require, settings,
-    warned,
 };
 use ldap3::ldap_escape;
 
@@ -55,22 +54,20 @@ settings! {
     }
 }
 
-pub(super) async fn read(mut cx: Context<'_>) -> Result<Json<Config>, EngineError> {
-    current(&mut cx).map(Json)
+/// Warns of settings without effect. The write cannot, because hvac expects its status to be 204.
+pub(super) async fn read(mut cx: Context<'_>) -> Result<Reply<Config>, EngineError> {
+    let config = current(&mut cx)?;
+    let null_bind = (!config.deny_null_bind).then(|| NULL_BIND.to_owned());
+    Ok(Reply::new(&config)?.with_warnings(config.connection.warning()).with_warnings(null_bind))
 }
 
-pub(super) async fn write(
-    mut cx: Context<'_>,
-    request: ConfigRequest,
-) -> Result<Response, EngineError> {
+pub(super) async fn write(mut cx: Context<'_>, request: ConfigRequest) -> Result<(), EngineError> {
     let mut config = current(&mut cx)?;
     config.update(request)?;
     config.complete()?;
     config.user_filter(cx.ports(), "cn", "user")?;
     config.group_filter(cx.ports(), "cn=user", "user")?;
-    let null_bind = (!config.deny_null_bind).then(|| NULL_BIND.to_owned());
-    let response = warned(config.connection.warning().into_iter().chain(null_bind));
-    config.save(&mut cx).map(|()| response)
+    config.save(&mut cx)
 }
 
 pub(super) fn stored(storage: &mut dyn Storage) -> Result<Option<Config>, EngineError> {

@@ -58,16 +58,17 @@ async fn bad_settings_name_their_field_and_secrets_are_not_returned() {
 #[tokio::test]
 async fn settings_without_effect_warn_or_are_refused() {
     let account = json!({"binddn": "cn=a", "bindpass": "b", "rotation_policy": ""});
-    for (engine, changes, count) in [
-        (crate::auth(), json!({}), 0),
-        (crate::auth(), json!({"deny_null_bind": false, "tls_min_version": "tls10"}), 2),
-        (crate::engine(), json!({"tls_min_version": "tls11"}), 1),
-        (crate::engine(), json!({"groupdn": "ou=groups"}), 1),
-        (crate::engine(), json!({"groupdn": "", "groupattr": "cn"}), 0),
+    for (engine, changes, counts) in [
+        (crate::auth(), json!({}), [0, 0]),
+        (crate::auth(), json!({"deny_null_bind": false, "tls_min_version": "tls10"}), [0, 2]),
+        (crate::engine(), json!({"tls_min_version": "tls11"}), [1, 0]),
+        (crate::engine(), json!({"groupdn": "ou=groups"}), [1, 0]),
+        (crate::engine(), json!({"groupdn": "", "groupattr": "cn"}), [0, 0]),
     ] {
         let (mut mount, body) = (Harness::new(engine), merged(&account, changes));
-        let response = mount.respond(Operation::Write, "config", &body).await.unwrap();
-        assert_eq!(response.warnings.len(), count, "{body}");
+        let written = mount.respond(Operation::Write, "config", &body).await.unwrap();
+        let read = mount.respond(Operation::Read, "config", &json!({})).await.unwrap();
+        assert_eq!([written.warnings.len(), read.warnings.len()], counts, "{body}");
         let refused = mount.write("config", &json!({"rotation_policy": "p"})).await;
         assert_fails(refused, "rotation_policy");
     }

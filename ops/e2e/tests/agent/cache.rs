@@ -58,6 +58,32 @@ fn the_token_and_its_leases_survive_a_restart_in_an_encrypted_file() {
 }
 
 #[test]
+fn a_proxy_that_starts_during_an_outage_keeps_its_leases() {
+    let cluster = cluster(1);
+    let _postgres = rotation::database(&cluster, 3600);
+    fs::write(cluster.directory().join("account"), "jwt").unwrap();
+    let cache = r#"cache { persist "kubernetes" {
+        path = ".." service_account_token_file = "../account"
+    } }
+    "#;
+    let config = [AUTH, PROXY, cache].concat();
+    let earlier = Agent::start(&cluster, &config);
+    let token = earlier.next("token", "");
+    let read = |agent: &Agent| {
+        let client = client(agent).with_token(&token);
+        let (status, mut response) = client.request("GET", "database/creds/app", Value::Null);
+        (status == 200).then(|| response["data"]["password"].take())
+    };
+    let first = read(&earlier).unwrap();
+    drop(earlier);
+    cluster.api().post("sys/seal", json!({}));
+    let agent = Agent::start(&cluster, &config);
+    assert_eq!(read(&agent), None);
+    cluster.nodes[0].unseal(&cluster.unseal_keys());
+    assert_eq!(wait_for("the credential", || read(&agent)), first);
+}
+
+#[test]
 fn a_revoked_lease_that_cannot_be_renewed_is_not_restored() {
     let cluster = cluster(1);
     let api = cluster.api();

@@ -3,7 +3,7 @@
 //! This crate reads no clock and no random source: the caller passes both in. Rendering takes
 //! bounded time and memory, so a template may come from any mount's administrator.
 //!
-//! The agent has its own evaluator and functions, and shares [`printf`] and the time layouts.
+//! The agent has its own evaluator and functions, and shares [`printf()`] and the time layouts.
 //!
 //! ```
 //! use std::sync::Arc;

@@ -23,7 +23,7 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineE
         Ok(value) => return Ok(value),
         Err(error) => error,
     };
-    let Ok(Members(members)) = serde_json::from_slice(body) else {
+    let Ok(Members(mut members)) = serde_json::from_slice(body) else {
         return Err(EngineError::from_json(&strict));
     };
     let attempt = |members: &[Member<'a>]| {
@@ -37,6 +37,14 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineE
     };
     // Serde checks flattened fields only after the whole object, so find such a field by bisection.
     let field = field.or_else(|| {
+        // Required fields move to the front, because a missing one would hide the error.
+        let mut required = 0;
+        while let Err((_, other)) = attempt(&members[..required])
+            && let Some(at) = members[required..].iter().position(is_reported_missing(&other))
+        {
+            members[required..=required + at].rotate_right(1);
+            required += 1;
+        }
         let fails = |count: usize| {
             attempt(&members[..count])
                 .is_err_and(|(_, other)| other.to_string() == error.to_string())
@@ -45,6 +53,14 @@ pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, EngineE
         members.get(counts.partition_point(|count| !fails(*count))).map(|(name, _)| *name)
     });
     Err(EngineError::invalid(describe(field, &error)))
+}
+
+fn is_reported_missing(error: &Error) -> impl Fn(&Member<'_>) -> bool {
+    let text = error.to_string();
+    move |(name, _)| {
+        let missing = text.strip_prefix("missing field `").and_then(|rest| rest.split('`').next());
+        missing == Some(name.get().trim_matches('"'))
+    }
 }
 
 /// The message for the caller. It keeps only the parts of serde's message that come from our types,
@@ -313,6 +329,12 @@ mod tests {
             error(json!({"a": 1, "password": "", "token_ttl": "2w", "z": 1})),
             "invalid value for 'token_ttl': expected seconds or a duration such as 1h30m"
         );
+    }
+
+    #[test]
+    fn a_later_required_field_is_not_blamed_for_a_flattened_one() {
+        let error = parse::<Body>(br#"{"token_ttl": "-1", "a": 1, "password": ""}"#).unwrap_err();
+        assert!(error.message.starts_with("invalid value for 'token_ttl'"), "{error}");
     }
 
     #[test]

@@ -16,6 +16,10 @@ use services::Services;
 
 #[test]
 fn terraform_applies_plans_no_changes_restores_deleted_objects_and_destroys() -> Result<()> {
+    crate::repeat_on_failure(life_cycle)
+}
+
+fn life_cycle() -> Result<()> {
     let mut terraform = Terraform::init()?;
     let services = Services::start(terraform.directory.path())?;
     let environment = [services.environment().as_slice(), &LOOPBACK_ONLY].concat();

@@ -16,7 +16,7 @@ pub(super) struct Services {
     azure: Fake<Azure>,
     google: Fake<Google>,
     kubernetes: Fake<()>,
-    /// PostgreSQL's certificate, which also stands in wherever any certificate will do.
+    /// PostgreSQL's certificate. Resources that need any valid certificate use it too.
     certificate: String,
 }
 

@@ -11,7 +11,6 @@ use crate::authorization::ChildAccess;
 use crate::call::Call;
 use crate::endpoint::Endpoint;
 use crate::expiration::LeaseId;
-use crate::identity::{Indexed, Table};
 use crate::key_ceremonies::Share;
 use crate::leases::{self, LeaseRecord};
 use crate::mounts::MountRecord;
@@ -114,19 +113,6 @@ impl Call<'_> {
     #[deprecated = "use `child_access`"]
     pub fn reach(&self, kernel: &Kernel, tx: &mut Transaction) -> Result<ChildAccess, Error> {
         self.child_access(kernel, tx)
-    }
-}
-
-impl<T: Indexed> Table<T> {
-    /// The record that a write request identifies by ID or name.
-    #[deprecated = "use `select`"]
-    pub fn meant(
-        &self,
-        tx: &mut Transaction,
-        id: Option<&str>,
-        name: Option<&str>,
-    ) -> Result<Option<T>, Error> {
-        self.select(tx, id, name)
     }
 }
 

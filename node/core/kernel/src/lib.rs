@@ -55,7 +55,6 @@ pub mod kernel;
 mod acl_cache;
 pub mod audit_devices;
 pub mod cluster_secrets;
-pub mod identity;
 pub mod mounts;
 pub mod namespaces;
 pub mod password_policy;
@@ -76,18 +75,17 @@ pub mod operator;
 // Basic types.
 pub mod canonical;
 pub mod errors;
-pub mod ids;
 pub mod request;
-pub mod rows;
 pub mod settings;
 pub mod system_route;
-pub mod transaction;
 pub mod wall_time;
 
 mod deprecated;
 
+pub use conclave_identity as identity;
 pub use conclave_mount::{EngineError as Error, ErrorCode, Operation};
 pub use conclave_pgp as pgp;
+pub use conclave_records::{ids, rows, transaction};
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use deprecated::router;

@@ -10,8 +10,7 @@ use prost::Message;
 
 use crate::{Error, errors, rows};
 
-/// The policy that allows everything.
-pub const ROOT_POLICY: &str = "root";
+pub use conclave_policy::ROOT_POLICY;
 
 /// The policy that tokens receive unless they opt out.
 pub const DEFAULT_POLICY: &str = "default";

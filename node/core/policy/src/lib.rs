@@ -57,5 +57,8 @@ pub use policy::{Policy, Position};
 #[cfg(test)]
 use explain::Loss;
 
+/// The policy that allows everything.
+pub const ROOT_POLICY: &str = "root";
+
 /// The maximum size of a policy document.
 pub const TEXT_BYTES_MAX: usize = 512 << 10;

@@ -65,7 +65,15 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-migrate", &["sdk"]),
     ("conclave-ui", &[]),
     ("conclave-e2e", &["testkit"]),
-    ("conclave-kernel", &["audit", "barrier", "hcl", "jose", "memory", "mount", "pgp", "policy"]),
+    ("conclave-records", &["barrier", "mount"]),
+    ("conclave-identity", &["barrier", "mount", "policy", "records"]),
+    (
+        "conclave-kernel",
+        &[
+            "audit", "barrier", "hcl", "identity", "jose", "memory", "mount", "pgp", "policy",
+            "records",
+        ],
+    ),
     ("conclave-token-api", &["barrier", "kernel", "mount"]),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),
     ("conclave-oidc", &["barrier", "jose", "kernel", "mount", "policy"]),

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::check_policy_name;
+use conclave_policy::ROOT_POLICY;
 
 use crate::Error;
-use crate::policy_store::ROOT_POLICY;
 
 const NAME_BYTES_MAX: usize = 512;
 const ALIAS_NAME_BYTES_MAX: usize = 1024;

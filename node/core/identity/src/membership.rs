@@ -14,12 +14,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use conclave_barrier::{Path, Transaction};
+use conclave_records::ids::is_uuid;
+use conclave_records::{errors, rows};
 use prost::Message;
 
-use super::record::{GroupRecord, Membership, MembershipsRecord};
-use super::table::GROUPS;
-use crate::ids::is_uuid;
-use crate::{Error, errors, rows};
+use crate::Error;
+use crate::record::{GroupRecord, Membership, MembershipsRecord};
+use crate::table::GROUPS;
 
 /// The kind of a group member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -151,7 +152,8 @@ pub fn join(
     tx.put(&row, Bytes::new()).map_err(errors::from_barrier)
 }
 
-pub(crate) fn leave(
+/// Removes a member from a group.
+pub fn leave(
     tx: &mut Transaction,
     group: &GroupRecord,
     kind: Member,

@@ -4,15 +4,15 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
-use conclave_policy::{AliasView, GroupView, IdentityView, weight};
+use conclave_policy::{AliasView, GroupView, IdentityView, ROOT_POLICY, weight};
+use conclave_records::ids::is_uuid;
+use conclave_records::{errors, rows};
 
-use super::alias_metadata;
-use super::membership::{self, Above};
-use super::record::{AliasRecord, EntityRecord, GroupRecord};
-use super::table::{ENTITIES, ENTITY_ALIASES};
-use crate::ids::is_uuid;
-use crate::policy_store::ROOT_POLICY;
-use crate::{Error, errors, rows};
+use crate::Error;
+use crate::alias_metadata;
+use crate::membership::{self, Above};
+use crate::record::{AliasRecord, EntityRecord, GroupRecord};
+use crate::table::{ENTITIES, ENTITY_ALIASES};
 
 /// An entity with its aliases, and its direct and inherited groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ impl Identity {
     }
 
     /// The identity's approximate size in memory, in bytes.
-    pub(crate) fn weight(&self) -> usize {
+    pub fn weight(&self) -> usize {
         self.view.weight() + weight::of_strings(&self.policies)
     }
 

@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::{Path, Transaction};
+use conclave_records::{errors, rows};
 use prost::Message;
 
-use super::record::AliasRecord;
-use super::table::ENTITY_ALIASES;
-use crate::{Error, errors, rows};
+use crate::Error;
+use crate::record::AliasRecord;
+use crate::table::ENTITY_ALIASES;
 
 /// The stored metadata of an alias. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -38,7 +39,8 @@ pub fn remove_alias(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Err
     ENTITY_ALIASES.remove(tx, alias)
 }
 
-pub(crate) fn row(alias_id: &str) -> Path {
+/// The row of an alias's metadata.
+pub fn row(alias_id: &str) -> Path {
     rows::identity(&["told", alias_id])
 }
 

@@ -10,7 +10,7 @@ pub fn format_uuid(id: &[u8; 16]) -> String {
 }
 
 /// Whether a string has the format of [`format_uuid`].
-pub(crate) fn is_uuid(text: &str) -> bool {
+pub fn is_uuid(text: &str) -> bool {
     let fits = |(index, byte): (usize, u8)| match index {
         8 | 13 | 18 | 23 => byte == b'-',
         _ => matches!(byte, b'0'..=b'9' | b'a'..=b'f'),

@@ -11,16 +11,21 @@
 //! identity/disabled-mounts/<accessor>             an auth mount whose aliases are being deleted
 //! ```
 //!
-//! Resolved identities are cached in `acl_cache`, so a request normally reads none of these rows.
+//! The crate knows nothing of tokens or requests. The kernel caches resolved identities, so a
+//! request normally reads none of these rows.
 
 pub mod alias_metadata;
-pub(crate) mod alias_name;
+pub mod alias_name;
 pub mod membership;
 mod record;
 mod resolve;
 pub mod staged_roster;
 mod table;
 pub mod validate;
+
+mod deprecated;
+
+use conclave_mount::EngineError as Error;
 
 pub use record::{AliasRecord, EntityRecord, GroupRecord};
 pub use resolve::{Identity, MERGED, entity, resolve, resolve_without_metadata};

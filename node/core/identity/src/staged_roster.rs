@@ -11,11 +11,12 @@ use std::time::Duration;
 
 use conclave_barrier::{Path, Transaction};
 use conclave_ports::Ports;
+use conclave_records::{errors, rows};
 use prost::Message;
 
-use super::membership;
-use super::record::GroupRecord;
-use crate::{Error, errors, rows};
+use crate::Error;
+use crate::membership;
+use crate::record::GroupRecord;
 
 /// A group's new member list (roster), while it is being filled. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]

@@ -5,13 +5,14 @@ use std::marker::PhantomData;
 
 use conclave_barrier::{Path, Transaction};
 use conclave_policy::fold::fold_name;
+use conclave_records::ids::is_uuid;
+use conclave_records::{errors, rows};
 use prost::Message;
 use ring::digest;
 
-use super::record::{AliasRecord, EntityRecord, GroupRecord};
-use super::validate;
-use crate::ids::is_uuid;
-use crate::{Error, errors, rows};
+use crate::Error;
+use crate::record::{AliasRecord, EntityRecord, GroupRecord};
+use crate::validate;
 
 /// A record that a table can store.
 pub trait Indexed: Message + Default {

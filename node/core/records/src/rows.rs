@@ -11,7 +11,7 @@
 //! authority                     rewritten by every change to the rights of existing tokens
 //! removed-mounts/<id>           a disabled mount whose rows are being swept
 //! password-policies/<name>      a password policy
-//! identity/…                    entities, aliases and groups; see `identity/mod.rs`
+//! identity/…                    entities, aliases and groups; see `conclave-identity`
 //! oidc/…                        identity tokens and the provider, see `conclave-oidc`
 //! namespace-secrets/<id>        the secret from which a child namespace's keys derive
 //! ```
@@ -70,7 +70,8 @@ pub fn write(tx: &mut Transaction, row: &Path, record: &impl Message) -> Result<
     tx.put(row, record.encode_to_vec().into()).map_err(errors::from_barrier)
 }
 
-pub(crate) fn mounts() -> Path {
+/// The mount table.
+pub fn mounts() -> Path {
     path(&["mounts"], false)
 }
 
@@ -79,7 +80,8 @@ pub fn mount_extras() -> Path {
     path(&["mount-extras"], false)
 }
 
-pub(crate) fn cluster_secret(name: &str) -> Path {
+/// A secret of the cluster itself.
+pub fn cluster_secret(name: &str) -> Path {
     cluster(&["cluster-secrets", name], false)
 }
 
@@ -98,11 +100,13 @@ pub fn decode_hash(name: &str) -> Option<[u8; 32]> {
     URL_SAFE_NO_PAD.decode(name).ok()?.try_into().ok()
 }
 
-pub(crate) fn accessor(hash: &[u8; 32]) -> Path {
+/// The hash of an accessor's token.
+pub fn accessor(hash: &[u8; 32]) -> Path {
     cluster(&["accessors", &encode(hash)], true)
 }
 
-pub(crate) fn held_requests() -> Path {
+/// The directory of requests that await approval.
+pub fn held_requests() -> Path {
     path(&["held-requests"], false)
 }
 
@@ -111,11 +115,13 @@ pub fn held_request(accessor: &str) -> Path {
     path(&["held-requests", accessor], false)
 }
 
-pub(crate) fn namespaces() -> Path {
+/// The head of the namespace table.
+pub fn namespaces() -> Path {
     cluster(&["namespaces"], false)
 }
 
-pub(crate) fn namespace_shard(shard: u8) -> Path {
+/// One shard of the namespace table.
+pub fn namespace_shard(shard: u8) -> Path {
     cluster(&["namespace-shards", &format!("{shard:02x}")], false)
 }
 
@@ -124,7 +130,8 @@ pub fn namespace_secret(id: NamespaceId) -> Path {
     path(&["namespace-secrets", &hex::encode(id.0)], false)
 }
 
-pub(crate) fn token_role(name: &str) -> Path {
+/// A token role.
+pub fn token_role(name: &str) -> Path {
     path(&["token-roles", name], false)
 }
 
@@ -133,20 +140,24 @@ pub fn token_roles() -> Path {
     path(&["token-roles"], false)
 }
 
-pub(crate) fn token_tidy() -> Path {
+/// A requested token sweep.
+pub fn token_tidy() -> Path {
     cluster(&["token-tidy"], false)
 }
 
-pub(crate) fn policy(name: &str) -> Path {
+/// An ACL policy.
+pub fn policy(name: &str) -> Path {
     let segments: Vec<_> = std::iter::once("policies").chain(name.split('/')).collect();
     path(&segments, false)
 }
 
-pub(crate) fn policies() -> Path {
+/// The directory of ACL policies.
+pub fn policies() -> Path {
     path(&["policies"], false)
 }
 
-pub(crate) fn policies_on_logins() -> Path {
+/// The row that exists once a policy template uses alias metadata.
+pub fn policies_on_logins() -> Path {
     path(&["policies-on-logins"], false)
 }
 
@@ -160,19 +171,23 @@ pub fn rotation() -> Path {
     cluster(&["rotation"], false)
 }
 
-pub(crate) fn removed_mount(id: &[u8; 16]) -> Path {
+/// A disabled mount whose rows are being swept.
+pub fn removed_mount(id: &[u8; 16]) -> Path {
     path(&["removed-mounts", &hex::encode(id)], false)
 }
 
-pub(crate) fn removed_mounts() -> Path {
+/// The directory of disabled mounts.
+pub fn removed_mounts() -> Path {
     path(&["removed-mounts"], false)
 }
 
-pub(crate) fn join_token(id: &[u8]) -> Path {
+/// A join token that was not used yet.
+pub fn join_token(id: &[u8]) -> Path {
     cluster(&["join-tokens", &encode(id)], true)
 }
 
-pub(crate) fn audit() -> Path {
+/// The audit devices and the headers that they may log.
+pub fn audit() -> Path {
     cluster(&["audit"], false)
 }
 
@@ -191,25 +206,28 @@ pub fn cors() -> Path {
     cluster(&["cors"], false)
 }
 
-pub(crate) fn audit_anchors(node: &str) -> Path {
+/// The committed heads of a node's audit logs.
+pub fn audit_anchors(node: &str) -> Path {
     audit_anchors_at(&encode(node.as_bytes()))
 }
 
 /// A node's audit anchors, by the encoded row name from a listing.
-pub(crate) fn audit_anchors_at(name: &str) -> Path {
+pub fn audit_anchors_at(name: &str) -> Path {
     cluster(&["audit-anchors", name], true)
 }
 
-pub(crate) fn audit_anchor_nodes() -> Path {
+/// The directory of audit anchors.
+pub fn audit_anchor_nodes() -> Path {
     cluster(&["audit-anchors"], true)
 }
 
 /// One of the fixed number of hash buckets that count failed logins.
-pub(crate) fn lock_out(bucket: u16) -> Path {
+pub fn lock_out(bucket: u16) -> Path {
     cluster(&["lock-outs", &format!("{bucket:04x}")], true)
 }
 
-pub(crate) fn lock_outs() -> Path {
+/// The directory of lockout buckets.
+pub fn lock_outs() -> Path {
     cluster(&["lock-outs"], true)
 }
 
@@ -218,7 +236,8 @@ pub fn rekey_backup(kind: &str) -> Path {
     cluster(&["rekey-backups", kind], false)
 }
 
-pub(crate) fn quotas() -> Path {
+/// The rate quotas.
+pub fn quotas() -> Path {
     cluster(&["quotas"], false)
 }
 
@@ -227,11 +246,13 @@ pub fn quota_options() -> Path {
     cluster(&["quota-options"], false)
 }
 
-pub(crate) fn password_policy(name: &str) -> Path {
+/// A password policy.
+pub fn password_policy(name: &str) -> Path {
     path(&["password-policies", name], false)
 }
 
-pub(crate) fn password_policies() -> Path {
+/// The directory of password policies.
+pub fn password_policies() -> Path {
     path(&["password-policies"], false)
 }
 
@@ -246,12 +267,12 @@ pub fn oidc(segments: &[&str]) -> Path {
 }
 
 /// The row that marks the code with this salt as redeemed.
-pub(crate) fn spent_code(salt: &[u8; 32]) -> Path {
+pub fn spent_code(salt: &[u8; 32]) -> Path {
     spent_code_at(&encode(salt))
 }
 
 /// A redeemed code's row, by the encoded row name from a listing.
-pub(crate) fn spent_code_at(name: &str) -> Path {
+pub fn spent_code_at(name: &str) -> Path {
     cluster(&["spent-codes", name], true)
 }
 
@@ -272,51 +293,57 @@ pub fn leases() -> Path {
 }
 
 /// A level or slot of the expiry index.
-pub(crate) fn lease_wheel(parts: &[&str]) -> Path {
+pub fn lease_wheel(parts: &[&str]) -> Path {
     cluster(&[&["lease-wheel"], parts].concat(), false)
 }
 
 /// A token's index record, and the directory of its leases and children.
-pub(crate) fn lease_holder(token: &[u8; 32]) -> Path {
+pub fn lease_holder(token: &[u8; 32]) -> Path {
     cluster(&["lease-holders", &encode(token)], false)
 }
 
 /// A lease or child of an indexed token.
-pub(crate) fn lease_held(token: &[u8; 32], name: &str) -> Path {
+pub fn lease_held(token: &[u8; 32], name: &str) -> Path {
     cluster(&["lease-holders", &encode(token), name], false)
 }
 
-pub(crate) fn lease_ending(name: &str) -> Path {
+/// A queued revocation by prefix, mount or token.
+pub fn lease_ending(name: &str) -> Path {
     cluster(&["lease-endings", name], false)
 }
 
-pub(crate) fn lease_endings() -> Path {
+/// The directory of queued revocations.
+pub fn lease_endings() -> Path {
     cluster(&["lease-endings"], false)
 }
 
 /// A pending revocation of a mount, by the last segment of its lease ID.
-pub(crate) fn lease_outgoing(mount: &[u8; 16], name: &str) -> Path {
+pub fn lease_outgoing(mount: &[u8; 16], name: &str) -> Path {
     cluster(&["lease-outbox", &hex::encode(mount), name], false)
 }
 
 /// The directory of a mount's pending revocations.
-pub(crate) fn lease_outbox_of(mount: &[u8; 16]) -> Path {
+pub fn lease_outbox_of(mount: &[u8; 16]) -> Path {
     cluster(&["lease-outbox", &hex::encode(mount)], false)
 }
 
-pub(crate) fn lease_outbox() -> Path {
+/// The directory of mounts with pending revocations.
+pub fn lease_outbox() -> Path {
     cluster(&["lease-outbox"], false)
 }
 
-pub(crate) fn job(id: &[u8; 32]) -> Path {
+/// A scheduled job of an engine.
+pub fn job(id: &[u8; 32]) -> Path {
     cluster(&["jobs", &encode(id)], false)
 }
 
-pub(crate) fn lease_tidy() -> Path {
+/// The last request to retry failed revocations.
+pub fn lease_tidy() -> Path {
     cluster(&["lease-tidy"], false)
 }
 
-pub(crate) fn lease_quotas() -> Path {
+/// The lease count quotas.
+pub fn lease_quotas() -> Path {
     cluster(&["lease-quotas"], false)
 }
 

@@ -7,9 +7,9 @@
 use conclave_barrier::Transaction;
 use conclave_mount::login_name;
 
-use super::record::AliasRecord;
-use super::table::{Table, alias_key};
 use crate::Error;
+use crate::record::AliasRecord;
+use crate::table::{Table, alias_key};
 
 impl Table<AliasRecord> {
     /// The alias with this name, ignoring only letter case.
@@ -43,7 +43,7 @@ impl Table<AliasRecord> {
 
 /// Rejects an ambiguous name for an alias that a login would create. It would take the index key of
 /// another user who has not logged in yet.
-pub(crate) fn check_new(name: &str) -> Result<(), Error> {
+pub fn check_new(name: &str) -> Result<(), Error> {
     if !login_name::is_ambiguous(name) {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Runs and retries the kernel's own transactions, which are separate from that of a request.
+//! Runs and retries the core's own transactions, which are separate from that of a request.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -99,13 +99,13 @@ async fn yield_now() {
 }
 
 /// Items read without yielding: about a millisecond of work.
-pub(crate) const READ_BATCH: usize = 128;
+pub const READ_BATCH: usize = 128;
 
 /// The most rows that one log entry deletes.
-pub(crate) const ROWS_MAX: usize = 256;
+pub const ROWS_MAX: usize = 256;
 
 /// Collects one batch of rows below `directory`. Path validation bounds the recursion depth.
-pub(crate) fn collect_rows(
+pub fn collect_rows(
     tx: &mut Transaction,
     directory: &Path,
     found: &mut Vec<Path>,

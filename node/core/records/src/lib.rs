@@ -1,0 +1,12 @@
+//! How the core stores its records: the row layout, transactions, identifiers, and the errors that
+//! clients see when storage fails.
+//!
+//! The crate knows where each record is, but not what it contains. `conclave-kernel` re-exports it.
+
+pub mod rows;
+pub mod transaction;
+
+pub mod errors;
+pub mod ids;
+
+use conclave_mount::{EngineError as Error, ErrorCode};

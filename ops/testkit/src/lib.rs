@@ -41,7 +41,9 @@ pub use npm::{has_node_modules, install_node_modules};
 pub use ports::{free_port, free_ports, is_free};
 pub use postgres::Postgres;
 pub use process::{built, run, signal};
-pub use programs::{Package, find, install, package_of, program, tools_directory};
+pub use programs::{
+    Package, find, install, install_all, missing_packages, package_of, program, tools_directory,
+};
 pub use python::python_environment;
 pub use rustix::process::Signal;
 pub use service::{Service, unprivileged};

@@ -1,19 +1,20 @@
 //! Where each external program comes from.
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A package that provides programs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Package {
-    /// Installed system-wide with `apt-get`.
+    /// Installed system-wide with `apt-get`. Its services are neither started nor enabled.
     Debian(&'static str),
     /// Installed below [`tools_directory`] with `micromamba`.
     Conda(&'static str),
 }
 
+/// The programs that `cargo xtask ci` uses.
 const PROGRAMS: &[(&[&str], Package)] = &[
     (&["postgres", "initdb", "psql"], Package::Debian("postgresql")),
     (&["pgbouncer"], Package::Debian("pgbouncer")),
@@ -53,12 +54,16 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["etcd"], Package::Conda("etcd")),
     (&["go"], Package::Conda("go")),
     (&["vault"], Package::Conda("vault")),
-    (&["mongod"], Package::Conda("mongodb")),
-    (&["valkey-server"], Package::Conda("valkey-server")),
     (&["sops"], Package::Conda("go-sops")),
     (&["cosign"], Package::Conda("cosign")),
     (&["terraform"], Package::Conda("terraform")),
     (&["terraform-provider-vault"], Package::Conda("terraform-provider-vault")),
+];
+
+/// The programs that only `cargo xtask soak` uses.
+const SOAK_PROGRAMS: &[(&[&str], Package)] = &[
+    (&["mongod"], Package::Conda("mongodb")),
+    (&["valkey-server"], Package::Conda("valkey-server")),
 ];
 
 /// Returns the path of a program, and installs it first if `CONCLAVE_TEST_INSTALL` is set.
@@ -80,7 +85,15 @@ pub fn program(name: &str) -> PathBuf {
 
 /// Returns the package that provides a program.
 pub fn package_of(name: &str) -> Option<Package> {
-    PROGRAMS.iter().find(|(names, _)| names.contains(&name)).map(|(_, package)| *package)
+    let mut all = PROGRAMS.iter().chain(SOAK_PROGRAMS);
+    all.find(|(names, _)| names.contains(&name)).map(|(_, package)| *package)
+}
+
+/// The packages that `cargo xtask ci` needs and this machine lacks.
+pub fn missing_packages() -> Vec<Package> {
+    let missing =
+        PROGRAMS.iter().filter(|(names, _)| names.iter().any(|name| find(name).is_none()));
+    missing.map(|(_, package)| *package).collect()
 }
 
 /// Returns the path of an installed program.
@@ -110,43 +123,71 @@ pub fn tools_directory() -> PathBuf {
     std::env::var_os("CONCLAVE_TEST_TOOLS").map_or_else(default, PathBuf::from)
 }
 
-/// Installs a package. Concurrent callers wait for each other.
+/// Installs a package, as [`install_all`] does.
 ///
 /// # Errors
 /// The package manager is missing or fails.
 pub fn install(package: Package) -> io::Result<()> {
+    install_all(&[package])
+}
+
+/// Installs packages, and reports the progress on standard error. Concurrent callers wait for each
+/// other.
+///
+/// # Errors
+/// A package manager fails, or is missing. The latter is checked before anything is installed.
+pub fn install_all(packages: &[Package]) -> io::Result<()> {
+    let (mut debian, mut conda) = (Vec::new(), Vec::new());
+    for package in packages {
+        match *package {
+            Package::Debian(name) => debian.push(name),
+            Package::Conda(name) => conda.push(name),
+        }
+    }
+    require("micromamba", &conda, MICROMAMBA_ADVICE)?;
+    require("apt-get", &debian, "Install these Debian packages' programs by other means.")?;
+
     std::fs::create_dir_all(tools_directory())?;
     let tools = tools_directory().canonicalize()?;
     let lock = File::create(tools.join("install.lock"))?;
     lock.lock()?;
-    match package {
-        Package::Debian(name) => {
-            apt_get(&["update"])?;
-            apt_get(&["install", "--no-install-recommends", name])
-        }
-        Package::Conda(name) if tools.join(name).join(INSTALLED).exists() => Ok(()),
-        Package::Conda(name) => {
-            let mut create = Command::new("micromamba");
-            create.args(["create", "-qy", "--override-channels", "-c", "conda-forge", "-p"]);
-            run(create.arg(tools.join(name)).arg(name))?;
-            std::fs::write(tools.join(name).join(INSTALLED), "")
-        }
+    // Unlike `eprintln!`, this is not captured by the test harness.
+    let mut progress = io::stderr();
+    if !debian.is_empty() {
+        writeln!(progress, "installing from Debian: {}", debian.join(" "))?;
+        let mut script = Command::new(if crate::service::is_root() { "env" } else { "sudo" });
+        script.args(["sh", "-c", include_str!("install-debian.sh"), "install-debian.sh"]);
+        run(script.arg(&tools).args(debian))?;
     }
+    for name in conda.into_iter().filter(|name| !tools.join(name).join(INSTALLED).exists()) {
+        writeln!(progress, "installing from conda-forge: {name}")?;
+        let mut create = Command::new("micromamba");
+        create.args(["create", "-qy", "--override-channels", "-c", "conda-forge", "-p"]);
+        run(create.arg(tools.join(name)).arg(name))?;
+        std::fs::write(tools.join(name).join(INSTALLED), "")?;
+    }
+    Ok(())
 }
 
-fn apt_get(arguments: &[&str]) -> io::Result<()> {
-    let mut command = Command::new(if crate::service::is_root() { "env" } else { "sudo" });
-    run(command.args(["DEBIAN_FRONTEND=noninteractive", "apt-get", "-qqy"]).args(arguments))
+fn require(manager: &str, packages: &[&str], advice: &str) -> io::Result<()> {
+    if packages.is_empty() || find(manager).is_some() {
+        return Ok(());
+    }
+    let packages = packages.join(", ");
+    Err(io::Error::other(format!("{manager} is needed to install {packages}.\n{advice}")))
 }
 
 pub(crate) fn run(command: &mut Command) -> io::Result<()> {
-    let output = command.output();
-    let output = output.map_err(|error| io::Error::other(format!("{command:?}: {error}")))?;
+    let name = command.get_program().display().to_string();
+    let output = command.output().map_err(|error| io::Error::other(format!("{name}: {error}")))?;
     if output.status.success() {
         return Ok(());
     }
-    Err(io::Error::other(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr))))
+    Err(io::Error::other(format!("{name}: {}", String::from_utf8_lossy(&output.stderr))))
 }
 
 /// Marks a conda environment as complete.
 const INSTALLED: &str = ".installed";
+
+const MICROMAMBA_ADVICE: &str = "Put that program on PATH. It is a single file: \
+    https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html";

@@ -13,9 +13,10 @@ const MATRIX_CELLS: [(&str, &str); 2] = [("register", "partition-leader"), ("sin
 /// Runs every step, even after one fails.
 ///
 /// # Errors
-/// A step fails.
+/// A program cannot be installed, or a step fails.
 pub(crate) fn run() -> anyhow::Result<()> {
     let report = Report::new();
+    needs::install_for_ci()?;
     check::format_and_tidy(&report);
     scripts::lint(&report);
     if report.step("build", step::build_programs) {
@@ -46,7 +47,9 @@ fn compute(report: &Report) {
 
 fn test(report: &Report) {
     report.step("Python for the tests", needs::python);
-    let tests = step::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--quiet"]);
+    // Cargo names each test program as it starts, and the program prints a dot for each test.
+    let tests =
+        step::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--", "--quiet"]);
     report.command("unit and integration tests", tests);
     report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
     report.program("fault tests", "conclave-jepsen", &["short"]);

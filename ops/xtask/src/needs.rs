@@ -39,6 +39,19 @@ pub(crate) fn permit(command: &mut Command) {
     }
 }
 
+/// With `--install`, installs every missing program of `ci` at once, so that a missing package
+/// manager or a password prompt does not come half an hour later.
+///
+/// # Errors
+/// Installing fails.
+pub(crate) fn install_for_ci() -> anyhow::Result<()> {
+    if INSTALL.load(Ordering::Relaxed) {
+        conclave_testkit::install_all(&conclave_testkit::missing_packages())?;
+        python()?;
+    }
+    Ok(())
+}
+
 /// Ensures that these programs of the test kit are installed.
 ///
 /// # Errors

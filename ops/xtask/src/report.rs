@@ -18,6 +18,16 @@ struct Row {
     outcome: anyhow::Result<()>,
 }
 
+impl Row {
+    fn verdict(&self) -> String {
+        match &self.outcome {
+            Ok(()) => "ok".to_owned(),
+            Err(error) if error.is::<Missing>() => format!("SKIPPED: {error}"),
+            Err(_) => "FAILED".to_owned(),
+        }
+    }
+}
+
 impl Report {
     pub(crate) fn new() -> Self {
         Self { start: step::now(), rows: Mutex::default() }
@@ -29,6 +39,8 @@ impl Report {
         let outcome = run();
         let passed = outcome.is_ok();
         let row = Row { name: name.to_owned(), seconds: start.elapsed().as_secs(), outcome };
+        let (minutes, state) = (self.start.elapsed().as_secs() / 60, row.verdict());
+        println!("[minute {minutes}] {name}: {state}");
         self.rows.lock().unwrap_or_else(PoisonError::into_inner).push(row);
         passed
     }
@@ -51,20 +63,16 @@ impl Report {
         let rows = self.rows.into_inner().unwrap_or_else(PoisonError::into_inner);
         let (mut failed, mut skipped) = (Vec::new(), Vec::new());
         let mut table = String::new();
-        for Row { name, seconds, outcome } in &rows {
-            let verdict = match outcome {
-                Ok(()) => "ok".to_owned(),
-                Err(error) if error.is::<Missing>() => {
-                    skipped.push(name.as_str());
-                    format!("SKIPPED: {error}")
-                }
+        for row @ Row { name, seconds, outcome } in &rows {
+            match outcome {
+                Ok(()) => {}
+                Err(error) if error.is::<Missing>() => skipped.push(name.as_str()),
                 Err(error) => {
                     println!("\n== {name}\n{error:#}");
                     failed.push(name.as_str());
-                    "FAILED".to_owned()
                 }
-            };
-            table += &format!("{seconds:>6} s  {name}: {verdict}\n");
+            }
+            table += &format!("{seconds:>6} s  {name}: {}\n", row.verdict());
         }
         let skipped = if skipped.is_empty() { "nothing".to_owned() } else { skipped.join(", ") };
         println!("\n{table}{:>6} s  in total; skipped: {skipped}", self.start.elapsed().as_secs());

@@ -60,17 +60,15 @@ pub(super) struct Summary {
     pub(super) info: usize,
     pub(super) faults: usize,
     pub(super) effects: usize,
+    /// Whether the old release lacked the workload. The cluster was then upgraded first, and the
+    /// history covers only a rolling restart.
+    #[serde(default)]
+    pub(super) is_restart_only: bool,
 }
 
 impl Cell {
     pub(super) fn name(self) -> String {
         format!("{}_{}_{}", name(&self.workload), name(&self.nemesis), self.nodes)
-    }
-
-    /// Whether the old release lacks the workload. The cluster is then upgraded first, and the
-    /// history covers only a rolling restart.
-    pub(super) fn is_restart_only(self) -> bool {
-        self.nemesis == Nemesis::Upgrade && !self.workload.is_in_first_release()
     }
 
     /// Runs the cell, and writes its history, logs, report and summary to `directory`.
@@ -107,9 +105,13 @@ impl Cell {
         let (nodes, admin) = (testbed.nodes.clone(), testbed.admin.clone());
         let Load { rate, seed, .. } = self.load;
         let random = Seed::new(seed, self.workload as u64);
+        let is_restart_only = self.nemesis == Nemesis::Upgrade
+            && !self.workload.runs_at_feature_level_0()
+            && !testbed.reports_feature_level().await?;
         let mut injector = Injector::install(self.nemesis, testbed, random).await?;
-        if self.is_restart_only() {
+        if is_restart_only {
             injector.upgrade_all().await?;
+            history.record(Event { f: UPGRADED_FIRST.to_owned(), ..Event::default() });
         }
         let faults = Box::pin(self.inject_faults(&mut injector, history));
         Box::pin(self.workload.run(Driver { nodes, history, rate, seed }, faults)).await?;
@@ -177,7 +179,8 @@ impl Summary {
             .map(|kind| operations(events).filter(|(_, end)| end.kind == kind).count());
         let [faults, effects] =
             [FAULT_START, FAULT_EFFECT].map(|f| events.iter().filter(|event| event.f == f).count());
-        Self { cell, build, verdict, ok, fail, info, faults, effects }
+        let is_restart_only = events.iter().any(|event| event.f == UPGRADED_FIRST);
+        Self { cell, build, verdict, ok, fail, info, faults, effects, is_restart_only }
     }
 
     pub(super) fn read(directory: &Path) -> Option<Self> {
@@ -194,7 +197,7 @@ impl fmt::Display for Summary {
         let Self { verdict, ok, fail, info, faults, effects, .. } = self;
         write!(f, "{} ({ok} ok, {fail} fail, {info} info; ", verdict.label())?;
         write!(f, "{effects} of {faults} faults had an effect")?;
-        f.write_str(if self.cell.is_restart_only() { "; rolling restart only)" } else { ")" })?;
+        f.write_str(if self.is_restart_only { "; rolling restart only)" } else { ")" })?;
         match verdict {
             Verdict::Pass => Ok(()),
             Verdict::Void(reason) | Verdict::Fail(reason) => write!(f, ": {reason}"),
@@ -225,4 +228,5 @@ fn reset(directory: &Path) -> std::io::Result<()> {
 }
 
 const HEALTHY_MIN: Duration = Duration::from_secs(2);
+const UPGRADED_FIRST: &str = "upgraded-first";
 const SUMMARY_FILE: &str = "result.json";

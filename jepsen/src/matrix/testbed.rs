@@ -58,6 +58,12 @@ impl Testbed {
         Ok(())
     }
 
+    /// Releases with feature level 0 do not report it.
+    pub(super) async fn reports_feature_level(&self) -> anyhow::Result<bool> {
+        let state = self.nodes[0].get("sys/storage/raft/autopilot/state").await?;
+        Ok(state.json()["data"]["feature_level"].is_u64())
+    }
+
     /// A node that panics while it stops would otherwise go unnoticed.
     pub(super) fn check_for_panics(&self) -> anyhow::Result<()> {
         for index in 0..self.cluster.size() {

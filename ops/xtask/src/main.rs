@@ -10,6 +10,7 @@ mod fuzz;
 mod needs;
 mod outside;
 mod pgo;
+mod released;
 mod report;
 mod scripts;
 mod sim;
@@ -44,6 +45,8 @@ enum Task {
     Sim(sim::Arguments),
     /// Run the long fault tests, searches for injected bugs and timed tests.
     Soak(soak::Arguments),
+    /// Compile the previous release's crates against today's public APIs.
+    CheckApi,
     /// Fuzz the parsers.
     Fuzz(fuzz::Arguments),
     /// Run a third-party test suite against three-node clusters.
@@ -69,6 +72,7 @@ fn main() -> ExitCode {
         Task::Tidy => tidy::run(),
         Task::Sim(arguments) => sim::run(&arguments),
         Task::Soak(arguments) => soak::run(&arguments),
+        Task::CheckApi => released::check_api(),
         Task::Fuzz(arguments) => fuzz::run(&arguments),
         Task::Conformance(arguments) => conformance::run(&arguments),
         Task::Docs(arguments) => docs::run(&arguments),

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::report::Report;
-use crate::step;
+use crate::{released, step};
 
 /// `cargo xtask soak`
 #[derive(clap::Args)]
@@ -18,13 +18,17 @@ pub(crate) struct Arguments {
     /// The number of passes, with the fault workloads at full size [default: until stopped]
     #[arg(long, default_value_t = u64::MAX, hide_default_value = true)]
     rounds: u64,
-    /// The released `conclaved` for the rolling upgrade [default: built from Git]
+    /// A released `conclaved` to upgrade from. Repeat it, oldest first [default: every release,
+    /// built from Git]
     #[arg(long, value_name = "PATH")]
-    released: Option<PathBuf>,
+    released: Vec<PathBuf>,
 }
 
-/// The release that a rolling upgrade starts from.
-const RELEASED: &str = "f2cf096";
+/// Upgrades a cluster under every workload of the fault matrix, and checks each history.
+const UPGRADE_MATRIX: &str = "matrix --nemesis upgrade --nodes 3 --seconds 20 --old";
+
+/// The server without any optional engine must still compile.
+const MINIMAL_SERVER: &str = "check --locked -p conclave-server --no-default-features";
 
 /// Simulation seeds in one pass.
 const SEEDS: u64 = 300;
@@ -68,13 +72,21 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         Err(_) => 0,
     };
     step::build_programs()?;
-    let released = arguments.released.clone().map_or_else(build_released, Ok)?;
+    let mut servers = arguments.released.clone();
+    if servers.is_empty() {
+        for commit in [released::FIRST, released::PREVIOUS] {
+            servers.push(released::programs(commit)?.join("conclaved"));
+        }
+    }
     let optimized = build_optimized()?;
     let (rounds, faults) = if arguments.once { (1, "ci") } else { (arguments.rounds, "all") };
-    for _ in 0..rounds {
+    for round in 0..rounds {
         let report = Report::new();
-        let old = released.to_string_lossy();
-        report.program("rolling upgrade", "conclave-jepsen", &["rolling-upgrade", "--old", &old]);
+        if round == 0 {
+            report.step("public APIs", released::check_api);
+            report.command("server without optional engines", step::cargo(&words(MINIMAL_SERVER)));
+        }
+        upgrades(&report, &servers);
         report.program("fault tests", "conclave-jepsen", &[faults]);
         report.program("big state", "conclave-benches", &words(BIG_STATE));
         for (name, selection) in TESTS {
@@ -96,6 +108,18 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn upgrades(report: &Report, servers: &[PathBuf]) {
+    let servers: Vec<_> = servers.iter().map(|server| server.to_string_lossy()).collect();
+    for old in &servers {
+        let name = format!("rolling upgrade from {old}");
+        report.program(&name, "conclave-jepsen", &["rolling-upgrade", "--old", old]);
+    }
+    if let Some(previous) = servers.last() {
+        let matrix = [words(UPGRADE_MATRIX), vec![previous]].concat();
+        report.program("rolling upgrade under every workload", "conclave-jepsen", &matrix);
+    }
+}
+
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
 }
@@ -113,21 +137,4 @@ fn build_optimized() -> anyhow::Result<PathBuf> {
     let build = step::cargo(&words("build --locked --release -p conclave-server"));
     step::run("release-profile server", build)?;
     Ok(step::built_folder()?.with_file_name("release").join("conclaved"))
-}
-
-/// Builds the released server once, in `target/released`.
-fn build_released() -> anyhow::Result<PathBuf> {
-    let source = step::root().join("target/released").join(RELEASED);
-    let program = source.join("target/debug/conclaved");
-    if !program.exists() {
-        std::fs::create_dir_all(&source)?;
-        let mut export = Command::new("bash");
-        export.args(["-o", "pipefail", "-c", r#"git archive "$0" | tar -x -C "$1""#, RELEASED]);
-        export.arg(&source).current_dir(step::root());
-        step::run("source of the release", export)?;
-        let mut build = step::cargo(&["build", "--locked", "-p", "conclave-server"]);
-        build.args(["--target-dir", "target"]).current_dir(&source);
-        step::run("build of the release", build)?;
-    }
-    Ok(program)
 }

@@ -61,7 +61,7 @@ fn grid(summaries: &[Summary], show: impl Fn(&Summary) -> String) -> Vec<Vec<Str
 }
 
 fn label(summary: &Summary) -> String {
-    let mark = if summary.cell.is_restart_only() { " †" } else { "" };
+    let mark = if summary.is_restart_only { " †" } else { "" };
     format!("{} ({}){mark}", summary.verdict.label(), summary.cell.nodes)
 }
 
@@ -80,7 +80,7 @@ fn notes(summaries: &[Summary]) -> Vec<String> {
         total(|s| s.effects),
         Vec::from_iter(builds).join(", "),
     )];
-    if summaries.iter().any(|summary| summary.cell.is_restart_only()) {
+    if summaries.iter().any(|summary| summary.is_restart_only) {
         notes.push(RESTART_ONLY.into());
     }
     notes
@@ -127,7 +127,7 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
-const RESTART_ONLY: &str = "† Version 0.1.0 cannot serve this workload. The cluster is upgraded \
+const RESTART_ONLY: &str = "† The old release cannot serve this workload. The cluster is upgraded \
     from it first, so the history covers a rolling restart, not mixed versions.";
 
 const STYLE: &str = "

@@ -72,8 +72,8 @@ impl Workload {
         }
     }
 
-    /// Whether version 0.1.0 can serve it.
-    pub(super) fn is_in_first_release(self) -> bool {
+    /// Whether a release with feature level 0 can serve it.
+    pub(super) fn runs_at_feature_level_0(self) -> bool {
         matches!(self, Self::Register | Self::Revocation | Self::SingleUse)
     }
 }

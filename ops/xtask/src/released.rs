@@ -1,0 +1,109 @@
+//! Earlier releases, built from the Git history in `target/released`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Context;
+
+use crate::{step, tidy};
+
+/// The commit of the first release, which has storage format 1.
+pub(crate) const FIRST: &str = "f2cf096";
+
+/// The commit of the previous release, which has storage format 2.
+pub(crate) const PREVIOUS: &str = "7722b3db";
+
+/// Builds a release's `conclaved` and `conclave` once, and returns their directory.
+///
+/// # Errors
+/// The Git history lacks the commit, or the build fails.
+pub(crate) fn programs(commit: &str) -> anyhow::Result<PathBuf> {
+    let programs = step::root().join("target/released").join(commit).join("bin");
+    if !programs.join("conclaved").exists() {
+        let source = tempfile::tempdir_in(step::root().join("target"))?;
+        export(commit, source.path())?;
+        let mut build = step::cargo(&["build", "--locked", "--target-dir", "target"]);
+        build.args(["-p", "conclave-server", "-p", "conclave-cli"]).current_dir(&source);
+        build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_DEBUG", "0");
+        step::run(&format!("build of release {commit}"), build)?;
+        std::fs::create_dir_all(&programs)?;
+        for name in ["conclave", "conclaved"] {
+            std::fs::rename(source.path().join("target/debug").join(name), programs.join(name))?;
+        }
+    }
+    Ok(programs)
+}
+
+/// Compiles every crate of the previous release against today's versions of the crates that it
+/// uses. That fails if a public item that they use was removed or changed.
+///
+/// # Errors
+/// The Git history lacks the release, or a crate does not compile.
+pub(crate) fn check_api() -> anyhow::Result<()> {
+    let source = step::root().join("target/released/api");
+    if source.exists() {
+        std::fs::remove_dir_all(&source)?;
+    }
+    export(PREVIOUS, &source)?;
+    let metadata = tidy::metadata()?;
+    let directory_of = |name: &str| {
+        let package = tidy::own_packages(&metadata).find(|package| package["name"] == name)?;
+        Some(Path::new(package["manifest_path"].as_str()?).parent()?.to_owned())
+    };
+    let manifest = source.join("Cargo.toml");
+    let redirected = redirect(&std::fs::read_to_string(&manifest)?, directory_of)?;
+    std::fs::write(manifest, redirected)?;
+    std::fs::copy(step::root().join("Cargo.lock"), source.join("Cargo.lock"))?;
+    let mut check = step::cargo(&["check", "--workspace", "--lib", "--bins", "--examples"]);
+    check.args(["--keep-going", "--message-format", "short", "--target-dir"]);
+    check.arg(step::root().join("target")).current_dir(source);
+    step::run(&format!("crates of release {PREVIOUS}"), check)
+}
+
+/// Points a workspace manifest's dependencies on our packages at other directories, and silences
+/// warnings about deprecated items. Profiles are dropped, because they name ambiguous packages.
+fn redirect(
+    manifest: &str,
+    directory_of: impl Fn(&str) -> Option<PathBuf>,
+) -> anyhow::Result<String> {
+    let mut redirected = String::new();
+    for line in manifest.lines().take_while(|line| !line.starts_with("[profile")) {
+        if let Some((name, path_and_rest)) = line.split_once(" = { path = \"") {
+            let directory = directory_of(name).with_context(|| format!("{name} was removed"))?;
+            let (_, rest) = path_and_rest.split_once('"').context("an unterminated path")?;
+            redirected += &format!("{name} = {{ path = '{}'{rest}\n", directory.display());
+        } else {
+            redirected += &format!("{line}\n");
+        }
+        if line == "[workspace.lints.rust]" {
+            redirected += "deprecated = \"allow\"\n";
+        }
+    }
+    Ok(redirected)
+}
+
+fn export(commit: &str, directory: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(directory)?;
+    let mut export = Command::new("bash");
+    export.args(["-o", "pipefail", "-c", r#"git archive "$0" | tar -x -C "$1""#, commit]);
+    export.arg(directory).current_dir(step::root());
+    step::run(&format!("source of release {commit}"), export)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dependencies_are_redirected_and_a_removed_package_is_an_error() {
+        let manifest =
+            "a = { path = \"old/a\", default-features = false }\nb = \"1\"\n[profile.dev]\n";
+        let redirected = redirect(manifest, |name| Some(Path::new("/new").join(name)));
+        let expected = "a = { path = '/new/a', default-features = false }\nb = \"1\"\n";
+        assert_eq!(redirected.expect("all packages exist"), expected);
+        assert_eq!(
+            redirect(manifest, |_| None).expect_err("it is gone").to_string(),
+            "a was removed"
+        );
+    }
+}

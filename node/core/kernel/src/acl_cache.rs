@@ -36,7 +36,7 @@ pub(crate) struct ChildNamespace<'a> {
     pub(crate) id: NamespaceId,
     /// Its path relative to the token's namespace, with a trailing slash.
     pub(crate) path: &'a str,
-    /// The revision at its creation. Older policies from version 0.1.0 only restrict access in it.
+    /// The revision at its creation. Older policies in format 1 only restrict access in it.
     pub(crate) made_after: u64,
 }
 

@@ -41,7 +41,7 @@ pub struct PolicyRecord {
     /// The expiry time; 0 for never.
     #[prost(uint64, tag = "5")]
     pub expires_ms: u64,
-    /// Whether the policy grants access in namespaces created after it. Version 0.1.0 did not set
+    /// Whether the policy grants access in namespaces created after it. Format 1 does not set
     /// this, so that an upgrade does not widen its policies.
     #[prost(bool, tag = "6")]
     pub covers_later_namespaces: bool,

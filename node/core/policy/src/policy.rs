@@ -78,7 +78,7 @@ impl Policy {
         self
     }
 
-    /// Whether a rule has usage conditions, which version 0.1.0 cannot parse.
+    /// Whether a rule has usage conditions, which need feature level 1.
     pub fn has_conditions(&self) -> bool {
         self.rules.iter().any(|rule| !rule.grant.conditions.is_empty())
     }

@@ -116,7 +116,8 @@ fn golden_layouts() {
         text += &format!("header {name}: {}\n", hex::encode(header(name, 5, 9)));
     }
     text += &format!("large: {}\n", hex::encode(&header(STATE, 1 << 40, 9)[124..136]));
-    text += &String::from_utf8(backup[0].1.clone()).unwrap();
+    let manifest = String::from_utf8(backup[0].1.clone()).unwrap();
+    text += &manifest.replace(env!("CARGO_PKG_VERSION"), "0.1.0");
     let sums = sums(b"meta", &[1; 32]);
     text += &String::from_utf8(sums.clone()).unwrap();
     text += &String::from_utf8(key(SEED).sign(&sums)).unwrap();

@@ -1,6 +1,6 @@
 //! Resolves role names without regard to case. New roles are stored in lower case.
 //!
-//! Version 0.1.0 stored names as they were sent. Those roles keep their names, and the leader
+//! Format 1 stored names as they were sent. Those roles keep their names, and the leader
 //! indexes them once by their lower-case form. Stored names that differ only in case stay separate
 //! roles, and each is found only by its exact name.
 

@@ -171,7 +171,7 @@ impl Bench {
         self.write(&format!("sys/policies/acl/{name}"), &json!({"policy": text})).unwrap();
     }
 
-    /// Stores a policy as version 0.1.0 did. `namespace` is a path with its slash, or empty.
+    /// Stores a policy in format 1. `namespace` is a path with its slash, or empty.
     pub fn write_old_policy(&self, namespace: &str, name: &str, text: &str) {
         let record = PolicyRecord { text: text.into(), ..PolicyRecord::default() };
         let policy = Policy::parse(name, text).unwrap();

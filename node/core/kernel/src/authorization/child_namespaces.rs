@@ -1,8 +1,8 @@
 //! Computes a token's access to many child namespaces at once.
 //!
 //! Compiling its policies for each of thousands of namespaces would take seconds and flush the
-//! cache. Instead, the request's ACL is reused, without the grants of policies that version 0.1.0
-//! stored before the namespace was created.
+//! cache. Instead, the request's ACL is reused, without the grants of policies that were stored
+//! in format 1 before the namespace was created.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

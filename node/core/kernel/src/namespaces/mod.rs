@@ -9,7 +9,7 @@
 //! - A transaction is in one namespace, and reaches only its rows and those of the cluster.
 //! - Entering a namespace reads its secret, so nothing commits to one that was sealed or deleted.
 //! - A token is valid in its namespace and below, with the policies of its own namespace. A policy
-//!   that version 0.1.0 stored grants nothing in later namespaces until it is written again.
+//!   that is stored in format 1 grants nothing in later namespaces until it is written again.
 //! - IDs are never reused.
 
 mod record;

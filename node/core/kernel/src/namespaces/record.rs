@@ -40,7 +40,7 @@ pub struct NamespaceRecord {
     /// User-defined metadata.
     #[prost(btree_map = "string, string", tag = "4")]
     pub custom_metadata: BTreeMap<String, String>,
-    /// The revision just before the namespace was created. Policies that version 0.1.0 stored up to
+    /// The revision just before the namespace was created. Policies stored in format 1 up to
     /// that revision grant nothing in it.
     #[prost(uint64, tag = "5")]
     pub made_after: u64,

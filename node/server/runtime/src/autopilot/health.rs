@@ -114,7 +114,7 @@ impl ClusterHealth {
 }
 
 impl Server {
-    /// The member's version, feature level and free space. Version 0.1.0 does not report them.
+    /// The member's version, feature level and free space. Level 0 does not report them.
     pub(super) fn info(&self) -> Option<&v1::NodeInfo> {
         self.report.as_ref()?.info.as_ref()
     }

@@ -48,6 +48,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["shellcheck"], Package::Debian("shellcheck")),
     (&["promtool"], Package::Debian("prometheus")),
     (&["curl"], Package::Debian("curl")),
+    (&["actionlint"], Package::Conda("actionlint")),
     (&["kube-apiserver"], Package::Conda("kubernetes-server")),
     (&["kubectl"], Package::Conda("kubernetes-client")),
     (&["helm"], Package::Conda("kubernetes-helm")),
@@ -62,6 +63,12 @@ const PROGRAMS: &[(&[&str], Package)] = &[
 
 /// The programs that only `cargo xtask soak` uses.
 const SOAK_PROGRAMS: &[(&[&str], Package)] = &[
+    (&["debootstrap"], Package::Debian("debootstrap")),
+    (&["eatmydata"], Package::Debian("eatmydata")),
+    (&["mkfs.ext4"], Package::Debian("e2fsprogs")),
+    (&["ip"], Package::Debian("iproute2")),
+    (&["qemu-system-x86_64"], Package::Debian("qemu-system-x86")),
+    (&["coredns"], Package::Conda("coredns")),
     (&["mongod"], Package::Conda("mongodb")),
     (&["valkey-server"], Package::Conda("valkey-server")),
 ];

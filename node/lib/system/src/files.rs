@@ -25,6 +25,19 @@ pub fn make_private_dir(path: &Path) -> anyhow::Result<()> {
     make_dirs(path).with_context(|| format!("making {}", path.display()))
 }
 
+/// Adds advice to an error that a read-only file system caused. Under the packaged systemd unit,
+/// all but a few directories are read-only.
+pub fn explain_read_only(error: anyhow::Error) -> anyhow::Error {
+    let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<io::Error>());
+    if !causes.any(|cause| cause.kind() == io::ErrorKind::ReadOnlyFilesystem) {
+        return error;
+    }
+    anyhow::anyhow!(
+        "{error:#}; under systemd, add the directory to `ReadWritePaths` with `systemctl edit \
+         conclave`, and in a container, mount a volume there"
+    )
+}
+
 /// The disk usage of `directory`. Links are not followed.
 pub fn bytes_in(directory: &Path) -> io::Result<u64> {
     let mut bytes = 0;
@@ -114,6 +127,17 @@ mod tests {
         );
         let left: Vec<_> = fs::read_dir(directory.path()).expect("readable").collect();
         assert_eq!(left.len(), 1, "nothing is left beside it");
+    }
+
+    #[test]
+    fn only_a_read_only_file_system_gets_advice() {
+        let explain = |kind| {
+            let error = anyhow::Error::from(io::Error::from(kind)).context("making /backups");
+            format!("{:#}", explain_read_only(error))
+        };
+        let text = explain(io::ErrorKind::ReadOnlyFilesystem);
+        assert!(text.starts_with("making /backups: read-only") && text.contains("ReadWritePaths"));
+        assert_eq!(explain(io::ErrorKind::PermissionDenied), "making /backups: permission denied");
     }
 
     #[test]

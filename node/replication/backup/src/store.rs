@@ -6,7 +6,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use conclave_system::files::make_private_dir;
+use conclave_system::files::{explain_read_only, make_private_dir};
 use futures::future::BoxFuture;
 use ring::digest;
 
@@ -68,7 +68,9 @@ impl DirectoryStore {
         work: impl FnOnce() -> anyhow::Result<T> + Send + 'a,
     ) -> BoxFuture<'a, anyhow::Result<T>> {
         let context = || format!("directory {}", self.0.display());
-        Box::pin(async move { tokio::task::block_in_place(work).with_context(context) })
+        Box::pin(async move {
+            tokio::task::block_in_place(work).with_context(context).map_err(explain_read_only)
+        })
     }
 }
 

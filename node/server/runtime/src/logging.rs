@@ -9,12 +9,13 @@ mod monitor;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 pub use conclave_config::{LogFormat, LogLevel};
 use futures::stream::BoxStream;
+use rustix::fs::{Access, access};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::OptionalWriter;
@@ -94,10 +95,8 @@ impl LogControl {
 
     /// Also appends the log to `path`, or to `conclave.log` if that is a directory.
     pub(crate) fn set_file(&self, path: Option<&Path>) -> io::Result<()> {
-        let open = |path: &Path| {
-            let path = if path.is_dir() { path.join("conclave.log") } else { path.to_owned() };
-            File::options().append(true).create(true).open(path).map(Arc::new)
-        };
+        let open =
+            |path| File::options().append(true).create(true).open(file_at(path)).map(Arc::new);
         self.outputs.lock().file = path.map(open).transpose()?;
         Ok(())
     }
@@ -116,6 +115,18 @@ impl LogControl {
             monitors.chain(state.overrides.values().copied()).fold(state.configured, Ord::max);
         self.filter.reload(filter_for(most)).map_err(|_| LoggingError::Gone)
     }
+}
+
+/// Checks that the log could be appended to `path`. It creates no file, which might belong to the
+/// wrong user.
+pub(crate) fn check_file(path: &Path) -> io::Result<()> {
+    let file = std::path::absolute(file_at(path))?;
+    let checked = if file.try_exists()? { file } else { file.with_file_name("") };
+    Ok(access(checked, Access::WRITE_OK)?)
+}
+
+fn file_at(path: &Path) -> PathBuf {
+    if path.is_dir() { path.join("conclave.log") } else { path.to_owned() }
 }
 
 impl State {

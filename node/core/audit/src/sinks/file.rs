@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use conclave_system::files::explain_read_only;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use rustix::fs::{Advice, Mode, OFlags, fadvise};
@@ -93,9 +94,9 @@ fn open(path: &Path, mode: u32, prefix: &str) -> Result<(File, Tail), SinkError>
     let created = if mode == 0 { DEFAULT_MODE } else { mode };
     let fresh = !path.try_exists().unwrap_or(true);
     let opened = rustix::fs::open(path, flags, Mode::from_raw_mode(created));
-    let mut file = File::from(opened.map_err(|error| unusable(path, &error.into()))?);
+    let mut file = File::from(opened.map_err(|error| unusable(path, error.into()))?);
     if !file.metadata()?.is_file() {
-        return Err(unusable(path, &io::Error::other("it is not a regular file")));
+        return Err(unusable(path, io::Error::other("it is not a regular file")));
     }
     // Override the umask and the mode of an existing file.
     if mode != 0 || fresh {
@@ -170,7 +171,8 @@ fn stopped_at(lines: &[Bytes], mut written: usize, error: SinkError) -> AppendEr
     AppendError { lines: complete.count(), bytes: written, error }
 }
 
-fn unusable(path: &Path, error: &io::Error) -> SinkError {
+fn unusable(path: &Path, error: io::Error) -> SinkError {
+    let error = explain_read_only(error.into());
     SinkError::Unusable(format!("the audit log {} cannot be used: {error}", path.display()))
 }
 

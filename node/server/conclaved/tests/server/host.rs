@@ -1,8 +1,9 @@
-//! A node and its host: volumes that other users own, memory that cannot be locked, and what
-//! remains in memory after sealing.
+//! A node and its host: volumes that other users own or that are read-only, memory that cannot be
+//! locked, and what remains in memory after sealing.
 
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _, chown};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -10,7 +11,7 @@ use conclave_testkit::poll;
 use regex::bytes::Regex;
 use serde_json::{Value, json};
 
-use crate::nodes::{self, static_seal};
+use crate::nodes::{self, CONCLAVED, static_seal};
 
 const NOBODY: u32 = 65_534;
 
@@ -47,6 +48,76 @@ fn a_node_runs_on_a_volume_that_it_does_not_own() -> anyhow::Result<()> {
         }
         fs::set_permissions(&lost, Permissions::from_mode(0o700))?;
     }
+    Ok(())
+}
+
+/// Only root can give a directory to another user, so other users test only `--verify-only`.
+#[test]
+fn root_leaves_no_file_that_the_nodes_user_cannot_read() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let node = nodes::prepare(directory.path(), "a", &json!({"log_file": "server.log"}));
+    let (data, log) = (node.directory().join("data"), node.directory().join("server.log"));
+    let run = |arguments: &str| {
+        let mut command = Command::new(CONCLAVED);
+        command.args(arguments.split(' ')).arg("--config").arg(&node.config_file).output()
+    };
+    ensure!(run("server --verify-only")?.status.success() && !log.exists());
+    node.configure(&json!({"log_file": "missing/server.log"}))?;
+    ensure!(!run("server --verify-only")?.status.success());
+    node.configure(&json!({"log_file": "server.log"}))?;
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+
+    // First an empty directory of that user, then that user's data on a shared volume.
+    for (owned, mode, entries) in [(data.clone(), 0o700, 0), (data.join("node"), 0o777, 1)] {
+        fs::create_dir_all(&owned)?;
+        chown(&owned, Some(NOBODY), None)?;
+        fs::set_permissions(&data, Permissions::from_mode(mode))?;
+        for command in ["server", "recover", "recover --confirm", "rejoin --yes"] {
+            let errors = String::from_utf8(run(command)?.stderr)?;
+            ensure!(errors.contains("sudo -u 'nobody'"), "{command}: {errors}");
+            ensure!(fs::read_dir(&data)?.count() == entries && !log.exists(), "{command} wrote");
+        }
+    }
+
+    // The reverse: without capabilities, root cannot read that user's files.
+    fs::set_permissions(data.join("node"), Permissions::from_mode(0o700))?;
+    let unprivileged = ["setpriv", "--bounding-set=-all", "--inh-caps=-all"];
+    let errors = String::from_utf8(node.command_under(&unprivileged).output()?.stderr)?;
+    ensure!(errors.contains("node belongs to the user nobody") && errors.contains("chown -R root"));
+    Ok(())
+}
+
+#[test]
+fn errors_on_a_read_only_file_system_name_the_systemd_setting() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let volume = tempfile::tempdir()?;
+    let volume = volume.path().to_str().context("a path in UTF-8")?;
+    let mount = r#"mount -t tmpfs -o ro none "$0" && exec "$@""#;
+    let wrapper = ["unshare", "--map-root-user", "--mount", "sh", "-c", mount, volume];
+    for patch in [
+        json!({"storage": {"raft": {"path": format!("{volume}/data")}}}),
+        json!({"log_file": volume}),
+        json!({"pid_file": format!("{volume}/pid")}),
+    ] {
+        let node = nodes::prepare(directory.path(), "refused", &patch);
+        let errors = String::from_utf8(node.command_under(&wrapper).output()?.stderr)?;
+        ensure!(errors.contains("ReadWritePaths"), "{patch}: {errors}");
+    }
+
+    let mut config = static_seal("01");
+    config["audit_api_directory"] = json!(volume);
+    config["backup"] =
+        json!({"hourly": {"interval": "1h", "storage_type": "local", "path_prefix": volume}});
+    let mut node = nodes::prepare(directory.path(), "running", &config);
+    node.spawn(&mut node.command_under(&wrapper))?;
+    nodes::init(&mut node);
+    node.api.retry("PUT", "sys/mounts/secret", json!({"type": "kv-v2"}));
+    node.wait_for_log("ReadWritePaths");
+    let device = json!({"type": "file", "options": {"file_path": format!("{volume}/audit.log")}});
+    let (_, refusal) = node.api.request("PUT", "sys/audit/file", device);
+    ensure!(refusal.to_string().contains("ReadWritePaths"), "{refusal}");
     Ok(())
 }
 

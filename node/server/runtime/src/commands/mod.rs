@@ -7,7 +7,11 @@ pub mod rejoin;
 pub mod server;
 pub mod snapshot;
 
+mod owner;
+
 use std::path::PathBuf;
+
+pub use owner::check_owner;
 
 /// The `--config` flags for these paths, for a suggested command.
 fn config_flags(paths: &[PathBuf]) -> String {

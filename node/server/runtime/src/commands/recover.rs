@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use super::config_flags;
+use super::{check_owner, config_flags};
 use crate::config::Config;
 use crate::recovery::{Found, Survivor};
 
@@ -24,6 +24,7 @@ pub struct Arguments {
 /// The node is running or is not a member, or its disk is damaged or cannot be written.
 pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let config = Config::load(&arguments.config)?;
+    check_owner(&config.storage.path)?;
     let survivor = Survivor::open(&config)?;
     let found = survivor.found().clone();
     print!("{}", describe(&found));

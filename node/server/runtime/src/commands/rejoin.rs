@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use conclave_store::disk::RealDisk;
 
-use super::config_flags;
+use super::{check_owner, config_flags};
 use crate::config::Config;
 use crate::data_dir::layout::parts_in;
 use crate::files::{self, make_private_dir, write_private};
@@ -43,6 +43,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
     let config = Config::load(&arguments.config)?;
     let data_dir = &config.storage.path;
     anyhow::ensure!(data_dir.is_dir(), "there is no data directory {}", data_dir.display());
+    check_owner(data_dir)?;
     if let Some(token) = &arguments.token {
         JoinToken::decode(token)?;
     }

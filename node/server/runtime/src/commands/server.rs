@@ -12,8 +12,9 @@ use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
+use super::check_owner;
 use crate::config::{Config, ConfigError, Listener, Overrides, Storage, StorageKind};
-use crate::files::write_private;
+use crate::files::{explain_read_only, write_private};
 use crate::listener::{Bound, PublicListener, bind};
 use crate::logging::{self, LogControl};
 use crate::metrics::Metrics;
@@ -85,7 +86,7 @@ pub fn run_with_plugins(arguments: Arguments, plugins: Plugins) -> anyhow::Resul
     // Do not wait for tasks: all writers have stopped, and a read of standard input may block
     // forever.
     runtime.shutdown_background();
-    outcome
+    outcome.map_err(explain_read_only)
 }
 
 async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
@@ -94,12 +95,20 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     let hangup = signal(SignalKind::hangup())?;
     let mut config = arguments.load()?;
     let logging = logging::install(config.log_format, config.log_level)?;
-    logging.set_file(config.log_file.as_deref()).context("cannot open `log_file`")?;
+    if !arguments.verify_only {
+        if config.storage.kind != StorageKind::InMemory {
+            check_owner(&config.storage.path)?;
+        }
+        logging.set_file(config.log_file.as_deref()).context("cannot open `log_file`")?;
+    }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
     refuse_vault_data(&config.storage)?;
     if arguments.verify_only {
+        if let Some(path) = &config.log_file {
+            logging::check_file(path).context("cannot open `log_file`")?;
+        }
         for listener in &config.listeners {
             load_public_tls(listener, &config)?;
         }
@@ -298,7 +307,7 @@ async fn reload_on_hangup(
             logging.set_file(fresh.log_file.as_deref()).context("cannot open `log_file`")?;
             anyhow::Ok(fresh.log_level)
         };
-        match reload() {
+        match reload().map_err(explain_read_only) {
             Ok(level) => tracing::info!(?level, "reloaded the log settings and disk limits"),
             Err(error) => tracing::error!("cannot reload the configuration: {error:#}"),
         }

@@ -11,9 +11,10 @@ RUN cargo build --locked --profile dist -p conclave-server -p conclave-cli \
 FROM scratch
 LABEL org.opencontainers.image.title="Conclave" org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /rootfs /
-ENV PATH=/bin HOME=/home/vault
+# With the last variable, `docker exec` finds a development server.
+ENV PATH=/bin HOME=/home/vault CONCLAVE_DEV_ADDR_FILE=/dev/shm/conclave-dev-address
 RUN mkdir -p /tmp /home/vault /vault/config /vault/data /vault/file /vault/logs \
-    && chmod 1777 /tmp && chown -R 100:1000 /home/vault /vault
+    && chmod 1777 /tmp && chown -R 100:1000 /home/vault /vault && chmod -R g+w /vault
 USER 100:1000
 VOLUME ["/vault/file", "/vault/logs"]
 EXPOSE 8200 8201

@@ -25,7 +25,7 @@ services:
   conclave-1:
     <<: *node
     ports: ["127.0.0.1:8200:8200"]
-    volumes: ["data-1:/vault/file", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
+    volumes: ["data-1:/vault/file", "logs-1:/vault/logs", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
     environment:
       <<: *environment
       CONCLAVE_RAFT_NODE_ID: conclave-1
@@ -34,7 +34,7 @@ services:
   conclave-2:
     <<: *node
     ports: ["127.0.0.1:8210:8200"]
-    volumes: ["data-2:/vault/file", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
+    volumes: ["data-2:/vault/file", "logs-2:/vault/logs", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
     environment:
       <<: *environment
       CONCLAVE_RAFT_NODE_ID: conclave-2
@@ -43,7 +43,7 @@ services:
   conclave-3:
     <<: *node
     ports: ["127.0.0.1:8220:8200"]
-    volumes: ["data-3:/vault/file", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
+    volumes: ["data-3:/vault/file", "logs-3:/vault/logs", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
     environment:
       <<: *environment
       CONCLAVE_RAFT_NODE_ID: conclave-3
@@ -54,3 +54,6 @@ volumes:
   data-1:
   data-2:
   data-3:
+  logs-1:
+  logs-2:
+  logs-3:

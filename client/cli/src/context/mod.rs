@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use crate::flags::{Global, is_true};
-use crate::{Environment, Failure, Format, Style, terminal, token_store};
+use crate::{Environment, Failure, Format, Style, input, terminal, token_store};
 
 /// The global flags, the environment and the style of one invocation.
 pub(crate) struct Context {
@@ -71,11 +71,20 @@ impl Context {
     /// The nodes' addresses. In Vault's CLI, a repeated `-address` replaces the earlier one.
     pub(crate) fn addresses(&self) -> Vec<String> {
         let text = match self.global.address.last() {
-            None => self.environment.get("ADDR").unwrap_or(ADDRESS_DEFAULT).to_owned(),
+            None => {
+                self.environment.get("ADDR").map_or_else(|| self.default_address(), str::to_owned)
+            }
             Some(_) if self.style == Style::Conclave => self.global.address.join(","),
             Some(last) => last.clone(),
         };
         text.split(',').map(|address| address.trim().to_owned()).collect()
+    }
+
+    /// The address that `server -dev` has stored, or else Vault's default.
+    fn default_address(&self) -> String {
+        let file = self.environment.get("DEV_ADDR_FILE");
+        let stored = file.and_then(|file| input::file(file).ok());
+        stored.filter(|text| !text.is_empty()).unwrap_or_else(|| ADDRESS_DEFAULT.to_owned())
     }
 
     pub(crate) fn is_detailed(&self, flag: bool) -> bool {

@@ -6,7 +6,23 @@ use conclave_e2e::{Api, built};
 use conclave_testkit::Service;
 use serde_json::json;
 
-use crate::{reserved_port, source, text, wait_for_members, yaml};
+use crate::{items, reserved_port, source, text, wait_for_members, yaml};
+
+/// Each `up` would otherwise create a new anonymous volume, and orphan the last one.
+#[test]
+fn every_volume_of_the_image_has_a_name() {
+    let dockerfile = source("Dockerfile");
+    let declared = dockerfile.lines().find_map(|line| line.strip_prefix("VOLUME ")).unwrap();
+    let compose = yaml(&source("ops/docker/compose.yaml"));
+    for (name, service) in compose["services"].as_object().unwrap() {
+        for path in items(&yaml(declared)).iter().map(text) {
+            let mut mounts = items(&service["volumes"]).iter().map(text);
+            let volume = mounts.find_map(|mount| mount.strip_suffix(path)?.strip_suffix(':'));
+            let is_named = volume.is_some_and(|volume| compose["volumes"].get(volume).is_some());
+            assert!(is_named, "{name} has no named volume at {path}");
+        }
+    }
+}
 
 #[test]
 fn three_nodes_form_a_cluster_without_a_manual_step() {

@@ -36,12 +36,17 @@ fn the_image_runs_without_root_from_the_variables_of_vault() {
     let variables = [
         format!("VAULT_DEV_LISTEN_ADDRESS=127.0.0.1:{port}"),
         "VAULT_DEV_ROOT_TOKEN_ID=dev".into(),
+        // Unlike `docker exec`, these commands share only the root file system.
+        "CONCLAVE_DEV_ADDR_FILE=/tmp/address".into(),
     ];
+    assert!(
+        items(&image["Env"]).iter().any(|set| text(set).starts_with("CONCLAVE_DEV_ADDR_FILE="))
+    );
     let _dev = Service::start(&mut container(&variables, &image["Cmd"]), port, &root.join("dev"));
     let api = Api::new(&format!("http://127.0.0.1:{port}"), "dev", None);
     api.wait_for_status("secret/config", 200);
     let put = json!(["vault", "kv", "put", "secret/app", "a=b"]);
-    run(&mut container(&[format!("VAULT_ADDR={}", api.address)], &put));
+    run(&mut container(&variables[2..], &put));
     assert_eq!(api.get("secret/data/app")["data"]["data"]["a"], "b");
 
     let port = free_ports(2).unwrap();

@@ -2,7 +2,7 @@
 //! `conclaved dev` runs it.
 
 use std::ffi::OsString;
-use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
 
 use clap::Parser;
@@ -102,10 +102,13 @@ impl DevServer {
             Some(token) => token.to_owned(),
             None => random_token()?,
         };
+        let scheme = if self.dev_tls { "https" } else { "http" };
+        if let Some(file) = environment.get("DEV_ADDR_FILE") {
+            store_address(file, scheme, bound);
+        }
         if !self.dev_no_store_token
             && let Some(store) = Store::of(environment)?
         {
-            let scheme = if self.dev_tls { "https" } else { "http" };
             store.put(&format!("{scheme}://{address}"), &token)?;
         }
         arguments.push(format!("--root-token={token}").into());
@@ -125,6 +128,18 @@ fn parse_address(address: &str) -> Result<SocketAddr, Failure> {
     found.and_then(|found| found.min_by_key(SocketAddr::is_ipv6)).ok_or_else(|| {
         Failure::local("-dev-listen-address must be HOST:PORT, such as 127.0.0.1:8200".into())
     })
+}
+
+/// Makes the server the default of later commands. In a container, `docker exec` sees the image's
+/// variables, but none that the entry point sets.
+fn store_address(file: &str, scheme: &str, mut bound: SocketAddr) {
+    if bound.ip().is_unspecified() {
+        let is_ipv4 = bound.is_ipv4();
+        bound.set_ip(if is_ipv4 { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    if let Err(error) = std::fs::write(file, format!("{scheme}://{bound}\n")) {
+        eprintln!("warning: cannot store the server's address in {file}: {error}");
+    }
 }
 
 /// The prefix differs from that of generated tokens, which a custom token ID may not use.
@@ -191,6 +206,20 @@ mod tests {
         let kept = kept().expect("kept");
         assert_eq!(actual.last(), Some(&format!("--root-token={kept}")));
         assert!(kept.len() > 30, "{kept}");
+    }
+
+    #[test]
+    fn the_stored_address_is_one_that_clients_can_connect_to() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let path = file.path().to_str().expect("text");
+        for (flags, expected) in [
+            ("-dev -dev-listen-address=0.0.0.0:1234", "http://127.0.0.1:1234\n"),
+            ("-dev-tls -dev-listen-address=[::]:8200", "https://[::1]:8200\n"),
+        ] {
+            let variables = Environment::of([("CONCLAVE_DEV_ADDR_FILE", path)]);
+            arguments(&format!("server {flags}"), &variables).expect(flags);
+            assert_eq!(std::fs::read_to_string(path).expect("stored"), expected);
+        }
     }
 
     #[test]

@@ -118,6 +118,14 @@ impl Core {
         pipeline::admit(self.kernel(), request).await
     }
 
+    /// Checks that a request that [`Self::admit`] accepted is still authorized.
+    ///
+    /// # Errors
+    /// Its token or policy no longer allows it, or no quorum can confirm that they do.
+    pub async fn reauthorize(&self, request: &Request) -> Result<(), Error> {
+        pipeline::reauthorize(self.kernel(), request).await
+    }
+
     /// Starts the stream for `sys/events/subscribe/TYPE`. The stream does not keep the core alive.
     ///
     /// # Errors
@@ -282,7 +290,8 @@ impl Core {
         &self.kernel().barrier
     }
 
-    pub(crate) fn kernel(&self) -> &Arc<Kernel> {
+    /// The kernel, for an import that writes records without requests.
+    pub fn kernel(&self) -> &Arc<Kernel> {
         &self.pipeline.kernel
     }
 }

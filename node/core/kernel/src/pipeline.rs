@@ -38,7 +38,7 @@ use commit::Outcome;
 use retry::{Interrupt, WriteLock};
 use speculation::Start;
 
-pub use stream::{Admitted, admit};
+pub use stream::{Admitted, admit, reauthorize};
 
 /// Runs the stages of a request once, on this node's newest state.
 async fn attempt<'a>(

@@ -55,6 +55,15 @@ pub async fn admit(kernel: &Kernel, request: &Request) -> Result<Admitted, Error
     }
 }
 
+/// Checks that an admitted request is still authorized, behind a read barrier. It writes no audit
+/// record and consumes no use of the token.
+pub async fn reauthorize(kernel: &Kernel, request: &Request) -> Result<(), Error> {
+    let path = CanonicalPath::new(&request.path, request.operation)?;
+    let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    let (_, _, permit) = authorization::decide(kernel, request, &path, &[], now_ms, &mut tx)?;
+    permit.may_run()
+}
+
 /// Authorizes and audits the request, and returns the revision of the view that it used.
 async fn check_stream(
     kernel: &Kernel,

@@ -239,6 +239,12 @@ pub trait Consensus: Send + Sync + 'static {
         self.status().is_leader
     }
 
+    /// The monotonic time at which a leader last sent this node entries or a heartbeat. `None` if
+    /// none has since Raft started, although `status` may name the leader from a stored vote.
+    fn last_append(&self) -> Option<Duration> {
+        None
+    }
+
     /// The ID of the member whose TLS key has this pin. A cheap alternative to `status`, called for
     /// every peer message.
     fn member_by_pin(&self, pin: &[u8]) -> Option<u64>;

@@ -26,6 +26,8 @@ pub(crate) struct Flags {
     stopped: Progress,
     /// The monotonic time, in milliseconds, of the last message from a leader or vote granted.
     last_contact_ms: AtomicU64,
+    /// The monotonic time, in milliseconds, of the last append request; 0 before the first.
+    last_append_ms: AtomicU64,
 }
 
 impl Flags {
@@ -39,6 +41,7 @@ impl Flags {
             rolled_back: AtomicBool::new(false),
             stopped: Progress::default(),
             last_contact_ms: AtomicU64::new(0),
+            last_append_ms: AtomicU64::new(0),
         };
         flags.record_contact(now);
         flags
@@ -131,9 +134,23 @@ impl Flags {
     }
 
     pub(crate) fn record_contact(&self, now: Duration) {
-        let now_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        self.last_contact_ms.fetch_max(now_ms, Ordering::AcqRel);
+        self.last_contact_ms.fetch_max(millis(now), Ordering::AcqRel);
     }
+
+    pub(crate) fn last_append(&self) -> Option<Duration> {
+        let at_ms = self.last_append_ms.load(Ordering::Acquire);
+        (at_ms > 0).then(|| Duration::from_millis(at_ms))
+    }
+
+    /// Records an append request, which is also a contact.
+    pub(crate) fn record_append(&self, now: Duration) {
+        self.record_contact(now);
+        self.last_append_ms.fetch_max(millis(now), Ordering::AcqRel);
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 const SEALED: u8 = 0;

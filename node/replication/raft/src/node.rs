@@ -245,6 +245,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         self.is_leader() && !self.flags.died() && !self.flags.stopping()
     }
 
+    fn last_append(&self) -> Option<Duration> {
+        self.flags.last_append()
+    }
+
     fn member_by_pin(&self, pin: &[u8]) -> Option<u64> {
         raft_metrics::member_by_pin::<R>(&self.metrics.borrow_watched(), pin)
     }

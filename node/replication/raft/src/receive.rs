@@ -70,7 +70,7 @@ impl<R: AsyncRuntime> Node<R> {
             };
             let request = match decoded() {
                 Ok(request) => {
-                    flags.record_contact(clock.monotonic());
+                    flags.record_append(clock.monotonic());
                     time.observe(leader_ms);
                     Some(request)
                 }

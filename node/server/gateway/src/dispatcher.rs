@@ -63,6 +63,19 @@ impl Dispatcher {
         self.restrictions.redact(self.service.status())
     }
 
+    /// The status for a health check, and whether the node is ready. If an unsealed member is not,
+    /// the status has the reason.
+    pub(crate) fn health(&self) -> (NodeStatus, bool) {
+        let mut status = self.service.status();
+        let is_open =
+            status.initialized && !(status.sealed || status.quarantined || status.removed);
+        let unready = if is_open { self.service.unready_reason(&status) } else { None };
+        if let Some(reason) = unready {
+            reason.clone_into(&mut status.reason);
+        }
+        (self.restrictions.redact(status), is_open && unready.is_none())
+    }
+
     /// Serves a request. A read is cancelled with its caller. A request that may write, including a
     /// wrapped read, runs to completion.
     pub(crate) async fn call(

@@ -156,6 +156,11 @@ pub trait Service: Send + Sync + 'static {
     /// The node's status, which is available in every state and needs no token.
     fn status(&self) -> NodeStatus;
 
+    /// Why an unsealed node with this status must fail its health checks; `None` if it is ready.
+    fn unready_reason(&self, status: &NodeStatus) -> Option<&'static str> {
+        (status.leader_id == 0 || !status.has_quorum).then_some("no leader has a quorum")
+    }
+
     /// Initializes a cluster with this node as its first member.
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>>;
 

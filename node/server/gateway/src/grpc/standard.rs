@@ -77,10 +77,9 @@ impl Services {
         if !service.is_empty() && !super::CALLS.iter().any(|(_, known)| name == Some(known)) {
             return ServingStatus::ServiceUnknown;
         }
-        let node = self.dispatcher.status();
-        let is_open = node.initialized && !(node.sealed || node.quarantined || node.removed);
+        let (_, is_ready) = self.dispatcher.health();
         // The operator service is the one that initializes and unseals a node.
-        if name == Some("Operator") || (is_open && node.leader_id != 0 && node.has_quorum) {
+        if name == Some("Operator") || is_ready {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing

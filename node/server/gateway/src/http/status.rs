@@ -15,8 +15,8 @@ impl HttpApi {
     /// `sys/health`. The status code reports the node's state, and load balancers can override it.
     pub(super) fn health(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
-        let status = self.dispatcher.status();
-        let code = health_code(&status, &head::query(request.uri())?)?;
+        let (status, is_ready) = self.dispatcher.health();
+        let code = health_code(&status, is_ready, &head::query(request.uri())?)?;
         let body = health_json(&status, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
@@ -41,7 +41,7 @@ impl HttpApi {
 }
 
 /// The status code for the node's state, or the query's override for that state.
-fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, ApiError> {
+fn health_code(status: &NodeStatus, is_ready: bool, query: &Query) -> Result<StatusCode, ApiError> {
     let standby_is_ok = ["standbyok", "perfstandbyok"].iter().any(|name| {
         query.get(*name).is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true))
     });
@@ -51,12 +51,9 @@ fn health_code(status: &NodeStatus, query: &Query) -> Result<StatusCode, ApiErro
         ("removedcode", 530)
     } else if status.sealed || status.quarantined {
         ("sealedcode", 503)
-    } else if is_leader(status) {
-        ("activecode", 200)
-    } else if status.leader_id == 0 || !status.has_quorum {
-        // There is no leader, or none that can commit a write.
+    } else if !is_ready {
         ("haunhealthycode", 474)
-    } else if standby_is_ok {
+    } else if is_leader(status) || standby_is_ok {
         ("activecode", 200)
     } else {
         ("standbycode", 429)

@@ -14,17 +14,16 @@ mod mounts;
 mod objects;
 mod pass;
 mod reader;
-mod report;
 mod transit;
 
 use std::num::NonZeroUsize;
 
+pub use conclave_report::{Finding, Report, Status};
 use conclave_sdk::Client;
 use serde_json::json;
 
 use crate::pass::{Outcome, Pass};
 use crate::reader::Reader;
-pub use crate::report::{Finding, Report, Status};
 
 /// Settings of a migration.
 #[derive(Debug, Clone)]

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use crate::reader::Reader;
-use crate::{Error, Finding, Options, Phase, Progress, Report, Status, fields};
+use crate::{Error, Options, Phase, Progress, Report, Status, fields};
 
 pub(crate) struct Pass<'a> {
     pub(crate) source: &'a Reader,
@@ -202,8 +202,7 @@ impl<'a> Pass<'a> {
 
     pub(crate) fn note(&self, path: &str, status: Status, message: &str) {
         if !self.excludes(path) {
-            let finding = Finding { status, message: message.into(), path: path.into() };
-            self.report.borrow_mut().findings.insert(finding);
+            self.report.borrow_mut().note(path, status, message);
         }
     }
 

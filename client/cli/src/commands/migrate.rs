@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_migrate::{Options, Phase, Progress, Report, Status};
+use conclave_migrate::{Options, Phase, Progress, Report};
 use conclave_sdk::{
     Address, CertificateAuthority, Client, ClientCertificate, Config, ConnectOptions,
 };
@@ -119,20 +119,7 @@ fn render(report: &Report, dry_run: bool) -> String {
             report.changes.iter().map(|(path, change)| format!("{}: {change}\n", printable(path))),
         );
     }
-    let mut previous = "";
-    for finding in &report.findings {
-        if finding.message != previous {
-            let title = match finding.status {
-                Status::Extra => "Extra",
-                Status::Manual => "Manual",
-                Status::Conflict => "Conflict",
-                Status::Failed => "Failed",
-            };
-            text += &format!("\n{title}: {}\n", finding.message);
-            previous = &finding.message;
-        }
-        text += &format!("  {}\n", printable(&finding.path));
-    }
+    text += &report.findings_text();
     let (changed, unchanged) = (report.changes.len(), report.unchanged);
     let counts = match dry_run {
         true => format!("Dry run: {changed} to copy, {unchanged} unchanged"),

@@ -1,4 +1,6 @@
-//! The result of a migration.
+//! The report of `conclave migrate` and `conclaved import-vault`.
+//!
+//! It contains paths and field names, never values.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,6 +16,12 @@ pub struct Report {
     pub unchanged: usize,
     /// The number of objects that were equal when they were read again after the copy.
     pub verified: usize,
+    /// For a snapshot: the number of imported objects, by mount.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub imported: BTreeMap<String, usize>,
+    /// For a snapshot: the number of records that nothing needs, by kind.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub discarded: BTreeMap<String, usize>,
     /// Everything that needs attention, the most serious last.
     pub findings: BTreeSet<Finding>,
 }
@@ -36,7 +44,7 @@ pub struct Finding {
 pub enum Status {
     /// Only the target has the object.
     Extra,
-    /// The object cannot be copied through the API, or not completely.
+    /// The object cannot be copied, or not completely.
     Manual,
     /// The target has a different object, which was kept.
     Conflict,
@@ -50,10 +58,33 @@ impl Report {
         self.findings.iter().filter(|finding| finding.status >= Status::Conflict)
     }
 
-    pub(crate) fn add_verification(&mut self, verification: Self) {
+    /// Adds a finding.
+    pub fn note(&mut self, path: &str, status: Status, message: &str) {
+        self.findings.insert(Finding { status, message: message.into(), path: path.into() });
+    }
+
+    /// The findings as text: each message once after an empty line, above its paths.
+    pub fn findings_text(&self) -> String {
+        let (mut text, mut previous) = (String::new(), None);
+        for Finding { status, message, path } in &self.findings {
+            if previous.replace((status, message)) != Some((status, message)) {
+                text += &format!("\n{status:?}: {}\n", printable(message));
+            }
+            text += &format!("  {}\n", printable(path));
+        }
+        text
+    }
+
+    /// Adds the result of reading every object again after a copy.
+    pub fn add_verification(&mut self, verification: Self) {
         self.verified = verification.unchanged;
         let known: BTreeSet<_> = self.problems().map(|finding| finding.path.clone()).collect();
         let findings = verification.findings.into_iter();
         self.findings.extend(findings.filter(|finding| !known.contains(&finding.path)));
     }
+}
+
+/// Replaces control characters, so that a name cannot affect the terminal.
+pub fn printable(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
 }

@@ -92,6 +92,19 @@ impl<'a> MountHost<'a> {
     }
 }
 
+impl Kernel {
+    /// Runs `run` with a mount's context outside a request. `tx` must be in the mount's namespace.
+    pub fn in_mount<T>(
+        &self,
+        tx: &mut Transaction,
+        mount: &MountRecord,
+        request: &Request,
+        run: impl FnOnce(&mut Context<'_>) -> T,
+    ) -> T {
+        run(&mut MountHost::new(self, tx, mount, request.now_ms).context(request))
+    }
+}
+
 impl Storage for MountHost<'_> {
     fn epoch(&self) -> u64 {
         self.tx.view().epoch()

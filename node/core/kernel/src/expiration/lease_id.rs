@@ -9,6 +9,9 @@ use crate::ids;
 /// The length of a lease ID's random last segment.
 const NAME_CHARACTERS: usize = 24;
 
+/// The longest namespace suffix of an imported lease's name.
+const SUFFIX_CHARACTERS_MAX: usize = 16;
+
 /// A lease ID: the request path and a unique name, such as `database/creds/app/<name>`. Outside the
 /// root namespace, the stored form has a namespace prefix that clients never see or send.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,9 +57,7 @@ impl LeaseId {
     /// Parses an ID in its stored form, which includes the namespace prefix.
     pub fn parse(text: &str) -> Option<Self> {
         let (path, name) = split(text)?.1.rsplit_once('/')?;
-        let is_name =
-            name.len() == NAME_CHARACTERS && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        (is_name && path::check(path).is_ok()).then(|| Self(text.to_owned()))
+        (is_name(name) && path::check(path).is_ok()).then(|| Self(text.to_owned()))
     }
 
     /// The ID in its stored form, which includes the namespace prefix.
@@ -81,13 +82,26 @@ impl LeaseId {
 
     /// The unique last segment.
     pub fn name(&self) -> &str {
-        &self.0[self.0.len() - NAME_CHARACTERS..]
+        self.0.rsplit_once('/').map_or("", |(_, name)| name)
     }
 
     /// The request path at which the lease was issued.
     pub fn path(&self) -> &str {
-        let shown = self.shown();
-        &shown[..shown.len() - NAME_CHARACTERS - 1]
+        self.shown().rsplit_once('/').map_or("", |(path, _)| path)
+    }
+}
+
+/// An imported lease's name can also be a UUID, and can end in a period and the ID that its
+/// namespace had. No name can pass for a token's hash or a job in the indexes.
+fn is_name(name: &str) -> bool {
+    let is_base62 = |text: &str| text.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let is_random =
+        |text: &str| (text.len() == NAME_CHARACTERS && is_base62(text)) || ids::is_uuid(text);
+    let is_suffix =
+        |text: &str| (1..=SUFFIX_CHARACTERS_MAX).contains(&text.len()) && is_base62(text);
+    match name.split_once('.') {
+        Some((random, suffix)) => is_random(random) && is_suffix(suffix),
+        None => is_random(name),
     }
 }
 
@@ -109,6 +123,16 @@ mod tests {
         assert_eq!(id.path(), "db/creds/app");
         assert_eq!((id.name().len(), LeaseId::parse(id.as_str())), (24, Some(id.clone())));
         assert_ne!(LeaseId::make(&ports, NamespaceId::ROOT, "db/creds/app"), id);
+    }
+
+    #[test]
+    fn an_imported_id_can_have_a_uuid_and_a_namespace_suffix() {
+        for random in ["a".repeat(24), ids::format_uuid(&[0xab; 16])] {
+            for name in [random.clone(), format!("{random}.zriAqx")] {
+                let id = LeaseId::named(NamespaceId([1; 16]), &format!("db/c/{name}")).unwrap();
+                assert_eq!((id.path(), id.name()), ("db/c", name.as_str()));
+            }
+        }
     }
 
     /// CVE-2026-45808: lease endpoints accepted the IDs of other namespaces.
@@ -142,6 +166,9 @@ mod tests {
             &format!("../{name}"),
             &format!("a/{name}/"),
             &format!("a/{name}b"),
+            &format!("a/{name}."),
+            &format!("a/{name}.b.c"),
+            &format!("a/job.{name}"),
             &format!("a/{}\u{e4}", &name[..22]),
         ];
         for text in wrong {

@@ -15,6 +15,7 @@
 mod bulk;
 mod bulk_order;
 mod expire;
+pub mod import;
 mod issue;
 mod origin;
 mod outbox;

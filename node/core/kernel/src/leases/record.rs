@@ -79,7 +79,7 @@ pub struct OutgoingRecord {
 }
 
 /// A lease is reported as irrevocable after this many failures, or after failing for this long.
-const IRREVOCABLE_FAILURES: u32 = 6;
+pub(super) const IRREVOCABLE_FAILURES: u32 = 6;
 const IRREVOCABLE_MS: u64 = 120_000;
 
 impl OutgoingRecord {

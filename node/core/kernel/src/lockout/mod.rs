@@ -113,6 +113,13 @@ impl LoginName {
         .await
     }
 
+    /// Locks the name out as if its last failed login was at `failed_ms`. It is for imports.
+    pub fn lock_out(&self, tx: &mut Transaction, failed_ms: u64) -> Result<(), Error> {
+        let mut bucket = load(tx, self.bucket)?;
+        bucket.set(self, self.settings.threshold(), failed_ms);
+        store(tx, self.bucket, &bucket)
+    }
+
     /// Resets the failure count after a successful login or an unlock.
     pub fn forget(&self, tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
         let mut bucket = load(tx, self.bucket)?;
@@ -137,12 +144,17 @@ impl BucketRecord {
             return false;
         }
         let before = self.find(login_name, now_ms).map_or(0, |at| self.names[at].failures);
+        self.set(login_name, before + 1, now_ms);
+        true
+    }
+
+    /// Replaces a name's failure count.
+    fn set(&mut self, login_name: &LoginName, failures: u64, now_ms: u64) {
         self.remove(login_name, now_ms);
         if self.names.len() >= NAMES_PER_BUCKET_MAX {
             self.evict();
         }
         let settings = &login_name.settings;
-        let failures = before + 1;
         let locks = failures >= settings.threshold();
         let lasts_ms = if locks { settings.duration_ms() } else { settings.counter_reset_ms() };
         self.names.push(NameRecord {
@@ -153,7 +165,6 @@ impl BucketRecord {
             failed_ms: now_ms,
             until_ms: now_ms.saturating_add(lasts_ms),
         });
-        true
     }
 
     /// Resets a name's failure count. Returns whether the bucket changed.

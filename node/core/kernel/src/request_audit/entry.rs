@@ -67,7 +67,7 @@ impl Entry {
         Self {
             operation: permit.operation_name(request.operation),
             caller: caller.map(|caller| caller.record.clone()),
-            token_hash: caller.and_then(hash_of),
+            token_hash: caller.map(|caller| caller.sent_hash),
             identity: permit.identity().cloned(),
             all_policies: with_entity
                 .map(|(caller, identity)| identity.with(&caller.record.policies).into_owned()),
@@ -91,7 +91,7 @@ impl Entry {
 
     /// Sets the caller, for a request that authorization did not authenticate.
     pub(crate) fn by(self, caller: Option<Caller>) -> Self {
-        let token_hash = caller.as_ref().and_then(hash_of);
+        let token_hash = caller.as_ref().map(|caller| caller.sent_hash);
         Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
     }
 
@@ -175,12 +175,6 @@ impl Entry {
             ..AuthPart::default()
         }
     }
-}
-
-/// The keyed hash of the token that was sent. `None` for a wrapping token, which may have been sent
-/// as a JWT and so differ from the hashed string.
-fn hash_of(caller: &Caller) -> Option<[u8; 32]> {
-    (!caller.record.wraps()).then_some(caller.hash)
 }
 
 impl Mounted {

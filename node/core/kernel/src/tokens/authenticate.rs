@@ -3,17 +3,20 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use conclave_barrier::{Barrier, Transaction};
+use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_mount::Networks;
 
 use super::record::{TokenRecord, Wrapping};
-use super::{ANCESTORS_MAX, store, tidy};
+use super::{import, store, tidy};
 use crate::{Error, Token, errors, rows};
 
 /// An authenticated token.
+#[derive(Clone)]
 pub struct Caller {
     /// The keyed hash of the token string.
     pub hash: [u8; 32],
+    /// The keyed hash of the string that the client sent, which may be an envelope or a JWT.
+    pub(crate) sent_hash: [u8; 32],
     /// The token's record.
     pub record: Arc<TokenRecord>,
 }
@@ -37,7 +40,8 @@ pub(crate) fn authenticate(
         return Err(errors::invalid_token());
     }
     check_address(&record.bound_cidrs, address)?;
-    Ok(Caller { hash, record: Arc::new(record) })
+    let sent_hash = barrier.keyed_hash(HashPurpose::Token, token.expose().as_bytes());
+    Ok(Caller { hash, sent_hash, record: Arc::new(record) })
 }
 
 /// Checks the client's address against a token's bound CIDRs.
@@ -64,7 +68,7 @@ pub(super) fn depth(
 ) -> Result<Option<usize>, Error> {
     let (mut parent, mut made_ms) = (record.parent.clone(), record.created_ms);
     // One extra step distinguishes a chain that is too long from a corrupt one.
-    for depth in 0..=ANCESTORS_MAX + 1 {
+    for depth in 0..=import::ANCESTORS_MAX + 1 {
         if parent.is_empty() {
             return Ok(Some(depth));
         }

@@ -15,12 +15,12 @@ use crate::{Error, Token, errors, rows};
 /// The most tokens that are cached. Reaching the limit clears the cache.
 const TOKENS_MAX: usize = 4096;
 
-/// Validated tokens by their keyed hashes.
+/// Validated tokens by the keyed hashes of the strings that clients sent.
 #[derive(Default)]
 pub(crate) struct TokenCache(RwLock<BTreeMap<[u8; 32], Arc<CachedToken>>>);
 
 struct CachedToken {
-    record: Arc<TokenRecord>,
+    caller: Caller,
     /// The rows of the token and its ancestors, with their revisions.
     rows: Vec<(Path, u64)>,
     /// The earliest expiry of the token and its ancestors.
@@ -41,9 +41,9 @@ impl TokenCache {
         let Some(hash) = store::hash(barrier, token.expose()) else {
             return authenticate(barrier, tx, token, now_ms, address);
         };
-        if let Some(record) = self.find(tx, &hash, now_ms)? {
-            check_address(&record.bound_cidrs, address)?;
-            return Ok(Caller { hash, record });
+        if let Some(caller) = self.find(tx, &hash, now_ms)? {
+            check_address(&caller.record.bound_cidrs, address)?;
+            return Ok(caller);
         }
         let caller = authenticate(barrier, tx, token, now_ms, address)?;
         self.keep(tx, &caller)?;
@@ -55,7 +55,7 @@ impl TokenCache {
         tx: &mut Transaction,
         hash: &[u8; 32],
         now_ms: u64,
-    ) -> Result<Option<Arc<TokenRecord>>, Error> {
+    ) -> Result<Option<Caller>, Error> {
         let known = self.0.read().unwrap_or_else(PoisonError::into_inner).get(hash).cloned();
         let Some(known) = known.filter(|known| now_ms < known.end_ms) else { return Ok(None) };
         for (row, revision) in &known.rows {
@@ -63,12 +63,12 @@ impl TokenCache {
                 return Ok(None);
             }
         }
-        Ok(Some(known.record.clone()))
+        Ok(Some(known.caller.clone()))
     }
 
     /// Caches a validated token, unless it has a use limit: every use rewrites that record.
     fn keep(&self, tx: &mut Transaction, caller: &Caller) -> Result<(), Error> {
-        let Caller { hash, record } = caller;
+        let Caller { hash, sent_hash, record } = caller;
         if record.uses_left > 0 {
             return Ok(());
         }
@@ -86,12 +86,12 @@ impl TokenCache {
             end_ms = end_ms.min(end_of(&record));
             next = record.parent;
         }
-        let known = CachedToken { record: record.clone(), rows: found, end_ms };
+        let known = CachedToken { caller: caller.clone(), rows: found, end_ms };
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= TOKENS_MAX {
             all.clear();
         }
-        all.insert(*hash, Arc::new(known));
+        all.insert(*sent_hash, Arc::new(known));
         Ok(())
     }
 }

@@ -91,7 +91,7 @@ pub fn create(
     new: NewToken,
     now_ms: u64,
 ) -> Result<CreatedToken, Error> {
-    check_sizes(&new)?;
+    check_sizes(&new.metadata, &new.policies, &new.bound_cidrs)?;
     let mut warnings = Vec::new();
     let policies = derive_policies(&new.policies, !new.no_default_policy);
     let is_root = policies.iter().any(|policy| policy == ROOT_POLICY);
@@ -194,7 +194,7 @@ pub fn create_root(
     Ok(text)
 }
 
-fn write(
+pub(super) fn write(
     barrier: &Barrier,
     tx: &mut Transaction,
     text: &str,
@@ -242,16 +242,19 @@ fn check_batch(new: &NewToken, is_root: bool) -> Result<(), Error> {
     Err(Error::invalid(format!("batch tokens cannot {requested}; request a service token")))
 }
 
-fn check_sizes(new: &NewToken) -> Result<(), Error> {
-    let metadata_bytes: usize =
-        new.metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
-    if new.metadata.len() > METADATA_KEYS_MAX || metadata_bytes > METADATA_BYTES_MAX {
+pub(super) fn check_sizes(
+    metadata: &BTreeMap<String, String>,
+    policies: &[String],
+    bound_cidrs: &[String],
+) -> Result<(), Error> {
+    let metadata_bytes: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
+    if metadata.len() > METADATA_KEYS_MAX || metadata_bytes > METADATA_BYTES_MAX {
         return Err(Error::invalid(format!(
             "a token's metadata may have at most {METADATA_KEYS_MAX} keys and \
              {METADATA_BYTES_MAX} bytes"
         )));
     }
-    if new.policies.len() > POLICIES_MAX || new.bound_cidrs.len() > CIDRS_MAX {
+    if policies.len() > POLICIES_MAX || bound_cidrs.len() > CIDRS_MAX {
         return Err(Error::invalid(format!(
             "a token may have at most {POLICIES_MAX} policies and {CIDRS_MAX} bound CIDRs"
         )));

@@ -16,6 +16,8 @@ mod authenticate;
 mod batch;
 mod cache;
 mod create;
+mod envelope;
+pub mod import;
 mod record;
 mod role;
 pub mod stateless;
@@ -55,7 +57,7 @@ const BATCH_TEXT_BYTES_MAX: usize = 4096;
 /// policies and metadata.
 pub const STATELESS_BYTES_MAX: usize = 32 << 10;
 
-/// The maximum number of a token's ancestors.
+/// The maximum number of a new token's ancestors.
 const ANCESTORS_MAX: usize = 32;
 
 /// The alarm for a wrapping token that is used twice.

@@ -7,7 +7,7 @@ use conclave_barrier::{Barrier, HashPurpose, Path, Transaction};
 use super::authenticate::is_valid;
 use super::record::{AccessorRecord, TokenRecord};
 use super::role::RoleRecord;
-use super::{TEXT_BYTES_MAX, batch, wrapping_jwt};
+use super::{TEXT_BYTES_MAX, batch, envelope, wrapping_jwt};
 use crate::transaction::{READ_BATCH, read_each};
 use crate::{Error, errors, expiration, rows};
 
@@ -26,7 +26,10 @@ pub fn find(
     if let Some(record) = batch::decrypt(barrier, text) {
         return Ok(Some((barrier.keyed_hash(HashPurpose::Token, text.as_bytes()), record)));
     }
-    let inner = wrapping_jwt::verify(tx, text)?;
+    let inner = match envelope::verify(tx, text)? {
+        None => wrapping_jwt::verify(tx, text)?,
+        token => token,
+    };
     let text = inner.as_ref().map_or(text, |inner| inner.as_str());
     let Some(hash) = hash(barrier, text) else { return Ok(None) };
     Ok(load(tx, &hash)?.map(|record| (hash, record)))

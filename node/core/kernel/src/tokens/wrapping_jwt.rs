@@ -6,19 +6,25 @@
 use std::borrow::Cow;
 
 use conclave_barrier::Transaction;
-use conclave_jose::{Algorithm, SigningKey, compact};
+use conclave_jose::{Algorithm, PublicKey, SigningKey, compact};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::{Error, cluster_secrets};
 
-/// The only accepted header, which prevents algorithm confusion.
+/// The exact header selects the key and the algorithm, which prevents algorithm confusion.
 const HEADER: &str = r#"{"alg":"ES256","typ":"JWT"}"#;
 
 const ALGORITHM: Algorithm = Algorithm::Es256;
 
 /// The name of the cluster secret that holds the private key, as PKCS #8.
 const KEY: &str = "wrapping-jwt";
+
+/// The header of imported tokens, which Vault signed.
+const IMPORTED_HEADER: &str = r#"{"alg":"ES512","typ":"JWT"}"#;
+
+/// The name of the cluster secret that holds their public key. Only an import creates it.
+pub(super) const IMPORTED_KEY: &str = "imported-wrapping-jwt";
 
 /// The value of the type claim.
 const KIND: &str = "wrapping";
@@ -60,10 +66,13 @@ pub(crate) fn sign(tx: &mut Transaction, claims: &Claims<'_>) -> Result<Zeroizin
 
 /// Verifies a JWT and returns its wrapping token.
 pub(super) fn verify(tx: &mut Transaction, jwt: &str) -> Result<Option<Zeroizing<String>>, Error> {
-    let jws = compact::Jws::parse(jwt, JWT_BYTES_MAX);
-    let Some(jws) = jws.filter(|jws| jws.header() == HEADER.as_bytes()) else { return Ok(None) };
-    let Some(key) = load_key(tx)? else { return Ok(None) };
-    let Some(payload) = jws.verify(ALGORITHM, &key.public_key()) else { return Ok(None) };
+    let Some(jws) = compact::Jws::parse(jwt, JWT_BYTES_MAX) else { return Ok(None) };
+    let (algorithm, key) = match std::str::from_utf8(jws.header()) {
+        Ok(HEADER) => (ALGORITHM, load_key(tx)?.map(|key| key.public_key())),
+        Ok(IMPORTED_HEADER) => (Algorithm::Es512, load_imported_key(tx)?),
+        _ => return Ok(None),
+    };
+    let Some(payload) = key.and_then(|key| jws.verify(algorithm, &key)) else { return Ok(None) };
     let claims = serde_json::from_slice(payload).ok();
     let claims = claims.filter(|claims: &Claims<'_>| claims.kind == KIND);
     Ok(claims.map(|claims| Zeroizing::new(claims.jti.into_owned())))
@@ -83,6 +92,14 @@ fn load_key(tx: &mut Transaction) -> Result<Option<SigningKey>, Error> {
     let pkcs8 = cluster_secrets::get(tx, KEY)?;
     let key = pkcs8.map(|pkcs8| SigningKey::from_pkcs8(ALGORITHM, &pkcs8)).transpose();
     key.map_err(|_| Error::internal("cannot parse the signing key of wrapping tokens"))
+}
+
+fn load_imported_key(tx: &mut Transaction) -> Result<Option<PublicKey>, Error> {
+    Ok(cluster_secrets::get(tx, IMPORTED_KEY)?.map(|point| {
+        let mut key = PublicKey::default();
+        key.value.clone_from(&point);
+        key
+    }))
 }
 
 #[cfg(test)]

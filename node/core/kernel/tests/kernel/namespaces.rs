@@ -112,9 +112,10 @@ fn a_token_is_valid_only_in_its_namespace_and_its_descendants() {
     assert_eq!(bench.read("auth/token/lookup-self").unwrap()["namespace_path"], Value::Null);
     for elsewhere in ["", "b"] {
         assert_eq!(code(a.with(elsewhere, &token).read("sys/mounts")), ErrorCode::PermissionDenied);
-        let own = a.with(elsewhere, &token).read("auth/token/lookup-self");
-        assert_eq!(code(own), ErrorCode::PermissionDenied);
     }
+    let own = |namespace| a.with(namespace, &token).read("auth/token/lookup-self");
+    assert_eq!(code(own("b")), ErrorCode::PermissionDenied);
+    assert_eq!(own("").unwrap()["namespace_path"], "a/", "a request that names no namespace");
 }
 
 #[test]

@@ -7,6 +7,14 @@
 //!
 //! The drivers parse what a database sends, so they run in child processes. See
 //! [`enable_driver_processes`].
+//!
+//! Each driver is a default cargo feature: `postgresql`, `mysql`, `redis` and `mongodb`. Without its
+//! driver a connection stays stored, and its revocations and rotations wait.
+
+#![cfg_attr(
+    not(all(feature = "mongodb", feature = "mysql", feature = "postgresql", feature = "redis")),
+    allow(dead_code, reason = "each driver uses only a part of the shared code")
+)]
 
 mod connections;
 mod credentials;

@@ -5,32 +5,60 @@ use std::sync::Arc;
 use conclave_mount::EngineError;
 
 use crate::details::Details;
-use crate::driver::{Action, Driver, mongodb, mysql, postgres, redis};
+use crate::driver::{Action, Driver};
 use crate::sessions::Settings;
 
 /// Builds the plugin's driver, and returns it with the plugin's default username template.
 pub(crate) fn open(settings: &Settings) -> Result<(Arc<dyn Driver>, &'static str), EngineError> {
-    let Settings { plugin_name: name, details, files, .. } = settings;
+    let Settings { plugin_name: name, details, .. } = settings;
     details.choice("auth_type", &["password"])?;
     if details.flag("self_managed")? {
         return Err(EngineError::invalid("'self_managed' is not supported; set 'username'"));
     }
-    Ok(match short(name) {
-        "postgresql" => (Arc::new(postgres::Postgres::new(details, *files)?), POSTGRES),
-        "mysql" => (Arc::new(mysql::Mysql::new(details)?), MYSQL),
-        "mysql-aurora" | "mysql-rds" | "mysql-legacy" => {
-            (Arc::new(mysql::Mysql::new(details)?), MYSQL_LEGACY)
-        }
-        "redis" | "valkey" => (Arc::new(redis::Redis::new(details)?), REDIS),
-        "mongodb" => (Arc::new(mongodb::Mongodb::new(details, *files)?), MONGODB),
-        _ => {
-            return Err(EngineError::invalid(
-                "plugin not found in the catalog; 'plugin_name' must be postgresql, mysql, \
-                 mysql-aurora, mysql-rds, mysql-legacy, redis, valkey or mongodb, followed by \
-                 -database-plugin",
-            ));
-        }
+    let Some((feature, template)) = find(name) else {
+        return Err(EngineError::invalid(
+            "plugin not found in the catalog; 'plugin_name' must be postgresql, mysql, \
+             mysql-aurora, mysql-rds, mysql-legacy, redis, valkey or mongodb, followed by \
+             -database-plugin",
+        ));
+    };
+    open_driver(feature, settings).map(|driver| (driver, template))
+}
+
+/// The cargo feature of the plugin's driver, and the plugin's default username template.
+pub(crate) fn find(plugin_name: &str) -> Option<(&'static str, &'static str)> {
+    Some(match short(plugin_name) {
+        "postgresql" => ("postgresql", POSTGRES),
+        "mysql" => ("mysql", MYSQL),
+        "mysql-aurora" | "mysql-rds" | "mysql-legacy" => ("mysql", MYSQL_LEGACY),
+        "redis" | "valkey" => ("redis", REDIS),
+        "mongodb" => ("mongodb", MONGODB),
+        _ => return None,
     })
+}
+
+fn open_driver(feature: &str, settings: &Settings) -> Result<Arc<dyn Driver>, EngineError> {
+    match (feature, settings) {
+        #[cfg(feature = "postgresql")]
+        ("postgresql", Settings { details, files, .. }) => {
+            Ok(Arc::new(crate::driver::postgres::Postgres::new(details, *files)?))
+        }
+        #[cfg(feature = "mysql")]
+        ("mysql", Settings { details, .. }) => {
+            Ok(Arc::new(crate::driver::mysql::Mysql::new(details)?))
+        }
+        #[cfg(feature = "redis")]
+        ("redis", Settings { details, .. }) => {
+            Ok(Arc::new(crate::driver::redis::Redis::new(details)?))
+        }
+        #[cfg(feature = "mongodb")]
+        ("mongodb", Settings { details, files, .. }) => {
+            Ok(Arc::new(crate::driver::mongodb::Mongodb::new(details, *files)?))
+        }
+        (_, Settings { plugin_name, .. }) => Err(EngineError::invalid(format!(
+            "this build has no driver for {plugin_name}; run one with the cargo feature \"{feature}\""
+        ))),
+    }
 }
 
 /// Whether a connection with these `details` uses the setting `name`.

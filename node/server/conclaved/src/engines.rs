@@ -20,13 +20,19 @@ pub(crate) fn storage_engines(workers: Arc<dyn Workers>) -> Vec<Arc<dyn Engine>>
 /// The engines and auth methods of `conclaved`, except KV, cubbyhole, userpass and AppRole.
 pub fn engines() -> Vec<Arc<dyn Engine>> {
     let level_2 = [
+        #[cfg(feature = "aws")]
         conclave_aws::auth().with_name_rule(names::is_generic),
+        #[cfg(feature = "aws")]
         conclave_aws::engine().with_name_rule(names::is_generic_or_address),
+        #[cfg(feature = "azure")]
         conclave_azure::auth().with_name_rule(names::is_generic),
+        #[cfg(feature = "azure")]
         conclave_azure::engine().with_name_rule(names::is_generic),
         conclave_cert::auth().with_name_rule(names::is_generic),
         conclave_database::engine().with_name_rule(names::is_generic),
+        #[cfg(feature = "gcp")]
         conclave_gcp::auth().with_name_rule(names::is_generic),
+        #[cfg(feature = "gcp")]
         conclave_gcp::engine().with_name_rule(names::is_generic),
         conclave_github::auth().with_name_rule(is_github_name),
         conclave_jwt::jwt().with_name_rule(names::is_generic),

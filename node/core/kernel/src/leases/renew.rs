@@ -28,7 +28,7 @@ pub async fn renew(
     warnings: &mut Vec<String>,
 ) -> Result<u64, Error> {
     let issuer = revoke::issuer(kernel, tx, id, &lease)?;
-    let issuer = issuer.ok_or_else(|| Error::internal("a lease's engine is unavailable"))?;
+    let issuer = issuer.ok_or_else(revoke::no_issuer)?;
     if revoke::is_held(tx, Some(&issuer), &lease, Trigger::Request)? {
         return Err(Pause::refusal());
     }

@@ -100,6 +100,11 @@ pub(super) fn issuer(
     Ok(engine.map(|engine| Issuer { engine, mount }))
 }
 
+/// The error for a lease whose [`issuer`] is `None`.
+pub(super) fn no_issuer() -> Error {
+    Error::invalid("this build does not have the lease's engine, or its namespace is sealed")
+}
+
 /// Whether the lease's engine must not be called because the cluster is paused.
 pub(super) fn is_held(
     tx: &Transaction,
@@ -297,9 +302,7 @@ async fn revoke(
     if is_held(tx, issuer.as_ref(), lease, trigger)? {
         return Ok(Revocation::Held);
     }
-    let issuer = issuer.ok_or_else(|| {
-        Error::invalid("the lease's engine is unknown to this version, or its namespace is sealed")
-    })?;
+    let issuer = issuer.ok_or_else(no_issuer)?;
     let view = store::view_for(kernel, &id, lease, &issuer.mount, now_ms);
     let request = Request::internal(&view.path, now_ms, view.mount.clone());
     let mut host = MountHost::new(kernel, tx, &issuer.mount, now_ms);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
 use super::record::MountRecord;
-use crate::Error;
+use crate::{Error, ErrorCode};
 
 /// Engines by class and type name, and the services that they get from the node. The server binary
 /// fills it. One name may be both an auth method and a secrets engine.
@@ -67,7 +67,10 @@ impl EngineRegistry {
     /// The engine that serves a mount.
     pub fn of(&self, mount: &MountRecord) -> Result<&Arc<dyn Engine>, Error> {
         let class = if mount.is_auth() { Class::Auth } else { Class::Secret };
-        let missing = || Error::internal(format!("this node has no engine of type {}", mount.kind));
-        self.get(class, &mount.kind).ok_or_else(missing)
+        self.get(class, &mount.kind).ok_or_else(|| {
+            let kind = &mount.kind;
+            let message = format!("this build has no engine of type {kind:?}; run one that has it");
+            Error::new(ErrorCode::Internal, message)
+        })
     }
 }

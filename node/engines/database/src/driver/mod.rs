@@ -1,11 +1,18 @@
 //! What the engine needs from each kind of database.
 
+#[cfg(feature = "mongodb")]
 pub(crate) mod mongodb;
+#[cfg(feature = "mysql")]
 pub(crate) mod mysql;
+#[cfg(feature = "mysql")]
 mod mysql_dsn;
+#[cfg(feature = "postgresql")]
 pub(crate) mod postgres;
+#[cfg(feature = "postgresql")]
 mod postgres_steps;
+#[cfg(feature = "postgresql")]
 mod postgres_url;
+#[cfg(feature = "redis")]
 pub(crate) mod redis;
 mod tls_relay;
 

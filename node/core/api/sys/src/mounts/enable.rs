@@ -30,7 +30,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let class = if auth { Class::Auth } else { Class::Secret };
     let Some(engine) = cx.kernel.engines.get(class, kind) else {
         return Err(Error::invalid(format!(
-            "plugin not found in the catalog: {kind:?}; this version has no such engine"
+            "plugin not found in the catalog: {kind:?}; this build has no such engine"
         )));
     };
     cx.kernel.require_feature_level(engine.feature_level(), &format!("the type {kind:?}"))?;

@@ -55,7 +55,7 @@ pub struct JsonLimits {
     pub object_entries_max: usize,
     /// The most elements of one array: `max_json_array_element_count`.
     pub array_elements_max: usize,
-    /// The most keys and values over all levels, at most 20,000: `max_json_token`.
+    /// The most keys and values over all levels, at most 20,100: `max_json_token`.
     pub values_max: usize,
     /// The most strings over all levels, keys and values: OpenBao's `max_request_json_strings`.
     pub strings_max: usize,
@@ -161,8 +161,9 @@ pub(crate) const HEADERS_MAX: usize = 128;
 /// The maximum JSON nesting, which bounds the stack depth of later parsers.
 pub(crate) const JSON_DEPTH_MAX: usize = 64;
 
-/// The maximum number of keys and values in a JSON body. The audit log hashes each of them.
-pub(crate) const JSON_VALUES_MAX: usize = 20_000;
+/// The maximum number of keys and values in a JSON body. The audit log hashes each of them. It
+/// leaves room for a secret with Vault's maximum of 10,000 fields, and the request around it.
+pub(crate) const JSON_VALUES_MAX: usize = 20_100;
 
 /// The maximum length of a token.
 pub(crate) const TOKEN_BYTES_MAX: usize = 8 << 10;

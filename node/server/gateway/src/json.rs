@@ -243,9 +243,8 @@ mod tests {
         for body in ["", "  ", "{}", r#"{"a":[1,-2,3.5e7,"\u00e9",null,true,{"b":{}}]}"#] {
             assert!(check(body).is_ok(), "{body}");
         }
-        // The object, its two keys and the two arrays also count as values.
-        let half = vec!["1"; (JSON_VALUES_MAX - 5) / 2].join(",");
-        assert!(check(&format!("{{\"a\":[{half}],\"b\":[{half}]}}")).is_ok());
+        let fields = (0..10_000).map(|n| format!("\"{n}\":\"\"")).collect::<Vec<_>>().join(",");
+        assert!(check(&format!(r#"{{"data":{{{fields}}},"options":{{"cas":0}}}}"#)).is_ok());
         let deep = format!("{}1{}", "{\"a\":".repeat(JSON_DEPTH_MAX), "}".repeat(JSON_DEPTH_MAX));
         assert!(check(&deep).is_ok());
         let long = format!("{{\"a\":\"{}\"}}", "x".repeat(1 << 20));

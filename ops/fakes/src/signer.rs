@@ -29,7 +29,8 @@ impl Signer {
         format!("{input}.{}", BASE64.encode(signature))
     }
 
-    pub(crate) fn jwks(&self) -> Value {
+    /// The public key as a JSON Web Key Set.
+    pub fn jwks(&self) -> Value {
         let modulus =
             BASE64.encode(self.0.public_key().modulus().big_endian_without_leading_zero());
         json!({"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]})

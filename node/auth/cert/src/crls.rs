@@ -95,7 +95,7 @@ fn load(cx: &mut Context<'_>) -> Result<CrlRecord, EngineError> {
     crl.ok_or_else(|| EngineError::invalid(format!("no such CRL {}", cx.param("name"))))
 }
 
-fn store(cx: &mut Context<'_>, crl: &CrlRecord) -> Result<(), EngineError> {
+pub(crate) fn store(cx: &mut Context<'_>, crl: &CrlRecord) -> Result<(), EngineError> {
     let path = &cx.request.path;
     if crl.url.is_empty() {
         cx.cancel(path)?;
@@ -164,7 +164,7 @@ fn download_failed(cause: impl std::fmt::Display) -> EngineError {
 impl File {
     /// Parses one CRL in DER, or any number in PEM.
     fn parse(field: &str, bytes: &[u8]) -> Result<Self, EngineError> {
-        let (text, what) = (String::from_utf8_lossy(bytes), format!("CRL in '{field}'"));
+        let (text, what) = (pem::text(bytes), format!("CRL in '{field}'"));
         let mut blocks = pem::blocks(&text).map_err(invalid(&what))?;
         blocks.retain(|block| block.label.ends_with(LABEL));
         if blocks.len() > CRLS_MAX {

@@ -6,6 +6,7 @@
 
 mod config;
 mod crls;
+pub mod import;
 mod roles;
 
 mod login;
@@ -14,7 +15,6 @@ mod budget;
 mod chain;
 mod constraints;
 mod ocsp;
-mod policies;
 mod revocations;
 mod validation;
 

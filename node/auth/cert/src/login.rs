@@ -79,7 +79,7 @@ pub(crate) async fn renew(
         .ok_or_else(|| EngineError::invalid("the token's role was deleted"))?;
     if !config::load(&mut cx)?.disable_binding() {
         let presented = Presented::read(&cx)?;
-        if login.private != presented.fingerprint() {
+        if !presented.was_used_for(login) {
             return Err(EngineError::new(
                 ErrorCode::PermissionDenied,
                 "the token was issued for another client certificate",
@@ -122,6 +122,15 @@ impl Presented {
 
     fn fingerprint(&self) -> Vec<u8> {
         Hash::Sha256.digest(&self.leaf.der)
+    }
+
+    /// An imported token has no fingerprint. Its metadata names the issuer's key and the serial number.
+    fn was_used_for(&self, login: &IssuedLogin) -> bool {
+        if !login.private.is_empty() {
+            return login.private == self.fingerprint();
+        }
+        let metadata = constraints::metadata(&self.leaf, &[]);
+        metadata.iter().all(|(name, value)| login.metadata.get(name) == Some(value))
     }
 
     /// The first candidate that trusts the certificate decides: no later role overrides a revocation.

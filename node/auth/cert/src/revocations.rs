@@ -79,11 +79,17 @@ impl CrlRecord {
         })
     }
 
+    /// A record that applies to every issuer, and that any download supersedes.
+    pub(crate) fn without_issuer(serials: &[Serial], url: &str, next_update: Option<u64>) -> Self {
+        let serials = BTreeSet::from_iter(serials.iter().map(|serial| serial.as_bytes().to_vec()));
+        Self { serials: Vec::from_iter(serials), url: url.into(), next_update, ..Self::default() }
+    }
+
     /// Whether each CRL of `old` has a successor here. A delta CRL has the same issuer as a full
     /// one, but lacks the older revocations.
     pub(crate) fn supersedes(&self, old: &Self) -> bool {
         let headers = self.headers();
-        old.headers().iter().all(|old| {
+        old.headers().iter().filter(|old| !old.issuer.is_empty()).all(|old| {
             headers.iter().any(|new| {
                 (&new.issuer, new.is_delta) == (&old.issuer, old.is_delta)
                     && new.this_update >= old.this_update

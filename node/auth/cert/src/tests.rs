@@ -286,6 +286,18 @@ fn a_renewal_needs_the_same_unrevoked_certificate() {
 }
 
 #[test]
+fn an_imported_token_is_bound_to_the_certificate_in_its_metadata() {
+    let root = Party::ca("root", None);
+    let mut mount = trusting(&[&root], json!({}));
+    let granted = login(&mut mount, &[&root.issue("a")]).unwrap();
+    mount.login.private = Bytes::new();
+    block_on(mount.renew_login(&granted)).unwrap();
+    mount.client.certificates = vec![root.issue("b").certificate.der];
+    let refusal = block_on(mount.renew_login(&granted)).unwrap_err();
+    assert_eq!(refusal.code, ErrorCode::PermissionDenied);
+}
+
+#[test]
 fn a_crl_url_is_refreshed_only_with_lists_that_the_issuer_signed() {
     let root = Party::ca("root", None);
     let sub = Party::ca("sub", Some(&root));

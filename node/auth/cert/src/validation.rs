@@ -4,11 +4,9 @@
 //! An error is a cause for the log. webpki is not used, because it rejects URI and directory name
 //! constraints and critical policy extensions.
 
+use conclave_x509::policies::{Policies, decode};
 use conclave_x509::{Certificate, Name, Oid, oid};
-use der::Decode;
 use der::asn1::{AnyRef, BitStringRef};
-
-use crate::policies::Policies;
 
 /// **Each certificate in `chain` must be signed by the next.** The last is the trust anchor.
 pub(crate) fn validate(chain: &[&Certificate], now: u64) -> Result<(), String> {
@@ -97,16 +95,6 @@ fn check_critical_extensions(certificate: &Certificate) -> Result<(), String> {
 
 fn is_self_issued(certificate: &Certificate) -> bool {
     certificate.issuer.matches(&certificate.subject)
-}
-
-/// A malformed extension is an error, because treating it as absent would lift a restriction.
-pub(crate) fn decode<'a, T: Decode<'a>>(
-    certificate: &'a Certificate,
-    id: Oid,
-) -> Result<Option<T>, String> {
-    let extension = certificate.extension(id);
-    let decoded = extension.map(|extension| T::from_der(extension.extn_value.as_bytes()));
-    decoded.transpose().map_err(|_| format!("has a malformed extension {id}"))
 }
 
 /// Quotes a name, which an anonymous client may have chosen.

@@ -1,6 +1,7 @@
 //! The GitHub auth method: members of one organization log in with an access token.
 
 mod api;
+pub mod import;
 mod login;
 mod settings;
 

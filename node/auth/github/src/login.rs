@@ -35,9 +35,15 @@ pub(crate) async fn renew(
 }
 
 async fn verify(cx: &mut Context<'_>, token: &str) -> Result<(Member, TokenFields), EngineError> {
-    let config: Config = existing(cx, "config")?;
-    let (github, id) =
-        (GitHub::new(cx.network(), &config.base_url, token)?, config.organization_id);
+    let mut config: Config = existing(cx, "config")?;
+    let github = GitHub::new(cx.network(), &config.base_url, token)?;
+    // Only an imported configuration lacks the ID.
+    if config.organization_id == 0 {
+        let id = cx.once(config.target(), github.organization_id(&config.organization)).await?;
+        config.organization_id = id;
+        cx.store("config", &config)?;
+    }
+    let id = config.organization_id;
     let member = cx.once((config.base_url, id), github.member(id)).await?;
     config.alias_metadata.attach(cx);
     let mut fields = config.token.0;

@@ -36,8 +36,7 @@ pub(crate) async fn write_config(
 ) -> Result<(), EngineError> {
     let old: Config = cx.load("config")?.unwrap_or_default();
     let (mut config, has_id) = (old.clone(), body.organization_id.is_some());
-    config.update(body)?;
-    require!(!config.organization.is_empty(), "organization is a required parameter");
+    config.apply(body)?;
     let github = GitHub::new(cx.network(), &config.base_url, "")?;
     if config.organization_id == 0 || (!has_id && config.target() != old.target()) {
         let id = cx.once(config.target(), github.organization_id(&config.organization)).await;
@@ -45,15 +44,22 @@ pub(crate) async fn write_config(
             EngineError::invalid(format!("cannot look up 'organization_id'; set it: {error}"))
         })?;
     }
-    if !config.base_url.is_empty() && !config.base_url.ends_with('/') {
-        config.base_url.push('/');
-    }
     cx.store("config", &config)
 }
 
 impl Config {
+    /// Updates the fields that were sent, and validates the result.
+    pub(crate) fn apply(&mut self, body: ConfigRequest) -> Result<(), EngineError> {
+        self.update(body)?;
+        require!(!self.organization.is_empty(), "organization is a required parameter");
+        if !self.base_url.is_empty() && !self.base_url.ends_with('/') {
+            self.base_url.push('/');
+        }
+        Ok(())
+    }
+
     /// The server and the name that `organization_id` belongs to.
-    fn target(&self) -> (String, String) {
+    pub(crate) fn target(&self) -> (String, String) {
         (self.base_url.trim_end_matches('/').to_owned(), self.organization.clone())
     }
 }

@@ -5,6 +5,7 @@
 //! Tokens, authorization codes and the client secret never appear in an error or a response.
 
 mod config;
+pub mod import;
 mod role;
 
 mod login;

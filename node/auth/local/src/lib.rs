@@ -13,6 +13,12 @@ use conclave_mount::{EngineError, ErrorCode};
 pub use approle::AppRole;
 pub use userpass::Userpass;
 
+/// Stores credentials that another system created, with their identifiers and hashes.
+pub mod import {
+    pub use crate::approle::import::{SecretId, role, secret_id};
+    pub use crate::userpass::import::user;
+}
+
 /// The error for a path without a route: 405 if only a trailing slash differs from a route, else 404.
 fn unknown_path(differs_by_slash: bool) -> EngineError {
     if differs_by_slash {

@@ -143,3 +143,16 @@ fn a_newer_delta_crl_releases_a_hold_but_not_a_revocation() {
     assert_eq!(fixture.revoked_by(&[base.clone(), older]), ["one/a", "one/b"]);
     assert_eq!(fixture.revoked_by(&[newer, base]), ["one/b"]);
 }
+
+#[test]
+fn the_first_download_replaces_an_imported_crl() {
+    let mut fixture = Fixture::new();
+    let url = "http://127.0.0.1/crl";
+    let imported = crate::revocations::CrlRecord::without_issuer(&[Serial::new(b"b")], url, None);
+    fixture.mount.mount.rows.rows.insert("crls/c".into(), imported.encode_to_vec().into());
+    fixture.mount.jobs.insert("crls/c".into(), START_MS);
+    assert_eq!(fixture.revoked(), ["one/b", "two/b"]);
+    fixture.mount.services.network = Arc::new(Serves(fixture.cas[0].crl("a")));
+    assert!(block_on(fixture.mount.advance(Duration::from_secs(1))).is_empty());
+    assert_eq!(fixture.revoked(), ["one/a"]);
+}

@@ -100,9 +100,7 @@ pub(crate) async fn write(
     body: ConfigRequest,
 ) -> Result<Response, EngineError> {
     let namespace_in_state = cx.load::<ConfigRecord>(ROW)?.is_none_or(|old| old.namespace_in_state);
-    let config = body.into_record(namespace_in_state)?;
-    check(&config).map_err(EngineError::invalid)?;
-    let provider = Provider::new(config)?;
+    let provider = body.into_provider(namespace_in_state)?;
     cx.once((), provider.check_reachable(&**cx.network())).await?;
     cx.store(ROW, &provider.config)?;
     let mut response = Response::empty();
@@ -113,6 +111,13 @@ pub(crate) async fn write(
 }
 
 impl ConfigRequest {
+    /// Validates the configuration, but does not contact its provider.
+    pub(crate) fn into_provider(self, namespace_in_state: bool) -> Result<Provider, EngineError> {
+        let config = self.into_record(namespace_in_state)?;
+        check(&config).map_err(EngineError::invalid)?;
+        Provider::new(config)
+    }
+
     fn into_record(self, namespace_in_state: bool) -> Result<ConfigRecord, EngineError> {
         let trimmed = |text: Option<String>| text.unwrap_or_default().trim().to_owned();
         Ok(ConfigRecord {

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::present;
-use conclave_mount::{Context, EngineError, ErrorCode, Response, format_time};
+use conclave_mount::{Context, EngineError, ErrorCode, Response, Storage, format_time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::record::RoleRecord;
 use super::roles::check_name;
-use super::secret_id::SecretIdRecord;
+use super::secret_id::{SecretIdRecord, accessor_of};
 
 const SECRET_ID_BYTES_MAX: usize = 4096;
 
@@ -41,28 +41,32 @@ type Found = (RoleRecord, String, SecretIdRecord);
 impl Selector for SecretIdBody {
     fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError> {
         let secret_id = check_secret_id(self.secret_id)?;
-        load(cx, |role| role.accessor(&secret_id))
+        load(cx, |storage, role| accessor_of(storage, role, &secret_id))
     }
 }
 
 impl Selector for AccessorBody {
     fn find(self, cx: &mut Context<'_>) -> Result<Option<Found>, EngineError> {
         let accessor = required("secret_id_accessor", self.secret_id_accessor)?;
-        // The accessor becomes part of a storage path.
-        if !uuid::Uuid::try_parse(&accessor).is_ok_and(|id| id.to_string() == accessor) {
+        if !is_accessor(&accessor) {
             return Err(unknown_accessor());
         }
-        load(cx, |_| accessor)?.ok_or_else(unknown_accessor).map(Some)
+        load(cx, |_, _| Ok(accessor))?.ok_or_else(unknown_accessor).map(Some)
     }
+}
+
+/// Whether `text` is a UUID in its canonical form, and so can be part of a storage path.
+pub(super) fn is_accessor(text: &str) -> bool {
+    uuid::Uuid::try_parse(text).is_ok_and(|id| id.to_string() == text)
 }
 
 fn load(
     cx: &mut Context<'_>,
-    accessor: impl FnOnce(&RoleRecord) -> String,
+    accessor: impl FnOnce(&mut dyn Storage, &RoleRecord) -> Result<String, EngineError>,
 ) -> Result<Option<Found>, EngineError> {
     let (name, now_ms) = (check_name(cx.param("role"))?, cx.request.now_ms);
     let role = RoleRecord::load_existing(cx.storage(), name)?;
-    let accessor = accessor(&role);
+    let accessor = accessor(cx.storage(), &role)?;
     let record = SecretIdRecord::load(cx.storage(), &role, &accessor, now_ms)?;
     Ok(record.map(|record| (role, accessor, record)))
 }

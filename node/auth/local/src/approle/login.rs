@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::issued::required;
 use super::record::RoleRecord;
-use super::secret_id::SecretIdRecord;
+use super::secret_id::{SecretIdRecord, accessor_of};
 
 /// Verifies both IDs. The secret ID's use is committed in the same log entry as the token.
 pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login, EngineError> {
@@ -21,7 +21,7 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
     let mut metadata = BTreeMap::new();
     if role.binds_secret_id {
         let secret_id = required("secret_id", body.secret_id)?;
-        let accessor = role.accessor(&secret_id);
+        let accessor = accessor_of(cx.storage(), &role, &secret_id)?;
         let record = SecretIdRecord::load(cx.storage(), &role, &accessor, request.now_ms)?;
         let record = record.ok_or_else(login_failed)?;
         if !record.admits(&role, address)? {

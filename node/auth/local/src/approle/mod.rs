@@ -5,6 +5,7 @@
 //! role-ids/<hash of the role ID>      the role's name
 //! folded-role-ids/<hash>              the same for a mixed-case role ID, by its lower case
 //! secret-ids/<role>/<accessor>        SecretIdRecord: expiry, remaining uses and CIDR blocks
+//! imported/<role>/<derived accessor>  the accessor that an imported secret ID already had
 //! ends/<hour>/<role>.<accessor>       index of the secret IDs that expire in that hour
 //! counted/<epoch>/<role>.<accessor>   index of those with a use limit and no expiry
 //! gone/<role>                         a deleted role whose secret IDs await the sweep
@@ -15,7 +16,7 @@
 //!
 //! - **The accessor is the keyed hash of the secret ID**: 122 bits of `HMAC-SHA256(role key, secret
 //!   ID)`. A login finds its row without an index, the row contains no credential, and an accessor
-//!   is valid only for its own role.
+//!   is valid only for its own role. Only an imported secret ID has another accessor.
 //! - **A secret ID with k uses yields k tokens.** The use is deducted in the log entry that creates
 //!   the token. If logins on any nodes race for the last use, one wins. A restore loses the uses
 //!   since the backup, so it invalidates all secret IDs with a use limit.
@@ -32,6 +33,7 @@
 
 mod case_index;
 mod derive;
+pub(crate) mod import;
 mod issued;
 mod login;
 mod record;

@@ -136,8 +136,8 @@ impl RoleRecord {
         Ok(storage.put(&format!("{DELETED_ROLES}/{}", self.storage_id), Vec::new().into())?)
     }
 
-    /// The accessor of a secret ID, which is its keyed hash.
-    pub(super) fn accessor(&self, secret_id: &str) -> String {
+    /// The accessor of a new secret ID, which is its keyed hash.
+    pub(super) fn derive_accessor(&self, secret_id: &str) -> String {
         to_id(&keyed_hash(&self.key, secret_id))
     }
 }

@@ -17,6 +17,9 @@ pub(super) const BY_EXPIRY: &str = "ends";
 /// The index of secret IDs with a use limit and no expiry, by the epoch in which they were issued.
 pub(super) const BY_EPOCH: &str = "counted";
 
+/// The index from the derived accessors of imported secret IDs to their own.
+const IMPORTED: &str = "imported";
+
 /// The granularity of the expiry index. It affects only when rows are swept, not when they expire.
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
@@ -45,6 +48,27 @@ pub(super) struct SecretIdRecord {
     /// The cluster epoch in which its uses are counted; 0 if it has no use limit.
     #[prost(uint64, tag = "8")]
     pub(super) uses_epoch: u64,
+    /// For an imported secret ID, the name of its row in [`IMPORTED`]; otherwise empty.
+    #[prost(string, tag = "9")]
+    pub(super) derived_accessor: String,
+}
+
+/// An entry of [`IMPORTED`]. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+struct ImportedRecord {
+    #[prost(string, tag = "1")]
+    accessor: String,
+}
+
+/// The accessor under which a secret ID is stored, if it exists.
+pub(super) fn accessor_of(
+    storage: &mut dyn Storage,
+    role: &RoleRecord,
+    secret_id: &str,
+) -> Result<String, EngineError> {
+    let derived = role.derive_accessor(secret_id);
+    let imported = storage.load(&imported_row(&role.storage_id, &derived))?;
+    Ok(imported.map_or(derived, |ImportedRecord { accessor }| accessor))
 }
 
 impl SecretIdRecord {
@@ -84,6 +108,10 @@ impl SecretIdRecord {
         if let Some(index_row) = self.index_row(&role.storage_id, accessor) {
             storage.put(&index_row, Vec::new().into())?;
         }
+        if !self.derived_accessor.is_empty() {
+            let entry = ImportedRecord { accessor: accessor.to_owned() }.encode_to_vec();
+            storage.put(&imported_row(&role.storage_id, &self.derived_accessor), entry.into())?;
+        }
         Ok(storage.put(&row(&role.storage_id, accessor), self.encode_to_vec().into())?)
     }
 
@@ -95,6 +123,9 @@ impl SecretIdRecord {
     ) -> Result<(), EngineError> {
         if let Some(index_row) = self.index_row(storage_id, accessor) {
             storage.delete(&index_row)?;
+        }
+        if !self.derived_accessor.is_empty() {
+            storage.delete(&imported_row(storage_id, &self.derived_accessor))?;
         }
         Ok(storage.delete(&row(storage_id, accessor))?)
     }
@@ -160,6 +191,10 @@ fn row(storage_id: &str, accessor: &str) -> String {
     format!("{SECRET_IDS}/{storage_id}/{accessor}")
 }
 
+fn imported_row(storage_id: &str, derived_accessor: &str) -> String {
+    format!("{IMPORTED}/{storage_id}/{derived_accessor}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -176,9 +211,14 @@ mod tests {
             token_cidrs: vec!["b".into()],
             metadata: BTreeMap::from([("k".into(), "v".into())]),
             uses_epoch: 5,
+            derived_accessor: String::new(),
         };
         let expected = "08011002180320042a01613201623a060a016b1201764005";
         assert_eq!(hex::encode(record.encode_to_vec()), expected);
+        record.derived_accessor = "d".into();
+        assert_eq!(hex::encode(record.encode_to_vec()), format!("{expected}4a0164"));
+        assert_eq!(hex::encode(ImportedRecord { accessor: "a".into() }.encode_to_vec()), "0a0161");
+        assert_eq!(imported_row("p", "d"), "imported/p/d");
         record.expires_ms = 2 * HOUR_MS + 5;
         assert_eq!(record.index_row("p", "a").unwrap(), "ends/000000000002/p.a");
         record.expires_ms = 0;

@@ -9,7 +9,7 @@ use super::derive::derive_id;
 use super::issued::check_secret_id;
 use super::record::RoleRecord;
 use super::roles::check_name;
-use super::secret_id::{SECRET_IDS, SecretIdRecord};
+use super::secret_id::{SECRET_IDS, SecretIdRecord, accessor_of};
 use super::secret_id_options::{Options, OptionsBody};
 
 /// Lists the accessors of a role's secret IDs, including expired ones that await the sweep.
@@ -55,13 +55,14 @@ fn add(mut cx: Context<'_>, secret_id: &str, options: Options) -> Result<Respons
         return Err(EngineError::invalid("bind_secret_id is not set on the role"));
     }
     let record = options.into_record(&role, request, storage.epoch())?;
-    let accessor = role.accessor(secret_id);
-    if let Some(old) = SecretIdRecord::load_any(storage, &role.storage_id, &accessor)? {
+    let stored = accessor_of(storage, &role, secret_id)?;
+    if let Some(old) = SecretIdRecord::load_any(storage, &role.storage_id, &stored)? {
         if old.is_valid(storage.epoch(), request.now_ms) {
             return Err(EngineError::invalid("SecretID is already registered; choose another"));
         }
-        old.remove(storage, &role.storage_id, &accessor)?;
+        old.remove(storage, &role.storage_id, &stored)?;
     }
+    let accessor = role.derive_accessor(secret_id);
     record.store(storage, &role, &accessor)?;
     Response::json(&NewView {
         secret_id,

@@ -37,7 +37,9 @@ pub(super) fn sweep(now_ms: u64, storage: &mut dyn Storage) -> Result<(), Engine
 fn sweep_index(directory: &str, storage: &mut dyn Storage) -> Result<(), EngineError> {
     for name in storage.list(directory, None, SWEEP_ROWS_MAX)?.names {
         if let Some((storage_id, accessor)) = name.split_once('.') {
-            storage.delete(&format!("{SECRET_IDS}/{storage_id}/{accessor}"))?;
+            // A corrupt record is deleted too.
+            let record = SecretIdRecord::load_any(storage, storage_id, accessor).ok().flatten();
+            record.unwrap_or_default().remove(storage, storage_id, accessor)?;
         }
         storage.delete(&format!("{directory}/{name}"))?;
     }

@@ -2,7 +2,10 @@
 //!
 //! bcrypt reads at most 72 bytes, and repeats a shorter password with a NUL byte as the separator.
 //! A longer password, or one that contains NUL, could therefore match another, and is rejected.
+//! Only a `$2a$` hash is compared with the start of a longer password, because old versions of Vault
+//! truncated passwords when they made such hashes.
 
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 use bcrypt::HashParts;
@@ -12,7 +15,9 @@ use zeroize::Zeroizing;
 /// 2^10 rounds.
 pub(super) const COST: u32 = 10;
 /// The costs allowed for an imported hash. While it exists, every login on its mount pays its cost.
-const COSTS: std::ops::RangeInclusive<u32> = 4..=12;
+pub(super) const COSTS: RangeInclusive<u32> = 4..=12;
+/// The costs allowed in the snapshot of another system. The highest takes seconds for each login.
+pub(super) const TAKEOVER_COSTS: RangeInclusive<u32> = 4..=16;
 const PASSWORD_BYTES_MAX: usize = 72;
 /// The hash that is verified for an unknown user.
 const DUMMY_HASH: &str = "$2b$10$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy";
@@ -69,7 +74,9 @@ pub(super) async fn verify(
     hash: Option<String>,
     cost: u32,
 ) -> Result<bool, EngineError> {
-    let known = hash.is_some() & is_hashable(&password);
+    let may_be_truncated = hash.as_ref().is_some_and(|hash| hash.starts_with("$2a$"));
+    let is_comparable = is_hashable(&password) | (may_be_truncated & !password.contains('\0'));
+    let known = hash.is_some() & is_comparable;
     let hash = hash.unwrap_or_else(|| dummy_hash(cost));
     let key = (hash.clone(), cost);
     let work = move || {
@@ -104,14 +111,19 @@ fn dummy_hash(cost: u32) -> String {
 /// # Errors
 /// `InvalidRequest` if it is not a bcrypt hash, or if its cost is outside [`COSTS`].
 pub(super) fn import(hash: &str) -> Result<String, EngineError> {
+    check(hash, &COSTS)
+}
+
+/// Like [`import`], with other costs.
+pub(super) fn check(hash: &str, costs: &RangeInclusive<u32>) -> Result<String, EngineError> {
     let known = ["$2a$", "$2b$", "$2y$"].iter().any(|prefix| hash.starts_with(prefix));
     let parts = HashParts::from_str(hash).ok();
-    match parts.filter(|parts| known && COSTS.contains(&parts.get_cost())) {
+    match parts.filter(|parts| known && costs.contains(&parts.get_cost())) {
         Some(_) => Ok(hash.to_owned()),
         None => Err(EngineError::invalid(format!(
             "'password_hash' must be a bcrypt hash with a cost from {} to {}",
-            COSTS.start(),
-            COSTS.end()
+            costs.start(),
+            costs.end()
         ))),
     }
 }
@@ -194,6 +206,15 @@ mod tests {
             assert!(import(&hash).is_err(), "{hash}");
         }
         assert_eq!(import(valid).unwrap(), valid);
+    }
+
+    #[test]
+    fn a_password_that_vault_truncated_still_matches() {
+        let password = "x".repeat(PASSWORD_BYTES_MAX);
+        let hash = bcrypt::hash_with_salt(&password, 4, [7; 16]).unwrap();
+        let hash = hash.format_for_version(bcrypt::Version::TwoA);
+        assert!(checks(&format!("{password} and more"), &hash));
+        assert!(!checks(&format!("y{password}"), &hash));
     }
 
     /// CVE-2025-6011: skipping the hash for an unknown user reveals which users exist.

@@ -10,6 +10,7 @@
 //! wrong password.
 
 mod hash;
+pub(crate) mod import;
 mod login;
 mod name;
 mod password;

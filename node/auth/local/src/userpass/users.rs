@@ -72,7 +72,7 @@ pub(super) struct UserBody {
 impl UserBody {
     /// Applies the settings and returns the password fields that are not empty. A field overrides its
     /// alias.
-    fn apply(self, user: &mut UserRecord) -> Result<PasswordBody, EngineError> {
+    pub(super) fn apply(self, user: &mut UserRecord) -> Result<PasswordBody, EngineError> {
         self.alias_metadata.apply(&mut user.alias_metadata)?;
         let token = &mut user.token;
         if let Some(StringList(policies)) = self.policies {

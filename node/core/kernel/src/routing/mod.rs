@@ -1,8 +1,9 @@
 //! Resolves a request's namespace, and the route or mount in it.
 //!
 //! Clients name a namespace in a header, as a path prefix, or both: `team` with `build/kv/x` equals
-//! `team/build` with `kv/x`. A request to renew or revoke a token or lease that names none is in its token's.
+//! `team/build` with `kv/x`.
 
+mod implied;
 mod target;
 
 use std::borrow::Cow;
@@ -12,10 +13,9 @@ use conclave_barrier::Transaction;
 use conclave_mount::{Operation, path};
 
 use crate::canonical::CanonicalPath;
-use crate::expiration::is_below;
 use crate::mounts::MountTable;
 use crate::namespaces::{NamespaceRecord, NamespaceTable, not_found};
-use crate::{Error, ErrorCode, Kernel, Request, errors, system_route, tokens, transaction};
+use crate::{Error, ErrorCode, Kernel, Request, errors, system_route};
 
 pub use target::Target;
 
@@ -105,8 +105,8 @@ pub(crate) fn locate<'a>(
     tx: &mut Transaction,
 ) -> Result<Location<'a>, Error> {
     let mut named = check_name(&request.namespace)?;
-    if named.is_empty() && RENEWAL_PATHS.iter().any(|known| is_below(path.as_str(), known)) {
-        named = namespace_of_token(kernel, request, tx)?;
+    if named.is_empty() {
+        named = implied::namespace(kernel, request, path.as_str(), tx)?;
     }
     if named.is_empty() {
         let in_root = Location::in_root(Cow::Borrowed(path), false);
@@ -123,35 +123,6 @@ pub(crate) fn locate<'a>(
     check_unlocked(&table, &location.namespace, location.path.as_str())?;
     kernel.enter(tx, location.namespace.id()?)?;
     Ok(location)
-}
-
-/// The routes with which a client maintains its token and leases. A client that names its namespace
-/// only in the paths of logins and secrets calls them without one.
-const RENEWAL_PATHS: [&str; 6] = [
-    "auth/token/lookup-self",
-    "auth/token/renew-self",
-    "auth/token/revoke-self",
-    "sys/leases/lookup",
-    "sys/leases/renew",
-    "sys/leases/revoke",
-];
-
-/// The path of the namespace of the request's token. It is empty for an unknown token.
-fn namespace_of_token(
-    kernel: &Kernel,
-    request: &Request,
-    tx: &mut Transaction,
-) -> Result<String, Error> {
-    // These reads only select the namespace. Authorization then checks the token in it.
-    let tx = &mut transaction::aside(&kernel.barrier, tx);
-    let table = kernel.namespaces.at(tx)?;
-    let Some(token) = request.token.as_ref().filter(|_| !table.is_empty()) else {
-        return Ok(String::new());
-    };
-    let Some((_, record)) = tokens::find(&kernel.barrier, tx, token.expose())? else {
-        return Ok(String::new());
-    };
-    Ok(table.path_of(record.namespace()?).unwrap_or_default().to_owned())
 }
 
 /// The length of the namespace prefix of `path`, from cached tables. `named` is the namespace in

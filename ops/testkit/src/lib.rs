@@ -50,5 +50,5 @@ pub use service::{Service, unprivileged};
 pub use slapd::Slapd;
 #[cfg(feature = "tls")]
 pub use tls::tls_config;
-pub use vault::start_vault;
+pub use vault::{save_snapshot, start_raft_vault, start_vault};
 pub use wait::{poll, wait_for, wait_until};

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::{Api, Service, free_port, program};
+use serde_json::{Value, json};
+
+use crate::{Api, Node, Service, free_port, program, run};
 
 /// Starts `vault server -dev` with its home and log in `directory`. Returns it and a root client.
 ///
@@ -20,4 +22,49 @@ pub fn start_vault(directory: &Path, root_token: &str) -> (Service, Api) {
     let api = Api::new(&format!("http://127.0.0.1:{port}"), root_token, None);
     api.wait_for_status("secret/config", 200);
     (service, api)
+}
+
+/// Starts, initializes and unseals a Vault with Raft storage in `directory`, and with `patch`
+/// applied to its configuration. Returns it and its three unseal or recovery shares, of which two
+/// are required.
+///
+/// # Panics
+/// If it does not start.
+pub fn start_raft_vault(directory: &Path, patch: &Value) -> (Node, Vec<String>) {
+    let start = || {
+        let (mut node, data) =
+            (Node::new(&program("vault"), directory, "vault")?, directory.join("data"));
+        std::fs::create_dir(&data)?;
+        node.configure(&json!({
+            "api_addr": node.api.address,
+            "cluster_addr": format!("https://{}", node.cluster_address),
+            "disable_mlock": true,
+            "storage": {"raft": {"path": data, "performance_multiplier": "1"}},
+        }))?;
+        node.configure(patch)?;
+        node.spawn(node.command().env_clear().env("HOME", directory))?;
+        std::io::Result::Ok(node)
+    };
+    let mut node = start().expect("Vault starts");
+    let shares = if patch["seal"].is_null() {
+        let shares = node.init(json!({"secret_shares": 3, "secret_threshold": 2}));
+        node.unseal(&shares);
+        shares
+    } else {
+        node.init(json!({"recovery_shares": 3, "recovery_threshold": 2}))
+    };
+    node.wait_until_active();
+    (node, shares)
+}
+
+/// Saves a Raft snapshot of the server behind `api`.
+///
+/// # Panics
+/// If that fails.
+pub fn save_snapshot(api: &Api, file: &Path) {
+    let mut command = Command::new(program("vault"));
+    command.env_clear().env("HOME", file.parent().unwrap_or(file));
+    command.env("VAULT_ADDR", &api.address).env("VAULT_TOKEN", api.token());
+    command.env("VAULT_CLIENT_TIMEOUT", "600");
+    run(command.args(["operator", "raft", "snapshot", "save"]).arg(file));
 }

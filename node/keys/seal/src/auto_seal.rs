@@ -10,7 +10,7 @@ use conclave_ports::Ports;
 
 use crate::envelope::unwrap;
 use crate::error::SealError;
-use crate::key_service::{Ciphertext, KeyService};
+use crate::key_service::{Ciphertext, KeyService, Plaintext};
 use crate::static_key::{self, KeySource, read_key, secret_key};
 
 /// A seal that needs no operator.
@@ -69,6 +69,19 @@ impl AutoSeal {
         };
         let plaintext = self.call(ports, service.decrypt(part)).await?;
         Ok(plaintext.and_then(|bytes| secret_key(&bytes)).map(RootKey::new))
+    }
+
+    pub(crate) async fn decrypt_foreign(
+        &self,
+        ciphertext: &Ciphertext,
+        ports: &Ports,
+    ) -> Result<Option<Plaintext>, SealError> {
+        match &self.backend {
+            Backend::Static(source) => static_key::decrypt_foreign(source, &ciphertext.bytes),
+            Backend::Service(_, service) => {
+                self.call(ports, service.decrypt_foreign(ciphertext)).await
+            }
+        }
     }
 
     /// Decrypts a recipient whose seal key is the static key itself.

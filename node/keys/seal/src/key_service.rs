@@ -21,6 +21,15 @@ pub trait KeyService: Send + Sync + 'static {
         ciphertext: &'a Ciphertext,
     ) -> BoxFuture<'a, Result<Option<Plaintext>, String>>;
 
+    /// Like [`decrypt`](Self::decrypt), for what the same seal of Vault or OpenBao encrypted. The
+    /// key ID is theirs, and a nonce precedes the ciphertext.
+    fn decrypt_foreign<'a>(
+        &'a self,
+        ciphertext: &'a Ciphertext,
+    ) -> BoxFuture<'a, Result<Option<Plaintext>, String>> {
+        self.decrypt(ciphertext)
+    }
+
     /// Renews the credentials. Returns the time until the next renewal, if one is needed.
     fn renew(&self) -> BoxFuture<'_, Result<Option<Duration>, String>> {
         Box::pin(async { Ok(None) })

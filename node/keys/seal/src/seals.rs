@@ -12,7 +12,7 @@ use subtle::ConstantTimeEq as _;
 use crate::auto_seal::{AutoSeal, Backend};
 use crate::envelope::{self, Envelope, SealKeys, derive_seal_key, is_automatic, seal_types};
 use crate::error::SealError;
-use crate::key_service::Ciphertext;
+use crate::key_service::{Ciphertext, Plaintext};
 use crate::share_set::KIND as SHAMIR;
 use crate::static_key::{self, KIND as STATIC, read_key};
 
@@ -88,6 +88,25 @@ impl Seals {
         }
         let mask = self.unwrap_any(&record).await?;
         Ok(envelope::remove_mask(record, &mask))
+    }
+
+    /// Decrypts what Vault or OpenBao encrypted with any of these seals. `None` if all reject it.
+    ///
+    /// # Errors
+    /// `Provider` if no seal decrypts it, and one of them failed.
+    pub async fn decrypt_foreign(
+        &self,
+        ciphertext: &Ciphertext,
+    ) -> Result<Option<Plaintext>, SealError> {
+        let mut outcome = Ok(None);
+        for seal in &self.seals {
+            match seal.decrypt_foreign(ciphertext, &self.ports).await {
+                Ok(None) => {}
+                Ok(plaintext) => return Ok(plaintext),
+                failure => outcome = failure,
+            }
+        }
+        outcome
     }
 
     /// Whether the record has the configured seal types and mode. Calls no key service.

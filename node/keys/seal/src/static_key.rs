@@ -8,10 +8,12 @@ use base64::Engine;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use conclave_barrier::{BarrierError, NewRecipient, RootKey, SealKey, SealRecord, unwrap_root_key};
 use conclave_memory::SecretKey;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
 
 use crate::error::{SealError, invalid};
+use crate::key_service::Plaintext;
 
 /// The recipient kind of a static seal in the seal record.
 pub(crate) const KIND: &str = "static";
@@ -223,7 +225,26 @@ fn unwrap_static(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, 
     Ok(None)
 }
 
+/// Decrypts `nonce ‖ AES-256-GCM(key, nonce, plaintext)`, as OpenBao's static seal writes it.
+pub(crate) fn decrypt_foreign(
+    source: &KeySource,
+    bytes: &[u8],
+) -> Result<Option<Plaintext>, SealError> {
+    let key = UnboundKey::new(&AES_256_GCM, read_secret(source)?.expose());
+    let key = LessSafeKey::new(key.expect("the key has 32 bytes"));
+    Ok(bytes.split_first_chunk().and_then(|(nonce, ciphertext)| {
+        let (nonce, mut buffer) = (Nonce::assume_unique_for_key(*nonce), ciphertext.to_vec());
+        let length = key.open_in_place(nonce, Aad::empty(), &mut buffer).ok()?.len();
+        buffer.truncate(length);
+        Some(buffer.into())
+    }))
+}
+
 pub(crate) fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
+    read_secret(source).map(SealKey::new)
+}
+
+fn read_secret(source: &KeySource) -> Result<SecretKey<KEY_BYTES>, SealError> {
     let bytes = match source {
         KeySource::File(path) => read_file(path)
             .map_err(|error| SealError::Provider(format!("{source:?}: {}", error.kind())))?,
@@ -236,7 +257,7 @@ pub(crate) fn read_key(source: &KeySource) -> Result<SealKey, SealError> {
     let Some(key) = parse_key(&bytes) else {
         return provider(&format!("{source:?} does not hold 32 bytes as base64 or hex"));
     };
-    Ok(SealKey::new(key))
+    Ok(key)
 }
 
 /// Reads up to [`KEY_FILE_BYTES_MAX`] + 1 bytes. The buffer never grows, so it leaves no unwiped

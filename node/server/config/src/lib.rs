@@ -135,16 +135,7 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the location and the key.
     pub fn load_with(paths: &[PathBuf], overrides: &Overrides) -> Result<Self, ConfigError> {
-        let mut sources = Vec::new();
-        for path in source::files_of(paths)? {
-            let text = std::fs::read(&path)
-                .map(|bytes| conclave_system::text::decode(&bytes))
-                .map_err(|source| ConfigError::Read { path: path.clone(), source })?;
-            let base = path.parent().unwrap_or(Path::new(""));
-            sources.push(Source::parse(&path.display().to_string(), &text, base)?);
-        }
-        let names: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
-        Self::read(sources, &names.join(", "), overrides)
+        Self::read(root_of_files(paths)?, overrides)
     }
 
     /// Parses `text`, in which paths are relative to `base`.
@@ -153,17 +144,11 @@ impl Config {
     /// [`ConfigError`], which names the location and the key.
     pub fn parse(text: &str, base: &Path) -> Result<Self, ConfigError> {
         let sources = vec![Source::parse("configuration", text, base)?];
-        Self::read(sources, "configuration", &Overrides::default())
+        Self::read(root_of(sources, "configuration"), &Overrides::default())
     }
 
-    fn read(
-        sources: Vec<(Arc<Source>, Body)>,
-        name: &str,
-        overrides: &Overrides,
-    ) -> Result<Self, ConfigError> {
+    fn read(mut root: Section, overrides: &Overrides) -> Result<Self, ConfigError> {
         let mut warnings = Vec::new();
-        let start = Location::without_position(Source::new(name, Path::new(""), true));
-        let mut root = Section::root(sources, start);
         root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
         let (mut listeners, cluster) = listener::read(&mut root, &mut warnings)?;
@@ -209,6 +194,33 @@ impl Config {
         root.finish(&mut warnings)?;
         Ok(Self { warnings, ..config })
     }
+}
+
+impl Seal {
+    /// Loads only the `seal` blocks of a configuration, which may be that of Vault or OpenBao.
+    ///
+    /// # Errors
+    /// [`ConfigError`], which names the location and the key.
+    pub fn load(paths: &[PathBuf]) -> Result<Self, ConfigError> {
+        seal::read(&mut root_of_files(paths)?, &Overrides::from_environment(), &mut Vec::new())
+    }
+}
+
+fn root_of_files(paths: &[PathBuf]) -> Result<Section, ConfigError> {
+    let mut sources = Vec::new();
+    for path in source::files_of(paths)? {
+        let text = std::fs::read(&path)
+            .map(|bytes| conclave_system::text::decode(&bytes))
+            .map_err(|source| ConfigError::Read { path: path.clone(), source })?;
+        let base = path.parent().unwrap_or(Path::new(""));
+        sources.push(Source::parse(&path.display().to_string(), &text, base)?);
+    }
+    let names: Vec<_> = paths.iter().map(|path| path.display().to_string()).collect();
+    Ok(root_of(sources, &names.join(", ")))
+}
+
+fn root_of(sources: Vec<(Arc<Source>, Body)>, name: &str) -> Section {
+    Section::root(sources, Location::without_position(Source::new(name, Path::new(""), true)))
 }
 
 /// Warns about Vault server environment variables that have no effect here.

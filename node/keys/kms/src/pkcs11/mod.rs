@@ -96,6 +96,30 @@ impl KeyService for Hsm {
             Ok(None)
         }))
     }
+
+    /// OpenBao's key ID is `CKA_LABEL:hex(CKA_ID)`, and its AES-GCM has no associated data.
+    fn decrypt_foreign<'a>(&'a self, ciphertext: &'a Ciphertext) -> Decrypted<'a> {
+        let Ciphertext { key_id, bytes } = ciphertext.clone();
+        let named = key_id.rsplit_once(':').filter(|names| *names != ("", ""));
+        let named = named.and_then(|(label, id)| Some((label, hex::decode(id).ok()?)));
+        let mut keys = self.candidates.clone();
+        if let Some((label, id)) = named {
+            let rename = |key: &Key| Key { label: label.into(), id: id.clone(), ..key.clone() };
+            keys.extend(self.candidates.iter().map(rename));
+        }
+        Box::pin(self.token.clone().with_session(move |session| {
+            for key in &keys {
+                for handle in key.find(session, ObjectClass::PRIVATE_KEY)? {
+                    match key.decrypt_foreign(session, handle, &bytes) {
+                        Ok(plaintext) => return Ok(Some(plaintext.into())),
+                        Err(error) if is_rejection(&error) => {}
+                        Err(error) => return Err(describe(error)),
+                    }
+                }
+            }
+            Ok(None)
+        }))
+    }
 }
 
 #[derive(Clone)]
@@ -173,6 +197,21 @@ impl Key {
         let split = nonce::split(bytes).filter(|_| self.cipher == AES_GCM);
         let (nonce, encrypted) = split.ok_or(Error::InvalidValue)?;
         session.decrypt(&gcm(&mut nonce.to_vec())?, handle, encrypted)
+    }
+
+    fn decrypt_foreign(
+        &self,
+        session: &Session,
+        handle: ObjectHandle,
+        bytes: &[u8],
+    ) -> Result<Vec<u8>, Error> {
+        if self.cipher != AES_GCM {
+            return self.decrypt(session, handle, bytes);
+        }
+        let (nonce, encrypted) = bytes.split_at_checked(NONCE_BYTES).ok_or(Error::InvalidValue)?;
+        let mut nonce = nonce.to_vec();
+        let mechanism = Mechanism::AesGcm(GcmParams::new(&mut nonce, &[], 128.into())?);
+        session.decrypt(&mechanism, handle, encrypted)
     }
 
     fn template(&self, attributes: &[Attribute]) -> Vec<Attribute> {

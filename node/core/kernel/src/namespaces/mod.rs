@@ -259,8 +259,23 @@ pub fn stored_id(id: NamespaceId) -> Vec<u8> {
 
 /// The ID as the API shows it.
 pub fn display_id(id: &[u8]) -> String {
-    if id.is_empty() { "root".to_owned() } else { hex::encode(id) }
+    match id.strip_suffix(IMPORTED_ID_SUFFIX) {
+        Some(name) => String::from_utf8_lossy(name).trim_end_matches('\0').to_owned(),
+        None if id.is_empty() => "root".to_owned(),
+        None => hex::encode(id),
+    }
 }
+
+/// The ID that [`display_id`] shows as `name`, for a namespace that another product created.
+/// `None` unless the name has one to eight letters and digits.
+pub fn imported_id(name: &str) -> Option<NamespaceId> {
+    let id = [format!("{name:\0<8}").as_bytes(), IMPORTED_ID_SUFFIX].concat();
+    let is_plain = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    id.try_into().ok().filter(|_| is_plain).map(NamespaceId)
+}
+
+/// A random ID ends like this with a probability of 2^-64.
+const IMPORTED_ID_SUFFIX: &[u8] = b"imported";
 
 /// The error for a deleted or unknown namespace.
 pub fn not_found() -> Error {

@@ -1,5 +1,6 @@
 //! `sys/namespaces`: creates, lists, locks and deletes child namespaces.
 
+pub mod import;
 mod rekey;
 mod seal;
 mod shares;
@@ -8,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use conclave_barrier::{HashPurpose, NamespaceId, NamespaceKeys};
+use conclave_barrier::{HashPurpose, NamespaceId, NamespaceKeys, Transaction};
 use conclave_kernel::endpoint::{self, Context, Endpoint, get, post};
 use conclave_kernel::ids::{self, format_uuid};
 use conclave_kernel::leases::{self, BulkRevocation};
@@ -166,35 +167,36 @@ fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
         seal,
         ..NamespaceRecord::default()
     };
-    let namespace = create(cx, &table, new, &secret)?;
+    let namespace = create(cx.kernel, cx.tx, &table, new, &secret)?;
     seal::with_shares(&View::new(&namespace), shares.as_deref())
 }
 
 /// Writes the secret, mount table and record in one log entry.
 fn create(
-    cx: &mut Context<'_>,
+    kernel: &Kernel,
+    tx: &mut Transaction,
     table: &NamespaceTable,
     new: NamespaceRecord,
     secret: &[u8; NamespaceKeys::SECRET_BYTES],
 ) -> Result<NamespaceRecord, Error> {
-    let (kernel, here) = (cx.kernel, cx.tx.namespace());
+    let here = tx.namespace();
     let split = new.path.trim_end_matches('/').rfind('/').map_or(0, |slash| slash + 1);
     let (above, name) = new.path.split_at(split);
     let parent = parent_at(table, above)?;
-    kernel.enter(cx.tx, parent)?;
-    check_name(cx, name)?;
+    kernel.enter(tx, parent)?;
+    check_name(kernel, tx, name)?;
     let id = new.id()?;
     let row = rows::namespace_secret(id);
-    cx.tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
-    cx.tx.enter(Some(Arc::new(NamespaceKeys::new(id, secret))));
-    mounts::create_table(cx.tx)?;
-    kernel.enter(cx.tx, here)?;
+    tx.put(&row, secret.to_vec().into()).map_err(errors::from_barrier)?;
+    tx.enter(Some(Arc::new(NamespaceKeys::new(id, secret))));
+    mounts::create_table(tx)?;
+    kernel.enter(tx, here)?;
     let namespace = NamespaceRecord {
         parent: namespaces::stored_id(parent),
-        made_after: cx.tx.view().revision(),
+        made_after: tx.view().revision(),
         ..new
     };
-    table.insert(cx.tx, namespace.clone(), kernel.operator.feature_level())?;
+    table.insert(tx, namespace.clone(), kernel.operator.feature_level())?;
     Ok(namespace)
 }
 
@@ -209,12 +211,12 @@ fn parent_at(table: &NamespaceTable, above: &str) -> Result<NamespaceId, Error> 
 }
 
 /// Rejects reserved names and mount conflicts. The transaction must be in the parent namespace.
-fn check_name(cx: &mut Context<'_>, name: &str) -> Result<(), Error> {
+fn check_name(kernel: &Kernel, tx: &mut Transaction, name: &str) -> Result<(), Error> {
     let bare = name.trim_end_matches('/');
     if RESERVED.contains(&bare) {
         return Err(Error::invalid(format!("{bare:?} is reserved; choose another name")));
     }
-    match cx.kernel.mounts.at(cx.tx)?.conflict(name) {
+    match kernel.mounts.at(tx)?.conflict(name) {
         Some(there) => Err(Error::invalid(format!("path is already in use at {}", there.path))),
         None => Ok(()),
     }

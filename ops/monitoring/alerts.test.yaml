@@ -74,3 +74,17 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveIssuerExpiring"}', value: 1 }
           - { labels: '{alertname="ConclaveSealFailing"}', value: 1 }
+  # A new cluster has an hour to create its recovery shares.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_seal_key_shares{job="conclave", instance="a"}', values: 0x70 5x10 }
+      - { series: 'conclave_seal_key_shares{job="conclave", instance="b"}', values: 0x70 5x10 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 50m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 70m
+        exp_samples:
+          - { labels: '{alertname="ConclaveNoRecoveryShares"}', value: 1 }
+      - { expr: ALERTS, eval_time: 80m, exp_samples: [] }

@@ -20,6 +20,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A seal of {{ $labels.instance }} fails, so a restart may leave the node sealed."
+      - alert: ConclaveNoRecoveryShares
+        expr: max by (job) (conclave_seal_key_shares) == 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has no recovery shares; create them at `sys/rotate/recovery/init`."
       - alert: ConclaveIssuerExpiring
         expr: max by (job) (conclave_pki_issuers_expiring) > 0
         for: 15m

@@ -6,7 +6,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# Voting nodes: 1, 3, 5 or 7.
+# Voting nodes: 1, 3, 5 or 7. The cluster follows any change of this value or the next.
 voters: 3
 # Nodes that serve reads and never vote.
 readReplicas: 0

@@ -32,6 +32,22 @@ roleRef:
   kind: ClusterRole
   name: {{ $global }}
 subjects: {{ toJson $subjects }}
+---
+# The nodes remove the members whose pods are scaled away.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{- include "conclave.metadata" (list . "-scale") | nindent 2 }}
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets/scale]
+    resourceNames: [{{ $name }}, {{ $name }}-replica]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{- include "conclave.metadata" (list . "-scale") | nindent 2 }}
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-scale }
+subjects: {{ toJson $subjects }}
 {{- range .Values.secretsEngine.namespaces }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1

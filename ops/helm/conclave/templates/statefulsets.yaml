@@ -5,8 +5,10 @@
 {{- if eq (dig "requests" "memory" "" $resources | toString) "256Mi" }}
 {{- $resources = merge $resources (dict "limits" (dict "memory" "2Gi")) }}
 {{- end }}
+{{- /* Only a new node needs the list of voters, so scaling restarts no other pod. */}}
+{{- $config := regexReplaceAll `\s*retry_join \{[^}]*\}` (include (print .Template.BasePath "/config.yaml") .) "" }}
+{{- /* An empty StatefulSet is kept: its size tells the cluster to remove the last replica. */}}
 {{- range $role, $count := dict "voter" .Values.voters "replica" .Values.readReplicas }}
-{{- if int $count }}
 {{- $isVoter := eq $role "voter" }}
 {{- $labels := set (include "conclave.serverLabels" $ | fromYaml) "conclave/role" $role }}
 ---
@@ -14,7 +16,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata: {{- include "conclave.metadata" (list $ (ternary "" "-replica" $isVoter)) | nindent 2 }}
 spec:
-  replicas: {{ $count }}
+  replicas: {{ int $count }}
   serviceName: {{ $name }}-internal
   # No node is ready until a quorum runs.
   podManagementPolicy: Parallel
@@ -25,11 +27,13 @@ spec:
     metadata:
       labels: {{ merge dict $labels $server.podLabels | toJson }}
       annotations:
-        checksum/config: {{ include (print $.Template.BasePath "/config.yaml") $ | sha256sum | quote }}
+        checksum/config: {{ sha256sum $config | quote }}
         {{- with $server.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ $name }}
       enableServiceLinks: false
+      # A voter delays its stop by up to five minutes while the quorum needs it.
+      terminationGracePeriodSeconds: 330
       securityContext: {{ include "conclave.podSecurityContext" $ }}
       imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
       nodeSelector: {{ toJson $server.nodeSelector }}
@@ -60,6 +64,7 @@ spec:
               value: https://$(CONCLAVE_RAFT_NODE_ID).{{ include "conclave.domain" $ }}:8201
             - name: CONCLAVE_RAFT_RETRY_JOIN_AS_NON_VOTER
               value: {{ not $isVoter | quote }}
+            - { name: CONCLAVE_STATEFUL_SETS, value: "{{ $name }},{{ $name }}-replica" }
             # For `kubectl exec`.
             - { name: CONCLAVE_ADDR, value: $(CONCLAVE_API_ADDR) }
             - { name: CONCLAVE_CACERT, value: /vault/tls/ca.crt }
@@ -73,6 +78,7 @@ spec:
             {{- if $.Values.serviceMonitor.enabled }}
             - { name: metrics, containerPort: 9102 }
             {{- end }}
+          # Ready means that the next voter may stop.
           readinessProbe:
             httpGet: { scheme: HTTPS, port: https, path: "/v1/sys/health?standbyok=true" }
             periodSeconds: 5
@@ -126,6 +132,5 @@ spec:
   maxUnavailable: 1
   selector:
     matchLabels: {{ toJson $labels }}
-{{- end }}
 {{- end }}
 {{- end }}

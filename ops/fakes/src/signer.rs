@@ -36,11 +36,13 @@ impl Signer {
         json!({"keys": [{"kty": "RSA", "n": modulus, "e": "AQAB"}]})
     }
 
-    pub(crate) fn public_key(&self) -> Vec<u8> {
+    /// The public key in PKCS #1 DER.
+    pub fn public_key(&self) -> Vec<u8> {
         self.0.public_key().as_ref().to_vec()
     }
 
-    pub(crate) fn private_pem(&self) -> String {
+    /// The private key in PEM.
+    pub fn private_pem(&self) -> String {
         let der = self.0.as_der().expect("a key is exported");
         pem::encode(&pem::Pem::new("PRIVATE KEY", der.as_ref()))
     }

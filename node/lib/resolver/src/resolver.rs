@@ -1,10 +1,10 @@
 //! Shares look-ups between callers, and remembers each name's last addresses.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::Duration;
+use std::{fmt, io};
 
 use tokio::sync::watch;
 
@@ -90,6 +90,12 @@ impl Resolver {
             }
         }
         Ok(name.subscribe())
+    }
+}
+
+impl fmt::Debug for Resolver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Resolver").finish_non_exhaustive()
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) struct Caller {
     pub(crate) pin: SpkiPin,
     /// The TLS exporter value, which identifies the session at both ends.
     pub(crate) exporter: [u8; EXPORTER_BYTES],
-    /// The client's address, for the log.
+    /// The client's address.
     pub(crate) remote: SocketAddr,
     certificate: Arc<CertificateDer<'static>>,
     /// Whether the session's single-use seal challenge has been used.

@@ -4,6 +4,7 @@
 //! forwarded requests. Bulk traffic therefore never delays a heartbeat.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -14,6 +15,7 @@ use conclave_proto::v1;
 use conclave_proto::v1::peer_client::PeerClient;
 use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_raft::{PeerError, PeerTransport, SnapshotParts, Target};
+use conclave_resolver::Resolver;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
@@ -22,27 +24,23 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 use crate::MESSAGE_BYTES_MAX;
-use crate::connect::lazy_channel;
+use crate::connect::{dial, single_channel};
 use crate::failure::{Failure, ForwardError};
 use crate::reused_stream::{ReplyStream, ReusedStream};
+use crate::route::{Origin, Route};
+use crate::sighting::with_reached;
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
-    identity: Arc<NodeIdentity>,
-    ports: Ports,
-    peers: Mutex<BTreeMap<u64, Peer>>,
+    origin: Origin,
+    peers: Mutex<BTreeMap<u64, Arc<Channels>>>,
     /// The addresses that members announced. They take precedence over the membership's.
     announced: Mutex<BTreeMap<u64, String>>,
 }
 
 /// A peer's connections, valid for one address and key.
-struct Peer {
-    address: String,
-    pin: SpkiPin,
-    channels: Arc<Channels>,
-}
-
 struct Channels {
+    route: Arc<Route>,
     replication: Channel,
     control: Channel,
     snapshot: Channel,
@@ -57,7 +55,11 @@ impl TonicTransport {
     /// Creates a transport that authenticates to peers with `identity`.
     #[must_use]
     pub fn new(identity: Arc<NodeIdentity>, ports: Ports) -> Arc<Self> {
-        Arc::new(Self { identity, ports, peers: Mutex::default(), announced: Mutex::default() })
+        Self::with_origin(Origin { identity, ports, resolver: Resolver::system() })
+    }
+
+    pub(crate) fn with_origin(origin: Origin) -> Arc<Self> {
+        Arc::new(Self { origin, peers: Mutex::default(), announced: Mutex::default() })
     }
 
     /// Forwards a request at most once. After [`ForwardError::Lost`] its outcome is unknown.
@@ -117,6 +119,18 @@ impl TonicTransport {
         target: &Target,
         request: v1::AnnounceRequest,
     ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
+        self.announce_reached(target, request, &[])
+    }
+
+    /// Like [`Self::announce`], and also sends the IP addresses of the members in `reached`.
+    pub fn announce_reached(
+        &self,
+        target: &Target,
+        request: v1::AnnounceRequest,
+        reached: &[u64],
+    ) -> BoxFuture<'static, Result<v1::AnnounceReply, PeerError>> {
+        let located = reached.iter().filter_map(|id| Some((*id, self.address_of(*id)?)));
+        let request = with_reached(request, located);
         self.request(
             target,
             CONTROL_TIMEOUT,
@@ -128,9 +142,13 @@ impl TonicTransport {
     /// Announces over a new connection to `address`, if the member's key is presented there.
     pub async fn announce_at(&self, target: &Target, address: &str, request: v1::AnnounceRequest) {
         let Some(pin) = SpkiPin::from_bytes(&target.member.spki_pin) else { return };
-        let mut client = client(lazy_channel(&self.identity, address, Expect::Pin(pin)));
-        let sent = self.ports.within(CONTROL_TIMEOUT, client.announce(request).boxed()).await;
-        let found = matches!(sent, Ok(Ok(_)));
+        let Origin { identity, ports, .. } = &self.origin;
+        let announcing = async {
+            let connection = dial(identity, ports, address, Expect::Pin(pin)).await.ok()?;
+            let request = with_reached(request, std::iter::empty());
+            client(single_channel(connection)).announce(request).await.ok()
+        };
+        let found = matches!(ports.within(CONTROL_TIMEOUT, announcing.boxed()).await, Ok(Some(_)));
         tracing::debug!(node_id = target.node_id, address, found, "searched for a member");
     }
 
@@ -138,6 +156,19 @@ impl TonicTransport {
     pub fn set_address(&self, node_id: u64, address: &str) {
         let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
         announced.insert(node_id, address.to_owned());
+    }
+
+    /// Adds an IP address to try if this member cannot be reached by its name. It is used only if
+    /// the member presents its key there.
+    pub fn add_hint(&self, target: &Target, address: SocketAddr) {
+        if let Some(channels) = self.channels(target) {
+            channels.route.add_hint(address);
+        }
+    }
+
+    /// The IP address at which this node connects to a member.
+    pub fn address_of(&self, node_id: u64) -> Option<SocketAddr> {
+        self.peers.lock().unwrap_or_else(PoisonError::into_inner).get(&node_id)?.route.address()
     }
 
     /// Closes the connections to all nodes that are not in `members`.
@@ -183,7 +214,7 @@ impl TonicTransport {
             return std::future::ready(Err(Failure::NoPin)).boxed();
         };
         let response = call(client(pick(&channels).clone()));
-        let ports = self.ports.clone();
+        let ports = self.origin.ports.clone();
         async move {
             match ports.within(limit, response).await {
                 Ok(response) => response.map(Response::into_inner).map_err(Failure::Status),
@@ -199,27 +230,27 @@ impl TonicTransport {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         let announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
         let address = announced.get(&target.node_id).unwrap_or(&target.member.cluster_addr);
-        if let Some(peer) = peers.get(&target.node_id)
-            && peer.pin == pin
-            && peer.address == *address
+        if let Some(channels) = peers.get(&target.node_id)
+            && channels.route.pin == pin
+            && channels.route.advertised == *address
         {
-            return Some(peer.channels.clone());
+            return Some(channels.clone());
         }
-        let address = address.clone();
-        let channels = Arc::new(Channels::open(&self.identity, &address, pin));
-        peers.insert(target.node_id, Peer { address, pin, channels: channels.clone() });
+        let route = Route::new(&self.origin, target.node_id, address, pin);
+        let channels = Arc::new(Channels::open(route));
+        peers.insert(target.node_id, channels.clone());
         Some(channels)
     }
 }
 
 impl Channels {
-    fn open(identity: &Arc<NodeIdentity>, address: &str, pin: SpkiPin) -> Self {
-        let channel = || lazy_channel(identity, address, Expect::Pin(pin));
+    fn open(route: Arc<Route>) -> Self {
         Self {
-            replication: channel(),
-            control: channel(),
-            snapshot: channel(),
-            forward: channel(),
+            replication: route.channel(),
+            control: route.channel(),
+            snapshot: route.channel(),
+            forward: route.channel(),
+            route,
             heartbeats: ReusedStream::default(),
             read_points: ReusedStream::default(),
         }
@@ -295,7 +326,7 @@ impl PeerTransport for TonicTransport {
             let error = Failure::NoPin.into_peer_error(target.node_id);
             return std::future::ready(Err(error)).boxed();
         };
-        let (node_id, ports) = (target.node_id, self.ports.clone());
+        let (node_id, ports) = (target.node_id, self.origin.ports.clone());
         if requests.size_hint().1.is_none_or(|most| most > 1) {
             return open_append(node_id, channels.replication.clone(), requests, ports).boxed();
         }
@@ -357,7 +388,7 @@ impl PeerTransport for TonicTransport {
         request: v1::ReadIndexRequest,
     ) -> BoxFuture<'static, Result<v1::ReadIndexReply, PeerError>> {
         let (node_id, channels, ports) =
-            (target.node_id, self.channels(target), self.ports.clone());
+            (target.node_id, self.channels(target), self.origin.ports.clone());
         async move {
             let channels = channels.ok_or_else(|| Failure::NoPin.into_peer_error(node_id))?;
             let response =

@@ -1,12 +1,14 @@
 //! TCP and TLS connections to peers.
 
 use std::io;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use conclave_ports::Ports;
+use conclave_resolver::{Resolver, connect_any};
 use conclave_tls::{Expect, NodeIdentity, peer_client_config};
-use futures::future::BoxFuture;
 use http::Uri;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
@@ -16,23 +18,53 @@ use tokio_rustls::client::TlsStream;
 use tonic::transport::{Channel, Endpoint};
 use tower_service::Service;
 
-/// Connects and completes the TLS handshake.
+/// Looks up `host:port`, connects to one of its addresses and completes the TLS handshake.
 pub(crate) async fn dial(
-    identity: Arc<NodeIdentity>,
-    address: String,
+    identity: &Arc<NodeIdentity>,
+    ports: &Ports,
+    address: &str,
     expect: Expect,
 ) -> io::Result<TlsStream<TcpStream>> {
-    let config = peer_client_config(&identity, expect).map_err(io::Error::other)?;
-    let tcp = TcpStream::connect(address.as_str()).await?;
-    tcp.set_nodelay(true)?;
-    let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
-    TlsConnector::from(config).connect(name, tcp).await
+    let addresses = look_up(&Resolver::system(), ports, address).await?;
+    handshake(identity, ports, &addresses, expect).await
 }
 
-/// A channel that connects on first use and reconnects after failures.
-pub(crate) fn lazy_channel(identity: &Arc<NodeIdentity>, address: &str, expect: Expect) -> Channel {
-    let connector = Dialer { identity: Arc::clone(identity), address: address.to_owned(), expect };
-    endpoint().connect_with_connector_lazy(connector)
+/// Resolves `host:port`.
+pub(crate) async fn look_up(
+    resolver: &Resolver,
+    ports: &Ports,
+    address: &str,
+) -> io::Result<Vec<SocketAddr>> {
+    let parts = address.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+    let (host, port) = parts.ok_or_else(|| io::Error::other("the address is not host:port"))?;
+    step(ports, "the name look-up", LOOKUP_TIMEOUT, resolver.resolve(host, port)).await
+}
+
+/// Completes the TCP and TLS handshakes with the first address that responds.
+pub(crate) async fn handshake(
+    identity: &Arc<NodeIdentity>,
+    ports: &Ports,
+    addresses: &[SocketAddr],
+    expect: Expect,
+) -> io::Result<TlsStream<TcpStream>> {
+    let config = peer_client_config(identity, expect).map_err(io::Error::other)?;
+    let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
+    let tcp = step(ports, "the TCP connection", TCP_TIMEOUT, connect_any(addresses)).await?;
+    let tls = Box::pin(TlsConnector::from(config).connect(name, tcp));
+    step(ports, "the TLS handshake", TLS_TIMEOUT, tls).await
+}
+
+/// Runs `work` with a time limit, whose error names `what`.
+pub(crate) async fn step<T>(
+    ports: &Ports,
+    what: &str,
+    limit: Duration,
+    work: impl Future<Output = io::Result<T>>,
+) -> io::Result<T> {
+    ports.within(limit, work).await.unwrap_or_else(|_| {
+        let message = format!("{what} timed out after {} ms", limit.as_millis());
+        Err(io::Error::new(io::ErrorKind::TimedOut, message))
+    })
 }
 
 /// A channel over an established connection, which never reconnects.
@@ -40,37 +72,14 @@ pub(crate) fn single_channel(connection: TlsStream<TcpStream>) -> Channel {
     endpoint().connect_with_connector_lazy(Once(Some(connection)))
 }
 
-fn endpoint() -> Endpoint {
+pub(crate) fn endpoint() -> Endpoint {
     Endpoint::from_static("http://peer.conclave.internal")
-        .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-}
-
-/// A connector for one address.
-struct Dialer {
-    identity: Arc<NodeIdentity>,
-    address: String,
-    expect: Expect,
-}
-
-impl Service<Uri> for Dialer {
-    type Response = TokioIo<TlsStream<TcpStream>>;
-    type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Self::Response>>;
-
-    fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _uri: Uri) -> Self::Future {
-        let dialed = dial(Arc::clone(&self.identity), self.address.clone(), self.expect);
-        Box::pin(async move { dialed.await.map(TokioIo::new) })
-    }
 }
 
 /// A connector that yields one existing connection.
@@ -93,8 +102,15 @@ impl Service<Uri> for Once {
 
 /// A placeholder that is never sent. Peers are identified by their key pins.
 const SERVER_NAME: &str = "peer.conclave.internal";
-/// The timeout for the TCP and TLS handshakes together.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// A silent name server costs five seconds for each search domain, and Kubernetes has at least
+/// three. A slower look-up continues, and serves a later attempt.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// Allows for two lost SYN packets.
+const TCP_TIMEOUT: Duration = Duration::from_secs(5);
+/// As long as the listener allows.
+const TLS_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout of the first request on a new connection.
+pub(crate) const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The bandwidth-delay product of 1 Gbit/s at 30 ms.

@@ -29,7 +29,7 @@ use tonic::{Code, Request, Response, Status};
 use zeroize::Zeroizing;
 
 use crate::access::Caller;
-use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
+use crate::connect::{HELLO_TIMEOUT, dial, single_channel};
 use crate::proof::{EXPORTER_BYTES, EXPORTER_LABEL, Nonce, Session};
 use crate::seal_challenge::{SEAL_ANSWER_ID, into_reply};
 use crate::service::caller_of;
@@ -371,14 +371,8 @@ impl<'a> Attempt<'a> {
     async fn connect(params: &'a JoinParams, address: &'a str) -> Result<Self, JoinError> {
         let unreachable =
             |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
-        let identity = Arc::clone(&params.identity);
-        let dialed = dial(identity, address.to_owned(), Expect::AnyoneWhoProvesLater);
-        let connection = params
-            .ports
-            .within(CONNECT_TIMEOUT * 3, dialed)
-            .await
-            .map_err(|_| unreachable("timed out".to_owned()))?
-            .map_err(|error| unreachable(error.to_string()))?;
+        let dialed = dial(&params.identity, &params.ports, address, Expect::AnyoneWhoProvesLater);
+        let connection = dialed.await.map_err(|error| unreachable(error.to_string()))?;
         let session = session_of(connection.get_ref().1, params.identity.pin())
             .ok_or_else(|| unreachable("it presented no certificate".to_owned()))?;
         let client = JoinClient::new(single_channel(connection));
@@ -492,7 +486,6 @@ fn timed_out() -> Status {
 /// The metadata key for the leader's peer address, as `host:port`, in a redirect.
 const LEADER_KEY: &str = "conclave-leader";
 const HOPS_MAX: usize = 3;
-const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Covers two commits, for the ID and the membership change, and the time to catch up.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -18,8 +18,10 @@ mod probe;
 mod proof;
 mod recorder;
 mod reused_stream;
+mod route;
 pub mod seal_challenge;
 mod service;
+mod sighting;
 mod token;
 mod unseal;
 
@@ -42,6 +44,7 @@ pub use listener::{PeerServer, PeerServerError};
 pub use probe::{PeerStatus, peer_status, probe};
 pub use recorder::FrameRecorder;
 pub use seal_challenge::{SEAL_ANSWER_ID, derive_seal_answer, seal_record_of};
+pub use sighting::Sighting;
 pub use token::{JoinToken, read_join_secret};
 pub use unseal::{UnsealContext, UnsealError, UnsealKey, seal_root_key};
 
@@ -107,6 +110,9 @@ pub trait PeerHandler: Send + Sync + 'static {
     fn announce(&self, _request: v1::AnnounceRequest) -> v1::AnnounceReply {
         v1::AnnounceReply::default()
     }
+
+    /// Records where an announcement came from. It is called after [`Self::announce`].
+    fn record_sighting(&self, _sighting: Sighting) {}
 
     /// The seal record, which is not secret, for a node that joins by the seal challenge.
     ///

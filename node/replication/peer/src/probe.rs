@@ -8,7 +8,7 @@ use conclave_proto::v1::join_client::JoinClient;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
 use tonic::Code;
 
-use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
+use crate::connect::{HELLO_TIMEOUT, dial, single_channel};
 use crate::proof::Nonce;
 
 /// The initialization status of a peer.
@@ -34,16 +34,13 @@ pub async fn probe(
     ports: &Ports,
     address: &str,
 ) -> Option<(PeerStatus, SpkiPin)> {
-    let exchange = async {
-        let expect = Expect::AnyoneWhoProvesLater;
-        let connection = dial(Arc::clone(identity), address.to_owned(), expect).await.ok()?;
-        let certificate = connection.get_ref().1.peer_certificates()?.first()?;
-        let pin = SpkiPin::of_certificate(certificate).ok()?;
-        let nonce: Nonce = ports.random();
-        let hello = v1::JoinHello { token_id: Vec::new().into(), nonce: nonce.to_vec().into() };
-        Some((JoinClient::new(single_channel(connection)).hello(hello).await, pin))
-    };
-    let (response, pin) = ports.within(CONNECT_TIMEOUT, exchange).await.ok()??;
+    let connection = dial(identity, ports, address, Expect::AnyoneWhoProvesLater).await.ok()?;
+    let certificate = connection.get_ref().1.peer_certificates()?.first()?;
+    let pin = SpkiPin::of_certificate(certificate).ok()?;
+    let nonce: Nonce = ports.random();
+    let hello = v1::JoinHello { token_id: Vec::new().into(), nonce: nonce.to_vec().into() };
+    let mut client = JoinClient::new(single_channel(connection));
+    let response = ports.within(HELLO_TIMEOUT, client.hello(hello)).await.ok()?;
     // Only an uninitialized node refuses permanently.
     let is_alone = response.is_err_and(|status| status.code() == Code::PermissionDenied);
     Some((if is_alone { PeerStatus::Alone } else { PeerStatus::Initialised }, pin))

@@ -30,7 +30,7 @@ use tonic::Response;
 use zeroize::Zeroizing;
 
 use crate::JoinError;
-use crate::connect::{CONNECT_TIMEOUT, dial, single_channel};
+use crate::connect::{HELLO_TIMEOUT, dial, single_channel};
 
 /// The token ID that selects the seal challenge. Real join token IDs are always longer.
 pub const SEAL_ANSWER_ID: &[u8] = b"seal";
@@ -58,12 +58,10 @@ pub async fn seal_record_of(
 ) -> Result<SealRecord, JoinError> {
     let unreachable =
         |reason: String| JoinError::Unreachable { address: address.to_owned(), reason };
+    // Any server will do, because the cluster's shares cannot open a forged record.
+    let dialed = dial(identity, ports, address, Expect::AnyoneWhoProvesLater).await;
+    let connection = dialed.map_err(|error| unreachable(error.to_string()))?;
     let exchange = async {
-        // Any server will do, because the cluster's shares cannot open a forged record.
-        let expect = Expect::AnyoneWhoProvesLater;
-        let connection = dial(Arc::clone(identity), address.to_owned(), expect)
-            .await
-            .map_err(|error| unreachable(error.to_string()))?;
         let mut client = JoinClient::new(single_channel(connection));
         let response = client.show_seal(v1::ShowSealRequest {}).await.map(Response::into_inner);
         response.map_err(|status| JoinError::NotReady {
@@ -72,7 +70,7 @@ pub async fn seal_record_of(
         })
     };
     let reply = ports
-        .within(CONNECT_TIMEOUT, exchange)
+        .within(HELLO_TIMEOUT, exchange)
         .await
         .unwrap_or_else(|_| Err(unreachable("timed out".to_owned())))?;
     from_reply(reply).ok_or_else(|| JoinError::BadAnswer {

@@ -12,9 +12,9 @@ use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::PeerHandler;
 use crate::access::{Access, Caller, Kind};
 use crate::join::check_addresses;
+use crate::{PeerHandler, Sighting};
 
 #[derive(Clone)]
 pub(crate) struct PeerService {
@@ -192,9 +192,12 @@ impl Peer for PeerService {
         request: Request<v1::AnnounceRequest>,
     ) -> Result<Response<v1::AnnounceReply>, Status> {
         self.check(&request, request.get_ref().from, Kind::Member)?;
+        let sighting = Sighting::of(&request, caller_of(&request)?.remote);
         let request = request.into_inner();
         check_addresses(&request.cluster_addr, &request.api_addr)?;
-        Ok(Response::new(self.handler.announce(request)))
+        let reply = self.handler.announce(request);
+        self.handler.record_sighting(sighting);
+        Ok(Response::new(reply))
     }
 
     async fn peer_unseal(

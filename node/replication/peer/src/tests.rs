@@ -2,6 +2,7 @@
 
 mod calls;
 mod joins;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -166,6 +167,7 @@ struct Host {
     secret: Vec<u8>,
     leader: Mutex<Option<String>>,
     admitted: Mutex<Vec<v1::JoinRequest>>,
+    sightings: Mutex<Vec<Sighting>>,
 }
 
 impl PeerDirectory for Host {
@@ -218,6 +220,9 @@ impl PeerHandler for Host {
         _request: v1::PeerUnsealRequest,
     ) -> BoxFuture<'_, Result<v1::PeerUnsealReply, Status>> {
         std::future::ready(Err(Status::permission_denied("the policy says no"))).boxed()
+    }
+    fn record_sighting(&self, sighting: Sighting) {
+        self.sightings.lock().expect("no panic").push(sighting);
     }
     fn show_seal(&self) -> Result<conclave_barrier::SealRecord, JoinRefusal> {
         Ok(seal_record())
@@ -303,6 +308,7 @@ fn host() -> Host {
         secret: vec![5; 32],
         leader: Mutex::default(),
         admitted: Mutex::default(),
+        sightings: Mutex::default(),
     }
 }
 

@@ -123,7 +123,7 @@ mod tampered {
     async fn manual_join(server: &Running) -> ManualJoin {
         let identity = make_identity("joiner");
         let address = server.address.to_string();
-        let tls = dial(Arc::clone(&identity), address, Expect::AnyoneWhoProvesLater).await;
+        let tls = dial(&identity, &system::ports(), &address, Expect::AnyoneWhoProvesLater).await;
         let tls = tls.expect("it connects");
         let exporter =
             tls.get_ref().1.export_keying_material([0; EXPORTER_BYTES], EXPORTER_LABEL, None);

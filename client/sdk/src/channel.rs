@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use conclave_resolver::Resolver;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, Uri};
 use tonic::Status;
@@ -15,7 +16,7 @@ use tower_service::Service;
 
 use crate::address::Address;
 use crate::config::Config;
-use crate::connect::{Connector, Kind, NotSent};
+use crate::connect::{Budget, Connector, Kind, NotSent};
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
 use crate::options::ConnectOptions;
 use crate::rest::Rest;
@@ -46,22 +47,39 @@ impl Dialer {
             .http2_max_header_list_size(HEAD_BYTES_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT);
-        let http1 = self.connector(address, false)?;
+        let budget = Budget::new(self.connect_timeout);
+        let http1 = self.connector_with(address, false, &budget)?;
         let uses_http = self.options.http1_only || !address.prefix().is_empty();
         Ok(Channel {
             uses_http: Arc::new(AtomicBool::new(uses_http || http1.is_forwarded())),
-            grpc: endpoint.connect_with_connector_lazy(self.connector(address, true)?),
+            grpc: endpoint
+                .connect_with_connector_lazy(self.connector_with(address, true, &budget)?),
             rest: Rest::new(http1, self.options.closes_connections),
+            budget,
         })
     }
 
-    pub(crate) fn connector(&self, address: &Address, http2: bool) -> Result<Connector, Error> {
+    /// A connector for HTTP/1.1 that may take `limit` for a connection.
+    pub(crate) fn connector(&self, address: &Address, limit: Duration) -> Result<Connector, Error> {
+        self.connector_with(address, false, &Budget::new(limit))
+    }
+
+    fn connector_with(
+        &self,
+        address: &Address,
+        http2: bool,
+        budget: &Budget,
+    ) -> Result<Connector, Error> {
+        let resolver = Resolver::system();
+        #[cfg(test)]
+        let resolver = self.options.resolver.clone().unwrap_or(resolver);
         let direct = |address: &Address, tls, http2| Connector {
             address: address.clone(),
             tls,
             proxy: None,
             http2,
-            limit: self.connect_timeout,
+            resolver: resolver.clone(),
+            budget: budget.clone(),
         };
         let mut connector = direct(address, self.tls.for_node(address, http2)?, http2);
         if let Some(proxy) = self.options.proxy_for(address)? {
@@ -81,6 +99,7 @@ impl Dialer {
 pub(crate) struct Channel {
     grpc: tonic::transport::Channel,
     pub(crate) rest: Rest,
+    pub(crate) budget: Budget,
     uses_http: Arc<AtomicBool>,
 }
 

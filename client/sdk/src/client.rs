@@ -347,10 +347,15 @@ impl Client {
         A: Future<Output = Result<Response<T>, Status>>,
     {
         let cluster = &self.shared.cluster;
+        let mut connect_timeouts = 0;
         loop {
             let now = runtime::now();
             let choice = cluster.choose(route, now).map_err(CallError::Failed)?;
             let limit = self.shared.timeouts.attempt.min(progress.time_left(now));
+            // A connection must time out before its attempt, to prove that nothing was sent.
+            let budget_max = limit - limit / 10;
+            let budget = self.connect_budget(route, connect_timeouts).min(budget_max);
+            choice.channel.budget.set(budget);
             let (channel, used_grpc) = (choice.channel.clone(), !choice.channel.uses_http());
             let failure = match runtime::within(limit, attempt(choice.channel)).await {
                 Some(Ok(response)) => {
@@ -368,14 +373,33 @@ impl Client {
                 Some(Err(status)) => Failure::from(status),
                 None => Failure::timed_out(limit),
             };
-            let now = runtime::now();
+            let (began, mut now) = (now, runtime::now());
             cluster.failed(&choice.address, &failure, now);
+            if matches!(failure, Failure::NotSent { .. }) && now - began >= budget {
+                connect_timeouts += 1;
+                if budget == budget_max {
+                    // The rest of the attempt's time is too short for another connection.
+                    now = now.max(began + limit);
+                }
+            }
             match progress.after(&failure, cluster.node_count(), now) {
                 Verdict::Again(pause) => runtime::sleep(pause).await,
                 Verdict::NewSession => return Err(CallError::SessionUnknown),
                 Verdict::Stop(error) => return Err(CallError::Failed(error)),
             }
         }
+    }
+
+    /// The time for a connection. It is short at first, to fail over quickly, and grows each time
+    /// that all nodes have exceeded it, for slow name servers, machines and links.
+    fn connect_budget(&self, route: &Route, timeouts: usize) -> Duration {
+        let rounds = match route {
+            _ if timeouts == 0 => 0,
+            Route::Node(_) => timeouts,
+            Route::Leader | Route::Any => timeouts / self.shared.cluster.node_count().max(1),
+        };
+        let factor = CONNECT_GROWTH.saturating_pow(rounds.try_into().unwrap_or(u32::MAX));
+        self.shared.timeouts.connect.saturating_mul(factor)
     }
 
     fn progress(&self, route: &Route, replay: Replay) -> Progress {
@@ -522,5 +546,6 @@ const SESSION_TTL_MAX: Duration = Duration::from_secs(3600);
 const WINDOW_PAUSE: Duration = Duration::from_millis(5);
 const LONG_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 const NODE_ATTEMPTS_MAX: u32 = 3;
+const CONNECT_GROWTH: u32 = 4;
 /// An odd constant (2⁶⁴ divided by the golden ratio) that spreads consecutive seeds.
 const SEED_STEP: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -152,7 +152,9 @@ impl fmt::Debug for Token {
 /// Timeouts for connections, attempts and calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timeouts {
-    /// For opening a connection, including the TLS handshake. Default: 2 s.
+    /// For opening a connection, including the name look-up and the TLS handshake. Each time that
+    /// all nodes exceed it, a call allows four times as long, up to `attempt`. A look-up continues
+    /// from one attempt to the next. Default: 2 s.
     pub connect: Duration,
     /// For one attempt at one node. Default: 10 s.
     pub attempt: Duration,

@@ -5,16 +5,17 @@
 use std::error::Error as StdError;
 use std::io;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_egress::Proxy;
+use conclave_resolver::{Resolver, connect_any};
 use http::{HeaderValue, Uri};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
@@ -33,8 +34,48 @@ pub(crate) struct Connector {
     /// Includes the connector that reaches the proxy.
     pub(crate) proxy: Option<(Box<Connector>, Proxy)>,
     pub(crate) http2: bool,
-    /// For TCP and TLS together. tonic's own timeout does not report that nothing was sent.
-    pub(crate) limit: Duration,
+    pub(crate) resolver: Resolver,
+    /// tonic's own timeout does not report that nothing was sent.
+    pub(crate) budget: Budget,
+}
+
+/// The time that the next connection to a node may take. Clones share it, so that a call can adjust
+/// it for the connector below tonic or hyper.
+#[derive(Clone)]
+pub(crate) struct Budget(Arc<Mutex<Duration>>);
+
+impl Budget {
+    pub(crate) fn new(limit: Duration) -> Self {
+        Self(Arc::new(Mutex::new(limit)))
+    }
+
+    pub(crate) fn set(&self, limit: Duration) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = limit;
+    }
+
+    fn start(&self) -> Timer {
+        let limit = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Timer { limit, began: runtime::now() }
+    }
+}
+
+/// Limits the steps of one connection.
+struct Timer {
+    limit: Duration,
+    began: Instant,
+}
+
+impl Timer {
+    async fn step<T>(
+        &self,
+        what: &str,
+        work: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let left = self.limit.saturating_sub(runtime::now() - self.began);
+        runtime::within(left, work).await.unwrap_or_else(|| {
+            Err(io::Error::other(format!("{what} timed out after {} ms", self.limit.as_millis())))
+        })
+    }
 }
 
 /// Why a request did not reach a node.
@@ -88,37 +129,40 @@ impl Connector {
     }
 
     async fn connect(&self) -> io::Result<Stream> {
-        let timed_out = || {
-            let limit = self.limit.as_millis();
-            io::Error::other(format!("the connection timed out after {limit} ms"))
-        };
-        let mut stream = runtime::within(self.limit, self.open()).await.ok_or_else(timed_out)??;
-        if self.http2 && !stream.speaks_http2(self.limit).await? {
+        let timer = self.budget.start();
+        let mut stream = self.open(&timer).await?;
+        if self.http2 && !stream.speaks_http2(timer.limit.min(HTTP2_WAIT_MAX)).await? {
             return Err(io::Error::other(NotSent::no_grpc()));
         }
         Ok(stream)
     }
 
-    async fn open(&self) -> io::Result<Stream> {
+    async fn open(&self, timer: &Timer) -> io::Result<Stream> {
         let mut stream = match (&self.proxy, self.address.socket()) {
             (Some((to_proxy, proxy)), _) => {
-                self.through(to_proxy, proxy).await.map_err(io::Error::other)?
+                let tunnel =
+                    async { self.through(to_proxy, proxy).await.map_err(io::Error::other) };
+                timer.step("the connection through the proxy", tunnel).await?
             }
             #[cfg(unix)]
-            (None, Some(path)) => Stream::new(tokio::net::UnixStream::connect(path).await?),
+            (None, Some(path)) => {
+                let socket = tokio::net::UnixStream::connect(path);
+                Stream::new(timer.step("the connection", socket).await?)
+            }
             #[cfg(not(unix))]
             (None, Some(_)) => return Err(io::ErrorKind::Unsupported.into()),
             (None, None) => {
-                let tcp = TcpStream::connect((self.address.host(), self.address.port())).await?;
-                tcp.set_nodelay(true)?;
-                Stream::new(tcp)
+                let resolving = self.resolver.resolve(self.address.host(), self.address.port());
+                let addresses = timer.step("the name look-up", resolving).await?;
+                Stream::new(timer.step("the connection", connect_any(&addresses)).await?)
             }
         };
         let Some((tls, name)) = &self.tls else {
             stream.mark_plain(self.is_forwarded());
             return Ok(stream);
         };
-        let stream = tls.connect(name.clone(), stream.unbatched()).await?;
+        let handshake = tls.connect(name.clone(), stream.unbatched());
+        let stream = timer.step("the TLS handshake", handshake).await?;
         if self.http2 && stream.get_ref().1.alpn_protocol() == Some(b"http/1.1") {
             return Err(io::Error::other(NotSent::no_grpc()));
         }
@@ -242,3 +286,8 @@ fn causes<'a>(
 }
 
 const KIND_KEY: &str = "conclave-not-sent";
+/// A server that is silent for this long after the HTTP/2 preface is assumed to speak HTTP/2.
+const HTTP2_WAIT_MAX: Duration = Duration::from_secs(2);
+
+#[cfg(test)]
+mod tests;

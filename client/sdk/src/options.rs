@@ -19,6 +19,8 @@ pub struct ConnectOptions {
     proxy: ProxySetting,
     pub(crate) http1_only: bool,
     pub(crate) closes_connections: bool,
+    #[cfg(test)]
+    pub(crate) resolver: Option<conclave_resolver::Resolver>,
 }
 
 #[derive(Clone, Default)]

@@ -72,6 +72,10 @@ impl Context {
             config.timeouts.request = timeout;
             config.timeouts.attempt = timeout;
         }
+        if config.addresses.len() == 1 || config.retry.attempts_max == 1 {
+            // There is no other node to fail over to.
+            config.timeouts.connect = config.timeouts.attempt;
+        }
         Ok(config)
     }
 

@@ -26,7 +26,7 @@ pub(super) async fn fetch(
     };
     let address = Address::from_url(&format!("{scheme}://{authority}"))?;
     let config = Config::new([address.to_string()]);
-    let connector = Dialer::new(&config, options)?.connector(&address, false)?;
+    let connector = Dialer::new(&config, options)?.connector(&address, CONNECT_TIMEOUT)?;
     let headers = request.headers_mut();
     headers.entry(USER_AGENT).or_insert(HeaderValue::from_static("conclave-sdk"));
     if let Some(authorization) = connector.proxy_authorization() {
@@ -44,4 +44,6 @@ pub(super) async fn fetch(
 }
 
 const BODY_BYTES_MAX: usize = 1 << 20;
+/// There is no retry, so the connection may take most of [`TIMEOUT`].
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 const TIMEOUT: Duration = Duration::from_secs(10);

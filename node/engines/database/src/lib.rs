@@ -18,6 +18,7 @@
 
 mod connections;
 mod credentials;
+pub mod import;
 mod roles;
 mod root_rotation;
 mod static_roles;

@@ -22,7 +22,7 @@ pub(crate) struct WriteRequest {
     /// The statements that change the password, with `{{name}}` and `{{password}}`.
     rotation_statements: Option<Statements>,
     /// Keeps the user's password until the first scheduled rotation.
-    skip_import_rotation: Option<bool>,
+    pub(crate) skip_import_rotation: Option<bool>,
     /// The user's current password, returned until the first rotation if that is skipped.
     password: Option<String>,
     /// Not supported; must be empty.
@@ -190,7 +190,7 @@ async fn begin(cx: &mut Context<'_>, mut role: StaticRole) -> Result<(), EngineE
     cx.effect(&job(name))
 }
 
-fn check_is_not_root(role: &StaticRole, pool: &Pool) -> Result<(), EngineError> {
+pub(crate) fn check_is_not_root(role: &StaticRole, pool: &Pool) -> Result<(), EngineError> {
     // The URL may name the user itself. Redis treats a login without a name as `default`.
     let field = pool.connection.account.username.as_str();
     let login = pool.driver.login().fill(field, "").username;
@@ -213,7 +213,7 @@ fn save(cx: &mut Context<'_>, role: &StaticRole) -> Result<(), EngineError> {
     role.account.plan(cx, &job(name))
 }
 
-fn job(name: &str) -> String {
+pub(crate) fn job(name: &str) -> String {
     format!("rotate-role/{name}")
 }
 
@@ -225,7 +225,7 @@ impl StaticRole {
 }
 
 impl WriteRequest {
-    fn apply(
+    pub(crate) fn apply(
         self,
         mut role: StaticRole,
         now_ms: u64,

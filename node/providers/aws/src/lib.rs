@@ -4,6 +4,7 @@
 //! before the user is created, so a crash leaves no user behind.
 
 mod auth;
+pub mod import;
 mod secrets;
 
 mod access;

@@ -12,7 +12,7 @@ mod client;
 mod root;
 
 pub use auth::auth;
-pub use secrets::engine;
+pub use secrets::{engine, import};
 
 #[cfg(test)]
 mod tests;

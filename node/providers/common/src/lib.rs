@@ -7,6 +7,7 @@ mod view;
 
 mod federation;
 mod login;
+mod password;
 pub mod rotation;
 mod schedule;
 #[cfg(any(test, feature = "testing"))]
@@ -21,6 +22,7 @@ pub use federation::{Federation, Proof, Session};
 pub use login::{
     AliasMetadata, MetadataFields, TokenSettings, login_role, role_of_token, role_row,
 };
+pub use password::ImportedPassword;
 pub use schedule::{RotationPolicy, Schedule, next_occurrence};
 pub use settings::Setting;
 pub use values::{List, Map, Seconds, Secret};

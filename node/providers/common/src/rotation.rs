@@ -162,6 +162,20 @@ pub fn plan(cx: &mut Context<'_>, job: &str, schedule: &Schedule) -> Result<(), 
     }
 }
 
+/// Like [`plan`], for an imported key that was last rotated at `last_ms`.
+///
+/// # Errors
+/// The schedule is malformed.
+pub fn plan_after(
+    cx: &mut Context<'_>,
+    job: &str,
+    schedule: &Schedule,
+    last_ms: u64,
+) -> Result<(), EngineError> {
+    cx.store(job, &Rotation { last_ms, phase: None })?;
+    plan(cx, job, schedule)
+}
+
 /// Whether a rotation has started and not finished.
 ///
 /// # Errors

@@ -92,6 +92,22 @@ pub async fn crash(mount: &mut Harness<Router>, commit: u32, path: &str, body: &
     assert!(errors.is_empty(), "after a crash at commit {commit}: {errors:?}");
 }
 
+/// Sends a write to `router` instead of the mount's engine, to call an import function on its rows.
+///
+/// # Panics
+/// If the write fails.
+pub async fn import_with(
+    mount: &mut Harness<Router>,
+    router: Router,
+    path: &str,
+    body: &Value,
+) -> Value {
+    let engine = std::mem::replace(&mut mount.mount.engine, router);
+    let data = mount.write(path, body).await.expect("the import succeeds");
+    mount.mount.engine = engine;
+    data
+}
+
 /// Asserts that `outcome` is an error whose message contains `expected`.
 #[track_caller]
 pub fn assert_fails<T>(outcome: Result<T, EngineError>, expected: &str) {

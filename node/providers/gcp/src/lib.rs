@@ -4,6 +4,7 @@
 //! committed before they are created, so they can be found and deleted after a crash.
 
 mod auth;
+pub mod import;
 mod secrets;
 
 mod access;

@@ -12,7 +12,7 @@ mod document;
 mod selector;
 
 pub use auth::auth;
-pub use secrets::engine;
+pub use secrets::{engine, import};
 
 /// Replaces a stored field with the request's value, if it has one.
 fn update<T>(field: &mut T, value: Option<T>) {

@@ -13,7 +13,7 @@ mod auth;
 mod secrets;
 
 pub use auth::auth;
-pub use secrets::{engine, openldap};
+pub use secrets::{engine, import, openldap};
 
 #[cfg(test)]
 mod tests;

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 use super::document::Document;
 use super::login::decode_base64;
 use super::role::Role;
-use super::tidy;
+use super::{role_tag, tidy};
 
 #[derive(Message, Serialize, JsonSchema)]
 #[prost(skip_debug)]
@@ -101,12 +101,11 @@ pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
 }
 
 pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<Entry>, EngineError> {
-    let row = format!("{}/{}", list_name(&cx), entry_name(&cx));
-    cx.load(&row)?.map(Json).ok_or_else(EngineError::not_found)
+    cx.load(&entry_row(&cx))?.map(Json).ok_or_else(EngineError::not_found)
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
-    cx.delete(&format!("{}/{}", list_name(&cx), entry_name(&cx)))
+    cx.delete(&entry_row(&cx))
 }
 
 /// The list that the request's path refers to, by its current or its deprecated name.
@@ -121,6 +120,11 @@ pub(crate) fn entry_name(cx: &Context<'_>) -> String {
     decoded
         .and_then(|name| String::from_utf8(name).ok())
         .unwrap_or_else(|| cx.param("entry").into())
+}
+
+/// An instance ID is its own canonical name.
+fn entry_row(cx: &Context<'_>) -> String {
+    format!("{}/{}", list_name(cx), role_tag::canonical(&entry_name(cx)))
 }
 
 fn rfc3339<S: Serializer>(ms: &u64, serializer: S) -> Result<S::Ok, S::Error> {

@@ -61,7 +61,8 @@ pub(crate) async fn renew(
 ) -> Result<Renewal, EngineError> {
     let name = login.metadata.get("role").map_or("", String::as_str);
     let mut role: Role = existing(&mut cx, &role_row(name))?;
-    let is_same = login.metadata.get("role_id") == Some(&role.role_id);
+    // An imported token of an EC2 login has no role ID.
+    let is_same = login.metadata.get("role_id").is_none_or(|id| *id == role.role_id);
     require!(is_same, "the role has been replaced; log in again");
     if role.auth_type == "iam" {
         admit_principal(&mut cx, &role, &decode(&login.private)?).await?;

@@ -13,7 +13,7 @@ pub(crate) mod access_list;
 pub(crate) mod document;
 mod instance;
 mod pkcs7;
-mod role_tag;
+pub(crate) mod role_tag;
 pub(crate) mod tidy;
 
 use conclave_mount::{Router, delete, get, list, post};

@@ -14,11 +14,14 @@ pub(crate) struct Principal {
     /// Of the user or role, without the session.
     #[prost(string, tag = "2")]
     pub(crate) unique_id: String,
+    /// Whether `arn` is without the path of its user or role, as that of an imported token is.
+    #[prost(bool, tag = "3")]
+    pub(crate) lacks_path: bool,
 }
 
 /// The ARN of a user, a role, a role's session or an instance profile.
 pub(crate) struct Arn<'a> {
-    partition: &'a str,
+    pub(crate) partition: &'a str,
     pub(crate) account: &'a str,
     /// `user`, `role` or `instance-profile`.
     pub(crate) kind: &'a str,
@@ -44,7 +47,7 @@ impl Principal {
         let prefixes = || bound.iter().filter_map(|pattern| pattern.strip_suffix('*'));
         let needs_path = prefixes().any(|prefix| prefix.starts_with(root))
             && !prefixes().any(|prefix| root.starts_with(prefix));
-        let full = match needs_path && !arn.session.is_empty() {
+        let full = match needs_path && (self.lacks_path || !arn.session.is_empty()) {
             true => Accounts::load(cx)?.full_arn(cx, &arn, &self.unique_id).await?,
             false if needs_path => self.arn.clone(),
             false => root.to_owned(),

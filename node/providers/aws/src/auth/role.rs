@@ -58,13 +58,7 @@ settings! {
 
 pub(crate) async fn write(mut cx: Context<'_>, body: RoleRequest) -> Result<(), EngineError> {
     let old = cx.load::<Role>(&cx.request.path)?;
-    let mut role = old.clone().unwrap_or_else(|| Role {
-        auth_type: "iam".into(),
-        resolve_aws_unique_ids: true,
-        role_id: make_uuid(&cx),
-        tag_key: Secret(hex::encode(cx.random::<32>())),
-        ..Role::default()
-    });
+    let mut role = old.clone().unwrap_or_else(|| Role::new(&cx));
     // An unrelated update must not rebind the role to a principal that has been recreated.
     let rebinds = body.bound_iam_principal_arn.is_some() || role.bound_iam_principal_id.is_empty();
     role.update(body)?;
@@ -96,11 +90,21 @@ async fn resolve(cx: &mut Context<'_>, arns: &[String]) -> Result<List, EngineEr
 }
 
 impl Role {
+    pub(crate) fn new(cx: &Context<'_>) -> Self {
+        Self {
+            auth_type: "iam".into(),
+            resolve_aws_unique_ids: true,
+            role_id: make_uuid(cx),
+            tag_key: Secret(hex::encode(cx.random::<32>())),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn infers_instance(&self) -> bool {
         !self.inferred_entity_type.is_empty()
     }
 
-    fn check(&self) -> Result<(), EngineError> {
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
         let (is_ec2, infers) = (self.auth_type == "ec2", self.infers_instance());
         require!(is_ec2 || self.auth_type == "iam", "'auth_type' must be iam or ec2");
         require!(

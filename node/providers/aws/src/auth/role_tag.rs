@@ -1,6 +1,7 @@
 //! Role tags: signed instance tags that narrow a role.
 //!
 //! A tag is `v1:<nonce>:r=<role>:d=<bool>:m=<bool>[:p=<policies>][:i=<instance>][:t=<seconds>]:<HMAC>`.
+//! Its base64 is URL-safe. That of an imported role's tags is standard and padded.
 
 use aws_lc_rs::hmac;
 use base64::Engine;
@@ -66,7 +67,8 @@ pub(crate) async fn deny(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = field(&tag, "r=").ok_or_else(invalid)?;
     let role = existing(&mut cx, &role_row(name))?;
     verify(&tag, &role)?;
-    Entry { role: name.to_owned(), ..Entry::default() }.store(&mut cx, DENY_LIST, &tag, &role)
+    let entry = Entry { role: name.to_owned(), ..Entry::default() };
+    entry.store(&mut cx, DENY_LIST, &canonical(&tag), &role)
 }
 
 /// Narrows `role` to what `tag` allows.
@@ -77,7 +79,8 @@ pub(crate) fn apply(
     role: &mut Role,
 ) -> Result<(), EngineError> {
     verify(tag, role)?;
-    require!(!cx.storage().contains(&format!("{DENY_LIST}/{tag}"))?, "the role tag is denied");
+    let row = format!("{DENY_LIST}/{}", canonical(tag));
+    require!(!cx.storage().contains(&row)?, "the role tag is denied");
     let is_ours = field(tag, "i=").is_none_or(|id| id == instance_id);
     require!(is_ours, "the role tag is for another instance");
     role.disallow_reauthentication |= field(tag, "d=") == Some("true");
@@ -97,10 +100,20 @@ pub(crate) fn apply(
     Ok(())
 }
 
-/// Each role has its own key. The decoder accepts one encoding only, so a denied tag has no variants.
+/// A tag's name in the deny list. It has no slash, and is the same for every encoding of the HMAC.
+pub(crate) fn canonical(tag: &str) -> String {
+    let Some((text, signature)) = tag.rsplit_once(':') else { return tag.to_owned() };
+    format!("{}:{}", text.replace('/', "_"), url_safe(signature))
+}
+
+fn url_safe(base64: &str) -> String {
+    base64.trim_end_matches('=').replace('+', "-").replace('/', "_")
+}
+
+/// Each role has its own key. The decoder is strict, so a valid tag has one [`canonical`] name.
 fn verify(tag: &str, role: &Role) -> Result<(), EngineError> {
     let (text, signature) = tag.rsplit_once(':').ok_or_else(invalid)?;
-    let signature = BASE64.decode(signature).map_err(|_| invalid())?;
+    let signature = BASE64.decode(url_safe(signature)).map_err(|_| invalid())?;
     hmac::verify(&key(role), text.as_bytes(), &signature).map_err(|_| invalid())
 }
 

@@ -164,7 +164,7 @@ pub(crate) fn parse_response(response: &Response<Bytes>) -> Result<Principal, En
     );
     let caller = parse_xml::<CallerResponse>(response.body())?.get_caller_identity_result;
     let unique_id = caller.user_id.split(':').next().unwrap_or_default().to_owned();
-    Ok(Principal { arn: caller.arn, unique_id })
+    Ok(Principal { arn: caller.arn, unique_id, lacks_path: false })
 }
 
 /// Clients send a JSON object, usually in base64, whose values are strings or lists of one string.

@@ -48,6 +48,7 @@ pub fn engine() -> Router {
         .with_undone_changes(undone)
         .job("rotation/static/:name", run::<StaticKey>)
         .job("delete-keys/:user/:ids", static_roles::delete_keys)
+        .job("delete-user/:name", users::delete_abandoned)
         .on_revoke(users::revoke)
         .with_credential(users::describe)
         .repairable(&["config/root"])

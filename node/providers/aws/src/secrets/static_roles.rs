@@ -73,20 +73,12 @@ pub(crate) async fn write(
     let mut role: StaticRole = cx.load(&row)?.unwrap_or_default();
     let (managed, account) = (role.username.clone(), role.account().to_owned());
     role.update(body)?;
-    require!(!role.username.is_empty(), "'username' is required");
     require!(managed.is_empty() || managed == role.username, "'username' cannot be changed");
     require!(
         managed.is_empty() || account == role.account(),
         "the account of 'assume_role_arn' cannot be changed"
     );
-    require!(
-        !role.account().is_empty()
-            || [&role.assume_role_arn, &role.assume_role_session_name, &role.external_id]
-                .iter()
-                .all(|field| field.is_empty()),
-        "'assume_role_arn' must be the ARN of a role; 'assume_role_session_name' and 'external_id' need it"
-    );
-    require!(role.rotation_period.0 >= 60, "'rotation_period' must be one minute or more");
+    role.check()?;
     if !role.assume_role_arn.is_empty() {
         // An older member would replace the keys of the user with this name in the mount's account.
         cx.require_feature_level(3, "'assume_role_arn'")?;
@@ -95,10 +87,7 @@ pub(crate) async fn write(
         let client = role.client(Config::client(&mut cx).await?).await?;
         let user: Entity = client.iam().get("GetUser", &[("UserName", &role.username)]).await?;
         (role.name, role.id) = (cx.param("name").to_owned(), user.id);
-        // Two roles would delete each other's keys.
-        let owner = cx.load::<String>(&role.owner_row())?;
-        require!(owner.is_none(), "another static role manages this 'username'");
-        cx.store(&role.owner_row(), &role.name)?;
+        role.claim_user(&mut cx)?;
     }
     cx.store(&row, &role)?;
     if role.access_key.is_empty() {
@@ -147,7 +136,27 @@ pub(crate) async fn credentials(
 }
 
 impl StaticRole {
-    fn schedule(&self) -> Schedule {
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
+        require!(!self.username.is_empty(), "'username' is required");
+        require!(
+            !self.account().is_empty()
+                || [&self.assume_role_arn, &self.assume_role_session_name, &self.external_id]
+                    .iter()
+                    .all(|field| field.is_empty()),
+            "'assume_role_arn' must be the ARN of a role; 'assume_role_session_name' and 'external_id' need it"
+        );
+        require!(self.rotation_period.0 >= 60, "'rotation_period' must be one minute or more");
+        Ok(())
+    }
+
+    /// Two roles for one user would delete each other's keys.
+    pub(crate) fn claim_user(&self, cx: &mut Context<'_>) -> Result<(), EngineError> {
+        let owner = cx.load::<String>(&self.owner_row())?;
+        require!(owner.is_none(), "another static role manages this 'username'");
+        cx.store(&self.owner_row(), &self.name)
+    }
+
+    pub(crate) fn schedule(&self) -> Schedule {
         Schedule { rotation_period: self.rotation_period, ..Schedule::default() }
     }
 
@@ -186,7 +195,7 @@ impl StaticRole {
 
 impl Rotate for StaticKey {
     fn job(cx: &Context<'_>) -> String {
-        format!("rotation/static/{}", cx.param("name"))
+        job(cx.param("name"))
     }
 
     async fn open(cx: &mut Context<'_>) -> Result<Self, EngineError> {
@@ -225,6 +234,10 @@ impl Rotate for StaticKey {
     async fn delete(&self, id: &str) -> Result<(), EngineError> {
         self.keys.delete(id).await
     }
+}
+
+pub(crate) fn job(name: &str) -> String {
+    format!("rotation/static/{name}")
 }
 
 fn row(cx: &Context<'_>) -> String {

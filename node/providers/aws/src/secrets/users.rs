@@ -41,12 +41,18 @@ pub(crate) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         // STS credentials cannot be revoked.
         return Ok(());
     }
-    let client = Config::client(&mut cx).await?;
-    match delete(client.iam(), &name).await {
+    ensure_deleted(&Config::client(&mut cx).await?, &name).await
+}
+
+/// The job for a user that another server left behind.
+pub(crate) async fn delete_abandoned(mut cx: Context<'_>) -> Result<(), EngineError> {
+    ensure_deleted(&Config::client(&mut cx).await?, cx.param("name")).await
+}
+
+async fn ensure_deleted(client: &Client, name: &str) -> Result<(), EngineError> {
+    match delete(client.iam(), name).await {
         // A policy that is limited to a path denies every call for a missing user.
-        Err(error) if error.code == "AccessDenied" && client.iam().lacks_user(&name).await => {
-            Ok(())
-        }
+        Err(error) if error.code == "AccessDenied" && client.iam().lacks_user(name).await => Ok(()),
         outcome => Ok(outcome?),
     }
 }

@@ -132,6 +132,19 @@ async fn tags_narrow_a_role(aws: &Aws, mount: &mut Harness<Router>, id: &str, re
     let login = log_in(mount, request).await.unwrap();
     assert!(login.policies == ["a"] && login.explicit_max_ttl_ms == 60_000);
     mount.renew_login(&login).await.unwrap();
+
+    // An imported tag has standard base64, and an imported token has no role ID.
+    let (fields, signature) = tag.rsplit_once(':').unwrap();
+    let padded = format!("{fields}:{}=", signature.replace('-', "+").replace('_', "/"));
+    attach(&padded).await;
+    let mut login = log_in(mount, request).await.unwrap();
+    login.metadata.remove("role_id");
+    mount.login.private = crate::import::ec2_login("123456789012", "us-east-1", id).into();
+    mount.renew_login(&login).await.unwrap();
+
     mount.write(&format!("roletag-denylist/{tag}"), &Value::Null).await.unwrap();
-    assert_fails(log_in(mount, request).await, "denied");
+    for variant in [padded.as_str(), tag] {
+        attach(variant).await;
+        assert_fails(log_in(mount, request).await, "denied");
+    }
 }

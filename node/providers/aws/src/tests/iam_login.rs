@@ -8,6 +8,7 @@ use conclave_provider::testing::{assert_fails, log_in, merged};
 use serde_json::{Value, json};
 
 use super::{ACCOUNT, Aws, text};
+use crate::auth::principal::Principal;
 
 /// A login for the role `app`.
 pub(super) fn signed(cloud: &Cloud, key: &Credentials, server_id: Option<&str>) -> Value {
@@ -51,6 +52,11 @@ pub(super) async fn roles_admit_only_their_principals(aws: &Aws) {
     assert_eq!(mount.login.alias_custom_metadata["team"], "a");
     assert_eq!(login.alias, format!("{ACCOUNT}:role/worker"));
     assert_eq!(mount.renew_login(&login).await.unwrap().fields.policies, ["app"]);
+    // An imported token has neither the path nor the session.
+    let unique_id = conclave_provider::decode::<Principal>(&mount.login.private).unwrap().unique_id;
+    mount.login.private = crate::import::iam_login(&login.alias, &unique_id, "").unwrap().into();
+    mount.write("role/app", &bind(&format!("{ACCOUNT}:role/team/*"))).await.unwrap();
+    mount.renew_login(&login).await.unwrap();
     mount.write("role/app", &bind("arn:aws:iam::999999999999:role/team/*")).await.unwrap();
     assert_fails(mount.renew_login(&login).await, "bound_iam_principal_arn");
     // The mount's own account has a role of this name, which must not stand in for it.

@@ -129,7 +129,7 @@ fn fields_are_documented_and_layouts_are_pinned() {
         secrets::roles::Role::LAYOUT,
         secrets::static_roles::StaticRole::LAYOUT,
         &fields_of::<auth::document::Document>(b"\x0a\x011\x12\x012\x1a\x013\x22\x014\x2a\x015"),
-        &fields_of::<auth::principal::Principal>(b"\x0a\x011\x12\x012"),
+        &fields_of::<auth::principal::Principal>(b"\x0a\x011\x12\x012\x18\x01"),
         &fields_of::<auth::tidy::Progress>(b"\x0a\x011\x10\x02"),
         &json!(conclave_provider::decode::<auth::access_list::Entry>(ENTRY).unwrap()).to_string(),
     ]);

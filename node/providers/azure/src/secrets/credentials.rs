@@ -61,7 +61,7 @@ pub(crate) async fn issue(
         let client_id = grant.provision(&client).await?;
         let password = client.add_password(&grant.application, &grant.name, max_ttl_ms).await?;
         let client_secret = text(&password, "secretText")?.to_owned();
-        let private = format!("{} {}", grant.row(), grant.application);
+        let private = grant.lease_data();
         Ok(Issued::new(Credentials { client_id, client_secret, metadata }).with_private(private))
     }))
 }

@@ -12,9 +12,10 @@ use prost::Message;
 use serde_json::{Value, json};
 
 use super::EngineConfig;
-use super::roles::Role;
+use super::import::Application;
+use super::roles::{AzureRole, Role};
 use crate::access::connect;
-use crate::client::Client;
+use crate::client::{Client, resource_path};
 
 /// An application with its permissions, or only a password of another application.
 #[derive(Message)]
@@ -38,6 +39,9 @@ pub(crate) struct Grant {
     /// The object IDs that a deletion has found and must purge.
     #[prost(string, repeated, tag = "7")]
     purged: Vec<String>,
+    /// The ID of an imported password, which does not have the grant's name.
+    #[prost(string, tag = "8")]
+    password_id: String,
 }
 
 #[derive(Message)]
@@ -78,8 +82,46 @@ impl Grant {
         Self { name: format!("conclave-{}", make_uuid(cx)), ..Self::default() }
     }
 
+    /// Owns an imported application. `roles` are what its assignments assign, if that is known.
+    pub(super) fn of_application(
+        cx: &Context<'_>,
+        application: &Application,
+        roles: &[AzureRole],
+    ) -> Result<Self, EngineError> {
+        let Application { object_id, principal_id, assignments, groups, .. } = application;
+        let mut grant = Self::of_password(cx, object_id, "");
+        let permanently_delete = application.permanently_delete;
+        grant.template = Some(Template { permanently_delete, ..Template::default() });
+        grant.purged.extend(Some(principal_id.clone()).filter(|id| !id.is_empty()));
+        for (index, id) in assignments.iter().enumerate() {
+            let path = resource_path(id).filter(|path| path.contains("/roleAssignments/"));
+            let path =
+                path.ok_or_else(|| EngineError::invalid("a role assignment is malformed"))?;
+            let target = roles.get(index).map(|role| role.role_id.clone()).unwrap_or_default();
+            let assignment = format!("{path}?{AUTHORIZATION_VERSION}");
+            grant.permissions.push(Permission { target, assignment, is_stale: false });
+        }
+        groups.iter().for_each(|group| grant.keep(group, "", String::new()));
+        Ok(grant)
+    }
+
+    /// Owns an imported password. The name is the same in every attempt of the request.
+    pub(super) fn of_password(cx: &Context<'_>, application: &str, password_id: &str) -> Self {
+        Self {
+            name: format!("imported-{:032x}", u128::from_be_bytes(cx.request.unique)),
+            application: application.to_owned(),
+            password_id: password_id.to_owned(),
+            ..Self::default()
+        }
+    }
+
     pub(crate) fn row(&self) -> String {
         format!("grants/{}", self.name)
+    }
+
+    /// The private data of its lease, once the application is known.
+    pub(super) fn lease_data(&self) -> String {
+        format!("{} {}", self.row(), self.application)
     }
 
     /// Plans an application with exactly the role's permissions.
@@ -149,7 +191,11 @@ impl Grant {
 
     async fn delete(&mut self, client: &Client) -> Result<(), Error> {
         let Some(template) = &self.template else {
-            return client.remove_passwords(&self.application, "displayName", &self.name).await;
+            let (property, value) = match self.password_id.as_str() {
+                "" => ("displayName", self.name.as_str()),
+                id => ("keyId", id),
+            };
+            return client.remove_passwords(&self.application, property, value).await;
         };
         let purges = template.permanently_delete;
         let mut applications = self.find(client, "applications").await?;

@@ -5,6 +5,8 @@ pub(crate) mod roles;
 pub(crate) mod credentials;
 pub(crate) mod grant;
 
+pub mod import;
+
 use conclave_mount::{Context, EngineError, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, settings};

@@ -128,7 +128,7 @@ impl Role {
         unused.map(|(field, _)| format!("'{field}' has no effect with 'application_object_id'"))
     }
 
-    fn check(&self) -> Result<(), EngineError> {
+    pub(super) fn check(&self) -> Result<(), EngineError> {
         let creates = !self.azure_roles.0.is_empty() || !self.azure_groups.0.is_empty();
         require!(
             creates || !self.application_object_id.is_empty(),

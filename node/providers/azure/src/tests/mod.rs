@@ -1,6 +1,7 @@
 //! Both routers against a loopback fake.
 
 mod engine;
+mod import;
 mod login;
 mod replication;
 
@@ -38,7 +39,7 @@ fn layouts_are_pinned() {
         &fields_of::<secrets::roles::AzureRoles>(b"\x0a\x09\x0a\x011\x12\x012\x1a\x013"),
         &fields_of::<secrets::roles::Groups>(b"\x0a\x06\x0a\x011\x12\x012"),
         &fields_of::<secrets::grant::Grant>(
-            b"\x0a\x011\x12\x012\x1a\x05\x0a\x011\x10\x01\x22\x08\x0a\x011\x12\x012\x18\x01\x28\x01\x30\x01",
+            b"\x0a\x011\x12\x012\x1a\x05\x0a\x011\x10\x01\x22\x08\x0a\x011\x12\x012\x18\x01\x28\x01\x30\x01\x42\x018",
         ),
     ]);
 }

@@ -3,9 +3,9 @@
 pub(crate) mod config;
 pub(crate) mod role;
 
-mod instance;
+pub(crate) mod instance;
 mod login;
-mod token;
+pub(crate) mod token;
 
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};

@@ -28,6 +28,7 @@ settings! {
     }
     state {
         service_account_project: String = 6,
+        /// Empty until the service account exists. An imported account may have its email here.
         #[serde(skip)]
         unique_id: String = 7,
         /// The key that access tokens are requested with.
@@ -145,7 +146,7 @@ impl Account {
         file.to_string()
     }
 
-    fn check(&self, is_roleset: bool, old: Option<&Self>) -> Result<(), EngineError> {
+    pub(crate) fn check(&self, is_roleset: bool, old: Option<&Self>) -> Result<(), EngineError> {
         require!(
             self.issues_tokens() || self.secret_type == "service_account_key",
             "'secret_type' must be access_token or service_account_key"

@@ -73,9 +73,12 @@ pub(crate) async fn key(
         ["", "TYPE_UNSPECIFIED", key_type].contains(&&*body.key_type),
         "'key_type' must be {key_type}"
     );
-    let (account, config) = load(&mut cx)?;
+    let (mut account, config) = load(&mut cx)?;
     require!(!account.issues_tokens(), "the account's 'secret_type' is not service_account_key");
     let client = connect::<EngineConfig>(&mut cx).await?;
+    if account.unique_id == account.service_account_email {
+        account.unique_id = client.service_account(&account.unique_id).await?.unique_id;
+    }
     let (mut public, private) = keys::generate(&mut cx, account.path()).await?;
     let lease = NewLease {
         ttl_ms: body.ttl.map(|ttl| ttl.0).filter(|ms| *ms > 0).unwrap_or(config.ttl.ms()),

@@ -30,10 +30,8 @@ pub(crate) async fn write(
     let old = account.service_account_email.clone();
     account.update(body)?;
     let email = &account.service_account_email;
-    require!(!email.is_empty(), "'service_account_email' is required");
+    account.check()?;
     require!(old.is_empty() || old == *email, "'service_account_email' cannot be changed");
-    require!(!account.token_scopes.is_empty(), "'token_scopes' is required");
-    require!(account.ttl.0 <= 12 * 3600, "'ttl' cannot be more than 12 hours");
     let client = connect::<EngineConfig>(&mut cx).await?;
     account.service_account_project = client.service_account(email).await?.project_id;
     cx.store(&cx.request.path, &account)
@@ -49,4 +47,13 @@ pub(crate) async fn token(mut cx: Context<'_>) -> Result<Json<TokenResponse>, En
     let url = client.endpoints.impersonation_url(&account.service_account_email);
     let token = impersonate(&client.cloud, &client.token, &url, &account.token_scopes, ttl).await?;
     Ok(TokenResponse::new(&cx, &token))
+}
+
+impl Impersonated {
+    pub(crate) fn check(&self) -> Result<(), EngineError> {
+        require!(!self.service_account_email.is_empty(), "'service_account_email' is required");
+        require!(!self.token_scopes.is_empty(), "'token_scopes' is required");
+        require!(self.ttl.0 <= 12 * 3600, "'ttl' cannot be more than 12 hours");
+        Ok(())
+    }
 }

@@ -6,7 +6,7 @@ pub(crate) mod impersonation;
 
 pub(crate) mod bindings;
 mod dataset;
-mod policy;
+pub(crate) mod policy;
 pub(crate) mod rollout;
 
 use conclave_mount::{Context, EngineError, Json, Response, Router, delete, get, list, post};

@@ -45,6 +45,15 @@ pub(crate) fn begin(
     cx.effect(&job)
 }
 
+/// Schedules the removal of whatever `old` has and the account at `row` lacks.
+pub(crate) fn retire(cx: &mut Context<'_>, row: &str, old: Account) -> Result<(), EngineError> {
+    let job = format!("rollout/{row}");
+    let mut rollout: Rollout = cx.load(&job)?.unwrap_or_default();
+    rollout.retired.push(old);
+    cx.store(&job, &rollout)?;
+    cx.schedule(&job, Duration::ZERO)
+}
+
 pub(crate) async fn run(mut cx: Context<'_>) -> Result<(), EngineError> {
     let (job, row) = (&cx.request.path, cx.param("row"));
     let mut rollout: Rollout = cx.load(job)?.unwrap_or_default();

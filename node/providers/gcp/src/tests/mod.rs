@@ -1,6 +1,7 @@
 //! Both routers against a loopback fake.
 
 mod engine;
+mod import;
 mod login;
 
 use std::sync::Arc;

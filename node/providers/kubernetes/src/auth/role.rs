@@ -145,7 +145,7 @@ pub(super) fn token_fields(
     storage: &mut dyn Storage,
 ) -> Result<Option<TokenFields>, EngineError> {
     let Some(name) = metadata.get("role") else { return Ok(None) };
-    let Some(role) = storage.load::<Role>(&row(name))? else { return Ok(None) };
+    let Some(role) = storage.load::<Role>(&row(&name.to_lowercase()))? else { return Ok(None) };
     Ok(Some(role.token))
 }
 

@@ -6,6 +6,8 @@ mod role;
 mod credentials;
 mod objects;
 
+pub mod import;
+
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `kubernetes`.
@@ -24,6 +26,7 @@ pub fn engine() -> Router {
                 .lowercase()
                 .concurrent(),
         ])
+        .job("abandoned/:id", objects::delete_abandoned)
         .on_revoke(objects::revoke)
         .with_credential(objects::describe)
         .repairable(&["config"])

@@ -2,6 +2,7 @@
 //!
 //! A name template can yield the name of an object that already exists. Objects are therefore deleted
 //! by UID. After a failure or crash the UID is unknown, and a random annotation identifies them.
+//! Imported objects have neither, and are deleted by name.
 
 use conclave_mount::{Context, Credential, EngineError, Lease};
 use http::{Method, StatusCode};
@@ -18,22 +19,22 @@ pub(super) struct LeaseRecord {
     /// The name of the service account, and of every other object.
     #[prost(string, tag = "1")]
     pub(super) name: String,
-    /// The value of each object's [`OWNER`] annotation.
+    /// The value of each object's [`OWNER`] annotation; empty for imported objects.
     #[prost(string, tag = "2")]
-    owner: String,
+    pub(super) owner: String,
     /// In order of creation.
     #[prost(message, repeated, tag = "3")]
-    objects: Vec<Object>,
+    pub(super) objects: Vec<Object>,
 }
 
 #[derive(Message)]
-struct Object {
+pub(super) struct Object {
     /// The URL path of the object's collection.
     #[prost(string, tag = "1")]
-    collection: String,
+    pub(super) collection: String,
     /// Empty until the token has been issued.
     #[prost(string, tag = "2")]
-    uid: String,
+    pub(super) uid: String,
 }
 
 /// Objects that have not been created yet.
@@ -61,21 +62,17 @@ impl Plan {
         }
         plan.record.name.clone_from(&name);
         plan.record.owner = hex::encode(cx.random::<16>());
-        let rbac = |resource: &str, is_cluster: bool| match is_cluster {
-            true => format!("/apis/{RBAC}/v1/cluster{resource}"),
-            false => format!("/apis/{RBAC}/v1/namespaces/{namespace}/{resource}"),
-        };
-        plan.add(role, format!("/api/v1/namespaces/{namespace}/serviceaccounts"), json!({}));
+        plan.add(role, accounts_path(namespace), json!({}));
         let mut role_name = &role.role_name;
         if let Some(rules) = role.rules()? {
-            plan.add(role, rbac("roles", role.is_cluster_role), rules);
+            plan.add(role, rbac_path("roles", namespace, role.is_cluster_role), rules);
             role_name = &name;
         }
         let binding = json!({
             "subjects": [{ "kind": "ServiceAccount", "name": name, "namespace": namespace }],
             "roleRef": { "apiGroup": RBAC, "kind": role.kind(), "name": role_name },
         });
-        plan.add(role, rbac("rolebindings", cluster_wide), binding);
+        plan.add(role, rbac_path("rolebindings", namespace, cluster_wide), binding);
         Ok(plan)
     }
 
@@ -97,6 +94,17 @@ impl Plan {
     }
 }
 
+pub(super) fn accounts_path(namespace: &str) -> String {
+    format!("/api/v1/namespaces/{namespace}/serviceaccounts")
+}
+
+pub(super) fn rbac_path(resource: &str, namespace: &str, is_cluster: bool) -> String {
+    match is_cluster {
+        true => format!("/apis/{RBAC}/v1/cluster{resource}"),
+        false => format!("/apis/{RBAC}/v1/namespaces/{namespace}/{resource}"),
+    }
+}
+
 /// Deletes the binding first, because the API server caches authentications for ten seconds.
 pub(super) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
     let record = LeaseRecord::decode(lease.private.clone());
@@ -107,12 +115,14 @@ pub(super) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
     let api = config::connect(&mut cx)?;
     for object in record.objects.into_iter().rev() {
         let path = format!("{}/{}", object.collection, record.name);
-        let uid = match object.uid.is_empty() {
-            true => owned_uid(&api, &path, &record.owner).await?,
-            false => Some(object.uid),
+        let options = match (object.uid.as_str(), record.owner.as_str()) {
+            ("", "") => json!({}),
+            ("", owner) => match owned_uid(&api, &path, owner).await? {
+                Some(uid) => json!({ "preconditions": { "uid": uid } }),
+                None => continue,
+            },
+            (uid, _) => json!({ "preconditions": { "uid": uid } }),
         };
-        let Some(uid) = uid else { continue };
-        let options = json!({ "preconditions": { "uid": uid } });
         let response = api.send(Method::DELETE, &path, Some(&options)).await?;
         let is_gone = match response.status {
             StatusCode::NOT_FOUND | StatusCode::CONFLICT => true,
@@ -124,6 +134,21 @@ pub(super) async fn revoke(mut cx: Context<'_>, lease: &Lease) -> Result<(), Eng
         }
     }
     Ok(())
+}
+
+/// The job for objects that another server may have left behind. Its row has the job's name.
+pub(super) async fn delete_abandoned(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let record: LeaseRecord = cx.load(&cx.request.path)?.unwrap_or_default();
+    let api = config::connect(&mut cx)?;
+    for Object { collection, .. } in &record.objects {
+        let response =
+            api.send(Method::DELETE, &format!("{collection}/{}", record.name), None).await?;
+        // Most creations fail because the engine has no access to the namespace.
+        if !matches!(response.status, StatusCode::NOT_FOUND | StatusCode::FORBIDDEN) {
+            response.success()?;
+        }
+    }
+    cx.delete(&cx.request.path)
 }
 
 /// A deleted namespace takes with it its objects, and the binding that let the engine delete them.
@@ -169,6 +194,7 @@ mod tests {
     use http::{Request, Response};
 
     use super::*;
+    use crate::import;
 
     #[test]
     fn only_a_created_service_account_is_a_credential() {
@@ -222,6 +248,21 @@ mod tests {
             let lease = mount.lease("", record.encode_to_vec().into(), Duration::ZERO);
             assert_eq!(block_on(mount.revoke(&lease)).is_ok(), is_revoked);
         }
+    }
+
+    /// The engine may lack the permission to read an object, so that must not decide.
+    #[test]
+    fn an_imported_object_is_deleted_without_a_lookup() {
+        let mut mount = Harness::new(crate::secrets::engine());
+        mount.services.network = Arc::new(Denying);
+        let config = json!({"kubernetes_host": "h", "service_account_jwt": "t", "disable_local_ca_jwt": true});
+        block_on(mount.write("config", &config)).unwrap();
+        let (name, namespace) = ("app".into(), "kept".into());
+        let objects =
+            import::Objects { name, namespace, has_account: true, role: None, binding: None };
+        let lease = mount.lease("", import::lease(&objects).unwrap().into(), Duration::ZERO);
+        assert_eq!(describe(&lease).unwrap().name, "kept/app");
+        assert!(block_on(mount.revoke(&lease)).is_err());
     }
 
     #[test]

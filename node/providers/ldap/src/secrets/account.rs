@@ -67,26 +67,30 @@ pub(crate) struct CheckOut {
 }
 
 impl Account {
-    /// A new record for the role or set at the request's path. The entry must exist.
-    pub(super) async fn import(
-        cx: &mut Context<'_>,
-        username: &str,
-        dn: &str,
-    ) -> Result<Self, EngineError> {
+    /// A new record for the role or set at the request's path.
+    pub(super) fn new(cx: &mut Context<'_>, username: &str, dn: &str) -> Result<Self, EngineError> {
         require!((1..=256).contains(&username.len()), "a username must have 1 to 256 bytes");
         if let Some(Self { owner, .. }) = cx.load(&row(username))? {
             return Err(EngineError::invalid(format!(
                 "{username:?} is already managed by {owner}"
             )));
         }
-        let account = Self {
+        Ok(Self {
             owner: cx.request.path.clone(),
             username: username.to_owned(),
             dn: dn.to_owned(),
             changed_ms: cx.wall_time_ms(),
             ..Self::default()
-        };
-        let directory = config::directory(cx)?;
+        })
+    }
+
+    /// Like [`Account::new`], but the entry must exist.
+    pub(super) async fn import(
+        cx: &mut Context<'_>,
+        username: &str,
+        dn: &str,
+    ) -> Result<Self, EngineError> {
+        let (account, directory) = (Self::new(cx, username, dn)?, config::directory(cx)?);
         let (mut client, dn) = account.locate(&directory).await?;
         // The bind account need not be below `userdn`, so it may not be found.
         let is_root = directory.own_dn(&mut client).await.is_ok_and(|root| root == dn);

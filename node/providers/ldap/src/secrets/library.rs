@@ -22,19 +22,11 @@ settings! {
 }
 
 pub(super) async fn write(mut cx: Context<'_>, body: SetRequest) -> Result<(), EngineError> {
-    let name = cx.param("name");
-    require!(
-        !name.starts_with("manage/") && !name.ends_with("/status"),
-        "a set's name cannot start with 'manage/' or end with '/status'"
-    );
     let previous = cx.load(&cx.request.path)?;
     let previous = previous.unwrap_or(Set { ttl: DAY, max_ttl: DAY, ..Set::default() });
     let mut set = previous.clone();
     set.update(body)?;
-    let mut seen = BTreeSet::new();
-    set.service_account_names.0.retain(|name| seen.insert(name.to_lowercase()));
-    require!((1..=1000).contains(&seen.len()), "'service_account_names' needs 1 to 1000 names");
-    require!(set.ttl.0 <= set.max_ttl.or(u64::MAX), "'ttl' must not exceed 'max_ttl'");
+    set.complete(&cx.request.path)?;
     for account in previous.accounts(&mut cx)? {
         if !set.service_account_names.has(&account.username) {
             account.remove(&mut cx)?;
@@ -57,6 +49,20 @@ pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 impl Set {
+    /// Removes duplicate names, and checks the set for the row at `path`.
+    pub(super) fn complete(&mut self, path: &str) -> Result<(), EngineError> {
+        let name = path.strip_prefix("library/").unwrap_or(path);
+        require!(
+            !name.starts_with("manage/") && !name.ends_with("/status"),
+            "a set's name cannot start with 'manage/' or end with '/status'"
+        );
+        let mut seen = BTreeSet::new();
+        self.service_account_names.0.retain(|name| seen.insert(name.to_lowercase()));
+        require!((1..=1000).contains(&seen.len()), "'service_account_names' needs 1 to 1000 names");
+        require!(self.ttl.0 <= self.max_ttl.or(u64::MAX), "'ttl' must not exceed 'max_ttl'");
+        Ok(())
+    }
+
     pub(super) fn accounts(&self, cx: &mut Context<'_>) -> Result<Vec<Account>, EngineError> {
         self.service_account_names.iter().map(|name| Account::load(cx, name)).collect()
     }

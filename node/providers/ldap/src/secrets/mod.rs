@@ -10,6 +10,8 @@ pub(crate) mod static_roles;
 pub(crate) mod dynamic;
 mod ldif;
 
+pub mod import;
+
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
 use conclave_provider::{decode, delete_row, list_rows, read_row, rotation};
 
@@ -74,7 +76,7 @@ fn router(kind: &'static str) -> Router {
 
 async fn renew(mut cx: Context<'_>, lease: &Lease) -> Result<(), EngineError> {
     match lease.path.strip_prefix("creds/") {
-        Some(role) => dynamic::role(&mut cx, role).map(drop),
+        Some(role) => dynamic::role(&mut cx, &role.to_lowercase()).map(drop),
         None => check_out::renew(cx, lease),
     }
 }

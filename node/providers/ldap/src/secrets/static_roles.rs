@@ -58,8 +58,7 @@ pub(super) async fn write(
     if let Some(stored) = stored.as_ref().filter(|_| role.dn.is_empty()) {
         role.dn.clone_from(&stored.dn);
     }
-    require!(!role.username.is_empty(), "'username' is required");
-    require!(role.rotation_period.0 >= 5, "'rotation_period' must be 5 seconds or more");
+    role.check()?;
     cx.store(&cx.request.path, &role)?;
     let period_ms = role.rotation_period.ms();
     if let Some(stored) = stored {
@@ -106,6 +105,14 @@ pub(super) async fn credentials(mut cx: Context<'_>) -> Result<Json<Credentials>
 pub(super) async fn rotate(mut cx: Context<'_>) -> Result<(), EngineError> {
     let (account, _) = named(&mut cx)?;
     account::rotate(&mut cx, [account])
+}
+
+impl StaticRole {
+    pub(super) fn check(&self) -> Result<(), EngineError> {
+        require!(!self.username.is_empty(), "'username' is required");
+        require!(self.rotation_period.0 >= 5, "'rotation_period' must be 5 seconds or more");
+        Ok(())
+    }
 }
 
 fn named(cx: &mut Context<'_>) -> Result<(Account, StaticRole), EngineError> {

@@ -1,0 +1,103 @@
+//! Takes over connections, static roles and leases from another server, without contacting a
+//! database. Rotations that are due or unfinished are scheduled as jobs.
+
+use conclave_mount::{Context, EngineError, LEASE_PRIVATE_BYTES_MAX};
+use conclave_provider::ImportedPassword;
+use prost::Message;
+
+use crate::pool::Pool;
+use crate::records::{
+    Account, Connection, LeasedUser, Role, StaticRole, connection_row, role_row, static_role_row,
+};
+use crate::static_roles::{self, WriteRequest};
+use crate::warnings::Warnings;
+use crate::{fields, plugin, root_rotation};
+
+/// Whether the engine has a plugin with this name, in this build or another.
+pub fn has_plugin(plugin_name: &str) -> bool {
+    plugin::find(plugin_name).is_some()
+}
+
+/// Completes a connection that was written without verification. `verifies` is its
+/// `verify_connection`, and `pending` the password of an unfinished root rotation, or empty.
+///
+/// # Errors
+/// The connection does not exist.
+pub fn finish_connection(
+    cx: &mut Context<'_>,
+    name: &str,
+    verifies: bool,
+    pending: &str,
+) -> Result<(), EngineError> {
+    let mut connection = Connection::load(cx, name)?;
+    connection.skips_verification = !verifies;
+    pending.clone_into(&mut connection.account.pending);
+    connection.account.plan(cx, &root_rotation::job(name))?;
+    cx.store(&connection_row(name), &connection)
+}
+
+/// Stores a static role, whose settings are the request's body. Returns warnings.
+///
+/// # Errors
+/// The settings are invalid, or the connection does not exist.
+pub fn static_role(
+    cx: &mut Context<'_>,
+    name: &str,
+    password: &ImportedPassword,
+) -> Result<Vec<String>, EngineError> {
+    fields::check_name_is_free(cx, &role_row(name))?;
+    let (body, mut warnings) = (cx.request.parse::<WriteRequest>()?, Warnings::default());
+    let account = Account {
+        password: password.current.clone(),
+        pending: password.pending.clone(),
+        rotated_ms: password.rotated_ms,
+        ..Account::default()
+    };
+    let skipped_import_rotation =
+        body.skip_import_rotation == Some(true) || account.rotated_ms == 0;
+    let role = StaticRole { account, skipped_import_rotation, ..StaticRole::default() };
+    let mut role = body.apply(role, cx.wall_time_ms(), &mut warnings)?;
+    if password.due_ms > 0 {
+        role.account.due_ms = password.due_ms;
+    }
+    let pool = Pool::of(cx, &role.db_name)?;
+    static_roles::check_is_not_root(&role, &pool)?;
+    cx.store(&static_role_row(name), &role)?;
+    role.account.plan(cx, &static_roles::job(name))?;
+    Ok(warnings.0)
+}
+
+/// The private data of a lease on `username`. The role may have been deleted since it issued the
+/// lease with the connection `db_name` and the statements `revocation`; both may be empty.
+///
+/// # Errors
+/// Neither that connection nor the role's exists.
+pub fn lease(
+    cx: &mut Context<'_>,
+    role_name: &str,
+    db_name: &str,
+    username: &str,
+    revocation: &[String],
+) -> Result<Vec<u8>, EngineError> {
+    let role: Option<Role> = cx.load(&role_row(role_name))?;
+    let has_connection = !db_name.is_empty() && cx.storage().contains(&connection_row(db_name))?;
+    let db_name = role.as_ref().filter(|_| !has_connection).map_or(db_name, |role| &role.db_name);
+    fields::check_db_name(db_name, "the lease names no connection, and its role is deleted")?;
+    let pool = Pool::of(cx, db_name)?;
+    let mut user = LeasedUser {
+        db_name: db_name.to_owned(),
+        role: role_name.to_owned(),
+        username: username.to_owned(),
+        revocation: revocation.to_vec(),
+    };
+    if let Some(role) = role.filter(|role| role.db_name == user.db_name) {
+        user.revocation = match role.revocation.is_empty() {
+            true => pool.driver.default_revocation(&role.creation),
+            false => role.revocation,
+        };
+        if user.encoded_len() > LEASE_PRIVATE_BYTES_MAX {
+            user.revocation.clear();
+        }
+    }
+    Ok(user.encode_to_vec())
+}

@@ -3,6 +3,7 @@
 //! Ciphertexts, signatures, key derivation and backups use Vault's formats, so a key can move
 //! between the two. Operations that only use a key are read-only, and every node serves them.
 
+pub mod import;
 mod routes;
 
 mod key;
@@ -15,7 +16,7 @@ mod tests;
 
 use conclave_mount::{Router, delete, get, list, post};
 
-use routes::{backup, certificate, config, encrypt, export, import, keys, sign, tools};
+use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign, tools};
 
 /// The `transit` engine.
 pub fn engine() -> Router {
@@ -55,9 +56,10 @@ pub fn engine() -> Router {
             post("keys/:name/rotate", "Generate a new key version.", keys::rotate),
             post("keys/:name/trim", "Delete old key versions permanently.", keys::trim),
             post("keys/:name/set-certificate", "Store a certificate chain.", certificate::set),
-            post("keys/:name/import", "Import a key.", import::key),
-            post("keys/:name/import_version", "Import a key version.", import::version),
-            get("wrapping_key", "Read the public key for imports.", import::wrapping_key).writes(),
+            post("keys/:name/import", "Import a key.", routes::import::key),
+            post("keys/:name/import_version", "Import a key version.", routes::import::version),
+            get("wrapping_key", "Read the public key for imports.", routes::import::wrapping_key)
+                .writes(),
             get("export/:type/:name", "Export a key.", export::plain),
             get("export/:type/:name/:version", "Export a key version.", export::plain),
             get("byok-export/:destination/:source", "Export a wrapped key.", export::wrapped),
@@ -73,6 +75,12 @@ pub fn engine() -> Router {
             post("config/keys", "Change the mount's settings.", config::write_keys),
             get("cache-config", "Read the cache size.", config::read_cache),
             post("cache-config", "Store a cache size; it has no effect.", config::write_cache),
+        ])
+        .serving([
+            list("reserved-keys/", "List the reserved key names.", reserved::list),
+            get("reserved-keys/:name", "Check whether a key name is reserved.", reserved::read),
+            post("reserved-keys/:name", "Reserve a name for a key to be copied.", reserved::create),
+            delete("reserved-keys/:name", "Allow generating a key of this name.", reserved::delete),
         ])
         .local_job("rotate/:name", keys::auto_rotate)
         .with_undone_changes(key::store::undone)

@@ -14,7 +14,7 @@ pub(crate) fn cipher(
     UnboundKey::new(algorithm, key).map(LessSafeKey::new).map_err(failed)
 }
 
-/// Encrypts. **The nonce must be random or come from [`convergent_nonce`].**
+/// Encrypts. **The nonce must not repeat for another input.**
 pub(crate) fn seal(
     cipher: &LessSafeKey,
     nonce: [u8; NONCE_LEN],
@@ -57,12 +57,7 @@ pub(crate) fn derive(key: &[u8], context: &[u8], length: usize) -> Result<Secret
             self.0
         }
     }
-    if context.is_empty() {
-        return Err(EngineError::invalid(
-            "missing 'context' for key derivation; the key was created using a derived key, so \
-             every request must specify a context",
-        ));
-    }
+    require_context(context)?;
     let mut derived = Zeroizing::new(vec![0; length]);
     let extracted = hkdf::Salt::none(hkdf::HKDF_SHA256).extract(key);
     extracted
@@ -72,19 +67,40 @@ pub(crate) fn derive(key: &[u8], context: &[u8], length: usize) -> Result<Secret
     Ok(derived)
 }
 
+/// `HMAC-SHA256(key, 0 || context || 256)` with 32-bit big-endian numbers, cut to `length`. This is
+/// one round of the counter mode of NIST SP 800-108. **`length` is at most 32.**
+pub(crate) fn derive_by_counter(
+    key: &[u8],
+    context: &[u8],
+    length: usize,
+) -> Result<Secret, EngineError> {
+    require_context(context)?;
+    let input = [&0_u32.to_be_bytes(), context, &256_u32.to_be_bytes()].concat();
+    let mac = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), &input);
+    Ok(Zeroizing::new(mac.as_ref().iter().take(length).copied().collect()))
+}
+
+fn require_context(context: &[u8]) -> Result<(), EngineError> {
+    if !context.is_empty() {
+        return Ok(());
+    }
+    Err(EngineError::invalid(
+        "missing 'context' for key derivation; the key was created using a derived key, so every \
+         request must specify a context",
+    ))
+}
+
 /// `HMAC-SHA256(k1, plaintext)`, or with associated data
 /// `HMAC-SHA256(k2, length(associated) || associated || plaintext)`, cut to 96 bits.
-/// **`keys` is `k1 || k2`, of [`NONCE_KEYS_BYTES`].**
 ///
 /// The first form is Vault's. Vault also uses it with associated data, so one plaintext with two
 /// values of associated data repeats a nonce, which reveals the authentication key.
 pub(crate) fn convergent_nonce(
-    keys: &[u8],
+    [k1, k2]: [&[u8]; 2],
     associated: &[u8],
     plaintext: &[u8],
 ) -> [u8; NONCE_LEN] {
-    let (first, second) = keys.split_at(NONCE_KEYS_BYTES / 2);
-    let key = if associated.is_empty() { first } else { second };
+    let key = if associated.is_empty() { k1 } else { k2 };
     let mut mac = hmac::Context::with_key(&hmac::Key::new(hmac::HMAC_SHA256, key));
     if !associated.is_empty() {
         mac.update(&(associated.len() as u64).to_be_bytes());
@@ -94,5 +110,5 @@ pub(crate) fn convergent_nonce(
     *mac.sign().as_ref().first_chunk().expect("SHA-256 is longer than a nonce")
 }
 
-/// How many bytes a convergent key derives after its encryption key.
-pub(crate) const NONCE_KEYS_BYTES: usize = 64;
+/// The length of each of the two keys for nonces, which are derived after the encryption key.
+pub(crate) const NONCE_KEY_BYTES: usize = 32;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use aws_lc_rs::encoding::AsBigEndian;
 use aws_lc_rs::signature::EcdsaKeyPair;
+use conclave_mount::fields::nullable;
 use conclave_mount::{EngineError, format_time};
 use num_bigint::BigUint;
 use serde::{Deserialize, Serialize};
@@ -35,7 +36,7 @@ pub(crate) fn write(
     // The archive starts at `min_available_version`, which is 0 before the first trim.
     let mut archive = Vec::from_iter((settings.min_available_version == 0).then(Entry::default));
     for version in versions {
-        let entry = Entry::new(kind, settings.convergent, version).ok_or_else(unwritable)?;
+        let entry = Entry::new(kind, settings, version).ok_or_else(unwritable)?;
         if version.number >= settings.min_decryption_version {
             policy.keys.insert(version.number, entry.clone());
         }
@@ -47,8 +48,9 @@ pub(crate) fn write(
 
 /// Decodes a backup and checks every version.
 pub(crate) fn read(json: &[u8]) -> Result<Restored, EngineError> {
-    let Backup { policy, archived_keys } = serde_json::from_slice(json)
+    let Backup { mut policy, archived_keys } = serde_json::from_slice(json)
         .map_err(|_| EngineError::invalid("backup data does not contain a valid policy"))?;
+    policy.upgrade();
     let archive = archived_keys.and_then(|archive| archive.keys).unwrap_or_default();
     let settings = policy.settings()?;
     let kind = settings.kind()?;
@@ -59,7 +61,9 @@ pub(crate) fn read(json: &[u8]) -> Result<Restored, EngineError> {
         let mut version = entry
             .ok_or_else(|| EngineError::invalid("it is missing"))
             .and_then(|entry| entry.version(kind, &policy))
-            .map_err(|error| invalid(&format!("version {number}: {}", error.message)))?;
+            .map_err(|error| {
+                EngineError::invalid(format!("version {number}: {}", error.message))
+            })?;
         version.number = number;
         Ok::<_, EngineError>(version)
     };
@@ -87,7 +91,11 @@ struct Archive {
 #[serde(default)]
 struct Policy {
     name: String,
+    /// The only version of a key from before Vault had rotation.
+    #[serde(skip_serializing)]
+    key: Option<String>,
     key_size: u64,
+    #[serde(deserialize_with = "nullable")]
     keys: BTreeMap<u64, Entry>,
     derived: bool,
     kdf: u32,
@@ -105,6 +113,8 @@ struct Policy {
     #[serde(rename = "type")]
     kind: u32,
     backup_info: Option<Info>,
+    #[serde(skip_serializing)]
+    restore_info: Option<Info>,
     allow_plaintext_backup: bool,
     version_template: String,
     /// Nanoseconds.
@@ -171,12 +181,13 @@ impl Policy {
         let info = |event: Event| Info { time: format_time(event.time_ms), version: event.version };
         Self {
             name: name.into(),
+            key: None,
             key_size: settings.key_size,
             keys: BTreeMap::new(),
             derived: settings.derived,
-            kdf: if settings.derived { KDF_HKDF } else { 0 },
+            kdf: if settings.derived && !settings.counter_derivation { KDF_HKDF } else { 0 },
             convergent_encryption: settings.convergent,
-            convergent_version: if settings.convergent { -1 } else { 0 },
+            convergent_version: settings.convergent_version().unwrap_or(0),
             exportable: settings.exportable,
             min_decryption_version: settings.min_decryption_version,
             min_encryption_version: settings.min_encryption_version,
@@ -187,6 +198,7 @@ impl Policy {
             deletion_allowed: settings.deletion_allowed,
             kind: kind.number(),
             backup_info: settings.backed_up.map(info),
+            restore_info: None,
             allow_plaintext_backup: settings.allow_plaintext_backup,
             version_template: String::new(),
             auto_rotate_period: settings.auto_rotate_period_ms.saturating_mul(1_000_000),
@@ -194,6 +206,19 @@ impl Policy {
             allow_imported_rotation: settings.allow_imported_rotation,
             parameter_set: kind.parameter_set().unwrap_or_default().into(),
             soft_deleted: None,
+        }
+    }
+
+    /// Fills in what old releases did not store. Vault does that when it first uses a key.
+    fn upgrade(&mut self) {
+        if let Some(key) = self.key.take().filter(|key| !key.is_empty()) {
+            self.keys = [(1, Entry { key: Some(key), ..Entry::default() })].into();
+        }
+        if self.latest_version == 0 {
+            self.latest_version = self.keys.len() as u64;
+        }
+        if self.convergent_encryption && self.convergent_version == 0 {
+            self.convergent_version = 1;
         }
     }
 
@@ -210,15 +235,16 @@ impl Policy {
     }
 
     fn settings(&self) -> Result<Settings, EngineError> {
-        let kind = self.kind().ok_or_else(|| invalid("its key type is not supported"))?;
+        let kind =
+            self.kind().ok_or_else(|| EngineError::invalid("its key type is not supported"))?;
         if self.soft_deleted == Some(true) {
-            return Err(invalid("the key is soft-deleted"));
+            return Err(EngineError::invalid("the key is soft-deleted"));
         }
-        if self.derived && self.kdf != KDF_HKDF {
-            return Err(invalid("only the hkdf_sha256 key derivation is supported"));
+        if self.derived && !matches!(self.kdf, KDF_COUNTER | KDF_HKDF) {
+            return Err(EngineError::invalid("its key derivation is not supported"));
         }
         if !self.version_template.is_empty() {
-            return Err(invalid("a custom version template is not supported"));
+            return Err(EngineError::invalid("a custom version template is not supported"));
         }
         let event =
             |info: &Info| Some(Event { time_ms: parse_time(&info.time)?, version: info.version });
@@ -233,27 +259,35 @@ impl Policy {
             imported: self.imported,
             allow_imported_rotation: self.allow_imported_rotation,
             backed_up: self.backup_info.as_ref().and_then(event),
+            restored: self.restore_info.as_ref().and_then(event),
+            // Vault cannot sign with the counter derivation, so no such signature exists.
+            counter_derivation: self.derived && self.kdf == KDF_COUNTER && kind.encrypts(),
+            first_scheme: match self.convergent_version {
+                scheme @ (1 | 2) if self.convergent_encryption => scheme,
+                _ => 0,
+            },
             ..Settings::new(kind, self.derived, self.convergent_encryption)?
         };
-        settings.check(self.latest_version).map_err(|error| invalid(&error.message))?;
+        settings.check(self.latest_version)?;
         if self.latest_version > u32::MAX.into()
             || self.latest_version - settings.oldest() >= VERSIONS_MAX
         {
-            return Err(invalid(&format!("it has more than {VERSIONS_MAX} versions")));
+            return Err(EngineError::invalid(format!("it has more than {VERSIONS_MAX} versions")));
         }
         Ok(settings)
     }
 }
 
 impl Entry {
-    fn new(kind: Kind, convergent: bool, version: &VersionRecord) -> Option<Self> {
+    fn new(kind: Kind, settings: &Settings, version: &VersionRecord) -> Option<Self> {
+        let has_scheme = settings.convergent && !settings.takes_nonce();
         let secret = Some(&version.secret).filter(|secret| !secret.is_empty());
         let chain = version.certificates.iter().map(|certificate| text::encode(certificate));
         let mut entry = Self {
             hmac_key: Some(text::encode(&version.hmac_key)),
             time: (version.created_ms > 0).then(|| format_time(version.created_ms)),
             creation_time: version.created_ms / 1000,
-            convergent_version: convergent.then_some(if version.legacy_convergent { 2 } else { 3 }),
+            convergent_version: has_scheme.then_some(if version.legacy_convergent { 2 } else { 3 }),
             public_key: kind.signs().then(|| material::public_text(kind, version)),
             certificate_chain: (chain.len() > 0).then(|| chain.collect()),
             ..Self::default()
@@ -302,8 +336,9 @@ impl Entry {
         let own = self.convergent_version.filter(|scheme| *scheme != 0);
         version.legacy_convergent = match own.unwrap_or(policy.convergent_version) {
             _ if !policy.convergent_encryption => false,
-            3 => false,
-            2 => true,
+            1 if policy.convergent_version == 1 => false,
+            2 if policy.convergent_version != 1 => true,
+            3 if policy.convergent_version != 1 => false,
             _ => return Err(EngineError::invalid("its convergent scheme is not supported")),
         };
         Ok(version)
@@ -374,10 +409,7 @@ fn parse_time(time: &str) -> Option<u64> {
     time.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
 }
 
-fn invalid(problem: &str) -> EngineError {
-    EngineError::invalid(format!("cannot restore the backup: {problem}"))
-}
-
+const KDF_COUNTER: u32 = 0;
 const KDF_HKDF: u32 = 1;
 
 /// The decimal digits of a 4096-bit number.

@@ -11,6 +11,6 @@ mod version;
 pub(crate) mod backup;
 
 pub(crate) use kind::Kind;
-pub(crate) use record::{ConfigRecord, Event, KeyRecord, Settings, VersionRecord};
+pub(crate) use record::{ConfigRecord, Event, KeyRecord, PageRecord, Settings, VersionRecord};
 pub(crate) use ring::Keyring;
 pub(crate) use version::{CipherOptions, SignOptions, Version};

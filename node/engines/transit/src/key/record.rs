@@ -61,6 +61,12 @@ pub(crate) struct Settings {
     pub(crate) backed_up: Option<Event>,
     #[prost(message, optional, tag = "15")]
     pub(crate) restored: Option<Event>,
+    /// Derives with `hmac-sha256-counter` instead of HKDF. Only keys from Vault have it.
+    #[prost(bool, tag = "16")]
+    pub(crate) counter_derivation: bool,
+    /// The convergent scheme that a key from Vault was created with: 1 or 2. Otherwise 0.
+    #[prost(int32, tag = "17")]
+    pub(crate) first_scheme: i32,
 }
 
 /// When a key was last backed up or restored, and its latest version at that time.
@@ -93,7 +99,7 @@ pub(crate) struct VersionRecord {
     /// DER, leaf first.
     #[prost(bytes = "vec", repeated, tag = "6")]
     pub(crate) certificates: Vec<Vec<u8>>,
-    /// Restored from Vault's convergent scheme 2. Such a version only decrypts.
+    /// Restored from Vault's convergent scheme 2, in which the context is the key for the nonce.
     #[prost(bool, tag = "7")]
     pub(crate) legacy_convergent: bool,
 }
@@ -171,6 +177,16 @@ impl Settings {
         self.min_available_version.max(1)
     }
 
+    /// In convergent scheme 1, each request has the nonce, and the ciphertext does not.
+    pub(crate) fn takes_nonce(&self) -> bool {
+        self.first_scheme == 1
+    }
+
+    /// `convergent_encryption_version`, which is -1 if each version has its own scheme.
+    pub(crate) fn convergent_version(&self) -> Option<i32> {
+        self.convergent.then_some(if self.first_scheme > 0 { self.first_scheme } else { -1 })
+    }
+
     pub(crate) fn may_rotate(&self) -> bool {
         !self.imported || self.allow_imported_rotation
     }
@@ -210,6 +226,8 @@ mod tests {
             key_size: 13,
             backed_up: Some(Event { time_ms: 1, version: 2 }),
             restored: Some(Event { time_ms: 3, version: 4 }),
+            counter_derivation: false,
+            first_scheme: 0,
         };
         let latest = VersionRecord {
             number: 1,
@@ -225,6 +243,8 @@ mod tests {
         assert_eq!(hex::encode(page.encode_to_vec()), format!("0a12{version}"));
         let shared = "0a04686d616310011801200128013001380740084809500a58016001680d\
                       7204080110027a0408031004";
+        let old = Settings { counter_derivation: true, first_scheme: 2, ..settings.clone() };
+        assert_eq!(hex::encode(old.encode_to_vec()), format!("{shared}800101880102"));
         let key = KeyRecord { settings, latest };
         assert_eq!(hex::encode(key.encode_to_vec()), format!("0a2a{shared}1212{version}"));
         let config = ConfigRecord { disable_upsert: true, cache_size: 10 };

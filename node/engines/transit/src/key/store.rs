@@ -18,6 +18,12 @@ pub(crate) const VERSIONS_MAX: u64 = 20_000;
 /// The most DER bytes in a certificate chain. A page of such versions stays below 1 MiB.
 pub(crate) const CHAIN_BYTES_MAX: usize = 48 << 10;
 
+/// The directory of the reserved names. Its rows are empty.
+pub(crate) const RESERVED: &str = "reserved";
+
+/// The level that introduced reserved names, the counter derivation and convergent scheme 1.
+const FEATURE_LEVEL: u32 = 3;
+
 const VERSIONS_PER_PAGE: u64 = 16;
 const NAME_BYTES_MAX: usize = 512;
 
@@ -31,21 +37,48 @@ pub(crate) fn save(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<
     schedule_rotation(cx, name, key)
 }
 
-/// Writes a key that has no rows yet. `older` is in ascending order.
+/// Writes a key from elsewhere that has no rows yet, and releases its name.
 pub(crate) fn create(
     cx: &mut Context<'_>,
     name: &str,
     key: &KeyRecord,
     older: Vec<VersionRecord>,
 ) -> Result<(), EngineError> {
+    if key.settings.counter_derivation || key.settings.takes_nonce() {
+        let feature = "a key with the hmac-sha256-counter derivation or convergent scheme 1";
+        cx.require_feature_level(FEATURE_LEVEL, feature)?;
+    }
+    for (number, page) in paginate(older) {
+        cx.store(&page_row(name, number), &page)?;
+    }
+    release(cx, name)?;
+    save(cx, name, key)
+}
+
+/// Divides versions, which are in ascending order, into numbered pages.
+pub(crate) fn paginate(versions: Vec<VersionRecord>) -> BTreeMap<u64, PageRecord> {
     let mut pages = BTreeMap::<u64, PageRecord>::new();
-    for version in older {
+    for version in versions {
         pages.entry(page_of(version.number)).or_default().versions.push(version);
     }
-    for (number, page) in &pages {
-        cx.store(&page_row(name, *number), page)?;
+    pages
+}
+
+pub(crate) fn reserve(cx: &mut Context<'_>, name: &str) -> Result<(), EngineError> {
+    check_name(name)?;
+    cx.require_feature_level(FEATURE_LEVEL, "reserving a key name")?;
+    if cx.storage().contains(&key_row(name))? {
+        return Err(EngineError::invalid(format!("key \"{name}\" already exists")));
     }
-    save(cx, name, key)
+    cx.store(&reserved_row(name), &())
+}
+
+pub(crate) fn is_reserved(cx: &mut Context<'_>, name: &str) -> Result<bool, EngineError> {
+    Ok(cx.storage().contains(&reserved_row(name))?)
+}
+
+pub(crate) fn release(cx: &mut Context<'_>, name: &str) -> Result<(), EngineError> {
+    if is_reserved(cx, name)? { cx.delete(&reserved_row(name)) } else { Ok(()) }
 }
 
 pub(crate) fn delete(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), EngineError> {
@@ -207,7 +240,7 @@ pub(super) fn key_row(name: &str) -> String {
     ["keys/", name].concat()
 }
 
-pub(super) fn page_row(name: &str, page: u64) -> String {
+pub(crate) fn page_row(name: &str, page: u64) -> String {
     format!("archive/{name}/{page}")
 }
 
@@ -233,6 +266,10 @@ fn edit_page(
     edit(&mut page.versions);
     let row = page_row(name, number);
     if page.versions.is_empty() { cx.delete(&row) } else { cx.store(&row, &page) }
+}
+
+fn reserved_row(name: &str) -> String {
+    format!("{RESERVED}/{name}")
 }
 
 fn rotation_job(name: &str) -> String {

@@ -2,7 +2,7 @@
 
 use std::sync::OnceLock;
 
-use aws_lc_rs::aead::{LessSafeKey, NONCE_LEN};
+use aws_lc_rs::aead::{Algorithm, LessSafeKey, NONCE_LEN};
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::signature::{
     EcdsaKeyPair, Ed25519KeyPair, KeyPair, PqdsaKeyPair, UnparsedPublicKey,
@@ -12,7 +12,7 @@ use conclave_mount::EngineError;
 use super::{Kind, Settings, VersionRecord, material};
 use crate::crypto::hash::Hash;
 use crate::crypto::rsa::{self, Encoding, Padding};
-use crate::crypto::symmetric::{self, NONCE_KEYS_BYTES};
+use crate::crypto::symmetric::{self, NONCE_KEY_BYTES};
 use crate::crypto::{Secret, failed};
 
 /// A version whose private key is parsed at first use.
@@ -20,8 +20,18 @@ pub(crate) struct Version {
     record: VersionRecord,
     kind: Kind,
     derived: bool,
-    convergent: bool,
+    counter_derivation: bool,
+    nonce_source: NonceSource,
     private: OnceLock<Box<Private>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NonceSource {
+    Random,
+    /// Convergent schemes 2 and 3.
+    Plaintext,
+    /// Convergent scheme 1. The ciphertext does not contain the nonce.
+    Request,
 }
 
 enum Private {
@@ -37,6 +47,8 @@ pub(crate) struct CipherOptions {
     pub(crate) context: Vec<u8>,
     pub(crate) associated: Vec<u8>,
     pub(crate) padding: Padding,
+    /// Empty unless the key [takes a nonce](Settings::takes_nonce).
+    pub(crate) nonce: Vec<u8>,
 }
 
 /// How to sign or verify. Each key type ignores the fields of the others.
@@ -50,8 +62,14 @@ pub(crate) struct SignOptions {
 
 impl Version {
     pub(crate) fn new(settings: &Settings, record: VersionRecord) -> Result<Self, EngineError> {
-        let (kind, derived, convergent) = (settings.kind()?, settings.derived, settings.convergent);
-        Ok(Self { record, kind, derived, convergent, private: OnceLock::new() })
+        let (kind, &Settings { derived, counter_derivation, .. }) = (settings.kind()?, settings);
+        let nonce_source = match settings.convergent {
+            false => NonceSource::Random,
+            true if settings.takes_nonce() => NonceSource::Request,
+            true => NonceSource::Plaintext,
+        };
+        let private = OnceLock::new();
+        Ok(Self { record, kind, derived, counter_derivation, nonce_source, private })
     }
 
     pub(crate) fn number(&self) -> u64 {
@@ -69,20 +87,22 @@ impl Version {
         random: [u8; NONCE_LEN],
         plaintext: &[u8],
     ) -> Result<Vec<u8>, EngineError> {
-        let CipherOptions { context, associated, padding } = options;
+        let CipherOptions { context, associated, padding, .. } = options;
         match self.kind {
-            Kind::Aead(_) if self.record.legacy_convergent => Err(EngineError::invalid(
-                "this key version uses an obsolete convergent scheme and only decrypts; rotate the key",
-            )),
             Kind::Aead(algorithm) if self.derived => {
-                let extra = if self.convergent { NONCE_KEYS_BYTES } else { 0 };
-                let keys = self.derive(context, algorithm.key_len() + extra)?;
-                let (key, nonce_keys) = keys.split_at(algorithm.key_len());
-                let nonce = match self.convergent {
-                    true => symmetric::convergent_nonce(nonce_keys, associated, plaintext),
-                    false => random,
+                let nonce = match self.nonce_source {
+                    NonceSource::Random => random,
+                    NonceSource::Request => options.nonce()?,
+                    NonceSource::Plaintext => {
+                        self.convergent_nonce(algorithm, options, plaintext)?
+                    }
                 };
-                symmetric::seal(&symmetric::cipher(algorithm, key)?, nonce, associated, plaintext)
+                let cipher = self.derive_cipher(algorithm, context)?;
+                let mut sealed = symmetric::seal(&cipher, nonce, associated, plaintext)?;
+                if self.nonce_source == NonceSource::Request {
+                    sealed.drain(..NONCE_LEN);
+                }
+                Ok(sealed)
             }
             Kind::Aead(_) => symmetric::seal(self.cipher()?, random, associated, plaintext),
             Kind::Rsa(_) => {
@@ -98,11 +118,14 @@ impl Version {
         options: &CipherOptions,
         sealed: Vec<u8>,
     ) -> Result<Secret, EngineError> {
-        let CipherOptions { context, associated, padding } = options;
+        let CipherOptions { context, associated, padding, .. } = options;
         match self.kind {
             Kind::Aead(algorithm) if self.derived => {
-                let key = self.derive(context, algorithm.key_len())?;
-                symmetric::open(&symmetric::cipher(algorithm, &key)?, associated, sealed)
+                let sealed = match self.nonce_source {
+                    NonceSource::Request => [&options.nonce()?[..], &sealed].concat(),
+                    _ => sealed,
+                };
+                symmetric::open(&self.derive_cipher(algorithm, context)?, associated, sealed)
             }
             Kind::Aead(_) => symmetric::open(self.cipher()?, associated, sealed),
             Kind::Rsa(_) => {
@@ -172,8 +195,27 @@ impl Version {
         hash.hmac(&self.record.hmac_key, input)
     }
 
-    fn derive(&self, context: &[u8], length: usize) -> Result<Secret, EngineError> {
-        symmetric::derive(&self.record.secret, context, length)
+    fn derive_cipher(
+        &self,
+        algorithm: &'static Algorithm,
+        context: &[u8],
+    ) -> Result<LessSafeKey, EngineError> {
+        let derive =
+            if self.counter_derivation { symmetric::derive_by_counter } else { symmetric::derive };
+        symmetric::cipher(algorithm, &derive(&self.record.secret, context, algorithm.key_len())?)
+    }
+
+    fn convergent_nonce(
+        &self,
+        algorithm: &'static Algorithm,
+        CipherOptions { context, associated, .. }: &CipherOptions,
+        plaintext: &[u8],
+    ) -> Result<[u8; NONCE_LEN], EngineError> {
+        let skipped = algorithm.key_len();
+        let keys = symmetric::derive(&self.record.secret, context, skipped + 2 * NONCE_KEY_BYTES)?;
+        let (first, second) = keys[skipped..].split_at(NONCE_KEY_BYTES);
+        let first = if self.record.legacy_convergent { context.as_slice() } else { first };
+        Ok(symmetric::convergent_nonce([first, second], associated, plaintext))
     }
 
     fn refuse_associated(&self, associated: &[u8]) -> Result<(), EngineError> {
@@ -213,6 +255,16 @@ impl Version {
         };
         let parsed = parsed.ok_or_else(|| EngineError::internal("transit: cannot parse a key"))?;
         Ok(self.private.get_or_init(|| Box::new(parsed)))
+    }
+}
+
+impl CipherOptions {
+    fn nonce(&self) -> Result<[u8; NONCE_LEN], EngineError> {
+        self.nonce.as_slice().try_into().map_err(|_| {
+            EngineError::invalid(format!(
+                "base64-decoded nonce must be {NONCE_LEN} bytes long for this convergent key"
+            ))
+        })
     }
 }
 

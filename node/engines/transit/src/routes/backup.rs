@@ -47,7 +47,12 @@ pub(crate) async fn restore(mut cx: Context<'_>, body: RestoreRequest) -> Result
     let encoded = first_of([body.backup.as_deref()])
         .ok_or_else(|| EngineError::invalid("'backup' must be supplied"))?;
     let json = Zeroizing::new(text::decode("backup", Some(encoded))?);
-    let reading = cx.blocking(move || backup::read(&json));
+    let reading = cx.blocking(move || {
+        backup::read(&json).map_err(|error| EngineError {
+            message: format!("cannot restore the backup: {}", error.message),
+            ..error
+        })
+    });
     let Restored { name, mut key, older } = reading.await?;
     let name = first_of([Some(cx.param("name"))]).unwrap_or(&name);
     store::check_name(name)?;

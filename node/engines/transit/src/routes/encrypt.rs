@@ -32,7 +32,7 @@ struct CipherItem {
     #[serde(skip)]
     random: Option<[u8; NONCE_LEN]>,
     #[serde(flatten)]
-    #[schemars(skip)]
+    #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     unknown: UnknownFields,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct EncryptRequest {
     context: Option<String>,
     /// Base64 data that is authenticated but not encrypted. Decryption needs the same value.
     associated_data: Option<String>,
-    /// Must be empty: the server chooses nonces.
+    /// Must be empty, except for a key from Vault with convergent scheme 1.
     nonce: Option<String>,
     /// The version to encrypt with. Defaults to the latest.
     key_version: Option<u64>,
@@ -154,7 +154,7 @@ pub(crate) struct DecryptRequest {
     context: Option<String>,
     /// The base64 associated data that encryption used.
     associated_data: Option<String>,
-    /// No effect: a ciphertext contains its nonce.
+    /// Only for a key from Vault with convergent scheme 1: other ciphertexts contain their nonce.
     nonce: Option<String>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
     padding_scheme: Option<String>,
@@ -189,7 +189,9 @@ pub(crate) async fn decrypt(
     check_contexts(&batch.items)?;
     let versions = batch.items.iter().map(CipherItem::ciphertext_version);
     let ring = Keyring::load(&mut cx, versions)?.ok_or_else(missing_key)?;
-    batch.warn_of_unused(&["ciphertext", "context", "associated_data", "padding_scheme"], &ring);
+    let mut used = vec!["ciphertext", "context", "associated_data", "padding_scheme"];
+    used.extend(ring.settings().takes_nonce().then_some("nonce"));
+    batch.warn_of_unused(&used, &ring);
     let operation = |ring: &Keyring, item: &CipherItem| {
         let plaintext = item.decrypt(ring, item.padding_scheme.as_deref())?;
         Ok(Decrypted { plaintext: text::encode(&plaintext) })
@@ -205,7 +207,7 @@ pub(crate) struct RewrapRequest {
     context: Option<String>,
     /// The base64 associated data that encryption used.
     associated_data: Option<String>,
-    /// Must be empty: the server chooses nonces.
+    /// Must be empty, except for a key from Vault with convergent scheme 1.
     nonce: Option<String>,
     /// The version to encrypt with. Defaults to the latest.
     key_version: Option<u64>,
@@ -262,7 +264,7 @@ pub(crate) struct DataKeyRequest {
     context: Option<String>,
     /// Base64 data that is authenticated but not encrypted. Decryption needs the same value.
     associated_data: Option<String>,
-    /// Must be empty: the server chooses nonces.
+    /// Must be empty, except for a key from Vault with convergent scheme 1.
     nonce: Option<String>,
     /// The version to encrypt with. Defaults to the latest.
     key_version: Option<u64>,
@@ -312,13 +314,13 @@ pub(crate) async fn data_key(
 
 impl CipherItem {
     fn encrypt(&self, ring: &Keyring, plaintext: &[u8]) -> Result<Encrypted, EngineError> {
-        if first_of([self.nonce.as_deref()]).is_some() {
+        if is_given(self.nonce.as_deref()) && !ring.settings().takes_nonce() {
             return Err(EngineError::invalid("provided nonce not allowed for this key"));
         }
         let random =
             self.random.ok_or_else(|| EngineError::internal("transit: no nonce was drawn"))?;
         let version = ring.to_produce(self.key_version.unwrap_or(0), "encryption")?;
-        let options = self.options(self.padding_scheme.as_deref())?;
+        let options = self.options(ring, self.padding_scheme.as_deref())?;
         let sealed = version.encrypt(&options, random, plaintext)?;
         Ok(Encrypted {
             ciphertext: Some(text::with_version(version.number(), &sealed, &text::STANDARD)),
@@ -336,7 +338,7 @@ impl CipherItem {
         let version = ring.to_consume(number.max(1), "ciphertext")?;
         let sealed = text::decode("ciphertext", Some(sealed))
             .map_err(|_| EngineError::invalid("invalid ciphertext: could not decode base64"))?;
-        version.decrypt(&self.options(padding)?, sealed)
+        version.decrypt(&self.options(ring, padding)?, sealed)
     }
 
     /// Early Vault releases called the first version 0.
@@ -344,7 +346,7 @@ impl CipherItem {
         text::version_of(self.ciphertext.as_deref()).max(1)
     }
 
-    fn options(&self, padding: Option<&str>) -> Result<CipherOptions, EngineError> {
+    fn options(&self, ring: &Keyring, padding: Option<&str>) -> Result<CipherOptions, EngineError> {
         let padding = match first_of([padding]) {
             None => Padding::DEFAULT,
             Some(name) if name.eq_ignore_ascii_case("oaep") => Padding::DEFAULT,
@@ -353,10 +355,12 @@ impl CipherItem {
                 return Err(EngineError::invalid("unknown padding scheme; use oaep or pkcs1v15"));
             }
         };
+        let nonce = self.nonce.as_deref().filter(|_| ring.settings().takes_nonce());
         Ok(CipherOptions {
             context: text::decode("context", self.context.as_deref())?,
             associated: text::decode("associated_data", self.associated_data.as_deref())?,
             padding,
+            nonce: text::decode("nonce", nonce)?,
         })
     }
 }

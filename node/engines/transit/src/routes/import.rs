@@ -91,7 +91,7 @@ pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<Resp
         if kind == Kind::Hmac {
             settings.key_size = latest.secret.len() as u64;
         }
-        store::save(&mut cx, name, &KeyRecord { settings, latest })?;
+        store::create(&mut cx, name, &KeyRecord { settings, latest }, Vec::new())?;
         let mut response = source.response();
         let has_context = is_given(body.context.as_deref());
         let context = has_context.then(|| ignored("context", "each operation has its own"));
@@ -182,5 +182,5 @@ impl VersionRequest {
     }
 }
 
-const WRAPPING_ROW: &str = "wrapping-key";
-const WRAPPING_KIND: Kind = Kind::Rsa(KeySize::Rsa4096);
+pub(crate) const WRAPPING_ROW: &str = "wrapping-key";
+pub(crate) const WRAPPING_KIND: Kind = Kind::Rsa(KeySize::Rsa4096);

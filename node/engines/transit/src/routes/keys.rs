@@ -131,6 +131,12 @@ pub(super) async fn generate(
 ) -> Result<KeyRecord, EngineError> {
     let name = cx.param("name");
     store::check_name(name)?;
+    if store::is_reserved(cx, name)? {
+        return Err(EngineError::invalid(format!(
+            "the key name {name} is reserved for a key that has not been copied yet; restore or \
+             import it, or delete reserved-keys/{name}"
+        )));
+    }
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
     (latest.number, latest.created_ms) = (1, cx.wall_time_ms());
     let key = KeyRecord { settings, latest };

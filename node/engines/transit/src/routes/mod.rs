@@ -11,6 +11,7 @@ pub(crate) mod backup;
 pub(crate) mod certificate;
 pub(crate) mod export;
 pub(crate) mod import;
+pub(crate) mod reserved;
 
 pub(crate) mod config;
 pub(crate) mod tools;

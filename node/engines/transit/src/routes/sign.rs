@@ -25,7 +25,7 @@ struct SignItem {
     /// Any text; the item's result repeats it.
     reference: Option<String>,
     #[serde(flatten)]
-    #[schemars(skip)]
+    #[schemars(with = "serde_json::Map<String, serde_json::Value>")]
     unknown: UnknownFields,
 }
 

@@ -47,10 +47,13 @@ pub(crate) struct KeyView {
     /// The derivation function of a derived key.
     #[serde(skip_serializing_if = "Option::is_none")]
     kdf: Option<&'static str>,
+    /// Repeats `kdf` if that is `hmac-sha256-counter`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    kdf_mode: Option<&'static str>,
     /// Whether a derived key encrypts deterministically.
     #[serde(skip_serializing_if = "Option::is_none")]
     convergent_encryption: Option<bool>,
-    /// -1 for convergent keys.
+    /// -1 for convergent keys; 1 or 2 for those that old releases of Vault created.
     #[serde(skip_serializing_if = "Option::is_none")]
     convergent_encryption_version: Option<i32>,
     /// Whether the key was imported and has not been rotated since.
@@ -109,6 +112,7 @@ pub(super) fn describe(
         }
     }
     let event = |Event { time_ms, version }| EventView { time: format_time(time_ms), version };
+    let kdf_mode = settings.counter_derivation.then_some("hmac-sha256-counter");
     Ok(Json(KeyView {
         name: name.into(),
         kind: kind.name(),
@@ -124,9 +128,10 @@ pub(super) fn describe(
         exportable: settings.exportable,
         allow_plaintext_backup: settings.allow_plaintext_backup,
         derived: settings.derived,
-        kdf: settings.derived.then_some("hkdf_sha256"),
+        kdf: settings.derived.then_some(kdf_mode.unwrap_or("hkdf_sha256")),
+        kdf_mode,
         convergent_encryption: settings.derived.then_some(settings.convergent),
-        convergent_encryption_version: settings.convergent.then_some(-1),
+        convergent_encryption_version: settings.convergent_version(),
         imported_key: settings.imported,
         imported_key_allow_rotation: settings.imported.then_some(settings.allow_imported_rotation),
         backup_info: settings.backed_up.map(event),

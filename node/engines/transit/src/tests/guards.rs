@@ -198,12 +198,12 @@ fn obsolete_schemes_in_backups_never_change_silently() {
     let sealed = merged(&request, mount.post("encrypt/k", request.clone()));
     let backup = String::from_utf8(bytes(&mount.get("backup/k")["backup"])).unwrap();
     let edited = |from, to| json!({"backup": text::encode(backup.replace(from, to).as_bytes())});
-    mount.refuses("restore/old", edited("\"kdf\":1", "\"kdf\":0"), "key derivation");
+    mount.refuses("restore/old", edited("\"kdf\":1", "\"kdf\":2"), "key derivation");
     mount.refuses("restore/old", edited("version\":3", "version\":1"), "convergent scheme");
     mount.refuses("restore", edited("\"name\":\"k\"", "\"name\":\"a/b\""), "invalid key name");
     mount.post("restore/old", edited("version\":3", "version\":2"));
     assert_eq!(mount.post("decrypt/old", sealed.clone())["plaintext"], DATA);
-    mount.refuses("encrypt/old", request, "rotate the key");
+    assert_ne!(mount.post("encrypt/old", request)["ciphertext"], sealed["ciphertext"]);
     mount.post("keys/old/rotate", json!({}));
     assert_eq!(
         mount.post("rewrap/old", merged(&sealed, json!({"key_version": 0})))["key_version"],

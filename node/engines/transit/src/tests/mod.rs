@@ -1,6 +1,7 @@
 //! Tests of the whole engine on an in-memory mount.
 
 mod guards;
+mod legacy;
 mod lifecycle;
 mod signatures;
 mod warnings;

@@ -32,7 +32,7 @@ use crate::store::revocations;
 
 pub(crate) const JOB: &str = "rotate-crl";
 const ROW: &str = "crl";
-const NUMBERS_PER_GENERATION: u64 = 100_000_000;
+pub(crate) const NUMBERS_PER_GENERATION: u64 = 100_000_000;
 /// Allows ten rotations a second on average between two restores, and keeps numbers below 2^63.
 const MS_PER_GENERATION: u64 = 100;
 const ENTRIES_MAX_DEFAULT: i64 = 100_000;

@@ -12,6 +12,7 @@
 //! Nodes hold nothing but caches, so any node can take any request. Times are Unix seconds of the
 //! wall clock, unless a name ends in `_ms`.
 
+pub mod import;
 mod routes;
 
 mod catalog;

@@ -102,7 +102,11 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 pub(crate) fn row(cx: &Context<'_>) -> String {
-    format!("keys/{}", cx.param("name"))
+    row_of(cx.param("name"))
+}
+
+pub(crate) fn row_of(name: &str) -> String {
+    format!("keys/{name}")
 }
 
 impl KeyRequest {
@@ -163,7 +167,7 @@ impl KeyRequest {
         Ok(())
     }
 
-    fn to_key(&self, cx: &Context<'_>) -> Result<Key, EngineError> {
+    pub(crate) fn to_key(&self, cx: &Context<'_>) -> Result<Key, EngineError> {
         let algorithm =
             Algorithm::named(&self.algorithm.as_deref().unwrap_or("SHA1").to_uppercase());
         let algorithm = algorithm

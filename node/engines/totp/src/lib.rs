@@ -4,6 +4,7 @@
 //! entry, so the cluster accepts it once.
 
 mod codes;
+pub mod import;
 mod keys;
 
 use conclave_mount::{Router, delete, get, list, post};

@@ -21,9 +21,9 @@ const KEY_PREFIX: [u8; 3] = [0x79, 0xa6, 0xfe];
 #[prost(skip_debug)]
 pub(super) struct Binding {
     #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
+    pub(super) key: Vec<u8>,
     #[prost(string, tag = "2")]
-    directory: String,
+    pub(super) directory: String,
     #[prost(uint64, tag = "3")]
     pub(super) created_at: u64,
 }

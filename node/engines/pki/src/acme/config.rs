@@ -98,6 +98,25 @@ impl Config {
         })
     }
 
+    pub(super) fn check(&self) -> Result<()> {
+        let policies = [ALWAYS_REQUIRED, "new-account-required", NOT_REQUIRED];
+        let is_policy = policies.contains(&&*self.eab_policy);
+        ensure!(is_policy, "eab_policy must be one of {}", policies.join(", "));
+        ensure!(self.max_ttl > 0, "max_ttl must be greater than zero");
+        ensure!(!self.allowed_roles.is_empty(), "allowed_roles must not be empty");
+        ensure!(!self.allowed_issuers.is_empty(), "allowed_issuers must not be empty");
+        self.validation()?;
+        if self.default_directory_policy != "forbid" {
+            self.default_role()?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn save(&self, cx: &mut Context<'_>) -> Result<()> {
+        nonce::create_key(cx)?;
+        cx.store(ROW, self)
+    }
+
     fn check_references(&self, cx: &mut Context<'_>) -> Result<()> {
         let catalog = Catalog::load(cx)?;
         ensure!(!catalog.record.cluster.path.is_empty(), "ACME requires path in config/cluster");
@@ -115,21 +134,11 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Json<Config>> {
 
 pub(super) async fn write(mut cx: Context<'_>, body: ConfigUpdate) -> Result<Json<Config>> {
     let config = body.apply(Config::load(&mut cx)?);
-    let policies = [ALWAYS_REQUIRED, "new-account-required", NOT_REQUIRED];
-    let is_policy = policies.contains(&&*config.eab_policy);
-    ensure!(is_policy, "eab_policy must be one of {}", policies.join(", "));
-    ensure!(config.max_ttl > 0, "max_ttl must be greater than zero");
-    ensure!(!config.allowed_roles.is_empty(), "allowed_roles must not be empty");
-    ensure!(!config.allowed_issuers.is_empty(), "allowed_issuers must not be empty");
-    config.validation()?;
-    if config.default_directory_policy != "forbid" {
-        config.default_role()?;
-    }
+    config.check()?;
     // Turning ACME off must work even if a role has been deleted.
     if config.enabled {
         config.check_references(&mut cx)?;
     }
-    nonce::create_key(&mut cx)?;
-    cx.store(ROW, &config)?;
+    config.save(&mut cx)?;
     Ok(Json(config))
 }

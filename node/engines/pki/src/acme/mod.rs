@@ -19,6 +19,7 @@ mod records;
 pub(crate) mod validation;
 
 mod admin;
+pub(crate) mod import;
 pub(crate) mod tidy;
 
 use conclave_mount::{Endpoint, delete, get, list, post};

@@ -146,11 +146,23 @@ impl CatalogRecord {
         key: &PrivateKey,
         name: &str,
     ) -> Result<KeyRecord> {
+        let id = make_id(cx);
+        self.add_key_as(cx, &id, key, name)
+    }
+
+    /// Like [`add_key`](Self::add_key), with the ID for a new key.
+    pub(crate) fn add_key_as(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: &str,
+        key: &PrivateKey,
+        name: &str,
+    ) -> Result<KeyRecord> {
         if let Some(existing) = self.key_for(key.public_key()) {
             return Ok(existing.clone());
         }
         let public_key = key.public_key().as_bytes().to_vec();
-        let record = KeyRecord { id: make_id(cx), name: name.to_owned(), public_key };
+        let record = KeyRecord { id: id.to_owned(), name: name.to_owned(), public_key };
         let pkcs8 = key.pkcs8().internal()?.to_vec();
         cx.store(&key_row(&record.id), &PrivateKeyRecord { pkcs8 })?;
         if self.default_key.is_empty() {

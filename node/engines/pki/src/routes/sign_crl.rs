@@ -76,7 +76,6 @@ struct ListedEntry {
     revocation_time: Scalar,
     extensions: Option<Vec<ListedExtension>>,
     #[serde(flatten)]
-    #[schemars(skip)]
     unknown: BTreeMap<String, Value>,
 }
 

@@ -49,6 +49,13 @@ impl Entry {
     }
 }
 
+/// Replaces the entry of a stored certificate with that of a revoked one.
+pub(crate) fn mark_revoked(cx: &mut Context<'_>, certificate: &Certificate) -> Result<()> {
+    let entry = Entry::of(certificate);
+    cx.delete(&entry.row())?;
+    cx.store(&Entry { is_revoked: true, ..entry }.row(), &())
+}
+
 /// A directory of entries that expire in one hour.
 pub(crate) struct Bucket {
     hour: u64,

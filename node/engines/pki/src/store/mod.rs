@@ -16,6 +16,7 @@ use crate::error::{Cause, Result};
 pub(crate) const DIRECTORY: &str = "certs";
 
 /// A certificate with its origin.
+#[derive(Clone)]
 pub(crate) struct Stored {
     pub(crate) certificate: Certificate,
     pub(crate) authority: Authority,

@@ -83,9 +83,7 @@ pub(crate) fn revoke(
         Some(_) => {}
         None => Stored::new(certificate.clone(), authority).save(cx)?,
     }
-    let entry = expiry::Entry::of(certificate);
-    cx.delete(&entry.row())?;
-    cx.store(&expiry::Entry { is_revoked: true, ..entry }.row(), &())?;
+    expiry::mark_revoked(cx, certificate)?;
     Ok(revoked_ms)
 }
 
@@ -114,7 +112,7 @@ pub(crate) fn undone(
     })
 }
 
-fn row(serial: &Serial) -> String {
+pub(crate) fn row(serial: &Serial) -> String {
     format!("{DIRECTORY}/{:02x}", serial.as_bytes().last().unwrap_or(&0))
 }
 

@@ -1,21 +1,22 @@
-//! The mount's CA key.
+//! A CA key, and the paths of the mount's default one.
 
 use std::sync::Arc;
 
 use conclave_mount::{Context, EngineError, Raw, Response};
-use conclave_x509::{PrivateKey, pem};
+use conclave_x509::{Hash, PrivateKey, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
 use ssh_key::PublicKey;
 use zeroize::Zeroize;
 
+use crate::issuers;
 use crate::keys::{self, internal};
 
-const ROW: &str = "config/ca";
+pub(crate) const ROW: &str = "config/ca";
 
 /// The stored key. Tags are never reused.
-#[derive(prost::Message)]
+#[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(crate) struct CaRecord {
     #[prost(bytes = "vec", tag = "1")]
@@ -23,12 +24,21 @@ pub(crate) struct CaRecord {
     /// In `authorized_keys` format.
     #[prost(string, tag = "2")]
     pub(crate) public_key: String,
+    /// Empty unless the issuer was imported with its ID.
+    #[prost(string, tag = "3")]
+    pub(crate) given_id: String,
+    #[prost(string, tag = "4")]
+    pub(crate) name: String,
 }
 
 /// The parsed key.
 pub(crate) struct Authority {
+    pub(crate) id: String,
+    pub(crate) name: String,
     pub(crate) key: PrivateKey,
     pub(crate) public_key: PublicKey,
+    /// [`CaRecord::public_key`].
+    pub(crate) public_text: String,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -65,41 +75,9 @@ pub(crate) async fn write(mut cx: Context<'_>, body: CaRequest) -> Result<Respon
             "keys are already configured; delete them before reconfiguring",
         ));
     }
-    let given = |field: Option<String>| field.filter(|text| !text.is_empty());
-    if given(body.managed_key_name).or(given(body.managed_key_id)).is_some() {
-        return Err(EngineError::invalid("managed keys are not supported"));
-    }
-    let key_type = keys::key_type(body.key_type.as_deref(), body.key_bits);
-    let (ca, warnings) = match (given(body.private_key), given(body.public_key)) {
-        (Some(private), public) => {
-            let key = keys::parse_private(&private)
-                .map_err(|error| EngineError::invalid(format!("invalid 'private_key': {error}")))?;
-            // hvac and Terraform send the default type with every key.
-            let differs = !key_type.is_ok_and(|it| [keys::DEFAULT, key.key_type()].contains(&it));
-            let warnings = [
-                pem::unused("private_key", &private, "PRIVATE KEY", 1),
-                public.as_deref().and_then(keys::unused_keys),
-                differs
-                    .then(|| "'key_type' and 'key_bits' have no effect on an imported key".into()),
-            ];
-            (Arc::new(import(&key, public)?), warnings)
-        }
-        (None, None) if body.generate_signing_key != Some(false) => {
-            let key_type = key_type?;
-            let generate = move || {
-                CaRecord::new(&PrivateKey::generate(key_type).map_err(internal)?).map(Arc::new)
-            };
-            let ca = cx.once((), cx.blocking(generate)).await?;
-            (ca, [keys::unused_bits(key_type, body.key_bits), None, None])
-        }
-        (None, _) => {
-            return Err(EngineError::invalid(
-                "'private_key' is required with 'public_key' or with generate_signing_key=false",
-            ));
-        }
-    };
+    let (ca, warnings) = body.into_record(&mut cx).await?;
+    issuers::check_is_new(&mut cx, &ca)?;
     cx.store(ROW, &*ca)?;
-    let warnings = warnings.into_iter().flatten().collect();
     Ok(Response { warnings, ..Response::json(&json!({"public_key": ca.public_key}))? })
 }
 
@@ -107,29 +85,65 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     cx.delete(ROW)
 }
 
-pub(crate) fn load(cx: &mut Context<'_>) -> Result<Arc<Authority>, EngineError> {
-    let parse = |ca: CaRecord| {
-        let key = PrivateKey::from_der(&ca.pkcs8).map_err(internal)?;
-        Ok(Authority { key, public_key: keys::parse_public(&ca.public_key)? })
-    };
-    cx.cached(ROW, parse)?.ok_or_else(not_configured)
-}
-
-fn import(key: &PrivateKey, public: Option<String>) -> Result<CaRecord, EngineError> {
-    let mut ca = CaRecord::new(key)?;
-    if let Some(public) = public {
-        if keys::parse_public(&public)? != keys::parse_public(&ca.public_key)? {
-            return Err(EngineError::invalid("'public_key' does not belong to 'private_key'"));
+impl CaRequest {
+    /// Generates or parses the key. Also returns warnings.
+    pub(crate) async fn into_record(
+        self,
+        cx: &mut Context<'_>,
+    ) -> Result<(Arc<CaRecord>, Vec<String>), EngineError> {
+        let given = |field: Option<String>| field.filter(|text| !text.is_empty());
+        if given(self.managed_key_name).or(given(self.managed_key_id)).is_some() {
+            return Err(EngineError::invalid("managed keys are not supported"));
         }
-        // Terraform compares what it reads back, including the comment.
-        if public.starts_with(ca.public_key.trim_end()) && public.trim_end().lines().count() == 1 {
-            ca.public_key = public;
-        }
+        let key_type = keys::key_type(self.key_type.as_deref(), self.key_bits);
+        let (ca, warnings) = match (given(self.private_key), given(self.public_key)) {
+            (Some(private), public) => {
+                let key = keys::parse_private(&private).map_err(|error| {
+                    EngineError::invalid(format!("invalid 'private_key': {error}"))
+                })?;
+                // hvac and Terraform send the default type with every key.
+                let differs =
+                    !key_type.is_ok_and(|it| [keys::DEFAULT, key.key_type()].contains(&it));
+                let warnings = [
+                    pem::unused("private_key", &private, "PRIVATE KEY", 1),
+                    public.as_deref().and_then(keys::unused_keys),
+                    differs.then(|| {
+                        "'key_type' and 'key_bits' have no effect on an imported key".into()
+                    }),
+                ];
+                (Arc::new(CaRecord::with_public_key(&key, public)?), warnings)
+            }
+            (None, None) if self.generate_signing_key != Some(false) => {
+                let key_type = key_type?;
+                let generate = move || {
+                    CaRecord::new(&PrivateKey::generate(key_type).map_err(internal)?).map(Arc::new)
+                };
+                let ca = cx.once((), cx.blocking(generate)).await?;
+                (ca, [keys::unused_bits(key_type, self.key_bits), None, None])
+            }
+            (None, _) => {
+                return Err(EngineError::invalid(
+                    "'private_key' is required with 'public_key' or with generate_signing_key=false",
+                ));
+            }
+        };
+        Ok((ca, warnings.into_iter().flatten().collect()))
     }
-    Ok(ca)
 }
 
-fn not_configured() -> EngineError {
+impl Authority {
+    pub(crate) fn parse(ca: CaRecord) -> Result<Self, EngineError> {
+        Ok(Self {
+            id: ca.id(),
+            name: ca.name.clone(),
+            key: PrivateKey::from_der(&ca.pkcs8).map_err(internal)?,
+            public_key: keys::parse_public(&ca.public_key)?,
+            public_text: ca.public_key.clone(),
+        })
+    }
+}
+
+pub(crate) fn not_configured() -> EngineError {
     EngineError::invalid("keys haven't been configured yet")
 }
 
@@ -137,7 +151,38 @@ impl CaRecord {
     fn new(key: &PrivateKey) -> Result<Self, EngineError> {
         let public_key =
             keys::to_openssh(key).map_err(internal)?.public_key().to_openssh().map_err(internal)?;
-        Ok(Self { pkcs8: key.pkcs8().map_err(internal)?.to_vec(), public_key: public_key + "\n" })
+        let (pkcs8, public_key) = (key.pkcs8().map_err(internal)?.to_vec(), public_key + "\n");
+        Ok(Self { pkcs8, public_key, given_id: String::new(), name: String::new() })
+    }
+
+    /// Checks `public`, and keeps its comment.
+    pub(crate) fn with_public_key(
+        key: &PrivateKey,
+        public: Option<String>,
+    ) -> Result<Self, EngineError> {
+        let mut ca = Self::new(key)?;
+        if let Some(public) = public {
+            if keys::parse_public(&public)? != keys::parse_public(&ca.public_key)? {
+                return Err(EngineError::invalid("'public_key' does not belong to 'private_key'"));
+            }
+            // Terraform compares what it reads back, including the comment.
+            if public.starts_with(ca.public_key.trim_end())
+                && public.trim_end().lines().count() == 1
+            {
+                ca.public_key = public;
+            }
+        }
+        Ok(ca)
+    }
+
+    /// The issuer's ID. It is derived from the public key, unless another system chose it.
+    pub(crate) fn id(&self) -> String {
+        if !self.given_id.is_empty() {
+            return self.given_id.clone();
+        }
+        let hash = Hash::Sha256.digest(self.public_key.as_bytes());
+        let bytes = *hash.first_chunk().expect("SHA-256 has 32 bytes");
+        uuid::Uuid::from_bytes(bytes).to_string()
     }
 }
 

@@ -4,8 +4,10 @@
 //! one-time password is stored as a hash, and the log entry that verifies it also deletes it.
 
 mod ca;
+mod issuers;
 mod roles;
 
+pub mod import;
 mod otp;
 mod sign;
 
@@ -44,6 +46,18 @@ pub fn engine() -> Router {
                 otp::delete_open_roles,
             ),
             delete("tidy/dynamic-keys", "Remove keys of Vault's former dynamic mode.", roles::tidy),
+        ])
+        .serving([
+            list("issuers/", "List the issuers.", issuers::list),
+            post("issuers/import", "Generate or import a further CA key.", issuers::create),
+            post("issuers/import/:issuer_name", "Add a CA key with this name.", issuers::create),
+            get("issuer/:issuer_ref", "Read an issuer.", issuers::read),
+            post("issuer/:issuer_ref", "Rename an issuer.", issuers::rename),
+            delete("issuer/:issuer_ref", "Delete an issuer and its key.", issuers::delete),
+            get("issuer/:issuer_ref/public_key", "Read a public key as text.", issuers::public_key)
+                .public(),
+            get("config/issuers", "Read the default issuer's ID.", issuers::read_config),
+            post("config/issuers", "Set the default issuer.", issuers::write_config),
         ])
         .on_local_revoke(otp::revoke)
 }

@@ -17,13 +17,13 @@ const LOOKUP_ROLES_MAX: usize = 100_000;
 
 /// An unused password, stored under its hash. Tags are never reused.
 #[derive(Serialize, prost::Message)]
-struct Password {
+pub(crate) struct Password {
     #[prost(string, tag = "1")]
-    username: String,
+    pub(crate) username: String,
     #[prost(string, tag = "2")]
-    ip: String,
+    pub(crate) ip: String,
     #[prost(string, tag = "3")]
-    role_name: String,
+    pub(crate) role_name: String,
 }
 
 #[derive(Serialize, JsonSchema, prost::Message)]
@@ -160,6 +160,6 @@ impl OpenRoles {
     }
 }
 
-fn row(password: &str) -> String {
+pub(crate) fn row(password: &str) -> String {
     format!("otp/{}", hex::encode(Hash::Sha256.digest(password.as_bytes())))
 }

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use crate::{entries, fields, options, otp, whole_seconds};
+use crate::{entries, fields, issuers, options, otp, whole_seconds};
 
 /// The constraints on certificates or one-time passwords. Durations are in seconds.
 #[derive(Deserialize, Serialize, JsonSchema, prost::Message)]
@@ -133,6 +133,10 @@ pub(crate) struct Role {
     #[prost(uint64, optional, tag = "29")]
     #[serde(skip_serializing)]
     key_bits: Option<u64>,
+    /// The name or ID of the issuer that signs. Defaults to the mount's default issuer.
+    #[prost(string, tag = "30")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    pub(crate) issuer_ref: String,
 }
 
 /// The allowed sizes of one key type.
@@ -174,9 +178,18 @@ pub(crate) async fn write(mut cx: Context<'_>, mut role: Role) -> Result<Respons
     if role.algorithm_signer.is_empty() {
         role.algorithm_signer = "default".into();
     }
+    if issuers::is_default(&role.issuer_ref) {
+        role.issuer_ref.clear();
+    } else {
+        cx.require_feature_level(issuers::FEATURE_LEVEL, "'issuer_ref' in an SSH role")?;
+    }
     role.check().map_err(EngineError::invalid)?;
     role.networks()?;
     let mut warnings = Vec::from_iter(role.unused_fields());
+    if !role.is_otp() && !role.issuer_ref.is_empty() {
+        let missing = issuers::load(&mut cx, &role.issuer_ref).err();
+        warnings.extend(missing.map(|error| format!("the role cannot sign yet: {error}")));
+    }
     for (field, defaults) in [
         ("default_critical_options", &role.default_critical_options),
         ("default_extensions", &role.default_extensions),

@@ -15,7 +15,7 @@ use crate::certificate::Claims;
 use crate::keys::{self, Family, internal};
 use crate::options::{self, Options};
 use crate::roles::{self, Role};
-use crate::{ca, entries, whole_seconds};
+use crate::{entries, issuers, whole_seconds};
 
 /// OpenSSH rejects a certificate with more.
 const PRINCIPALS_MAX: usize = 256;
@@ -100,7 +100,7 @@ pub(crate) async fn issue(
     let claims = body.claims.check(&mut cx, &role, &mut warnings)?;
     check_key(&role, &Family::of_type(key_type))?;
     // Fails without a CA, before a key is generated in vain.
-    ca::load(&mut cx)?;
+    issuers::load(&mut cx, &role.issuer_ref)?;
     let generate = move || {
         keys::to_openssh(&PrivateKey::generate(key_type).map_err(internal)?).map_err(internal)
     };
@@ -140,7 +140,7 @@ async fn certify(
             EngineError::invalid(format!("'key_id_format' produces over {KEY_ID_BYTES_MAX} bytes"))
         })?;
     }
-    let ca = ca::load(cx)?;
+    let ca = issuers::load(cx, &role.issuer_ref)?;
     if role.algorithm_signer.starts_with("rsa") && !matches!(ca.key.key_type(), KeyType::Rsa(_)) {
         warnings.push("the role's 'algorithm_signer' has no effect: the CA key is not RSA".into());
     }

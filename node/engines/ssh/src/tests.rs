@@ -56,6 +56,55 @@ fn a_role_supplies_defaults_and_names_what_it_refuses() {
 }
 
 #[test]
+fn a_role_signs_with_its_own_issuer_and_never_with_another() {
+    let mut mount = mount(json!({"default_user": "app", "issuer_ref": "second"}));
+    let signer = |mount: &mut Harness<Router>| {
+        let key = ssh_key::PublicKey::from(sign(mount, json!({}))?.signature_key().clone());
+        Ok::<_, String>(json!(key.to_openssh().unwrap() + "\n"))
+    };
+    assert!(signer(&mut mount).unwrap_err().contains("unable to find issuer"));
+    let (request, first) = (json!({"key_type": "ec"}), block_on(mount.read("issuer/default")));
+    let second = block_on(mount.write("issuers/import/second", &request)).unwrap();
+    assert_eq!(signer(&mut mount).unwrap(), second["public_key"]);
+    assert_eq!(
+        block_on(mount.read("config/ca")).unwrap()["public_key"],
+        first.as_ref().unwrap()["public_key"]
+    );
+    for name in ["second", "default", "a b"] {
+        assert!(block_on(mount.write(&format!("issuers/import/{name}"), &request)).is_err());
+    }
+
+    let config = block_on(mount.write("config/issuers", &json!({"default": "second"}))).unwrap();
+    assert_eq!(config["default"], second["issuer_id"]);
+    assert_eq!(block_on(mount.read("config/ca")).unwrap()["public_key"], second["public_key"]);
+    let first = first.unwrap();
+    let path = format!("issuer/{}", first["issuer_id"].as_str().unwrap());
+    assert_eq!(block_on(mount.read(&path)).unwrap(), first);
+    block_on(mount.call(Operation::Delete, "issuer/second", &Value::Null)).unwrap();
+    assert!(signer(&mut mount).is_err());
+    block_on(mount.write(&path, &json!({"issuer_name": "second"}))).unwrap();
+    assert_eq!(signer(&mut mount).unwrap(), first["public_key"]);
+    let listed = block_on(mount.call(Operation::List, "issuers/", &Value::Null)).unwrap();
+    assert_eq!(listed["keys"], json!([first["issuer_id"]]));
+}
+
+#[test]
+fn further_issuers_need_feature_level_3() {
+    let mut mount = mount(json!({}));
+    mount.feature_level = 2;
+    let role =
+        |issuer| json!({"key_type": "ca", "allow_user_certificates": true, "issuer_ref": issuer});
+    block_on(mount.write("roles/r", &role("default"))).unwrap();
+    for (path, body) in [
+        ("roles/r", role("other")),
+        ("issuers/import", json!({"key_type": "ed25519"})),
+        ("issuer/default", json!({"issuer_name": "a"})),
+    ] {
+        assert!(block_on(mount.write(path, &body)).unwrap_err().message.contains("level 3"));
+    }
+}
+
+#[test]
 fn templates_are_bounded() {
     let name = "{{identity.entity.name}}";
     for (mut role, cause) in [
@@ -311,8 +360,11 @@ fn a_password_is_limited_to_its_role_and_ends_with_its_lease() {
 
 #[test]
 fn golden_layouts() {
-    let ca = crate::ca::CaRecord { pkcs8: vec![1], public_key: "p".into() };
+    let mut ca = crate::ca::CaRecord::default();
+    (ca.pkcs8, ca.public_key) = (vec![1], "p".into());
     assert_eq!(hex::encode(ca.encode_to_vec()), "0a0101120170");
+    (ca.given_id, ca.name) = ("i".into(), "n".into());
+    assert_eq!(hex::encode(ca.encode_to_vec()), "0a01011201701a016922016e");
     let stored = "0a014112014218012201442801320146380140014801500158016001680170017a014f82010150\
         8a01030a0151920101529a01030a0153a00101aa01080a015512030a0101b2010156b80117c001\
         18c80119d201015ada01017ae0011c";

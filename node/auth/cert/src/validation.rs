@@ -11,7 +11,7 @@ use der::asn1::{AnyRef, BitStringRef};
 /// **Each certificate in `chain` must be signed by the next.** The last is the trust anchor.
 pub(crate) fn validate(chain: &[&Certificate], now: u64) -> Result<(), String> {
     let mut policies = Policies::default();
-    for (index, certificate) in chain.iter().enumerate().rev() {
+    for (index, &certificate) in chain.iter().enumerate().rev() {
         let (below, above) = (&chain[..index], &chain[index + 1..]);
         let blame = |fault: String| format!("{} {fault}", describe(&certificate.subject));
         if !is_current(certificate, now) {

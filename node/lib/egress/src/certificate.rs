@@ -1,8 +1,15 @@
 //! One X.509 certificate of any version, and the checks that need no other.
+//!
+//! x509-parser reads it, because the parser of `conclave-x509` refuses the irregular certificates of
+//! many devices, whose keys are needed even if verification is off.
 
 use std::sync::Arc;
 
-use rustls::pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime};
+use conclave_x509::policies::Extensions;
+use conclave_x509::{ConstraintFault, Oid, ServerConstraints, pem};
+use rustls::pki_types::{
+    CertificateDer, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
+};
 use rustls::{CertificateError, Error, OtherError};
 use x509_parser::asn1_rs::{Any, FromDer};
 use x509_parser::certificate::X509Certificate;
@@ -40,7 +47,7 @@ impl<'a> Certificate<'a> {
         self.0.public_key().raw
     }
 
-    pub(crate) fn extensions(&self) -> &[X509Extension<'a>] {
+    fn extensions(&self) -> &[X509Extension<'a>] {
         self.0.extensions()
     }
 
@@ -49,8 +56,14 @@ impl<'a> Certificate<'a> {
         Ok(extension.map(|names| names.value.general_names.as_slice()).unwrap_or_default())
     }
 
-    pub(crate) fn name_constraints(&self) -> Result<Option<&X509Extension<'a>>, Error> {
-        self.0.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS).map_err(malformed)
+    pub(crate) fn name_constraints(&self) -> Result<Option<ServerConstraints<'_>>, Error> {
+        let found =
+            self.0.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS).map_err(malformed)?;
+        let parsed = found.map(|found| ServerConstraints::parse(found.value, found.critical));
+        parsed.transpose().map_err(|fault| match fault {
+            ConstraintFault::Unsupported => CertificateError::UnhandledCriticalExtension.into(),
+            _ => malformed(()),
+        })
     }
 
     /// Checks what every certificate of a server's chain needs: dates, purpose and extensions.
@@ -154,6 +167,21 @@ impl<'a> Certificate<'a> {
     }
 }
 
+impl Extensions for Certificate<'_> {
+    fn value(&self, id: Oid) -> Option<&[u8]> {
+        let found = self.extensions().iter().find(|one| one.oid.as_bytes() == id.as_bytes());
+        found.map(|extension| extension.value)
+    }
+}
+
+/// The certificates in a PEM file. Damaged ones and other blocks are skipped.
+pub(crate) fn all_from_pem(file: &[u8]) -> Vec<CertificateDer<'static>> {
+    let text = pem::text(file);
+    let sections = pem::sections(&text).filter(|section| section.label == "CERTIFICATE");
+    let decoded = sections.filter_map(|section| section.der()).filter(|der| !der.is_empty());
+    decoded.map(|der| der.to_vec().into()).collect()
+}
+
 /// Other kinds of names are never used, so their content does not matter.
 fn is_readable(name: &GeneralName<'_>) -> bool {
     use GeneralName::*;
@@ -184,12 +212,12 @@ fn is_understood(extension: &X509Extension<'_>) -> bool {
 }
 
 /// The elements of the DER sequence that `der` starts with.
-pub(crate) fn sequence(der: &[u8]) -> Result<Vec<Any<'_>>, Error> {
+fn sequence(der: &[u8]) -> Result<Vec<Any<'_>>, Error> {
     elements(Any::from_der(der).map_err(malformed)?.1.data)
 }
 
 /// Splits concatenated DER values.
-pub(crate) fn elements(mut der: &[u8]) -> Result<Vec<Any<'_>>, Error> {
+fn elements(mut der: &[u8]) -> Result<Vec<Any<'_>>, Error> {
     let mut elements = Vec::new();
     while !der.is_empty() {
         let (rest, element) = Any::from_der(der).map_err(malformed)?;
@@ -204,11 +232,11 @@ pub(crate) fn malformed<E>(_cause: E) -> Error {
 }
 
 /// A reason for which rustls has no variant.
-pub(crate) fn refusal(reason: &'static str) -> Error {
+pub(crate) fn refusal(reason: impl Into<String>) -> Error {
     #[derive(Debug, thiserror::Error)]
     #[error("invalid peer certificate: {0}")]
-    struct Refusal(&'static str);
-    Error::Other(OtherError(Arc::new(Refusal(reason))))
+    struct Refusal(String);
+    Error::Other(OtherError(Arc::new(Refusal(reason.into()))))
 }
 
 const RSA_BYTES_MIN: usize = 256;

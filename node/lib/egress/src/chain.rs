@@ -4,12 +4,12 @@
 //! networks: version 1, a server certificate that is marked as a CA, `anyExtendedKeyUsage` and
 //! critical policies. webpki still verifies every signature.
 
+use conclave_x509::oid;
+use conclave_x509::policies::{Extensions, Policies};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::{CertificateError, Error};
 
 use crate::certificate::{Algorithm, Certificate, refusal};
-use crate::names::Constraints;
-use crate::policies;
 use crate::trust::{Root, Trust};
 
 /// Accepts a certificate that is itself trusted, or that a trusted CA vouches for.
@@ -88,24 +88,38 @@ impl<'a> Search<'a> {
             return self.complete(&longer);
         }
         self.check_names(&longer)?;
-        policies::verify(path)
+        check_policies(path).map_err(|fault| refusal(format!("a certificate of its chain {fault}")))
     }
 
     /// Applies each CA's name constraints to the certificates below it.
     fn check_names(&mut self, path: &[&Certificate<'_>]) -> Result<(), Error> {
         for (depth, authority) in path.iter().enumerate().skip(1) {
-            let Some(constraints) = Constraints::of(authority)? else { continue };
+            let Some(constraints) = authority.name_constraints()? else { continue };
             for certificate in &path[..depth] {
                 let names = certificate.alt_names()?;
                 let left = self.comparisons_left.checked_sub(names.len() * constraints.count());
                 self.comparisons_left = left.ok_or_else(too_complex)?;
-                if !names.iter().all(|name| constraints.permit(name)) {
+                let encoded = certificate.value(oid::SUBJECT_ALT_NAME);
+                if encoded.is_some_and(|names| !constraints.permit(names)) {
                     return Err(refusal("it has a name that a CA's name constraints forbid"));
                 }
             }
         }
         Ok(())
     }
+}
+
+/// Checks a path from the server's certificate up to the trusted one, which is not included.
+fn check_policies(path: &[&Certificate<'_>]) -> Result<(), String> {
+    let Some((leaf, authorities)) = path.split_first() else { return Ok(()) };
+    let mut policies = Policies::default();
+    for authority in authorities.iter().rev() {
+        let is_rollover = authority.subject() == authority.issuer();
+        policies.add(*authority, is_rollover)?;
+        policies.descend(*authority, is_rollover)?;
+    }
+    policies.add(*leaf, false)?;
+    policies.finish(*leaf)
 }
 
 fn too_complex() -> Error {

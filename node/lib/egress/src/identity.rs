@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use conclave_x509::pem;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use crate::certificate::Certificate;
-use crate::{Error, pem};
+use crate::Error;
+use crate::certificate::{self, Certificate};
 
 /// A client's certificate chain and key.
 #[derive(Debug, Clone)]
@@ -19,7 +20,7 @@ impl Identity {
     /// # Errors
     /// The certificate or the key is missing or unusable, or they do not belong together.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, Error> {
-        let mut chain = pem::certificates(chain);
+        let mut chain = certificate::all_from_pem(chain);
         if chain.is_empty() {
             return Err(Error::NoCertificate);
         }
@@ -34,15 +35,16 @@ impl Identity {
     }
 }
 
-fn signing_key(text: &[u8]) -> Result<Arc<dyn SigningKey>, Error> {
-    let blocks = pem::blocks(text);
-    let block = blocks.iter().find(|block| block.label.ends_with("PRIVATE KEY"));
-    let block = block.ok_or(Error::NoKey)?;
-    if block.is_encrypted {
+fn signing_key(file: &[u8]) -> Result<Arc<dyn SigningKey>, Error> {
+    let text = pem::text(file);
+    let section = pem::sections(&text).find(|section| section.label.ends_with("PRIVATE KEY"));
+    let section = section.ok_or(Error::NoKey)?;
+    if section.is_encrypted() {
         return Err(Error::EncryptedKey);
     }
+    let der = section.der().ok_or(Error::UnsupportedKey)?;
     // The label often names another format than the content has.
-    let der = block.der.as_slice();
+    let der = der.as_slice();
     let formats = [
         PrivateKeyDer::Pkcs8(der.into()),
         PrivateKeyDer::Pkcs1(der.into()),

@@ -11,8 +11,6 @@ mod trust;
 mod certificate;
 mod chain;
 mod names;
-mod pem;
-mod policies;
 
 mod proxy;
 mod proxy_rules;

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 
 use rustls::pki_types::CertificateDer;
 
-use crate::certificate::Certificate;
-use crate::{Error, pem};
+use crate::Error;
+use crate::certificate::{self, Certificate};
 
 /// Trusted CA certificates, or servers' own certificates. The default is the system's trust store.
 #[derive(Debug, Clone, Default)]
@@ -23,7 +23,7 @@ impl Trust {
     /// # Errors
     /// [`Error::NoCertificate`] if none is left.
     pub fn from_pem(text: &[u8]) -> Result<Self, Error> {
-        let roots = roots(pem::certificates(text));
+        let roots = roots(certificate::all_from_pem(text));
         if roots.is_empty() { Err(Error::NoCertificate) } else { Ok(Self(Some(roots))) }
     }
 

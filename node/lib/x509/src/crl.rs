@@ -7,7 +7,7 @@ use x509_cert::time::Time;
 
 use crate::extension::{self, non_empty};
 use crate::signed::Signed;
-use crate::{Certificate, Extension, Name, Result, Serial, Signer, date_time, oid, pem};
+use crate::{Certificate, Error, Extension, Name, Result, Serial, Signer, date_time, oid, pem};
 
 /// A parsed CRL. Parsing does not verify it.
 pub struct Crl {
@@ -36,11 +36,14 @@ pub struct CrlEntry {
 }
 
 impl Crl {
-    /// Parses DER or PEM.
+    /// Parses DER, which blank space may follow, or PEM in any encoding.
     pub fn parse(bytes: &[u8]) -> Result<Self> {
-        let der = match Signed::from_der(bytes) {
-            Ok(_) => bytes.to_vec(),
-            Err(_) => pem::first(&String::from_utf8_lossy(bytes), "CRL")?.der.to_vec(),
+        let der = match Signed::from_der_partial(bytes) {
+            Ok((_, rest)) if rest.iter().all(|byte| *byte == 0 || byte.is_ascii_whitespace()) => {
+                bytes[..bytes.len() - rest.len()].to_vec()
+            }
+            Ok(_) => return Err(Error::new("data follows the CRL; use PEM for several CRLs")),
+            Err(_) => pem::first(&pem::text(bytes), "CRL")?.der.to_vec(),
         };
         let content: Content = Signed::from_der(&der)?.content.decode_as()?;
         let seconds = |time: Time| time.to_unix_duration().as_secs();

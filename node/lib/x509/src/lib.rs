@@ -1,4 +1,4 @@
-//! Keys, certificates, CSRs, CRLs and OCSP, shared by the PKI engine and certificate login.
+//! Keys, certificates, CSRs, CRLs and OCSP, shared by PKI, certificate login and outbound TLS.
 //!
 //! The `der` and `x509-cert` crates encode and parse; `aws-lc-rs` signs and verifies. This crate has
 //! no clock and makes no policy decisions. Times are Unix seconds.
@@ -22,6 +22,7 @@ pub mod extension;
 mod name;
 mod name_constraints;
 pub mod oid;
+pub mod policies;
 mod serial;
 
 pub use algorithm::{Algorithm, Hash};
@@ -33,6 +34,7 @@ pub use crl::{Crl, CrlEntry, CrlTemplate};
 pub use csr::Csr;
 pub use der::asn1::ObjectIdentifier as Oid;
 pub use name::Name;
+pub use name_constraints::{ConstraintFault, ServerConstraints};
 pub use private_key::PrivateKey;
 pub use public_key::{KeyType, PublicKey};
 pub use serial::{Serial, colon_hex};

@@ -3,12 +3,16 @@
 //! A constraint applies only to names of its own form. A name that is malformed, or of a form without
 //! matching rules, violates every constraint on that form.
 
+mod server;
+
 use der::asn1::AnyRef;
 use der::{Any, Decode, Tag, Tagged};
 
 use crate::alt_names::ip_address;
 use crate::canonical_name::elements;
 use crate::{CanonicalName, Certificate, Error, Name, Oid, Result, name, oid};
+
+pub use server::{ConstraintFault, ServerConstraints};
 
 impl Certificate {
     /// Checks the subject and alternative names of `subordinate` against this CA's constraints.

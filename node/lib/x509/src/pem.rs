@@ -4,7 +4,7 @@
 //! string has mangled. This one needs only the markers.
 
 use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use zeroize::Zeroizing;
 
 use crate::{Error, Result};
@@ -22,21 +22,84 @@ pub struct Block {
 /// # Errors
 /// A block is truncated, encrypted or not base64.
 pub fn blocks(text: &str) -> Result<Vec<Block>> {
-    text.split("-----BEGIN ").skip(1).map(block).collect()
+    let block = |(_, text)| {
+        let section = Section::parse(text).filter(|section| section.is_closed);
+        let section = section.ok_or_else(|| Error::new("a PEM block has no matching END line"))?;
+        if section.is_encrypted() {
+            return Err(Error::new("the private key is encrypted; decrypt it with `openssl pkey`"));
+        }
+        section.decode(&STANDARD).ok_or_else(|| Error::new("a PEM block is not valid base64"))
+    };
+    beginnings(text).map(block).collect()
 }
 
-fn block(text: &str) -> Result<Block> {
-    let truncated = || Error::new("a PEM block has no matching END line");
-    let (label, rest) = text.split_once("-----").ok_or_else(truncated)?;
-    let (body, _) = rest.split_once(&format!("-----END {label}-----")).ok_or_else(truncated)?;
-    if label.starts_with("ENCRYPTED") || body.contains("DEK-Info:") {
-        return Err(Error::new("the private key is encrypted; decrypt it with `openssl pkey`"));
+/// The sections of a TLS setting such as a CA bundle, where one that is truncated or commented out
+/// with `#` does not affect the others.
+pub fn sections(text: &str) -> impl Iterator<Item = Section<'_>> {
+    let is_comment = |before: &str| {
+        let line = before.rsplit(['\n', '\r']).next().unwrap_or_default();
+        lines(line).last().is_some_and(|line| line.trim_start().starts_with('#'))
+    };
+    let used = beginnings(text).filter(move |(before, _)| !is_comment(before));
+    used.filter_map(|(_, text)| Section::parse(text))
+}
+
+/// The text of a PEM file. PEM is ASCII, so dropping the other bytes decodes UTF-16 and removes byte
+/// order marks.
+pub fn text(bytes: &[u8]) -> Zeroizing<String> {
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
+    text.extend(
+        bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte)),
+    );
+    text
+}
+
+/// The text between a BEGIN and an END line.
+pub struct Section<'a> {
+    /// The text after `BEGIN`.
+    pub label: &'a str,
+    body: &'a str,
+    /// Whether the END line has the same label.
+    is_closed: bool,
+}
+
+impl<'a> Section<'a> {
+    /// Parses the text after `-----BEGIN `.
+    fn parse(text: &'a str) -> Option<Self> {
+        let (label, rest) = text.split_once("-----")?;
+        let (body, end) = rest.split_once("-----END ")?;
+        let is_closed = end.strip_prefix(label).is_some_and(|rest| rest.starts_with("-----"));
+        Some(Self { label, body, is_closed })
     }
-    let lines = body.split("\\n").flat_map(|line| line.split("\\r"));
-    let mut base64 = Zeroizing::new(String::with_capacity(body.len()));
-    base64.extend(lines.flat_map(str::split_whitespace));
-    let der = STANDARD.decode(&*base64).map_err(|_| Error::new("a PEM block is not valid base64"));
-    Ok(Block { label: label.to_owned(), der: Zeroizing::new(der?) })
+
+    /// Whether it is a private key that needs a passphrase.
+    pub fn is_encrypted(&self) -> bool {
+        self.label.starts_with("ENCRYPTED") || self.body.contains("DEK-Info:")
+    }
+
+    /// The content, with or without its padding. `None` if it is not base64.
+    pub fn der(&self) -> Option<Zeroizing<Vec<u8>>> {
+        let unpadded = Self { body: self.body.split('=').next().unwrap_or_default(), ..*self };
+        unpadded.decode(&STANDARD_NO_PAD).map(|block| block.der)
+    }
+
+    fn decode(&self, engine: &impl Engine) -> Option<Block> {
+        let mut base64 = Zeroizing::new(String::with_capacity(self.body.len()));
+        base64.extend(lines(self.body).flat_map(str::split_whitespace));
+        let der = Zeroizing::new(engine.decode(&*base64).ok()?);
+        Some(Block { label: self.label.to_owned(), der })
+    }
+}
+
+/// The text before and after each `-----BEGIN `, up to the neighboring ones.
+fn beginnings(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let parts = text.split("-----BEGIN ");
+    parts.clone().zip(parts.skip(1))
+}
+
+/// Splits at line breaks that are written out as `\n` or `\r`.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split("\\n").flat_map(|line| line.split("\\r"))
 }
 
 /// The first block whose label ends with `kind`.

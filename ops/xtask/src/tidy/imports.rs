@@ -11,7 +11,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-proto", &[]),
     ("conclave-ports", &[]),
     ("conclave-duration", &[]),
-    ("conclave-egress", &[]),
+    ("conclave-egress", &["x509"]),
     ("conclave-resolver", &[]),
     ("conclave-glob", &[]),
     ("conclave-hcl", &[]),

@@ -105,6 +105,24 @@ fn a_download_must_renew_every_crl_of_the_stored_file() {
 }
 
 #[test]
+fn a_download_may_be_in_utf_16_or_end_in_a_line_break() {
+    let mut fixture = Fixture::new();
+    let [a, b] = ["a", "b"].map(|serial| fixture.cas[0].crl(serial));
+    let text = format!("\u{feff}{}", file(std::slice::from_ref(&a)));
+    let downloads: [(Vec<u8>, _); 4] = [
+        (text.encode_utf16().flat_map(u16::to_le_bytes).collect(), Some("one/a")),
+        ([&b[..], b"\r\n"].concat(), Some("one/b")),
+        (text.encode_utf16().flat_map(u16::to_be_bytes).collect(), Some("one/a")),
+        ([b, a].concat(), None),
+    ];
+    for (bytes, revoked) in downloads {
+        fixture.mount.services.network = Arc::new(Serves(bytes));
+        let written = block_on(fixture.mount.write("crls/c", &json!({"url": "http://127.0.0.1/"})));
+        assert_eq!(written.ok().map(|_| fixture.revoked().concat()).as_deref(), revoked);
+    }
+}
+
+#[test]
 fn an_entry_counts_whatever_the_age_scope_or_extensions_of_its_crl() {
     let mut fixture = Fixture::new();
     let ca = &fixture.cas[0];

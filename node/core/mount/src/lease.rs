@@ -115,11 +115,11 @@ impl Credential {
 }
 
 impl Context<'_> {
-    /// Checks that no lease still needs a [`Credential::connection`]. Call it before deleting that
-    /// connection's settings.
+    /// Revokes the leases that need a [`Credential::connection`]. Call it before deleting that
+    /// connection's settings. The revocations stay in effect even if the request fails.
     ///
     /// # Errors
-    /// `InvalidRequest` while leases need the connection for their revocation.
+    /// `InvalidRequest` if a lease cannot be revoked now.
     pub async fn release_connection(&mut self, connection: &str) -> Result<(), EngineError> {
         self.backend.host().release_connection(connection).await
     }

@@ -68,10 +68,11 @@ fn failing_revocations_outlive_their_mount_and_leader_until_repaired() {
 
     // Terraform's order: the role, the connection, the mount.
     api.ok("DELETE", "database/roles/healthy", Value::Null);
-    let (status, refusal) = api.request("DELETE", "database/config/healthy", Value::Null);
-    assert!(status == 400 && refusal.to_string().contains("active leases"), "{status} {refusal}");
+    api.ok("DELETE", "database/config/healthy", Value::Null);
+    assert_eq!(existing(&postgres, &others), 0);
+    let (status, refusal) = api.request("DELETE", "database/config/broken", Value::Null);
+    assert!(status == 400 && refusal.to_string().contains("authentication"), "{status} {refusal}");
     api.ok("DELETE", "sys/mounts/database", Value::Null);
-    wait_for("the healthy connection", || (existing(&postgres, &others) == 0).then_some(()));
 
     cluster.kill_leader();
     wait_for_failing(&cluster, 40);

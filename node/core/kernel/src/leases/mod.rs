@@ -11,9 +11,11 @@
 //! - Expired and revoked leases move to their mount's outbox in batches (`bulk`), and stay until
 //!   the engine has revoked the credential (`revoke`, `retry`). Operators can list, retry and
 //!   discard them (`pending`), and correct the settings of a disabled mount (`repair`).
+//! - A connection is deleted only after its leases are revoked (`connection`).
 
 mod bulk;
 mod bulk_order;
+mod connection;
 mod expire;
 pub mod import;
 mod issue;
@@ -34,12 +36,12 @@ mod token_index;
 pub use crate::deprecated::end;
 pub(crate) use bulk::has_bulk_revocations;
 pub use bulk::{BulkRevocation, any_in, finish, revoke_mount, revoke_now, schedule};
+pub(crate) use connection::release_connection;
 pub use expire::expire;
 pub(crate) use issue::{PendingLease, check_replay, issue};
 pub use origin::Origin;
 pub(crate) use outbox::{has_pending, namespaces as namespaces_with_pending};
 pub use outbox::{irrevocable, load as load_ended, tidy, tidy_namespace};
-pub(crate) use pending::release_connection;
 pub(crate) use quota::follow_mount as quotas_follow_mount;
 pub use quota::{LeaseQuota, LeaseQuotas};
 pub(crate) use record::LeaseRecord;

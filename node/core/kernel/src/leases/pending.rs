@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::Transaction;
-use conclave_mount::Engine;
 
 use super::origin::Origin;
+use super::outbox;
 use super::record::OutgoingRecord;
 use super::revoke::{self, Attempts, DISCARDED};
-use super::{outbox, store};
-use crate::expiration::{LeaseId, lease_prefix};
-use crate::mounts::MountRecord;
 use crate::pause::Trigger;
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors, rows};
@@ -87,57 +84,7 @@ impl Origin {
     }
 }
 
-/// Fails if any lease still needs this connection of `mount`. Otherwise cancels, in `tx`, the
-/// precautionary second revocations of provisional leases, which would fail without it.
-///
-/// The leases are not conditions of the commit, which would always conflict on a busy mount. A
-/// lease that is issued concurrently shows up as a failing revocation.
-pub(crate) async fn release_connection(
-    kernel: &Kernel,
-    tx: &mut Transaction,
-    mount: &MountRecord,
-    connection: &str,
-) -> Result<(), Error> {
-    let engine: &dyn Engine = &**kernel.engines.of(mount)?;
-    let needs_it = |id: &LeaseId, lease: &_| {
-        let credential = engine.credential(&store::view_for(kernel, id, lease, mount, 0));
-        credential.is_some_and(|credential| credential.connection == connection)
-    };
-    let subject = match connection {
-        "" => "the configuration".to_owned(),
-        name => format!("connection {name:?}"),
-    };
-    let prefix = lease_prefix(tx.namespace(), mount.path.trim_end_matches('/'));
-    // Check active leases before pending revocations, so that one being revoked is not missed.
-    if let Some(id) = store::find_below(kernel, prefix, needs_it).await? {
-        return Err(Error::invalid(format!(
-            "{subject} is needed to revoke active leases; revoke them first with `conclave lease \
-             revoke -sync -prefix {}`, or disable the mount, which revokes them",
-            id.path()
-        )));
-    }
-    let (mut outstanding, mut repeats) = (0_u64, Vec::new());
-    outbox::visit(kernel, &mount.id().0, |name, outgoing, _| {
-        if !LeaseId::parse(&outgoing.id).is_some_and(|id| needs_it(&id, &outgoing.lease)) {
-            return;
-        }
-        if outgoing.is_outstanding() {
-            outstanding += 1;
-        } else if repeats.len() < outbox::BATCH_NAMES {
-            repeats.push(name);
-        }
-    })
-    .await?;
-    if outstanding > 0 {
-        return Err(Error::invalid(format!(
-            "{subject} is needed for pending revocations ({outstanding}); try again, or see \
-             `conclave lease failing`"
-        )));
-    }
-    delete(tx, &mount.id().0, repeats.iter())
-}
-
-fn delete<'a>(
+pub(super) fn delete<'a>(
     tx: &mut Transaction,
     mount: &[u8; 16],
     mut names: impl Iterator<Item = &'a String>,

@@ -68,13 +68,14 @@ pub fn end_at(
     outbox::put(tx, &OutgoingRecord { forced, ..OutgoingRecord::new(id, lease, now_ms) })
 }
 
-/// Finds any lease below `prefix` that `is_wanted` accepts, yielding after each batch.
+/// Finds up to `limit` leases below `prefix` that `is_wanted` accepts, yielding after each batch.
 pub(super) async fn find_below(
     kernel: &Kernel,
     prefix: String,
     is_wanted: impl Fn(&LeaseId, &LeaseRecord) -> bool,
-) -> Result<Option<LeaseId>, Error> {
-    let mut rest = vec![(prefix, None)];
+    limit: usize,
+) -> Result<Vec<(LeaseId, LeaseRecord)>, Error> {
+    let (mut rest, mut found) = (vec![(prefix, None)], Vec::new());
     while let Some((directory, after)) = rest.pop() {
         let (mut tx, _) = transaction::begin(&kernel.barrier).await?;
         let page = tx.scan_page(&rows::lease(&directory), after.as_ref(), outbox::BATCH_NAMES);
@@ -84,14 +85,17 @@ pub(super) async fn find_below(
             if let Some(below) = path.strip_suffix('/') {
                 rest.push((below.to_owned(), None));
             } else if let Some(id) = LeaseId::parse(&path)
-                && load(&mut tx, &id)?.is_some_and(|lease| is_wanted(&id, &lease))
+                && let Some(lease) = load(&mut tx, &id)?.filter(|lease| is_wanted(&id, lease))
             {
-                return Ok(Some(id));
+                found.push((id, lease));
+                if found.len() == limit {
+                    return Ok(found);
+                }
             }
         }
         rest.extend(end.map(|end| (directory, Some(end))));
     }
-    Ok(None)
+    Ok(found)
 }
 
 /// The lease as its engine sees it.

@@ -219,20 +219,33 @@ fn a_failing_connection_delays_no_other_of_its_mount() {
 }
 
 #[test]
-fn a_connection_cannot_be_deleted_before_its_leases_are_revoked() {
+fn deleting_a_connection_revokes_its_leases_and_no_others() {
     let bench = bench();
-    issue_many(&bench, "team/db/creds/a", 2);
-    let refusal = bench.delete("team/db/config/a").unwrap_err();
-    assert!(refusal.message.contains("revoke -sync -prefix db/creds/a"), "{refusal}");
-    bench.delete("team/db/config/b").unwrap();
-    bench.delete("other/db/config/a").unwrap();
+    issue_many(&bench, "team/db/creds/a", 3);
+    for path in ["team/db/creds/b", "other/db/creds/a"] {
+        issue_many(&bench, path, 1);
+    }
+    bench.delete("team/db/config/a").unwrap();
+    assert_eq!((take_calls(), users()), (3, 2));
+    assert_eq!(read_with(&bench, "team/sys/leases/count", &[])["lease_count"], 1);
+}
+
+#[test]
+fn a_connection_is_kept_while_its_leases_cannot_be_revoked() {
+    let bench = bench();
+    issue_many(&bench, "db/creds/a", 3);
     set_fault("a", Some(Fault::Down));
-    bench.tend_after(601);
-    let refusal = bench.delete("team/db/config/a").unwrap_err();
-    assert!(refusal.message.contains("pending revocations (2)"), "{refusal}");
+    for _ in 0..2 {
+        let refusal = bench.delete("db/config/a").unwrap_err().message;
+        assert!(
+            refusal.contains("pending revocations (1) failed: connection refused"),
+            "{refusal}"
+        );
+    }
     set_fault("a", None);
     bench.tend_after(60);
-    bench.delete("team/db/config/a").unwrap();
+    assert_eq!(users(), 2, "only one lease was ended");
+    bench.delete("db/config/a").unwrap();
     assert_eq!(users(), 0);
 }
 

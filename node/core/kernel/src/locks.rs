@@ -3,6 +3,7 @@
 //! Path locks turn contended writes into a queue instead of repeated conflicts. They are only an
 //! optimization: the conditions of a commit ensure correctness.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
@@ -33,7 +34,7 @@ struct Queue {
 /// Counts a request in a path's queue until it is dropped.
 struct Waiter<'a> {
     locks: &'a PathLocks,
-    path: &'a str,
+    path: Cow<'a, str>,
     semaphore: Arc<Semaphore>,
 }
 
@@ -55,7 +56,17 @@ impl PathGuard<'_> {
 impl PathLocks {
     /// Waits for the lock on `path`.
     pub async fn lock<'a>(&'a self, path: &'a CanonicalPath) -> Result<PathGuard<'a>, Error> {
-        let waiter = self.enter(path.as_str())?;
+        self.acquire(path.as_str().into()).await
+    }
+
+    /// Waits for the lock that system writes to different paths of a namespace share.
+    pub(crate) async fn lock_namespace(&self, path: &str) -> Result<PathGuard<'_>, Error> {
+        // No canonical path starts with a slash.
+        self.acquire(format!("/{path}").into()).await
+    }
+
+    async fn acquire<'a>(&'a self, path: Cow<'a, str>) -> Result<PathGuard<'a>, Error> {
+        let waiter = self.enter(path)?;
         if let Ok(permit) = waiter.semaphore.clone().try_acquire_owned() {
             return Ok(PathGuard { _permit: permit, _waiter: waiter, waited: false });
         }
@@ -64,10 +75,10 @@ impl PathLocks {
         Ok(PathGuard { _permit: permit, _waiter: waiter, waited: true })
     }
 
-    fn enter<'a>(&'a self, path: &'a str) -> Result<Waiter<'a>, Error> {
+    fn enter<'a>(&'a self, path: Cow<'a, str>) -> Result<Waiter<'a>, Error> {
         let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let new = || Queue { semaphore: Arc::new(Semaphore::new(1)), members: 0 };
-        let queue = queues.entry(path.to_owned()).or_insert_with(new);
+        let queue = queues.entry(path.to_string()).or_insert_with(new);
         if queue.members > WAITING_MAX {
             return Err(Error::new(
                 ErrorCode::Busy,
@@ -82,10 +93,10 @@ impl PathLocks {
 impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         let mut queues = self.locks.queues.lock().unwrap_or_else(PoisonError::into_inner);
-        let queue = queues.get_mut(self.path).expect("a queue lives as long as it has members");
+        let queue = queues.get_mut(&*self.path).expect("a queue lives as long as it has members");
         queue.members -= 1;
         if queue.members == 0 {
-            queues.remove(self.path);
+            queues.remove(&*self.path);
         }
     }
 }
@@ -185,7 +196,7 @@ mod tests {
     fn a_full_queue_is_busy() {
         let locks = PathLocks::default();
         let a = path("a");
-        let waiters: Vec<_> = (0..=WAITING_MAX).map(|_| locks.enter("a").unwrap()).collect();
+        let waiters: Vec<_> = (0..=WAITING_MAX).map(|_| locks.enter("a".into()).unwrap()).collect();
         let refused = locks.lock(&a).now_or_never().unwrap();
         assert_eq!(refused.err().map(|error| error.code), Some(ErrorCode::Busy));
         drop(waiters);

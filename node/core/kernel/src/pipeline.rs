@@ -55,7 +55,7 @@ async fn attempt<'a>(
     let (location, target, permit) = start.check_decision(request, decision)?;
 
     // 2. Queue behind other writes to the path.
-    lock.acquire_for(run, &target).await?;
+    lock.acquire_for(run, &location, &target).await?;
 
     // 3. Audit the request, and check that the route supports its options.
     audit.request(&location, &target, &permit, &mut tx).await?;

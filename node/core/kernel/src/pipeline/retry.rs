@@ -6,7 +6,7 @@ use super::commit::Outcome;
 use super::speculation::Start;
 use super::{Execution, attempt};
 use crate::locks::PathGuard;
-use crate::routing::Target;
+use crate::routing::{Location, Target};
 use crate::transaction::ATTEMPTS_MAX;
 use crate::{Error, errors};
 
@@ -26,19 +26,22 @@ impl From<Error> for Interrupt {
 /// Runs attempts until one has an outcome: first without a read barrier (speculatively) if
 /// possible, then behind one.
 pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
-    let mut lock = WriteLock(None);
+    let mut lock = WriteLock::default();
     if let Some(start) = Start::speculate(run)
         && let Some(outcome) = finished(attempt(run, start, &mut lock).await)?
     {
         return Ok(outcome);
     }
     let point = run.kernel.barrier.ledger().read_barrier().await.map_err(errors::from_ledger)?;
-    for _ in 0..ATTEMPTS_MAX {
+    for earlier in 0..ATTEMPTS_MAX {
         if let Some(outcome) = finished(attempt(run, Start::Confirmed(point), &mut lock).await)? {
             return Ok(outcome);
         }
         // After a conflict, take the path lock even if the route allows concurrent writes.
         lock.acquire(run).await?;
+        if earlier > 0 {
+            lock.acquire_namespace(run).await?;
+        }
     }
     Err(errors::lost_too_many_races())
 }
@@ -53,29 +56,54 @@ pub(super) fn finished<T>(result: Result<T, Interrupt>) -> Result<Option<T>, Err
 }
 
 /// The lock on the request's path. Once taken, it is held across attempts.
-pub(super) struct WriteLock<'a>(Option<PathGuard<'a>>);
+///
+/// System writes to different paths can share a row, such as the mount table. One that keeps losing
+/// also takes its namespace's lock, for which every new system write waits before it starts.
+#[derive(Default)]
+pub(super) struct WriteLock<'a> {
+    path: Option<PathGuard<'a>>,
+    /// The path of a system write's namespace.
+    namespace: Option<String>,
+    namespace_guard: Option<PathGuard<'a>>,
+}
 
 impl<'a> WriteLock<'a> {
     /// Takes the lock if `target` needs it. Waiting makes the view stale, so the attempt restarts.
     pub(super) async fn acquire_for(
         &mut self,
         run: &Execution<'a>,
+        location: &Location<'_>,
         target: &Target,
     ) -> Result<(), Interrupt> {
-        let is_needed =
-            target.access(run.request.operation) == Access::Write && !target.is_concurrent();
-        if is_needed && self.acquire(run).await? { Err(Interrupt::Retry) } else { Ok(()) }
+        let operation = run.request.operation;
+        if target.access(operation) != Access::Write || target.is_concurrent() {
+            return Ok(());
+        }
+        let mut has_waited = self.acquire(run).await?;
+        let is_system = matches!(target, Target::System { .. }) && target.writes_rows(operation);
+        if is_system && self.namespace.is_none() {
+            let namespace = self.namespace.insert(location.namespace.path.clone());
+            has_waited |= run.kernel.path_locks.lock_namespace(namespace).await?.was_contended();
+        }
+        if has_waited { Err(Interrupt::Retry) } else { Ok(()) }
     }
 
     pub(super) fn release(&mut self) {
-        self.0 = None;
+        *self = Self::default();
+    }
+
+    async fn acquire_namespace(&mut self, run: &Execution<'a>) -> Result<(), Error> {
+        if let (Some(namespace), None) = (&self.namespace, &self.namespace_guard) {
+            self.namespace_guard = Some(run.kernel.path_locks.lock_namespace(namespace).await?);
+        }
+        Ok(())
     }
 
     /// Takes the lock, and returns whether it had to wait.
     async fn acquire(&mut self, run: &Execution<'a>) -> Result<bool, Error> {
-        if self.0.is_some() {
+        if self.path.is_some() {
             return Ok(false);
         }
-        Ok(self.0.insert(run.kernel.path_locks.lock(run.path).await?).was_contended())
+        Ok(self.path.insert(run.kernel.path_locks.lock(run.path).await?).was_contended())
     }
 }

@@ -3,6 +3,7 @@
 mod cache;
 mod forward;
 mod static_cache;
+mod token_check;
 
 use std::sync::Arc;
 
@@ -102,7 +103,7 @@ impl Settings {
             static_cache: self
                 .static_cache
                 .zip(tokens.clone())
-                .map(|(settings, tokens)| StaticCache::new(settings, tokens)),
+                .map(|(settings, tokens)| StaticCache::new(settings, client, tokens)),
             tokens,
         }
     }

@@ -1,7 +1,8 @@
 //! Caches KV secrets, and drops them when the cluster reports a change.
 //!
 //! **A response is served only to an identical request with the same token**, and only for the
-//! refresh interval. The next request then goes to the cluster, which checks that token again.
+//! refresh interval. The next request then goes to the cluster, which checks that token's policies again.
+//! In between, [`TokenCheck`] notices if the token is revoked or expires.
 //!
 //! The auto-auth token watches each mount. It sees only the events of secrets that it may read, so
 //! no others are cached.
@@ -19,6 +20,7 @@ use tokio::time::Instant;
 use tracing::warn;
 
 use super::cache::{self, Key, Lookup, Stored};
+use super::token_check::{TokenCheck, Verdict};
 use super::{NAMESPACE, header, text, token};
 use crate::block::Block;
 use crate::dependency::login_after;
@@ -38,6 +40,7 @@ pub(super) struct Settings {
 pub(super) struct StaticCache {
     settings: Settings,
     tokens: TokenSource,
+    token_check: Arc<TokenCheck>,
     state: Arc<Mutex<State>>,
 }
 
@@ -104,16 +107,34 @@ impl Settings {
 }
 
 impl StaticCache {
-    pub(super) fn new(settings: Settings, tokens: TokenSource) -> Self {
-        Self { settings, tokens, state: Arc::default() }
+    pub(super) fn new(settings: Settings, client: &Client, tokens: TokenSource) -> Self {
+        let token_check = Arc::new(TokenCheck::new(client.clone()));
+        Self { settings, tokens, token_check, state: Arc::default() }
     }
 
     /// There is no vacancy for a request whose response cannot be cached.
     pub(super) async fn lookup(&self, request: &Request) -> Lookup<Option<Vacancy<'_>>> {
         let Some(path) = plain_read(request) else { return Lookup::Miss(None) };
-        match self.serve(&cache::key(request)) {
-            Some(response) => Lookup::Hit(response),
-            None => Lookup::Miss(self.vacancy(namespace(request), path).await),
+        let key = cache::key(request);
+        let verdict = match self.serve(&key) {
+            None => return Lookup::Miss(self.vacancy(namespace(request), path).await),
+            Some((_, Status::Live)) => {
+                self.token_check.check(token(request), namespace(request)).await
+            }
+            Some(_) => self.token_check.last_verdict(token(request)),
+        };
+        let may_serve = match verdict {
+            Verdict::Valid => true,
+            Verdict::Unconfirmed => self.settings.is_optimistic,
+            Verdict::Refused => false,
+        };
+        // The secret may have changed during the check.
+        match self.serve(&key).filter(|_| may_serve) {
+            Some((response, _)) => Lookup::Hit(response),
+            None => {
+                self.lock().entries.remove(&key);
+                Lookup::Miss(None)
+            }
         }
     }
 
@@ -143,17 +164,19 @@ impl StaticCache {
         self.evict(|_| true);
     }
 
-    fn serve(&self, key: &str) -> Option<Response<Bytes>> {
+    /// The response, and the status of its mount's watch.
+    fn serve(&self, key: &str) -> Option<(Response<Bytes>, Status)> {
         let mut state = self.lock();
         let entry = state.entries.get(key)?;
         let watch = state.mounts.get(&entry.scope).and_then(Option::as_ref);
-        let is_valid = match watch.map(|watch| *watch.status.borrow()) {
-            Some(Status::Live) => Instant::now() < entry.expiry,
-            Some(Status::Unavailable) => self.settings.is_optimistic,
+        let status = watch.map_or(Status::Refused, |watch| *watch.status.borrow());
+        let is_valid = match status {
+            Status::Live => Instant::now() < entry.expiry,
+            Status::Unavailable => self.settings.is_optimistic,
             _ => false,
         };
         if is_valid {
-            return Some(entry.response.serve());
+            return Some((entry.response.serve(), status));
         }
         state.entries.remove(key);
         None
@@ -265,6 +288,11 @@ impl Vacancy<'_> {
         let expires = !text(&body["data"]["metadata"]["deletion_time"]).is_empty();
         let is_plain = body["wrap_info"].is_null() && text(&body["lease_id"]).is_empty();
         if response.status() != StatusCode::OK || expires || !is_plain {
+            return;
+        }
+        if self.cache.token_check.check(token(request), &self.scope.namespace).await
+            != Verdict::Valid
+        {
             return;
         }
         if token(request) != self.auth.token.expose() {

@@ -150,6 +150,17 @@ fn static_secrets_are_cached_until_they_change() {
     user.post("auth/token/revoke-self", json!({}));
     assert_eq!(read(&user, "secret/data/a"), "MISS ");
 
+    let create = |body| {
+        let auth = api.post("auth/token/create", body)["auth"].take();
+        proxy.with_token(auth["client_token"].as_str().unwrap())
+    };
+    let limited = create(json!({"num_uses": 2}));
+    assert_eq!([(); 3].map(|()| read(&limited, "secret/data/a")), ["MISS 2", "MISS 2", "MISS "]);
+    let revoked = create(json!({}));
+    wait_for("a hit", || (read(&revoked, "secret/data/a") == "HIT 2").then_some(()));
+    api.post("auth/token/revoke", json!({"token": revoked.token()}));
+    wait_for("a refusal", || (read(&revoked, "secret/data/a") == "MISS ").then_some(()));
+
     expect("secret/data/a", "HIT 2");
     cluster.stop().unwrap();
     assert_eq!(read(&proxy, "secret/data/a"), "HIT 2");

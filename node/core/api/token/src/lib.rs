@@ -28,8 +28,14 @@ pub fn routes() -> Vec<Endpoint> {
         post("auth/token/lookup", "Read a token.", lookup::any)
             .read_only()
             .body::<lookup::LookupBody>(),
-        get("auth/token/lookup", "Read a token.", lookup::any),
+        get("auth/token/lookup", "Read a token.", lookup::any).body::<lookup::LookupBody>(),
         get("auth/token/lookup-self", "Look up the caller's token.", lookup::own),
+        get(
+            "auth/token/status-self",
+            "Check the caller's token without using it.",
+            lookup::own_status,
+        )
+        .public(),
         post("auth/token/lookup-self", "Look up the caller's token.", lookup::own).read_only(),
         post(
             "auth/token/lookup-accessor",

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, Identity};
 use conclave_kernel::tokens::{self, TokenRecord};
-use conclave_kernel::{Error, ErrorCode, Response};
+use conclave_kernel::{Error, ErrorCode, Response, errors};
 use conclave_mount::fields::{Object, present};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use crate::view::LookupView;
 
@@ -34,6 +34,24 @@ pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
         uses => uses - 1,
     };
     Response::json(&view)
+}
+
+/// Lets a cache check a client's token. The route is public, so it needs no policy and spends no use.
+pub(crate) fn own_status(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let call = cx.call;
+    cx.sent_token_acl(&call.location.namespace)?;
+    let text = call.request.token.as_ref().ok_or_else(errors::permission_denied)?.expose();
+    let found = tokens::find(&cx.kernel.barrier, cx.tx, text)?;
+    let (_, record) = found.ok_or_else(errors::permission_denied)?;
+    let expires_in_ms =
+        (record.expires_ms > 0).then(|| record.expires_ms.saturating_sub(call.now_ms));
+    Response::json(&StatusView { expires_in_ms, num_uses: record.uses_left })
+}
+
+#[derive(Serialize)]
+struct StatusView {
+    expires_in_ms: Option<u64>,
+    num_uses: u64,
 }
 
 pub(crate) fn by_accessor(cx: &mut Context<'_>, body: AccessorBody) -> Result<Response, Error> {

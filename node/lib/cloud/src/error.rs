@@ -18,6 +18,8 @@ pub struct Error {
     /// A description that includes the host, status and code.
     pub message: String,
     pub(crate) retry_after: Duration,
+    /// Whether the response was a web page, which comes from a proxy and not from an API.
+    pub(crate) is_page: bool,
 }
 
 impl Error {
@@ -34,9 +36,9 @@ impl Error {
             || GOOGLE_RATE_LIMITS.contains(&self.code.as_str())
     }
 
-    /// Whether the object does not exist.
+    /// Whether the object does not exist. A proxy's error page does not prove that.
     pub fn is_not_found(&self) -> bool {
-        self.status == 404
+        self.status == 404 && !self.is_page
     }
 
     /// Treats a missing object as an empty result, for use with `or_else`.
@@ -54,14 +56,16 @@ impl Error {
     }
 
     pub(crate) fn from_response(request: &Request<Bytes>, response: &Response<Bytes>) -> Self {
-        let (code, detail) = code_and_detail(&String::from_utf8_lossy(response.body()));
+        let body = String::from_utf8_lossy(response.body());
+        let (code, detail) = code_and_detail(&body);
+        let is_page = code.is_empty() && body.to_ascii_lowercase().contains("<html");
         let detail = detail.lines().next().unwrap_or_default();
         #[cfg(feature = "node")]
         let [code, detail] = &crate::node::without_credentials([&code, detail], request);
         let code: String = code.chars().filter(char::is_ascii_graphic).take(80).collect();
         let (host, status) = (request.uri().host().unwrap_or_default(), response.status().as_u16());
         let message = format!("{host} returned {status} {code}: {}", redact(detail, request));
-        Self { status, code, ..Self::other(message.trim_end_matches([':', ' '])) }
+        Self { status, code, is_page, ..Self::other(message.trim_end_matches([':', ' '])) }
     }
 }
 

@@ -114,9 +114,36 @@ fn endpoints_follow_the_partition() {
         ("iam", "us-isob-west-1", "us-isob-east-1 https://iam.us-isob-east-1.sc2s.sgov.gov"),
         ("s3", "eu-isoe-west-1", "eu-isoe-west-1 https://s3.eu-isoe-west-1.cloud.adc-e.uk"),
         ("iam", "us-isof-east-1", "us-isof-south-1 https://iam.us-isof-south-1.csp.hci.ic.gov"),
+        ("sts", "aws-global", "us-east-1 https://sts.us-east-1.amazonaws.com"),
+        ("iam", "aws-cn-global", "cn-north-1 https://iam.cn-north-1.amazonaws.com.cn"),
+        ("iam", "fips-us-east-2", "us-east-1 https://iam-fips.amazonaws.com"),
+        ("sts", "us-gov-east-1-fips", "us-gov-east-1 https://sts.us-gov-east-1.amazonaws.com"),
     ] {
         let service = aws::Service::new(&cloud, name, region, "");
         assert_eq!(format!("{} {}", service.region, service.endpoint), expected);
+    }
+}
+
+#[test]
+fn the_environment_selects_fips_endpoints() {
+    let cloud = Script::new(&[], &[("AWS_USE_FIPS_ENDPOINT", "true")]).1;
+    let kms = aws::Service::new(&cloud, "kms", "us-gov-west-1", "");
+    assert_eq!(kms.endpoint, "https://kms-fips.us-gov-west-1.amazonaws.com");
+}
+
+#[tokio::test]
+async fn a_proxys_page_does_not_prove_a_deletion() {
+    let gone = "<ErrorResponse><Error><Code>NoSuchEntity</Code></Error></ErrorResponse>";
+    for (response, is_deleted) in [
+        ((200, "<DeleteUserResponse/>"), true),
+        ((404, gone), true),
+        ((200, "<html>Sign in</html>"), false),
+        ((404, "<html>Not Found</html>"), false),
+    ] {
+        let iam = aws::Service::new(&Script::new(&[response], &[]).1, "iam", "", LOCAL);
+        let key = aws::Credentials::new("a", "b", "");
+        let outcome = iam.query::<serde::de::IgnoredAny>(&key, "DeleteUser", &[]).await;
+        assert_eq!(outcome.or_else(conclave_cloud::Error::ignore_not_found).is_ok(), is_deleted);
     }
 }
 

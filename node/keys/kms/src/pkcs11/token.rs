@@ -94,8 +94,11 @@ impl Token {
             self.slot.is_none_or(|id| id == slot.id())
                 && self.label.as_deref().is_none_or(has_label)
         };
-        let slot = library.get_slots_with_token().map_err(describe)?.into_iter().find(matches);
-        let slot = slot.ok_or("no token matches `slot` and `token_label`")?;
+        let slots = library.get_slots_with_token().map_err(describe)?;
+        let slot = slots.iter().copied().find(matches).ok_or_else(|| {
+            let ids: Vec<_> = slots.iter().take(SLOTS_SHOWN_MAX).map(Slot::id).collect();
+            format!("no token matches `slot` and `token_label`; the slots with a token are {ids:?}")
+        })?;
         let session = if self.read_write {
             library.open_rw_session(slot)
         } else {
@@ -141,4 +144,5 @@ pub(super) fn describe(error: Error) -> String {
     }
 }
 
+const SLOTS_SHOWN_MAX: usize = 16;
 const PIN_REJECTED: &str = "the token rejected the PIN; correct `pin` and restart the node";

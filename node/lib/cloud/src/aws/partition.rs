@@ -16,7 +16,8 @@ pub struct Partition {
 impl Partition {
     /// The partition of a region. An unknown region belongs to the commercial one.
     pub fn of_region(region: &str) -> Self {
-        Self::find(|partition| region.starts_with(partition.region_prefix))
+        let (region, global) = (without_fips(region), region.strip_suffix("-global"));
+        Self::find(|one| region.starts_with(one.region_prefix) || global == Some(one.name))
     }
 
     /// The partition of an ARN. An unknown name means the commercial one.
@@ -25,13 +26,23 @@ impl Partition {
     }
 
     /// The host and the signing region of a service. IAM has one of each in a partition.
-    pub(super) fn endpoint<'a>(self, service: &str, region: &'a str) -> (String, &'a str) {
+    pub(super) fn endpoint<'a>(
+        self,
+        service: &str,
+        written: &'a str,
+        is_fips: bool,
+    ) -> (String, &'a str) {
         let Self { name, home_region, domain, .. } = self;
+        let region = if written.ends_with("-global") { home_region } else { without_fips(written) };
+        // In GovCloud, the ordinary endpoints of these services are the FIPS endpoints.
+        let is_implied = name == "aws-us-gov" && ["ec2", "iam", "sts"].contains(&service);
+        let is_fips = (is_fips || without_fips(written) != written) && !is_implied;
+        let label = if is_fips { format!("{service}-fips") } else { service.to_owned() };
         match (service, name) {
-            ("iam", "aws") => (format!("iam.{domain}"), home_region),
+            ("iam", "aws") => (format!("{label}.{domain}"), home_region),
             ("iam", "aws-us-gov") => (format!("iam.us-gov.{domain}"), home_region),
-            ("iam", _) => (format!("iam.{home_region}.{domain}"), home_region),
-            _ => (format!("{service}.{region}.{domain}"), region),
+            ("iam", _) => (format!("{label}.{home_region}.{domain}"), home_region),
+            _ => (format!("{label}.{region}.{domain}"), region),
         }
     }
 
@@ -44,6 +55,11 @@ impl Partition {
         };
         OTHERS.into_iter().map(new).find(matches).unwrap_or_else(|| new(COMMERCIAL))
     }
+}
+
+/// The SDKs accept `fips-REGION` and `REGION-fips`.
+fn without_fips(region: &str) -> &str {
+    region.strip_prefix("fips-").or(region.strip_suffix("-fips")).unwrap_or(region)
 }
 
 const COMMERCIAL: [&str; 4] = ["aws", "", "us-east-1", "amazonaws.com"];

@@ -31,10 +31,13 @@ pub struct Service {
 
 impl Service {
     /// An empty `region` means [`region`]'s default. An empty `endpoint` means
-    /// `AWS_ENDPOINT_URL_<NAME>`, `AWS_ENDPOINT_URL` or the service's public endpoint.
+    /// `AWS_ENDPOINT_URL_<NAME>`, `AWS_ENDPOINT_URL` or the service's public endpoint, which is its
+    /// FIPS endpoint with `AWS_USE_FIPS_ENDPOINT=true` or a region such as `fips-us-east-1`.
     pub fn new(cloud: &Cloud, name: &'static str, region: &str, endpoint: &str) -> Self {
         let region = self::region(cloud, region);
-        let (host, region) = Partition::of_region(&region).endpoint(name, &region);
+        let is_fips = cloud.variable("AWS_USE_FIPS_ENDPOINT");
+        let is_fips = is_fips.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let (host, region) = Partition::of_region(&region).endpoint(name, &region, is_fips);
         let specific = format!("AWS_ENDPOINT_URL_{}", name.to_uppercase());
         let endpoint = match cloud.setting(endpoint, &[&specific, "AWS_ENDPOINT_URL"]) {
             Some(url) if url.contains("://") => url,
@@ -56,7 +59,12 @@ impl Service {
         parameters: &[(&str, &str)],
     ) -> Result<T, Error> {
         let response = self.send(credentials, self.query_request(action, parameters)?).await;
-        parse_xml(response.map_err(|error| error.context(action))?.body())
+        let body = response.map_err(|error| error.context(action))?.into_body();
+        // `T` may ignore the content, and a proxy's page must not count as success.
+        if !String::from_utf8_lossy(&body).contains(&format!("<{action}Response")) {
+            return Err(Error::other("the endpoint's response is not from AWS").context(action));
+        }
+        parse_xml(&body)
     }
 
     /// The unsigned request of [`query`](Self::query).

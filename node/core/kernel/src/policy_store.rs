@@ -144,7 +144,7 @@ pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
 }
 
 /// Collects the policy names below `directory`. Name validation bounds the recursion depth.
-fn collect_names(
+pub(crate) fn collect_names(
     tx: &mut Transaction,
     directory: &Path,
     prefix: &str,

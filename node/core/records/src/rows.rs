@@ -248,7 +248,8 @@ pub fn quota_options() -> Path {
 
 /// A password policy.
 pub fn password_policy(name: &str) -> Path {
-    path(&["password-policies", name], false)
+    let segments: Vec<_> = std::iter::once("password-policies").chain(name.split('/')).collect();
+    path(&segments, false)
 }
 
 /// The directory of password policies.

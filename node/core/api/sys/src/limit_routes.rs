@@ -10,7 +10,8 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/locked-users",
             "List users who are locked out after failed logins.",
             locked_users::list,
-        ),
+        )
+        .body::<locked_users::ListQuery>(),
         post(
             "sys/locked-users/:accessor/unlock/:alias",
             "Unlock a locked-out user.",
@@ -36,21 +37,21 @@ pub(crate) fn routes() -> Vec<Endpoint> {
         ),
         delete("sys/quotas/lease-count/:name", "Delete a lease-count quota.", lease_quotas::delete),
         list("sys/policies/password", "List password policies.", password_policies::list),
-        get("sys/policies/password/:name", "Read a password policy.", password_policies::read),
+        get(
+            "sys/policies/password/*name/generate",
+            "Generate a password from a policy.",
+            password_policies::generate,
+        ),
+        get("sys/policies/password/*name", "Read a password policy.", password_policies::read),
         post(
-            "sys/policies/password/:name",
+            "sys/policies/password/*name",
             "Create or update a password policy.",
             password_policies::write,
         ),
         delete(
-            "sys/policies/password/:name",
+            "sys/policies/password/*name",
             "Delete a password policy.",
             password_policies::delete,
-        ),
-        get(
-            "sys/policies/password/:name/generate",
-            "Generate a password from a policy.",
-            password_policies::generate,
         ),
     ]
 }

@@ -3,7 +3,7 @@
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::password_policy::{self, PasswordPolicy, TEXT_BYTES_MAX};
 use conclave_kernel::policy_store::NAME_BYTES_MAX;
-use conclave_kernel::{Error, Response};
+use conclave_kernel::{Error, Response, errors};
 use conclave_mount::fields::present;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -30,6 +30,9 @@ pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    if cx.name().ends_with("/generate") {
+        return Err(errors::unsupported_operation());
+    }
     let source = body.entropy_source.unwrap_or_default();
     if !matches!(source.as_str(), "" | "platform") {
         return Err(Error::invalid("'entropy_source' must be 'platform': seals supply no entropy"));

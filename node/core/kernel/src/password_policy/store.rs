@@ -4,7 +4,7 @@ use conclave_barrier::Transaction;
 use prost::Message;
 
 use super::PasswordPolicy;
-use crate::{Error, errors, rows};
+use crate::{Error, errors, policy_store, rows};
 
 /// The maximum size of a policy.
 pub const TEXT_BYTES_MAX: usize = 64 << 10;
@@ -62,8 +62,10 @@ pub fn delete(tx: &mut Transaction, name: &str) -> Result<(), Error> {
 
 /// All policy names, sorted.
 pub fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
-    let page = tx.list(&rows::password_policies(), None, usize::MAX);
-    Ok(page.map_err(errors::from_barrier)?.names)
+    let mut names = Vec::new();
+    policy_store::collect_names(tx, &rows::password_policies(), "", &mut names)?;
+    names.sort_unstable();
+    Ok(names)
 }
 
 #[cfg(test)]

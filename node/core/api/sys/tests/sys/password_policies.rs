@@ -48,3 +48,17 @@ fn only_the_platform_is_an_entropy_source() {
     bench.write(path, &body).unwrap();
     assert_eq!(bench.read(path).unwrap(), body);
 }
+
+#[test]
+fn a_name_may_have_slashes_and_a_final_period() {
+    let bench = Bench::new();
+    let names = ["a", "a.", "a/b"];
+    for path in names.map(|name| format!("sys/policies/password/{name}")) {
+        bench.write(&path, &json!({"policy": TEXT})).unwrap();
+        assert_eq!(bench.read(&path).unwrap()["policy"], TEXT);
+        assert!(bench.read(&format!("{path}/generate")).unwrap()["password"].is_string());
+    }
+    let unreadable = bench.write("sys/policies/password/a/generate", &json!({"policy": TEXT}));
+    assert_eq!(code(unreadable), ErrorCode::UnsupportedOperation);
+    assert_eq!(bench.keys("sys/policies/password"), names);
+}

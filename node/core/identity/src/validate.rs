@@ -4,14 +4,25 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::check_policy_name;
 use conclave_policy::ROOT_POLICY;
+use conclave_records::ids::is_uuid;
 
 use crate::Error;
 
+const NAMESPACE_ID_BYTES_MAX: usize = 32;
 const NAME_BYTES_MAX: usize = 512;
 const ALIAS_NAME_BYTES_MAX: usize = 1024;
 const POLICIES_MAX: usize = 256;
 const METADATA_KEYS_MAX: usize = 64;
 const METADATA_BYTES_MAX: usize = 16 << 10;
+
+/// Whether `id` can be the ID of an entity, group or alias: a UUID. One that was imported from an
+/// OpenBao namespace also has a dot and that namespace's ID.
+pub fn is_id(id: &str) -> bool {
+    let (uuid, namespace) = id.split_once('.').unwrap_or((id, "root"));
+    is_uuid(uuid)
+        && (1..=NAMESPACE_ID_BYTES_MAX).contains(&namespace.len())
+        && namespace.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
 
 /// Checks the name of an entity or group. It need not be a valid path: identity providers use
 /// names such as `/org/admins`.
@@ -56,12 +67,26 @@ pub fn policies(requested: &[String]) -> Result<Vec<String>, Error> {
     Ok(policies.into_iter().collect())
 }
 
+/// [`policies`] for an entity, which keeps names that differ only in case. A name that was written in
+/// lower case and with capitals is stored twice in lower case.
+pub fn entity_policies(requested: &[String]) -> Result<Vec<String>, Error> {
+    let mut stored = policies(requested)?;
+    let written: BTreeSet<_> = requested.iter().map(|name| name.trim().to_owned()).collect();
+    stored.extend(folded(&written).intersection(&written).cloned());
+    stored.sort_unstable();
+    Ok(stored)
+}
+
 /// Stored policy names as the client wrote them.
 pub fn written_policies(stored: &[String]) -> Vec<&String> {
-    let folded = stored.iter().map(|name| (name, name.to_lowercase()));
-    let added: BTreeSet<_> =
-        folded.filter(|(name, lower)| *name != lower).map(|pair| pair.1).collect();
-    stored.iter().filter(|name| !added.contains(*name)).collect()
+    let mut added = folded(stored);
+    stored.iter().filter(|name| !added.remove(*name)).collect()
+}
+
+/// The lower-case forms of the names that have capitals.
+fn folded<'a>(names: impl IntoIterator<Item = &'a String>) -> BTreeSet<String> {
+    let pairs = names.into_iter().map(|name| (name, name.to_lowercase()));
+    pairs.filter(|(name, lower)| *name != lower).map(|pair| pair.1).collect()
 }
 
 /// Checks the size of metadata.
@@ -73,4 +98,19 @@ pub fn metadata(metadata: &BTreeMap<String, String>) -> Result<(), Error> {
         )));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_id;
+
+    #[test]
+    fn an_id_may_end_in_a_namespace_id() {
+        let uuid = "d2aa5875-8c03-82a1-e436-4801db56ba21";
+        for (suffix, is_valid) in
+            [("", true), (".ppEDCF", true), (".", false), (".a.b", false), ("/a", false)]
+        {
+            assert_eq!(is_id(&format!("{uuid}{suffix}")), is_valid, "{suffix}");
+        }
+    }
 }

@@ -148,7 +148,7 @@ impl Body {
             entity.metadata = metadata;
         }
         if let Some(StringList(policies)) = self.policies {
-            entity.policies = validate::policies(&policies)?;
+            entity.policies = validate::entity_policies(&policies)?;
         }
         if let Some(Boolean(disabled)) = self.disabled {
             entity.disabled = disabled;

@@ -233,6 +233,8 @@ fn a_policy_name_is_read_back_as_written_and_applies_in_lower_case() {
     bench.write(&entity, &json!({"policies": ["Reader"]})).unwrap();
     assert_eq!(bench.read(&entity).unwrap()["policies"], json!(["Reader"]));
     assert!(bench.can_read(&auth, "a"));
+    bench.write(&entity, &json!({"policies": ["reader", "Reader", "reader"]})).unwrap();
+    assert_eq!(bench.read(&entity).unwrap()["policies"], json!(["Reader", "reader"]));
     bench.write(&entity, &json!({"policies": null})).unwrap();
     assert!(!bench.can_read(&auth, "a"));
 }

@@ -2,6 +2,7 @@
 
 mod api;
 mod body;
+mod empty_entries;
 mod endpoint;
 mod handler;
 mod reply;
@@ -24,10 +25,11 @@ pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
 use crate::{
-    Access, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin, Lease,
-    MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges, names,
-    pattern,
+    Access, BodyFields, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin,
+    Lease, MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges,
+    names, pattern,
 };
+use empty_entries::EmptyEntries;
 use handler::{Argument, BoxedHandler, Renewing};
 
 type Done<'a> = BoxFuture<'a, Result<(), EngineError>>;
@@ -43,6 +45,7 @@ type TokenFieldsHook =
 ///
 /// A POST *stores settings* if its pattern also has a GET, or ends in `config`. There, `null` is a
 /// field's empty value, as in Vault. See [`Route::with_nulls_emptied`] and [`Endpoint::keeps_null`].
+/// The router remembers the empty entries of its lists in the directory `empty-entries`.
 #[must_use]
 pub struct Router {
     kind: &'static str,
@@ -222,13 +225,49 @@ impl Router {
 
     /// The request with its nulls emptied, if it has any and the endpoint stores settings.
     fn without_nulls(&self, endpoint: &Endpoint, request: &Request) -> Option<Request> {
-        let Route { pattern, public, .. } = endpoint.route;
-        let stores_settings = request.operation == Operation::Write
-            && !(public || endpoint.keeps_null)
-            && (pattern.ends_with("config")
-                || self.endpoints.find_pattern(Operation::Read, pattern).is_some());
+        let stores_settings =
+            request.operation == Operation::Write && self.stores_settings(endpoint);
         let body = stores_settings.then(|| endpoint.route.with_nulls_emptied(&request.body))??;
         Some(request.with_body(body))
+    }
+
+    fn stores_settings(&self, post: &Endpoint) -> bool {
+        let Route { pattern, public, .. } = post.route;
+        !(public || post.keeps_null)
+            && (pattern.ends_with("config")
+                || self.endpoints.find_pattern(Operation::Read, pattern).is_some())
+    }
+
+    /// Whether the POST with this pattern stores settings that include a list of strings.
+    fn stores_lists(&self, pattern: &str) -> bool {
+        self.endpoints.find_pattern(Operation::Write, pattern).is_some_and(|post| {
+            post.access == Access::Write
+                && !post.route.apart
+                && self.stores_settings(post)
+                && post.route.bodies.iter().any(BodyFields::has_string_list)
+        })
+    }
+
+    /// Calls the handler of a pattern that [stores lists](Self::stores_lists).
+    async fn call_with_lists(
+        &self,
+        endpoint: &Endpoint,
+        mut cx: Context<'_>,
+    ) -> Result<Response, EngineError> {
+        let sent = cx.request;
+        let emptied = self.without_nulls(endpoint, sent);
+        let response = endpoint.call(cx.for_request(emptied.as_ref().unwrap_or(sent))).await?;
+        match sent.operation {
+            Operation::Read => {
+                if let Some(entries) = EmptyEntries::load(&mut cx)? {
+                    return entries.restore(response);
+                }
+            }
+            Operation::Write => EmptyEntries::store(&mut cx, &endpoint.route)?,
+            Operation::Delete => EmptyEntries::delete(&mut cx)?,
+            _ => {}
+        }
+        Ok(response)
     }
 
     fn unmatched(&self, path: &str) -> EngineError {
@@ -322,6 +361,9 @@ impl Engine for Router {
         cx.pattern = endpoint.route.pattern;
         if let Err(error) = self.check_names(&endpoint.route, &mut cx) {
             return ready(Err(error)).boxed();
+        }
+        if self.stores_lists(cx.pattern) {
+            return self.call_with_lists(endpoint, cx).boxed();
         }
         match self.without_nulls(endpoint, cx.request) {
             Some(request) => async move { endpoint.call(cx.for_request(&request)).await }.boxed(),

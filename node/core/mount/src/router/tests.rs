@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::fields::{DurationMs, StringMap};
+use crate::fields::{DurationMs, StringList, StringMap};
 use crate::testing::{Harness, block_on};
 
 #[derive(Deserialize, Serialize, JsonSchema)]
@@ -85,4 +85,34 @@ fn a_write_without_fields_warns_of_any_field() {
     assert_eq!(warning(router()), None, "the handler may parse the body itself");
     let expected = "Endpoint ignored these unrecognized parameters: [force]";
     assert_eq!(warning(router().with_complete_fields()).as_deref(), Some(expected));
+}
+
+#[test]
+fn empty_entries_are_hidden_from_the_handler_and_read_back() {
+    #[derive(Deserialize, JsonSchema)]
+    struct Lists {
+        domains: Option<StringList>,
+    }
+    fn write(mut cx: Context<'_>, body: Lists) -> Result<(), EngineError> {
+        let StringList(domains) = body.domains.unwrap_or_default();
+        assert!(!domains.contains(&String::new()));
+        Ok(cx.storage().put("role", json!({ "domains": domains }).to_string().into())?)
+    }
+    fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+        Ok(Response { data: cx.storage().get("role")?.map(|row| row.value), ..Response::empty() })
+    }
+    let routes = [get("role", "Read.", read), post("role", "Write.", write)];
+    let mut harness = Harness::new(Router::secrets("test").serving(routes));
+    for (sent, expected) in [
+        (json!({"domains": [""]}), json!([""])),
+        (json!({"domains": []}), json!([])),
+        (json!({"domains": ["a", null, "b", ""]}), json!(["a", "", "b", ""])),
+        (json!({"domains": [null]}), json!([""])),
+        (json!({}), json!([])),
+    ] {
+        block_on(harness.respond(Operation::Write, "role", &sent)).unwrap();
+        let read = block_on(harness.respond(Operation::Read, "role", &Value::Null)).unwrap();
+        let read: Value = serde_json::from_slice(&read.data.unwrap()).unwrap();
+        assert_eq!(read["domains"], expected, "{sent}");
+    }
 }

@@ -57,6 +57,15 @@ pub(crate) fn encode_config(mut config: Map<String, Value>) -> Result<String, En
     Ok(Value::Object(config).to_string())
 }
 
+/// A warning about the options of `provider_config`. Only `provider` has an effect.
+pub(crate) fn unused_options(config: &Map<String, Value>) -> Option<String> {
+    let is_off = |value: &Value| *value == false || *value == "false";
+    let unused = config.iter().filter(|(name, value)| *name != "provider" && !is_off(value));
+    let names = Vec::from_iter(unused.map(|(name, _)| name.as_str()).take(16)).join(" ");
+    (!names.is_empty())
+        .then(|| format!("these keys of 'provider_config' have no effect: [{names}]"))
+}
+
 /// The group names in the claim `name`; none if `name` is empty.
 pub(crate) async fn of_user(
     cx: &mut Context<'_>,

@@ -18,6 +18,7 @@ pub use conclave_kernel::canonical::CanonicalPath;
 pub use conclave_kernel::cluster_secrets::BACKUP_PUBLIC_KEY;
 pub use conclave_kernel::events::WatchEvent;
 pub use conclave_kernel::feature_level::{FEATURE_LEVEL, FEATURE_LEVEL_RECORD};
+pub use conclave_kernel::help::NODE_ROUTES;
 pub use conclave_kernel::idempotency::KEY_NOT_KEPT;
 pub use conclave_kernel::join_tokens::JoinToken;
 pub use conclave_kernel::kernel::CoreParts;

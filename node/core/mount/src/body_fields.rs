@@ -21,6 +21,8 @@ pub(crate) enum Source {
         fields: &'static [Field],
         /// Whether the type also accepts fields of any other name.
         is_open: bool,
+        /// The fields that hold an object with fixed fields, or a list of such objects.
+        nested: &'static [(&'static str, BodyFields)],
     },
     /// A schema that is generated at first use.
     Lazy(fn() -> Value),
@@ -92,14 +94,22 @@ impl BodyFields {
     fn parse(schema: &Value) -> Self {
         let required = schema["required"].as_array().map_or(&[][..], Vec::as_slice);
         let properties = schema["properties"].as_object().into_iter().flatten();
-        let fields = properties.map(|(name, property)| Field {
+        let fields = properties.clone().map(|(name, property)| Field {
             name: name.clone().leak(),
             kind: Kind::of(property),
             required: required.iter().any(|field| field == name),
             about: property["description"].as_str().unwrap_or_default().replace('\n', " ").leak(),
         });
-        let is_open = !matches!(schema["additionalProperties"], Value::Null | Value::Bool(false));
-        Self(Source::Parsed { fields: fields.collect::<Vec<_>>().leak(), is_open })
+        let nested = properties.filter_map(|(name, property)| {
+            let object = property.get("items").unwrap_or(property);
+            let is_fixed = object["properties"].is_object() && !is_open(object);
+            is_fixed.then(|| (&*name.clone().leak(), Self::parse(object)))
+        });
+        Self(Source::Parsed {
+            fields: fields.collect::<Vec<_>>().leak(),
+            is_open: is_open(schema),
+            nested: nested.collect::<Vec<_>>().leak(),
+        })
     }
 
     /// All declared fields.
@@ -116,12 +126,24 @@ impl BodyFields {
     #[must_use]
     pub fn reads(&self, name: &str) -> bool {
         match self.0 {
-            Source::Parsed { fields, is_open } => {
+            Source::Parsed { fields, is_open, .. } => {
                 is_open || fields.iter().any(|field| field.name == name)
             }
             Source::Lazy(_) => self.resolve().reads(name),
             Source::Deprecated(words) => words.names().any(|known| known == name),
         }
+    }
+
+    /// The fields of the object, or of each object of the list, in the field `name`.
+    pub(crate) fn nested(&self, name: &str) -> Option<Self> {
+        let Source::Parsed { nested, .. } = self.resolve().0 else { return None };
+        nested.iter().find(|(field, _)| *field == name).map(|(_, fields)| *fields)
+    }
+
+    /// Whether any field is a list of strings.
+    pub(crate) fn has_string_list(&self) -> bool {
+        let Source::Parsed { fields, .. } = self.resolve().0 else { return false };
+        fields.iter().any(|field| field.kind == Kind::Texts)
     }
 
     /// The names of the fields without a description. Tests expect none.
@@ -130,6 +152,10 @@ impl BodyFields {
         let fields = self.fields().into_iter();
         fields.filter(|field| field.about.is_empty()).map(|field| field.name).collect()
     }
+}
+
+fn is_open(schema: &Value) -> bool {
+    !matches!(schema["additionalProperties"], Value::Null | Value::Bool(false))
 }
 
 impl Kind {

@@ -51,7 +51,8 @@ pub struct Route {
     /// Whether writes to one path may run concurrently, because each writes its own rows, as logins
     /// and leases do. Otherwise they run one at a time.
     pub apart: bool,
-    /// The fields of its request body. If any are declared, an unknown field causes a warning.
+    /// The fields of its request body, or for a read its query parameters. An unknown parameter
+    /// causes a warning, and so does an unknown field if any are declared.
     pub bodies: &'static [BodyFields],
 }
 

@@ -80,6 +80,7 @@ mod body_fields;
 mod client;
 mod duration;
 pub mod fields;
+pub mod ignored;
 pub mod names;
 mod page;
 pub mod path;

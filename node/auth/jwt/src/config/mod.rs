@@ -100,6 +100,7 @@ pub(crate) async fn write(
     body: ConfigRequest,
 ) -> Result<Response, EngineError> {
     let namespace_in_state = cx.load::<ConfigRecord>(ROW)?.is_none_or(|old| old.namespace_in_state);
+    let unused = body.provider_config.as_ref().and_then(groups::unused_options);
     let provider = body.into_provider(namespace_in_state)?;
     cx.once((), provider.check_reachable(&**cx.network())).await?;
     cx.store(ROW, &provider.config)?;
@@ -107,6 +108,7 @@ pub(crate) async fn write(
     if !provider.config.critical_extensions.is_empty() {
         response.warnings.push("'unsupported_critical_cert_extensions' has no effect".into());
     }
+    response.warnings.extend(unused);
     Ok(response)
 }
 

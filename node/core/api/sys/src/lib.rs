@@ -44,6 +44,7 @@ use conclave_kernel::{Error, Response, errors, help};
 
 pub use autopilot::{AutopilotConfig, autopilot_config};
 pub use cors::{CorsCache, CorsRules, ORIGINS_MAX, STANDARD_HEADERS};
+pub use namespaces::import;
 pub use rotate::rotate_if_due;
 pub use version_history::{VERSION, record_first_version, record_version};
 
@@ -130,7 +131,9 @@ fn client_routes() -> Vec<Endpoint> {
         post("sys/sessions/open", "Open a session for idempotent requests.", sessions::open)
             .uncounted(),
         post("sys/sessions/close", "Close a session.", sessions::close).uncounted(),
-        get("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi).public(),
+        get("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi)
+            .public()
+            .body::<help::OpenApiBody>(),
         post("sys/internal/specs/openapi", "Read the OpenAPI document.", help::openapi)
             .read_only()
             .public()

@@ -10,6 +10,7 @@ use conclave_kernel::lockout::{self, LoginName};
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
 use conclave_kernel::{Error, ErrorCode, Response};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// Lists locked-out names, whether or not the users exist, in this namespace and its descendants.
@@ -25,6 +26,14 @@ pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     by_namespace.sort_by_key(|view| Reverse(view.counts));
     let total = by_namespace.iter().map(|view| view.counts).sum();
     Response::json(&LockedView { by_namespace, total })
+}
+
+/// The query of [`list`].
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "it only declares the query")]
+pub(crate) struct ListQuery {
+    /// List only this auth mount's users.
+    mount_accessor: Option<String>,
 }
 
 struct Tenant {

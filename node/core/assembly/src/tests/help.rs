@@ -126,7 +126,7 @@ fn mounts_of_one_type_share_generic_paths() {
         names.map(|one| one["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(names(metadata), ["kv_v2_mount_path", "path"]);
-    assert_eq!(names(&metadata["get"]), ["list", "after", "limit", "scan"]);
+    assert_eq!(names(&metadata["get"]), ["list", "after", "limit", "exclude_deleted", "scan"]);
     assert_eq!(metadata["parameters"][0]["schema"]["default"], "secret");
     assert!(paths["/{kv_v1_mount_path}/{path}"].is_object());
     assert!(paths["/cubbyhole/{path}"].is_object());
@@ -149,7 +149,6 @@ fn system_routes_document_the_fields_that_they_parse() {
         let (operation, path) = (route.operations[0], sample_path(route.pattern));
         differ.extend(undocumented(&path, route.bodies));
         let fields = fields(route.bodies);
-        assert!(fields.is_empty() || !operation.lists() && operation != Operation::Read, "{path}");
         let hidden = fields.iter().filter(|field| !conclave_audit::names::is_api_field(field.name));
         differ.extend(hidden.map(|field| format!("audit/names.txt lacks {}", field.name)));
         let refused = |name: &str| {
@@ -164,7 +163,8 @@ fn system_routes_document_the_fields_that_they_parse() {
             let names_an_item = error.message.starts_with(&format!("{name}[0]"));
             (names_an_item || names_the_field(&error, name)).then_some(())
         };
-        if fields.is_empty() {
+        // A query has only strings.
+        if fields.is_empty() || operation.reads() {
             continue;
         }
         // On these, a misspelled filter would select every lease.

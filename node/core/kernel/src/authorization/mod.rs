@@ -82,7 +82,7 @@ fn authorize(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<Permit, Error> {
-    let ignored = || target.ok()?.ignored(&request.body);
+    let ignored = || target.ok()?.ignored(request);
     let open = kernel.operator.are_open();
     if target.is_ok_and(|target| target.needs_no_token(request, open)) {
         let acl = Arc::new(Acl::compile(&[], None, now_ms));

@@ -23,7 +23,7 @@ pub struct Permit {
     pub shown: ListPage,
     /// The values that usage conditions are checked against, if the caller's policies have any.
     pub(crate) usage: Option<Arc<Usage>>,
-    /// The warning about unrecognized body fields.
+    /// The warning about the parameters that the route does not read.
     pub(super) ignored: Option<String>,
     /// Whether the request is exempt from the token's use count.
     pub(super) is_free: bool,

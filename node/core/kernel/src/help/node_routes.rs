@@ -43,6 +43,8 @@ struct InitBody {
     recovery_pgp_keys: Option<Vec<String>>,
     /// PGP public key that encrypts the root token.
     root_token_pgp_key: Option<String>,
+    /// 0 or 1: an automatic seal stores the whole root key.
+    stored_shares: Option<u8>,
 }
 
 #[derive(JsonSchema)]

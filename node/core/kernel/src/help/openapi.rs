@@ -99,7 +99,9 @@ impl Document {
             object["parameters"] = json!([query(flag, true)]);
             add_paging(&mut object);
         }
-        if !one.fields.is_empty() {
+        if one.operation.reads() {
+            add_query_fields(&mut object, &one.fields);
+        } else if !one.fields.is_empty() {
             let media = match one.operation {
                 Operation::Patch => "application/merge-patch+json",
                 _ => "application/json",
@@ -199,6 +201,21 @@ fn merge(existing: &mut Value, one: &Described) {
     existing["parameters"] = parameters.into();
     if one.operation.lists() {
         add_paging(existing);
+    }
+    add_query_fields(existing, &one.fields);
+}
+
+/// Adds the fields of a read as query parameters, unless they are present.
+fn add_query_fields(operation: &mut Value, fields: &[Field]) {
+    for Field { name, kind: field_kind, required, about } in fields {
+        let mut parameters = operation["parameters"].as_array().cloned().unwrap_or_default();
+        if parameters.iter().all(|parameter| parameter["name"] != *name) {
+            parameters.push(json!({
+                "name": name, "in": "query", "required": required,
+                "description": about, "schema": kind(*field_kind),
+            }));
+        }
+        operation["parameters"] = parameters.into();
     }
 }
 

@@ -122,15 +122,18 @@ impl Request {
     /// The body and query that policies and handlers see. One is always empty, so that a request
     /// cannot satisfy a rule with one and act on the other.
     pub(crate) fn parameters(&self) -> (Bytes, BTreeMap<String, String>) {
-        let are_in_body = match self.operation {
-            Operation::Write | Operation::Patch => true,
-            Operation::Delete => !self.body.is_empty(),
-            Operation::Read | Operation::List | Operation::Scan => false,
-        };
-        if are_in_body {
+        if self.has_parameters_in_body() {
             (self.body.clone(), BTreeMap::new())
         } else {
             (Bytes::new(), self.query.clone())
+        }
+    }
+
+    pub(crate) fn has_parameters_in_body(&self) -> bool {
+        match self.operation {
+            Operation::Write | Operation::Patch => true,
+            Operation::Delete => !self.body.is_empty(),
+            Operation::Read | Operation::List | Operation::Scan => false,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use conclave_mount::{Access, Engine, MountView, Operation, Route, RouteTable};
+use conclave_mount::{Access, Engine, MountView, Operation, Route, RouteTable, ignored};
 
 use crate::canonical::CanonicalPath;
 use crate::mounts::{MountRecord, MountTable};
@@ -144,9 +144,15 @@ impl Target {
         }
     }
 
-    /// The warning about the body's unrecognized fields.
-    pub(crate) fn ignored(&self, body: &[u8]) -> Option<String> {
-        self.route()?.warn_of_unknown_fields(body)
+    /// The warning about the parameters that the route does not read.
+    pub(crate) fn ignored(&self, request: &Request) -> Option<String> {
+        let (route, Request { operation, path, body, query, .. }) = (self.route()?, request);
+        let (unknown, misplaced) = if request.has_parameters_in_body() {
+            (route.warn_of_unknown_fields(body), ignored::unread_query(query))
+        } else {
+            (route.warn_of_unknown_query(*operation, query), ignored::unread_body(path, body))
+        };
+        unknown.or(misplaced)
     }
 
     /// The route pattern, without parameter values.

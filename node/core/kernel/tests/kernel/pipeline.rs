@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_barrier::ledger::LedgerError;
-use conclave_core::testing::{Bench, assert_invalid, code};
+use conclave_core::testing::{Bench, assert_invalid, code, parsed};
 use conclave_kernel::request::ReadLevel;
 use conclave_kernel::testing::finish;
 use conclave_kernel::transaction::ATTEMPTS_MAX;
@@ -112,6 +112,42 @@ fn unrecognized_fields_produce_a_warning() {
     for path in [without_fields, public] {
         assert_eq!(warnings(path, &json!({"a": 1, "b": 2})), [message], "{path}");
     }
+}
+
+#[test]
+fn unrecognized_query_parameters_and_nested_fields_produce_a_warning() {
+    let bench = Bench::new();
+    let unknown = |names| [format!("Endpoint ignored these unrecognized parameters: [{names}]")];
+    let written = bench.post("secret/data/a", &json!({"data": {"x": 1}, "options": {"css": 1}}));
+    assert_eq!(written.unwrap().warnings, unknown("options.css"));
+    let config = json!({"default_ttl": "1h", "max_lease_ttl": "2h"});
+    let enabled = bench.post("sys/mounts/other", &json!({"type": "kv", "config": config}));
+    assert_eq!(enabled.unwrap().warnings, unknown("config.default_ttl"));
+    for (operation, path, known) in [
+        (Operation::Read, "secret/data/a", ("version", "1")),
+        (Operation::Read, "secret/subkeys/a", ("depth", "1")),
+        (Operation::List, "secret/metadata/", ("exclude_deleted", "true")),
+        (Operation::List, "sys/policies/acl", ("limit", "9")),
+        (Operation::Read, "sys/leases/count", ("type", "irrevocable")),
+        (Operation::Read, "sys/locked-users", ("mount_accessor", "a")),
+        (Operation::Delete, "secret/data/a", ("path", "a")),
+    ] {
+        let request = bench.query_request(operation, path, &[known, ("typo", "1")]);
+        assert_eq!(bench.send(&request).unwrap().warnings, unknown("typo"), "{path}");
+    }
+}
+
+#[test]
+fn a_token_is_checked_without_a_policy_and_without_spending_a_use() {
+    let bench = Bench::new();
+    let body = json!({"policies": ["none"], "no_default_policy": true, "num_uses": 1, "ttl": 60});
+    let token = bench.create_token(&body);
+    for _ in 0..2 {
+        let status = parsed(bench.get_as(&token, "auth/token/status-self").unwrap().data);
+        assert_eq!(status, json!({"expires_in_ms": 60_000, "num_uses": 1}));
+    }
+    bench.advance_clock_s(61);
+    assert_eq!(code(bench.get_as(&token, "auth/token/status-self")), ErrorCode::PermissionDenied);
 }
 
 /// The pipeline parses parameters only for a caller whose policies have rules on them.

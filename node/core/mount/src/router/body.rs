@@ -1,47 +1,10 @@
-//! The rules that apply to the body of every route: what `null` means, and which fields are unknown.
-
-use std::collections::BTreeMap;
+//! What `null` means in the body of a route that stores settings.
 
 use bytes::Bytes;
-use serde_json::Value;
-use serde_json::value::RawValue;
 
-use crate::{Kind, Route, pattern};
-
-/// The most unknown fields that a warning lists.
-const UNKNOWN_MAX: usize = 16;
+use crate::{Kind, Route};
 
 impl Route {
-    /// The warning about the fields of `body` that this route does not declare. Path parameters and
-    /// empty values are left out, because clients send them routinely.
-    #[must_use]
-    pub fn warn_of_unknown_fields(&self, body: &[u8]) -> Option<String> {
-        if body.is_empty() || self.bodies.is_empty() {
-            return None;
-        }
-        let is_read = |name: &str| {
-            self.bodies.iter().any(|body| body.reads(name))
-                || pattern::parameters(self.pattern).any(|known| known == name)
-        };
-        // Values stay unparsed, because unknown fields are rare.
-        let mut sent: BTreeMap<String, &RawValue> = serde_json::from_slice(body).ok()?;
-        sent.retain(|name, value| !is_read(name) && !is_empty(value));
-        let names = sent.into_keys().take(UNKNOWN_MAX).collect::<Vec<_>>().join(" ");
-        (!names.is_empty())
-            .then(|| format!("Endpoint ignored these unrecognized parameters: [{names}]"))
-    }
-
-    /// Declares that a write without a body type has no fields, so that any field causes a warning.
-    /// A public route is left as it is: it may take a body that is not JSON.
-    #[must_use]
-    pub fn with_complete_fields(self) -> Self {
-        #[derive(schemars::JsonSchema)]
-        struct NoFields {}
-
-        let lacks_fields = self.bodies.is_empty() && self.operations == [crate::Operation::Write];
-        if lacks_fields && !self.public { self.body::<NoFields>() } else { self }
-    }
-
     /// The body with each `null` replaced by the empty value of its field, or `None` if that changes
     /// nothing. As in Vault, a duration that is `null` counts as omitted.
     #[must_use]
@@ -73,17 +36,5 @@ fn empty_value(kind: Kind) -> Option<&'static str> {
         Kind::Texts | Kind::Wholes | Kind::List => Some("[]"),
         Kind::Object => Some("{}"),
         Kind::Duration | Kind::Any => None,
-    }
-}
-
-/// Whether the value is a Go zero value, which clients send for unset fields.
-fn is_empty(value: &RawValue) -> bool {
-    match serde_json::from_str(value.get()) {
-        Ok(Value::Null | Value::Bool(false)) => true,
-        Ok(Value::Number(number)) => number.as_f64() == Some(0.0),
-        Ok(Value::String(text)) => text.is_empty(),
-        Ok(Value::Array(values)) => values.is_empty(),
-        Ok(Value::Object(fields)) => fields.is_empty(),
-        Ok(Value::Bool(true)) | Err(_) => false,
     }
 }

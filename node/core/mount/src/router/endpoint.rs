@@ -112,7 +112,7 @@ impl<A: Api> Endpoint<A> {
     }
 
     /// Documents the body type of a handler that parses the body itself, to borrow from it or to
-    /// run other checks first.
+    /// run other checks first. For a read, `T` declares the query parameters.
     pub fn body<T: JsonSchema>(self) -> Self {
         Self { route: self.route.body::<T>(), ..self }
     }

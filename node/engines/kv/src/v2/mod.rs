@@ -23,8 +23,10 @@ mod record;
 mod view;
 
 mod events;
+pub mod import;
 mod merge;
 mod metadata_update;
+mod query;
 mod transactional;
 pub(crate) mod upgrade;
 
@@ -49,22 +51,23 @@ pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
     Router::secrets("kv").on_unknown_path(wrong_path).serving([
         get("config", "Read or update the mount's settings.", config::read),
         post("config", "Read or update the mount's settings.", config::write),
-        get("data/*path", data, data::read),
+        get("data/*path", data, data::read).body::<query::Version>(),
         post("data/*path", data, data::write)
             .body::<WriteRequest<'_>>()
             .keeps_null()
             .creates_unless(exists),
         patch("data/*path", data, data::patch).body::<WriteRequest<'_>>(),
         delete("data/*path", data, versions::delete_latest),
-        get("subkeys/*path", "Read a version's keys without their values.", subkeys::read),
+        get("subkeys/*path", "Read a version's keys without their values.", subkeys::read)
+            .bodies::<query::Version, query::Depth>(),
         post("delete/*path", "Delete versions. They can be undeleted.", versions::delete),
         post("undelete/*path", "Restore deleted versions.", versions::undelete),
         post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy),
         get("metadata/*path", metadata, metadata::read),
         post("metadata/*path", metadata, metadata::write).creates_unless(exists),
         patch("metadata/*path", metadata, metadata::patch),
-        list("metadata/*path", metadata, metadata::list),
-        scan("metadata/*path", metadata, metadata::list),
+        list("metadata/*path", metadata, metadata::list).body::<query::Filter>(),
+        scan("metadata/*path", metadata, metadata::list).body::<query::Filter>(),
         delete("metadata/*path", metadata, metadata::delete),
         list("detailed-metadata/*path", "List secrets with their metadata.", detailed::list),
         scan("detailed-metadata/*path", "List secrets with their metadata.", detailed::list),

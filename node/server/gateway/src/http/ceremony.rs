@@ -3,7 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use conclave_core::PgpKey;
+use conclave_core::{NODE_ROUTES, Operation, PgpKey};
+use conclave_mount::RouteTable;
 use conclave_mount::fields::{Boolean, Integer};
 use http::{Method, Request, StatusCode};
 use serde::{Deserialize, Deserializer, Serialize, de};
@@ -29,7 +30,9 @@ impl HttpApi {
         let (body, permit) = self.read_object(request).await?;
         let status = self.dispatcher.service.status();
         let are_recovery_keys = is_auto_unseal(&status);
+        let mut warnings = unknown_fields("sys/init", &body);
         let body = parse::<InitBody>(&body)?;
+        warnings.extend(body.warnings(are_recovery_keys));
         let shares = body.shares(are_recovery_keys);
         // Validating PGP keys is expensive, so an initialized cluster must not do it for
         // unauthenticated callers.
@@ -39,18 +42,19 @@ impl HttpApi {
         let recipients = body.recipients(are_recovery_keys, self.ports.clock.wall_ms())?;
         let response = self.dispatcher.init(shares, permit).await?;
         let response = recipients.encrypt(response)?;
-        Ok(json_response(StatusCode::OK, init_json(&response, are_recovery_keys)?))
+        respond(init_json(&response, are_recovery_keys)?, &warnings)
     }
 
     /// `sys/unseal`.
     pub(super) async fn unseal(&self, request: Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &WRITES)?;
         let (body, permit) = self.read_object(request).await?;
+        let warnings = unknown_fields("sys/unseal", &body);
         let body: UnsealBody<'_> = parse(&body)?;
         let [reset, migrate] = [body.reset, body.migrate].map(|flag| flag == Some(Boolean(true)));
         let share = if reset { Zeroizing::default() } else { decode_key(body.key.as_deref())? };
         let status = self.dispatcher.unseal(share, reset, migrate, permit).await?;
-        Ok(json_response(StatusCode::OK, seal_status_json(&status, &self.dispatcher)?))
+        respond(seal_status_json(&status, &self.dispatcher)?, &warnings)
     }
 
     /// `sys/storage/raft/join`.
@@ -59,7 +63,7 @@ impl HttpApi {
         let (body, permit) = self.read_object(request).await?;
         let join = parse::<JoinBody>(&body)?.request()?;
         self.dispatcher.join(join, permit).await?;
-        Ok(json_response(StatusCode::OK, to_json(&Joined { joined: true })?))
+        respond(to_json(&Joined { joined: true })?, &unknown_fields("sys/storage/raft/join", &body))
     }
 
     /// Root token generation and rekeying. The core serves them, but without the envelope.
@@ -73,10 +77,10 @@ impl HttpApi {
         let id = self.dispatcher.service.make_request_id();
         let response =
             self.call_core(path, &id, request, peer).await.map_err(with_request_id(&id))?;
-        Ok(match response.data {
-            Some(data) => json_response(StatusCode::OK, data),
-            None => json_response(StatusCode::NO_CONTENT, Bytes::new()),
-        })
+        match response.data {
+            Some(data) => respond(data, &response.warnings),
+            None => Ok(json_response(StatusCode::NO_CONTENT, Bytes::new())),
+        }
     }
 }
 
@@ -89,6 +93,22 @@ const WRITES: [Method; 2] = [Method::PUT, Method::POST];
 fn parse<'a, T: Deserialize<'a>>(body: &'a Bytes) -> Result<T, ApiError> {
     let body: &[u8] = if body.is_empty() { b"{}" } else { body };
     serde_json::from_slice(body).map_err(|error| conclave_core::Error::from_json(&error).into())
+}
+
+fn unknown_fields(path: &str, body: &[u8]) -> Vec<String> {
+    let route = NODE_ROUTES.find_pattern(Operation::Write, path);
+    Vec::from_iter(route.and_then(|route| route.warn_of_unknown_fields(body)))
+}
+
+/// Responds with a JSON object, to which any warnings are added. The object may hold key shares.
+fn respond(object: Bytes, warnings: &[String]) -> HttpResult {
+    let members = object.strip_prefix(b"{").filter(|rest| rest.starts_with(b"\""));
+    let Some(members) = members.filter(|_| !warnings.is_empty()) else {
+        return Ok(json_response(StatusCode::OK, object));
+    };
+    let list = to_json(&warnings)?;
+    let body = [b"{\"warnings\":", list.trim_ascii_end(), b",", members].concat();
+    Ok(json_response(StatusCode::OK, Bytes::from_owner(Zeroizing::new(body))))
 }
 
 /// Decodes a key share as hex, or else as base64.
@@ -147,6 +167,8 @@ struct InitBody {
     recovery_pgp_keys: Option<Vec<String>>,
     #[serde(default)]
     root_token_pgp_key: Option<Box<str>>,
+    #[serde(default)]
+    stored_shares: Option<Integer>,
 }
 
 impl InitBody {
@@ -159,6 +181,23 @@ impl InitBody {
         let (own, other) = if are_recovery_keys { (recovery, secret) } else { (secret, recovery) };
         let [shares, threshold] = if own == [0, 0] { other } else { own };
         InitRequest { shares, threshold }
+    }
+
+    /// Names the settings that this seal type does not use.
+    fn warnings(&self, are_recovery_keys: bool) -> impl Iterator<Item = String> {
+        let (used, other) = (self.shares(are_recovery_keys), self.shares(!are_recovery_keys));
+        let (counts, keys) = match are_recovery_keys {
+            true => ("'secret_shares' and 'secret_threshold'", "'pgp_keys'"),
+            false => ("'recovery_shares' and 'recovery_threshold'", "'recovery_pgp_keys'"),
+        };
+        let has_keys = |keys: &Option<Vec<String>>| keys.iter().flatten().next().is_some();
+        let unused = [
+            (counts, (used.shares, used.threshold) != (other.shares, other.threshold)),
+            (keys, has_keys(&self.pgp_keys) && has_keys(&self.recovery_pgp_keys)),
+            ("'stored_shares'", self.stored_shares.is_some_and(|Integer(count)| count > 1)),
+        ];
+        let unused = unused.into_iter().filter(|(_, is_unused)| *is_unused);
+        unused.map(|(fields, _)| format!("this seal type does not use {fields}"))
     }
 
     fn has_pgp_keys(&self) -> bool {

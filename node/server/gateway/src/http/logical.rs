@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use conclave_core as core;
 use conclave_core::{CanonicalPath, Operation};
+use conclave_mount::ignored;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
@@ -83,18 +84,13 @@ impl HttpApi {
         let audited = head::audited(headers, self.dispatcher.service.audited_headers());
         let redirect_uri = head::disables_forwarding(headers)?.then(|| request.uri().clone());
         let hangup = Hangup::of_connection(&request);
-        let takes_body = match operation {
-            Operation::Write | Operation::Patch => true,
-            // The body's nonce identifies the ceremony to cancel.
-            Operation::Delete => is_key_ceremony(path) || ceremony::ENVELOPED_PATHS.contains(&path),
-            Operation::Read | Operation::List | Operation::Scan => false,
-        };
-        let (body, permit) = if takes_body {
-            self.read_fields(path, request).await?
+        let takes_body = takes_body(operation, path);
+        let (body, permit, warning) = if takes_body {
+            let (body, permit) = self.read_fields(path, request).await?;
+            (body, permit, ignored::unread_query(&query))
         } else {
-            // The body is ignored, but must be read so that the connection can be reused.
-            let (_, permit) = self.read_body(request).await?;
-            (Bytes::new(), permit)
+            let (body, permit) = self.read_body(request).await?;
+            (Bytes::new(), permit, ignored::unread_body(path, &body))
         };
         // Ignoring this parameter like the others would commit the request.
         if path.ends_with("sys/txn") && query.contains_key("dry_run") {
@@ -125,7 +121,18 @@ impl HttpApi {
             let target = uri.path_and_query().map_or("/", |target| target.as_str());
             return Err(ApiError::redirect([leader.trim_end_matches('/'), target].concat()));
         }
-        self.dispatcher.call_with_hangup(request, permit, hangup).await
+        let mut reply = self.dispatcher.call_with_hangup(request, permit, hangup).await?;
+        reply.warnings.extend(warning);
+        Ok(reply)
+    }
+}
+
+fn takes_body(operation: Operation, path: &str) -> bool {
+    match operation {
+        Operation::Write | Operation::Patch => true,
+        // The body's nonce identifies the ceremony to cancel.
+        Operation::Delete => is_key_ceremony(path) || ceremony::ENVELOPED_PATHS.contains(&path),
+        Operation::Read | Operation::List | Operation::Scan => false,
     }
 }
 

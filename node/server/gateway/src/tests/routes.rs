@@ -133,6 +133,8 @@ async fn node_endpoints_have_no_envelope() {
     transcript.send(&server, "GET /v1/sys/init", "", "").await;
     let shares = r#"{"secret_shares":5,"secret_threshold":"3","pgp_keys":null}"#;
     transcript.send(&server, "PUT /v1/sys/init", "", shares).await;
+    let unused = r#"{"secret_shares":1,"recovery_shares":2,"stored_shares":1,"pgp_key":"a"}"#;
+    transcript.send(&server, "PUT /v1/sys/init", "", unused).await;
     transcript
         .send(&server, "PUT /v1/sys/init", "", r#"{"secret_shares":1,"secret_threshold":2}"#)
         .await;

@@ -20,7 +20,8 @@ use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
 use crate::store::exists;
 
-pub(crate) use clients::ClientRecord;
+pub(crate) use clients::{ClientRecord, set_credentials};
+pub(crate) use providers::set_issuer;
 
 macro_rules! at {
     ($rest:literal) => {
@@ -35,7 +36,8 @@ pub fn routes() -> Vec<Endpoint> {
 
 fn configuration_routes() -> Vec<Endpoint> {
     vec![
-        list(at!("provider"), "List OIDC providers.", providers::list),
+        list(at!("provider"), "List OIDC providers.", providers::list)
+            .body::<providers::ListQuery>(),
         get(at!("provider/:name"), "Read a provider.", providers::read),
         post(at!("provider/:name"), "Create or update a provider.", providers::write)
             .stores_settings()
@@ -83,7 +85,8 @@ fn protocol_routes() -> Vec<Endpoint> {
             at!("provider/:name/authorize"),
             "Issue an authorization code for the caller's entity.",
             authorize::authorize,
-        ),
+        )
+        .body::<authorize::AuthorizeRequest>(),
         post(
             at!("provider/:name/authorize"),
             "Issue an authorization code for the caller's entity.",

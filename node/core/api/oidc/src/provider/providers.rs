@@ -59,7 +59,14 @@ impl ProviderRecord {
     }
 }
 
-/// Filters by the `allowed_client_id` query parameter, if present.
+/// The query of [`list`].
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "it only declares the query")]
+pub(super) struct ListQuery {
+    /// List only the providers that allow this client.
+    allowed_client_id: Option<String>,
+}
+
 pub(super) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
     let client_id = cx.request.query.get("allowed_client_id").cloned();
     let mut views = BTreeMap::new();
@@ -110,6 +117,12 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     );
     store::put(cx.tx, &name, &provider)?;
     Ok(Response { warnings, ..Response::empty() })
+}
+
+/// Sets the issuer of an existing provider.
+pub(crate) fn set_issuer(tx: &mut Transaction, name: &str, issuer: &str) -> Result<(), Error> {
+    let provider: ProviderRecord = store::load(tx, name)?.ok_or_else(Error::not_found)?;
+    store::put(tx, name, &ProviderRecord { issuer: issuer.into(), ..provider })
 }
 
 pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {

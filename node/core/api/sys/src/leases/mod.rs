@@ -4,6 +4,7 @@ mod failing;
 mod irrevocable;
 mod lookup;
 mod prefix;
+mod query;
 mod renew;
 mod resolve;
 mod revoke;
@@ -40,14 +41,18 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             "sys/leases/count",
             "Count leases; with `type=irrevocable`, those that cannot be revoked.",
             irrevocable::count,
-        ),
+        )
+        .body::<query::Selection>(),
         get(
             "sys/leases",
             "With `type=irrevocable`, list the leases that cannot be revoked, and why.",
             irrevocable::list,
         )
+        .bodies::<query::Selection, query::Paging>()
         .sudo(),
-        get("sys/leases/failing", "List the leases that await revocation.", failing::list).sudo(),
+        get("sys/leases/failing", "List the leases that await revocation.", failing::list)
+            .bodies::<query::Selection, query::Paging>()
+            .sudo(),
         post("sys/leases/retry/:accessor", "Retry a mount's revocations now.", resolve::retry)
             .cluster_action(),
         post(

@@ -59,7 +59,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     ]);
     warnings.extend(super::tune::unused_options(&mount, &mount.options));
     warnings.extend(body.plugin.warning(cx.kernel, &mount));
-    let tuning = tuning.of_config();
+    let tuning = tuning.of_config(&mount, &mut warnings);
     warnings.extend(tuning.warnings(cx.kernel, &mount));
     let mut extras = Extras { external_entropy_access, ..Extras::default() };
     tuning.apply(cx.kernel, &mut mount, &mut extras)?;

@@ -62,7 +62,16 @@ pub(crate) struct Tuning {
 
 impl Tuning {
     /// Drops the fields that also exist outside `config`, where policies can constrain them.
-    pub(super) fn of_config(self) -> Self {
+    pub(super) fn of_config(self, mount: &MountRecord, warnings: &mut Vec<String>) -> Self {
+        let describes = self.description.as_ref();
+        let describes =
+            describes.is_some_and(|text| !text.is_empty() && *text != mount.description);
+        let mut options = self.options.iter().flat_map(|options| &options.0);
+        let has_options = options.any(|(name, value)| mount.options.get(name) != Some(value));
+        for (name, is_dropped) in [("description", describes), ("options", has_options)] {
+            let warning = || format!("\"config.{name}\" was ignored; set it outside \"config\"");
+            warnings.extend(is_dropped.then(warning));
+        }
         Self { description: None, options: None, ..self }
     }
 

@@ -168,6 +168,13 @@ fn a_setting_without_effect_produces_a_warning() {
     }
 }
 
+#[test]
+fn options_inside_the_config_produce_a_warning() {
+    let body = json!({"type": "kv", "config": {"options": {"version": "2"}}});
+    let warnings = Bench::new().post("sys/mounts/kv", &body).unwrap().warnings;
+    assert!(warnings.len() == 1 && warnings[0].contains("config.options"), "{warnings:?}");
+}
+
 /// The request that `kv enable-versioning` sends.
 #[test]
 fn a_kv_mount_with_secrets_is_upgraded_to_version_2() {

@@ -4,13 +4,13 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Returns a loopback port that was free a moment ago.
+/// Returns one of the [`free_ports`]. An ephemeral port could be taken by any outgoing connection
+/// before its server starts.
 ///
 /// # Panics
 /// If the system has none.
 pub fn free_port() -> u16 {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port is free");
-    listener.local_addr().expect("a bound socket has an address").port()
+    free_ports(1).expect("a port is free")
 }
 
 /// Returns the first of `count` consecutive free ports.

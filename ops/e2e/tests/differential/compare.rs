@@ -4,6 +4,8 @@
 //! equal. Conclave may return more fields. `null`, an absent field and an empty or zero value are alike,
 //! as they are to a Go client.
 
+use std::ops::Range;
+
 use serde_json::Value;
 
 use crate::script::Step;
@@ -13,7 +15,10 @@ const VOLATILE: [&str; 3] = ["creation_time", "last_renewal_time", "server_time_
 
 /// Fields that count down in seconds.
 const COUNTDOWNS: [&str; 2] = ["ttl", "lease_duration"];
-const COUNTDOWN_TOLERANCE_S: u64 = 120;
+/// Any number in this range is a Unix time, such as that of a transit key's version.
+const UNIX_TIMES: Range<u64> = 1_700_000_000..4_000_000_000;
+/// The servers get a request one after the other.
+const TIME_TOLERANCE_S: u64 = 120;
 
 /// Warnings are not compared. A script checks them with `says` where clients rely on them.
 const WARNINGS: &str = "/warnings";
@@ -62,6 +67,7 @@ fn compare(step: &Step, pointer: &str, vault: &Value, conclave: &Value, found: &
     if pointer == WARNINGS || step.ignored.iter().any(|ignored| pointer.ends_with(ignored)) {
         return;
     }
+    let is_time = vault.as_u64().is_some_and(|number| UNIX_TIMES.contains(&number));
     let is_alike = match (vault, conclave) {
         (Value::Object(theirs), Value::Object(ours)) => {
             for (key, value) in theirs {
@@ -78,9 +84,9 @@ fn compare(step: &Step, pointer: &str, vault: &Value, conclave: &Value, found: &
         }
         (Value::String(theirs), Value::String(ours)) => theirs.is_empty() || !ours.is_empty(),
         (Value::Number(_), Value::Number(_)) if VOLATILE.contains(&name) => true,
-        (Value::Number(theirs), Value::Number(ours)) if COUNTDOWNS.contains(&name) => {
+        (Value::Number(theirs), Value::Number(ours)) if COUNTDOWNS.contains(&name) || is_time => {
             let both = theirs.as_u64().zip(ours.as_u64());
-            both.is_some_and(|(theirs, ours)| theirs.abs_diff(ours) <= COUNTDOWN_TOLERANCE_S)
+            both.is_some_and(|(theirs, ours)| theirs.abs_diff(ours) <= TIME_TOLERANCE_S)
         }
         (Value::Number(theirs), Value::Number(ours)) => theirs.as_f64() == ours.as_f64(),
         (Value::Null, other) | (other, Value::Null) => is_zero(other),
@@ -112,4 +118,11 @@ fn missing_fields_other_types_and_other_numbers_are_found() {
     assert!(differences(&Step::default(), &vault, &respond(alike)).is_empty());
     let other = json!({"keys": "x", "uses": 2, "meta": {"a": 1}, "ttl": 6000});
     assert_eq!(differences(&Step::default(), &vault, &respond(other)).len(), 5);
+}
+
+#[test]
+fn times_may_lie_on_both_sides_of_a_full_second() {
+    let respond = |time: u64| Response { status: 200, body: serde_json::json!({"1": time}) };
+    let count = |time| differences(&Step::default(), &respond(1_800_000_000), &respond(time)).len();
+    assert_eq!([1_800_000_001, 1_800_003_600].map(count), [0, 1]);
 }

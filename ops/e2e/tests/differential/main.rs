@@ -61,17 +61,3 @@ fn run(step: &Step, sessions: &mut [Session<'_>; 2], manual: &str) -> anyhow::Re
     ensure!(!compare::differences(step, &vault, &conclave).is_empty(), "it no longer differs");
     Ok(Vec::new())
 }
-
-/// Runs a long test again, with new servers, if it fails. The first failure is always printed, so
-/// that a rare one can be diagnosed.
-fn repeat_on_failure(test: fn() -> anyhow::Result<()>) -> anyhow::Result<()> {
-    let failure = match std::panic::catch_unwind(test) {
-        Ok(Ok(())) => return Ok(()),
-        Ok(Err(error)) => format!("{error:#}"),
-        Err(panic) => panic.downcast_ref::<String>().cloned().unwrap_or_else(|| "a panic".into()),
-    };
-    // The test harness does not capture this handle.
-    let message = format!("REPEATING a failed test: {failure}\n");
-    std::io::Write::write_all(&mut std::io::stderr(), message.as_bytes())?;
-    test()
-}

@@ -8,10 +8,10 @@
 //! | `$google_credentials` | a service account's key file, whose token endpoint is `$url` |
 //! | `$ldap_url`, `$postgres_url` | real servers, started only for the areas that use them |
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpListener;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::process::Command;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::{Receiver, Sender, channel};
 
 use conclave_testkit::{Postgres, Slapd, program, run};
 use serde_json::json;
@@ -92,12 +92,20 @@ fn serve_not_found() -> anyhow::Result<(String, Receiver<String>)> {
     let url = format!("http://{}", listener.local_addr()?);
     let (sender, receiver) = channel();
     std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-            let _ = head.into_iter().next().map(|line| sender.send(line));
-            let _ = stream.write_all(b"HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n");
+        for stream in listener.incoming().flatten() {
+            let sender = sender.clone();
+            std::thread::spawn(move || respond_not_found(&stream, &sender));
         }
     });
     Ok((url, receiver))
+}
+
+fn respond_not_found(mut stream: &TcpStream, request_lines: &Sender<String>) -> io::Result<u64> {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+    let _ = head.into_iter().next().map(|line| request_lines.send(line));
+    stream.write_all(b"HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n")?;
+    stream.shutdown(Shutdown::Write)?;
+    // Closing with an unread body would reset the connection, and the client could lose the response.
+    io::copy(&mut stream, &mut io::sink())
 }

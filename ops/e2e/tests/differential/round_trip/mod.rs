@@ -39,10 +39,6 @@ impl Difference {
 
 #[test]
 fn what_is_written_reads_back_as_from_vault() -> anyhow::Result<()> {
-    crate::repeat_on_failure(compare_areas)
-}
-
-fn compare_areas() -> anyhow::Result<()> {
     let directory =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/round_trip/areas");
     let only = std::env::var("DIFFERENTIAL_AREA").ok();

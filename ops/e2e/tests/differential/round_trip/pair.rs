@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
-use conclave_testkit::Api;
+use conclave_testkit::{Api, wait_for};
 use serde_json::{Value, json};
 
 use super::area::{Body, Mount};
@@ -75,8 +75,13 @@ impl Client<'_> {
     /// Variables are replaced with their values in the request, and the reverse in the response.
     pub(super) fn send(&self, method: &str, path: &str, body: &Body) -> anyhow::Result<Response> {
         let body = if method == "POST" { serde_json::to_string(body)? } else { String::new() };
-        let response =
-            self.api.send_raw(method, &self.fill(path), &[], self.fill(&body).as_bytes());
+        let response = wait_for(path, || {
+            match self.api.send_raw(method, &self.fill(path), &[], self.fill(&body).as_bytes()) {
+                // Vault prepares a new KV mount in the background.
+                Ok(reply) if reply.text().contains("from non-versioned to versioned") => None,
+                outcome => Some(outcome),
+            }
+        });
         let mut response = response.with_context(|| format!("{method} {path}"))?;
         let mut text = response.text().into_owned();
         for (name, value) in &self.variables {

@@ -6,6 +6,8 @@ output "auth" {
     "auth/userpass/users/ada.byron",
     "auth/cert/certs/web",
     "auth/ci/role/deploy",
+    "auth/github/map/teams/platform",
+    "auth/github/map/users/Octocat",
   ]
 }
 
@@ -106,7 +108,7 @@ resource "vault_jwt_auth_backend_role" "deploy" {
   bound_claims_type = "glob"
   claim_mappings    = { job = "job" }
   clock_skew_leeway = -1
-  token_policies    = [vault_policy.shop.name]
+  token_policies    = [vault_policy.shop.name, ""]
   alias_metadata    = local.alias_metadata
 }
 

@@ -7,6 +7,9 @@ output "aws" {
     "auth/aws/config/tidy/identity-whitelist",
     "auth/aws/config/tidy/roletag-blacklist",
     "auth/aws/role/web",
+    "auth/aws/role/job",
+    "auth/aws/config/client",
+    "aws/roles/operator",
     "aws/roles/deploy",
     "aws/static-roles/backup",
   ]

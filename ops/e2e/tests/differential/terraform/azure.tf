@@ -1,7 +1,7 @@
 # Azure login with a rotated secret, and the Azure engine with workload identity.
 
 output "azure" {
-  value = ["auth/azure/config", "auth/azure/role/web", "azure/roles/reader"]
+  value = ["auth/azure/config", "auth/azure/role/web", "azure/roles/reader", "azure/config"]
 }
 
 resource "vault_auth_backend" "azure" {

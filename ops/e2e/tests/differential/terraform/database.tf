@@ -1,7 +1,16 @@
 # The database engine, with PostgreSQL over TLS. The other connections are not verified.
 
 output "database" {
-  value = ["database/static-roles/app", "others/roles/reader", "database/config/orders"]
+  value = [
+    "database/static-roles/app",
+    "database/roles/leased",
+    "database/config/orders",
+    "others/roles/reader",
+    "others/config/reports",
+    "others/config/billing",
+    "others/config/catalog",
+    "others/config/sessions",
+  ]
 }
 
 resource "vault_mount" "database" {
@@ -12,7 +21,7 @@ resource "vault_mount" "database" {
 resource "vault_database_secret_backend_connection" "orders" {
   backend                          = vault_mount.database.path
   name                             = "orders"
-  allowed_roles                    = ["app"]
+  allowed_roles                    = ["app", "leased"]
   password_policy                  = vault_password_policy.pin.name
   rotation_period                  = local.day
   skip_static_role_import_rotation = true
@@ -39,6 +48,18 @@ ephemeral "vault_database_secret" "reader" {
   mount    = vault_database_secrets_mount.others.path
   mount_id = vault_database_secret_backend_role.reader.id
   name     = vault_database_secret_backend_role.reader.name
+}
+
+resource "vault_database_secret_backend_role" "leased" {
+  backend             = vault_mount.database.path
+  name                = "leased"
+  db_name             = vault_database_secret_backend_connection.orders.name
+  creation_statements = ["CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}'"]
+}
+
+# Each refresh leaves a lease, which must not prevent the connection's deletion.
+data "vault_generic_secret" "leased" {
+  path = "${vault_mount.database.path}/creds/${vault_database_secret_backend_role.leased.name}"
 }
 
 resource "vault_database_secret_backend_static_role" "app" {

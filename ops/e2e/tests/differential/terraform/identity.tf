@@ -9,10 +9,12 @@ output "identity" {
     "identity/oidc/assignment/shop",
     "identity/oidc/scope/groups",
     "identity/oidc/role/shop",
+    "identity/oidc/key/shop",
     "identity/entity-alias/id/${vault_identity_entity_alias.ada.id}",
     "identity/group-alias/id/${vault_identity_group_alias.external.id}",
     "identity/group/name/Shop",
     "identity/group/name/all",
+    "identity/group/name/external",
     "identity/entity/name/Ada",
   ]
 }

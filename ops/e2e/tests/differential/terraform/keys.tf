@@ -1,7 +1,7 @@
 # The transit and SSH engines.
 
 output "keys" {
-  value = ["transit/keys/orders", "transit/keys/releases", "ssh/roles/ops"]
+  value = ["transit/keys/orders", "transit/keys/releases", "ssh/roles/ops", "ssh/config/ca"]
 }
 
 resource "vault_mount" "transit" {

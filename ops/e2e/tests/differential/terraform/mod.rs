@@ -1,25 +1,24 @@
 //! Terraform's Vault provider manages Conclave with the configuration in this directory.
 
 mod coverage;
+mod deletions;
+mod parallel;
 mod services;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use conclave_e2e::{Api, Cluster, run};
-use conclave_testkit::{program, tools_directory};
+use conclave_testkit::{program, tools_directory, wait_for};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use deletions::{Objects, mounts};
 use services::Services;
 
 #[test]
 fn terraform_applies_plans_no_changes_restores_deleted_objects_and_destroys() -> Result<()> {
-    crate::repeat_on_failure(life_cycle)
-}
-
-fn life_cycle() -> Result<()> {
     let mut terraform = Terraform::init()?;
     let services = Services::start(terraform.directory.path())?;
     let environment = [services.environment().as_slice(), &LOOPBACK_ONLY].concat();
@@ -33,25 +32,23 @@ fn life_cycle() -> Result<()> {
     terraform.run("plan -detailed-exitcode")?;
     check_name_constraints(&api, terraform.directory.path())?;
 
-    for path in terraform.objects()? {
-        api.ok("DELETE", &path, Value::Null);
-        ensure!(!exists(&api, &path), "{path} was not deleted");
-    }
-    terraform.restore(&api)?;
+    let objects = Objects::delete(&api, &terraform.state()?)?;
+    terraform.restore("objects")?;
+    objects.check(&terraform.state()?, true)?;
 
-    for mount in mounts(&api) {
-        if !built_in.contains(&mount) && !KEPT_MOUNTS.contains(&mount.as_str()) {
-            api.ok("DELETE", &mount, Value::Null);
-        }
+    for mount in mounts(&api).iter().filter(|mount| !built_in.contains(mount)) {
+        api.ok("DELETE", mount, Value::Null);
     }
-    terraform.restore(&api)?;
+    terraform.restore("mounts")?;
+    let state = terraform.state()?;
+    objects.check(&state, true)?;
 
-    let objects = terraform.objects()?;
     terraform.run("destroy -auto-approve")?;
-    for path in objects {
-        ensure!(!exists(&api, &path), "{path} was not destroyed");
-    }
+    objects.check(&state, false)?;
     assert_eq!(mounts(&api), built_in);
+    wait_for("the database users", || {
+        services.leased_users().ok().filter(|users| users.trim().is_empty())
+    });
     Ok(())
 }
 
@@ -81,24 +78,20 @@ impl Terraform {
         Ok(std::fs::write(file, json!({"services": services}).to_string())?)
     }
 
-    /// Applies the configuration again, and checks that every object is back.
-    fn restore(&self, api: &Api) -> Result<()> {
-        self.run("apply -auto-approve")?;
-        for path in self.objects()? {
-            ensure!(exists(api, &path), "{path} was not restored");
-        }
-        Ok(())
+    /// Applies the configuration again, after the deletions of a section of `unrefreshable.txt`.
+    fn restore(&self, section: &str) -> Result<()> {
+        let list = std::fs::read_to_string(source_directory().join("unrefreshable.txt"))?;
+        let lines = list.lines().skip_while(|line| *line != section).skip(1);
+        let addresses =
+            lines.take_while(|line| line.starts_with(' ')).flat_map(str::split_whitespace);
+        self.run(&format!("state rm {}", Vec::from_iter(addresses).join(" ")))?;
+        self.run("apply -auto-approve").map(drop)
     }
 
-    /// The API paths in the configuration's outputs.
-    fn objects(&self) -> Result<Vec<String>> {
-        let state = std::fs::read(self.directory.path().join("terraform.tfstate"))?;
-        let state: Value = serde_json::from_slice(&state)?;
-        let mut paths = Vec::new();
-        for output in state["outputs"].as_object().context("no outputs")?.values() {
-            paths.extend(serde_json::from_value::<Vec<String>>(output["value"].clone())?);
-        }
-        Ok(paths)
+    fn state(&self) -> Result<Value> {
+        Ok(serde_json::from_slice(&std::fs::read(
+            self.directory.path().join("terraform.tfstate"),
+        )?)?)
     }
 
     fn run(&self, arguments: &str) -> Result<String> {
@@ -119,11 +112,14 @@ impl Terraform {
     }
 }
 
+fn source_directory() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/terraform")
+}
+
 /// The name and text of each `.tf` file.
 fn sources() -> Result<Vec<(std::ffi::OsString, String)>> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/differential/terraform");
     let mut sources = Vec::new();
-    for entry in std::fs::read_dir(directory)? {
+    for entry in std::fs::read_dir(source_directory())? {
         let entry = entry?;
         if entry.path().extension().is_some_and(|extension| extension == "tf") {
             sources.push((entry.file_name(), std::fs::read_to_string(entry.path())?));
@@ -148,23 +144,6 @@ fn check_name_constraints(api: &Api, directory: &Path) -> Result<()> {
     }
     Ok(())
 }
-
-/// The paths that disable each secrets engine and auth method.
-fn mounts(api: &Api) -> Vec<String> {
-    let of_table = |table| {
-        let mounts = api.get(table)["data"].as_object().cloned().unwrap_or_default();
-        mounts.into_iter().map(move |(path, _)| format!("{table}/{}", path.trim_end_matches('/')))
-    };
-    ["sys/mounts", "sys/auth"].into_iter().flat_map(of_table).collect()
-}
-
-fn exists(api: &Api, path: &str) -> bool {
-    api.request("GET", path, Value::Null).0 == 200
-}
-
-/// The provider fails on the 404 of a path below these, whichever server sends it.
-const KEPT_MOUNTS: [&str; 5] =
-    ["sys/auth/aws", "sys/auth/github", "sys/mounts/azure", "sys/mounts/gcp", "sys/mounts/issuing"];
 
 /// A request for a cloud's real address fails at a closed port.
 const LOOPBACK_ONLY: [(&str, &str); 2] =

@@ -1,7 +1,12 @@
 # A root CA and an intermediate CA with name constraints, and an imported CA.
 
 output "pki" {
-  value = ["pki/issuer/root", "issuing/roles/web"]
+  value = [
+    "pki/issuer/root",
+    "pki/key/root",
+    "issuing/roles/web",
+    "issuing/eab/${vault_pki_secret_backend_acme_eab.issuing.eab_id}",
+  ]
 }
 
 resource "vault_mount" "pki" {
@@ -140,6 +145,7 @@ resource "vault_pki_secret_backend_role" "web" {
   allowed_domains      = ["example.com"]
   allow_subdomains     = true
   allowed_user_ids     = ["shop"]
+  ou                   = [""]
   use_csr_common_name  = false
   serial_number_source = "json"
   no_store_metadata    = true

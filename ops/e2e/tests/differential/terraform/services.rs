@@ -42,6 +42,12 @@ impl Services {
         })
     }
 
+    /// The users that the database engine has created and not dropped.
+    pub(super) fn leased_users(&self) -> Result<String> {
+        let query = "SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%'";
+        self.postgres.query(query).map_err(anyhow::Error::msg)
+    }
+
     /// The node's environment. No field of Azure's mounts sets these addresses.
     pub(super) fn environment(&self) -> [(&str, &str); 3] {
         ["AZURE_AUTHORITY_HOST", "AZURE_GRAPH_ENDPOINT", "AZURE_RESOURCE_MANAGER_ENDPOINT"]

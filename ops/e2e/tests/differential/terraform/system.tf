@@ -7,6 +7,10 @@ output "system" {
     "sys/quotas/rate-limit/logins",
     "sys/quotas/lease-count/team",
     "sys/config/auditing/request-headers/X-Forwarded-For",
+    "sys/config/cors",
+    "sys/policies/password/pin",
+    "sys/audit/file",
+    "sys/namespaces/team",
   ]
 }
 

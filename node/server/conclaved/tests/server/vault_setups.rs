@@ -156,8 +156,30 @@ fn check_paths(api: &Api) {
     assert_eq!((doubled.status, doubled.header("location")), (307, Some("/v1/kv/a/b?x=1")));
 }
 
+fn check_log_streams_end_with_their_tokens(api: &Api) {
+    let policy = r#"path "sys/monitor" { capabilities = ["read"] }"#;
+    api.ok("PUT", "sys/policies/acl/logs", json!({"policy": policy}));
+    let create = || api.post("auth/token/create", json!({"policies": ["logs", "default"]}));
+    let [revoked, expired, kept] = [create(), create(), create()].map(|created| {
+        let client = api.with_token(created["auth"]["client_token"].as_str().expect("a token"));
+        let mut stream = client.connect().unwrap();
+        stream.write_all(&last_request(&client, "sys/monitor")).expect("sent");
+        let mut lines = BufReader::new(stream).lines().map(|line| line.expect("a line"));
+        assert_eq!(lines.next().as_deref(), Some("HTTP/1.1 200 OK"));
+        (client, lines)
+    });
+    revoked.0.post("auth/token/revoke-self", json!({}));
+    expired.0.post("auth/token/renew-self", json!({"increment": "1s"}));
+    for (_, mut lines) in [revoked, expired] {
+        assert!(lines.any(|line| line == "0"), "the last chunk");
+    }
+    let ends = kept.1.filter(|line| line.contains("ended a log monitor"));
+    assert_eq!(ends.take(2).count(), 2);
+}
+
 fn check_diagnostics(node: &Node) {
     let api = &node.api;
+    check_log_streams_end_with_their_tokens(api);
     let anonymous = |path: &str| api.with_token("").request("GET", path, Value::Null);
     for path in ["monitor", "loggers", "host-info", "config/state/sanitized"] {
         assert_eq!(anonymous(&format!("sys/{path}")).0, 403, "{path}");

@@ -1,13 +1,16 @@
 //! Serves `sys/monitor`, `sys/loggers`, `sys/host-info` and the sanitized configuration.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_core::{Diagnostics, Error, Request, Response};
-use futures::StreamExt as _;
+use conclave_core::{Diagnostics, Error, ErrorCode, Request, Response};
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 
 use super::Node;
+use crate::base::Base;
 use crate::logging::{LogControl, LogFormat, LogLevel};
 
 impl Diagnostics for Node {
@@ -39,7 +42,7 @@ impl Diagnostics for Node {
 }
 
 impl Node {
-    /// Streams the log until the client disconnects or this node is sealed.
+    /// Streams the log until the client disconnects or loses access, or this node is sealed.
     pub(super) async fn monitor_log(
         &self,
         request: Request,
@@ -54,8 +57,35 @@ impl Node {
         let lines = log()?.monitor(level, format);
         tracing::info!(level = level.name(), "started a log monitor");
         let base = self.base.clone();
-        let sealed = async move { base.wait_for_phase(|phase| !phase.is_unsealed()).await };
-        Ok(lines.take_until(sealed).boxed())
+        let ending = async move {
+            tokio::select! {
+                biased;
+                () = base.wait_for_phase(|phase| !phase.is_unsealed()) => {}
+                error = access_lost(&base, &request) => tracing::info!(%error, "ended a log monitor"),
+            }
+        };
+        // A task, because the stream is not polled while its client does not read. It ends when the
+        // stream is dropped.
+        let (ending, ended) = ending.remote_handle();
+        self.base.ports.spawn.spawn_contained("log monitor", Box::pin(ending));
+        Ok(lines.take_until(ended).boxed())
+    }
+}
+
+/// Completes once `request` is no longer authorized, or no quorum has confirmed it for too long.
+async fn access_lost(base: &Arc<Base>, request: &Request) -> Error {
+    let clock = &base.ports.clock;
+    let mut confirmed_at = clock.monotonic();
+    loop {
+        clock.sleep(REAUTHORIZE_INTERVAL).await;
+        let checked = async { base.core()?.reauthorize(request).await };
+        match checked.await {
+            Ok(()) => confirmed_at = clock.monotonic(),
+            Err(error)
+                if matches!(error.code, ErrorCode::Unavailable | ErrorCode::NoLeader)
+                    && clock.monotonic() < confirmed_at + UNCONFIRMED_MAX => {}
+            Err(error) => return error,
+        }
     }
 }
 
@@ -85,3 +115,7 @@ fn parse_level(field: &str, text: &str) -> Result<LogLevel, Error> {
 fn log() -> Result<&'static LogControl, Error> {
     LogControl::installed().ok_or_else(|| Error::internal("logging is not installed"))
 }
+
+const REAUTHORIZE_INTERVAL: Duration = Duration::from_secs(1);
+/// Lets a log stream show an election. A partitioned node cannot see a revocation.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(10);

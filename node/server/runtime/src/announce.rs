@@ -3,6 +3,9 @@
 //! Every member dials the address that a peer announced last, so a member that moved is reachable
 //! again even without a quorum. The leader also stores the addresses in the membership. A member is
 //! identified by its pinned TLS key, whatever its address.
+//!
+//! Announcements also carry IP addresses, so a member that keeps its name but moves is found
+//! without DNS. See [`crate::contacts`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +16,9 @@ use conclave_seal::static_recipient;
 use futures::future::join_all;
 
 use crate::base::Base;
-use crate::peer::{TonicTransport, seal_challenge};
+use crate::contacts::Contacts;
+use crate::peer::{Sighting, TonicTransport, seal_challenge};
+use crate::phase::Phase;
 use crate::seal_migration::SealMigrator;
 
 /// Sends and receives announcements. During a seal migration they also carry a *trial*: a test
@@ -21,6 +26,7 @@ use crate::seal_migration::SealMigrator;
 pub(crate) struct Announcer {
     base: Arc<Base>,
     transport: Arc<TonicTransport>,
+    contacts: Arc<Contacts>,
     migrator: Arc<SealMigrator>,
 }
 
@@ -37,11 +43,13 @@ impl Announcer {
     pub(crate) fn new(
         base: &Arc<Base>,
         transport: &Arc<TonicTransport>,
+        contacts: &Arc<Contacts>,
         migrator: &Arc<SealMigrator>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
             transport: transport.clone(),
+            contacts: contacts.clone(),
             migrator: migrator.clone(),
         })
     }
@@ -74,24 +82,17 @@ impl Announcer {
         let phase = self.base.phase();
         let Some(store) = phase.store() else { return Vec::new() };
         let raft = phase.running().map(|running| running.raft.clone());
-        let status = raft.as_ref().map(|raft| raft.status());
-        let is_cut_off = !status.as_ref().is_some_and(|status| status.has_quorum);
-        let mut members = match status {
-            Some(status) => status.members.into_iter().map(|view| view.member).collect(),
-            None => store.applied_members(),
-        };
-        members.retain(|member| member.node_id != store.node_id);
+        let is_cut_off = !raft.as_ref().is_some_and(|raft| raft.status().has_quorum);
+        let peers = peers(&phase);
         let migration = self.migrator.pending();
         let request = v1::AnnounceRequest {
-            from: store.node_id,
-            cluster_addr: self.base.config.cluster_addr.to_string(),
-            api_addr: self.base.config.api_addr.to_string(),
-            wants_seal_key_fingerprint: false,
             seal_trial: migration.as_ref().map(|one| seal_challenge::into_reply(one.trial.clone())),
+            ..self.announcement(store.node_id)
         };
         // `phase` keeps the keys and open files alive, so release it before waiting for peers.
         drop(phase);
-        let sent = members.iter().map(|member| self.announce_to(member, &request, is_cut_off));
+        self.contacts.update(&peers);
+        let sent = peers.iter().map(|peer| self.announce_to(peer, &request, is_cut_off));
         let replies = join_all(sent).await;
         if let Some(raft) = raft {
             store_addresses(&raft, &request).await;
@@ -104,8 +105,8 @@ impl Announcer {
             Err(PeerError::Unreachable { .. }) => false,
         };
         let all_replied = replies.iter().all(Result::is_ok);
-        let lagging = members.into_iter().zip(replies).filter(|(_, reply)| differs(reply));
-        let lagging: Vec<_> = lagging.map(|(member, _)| member.name).collect();
+        let lagging = peers.into_iter().zip(replies).filter(|(_, reply)| differs(reply));
+        let lagging: Vec<_> = lagging.map(|(peer, _)| peer.member.name).collect();
         if lagging.is_empty() {
             *agreed_rounds = agreed_before.saturating_add(1);
             if all_replied || *agreed_rounds >= ROUNDS_UNTIL_DOWN {
@@ -115,19 +116,29 @@ impl Announcer {
         lagging
     }
 
+    fn announcement(&self, from: u64) -> v1::AnnounceRequest {
+        v1::AnnounceRequest {
+            from,
+            cluster_addr: self.base.config.cluster_addr.to_string(),
+            api_addr: self.base.config.api_addr.to_string(),
+            ..Default::default()
+        }
+    }
+
     /// Sends one announcement. If the member is unreachable and `search` is set, also tries the
     /// `retry_join` addresses, the only way to find it after all members have moved at once.
     async fn announce_to(
         &self,
-        member: &v1::Member,
+        target: &Target,
         request: &v1::AnnounceRequest,
         search: bool,
     ) -> Result<v1::AnnounceReply, PeerError> {
-        let target = Target { node_id: member.node_id, member: member.clone() };
-        let reply = self.transport.announce(&target, request.clone()).await;
+        let reached = self.contacts.reached();
+        let reply = self.transport.announce_reached(target, request.clone(), &reached).await;
+        self.contacts.record_reply(target.node_id, &reply);
         if search && matches!(reply, Err(PeerError::Unreachable { .. })) {
             let addresses = self.base.retry_join_addresses();
-            let attempt = |address| self.transport.announce_at(&target, address, request.clone());
+            let attempt = |address| self.transport.announce_at(target, address, request.clone());
             // The member that is found announces its own address in return.
             join_all(addresses.iter().map(String::as_str).map(attempt)).await;
         }
@@ -159,6 +170,33 @@ impl Announcer {
         let seal_key_fingerprint = fingerprint.map(Vec::from).unwrap_or_default().into();
         v1::AnnounceReply { seal_key_fingerprint }
     }
+
+    /// Records where an announcement came from. A sender that this node has not reached gets one in
+    /// return, so that it need not wait for the next round to become ready.
+    pub(crate) fn on_sighting(self: &Arc<Self>, sighting: &Sighting) {
+        let phase = self.base.phase();
+        let (Some(store), peers) = (phase.store(), peers(&phase)) else { return };
+        self.contacts.record_sighting(sighting, &peers);
+        let sender = peers.into_iter().find(|peer| peer.node_id == sighting.from);
+        if let Some(sender) = sender.filter(|_| !self.contacts.reached().contains(&sighting.from)) {
+            let (this, request) = (self.clone(), self.announcement(store.node_id));
+            let announcing = async move { drop(this.announce_to(&sender, &request, false).await) };
+            self.base.ports.spawn.spawn_contained("announcement", Box::pin(announcing));
+        }
+    }
+}
+
+/// The other members, according to Raft or, before it starts, the applied state.
+fn peers(phase: &Phase) -> Vec<Target> {
+    let Some(store) = phase.store() else { return Vec::new() };
+    let members = match phase.running() {
+        Some(running) => {
+            running.raft.status().members.into_iter().map(|view| view.member).collect()
+        }
+        None => store.applied_members(),
+    };
+    let others = members.into_iter().filter(|member| member.node_id != store.node_id);
+    others.map(|member| Target { node_id: member.node_id, member }).collect()
 }
 
 /// As leader, stores announced addresses that differ from the membership.

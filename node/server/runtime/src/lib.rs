@@ -20,6 +20,7 @@ mod deprecated;
 
 // Services that observe the others.
 mod housekeeping;
+mod scaling;
 mod status;
 
 // Services that create or join a cluster.
@@ -34,12 +35,14 @@ mod unseal;
 mod announce;
 mod autopilot;
 mod backups;
+mod health;
 mod key_ceremonies;
 mod membership;
 mod peer_unseal;
 
 // Services that the others build on.
 mod auditor;
+mod contacts;
 mod forwarding;
 mod readiness;
 mod replica;

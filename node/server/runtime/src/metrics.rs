@@ -90,6 +90,7 @@ const GAUGES: &[Description] = &[
     ("conclave_lease_revocations_pending", Unit::Count, "Ended leases that await revocation"),
     ("conclave_lease_revocations_failing", Unit::Count, "Leases whose revocation has failed"),
     ("conclave_seal_healthy", Unit::Count, "1 if every seal passed its last check"),
+    ("conclave_seal_key_shares", Unit::Count, "Unseal or recovery shares of the cluster"),
     ("conclave_state_overlay_bytes", Unit::Bytes, "Applied state not yet written to disk"),
     ("conclave_state_engine_bytes", Unit::Bytes, "Size of the state on disk"),
     ("conclave_snapshot_last_index", Unit::Count, "Last log index in the latest local snapshot"),

@@ -7,6 +7,7 @@ use anyhow::Context;
 use conclave_barrier::SealRecord;
 use conclave_barrier::ledger::Ledger as _;
 use conclave_core::{Error, ErrorCode};
+use conclave_proto::v1;
 use conclave_raft::{Raft, Target};
 use conclave_store::state::State;
 
@@ -49,6 +50,11 @@ impl Running {
             .iter()
             .find(|view| view.member.node_id == leader_id && leader_id != status.node_id)
             .map(|view| Target { node_id: leader_id, member: view.member.clone() })
+    }
+
+    /// The membership in the applied state, which is committed, unlike the one in Raft's status.
+    pub(crate) fn applied_membership(&self) -> v1::Membership {
+        self.state.applied().membership.and_then(|stored| stored.membership).unwrap_or_default()
     }
 
     /// A member's name for the audit log, or its ID if it is unknown.

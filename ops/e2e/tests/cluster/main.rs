@@ -6,5 +6,6 @@ mod autopilot;
 mod backups;
 mod deployment;
 mod first_start;
+mod readiness;
 mod restores;
 mod revocations;

@@ -4,7 +4,6 @@
 //! It is for a node that is quarantined, or whose log, vote or identity is damaged. Nothing is
 //! deleted. The node gets a new key and a new ID, because IDs are never reused.
 
-use std::fs;
 use std::io::{self, BufRead as _, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -13,8 +12,8 @@ use conclave_store::disk::RealDisk;
 
 use super::{check_owner, config_flags};
 use crate::config::Config;
-use crate::data_dir::layout::parts_in;
-use crate::files::{self, make_private_dir, write_private};
+use crate::data_dir::layout::{next_aside, parts_in, set_aside};
+use crate::files::{self, write_private};
 use crate::peer::JoinToken;
 
 pub use crate::data_dir::layout::TOKEN_FILE;
@@ -119,80 +118,4 @@ fn confirm(data_dir: &Path) -> anyhow::Result<()> {
     io::stdin().lock().read_line(&mut input)?;
     anyhow::ensure!(input.trim() == "yes", "nothing was changed; enter yes, or pass --yes");
     Ok(())
-}
-
-/// The first unused `set-aside-N` directory.
-fn next_aside(data_dir: &Path) -> anyhow::Result<PathBuf> {
-    let free = (1..=ASIDES_MAX)
-        .map(|number| data_dir.join(format!("set-aside-{number}")))
-        .find(|path| fs::symlink_metadata(path).is_err());
-    free.with_context(|| {
-        format!("{} holds {ASIDES_MAX} sets of old data; delete some", data_dir.display())
-    })
-}
-
-/// Moves the node's files and directories to `aside`, one at a time. The identity goes last, so
-/// that a node whose move was interrupted does not start as a new one.
-fn set_aside(data_dir: &Path, aside: &Path, parts: &[&str]) -> anyhow::Result<()> {
-    make_private_dir(aside)?;
-    for part in parts {
-        let to = aside.join(part);
-        if let Some(parent) = to.parent() {
-            make_private_dir(parent)?;
-        }
-        fs::rename(data_dir.join(part), &to)
-            .with_context(|| format!("moving {part} to {}; run this again", aside.display()))?;
-        for directory in
-            [data_dir.join(part).parent(), to.parent(), Some(data_dir)].into_iter().flatten()
-        {
-            fs::File::open(directory)?.sync_all()?;
-        }
-    }
-    Ok(())
-}
-
-const ASIDES_MAX: u32 = 1_000;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_nodes_own_files_are_set_aside_and_never_over_older_ones() {
-        let temporary = tempfile::tempdir().expect("a temporary directory");
-        let data_dir = temporary.path();
-        for round in 1..=2 {
-            for file in ["log/mark", "node/identity", "tls/node.key", "tls/api.crt", "state/db"] {
-                let path = data_dir.join(file);
-                fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
-                fs::write(path, round.to_string()).expect("writable");
-            }
-            let aside = next_aside(data_dir).expect("a free name");
-            set_aside(data_dir, &aside, &parts_in(data_dir)).expect("movable");
-            assert!(parts_in(data_dir).is_empty());
-            for file in ["log/mark", "node/identity", "tls/node.key", "state/db"] {
-                let kept = data_dir.join(format!("set-aside-{round}")).join(file);
-                assert_eq!(fs::read_to_string(kept).expect("readable"), round.to_string());
-            }
-        }
-        assert!(data_dir.join("tls/api.crt").exists(), "the public listener's stays");
-        let bytes = files::bytes_in(&data_dir.join("set-aside-1")).expect("readable");
-        assert!(bytes >= 4 * 512, "{bytes}");
-    }
-
-    #[test]
-    fn an_interrupted_move_can_be_resumed() {
-        let temporary = tempfile::tempdir().expect("a temporary directory");
-        let data_dir = temporary.path();
-        for file in ["log/mark", "node/identity"] {
-            let path = data_dir.join(file);
-            fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
-            fs::write(path, "1").expect("writable");
-        }
-        set_aside(data_dir, &next_aside(data_dir).expect("free"), &["log"]).expect("movable");
-        assert_eq!(parts_in(data_dir), ["node"]);
-        set_aside(data_dir, &next_aside(data_dir).expect("free"), &parts_in(data_dir))
-            .expect("movable");
-        assert!(data_dir.join("set-aside-2/node/identity").exists());
-    }
 }

@@ -2,19 +2,50 @@
 //! requests of its first start are unfinished.
 
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use conclave_store::disk::{Disk, Open};
 use conclave_store::identity::IdentityStore;
 
-use crate::files::write_private;
+use crate::files::{make_private_dir, write_private};
 
 /// The node's own files and directories in `data_dir`, without any that an operator added. `node`,
 /// which holds the identity, comes last.
 pub(crate) fn parts_in(data_dir: &Path) -> Vec<&'static str> {
     let exists = |part: &&str| fs::symlink_metadata(data_dir.join(part)).is_ok();
     PARTS.into_iter().filter(exists).collect()
+}
+
+/// The first unused `set-aside-N` directory.
+pub(crate) fn next_aside(data_dir: &Path) -> anyhow::Result<PathBuf> {
+    let free = (1..=ASIDES_MAX)
+        .map(|number| data_dir.join(format!("set-aside-{number}")))
+        .find(|path| fs::symlink_metadata(path).is_err());
+    free.with_context(|| {
+        format!("{} holds {ASIDES_MAX} sets of old data; delete some", data_dir.display())
+    })
+}
+
+/// Moves the node's files and directories to `aside`, one at a time. The identity goes last, so
+/// that a node whose move was interrupted does not start as a new one.
+pub(crate) fn set_aside(data_dir: &Path, aside: &Path, parts: &[&str]) -> anyhow::Result<()> {
+    make_private_dir(aside)?;
+    for part in parts {
+        let to = aside.join(part);
+        if let Some(parent) = to.parent() {
+            make_private_dir(parent)?;
+        }
+        fs::rename(data_dir.join(part), &to).with_context(|| {
+            format!("moving {part} to {}; run `conclaved rejoin`", aside.display())
+        })?;
+        for directory in
+            [data_dir.join(part).parent(), to.parent(), Some(data_dir)].into_iter().flatten()
+        {
+            File::open(directory)?.sync_all()?;
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a directory that has lost its identity or key. A member that started as a new node would
@@ -49,11 +80,11 @@ pub(crate) fn remove_first_start_marker(data_dir: &Path) -> anyhow::Result<()> {
 }
 
 /// Deletes the node's data if the marker exists. The caller holds the directory's lock.
-pub(super) fn discard_unfinished_first_start(data_dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn discard_unfinished_first_start(data_dir: &Path) -> anyhow::Result<()> {
     if !data_dir.join(FIRST_START_MARKER).try_exists()? {
         return Ok(());
     }
-    tracing::warn!("the last start did not finish its `initialize` requests; discarding its data");
+    tracing::warn!("an import or the `initialize` requests did not finish; discarding the data");
     for part in parts_in(data_dir) {
         let path = data_dir.join(part);
         let removed =
@@ -68,7 +99,8 @@ pub(super) fn discard_unfinished_first_start(data_dir: &Path) -> anyhow::Result<
 pub const TOKEN_FILE: &str = "join-token";
 /// The advice in the error message of a node that has lost its identity, votes or log.
 pub(super) const REJOIN_ADVICE: &str = "rejoin the node with `conclaved rejoin --config FILE` or, if the quorum is lost, see `conclaved recover`";
-const FIRST_START_MARKER: &str = "unfinished-first-start";
+pub(crate) const FIRST_START_MARKER: &str = "unfinished-first-start";
+const ASIDES_MAX: u32 = 1_000;
 const NODE_KEY: &str = "tls/node.key";
 const PARTS: [&str; 9] = [
     "log",
@@ -81,3 +113,47 @@ const PARTS: [&str; 9] = [
     "tls/ca.crt",
     "node",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_nodes_own_files_are_set_aside_and_never_over_older_ones() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let data_dir = temporary.path();
+        for round in 1..=2 {
+            for file in ["log/mark", "node/identity", "tls/node.key", "tls/api.crt", "state/db"] {
+                let path = data_dir.join(file);
+                fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
+                fs::write(path, round.to_string()).expect("writable");
+            }
+            let aside = next_aside(data_dir).expect("a free name");
+            set_aside(data_dir, &aside, &parts_in(data_dir)).expect("movable");
+            assert!(parts_in(data_dir).is_empty());
+            for file in ["log/mark", "node/identity", "tls/node.key", "state/db"] {
+                let kept = data_dir.join(format!("set-aside-{round}")).join(file);
+                assert_eq!(fs::read_to_string(kept).expect("readable"), round.to_string());
+            }
+        }
+        assert!(data_dir.join("tls/api.crt").exists(), "the public listener's stays");
+        let bytes = crate::files::bytes_in(&data_dir.join("set-aside-1")).expect("readable");
+        assert!(bytes >= 4 * 512, "{bytes}");
+    }
+
+    #[test]
+    fn an_interrupted_move_can_be_resumed() {
+        let temporary = tempfile::tempdir().expect("a temporary directory");
+        let data_dir = temporary.path();
+        for file in ["log/mark", "node/identity"] {
+            let path = data_dir.join(file);
+            fs::create_dir_all(path.parent().expect("it has one")).expect("writable");
+            fs::write(path, "1").expect("writable");
+        }
+        set_aside(data_dir, &next_aside(data_dir).expect("free"), &["log"]).expect("movable");
+        assert_eq!(parts_in(data_dir), ["node"]);
+        set_aside(data_dir, &next_aside(data_dir).expect("free"), &parts_in(data_dir))
+            .expect("movable");
+        assert!(data_dir.join("set-aside-2/node/identity").exists());
+    }
+}

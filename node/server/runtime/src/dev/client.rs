@@ -13,6 +13,9 @@ use serde_json::json;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::layout::{Layout, NodeLayout};
 
@@ -22,6 +25,13 @@ pub(super) fn operator_of(
     node: &NodeLayout,
 ) -> anyhow::Result<OperatorClient<Channel>> {
     Ok(OperatorClient::new(channel_to(layout, node)?))
+}
+
+/// Whether the node passes its health check.
+pub(super) async fn is_ready(layout: &Layout, node: &NodeLayout) -> anyhow::Result<bool> {
+    let mut client = HealthClient::new(channel_to(layout, node)?);
+    let response = client.check(HealthCheckRequest::default()).await;
+    Ok(response.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving))
 }
 
 /// Mounts KV at `secret/`.

@@ -11,7 +11,7 @@ use conclave_proto::{ErrorCode, v1};
 use tonic::transport::Channel;
 
 use super::child::NodeProcess;
-use super::client::{mount_secret, operator_of, replace_root_token, status};
+use super::client::{is_ready, mount_secret, operator_of, replace_root_token, status};
 use super::layout::{DevSeal, Layout};
 use super::phases::Phases;
 use super::report::{Ready, ReadyNode};
@@ -121,6 +121,7 @@ impl DevCluster {
                 root_token = chosen;
             }
         }
+        self.wait_until_ready().await?;
         let ready = self.describe(root_token, unseal_keys).await?;
         ready.write(&self.saved_file())?;
         Ok(ready)
@@ -180,10 +181,10 @@ impl DevCluster {
         })
     }
 
-    /// Polls every node until the statuses satisfy `is_ready`.
+    /// Polls every node until the statuses satisfy `is_reached`.
     async fn wait_until(
         &mut self,
-        is_ready: impl Fn(&[Option<v1::NodeStatusResponse>]) -> bool,
+        is_reached: impl Fn(&[Option<v1::NodeStatusResponse>]) -> bool,
     ) -> anyhow::Result<()> {
         for _ in 0..START_POLLS_MAX {
             if let Some(ended) = self.newly_ended() {
@@ -193,7 +194,7 @@ impl DevCluster {
             for client in &mut self.clients {
                 statuses.push(status(client).await);
             }
-            if is_ready(&statuses) {
+            if is_reached(&statuses) {
                 return Ok(());
             }
             conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
@@ -202,6 +203,18 @@ impl DevCluster {
             "the cluster did not start in time; see the nodes' logs in {}",
             self.layout.base.display()
         )
+    }
+
+    /// Waits until every node has passed its health check.
+    async fn wait_until_ready(&self) -> anyhow::Result<()> {
+        let mut polls = 0..START_POLLS_MAX;
+        for node in &self.layout.nodes {
+            while !is_ready(&self.layout, node).await? {
+                polls.next().with_context(|| format!("{} did not become ready", node.name))?;
+                conclave_ports::Clock::sleep(&system::SystemClock, START_POLL).await;
+            }
+        }
+        Ok(())
     }
 
     /// Describes a node that has exited since the last call, with its restart command and the end

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use conclave_barrier::ledger::Ledger as _;
 use conclave_core::Core;
+use conclave_seal::share_recipient;
 
 use crate::base::Base;
 use crate::failure_streak::FailureStreak;
@@ -117,6 +118,10 @@ impl Housekeeper {
         self.metrics.upkeep();
         metrics::gauge!("conclave_core_sealed").set(f64::from(u8::from(sealed)));
         metrics::gauge!("conclave_state_engine_bytes").set(running.state.engine_bytes() as f64);
+        if let Ok(record) = running.seal_record() {
+            let shares = share_recipient(&record).map_or(0, |recipient| recipient.shares);
+            metrics::gauge!("conclave_seal_key_shares").set(f64::from(shares));
+        }
         self.replica.quarantine_if_required(running).await;
     }
 

@@ -11,6 +11,8 @@ use std::time::Duration;
 use conclave_barrier::{RootKey, SealRecord};
 use conclave_core::{Error, ErrorCode};
 use conclave_seal::Share;
+use futures::StreamExt as _;
+use futures::stream::FuturesOrdered;
 
 use super::{Credential, Joiner, WARNING_INTERVAL};
 use crate::base::Transition;
@@ -85,13 +87,25 @@ impl Joiner {
         addresses: Vec<String>,
         non_voter: bool,
     ) -> Result<(), Error> {
+        let record = self.first_seal_record(&addresses).await?;
+        self.set_pending(PendingJoin { record, addresses, non_voter });
+        Ok(())
+    }
+
+    /// The seal record of the first address that has one. All are contacted at once, so that their
+    /// look-ups and timeouts do not add up.
+    pub(super) async fn first_seal_record(
+        &self,
+        addresses: &[String],
+    ) -> Result<SealRecord, Error> {
+        let mut requests = FuturesOrdered::new();
+        for address in addresses {
+            requests.push_back(seal_record_of(self.replica.tls(), &self.base.ports, address));
+        }
         let mut errors = Vec::new();
-        for address in &addresses {
-            match seal_record_of(self.replica.tls(), &self.base.ports, address).await {
-                Ok(record) => {
-                    self.set_pending(PendingJoin { record, addresses, non_voter });
-                    return Ok(());
-                }
+        while let Some(response) = requests.next().await {
+            match response {
+                Ok(record) => return Ok(record),
                 Err(error) => errors.push(error),
             }
         }

@@ -13,6 +13,7 @@ use conclave_core::{Error, ErrorCode};
 use conclave_gateway::JoinRequest;
 use conclave_proto::v1;
 use conclave_store::identity::Identity;
+use futures::future::join_all;
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -108,8 +109,12 @@ impl Joiner {
                 "this node is waiting to join the cluster {name}: unseal it with that cluster's shares, or restart it without retry_join to initialize a new cluster"
             )));
         }
-        for address in self.base.retry_join_addresses() {
-            match peer_status(self.replica.tls(), &self.base.ports, &address).await {
+        let (addresses, ports) = (self.base.retry_join_addresses(), &self.base.ports);
+        let checks = addresses.iter().map(|address| {
+            ports.within(PEER_CHECK_MAX, peer_status(self.replica.tls(), ports, address))
+        });
+        for (address, status) in addresses.iter().zip(join_all(checks).await) {
+            match status.unwrap_or(PeerStatus::Silent) {
                 PeerStatus::Alone => {}
                 PeerStatus::Initialised => {
                     return Err(Error::invalid(format!(
@@ -153,7 +158,12 @@ impl Joiner {
         let mut warning_due = clock.monotonic() + WARNING_INTERVAL;
         while self.replica.is_new() {
             let request = JoinRequest { non_voter, ..JoinRequest::default() };
-            if let Err(error) = self.join_cluster(request, Origin::Files).await {
+            let attempt = async {
+                // A join blocks `sys/init`, so it must not wait for peers that are not up yet.
+                self.first_seal_record(&self.base.retry_join_addresses()).await?;
+                self.join_cluster(request, Origin::Files).await
+            };
+            if let Err(error) = attempt.await {
                 let now = clock.monotonic();
                 if now < warning_due {
                     tracing::debug!(%error, "not joined yet");
@@ -279,5 +289,7 @@ impl Joiner {
 
 /// The time between warnings that this node has not joined.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+/// Short enough that the client of `sys/init` still waits for the response with the keys.
+const PEER_CHECK_MAX: Duration = Duration::from_secs(3);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 const TOKEN_RETRY_INTERVAL: Duration = Duration::from_secs(2);

@@ -141,16 +141,23 @@ impl Membership {
         let Some(old) = members.into_iter().find(|view| view.member.name == name) else {
             return Ok(None);
         };
-        // One lost packet or slow sync does not make a member dead.
+        if self.is_alive(running, &old.member).await {
+            return Err(Error::invalid(format!(
+                "a member named {name} is alive; remove it first with `conclave operator remove-peer {name}`, or join under another name"
+            )));
+        }
+        Ok(Some(old.member.node_id))
+    }
+
+    /// Whether another member responds. One lost packet or slow sync does not make it dead.
+    pub(crate) async fn is_alive(&self, running: &Running, member: &v1::Member) -> bool {
         for _ in 0..ALIVE_CHECKS {
-            if self.request_status(running, &old.member, ALIVE_CHECK_MAX).await.is_some() {
-                return Err(Error::invalid(format!(
-                    "a member named {name} is alive; remove it first with `conclave operator remove-peer {name}`, or join under another name"
-                )));
+            if self.request_status(running, member, ALIVE_CHECK_MAX).await.is_some() {
+                return true;
             }
             self.base.ports.clock.sleep(ALIVE_CHECK_PAUSE).await;
         }
-        Ok(Some(old.member.node_id))
+        false
     }
 }
 

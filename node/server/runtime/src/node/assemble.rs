@@ -12,10 +12,12 @@ use crate::autopilot::Autopilot;
 use crate::backup::Spool;
 use crate::backups::{BackupScheduler, Backups};
 use crate::base::Base;
+use crate::contacts::Contacts;
 use crate::core_launcher::CoreLauncher;
 use crate::data_dir::DataDir;
 use crate::engines::Engines;
 use crate::forwarding::Forwarder;
+use crate::health::HealthCheck;
 use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
@@ -27,6 +29,7 @@ use crate::peer_unseal::PeerUnsealer;
 use crate::plugins::Plugins;
 use crate::readiness::ReadinessReporter;
 use crate::replica::Replica;
+use crate::scaling::{Scaler, StatefulSets};
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
 use crate::unseal::Unsealer;
@@ -62,7 +65,11 @@ impl Node {
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
         let schedules = BackupScheduler::new(&base, &backups, network, plugins.s3_store);
         let autopilot = Autopilot::new(&base, space, &membership);
-        let announcer = Announcer::new(&base, &transport, &migrator);
+        let contacts = Contacts::new(&config.storage.path, &transport);
+        let announcer = Announcer::new(&base, &transport, &contacts, &migrator);
+        let health = HealthCheck::new(&base, &transport, &contacts);
+        let sets = StatefulSets::from_environment(ports)?;
+        let scaler = sets.map(|sets| Scaler::new(&base, &membership, &health, sets));
 
         Ok(Arc::new_cyclic(|node: &Weak<Self>| {
             let (node, audit) = (node.clone(), auditor.devices());
@@ -81,6 +88,7 @@ impl Node {
                 metrics,
                 console: plugins.console,
                 housekeeper,
+                scaler,
                 status,
                 initializer,
                 joiner,
@@ -89,6 +97,7 @@ impl Node {
                 autopilot,
                 schedules,
                 backups,
+                health,
                 ceremonies,
                 membership,
                 peer_unsealer: peers,

@@ -60,6 +60,13 @@ impl Service for Node {
         self.status.report()
     }
 
+    fn unready_reason(&self, _: &NodeStatus) -> Option<&'static str> {
+        match self.base.phase().running() {
+            Some(running) => self.health.unready_reason(running),
+            None => Some("Raft is not running on this node"),
+        }
+    }
+
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
         if !self.base.config.initialize.is_empty() && !self.status.report().initialized {
             let message = "this cluster initializes itself from its `initialize` blocks";

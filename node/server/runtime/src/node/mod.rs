@@ -30,6 +30,7 @@
 //! | Module | Job | State |
 //! |---|---|---|
 //! | `housekeeping` | Automatic phase changes; lease expiry | When the store was last reopened |
+//! | `scaling` | Follows the size of Kubernetes StatefulSets | Whether this node has left |
 //! | `status` | `sys/seal-status`, `sys/health` | When this node became leader |
 //! | `init` | Creates a cluster | |
 //! | `join` | Joins a cluster | The join that waits for key shares |
@@ -38,10 +39,12 @@
 //! | `announce` | Exchanges addresses; checks that members can use new seals | |
 //! | `autopilot` | Removes dead members, delays promotions | The members' health |
 //! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
+//! | `health` | Decides whether the node is ready | When it last led or caught up |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
 //! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
 //! | `auditor` | Audits init, unseal and join; commits log hashes | The audit devices |
+//! | `contacts` | Tracks which members are reachable, and where | The saved addresses |
 //! | `forwarding` | Runs requests here or on the leader | The request scheduler |
 //! | `readiness` | Gives up leadership when out of space | The last report to Raft |
 //! | `replica` | Opens the store; starts and stops Raft | The data directory |
@@ -62,6 +65,7 @@
 mod assemble;
 mod client_api;
 mod diagnostics;
+pub mod offline;
 mod operator_api;
 mod peer_api;
 
@@ -78,6 +82,7 @@ use crate::backups::{BackupScheduler, Backups};
 use crate::base::Base;
 use crate::config::{Config, SpaceLimits};
 use crate::forwarding::Forwarder;
+use crate::health::HealthCheck;
 use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
@@ -87,6 +92,7 @@ use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
 use crate::plugins::{Console, Plugins};
 use crate::replica::Replica;
+use crate::scaling::Scaler;
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
 use crate::tls::NodeIdentity;
@@ -101,6 +107,8 @@ pub struct Node {
     metrics: Metrics,
     console: Option<Console>,
     housekeeper: Arc<Housekeeper>,
+    /// Only in a Kubernetes StatefulSet.
+    scaler: Option<Arc<Scaler>>,
     status: Arc<StatusReporter>,
     initializer: Arc<Initializer>,
     joiner: Arc<Joiner>,
@@ -109,6 +117,7 @@ pub struct Node {
     autopilot: Arc<Autopilot>,
     schedules: Arc<BackupScheduler>,
     backups: Arc<Backups>,
+    health: Arc<HealthCheck>,
     ceremonies: Arc<Ceremonies>,
     membership: Arc<Membership>,
     peer_unsealer: Arc<PeerUnsealer>,
@@ -167,7 +176,17 @@ impl Node {
         self.schedules.spawn();
         self.initializer.spawn_first_start();
         self.housekeeper.spawn();
+        self.health.spawn();
+        if let Some(scaler) = &self.scaler {
+            scaler.spawn();
+        }
 
+        let stop = async {
+            stop.await;
+            if let Some(scaler) = &self.scaler {
+                scaler.prepare_stop().await;
+            }
+        };
         let mut fatal_error = self.base.fatal_error();
         tokio::select! {
             biased;
@@ -187,6 +206,9 @@ impl Node {
         let _transition = self.base.ports.within(CLOSE_WAIT_MAX, self.base.lock_transition()).await;
         self.auditor.close().await;
         self.replica.close().await;
+        if let Some(scaler) = &self.scaler {
+            scaler.finish_stop();
+        }
     }
 
     /// Reopens the audit logs, for log rotation.

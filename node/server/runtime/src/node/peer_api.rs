@@ -10,7 +10,7 @@ use tonic::Status;
 use zeroize::Zeroizing;
 
 use super::Node;
-use crate::peer::{JoinRefusal, PeerDirectory, PeerHandler, VerifiedJoin};
+use crate::peer::{JoinRefusal, PeerDirectory, PeerHandler, Sighting, VerifiedJoin};
 use crate::tls::SpkiPin;
 
 impl PeerDirectory for Node {
@@ -71,6 +71,10 @@ impl PeerHandler for Node {
 
     fn announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {
         self.announcer.on_announce(request)
+    }
+
+    fn record_sighting(&self, sighting: Sighting) {
+        self.announcer.on_sighting(&sighting);
     }
 
     fn show_seal(&self) -> Result<SealRecord, JoinRefusal> {

@@ -16,7 +16,9 @@ pub(super) struct Release {
     /// An administrator's client of the replica, so that every write is forwarded.
     pub(super) admin: Api,
     admin_token: String,
-    _processes: Vec<Service>,
+    /// The objects and processes of [`NODES`], and then the injector's.
+    pub(super) pods: Vec<Value>,
+    pub(super) processes: Vec<Service>,
     pub(super) kubelet: Kubelet,
     pub(super) kube: ApiServer,
 }
@@ -28,8 +30,8 @@ impl Release {
         install_and_upgrade(&kube);
         let objects = ["statefulsets", "deployments"].map(|kind| create_pods(&kube, kind)).concat();
         let kubelet = Kubelet::new(ports(&kube));
-        let pods = Vec::from_iter(objects.into_iter().map(|pod| kubelet.pod(&kube, pod)));
-        let _processes = pods.iter().map(Pod::start).collect();
+        let pods = Vec::from_iter(objects.iter().map(|pod| kubelet.pod(&kube, pod.clone())));
+        let processes = pods.iter().map(Pod::start).collect();
         pods.iter().for_each(Pod::wait_for_probes);
         let replica = &pods[3];
         check_certificate(replica);
@@ -45,7 +47,7 @@ impl Release {
         wait_for_members(&admin, 3, 1);
         let tokens = admin.ok("LIST", "auth/token/accessors", Value::Null);
         assert_eq!(tokens["data"]["keys"], json!([login["auth"]["accessor"]]), "no root token");
-        Self { admin, admin_token, _processes, kubelet, kube }
+        Self { admin, admin_token, pods: objects, processes, kubelet, kube }
     }
 
     /// Runs a page's examples as an administrator.

@@ -8,6 +8,7 @@ mod engine;
 mod injector;
 mod login;
 mod operators;
+mod scaling;
 
 use serde_json::json;
 
@@ -24,7 +25,7 @@ fn the_chart_serves_logins_tokens_pods_and_operators() {
         );
         kube.create_account(name, "default");
     }
-    let release = Release::install(kube);
+    let mut release = Release::install(kube);
 
     login::each_namespace_reads_only_its_own_secrets(&release);
     login::roles_bind_names_namespaces_and_labels(&release);
@@ -41,4 +42,6 @@ fn the_chart_serves_logins_tokens_pods_and_operators() {
     injector::a_config_map_needs_no_address(&release);
     injector::a_caching_sidecar_starts_first_and_updates_secrets(&release);
     operators::cert_manager(&release);
+
+    scaling::lowering_the_values_removes_members_without_a_failed_write(&mut release);
 }

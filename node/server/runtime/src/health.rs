@@ -1,0 +1,226 @@
+//! Decides whether an unsealed node is *ready*, as `sys/health` and gRPC health checks report.
+//!
+//! Load balancers send requests to a ready node, and a rolling restart proceeds to the next one.
+//! **A node is ready only if the quorum can rely on it.** A leader needs a quorum. A follower needs
+//! all of these:
+//!
+//! 1. A leader sends it entries or heartbeats.
+//! 2. It has applied a read index that a quorum confirmed recently.
+//! 3. It is a voter in every applied configuration, or a read replica.
+//! 4. As a voter, it has connected to the other voters, without which it cannot replace the leader.
+//!
+//! The first two outlast an election. The last must hold only once, or the restart of one follower
+//! would take the others out of service. None depends on another node being ready, so a whole
+//! cluster can start at once.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use conclave_proto::v1;
+use conclave_raft::{PeerTransport, RaftStatus};
+
+use crate::base::Base;
+use crate::contacts::Contacts;
+use crate::peer::TonicTransport;
+use crate::running::Running;
+
+/// Follows this node's replication, also while it is sealed.
+pub(crate) struct HealthCheck {
+    base: Arc<Base>,
+    transport: Arc<TonicTransport>,
+    contacts: Arc<Contacts>,
+    history: Mutex<History>,
+}
+
+/// Times are monotonic.
+#[derive(Default)]
+struct History {
+    /// The last term in which this node led a quorum, and when it last did.
+    led: Option<(u64, Duration)>,
+    /// When this node last applied a confirmed read index.
+    caught_up_at: Option<Duration>,
+    has_connected: bool,
+}
+
+impl HealthCheck {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        transport: &Arc<TonicTransport>,
+        contacts: &Arc<Contacts>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            transport: transport.clone(),
+            contacts: contacts.clone(),
+            history: Mutex::default(),
+        })
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        self.base
+            .spawn_periodic("health", self, INTERVAL, (), |this, ()| Box::pin(this.run_round()));
+    }
+
+    /// Why this node is not ready, if it is not.
+    pub(crate) fn unready_reason(&self, running: &Running) -> Option<&'static str> {
+        let status = running.raft.status();
+        if let Some(reason) = self.replication_problem(running, &status) {
+            return Some(reason);
+        }
+        if status.is_leader {
+            self.history().has_connected = true;
+            return None;
+        }
+        let (own, membership) = (running.node_id, running.applied_membership());
+        match membership.members.iter().find(|member| member.node_id == own) {
+            None => return Some(BEHIND),
+            Some(member) if !member.voter_wanted => return None,
+            Some(_) => {}
+        }
+        if !membership.configs.iter().all(|config| config.node_ids.contains(&own)) {
+            return Some(LEARNER);
+        }
+        let voters = status.members.iter().filter(|view| view.voter);
+        let voters: Vec<_> = voters.map(|view| view.member.node_id).collect();
+        let is_connected = |leader| self.contacts.is_connected(own, leader, &voters);
+        let is_connected = status.leader_id.is_some_and(is_connected);
+        let mut history = self.history();
+        history.has_connected |= is_connected;
+        (!history.has_connected).then_some(UNCONNECTED)
+    }
+
+    /// Why this node does not share the state of a quorum, if it does not.
+    pub(crate) fn replication_problem(
+        &self,
+        running: &Running,
+        status: &RaftStatus,
+    ) -> Option<&'static str> {
+        let (last_append, now) = (running.raft.last_append(), self.now());
+        self.history().check(status, last_append, now, self.election())
+    }
+
+    async fn run_round(&self) {
+        // The phase holds the keys, so it is not kept while waiting.
+        let Some(running) = self.base.phase().running().cloned() else { return };
+        self.unready_reason(&running);
+        let caught_up_at = self.history().caught_up_at;
+        if caught_up_at.is_some_and(|at| self.now() < at + CATCH_UP_INTERVAL) {
+            return;
+        }
+        let (Some(leader), raft) = (running.remote_leader(), running.raft.clone()) else { return };
+        let request = v1::ReadIndexRequest { from: running.node_id, term: raft.status().term };
+        drop(running);
+        let catching_up = async {
+            // Not Raft's read barrier, which gives up on a follower that lags under load.
+            let reply = self.transport.read_index(&leader, request);
+            let reply = self.base.ports.within(self.election(), reply).await.ok()?.ok()?;
+            let v1::read_index_reply::Outcome::Point(point) = reply.outcome? else { return None };
+            raft.wait_applied(point.index).await;
+            Some(())
+        };
+        let limit = self.election() * LAG_ELECTIONS;
+        if self.base.ports.within(limit, catching_up).await == Ok(Some(())) {
+            self.history().caught_up_at = Some(self.now());
+        }
+    }
+
+    /// The unit of the time limits. Short Raft timeouts do not shorten them.
+    fn election(&self) -> Duration {
+        self.base.config.raft.election_timeout_max.max(ELECTION_MIN)
+    }
+
+    fn now(&self) -> Duration {
+        self.base.ports.clock.monotonic()
+    }
+
+    fn history(&self) -> MutexGuard<'_, History> {
+        self.history.lock().expect("no code panics while it holds this")
+    }
+}
+
+impl History {
+    fn check(
+        &mut self,
+        status: &RaftStatus,
+        last_append: Option<Duration>,
+        now: Duration,
+        election: Duration,
+    ) -> Option<&'static str> {
+        if status.is_leader && status.has_quorum {
+            self.led = Some((status.term, now));
+            return None;
+        }
+        // A leader that was just elected has not heard from a quorum yet, and counts as a follower.
+        if status.is_leader && self.led.is_some_and(|(term, _)| term == status.term) {
+            return Some(NO_QUORUM);
+        }
+        let led_at = self.led.map(|(_, at)| at);
+        let is_recent = |at: Option<Duration>, elections| {
+            at.max(led_at).is_some_and(|at| now.saturating_sub(at) <= election * elections)
+        };
+        if !is_recent(last_append, SILENCE_ELECTIONS) {
+            return Some(NO_LEADER);
+        }
+        (!is_recent(self.caught_up_at, 2 * LAG_ELECTIONS)).then_some(BEHIND)
+    }
+}
+
+const NO_QUORUM: &str = "this node is the leader, but no quorum responds to it";
+const NO_LEADER: &str = "no leader replicates to this node; see the leader's log for the cause";
+const BEHIND: &str = "this node has not caught up with a leader that has a quorum";
+const LEARNER: &str = "this node has not been promoted to voter yet";
+const UNCONNECTED: &str =
+    "this node and another voter have not connected yet; see their logs for the cause";
+
+const INTERVAL: Duration = Duration::from_millis(200);
+const CATCH_UP_INTERVAL: Duration = Duration::from_secs(1);
+/// The default of `election_timeout_ms_max`.
+const ELECTION_MIN: Duration = Duration::from_millis(800);
+/// Election timeouts without a message from a leader. An election with a split vote takes three.
+const SILENCE_ELECTIONS: u32 = 5;
+/// Election timeouts that applying a read index may take. The lag is measured in time, because a
+/// busy follower is always some entries behind.
+const LAG_ELECTIONS: u32 = 5;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Checks with an election timeout of one second. All times are in seconds.
+    fn check(
+        history: &mut History,
+        status: &RaftStatus,
+        last_append: Option<u64>,
+        now: u64,
+    ) -> Option<&'static str> {
+        let seconds = Duration::from_secs;
+        history.check(status, last_append.map(seconds), seconds(now), seconds(1))
+    }
+
+    fn status(term: u64, is_leader: bool, has_quorum: bool) -> RaftStatus {
+        RaftStatus { term, is_leader, has_quorum, ..RaftStatus::default() }
+    }
+
+    #[test]
+    fn a_follower_must_be_replicated_to_and_caught_up_but_outlasts_an_election() {
+        let (follower, mut history) = (status(1, false, true), History::default());
+        assert_eq!(check(&mut history, &follower, Some(100), 100), Some(BEHIND));
+        history.caught_up_at = Some(Duration::from_secs(100));
+        assert_eq!(check(&mut history, &follower, None, 100), Some(NO_LEADER));
+        for electing in [follower.clone(), status(2, false, false), status(2, true, false)] {
+            assert_eq!(check(&mut history, &electing, Some(100), 105), None);
+            assert_eq!(check(&mut history, &electing, Some(100), 106), Some(NO_LEADER));
+        }
+        assert_eq!(check(&mut history, &follower, Some(110), 110), None);
+        assert_eq!(check(&mut history, &follower, Some(111), 111), Some(BEHIND));
+    }
+
+    #[test]
+    fn a_leader_outlasts_a_transfer_but_not_its_quorum() {
+        let mut history = History::default();
+        assert_eq!(check(&mut history, &status(1, true, true), None, 100), None);
+        assert_eq!(check(&mut history, &status(1, true, false), None, 101), Some(NO_QUORUM));
+        assert_eq!(check(&mut history, &status(2, false, false), None, 101), None);
+        assert_eq!(check(&mut history, &status(2, false, false), None, 106), Some(NO_LEADER));
+    }
+}

@@ -145,7 +145,7 @@ fn capitalize(name: &str, separator: &str) -> String {
     name.split('_').map(word).collect::<Vec<_>>().join(separator)
 }
 
-const STATE: &str = "sys/storage/raft/autopilot/state";
+pub(super) const STATE: &str = "sys/storage/raft/autopilot/state";
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 const SUMMARY: &[&str] = &["healthy", "failure_tolerance", "leader"];
 const SERVER: &[&str] = &[

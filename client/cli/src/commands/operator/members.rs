@@ -1,10 +1,12 @@
 //! `conclave operator members`.
 
+use std::collections::BTreeMap;
+
 use clap::{Args, Subcommand};
 use conclave_sdk::{MemberStatus, Membership};
 use serde_json::{Value, json};
 
-use super::{join_token, member};
+use super::{autopilot, join_token, member};
 use crate::{Context, Failure, Format, Output, output};
 
 #[derive(Debug, Args)]
@@ -47,50 +49,63 @@ impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let membership = context.client().await?.operator().membership().await?;
-        Ok(render(&membership, format))
+        let mut state = Value::Null;
+        if membership.members.iter().any(|member| !member.voter) {
+            // A token that may not read this can still list the members.
+            let response = context.api().await?.read(autopilot::STATE, &BTreeMap::new()).await;
+            state = response.ok().flatten().map_or(state, |response| response.data);
+        }
+        Ok(render(&membership, &state, format))
     }
 }
 
-fn render(membership: &Membership, format: Format) -> Output {
+/// `state` is autopilot's, which distinguishes a replica from a learner that awaits promotion.
+fn render(membership: &Membership, state: &Value, format: Format) -> Output {
     match format {
-        Format::Table => Output::new(table(membership)),
+        Format::Table => Output::new(table(membership, state)),
         format => {
+            let members = membership.members.iter().map(|member| document(member, state));
             let document = json!({
                 "epoch": membership.epoch,
                 "index": membership.index,
                 "backup_key": membership.backup_key,
-                "members": membership.members.iter().map(document).collect::<Vec<_>>(),
+                "members": members.collect::<Vec<_>>(),
             });
             Output::document(format, &document)
         }
     }
 }
 
-fn table(membership: &Membership) -> String {
+fn table(membership: &Membership, state: &Value) -> String {
     let header =
         ["ID", "Name", "Role", "Health", "Applied", "State", "API Address", "Cluster Address"];
-    let rows: Vec<Vec<String>> = membership.members.iter().map(row).collect();
+    let rows: Vec<_> = membership.members.iter().map(|member| row(member, state)).collect();
     let members = output::table(&header, &rows);
     format!("{members}\nEpoch {}, backup key {}\n", membership.epoch, membership.backup_key)
 }
 
-fn row(member: &MemberStatus) -> Vec<String> {
-    let role = match (member.leader, member.voter) {
-        (true, _) => "leader",
-        (false, true) => "voter",
-        (false, false) => "learner",
-    };
+fn row(member: &MemberStatus, state: &Value) -> Vec<String> {
     let if_reachable = |text: String| if member.reachable { text } else { "-".to_owned() };
     vec![
         member.node_id.to_string(),
         member.name.clone(),
-        role.to_owned(),
+        role(member, state).to_owned(),
         health(member).to_owned(),
         if_reachable(member.applied_index.to_string()),
         if_reachable(short_hash(member)),
         member.api_addr.clone(),
         member.cluster_addr.clone(),
     ]
+}
+
+fn role(member: &MemberStatus, state: &Value) -> &'static str {
+    match state["servers"][&member.name]["role"].as_str() {
+        _ if member.leader => "leader",
+        _ if member.voter => "voter",
+        Some("replica") => "replica",
+        Some("learner") => "learner",
+        _ => "non-voter",
+    }
 }
 
 fn health(member: &MemberStatus) -> &'static str {
@@ -109,12 +124,13 @@ fn short_hash(member: &MemberStatus) -> String {
     hex::encode(bytes)
 }
 
-fn document(member: &MemberStatus) -> Value {
+fn document(member: &MemberStatus, state: &Value) -> Value {
     json!({
         "node_id": member.node_id,
         "name": member.name,
         "api_addr": member.api_addr,
         "cluster_addr": member.cluster_addr,
+        "role": role(member, state),
         "leader": member.leader,
         "voter": member.voter,
         "reachable": member.reachable,
@@ -148,10 +164,12 @@ mod tests {
         };
         let unreachable = MemberStatus { reachable: false, ..member(3, false, false) };
         let sealed = MemberStatus { sealed: true, unfit: true, ..member(4, false, true) };
-        let members = vec![member(1, true, true), member(2, false, true), unreachable, sealed];
+        let mut members = vec![member(1, true, true), member(2, false, true), unreachable, sealed];
+        members.extend([5, 6].map(|node_id| member(node_id, false, false)));
+        let state = json!({"servers": {"n3": {"role": "learner"}, "n5": {"role": "replica"}}});
         let backup_key = "cd".repeat(32);
         let membership = Membership { members, index: 7, epoch: 2, backup_key };
-        golden("output/members.txt", &render(&membership, Format::Table).text);
-        golden("output/members.json", &render(&membership, Format::Json).text);
+        golden("output/members.txt", &render(&membership, &state, Format::Table).text);
+        golden("output/members.json", &render(&membership, &state, Format::Json).text);
     }
 }

@@ -1,0 +1,162 @@
+//! The `database` secrets engine.
+//!
+//! ```text
+//! config/NAME  role/NAME  static-role/NAME  wal/ID
+//! ```
+
+use bytes::Bytes;
+use conclave_database::import;
+use serde_json::{Map, Value, json};
+
+use crate::grants::Lease;
+use crate::providers::{
+    LogEntry, OUTDATED, PendingPasswords, each_log_entry, required, static_password,
+    with_root_settings,
+};
+use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
+
+pub(super) const KIND: Kind = Kind::new(import).with_lease(lease);
+
+fn import(mount: &Mount) -> Result {
+    let source = &mount.source;
+    let (mut roots, mut statics) = (PendingPasswords::default(), PendingPasswords::default());
+    each_log_entry(source, |entry| match entry.kind.as_str() {
+        "rotateRootWALKey" => root_rotation(source, entry, &mut roots),
+        "staticRotationKey" => statics.add_static(source, entry),
+        _ => Err(entry.unknown()),
+    })?;
+    source.each("config/", |name, config| connection(mount, name, config, roots.take(name)))?;
+    source.each("role/", |name, role| {
+        let path = format!("roles/{name}");
+        source.report_as(&path);
+        mount.write(&path, &role_body(role, DYNAMIC_ROLE, &DYNAMIC_STATEMENTS)?)
+    })?;
+    source.each("static-role/", |name, role| static_role(mount, name, role, statics.take(name)))
+}
+
+/// The database has the stored password or the logged one, so the connection gets both.
+fn root_rotation(source: &View, entry: &LogEntry, pending: &mut PendingPasswords) -> Result {
+    let name = required(&entry.data, "ConnectionName")?;
+    let config = source.peek(&format!("config/{name}"))?.ok_or(OUTDATED)?;
+    let login = config.object("connection_details")?;
+    if login.text("username")? != entry.data.text("UserName")?
+        || login.text("password")? != entry.data.text("OldPassword")?
+    {
+        return Err(OUTDATED);
+    }
+    source.report_as(&format!("config/{name}"));
+    if pending.add(name, entry, entry.data.text("NewPassword")?) {
+        source.note(SEVERAL_ROTATIONS);
+    }
+    Ok(())
+}
+
+fn connection(mount: &Mount, name: &str, config: &Fields, pending: String) -> Result {
+    check_plugin(config)?;
+    let mut body: Map<String, Value> = config.get("connection_details")?;
+    if let Value::Object(settings) = with_root_settings(config, config.body(CONNECTION)?)? {
+        body.extend(settings);
+    }
+    body.insert("verify_connection".into(), false.into());
+    mount.write(&format!("config/{name}"), &body.into())?;
+    let (name, verifies) = (name.to_owned(), config.flag("verify_connection")?);
+    mount.store(move |cx| import::finish_connection(cx, &name, verifies, &pending))
+}
+
+fn static_role(mount: &Mount, name: &str, role: &Fields, pending: String) -> Result {
+    let path = format!("static-roles/{name}");
+    mount.source.report_as(&path);
+    check_connection(&mount.source, &role.text("db_name")?)?;
+    let mut body = role_body(role, STATIC_ROLE, &[("rotation_statements", &["rotation"])])?;
+    let account = role.object("static_account")?;
+    account.refuse(&["self_managed_password"])?;
+    if let (Value::Object(body), Value::Object(more)) = (&mut body, account.body(ACCOUNT)?) {
+        body.extend(more);
+    }
+    let (name, password) = (name.to_owned(), static_password(&account, pending)?);
+    let warnings =
+        mount.store_with(&path, &body, move |cx| import::static_role(cx, &name, &password))?;
+    warnings.iter().for_each(|warning| mount.source.note(warning));
+    Ok(())
+}
+
+/// `statements` has each request field with its stored names. The older ones hold a single string.
+fn role_body(role: &Fields, rules: &[Rule], statements: &[(&str, &[&str])]) -> Result<Value> {
+    if role.is_set("credential_type") {
+        return Err(Error::manual(NO_PASSWORD));
+    }
+    let mut body = role.body(rules)?;
+    // Early versions misspelled the word.
+    let stored = role.object(role.either(&["statments", "statements"]))?;
+    for (field, names) in statements {
+        body[field] = stored.optional(stored.either(names))?.unwrap_or(json!([]));
+    }
+    Ok(body)
+}
+
+fn lease(mount: &Mount, lease: &Lease<'_>) -> Result<Bytes> {
+    let (role, username) =
+        (required(lease.internal, "role")?, required(lease.internal, "username")?);
+    let db_name = lease.internal.text("db_name")?;
+    let revocation = match lease.internal.get("revocation_statements")? {
+        Value::String(statement) => vec![statement],
+        _ => lease.internal.get("revocation_statements")?,
+    };
+    check_connection(&mount.source, &db_name)?;
+    let private = mount.store(move |cx| import::lease(cx, &role, &db_name, &username, &revocation));
+    private.map(Bytes::from)
+}
+
+fn check_connection(source: &View, name: &str) -> Result {
+    source.peek(&format!("config/{name}"))?.map_or(Ok(()), |config| check_plugin(&config))
+}
+
+fn check_plugin(config: &Fields) -> Result {
+    let plugin = config.text("plugin_name")?;
+    if import::has_plugin(&plugin) {
+        return Ok(());
+    }
+    Err(Error::manual(format!(
+        "not imported, because Conclave does not have the database plugin {plugin:?}; keep this \
+         database in Vault, or revoke its leases there and reset the passwords that Vault rotated"
+    )))
+}
+
+const CONNECTION: &[Rule] = &[Rule::NonZero(&[
+    "plugin_name",
+    "plugin_version",
+    "allowed_roles",
+    "password_policy",
+    "root_credentials_rotate_statements -> root_rotation_statements",
+    "skip_static_role_import_rotation",
+])];
+
+const DYNAMIC_ROLE: &[Rule] = &[
+    Rule::NonZero(&["db_name", "credential_config"]),
+    Rule::Nanoseconds(&["default_ttl", "max_ttl"]),
+    Rule::Ignored(&["name"]),
+];
+
+const DYNAMIC_STATEMENTS: [(&str, &[&str]); 4] = [
+    ("creation_statements", &["creation", "creation_statements", "creation_statments"]),
+    ("renew_statements", &["renewal", "renew_statements"]),
+    ("revocation_statements", &["revocation", "revocation_statements"]),
+    ("rollback_statements", &["rollback", "rollback_statements"]),
+];
+
+const STATIC_ROLE: &[Rule] = &[
+    Rule::NonZero(&["db_name", "credential_config", "skip_import_rotation"]),
+    Rule::Ignored(&["name"]),
+];
+
+const ACCOUNT: &[Rule] = &[
+    Rule::NonZero(&["username", "rotation_schedule"]),
+    Rule::Nanoseconds(&["rotation_period", "rotation_window"]),
+    Rule::Ignored(&["schedule", "revoke_user_on_delete"]),
+];
+
+const NO_PASSWORD: &str = "not imported, because Conclave's database roles issue only passwords; \
+                           create a role with credential_type password";
+
+const SEVERAL_ROTATIONS: &str = "several root rotations are unfinished, and only the latest is \
+                                 imported; let Vault reach the database, and take another snapshot";

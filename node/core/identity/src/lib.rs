@@ -16,6 +16,7 @@
 
 pub mod alias_metadata;
 pub mod alias_name;
+pub mod import;
 pub mod membership;
 mod record;
 mod resolve;

@@ -14,13 +14,13 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use conclave_barrier::{Path, Transaction};
-use conclave_records::ids::is_uuid;
 use conclave_records::{errors, rows};
 use prost::Message;
 
 use crate::Error;
 use crate::record::{GroupRecord, Membership, MembershipsRecord};
 use crate::table::GROUPS;
+use crate::validate::is_id;
 
 /// The kind of a group member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,7 +114,7 @@ pub fn set_members(
 
 /// An upper bound on the bytes that adding or removing this member takes in a log entry.
 pub fn change_bytes(tx: &mut Transaction, id: &str) -> Result<usize, Error> {
-    let groups = if is_uuid(id) { memberships(tx, id)? } else { Vec::new() };
+    let groups = if is_id(id) { memberships(tx, id)? } else { Vec::new() };
     // During a path-key rotation, each row is read and written under two names.
     let names = if tx.path_key_rotation().map_err(errors::from_barrier)?.is_some() { 2 } else { 1 };
     Ok(names * CHANGE_BYTES + MembershipsRecord { groups }.encoded_len())
@@ -185,7 +185,7 @@ pub fn abandon(tx: &mut Transaction, group: &GroupRecord) -> Result<(), Error> {
 pub fn sweep(tx: &mut Transaction, count: usize) -> Result<bool, Error> {
     let Some(name) = first_abandoned(tx)? else { return Ok(false) };
     let (group_id, roster) = name
-        .split_once('.')
+        .rsplit_once('.')
         .and_then(|(id, roster)| Some((id, roster.parse().ok()?)))
         .ok_or_else(|| Error::internal("invalid member list in the identity clean-up queue"))?;
     let mut left = count;

@@ -7,7 +7,7 @@ use prost::Message;
 /// A user or machine, across all auth methods.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct EntityRecord {
-    /// A UUID.
+    /// See [`is_id`](crate::validate::is_id).
     #[prost(string, tag = "1")]
     pub id: String,
     /// The entity's name, which is unique ignoring case.
@@ -39,7 +39,7 @@ pub struct EntityRecord {
 /// The name of an entity or a group in an auth method.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct AliasRecord {
-    /// A UUID.
+    /// See [`is_id`](crate::validate::is_id).
     #[prost(string, tag = "1")]
     pub id: String,
     /// The name in the auth method. Unique within the mount, ignoring case.
@@ -68,7 +68,7 @@ pub struct AliasRecord {
 /// A group: entities and subgroups that share policies.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct GroupRecord {
-    /// A UUID.
+    /// See [`is_id`](crate::validate::is_id).
     #[prost(string, tag = "1")]
     pub id: String,
     /// The group's name, which is unique ignoring case.

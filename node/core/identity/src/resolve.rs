@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_barrier::Transaction;
 use conclave_policy::{AliasView, GroupView, IdentityView, ROOT_POLICY, weight};
-use conclave_records::ids::is_uuid;
 use conclave_records::{errors, rows};
 
 use crate::Error;
@@ -13,6 +12,7 @@ use crate::alias_metadata;
 use crate::membership::{self, Above};
 use crate::record::{AliasRecord, EntityRecord, GroupRecord};
 use crate::table::{ENTITIES, ENTITY_ALIASES};
+use crate::validate::is_id;
 
 /// An entity with its aliases, and its direct and inherited groups.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub fn resolve_without_metadata(
 
 /// Loads an entity, following merges.
 pub fn entity(tx: &mut Transaction, id: &str) -> Result<Option<EntityRecord>, Error> {
-    if !is_uuid(id) {
+    if !is_id(id) {
         return Ok(None);
     }
     if let Some(entity) = ENTITIES.load(tx, id)? {
@@ -90,7 +90,8 @@ fn of_entity(tx: &mut Transaction, entity: EntityRecord) -> Result<Identity, Err
         id: entity.id,
         name: entity.name,
         metadata: entity.metadata,
-        aliases: aliases.into_iter().map(alias_view).collect(),
+        // An imported entity may have several aliases on one mount. As in Vault, the first counts.
+        aliases: aliases.into_iter().rev().map(alias_view).collect(),
         groups: direct.into_iter().map(group_view).collect(),
     };
     Ok(Identity { view, policies })

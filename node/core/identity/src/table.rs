@@ -5,7 +5,6 @@ use std::marker::PhantomData;
 
 use conclave_barrier::{Path, Transaction};
 use conclave_policy::fold::fold_name;
-use conclave_records::ids::is_uuid;
 use conclave_records::{errors, rows};
 use prost::Message;
 use ring::digest;
@@ -96,7 +95,7 @@ impl<T: Indexed> Table<T> {
 
     /// Finds a record by ID.
     pub fn load(&self, tx: &mut Transaction, id: &str) -> Result<Option<T>, Error> {
-        if is_uuid(id) { rows::read(tx, &self.row(id)) } else { Ok(None) }
+        if validate::is_id(id) { rows::read(tx, &self.row(id)) } else { Ok(None) }
     }
 
     /// Finds a record by key.

@@ -177,17 +177,19 @@ impl<'a> AliasView<'a> {
         table: &'a MountTable,
         namespace_id: &'a str,
     ) -> Self {
+        let mount = MountName::of(alias, table);
         Self {
             canonical_id: &alias.owner_id,
             creation_time: format_time(alias.created_ms),
             custom_metadata: pairs(&alias.custom_metadata),
             id: &alias.id,
             last_update_time: format_time(alias.updated_ms.max(login.updated_ms)),
-            local: false,
+            local: (mount.as_ref().and_then(|mount| table.get(mount.mount_path)))
+                .is_some_and(|mount| mount.local),
             merged_from_canonical_ids: strings(&alias.merged_from_ids),
             metadata: pairs(&login.metadata),
             mount_accessor: &alias.accessor,
-            mount: MountName::of(alias, table),
+            mount,
             name: &alias.name,
             namespace_id,
         }

@@ -199,11 +199,11 @@ impl KeyRecord {
     }
 }
 
-fn load(tx: &mut Transaction, entity_id: &str) -> Result<KeysRecord, Error> {
+pub(crate) fn load(tx: &mut Transaction, entity_id: &str) -> Result<KeysRecord, Error> {
     Ok(rows::read(tx, &rows::identity(&[KEYS, entity_id]))?.unwrap_or_default())
 }
 
-fn store(tx: &mut Transaction, entity_id: &str, keys: &KeysRecord) -> Result<(), Error> {
+pub(crate) fn store(tx: &mut Transaction, entity_id: &str, keys: &KeysRecord) -> Result<(), Error> {
     let row = rows::identity(&[KEYS, entity_id]);
     rows::write(tx, &row, keys)
 }

@@ -13,6 +13,7 @@
 //! entity's namespace.
 
 mod enforcements;
+pub mod import;
 mod keys;
 mod methods;
 mod pending;

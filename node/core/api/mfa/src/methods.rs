@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
@@ -15,10 +16,10 @@ use serde_json::json;
 use crate::record::MethodRecord;
 use crate::settings;
 
-const PERIOD_S_MAX: u64 = 300;
-const KEY_BYTES: std::ops::RangeInclusive<u64> = 16..=64;
-const ATTEMPTS_DEFAULT: u64 = 5;
-const QR_PIXELS_MAX: u64 = 1000;
+pub(crate) const PERIOD_S_MAX: u64 = 300;
+pub(crate) const KEY_BYTES: std::ops::RangeInclusive<u64> = 16..=64;
+pub(crate) const ATTEMPTS_DEFAULT: u64 = 5;
+pub(crate) const QR_PIXELS_MAX: u64 = 1000;
 const NAME_BYTES_MAX: usize = 256;
 
 pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
@@ -33,26 +34,26 @@ pub(crate) fn create(cx: &mut Context<'_>, body: Body) -> Result<Response, Error
         ..MethodRecord::default()
     };
     let id = new.id.clone();
-    put(cx, body.apply(new)?)?;
+    put(cx.tx, body.apply(new)?)?;
     Response::json(&json!({ "method_id": id }))
 }
 
 pub(crate) fn change(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let settings = settings::load(cx.tx)?;
     let known = settings.method(cx.name()).cloned().ok_or_else(Error::not_found)?;
-    put(cx, body.apply(known)?)?;
+    put(cx.tx, body.apply(known)?)?;
     Response::json(&json!({ "method_id": cx.name() }))
 }
 
-fn put(cx: &mut Context<'_>, method: MethodRecord) -> Result<(), Error> {
-    let mut settings = settings::load(cx.tx)?;
+pub(crate) fn put(tx: &mut Transaction, method: MethodRecord) -> Result<(), Error> {
+    let mut settings = settings::load(tx)?;
     settings.methods.retain(|other| other.id != method.id);
     if settings.methods.iter().any(|other| !method.name.is_empty() && other.name == method.name) {
         return Err(Error::invalid("a method with this name exists; choose another"));
     }
     settings.methods.push(method);
     settings.methods.sort_by(|one, other| one.id.cmp(&other.id));
-    settings::store(cx.tx, &settings)
+    settings::store(tx, &settings)
 }
 
 pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -180,7 +181,7 @@ impl Body {
     }
 }
 
-fn check(method: &MethodRecord) -> Result<(), &'static str> {
+pub(crate) fn check(method: &MethodRecord) -> Result<(), &'static str> {
     let fits = |text: &str| text.len() <= NAME_BYTES_MAX && !text.chars().any(char::is_control);
     if method.issuer.is_empty() || !fits(&method.issuer) {
         return Err("issuer must be set, with at most 256 bytes of printable text");

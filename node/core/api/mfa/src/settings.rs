@@ -46,14 +46,22 @@ fn inherit(
     Ok(())
 }
 
+/// An import may exceed the limit of enforcements. Their number can then only fall.
 pub(crate) fn store(tx: &mut Transaction, settings: &SettingsRecord) -> Result<(), Error> {
-    if settings.methods.len() > METHODS_MAX || settings.enforcements.len() > ENFORCEMENTS_MAX {
+    let enforcements_max = ENFORCEMENTS_MAX.max(load(tx)?.enforcements.len());
+    if settings.methods.len() > METHODS_MAX || settings.enforcements.len() > enforcements_max {
         return Err(Error::invalid(format!(
             "at most {METHODS_MAX} MFA methods and {ENFORCEMENTS_MAX} enforcements are allowed"
         )));
     }
-    let row = rows::identity(&[SETTINGS]);
-    rows::write(tx, &row, settings)
+    store_unchecked(tx, settings)
+}
+
+pub(crate) fn store_unchecked(
+    tx: &mut Transaction,
+    settings: &SettingsRecord,
+) -> Result<(), Error> {
+    rows::write(tx, &rows::identity(&[SETTINGS]), settings)
 }
 
 impl SettingsRecord {

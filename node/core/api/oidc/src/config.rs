@@ -44,6 +44,11 @@ pub(crate) fn write(cx: &mut Context<'_>, Body { issuer }: Body) -> Result<Respo
     Ok(Response { warnings, ..Response::empty() })
 }
 
+pub(crate) fn set_issuer(tx: &mut Transaction, issuer: &str) -> Result<(), Error> {
+    let config = ConfigRecord { issuer: issuer.into(), ..load(tx)? };
+    rows::write(tx, &rows::oidc(&["config"]), &config)
+}
+
 /// The prefix of every `iss`, from the configured or default origin.
 pub(crate) fn base(
     kernel: &Kernel,

@@ -14,6 +14,7 @@
 
 mod claims;
 mod config;
+pub mod import;
 mod introspect;
 mod jws;
 mod key_users;

@@ -25,7 +25,7 @@ pub(crate) const ALGORITHMS: [Algorithm; 7] = [
     Algorithm::EdDsa,
 ];
 
-const RETIRED_MAX: usize = 256;
+pub(crate) const RETIRED_MAX: usize = 256;
 
 pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -52,9 +52,9 @@ pub(crate) struct KeyRecord {
     #[prost(message, optional, tag = "6")]
     pub(crate) signing: Option<PairRecord>,
     #[prost(message, optional, tag = "7")]
-    next: Option<PairRecord>,
+    pub(crate) next: Option<PairRecord>,
     #[prost(message, repeated, tag = "8")]
-    retired: Vec<PairRecord>,
+    pub(crate) retired: Vec<PairRecord>,
 }
 
 /// The public part of a pair. Tags are never reused.
@@ -69,16 +69,16 @@ pub(crate) struct PairRecord {
     pub(crate) public: PublicKey,
     /// When a retired pair stops being published.
     #[prost(uint64, tag = "4")]
-    expires_ms: u64,
+    pub(crate) expires_ms: u64,
     /// The longest token TTL that earlier settings allowed for this pair.
     #[prost(uint64, tag = "5")]
-    token_ttl_ms_max: u64,
+    pub(crate) token_ttl_ms_max: u64,
 }
 
 pub(crate) struct NewPair {
-    id: String,
-    algorithm: Algorithm,
-    key: Arc<SigningKey>,
+    pub(crate) id: String,
+    pub(crate) algorithm: Algorithm,
+    pub(crate) key: Arc<SigningKey>,
 }
 
 impl Named for KeyRecord {
@@ -104,7 +104,7 @@ impl NewPair {
     }
 
     /// Stores the private key.
-    fn install(&self, tx: &mut Transaction) -> Result<PairRecord, Error> {
+    pub(crate) fn install(&self, tx: &mut Transaction) -> Result<PairRecord, Error> {
         let private = self.key.to_pkcs8().map_err(generation_failed)?.to_vec().into();
         tx.put(&private_row(&self.id), private).map_err(errors::from_barrier)?;
         Ok(PairRecord {

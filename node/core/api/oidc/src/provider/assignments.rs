@@ -98,8 +98,11 @@ pub(super) fn admit(
             return Ok(true);
         }
         let Some(assignment) = store::load::<AssignmentRecord>(tx, name)? else { continue };
-        let has_group = |id: &String| entity.groups.iter().any(|group| group.id == *id);
-        if assignment.entity_ids.contains(&entity.id) || assignment.group_ids.iter().any(has_group)
+        // Assignments store IDs in lower case, but an imported ID may have capitals.
+        let is_entity = |id: &String| entity.id.eq_ignore_ascii_case(id);
+        let has_group =
+            |id: &String| entity.groups.iter().any(|group| group.id.eq_ignore_ascii_case(id));
+        if assignment.entity_ids.iter().any(is_entity) || assignment.group_ids.iter().any(has_group)
         {
             return Ok(true);
         }

@@ -130,15 +130,37 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 pub(super) fn find(tx: &mut Transaction, client_id: &str) -> Result<Option<ClientRecord>, Error> {
-    // Any other ID was never issued, and may not be a valid row name.
-    if !(1..=64).contains(&client_id.len())
-        || !client_id.bytes().all(|byte| byte.is_ascii_alphanumeric())
-    {
+    if !is_client_id(client_id) {
         return Ok(None);
     }
     let row = tx.get(&id_row(client_id)).map_err(errors::from_barrier)?;
     let Some(row) = row else { return Ok(None) };
     store::load(tx, std::str::from_utf8(&row.value).unwrap_or_default())
+}
+
+/// Replaces the ID and secret that were generated for a client.
+pub(crate) fn set_credentials(
+    tx: &mut Transaction,
+    name: &str,
+    client_id: &str,
+    secret: &str,
+) -> Result<(), Error> {
+    let mut client: ClientRecord = store::load(tx, name)?.ok_or_else(Error::not_found)?;
+    if !is_client_id(client_id) || find(tx, client_id)?.is_some() {
+        return Err(Error::invalid("the client ID is malformed or already in use"));
+    }
+    if secret.is_empty() && !client.public {
+        return Err(Error::invalid("a confidential client must have a secret"));
+    }
+    tx.delete(&id_row(&client.client_id)).map_err(errors::from_barrier)?;
+    tx.put(&id_row(client_id), name.to_owned().into()).map_err(errors::from_barrier)?;
+    (client.client_id, client.secret) = (client_id.to_owned(), secret.to_owned());
+    store::put(tx, name, &client)
+}
+
+/// Any other ID was never issued, and may not be a valid row name.
+fn is_client_id(text: &str) -> bool {
+    (1..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
 }
 
 /// The row that maps a client ID to the client's name.

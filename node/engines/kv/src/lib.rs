@@ -22,3 +22,4 @@ mod value_limit;
 
 pub use cubbyhole::Cubbyhole;
 pub use kv::Kv;
+pub use v2::import;

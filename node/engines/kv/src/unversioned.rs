@@ -94,6 +94,11 @@ fn secret_row<E: Unversioned>(request: &Request) -> Result<String, EngineError> 
     if request.path.is_empty() { Err(EngineError::invalid("missing path")) } else { Ok(row) }
 }
 
+/// The value of the row that stores `data`.
+pub(crate) fn encode(data: Bytes) -> Bytes {
+    UnversionedRecord { data }.encode_to_vec().into()
+}
+
 /// Reads the secret in a row.
 pub(crate) fn load(storage: &mut dyn Storage, row: &str) -> Result<Bytes, EngineError> {
     storage.load(row)?.map(|UnversionedRecord { data }| data).ok_or_else(EngineError::not_found)

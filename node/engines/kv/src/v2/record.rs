@@ -37,7 +37,7 @@ const OBJECT_ID_BYTES: usize = 15;
 /// The storage directory of the [`SecretRecord`]s.
 pub(super) const NAMES: &str = "names";
 
-const CONFIG: &str = "config";
+pub(super) const CONFIG: &str = "config";
 
 /// The mount's settings.
 #[derive(Clone, PartialEq, Eq, Message)]
@@ -261,7 +261,7 @@ impl SecretRecord {
         Ok(version)
     }
 
-    fn fits_inline(&self, data: &Bytes) -> bool {
+    pub(super) fn fits_inline(&self, data: &Bytes) -> bool {
         let inline = self.versions.iter().filter_map(|version| version.data.as_ref());
         inline.map(Bytes::len).sum::<usize>() + data.len() <= INLINE_BYTES_MAX
     }
@@ -351,7 +351,7 @@ impl SecretRecord {
             .map_or(0, |after_ms| now_ms.saturating_add(after_ms))
     }
 
-    fn data_path(&self, number: u64) -> Result<String, EngineError> {
+    pub(super) fn data_path(&self, number: u64) -> Result<String, EngineError> {
         if self.object_id.len() != OBJECT_ID_BYTES {
             return Err(EngineError::internal("a secret's object id has the wrong length"));
         }
@@ -379,6 +379,6 @@ impl VersionMetadata {
     }
 }
 
-fn name_path(name: &str) -> String {
+pub(super) fn name_path(name: &str) -> String {
     format!("{NAMES}/{name}")
 }

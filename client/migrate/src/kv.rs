@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use crate::objects::walk;
 use crate::pass::{Outcome, Pass};
 use crate::reader::Reader;
-use crate::{Error, Status, fields};
+use crate::{Error, Status, fields, limits};
 
 pub(crate) async fn copy(pass: &Pass<'_>, mount: &str, version: u8) -> Result<(), Error> {
     if version == 1 {
@@ -149,16 +149,23 @@ impl Secret<'_> {
         for (number, version) in &source.versions {
             match version {
                 Version::Live(data) if is_too_large(data) => {
-                    let advice = "split the secret and destroy that version, or use -exclude";
-                    let message = format!("version {number} exceeds 1 MiB; {advice}");
+                    let message = format!("version {number} exceeds 1 MiB; {SPLIT}");
                     return Some(Outcome::Noted(Status::Failed, message));
+                }
+                // A failure halfway would leave an old version as the current one.
+                Version::Live(data) => {
+                    let body = format!(r#"{{"data":{},"options":{{"cas":0}}}}"#, data.get());
+                    if let Err(limit) = limits::check_body(&body) {
+                        let message = format!("version {number}: {limit}; {SPLIT}");
+                        return Some(Outcome::Noted(Status::Failed, message));
+                    }
                 }
                 Version::Deleted => {
                     let advice = "the data of soft-deleted versions cannot be read; to keep it, \
                         undelete them on the source and run again with -overwrite";
                     self.pass.note(&self.path("metadata"), Status::Manual, advice);
                 }
-                _ => {}
+                Version::Destroyed => {}
             }
         }
         source.metadata.is_null().then_some(Outcome::Skipped)
@@ -273,6 +280,7 @@ fn is_too_large(data: &RawValue) -> bool {
     data.get().len() > VALUE_BYTES_MAX
 }
 
+const SPLIT: &str = "split the secret and destroy that version, or use -exclude";
 const SETTINGS: &[&str] = &[
     "max_versions",
     "cas_required",

@@ -10,15 +10,19 @@ mod catalog;
 mod fields;
 mod identity;
 mod kv;
+mod limits;
 mod mounts;
 mod objects;
 mod pass;
+mod pki;
 mod reader;
 mod transit;
+mod tuning;
 
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
-pub use conclave_report::{Finding, Report, Status};
+pub use conclave_report::{Finding, Report, Status, abridged};
 use conclave_sdk::Client;
 use serde_json::json;
 
@@ -75,6 +79,9 @@ pub enum Error {
     /// The target is another product, most likely the source itself.
     #[error("the target is not a Conclave cluster; set -address or CONCLAVE_ADDR")]
     WrongTarget,
+    /// An object exceeds a limit of the target.
+    #[error("{0}")]
+    Limit(String),
     /// The system has no randomness for a password.
     #[error("cannot generate a password: {0}")]
     Random(getrandom::Error),
@@ -109,6 +116,37 @@ pub async fn migrate(
     Ok(report)
 }
 
+/// Plans a migration, and adds the failures of a real one into a temporary namespace of `target`.
+/// This also finds the settings that the target refuses or ignores.
+///
+/// # Errors
+/// As [`migrate`], or the namespace cannot be created.
+pub async fn rehearse(
+    source: Client,
+    target: Client,
+    options: &Options,
+    progress: &dyn Fn(Progress),
+) -> Result<Report, Error> {
+    let plan = Options { dry_run: true, ..options.clone() };
+    let mut report = Box::pin(migrate(source.clone(), target.clone(), &plan, progress)).await?;
+
+    let suffix = getrandom::u32().map_err(Error::Random)?;
+    let path = format!("sys/namespaces/migrate-rehearsal-{suffix:08x}");
+    let created = Box::pin(target.write(&path, &json!({}))).await.and_then(|it| it.value());
+    let namespace = created.map_err(Error::Target)?;
+    let scratch = target.with_namespace(fields::text(&namespace, "path")).map_err(Error::Target)?;
+    let copy = Options { dry_run: false, between_roots: false, ..options.clone() };
+    let rehearsal = Box::pin(migrate(source, scratch, &copy, progress)).await;
+    if let Err(error) = Box::pin(target.delete(&path)).await {
+        let message = format!("cannot delete the rehearsal's namespace: {error}; delete it");
+        report.note(&path, Status::Failed, &message);
+    }
+    let known: BTreeSet<_> = report.problems().map(|finding| finding.path.clone()).collect();
+    let is_new = |it: &Finding| it.status == Status::Failed && !known.contains(&it.path);
+    report.findings.extend(rehearsal?.findings.into_iter().filter(is_new));
+    Ok(report)
+}
+
 /// The parent's path and the name of each descendant, parents first.
 async fn find_namespaces(pass: &Pass<'_>) -> Result<Vec<(String, String)>, Error> {
     let (mut found, mut parents) = (Vec::new(), vec![String::new()]);
@@ -129,12 +167,14 @@ async fn run(pass: Pass<'_>, namespaces: &[(String, String)]) -> Result<Report, 
     copy_namespace(&pass, "").await?;
     for (parent, name) in namespaces {
         let path = format!("{parent}sys/namespaces/{name}");
+        pass.enter(format!("{parent}sys/"));
         pass.each([path], async |path| create_namespace(&pass, path).await).await?;
         copy_namespace(&pass, &format!("{parent}{name}/")).await?;
     }
     // Quotas come last: they name mounts and namespaces, and would slow the copy.
     if pass.options.between_roots {
-        objects::copy(&pass, "", catalog::GLOBAL, false).await?;
+        pass.enter("sys/".into());
+        objects::copy(&pass, "", catalog::GLOBAL).await?;
     } else {
         pass.note(
             "sys/quotas",
@@ -155,11 +195,19 @@ async fn create_namespace(pass: &Pass<'_>, path: &str) -> Result<Outcome, Error>
 
 /// Each step needs the accessors and IDs that the earlier steps have mapped.
 async fn copy_namespace(pass: &Pass<'_>, namespace: &str) -> Result<(), Error> {
+    pass.enter(format!("{namespace}sys/"));
     let mounts = mounts::copy(pass, namespace).await?;
+    pass.enter(format!("{namespace}identity/"));
     identity::copy(pass, namespace).await?;
-    objects::copy(pass, namespace, catalog::NAMESPACE, false).await?;
+    objects::copy(pass, namespace, catalog::IDENTITY).await?;
+    pass.enter(format!("{namespace}sys/"));
+    objects::copy(pass, namespace, catalog::SYSTEM).await?;
     for mount in mounts {
-        objects::copy(pass, &mount.path, mount.contents, mount.is_new).await?;
+        pass.enter(mount.path.clone());
+        objects::copy(pass, &mount.path, mount.contents).await?;
+        if mount.is_pki {
+            Box::pin(pki::copy(pass, &mount.path)).await?;
+        }
         if let Some(version) = mount.kv_version {
             kv::copy(pass, &mount.path, version).await?;
         }

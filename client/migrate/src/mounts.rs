@@ -1,12 +1,12 @@
 //! Creates and tunes secrets engines and auth methods.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 
 use serde_json::Value;
 
 use crate::catalog::{self, Contents};
 use crate::pass::{Outcome, Pass};
-use crate::{Error, Status, fields};
+use crate::{Error, Status, fields, limits, tuning};
 
 /// A mount whose contents can be copied.
 pub(crate) struct Mount {
@@ -14,37 +14,44 @@ pub(crate) struct Mount {
     pub(crate) path: String,
     pub(crate) contents: Contents,
     pub(crate) kv_version: Option<u8>,
-    pub(crate) is_new: bool,
+    pub(crate) is_pki: bool,
 }
 
 pub(crate) async fn copy(pass: &Pass<'_>, namespace: &str) -> Result<Vec<Mount>, Error> {
-    let mut mounts = Vec::new();
+    let (mut mounts, count) = (Vec::new(), Cell::new(0));
     for (table, prefix, contents_of) in [
         ("sys/auth", "auth/", catalog::auth_method as fn(&str) -> Option<Contents>),
         ("sys/mounts", "", catalog::engine),
     ] {
         let (table, base) = (format!("{namespace}{table}"), format!("{namespace}{prefix}"));
-        let copied = copy_table(pass, &table, &base, contents_of).await;
+        let copied = copy_table(pass, &table, &base, contents_of, &count).await;
         mounts.extend(pass.tolerate(&table, copied)?.into_iter().flatten());
     }
     mounts.sort_by(|left, right| left.path.cmp(&right.path));
     Ok(mounts)
 }
 
+/// `count` is the number of mounts that the target's namespace has, or would have.
 async fn copy_table(
     pass: &Pass<'_>,
     table: &str,
     base: &str,
     contents_of: fn(&str) -> Option<Contents>,
+    count: &Cell<usize>,
 ) -> Result<Vec<Mount>, Error> {
     let sources = pass.source.object(table).await?.unwrap_or_default();
     let targets = pass.target.object(table).await?.unwrap_or_default();
     for (name, _) in fields::entries(&targets).filter(|(name, _)| sources[*name].is_null()) {
         pass.note_extra(&format!("{base}{name}"));
     }
-    let paths = fields::entries(&sources)
-        .filter(|(_, source)| !BUILT_IN.contains(&kind(source)))
-        .map(|(name, _)| format!("{base}{name}"));
+    let (built_in, others): (Vec<_>, Vec<_>) =
+        fields::entries(&sources).partition(|(_, source)| BUILT_IN.contains(&kind(source)));
+    for (name, source) in built_in {
+        tuning::note_built_in(pass, &format!("{base}{name}"), source);
+    }
+    count
+        .update(|count| count + fields::entries(&targets).filter(|(_, it)| is_counted(it)).count());
+    let paths = others.into_iter().map(|(name, _)| format!("{base}{name}"));
     let mounts = RefCell::new(Vec::new());
     pass.each(paths, async |path| {
         let name = &path[base.len()..];
@@ -62,13 +69,18 @@ async fn copy_table(
             return Ok(Outcome::Noted(Status::Conflict, message.into()));
         }
         let route = format!("{table}/{}", name.trim_end_matches('/'));
+        let tuning = tuning::wanted(pass, path, source);
         let outcome = match existing {
-            Some(existing) => tune(pass, &route, source, existing).await?,
-            None => create(pass, &route, source).await?,
+            Some(existing) => tuning::update(pass, &route, tuning, [source, existing]).await,
+            None => {
+                count.update(|count| count + 1);
+                limits::at_most(count.get(), limits::MOUNTS_MAX, "mounts").map_err(Error::Limit)?;
+                Ok(create(pass, &route, source, &tuning).await?)
+            }
         };
-        let (kv_version, is_new) = (kv_version(source), existing.is_none());
-        mounts.borrow_mut().push(Mount { path: path.into(), contents, kv_version, is_new });
-        Ok(outcome)
+        let (kv_version, is_pki) = (kv_version(source), kind(source) == "pki");
+        mounts.borrow_mut().push(Mount { path: path.into(), contents, kv_version, is_pki });
+        outcome
     })
     .await?;
 
@@ -80,46 +92,16 @@ async fn copy_table(
     Ok(mounts)
 }
 
-async fn create(pass: &Pass<'_>, route: &str, source: &Value) -> Result<Outcome, Error> {
-    let mut wanted = fields::pick(source, &["description", "options", "local", "seal_wrap"]);
-    wanted["type"] = kind(source).into();
-    wanted["config"] = fields::request(&tuning(source), &Value::Null);
-    pass.reconcile(route, &wanted, None).await
-}
-
-async fn tune(
+async fn create(
     pass: &Pass<'_>,
     route: &str,
     source: &Value,
-    existing: &Value,
+    tuning: &Value,
 ) -> Result<Outcome, Error> {
-    let [wanted, existing] = [source, existing].map(|mount| {
-        let mut tuning = tuning(mount);
-        // Another description alone is no conflict: built-in mounts have their own.
-        if pass.options.overwrite {
-            tuning["description"] = mount["description"].clone();
-        }
-        tuning
-    });
-    // The token mount refuses some settings, even with their current values.
-    let differing = fields::entries(&wanted).filter(|(name, value)| existing[*name] != **value);
-    let wanted = differing.map(|(name, value)| (name, value.clone())).collect();
-    pass.reconcile(&format!("{route}/tune"), &wanted, Some(&existing)).await
-}
-
-fn tuning(mount: &Value) -> Value {
-    let mut tuning = fields::pick(&mount["config"], TUNING);
-    // OpenBao reports this for the token mounts of namespaces.
-    if tuning["token_type"] == "default" {
-        tuning["token_type"] = "default-service".into();
-    }
-    // Lockout settings are read as `user_lockout_*` and written as `lockout_*`.
-    if let Some(lockout) = mount["config"]["user_lockout_config"].as_object() {
-        let set = lockout.iter().filter(|(_, value)| !fields::is_unset(value));
-        tuning["user_lockout_config"] =
-            set.map(|(name, value)| (name.trim_start_matches("user_"), value.clone())).collect();
-    }
-    tuning
+    let mut wanted = fields::pick(source, &["description", "options", "local", "seal_wrap"]);
+    wanted["type"] = kind(source).into();
+    wanted["config"] = fields::request(tuning, &Value::Null);
+    pass.reconcile(route, &wanted, None).await
 }
 
 fn kind(mount: &Value) -> &str {
@@ -130,18 +112,12 @@ fn kind(mount: &Value) -> &str {
     }
 }
 
+fn is_counted(mount: &Value) -> bool {
+    kind(mount) != "token" && !BUILT_IN.contains(&kind(mount))
+}
+
 fn kv_version(mount: &Value) -> Option<u8> {
     (kind(mount) == "kv").then(|| if mount["options"]["version"] == "2" { 2 } else { 1 })
 }
 
 const BUILT_IN: &[&str] = &["system", "identity", "cubbyhole", "agent_registry"];
-const TUNING: &[&str] = &[
-    "default_lease_ttl",
-    "max_lease_ttl",
-    "listing_visibility",
-    "token_type",
-    "audit_non_hmac_request_keys",
-    "audit_non_hmac_response_keys",
-    "passthrough_request_headers",
-    "allowed_response_headers",
-];

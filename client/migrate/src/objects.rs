@@ -7,19 +7,22 @@ use crate::catalog::{Contents, Rule};
 use crate::pass::{Outcome, Pass};
 use crate::{Error, Status, fields, transit};
 
-/// Copies `contents` below `base`. `is_new` means that this pass created the mount.
-pub(crate) async fn copy(
-    pass: &Pass<'_>,
-    base: &str,
-    contents: Contents,
-    is_new: bool,
-) -> Result<(), Error> {
+/// Copies `contents` below `base`.
+pub(crate) async fn copy(pass: &Pass<'_>, base: &str, contents: Contents) -> Result<(), Error> {
     for &(relative, rule) in contents {
         let path = format!("{base}{relative}");
-        let paths = if path.ends_with('/') { walk(pass, &path).await? } else { vec![path] };
+        let paths = match relative {
+            // Only the plural lists them.
+            "config/certificate/" => {
+                let names = pass.names(&format!("{base}config/certificates/")).await?;
+                names.iter().map(|name| format!("{path}{name}")).collect()
+            }
+            _ if path.ends_with('/') => walk(pass, &path).await?,
+            _ => vec![path],
+        };
         pass.each(paths, async |path| match rule {
             Rule::Note(advice) => Ok(Outcome::Noted(Status::Manual, advice.into())),
-            _ => copy_object(pass, base, path, rule, is_new).await,
+            _ => copy_object(pass, base, path, rule).await,
         })
         .await?;
     }
@@ -43,29 +46,46 @@ async fn copy_object(
     base: &str,
     path: &str,
     rule: Rule,
-    is_new: bool,
 ) -> Result<Outcome, Error> {
-    if BUILT_IN.contains(&&path[base.len()..]) {
+    let relative = &path[base.len()..];
+    if BUILT_IN.contains(&relative) {
         return Ok(Outcome::Skipped);
     }
     let Some(source) = pass.source.object(path).await? else { return Ok(Outcome::Skipped) };
     let existing = pass.target.object(path).await?;
     let mut wanted = fields::writable(&source);
     fields::remap(&mut wanted, &pass.ids.borrow());
+    let manual_if = |is_missing: bool, advice: &str| match is_missing {
+        true => Ok(Outcome::Noted(Status::Manual, advice.into())),
+        false => Ok(Outcome::Skipped),
+    };
     match (rule, existing.as_ref()) {
         (Rule::PlainUnless(field, _), existing) if fields::is_unset(&source[field]) => {
             pass.reconcile(path, &wanted, existing).await
         }
-        (Rule::Manual(advice) | Rule::PlainUnless(_, advice), None) => {
-            Ok(Outcome::Noted(Status::Manual, advice.into()))
+        (Rule::PlainUnless(field, advice), existing) => {
+            manual_if(existing.is_none_or(|it| fields::is_unset(&it[field])), advice)
         }
-        (Rule::Manual(_) | Rule::PlainUnless(..) | Rule::Note(_), _) => Ok(Outcome::Skipped),
-        (Rule::Defaults, Some(existing)) => {
-            let is_untouched =
-                is_new || fields::entries(existing).all(|(_, value)| fields::is_unset(value));
+        // Every namespace has its own default key and provider.
+        (Rule::Manual(advice), Some(existing)) if DEFAULT_OIDC.contains(&relative) => {
+            wanted["issuer"] = existing["issuer"].clone();
+            manual_if(fields::change(&wanted, existing).is_some(), advice)
+        }
+        (Rule::Manual(_), None) if DEFAULT_OIDC.contains(&relative) => Ok(Outcome::Skipped),
+        (Rule::Manual(advice) | Rule::Note(advice), existing) => {
+            manual_if(existing.is_none(), advice)
+        }
+        (Rule::ManualIf(is_configured, advice), existing) => {
+            manual_if(is_configured(&source) && !existing.is_some_and(is_configured), advice)
+        }
+        (Rule::Defaults(defaults), Some(existing)) => {
+            let defaults = serde_json::from_str(defaults).unwrap_or_default();
+            let is_untouched = fields::change(existing, &defaults).is_none();
             pass.update(path, &wanted, existing, is_untouched || pass.options.overwrite).await
         }
-        (Rule::Plain | Rule::Defaults, existing) => pass.reconcile(path, &wanted, existing).await,
+        (Rule::Plain | Rule::Defaults(_), existing) => {
+            pass.reconcile(path, &wanted, existing).await
+        }
         (Rule::Policy, existing) => copy_policy(pass, path, &wanted, existing).await,
         (Rule::AppRole, _) => copy_approle(pass, path, wanted, existing).await,
         (Rule::User, existing) => copy_user(pass, path, wanted, existing).await,
@@ -98,6 +118,9 @@ async fn copy_policy(
         wanted["expiration"] = source["expiration"].clone();
     }
     match pass.reconcile(path, &wanted, existing).await? {
+        outcome @ Outcome::Changed(_) => {
+            pass.check_policy(&wanted["policy"]).await.map(|()| outcome)
+        }
         Outcome::Refused(_) if is_default => {
             let advice = "the target keeps its own default policy; if you edited the source's, \
                 add your rules or use -overwrite";
@@ -165,12 +188,8 @@ async fn copy_user(
 }
 
 /// Objects that every namespace has of its own.
-const BUILT_IN: &[&str] = &[
-    "sys/policies/acl/root",
-    "identity/oidc/assignment/allow_all",
-    "identity/oidc/key/default",
-    "identity/oidc/provider/default",
-];
+const BUILT_IN: &[&str] = &["sys/policies/acl/root", "identity/oidc/assignment/allow_all"];
+const DEFAULT_OIDC: &[&str] = &["identity/oidc/key/default", "identity/oidc/provider/default"];
 
 #[cfg(test)]
 mod tests {

@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_sdk::{Client, ErrorCode};
 use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::reader::Reader;
-use crate::{Error, Options, Phase, Progress, Report, Status, fields};
+use crate::{Error, Options, Phase, Progress, Report, Status, fields, limits};
 
 pub(crate) struct Pass<'a> {
     pub(crate) source: &'a Reader,
@@ -17,6 +17,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) options: &'a Options,
     /// Maps the source's mount accessors, entity IDs and group IDs to the target's.
     pub(crate) ids: RefCell<BTreeMap<String, String>>,
+    /// The mount under which the report counts changes.
+    mount: RefCell<String>,
     writer: &'a Client,
     progress: Cell<Progress>,
     on_progress: &'a dyn Fn(Progress),
@@ -48,6 +50,7 @@ impl<'a> Pass<'a> {
             target: Reader::new(target.clone(), Error::Target),
             options,
             ids: RefCell::default(),
+            mount: RefCell::default(),
             writer: target,
             progress: Cell::new(Progress { phase, done: 0, found: 0 }),
             on_progress,
@@ -57,6 +60,11 @@ impl<'a> Pass<'a> {
 
     pub(crate) fn into_report(self) -> Report {
         self.report.into_inner()
+    }
+
+    /// Counts the changes that follow under this mount.
+    pub(crate) fn enter(&self, mount: String) {
+        self.mount.replace(mount);
     }
 
     /// Runs `copy` concurrently for the paths that are not excluded, and reports the outcomes.
@@ -106,7 +114,7 @@ impl<'a> Pass<'a> {
         match existing {
             Some(existing) => self.update(path, wanted, existing, self.options.overwrite).await,
             None => {
-                self.write(path, &fields::request(wanted, &Value::Null)).await?;
+                self.write_fields(path, &fields::request(wanted, &Value::Null)).await?;
                 Ok(Outcome::Changed("create".into()))
             }
         }
@@ -123,7 +131,7 @@ impl<'a> Pass<'a> {
         if !is_allowed {
             return Ok(Outcome::Refused(change));
         }
-        self.write(path, &fields::request(wanted, existing)).await?;
+        self.write_fields(path, &fields::request(wanted, existing)).await?;
         Ok(Outcome::Changed(change))
     }
 
@@ -132,7 +140,14 @@ impl<'a> Pass<'a> {
         self.progress.get().phase == Phase::Copy
     }
 
+    async fn write_fields(&self, path: &str, body: &Value) -> Result<(), Error> {
+        limits::check_fields(path, body).map_err(Error::Limit)?;
+        self.write(path, body).await
+    }
+
     pub(crate) async fn write(&self, path: &str, body: &impl Serialize) -> Result<(), Error> {
+        let json = serde_json::to_string(body).unwrap_or_default();
+        limits::check_body(&json).map_err(Error::Limit)?;
         if self.writes() {
             Box::pin(self.writer.write(path, body)).await.map_err(Error::Target)?;
         }
@@ -144,6 +159,22 @@ impl<'a> Pass<'a> {
             Box::pin(self.writer.delete(path)).await.map_err(Error::Target)?;
         }
         Ok(())
+    }
+
+    /// Has the target parse a policy that is only planned. The API takes a write, which changes
+    /// nothing.
+    pub(crate) async fn check_policy(&self, policy: &Value) -> Result<(), Error> {
+        if self.progress.get().phase != Phase::Plan {
+            return Ok(());
+        }
+        let body = json!({"policy": policy});
+        limits::check_body(&body.to_string()).map_err(Error::Limit)?;
+        match Box::pin(self.writer.write("sys/policies/lint", &body)).await {
+            Err(error) if error.code() != Some(ErrorCode::PermissionDenied) => {
+                Err(Error::Target(error))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Finds an entity or group on the target. The API takes a write, which changes nothing.
@@ -189,11 +220,14 @@ impl<'a> Pass<'a> {
             Ok(value) => return Ok(Some(value)),
             Err(error) => error,
         };
-        let (Error::Source(cause) | Error::Target(cause)) = &error else { return Err(error) };
-        let advice = match cause.code() {
-            Some(Unavailable | Sealed | NoLeader | DiskFull) => return Err(error),
-            Some(ErrorCode::PermissionDenied) => cause.advice(),
-            _ => "correct this and run again, or use -exclude",
+        let advice = match &error {
+            Error::Source(cause) | Error::Target(cause) => match cause.code() {
+                Some(Unavailable | Sealed | NoLeader | DiskFull) => return Err(error),
+                Some(ErrorCode::PermissionDenied) => cause.advice(),
+                _ => "correct this and run again, or use -exclude",
+            },
+            Error::Limit(_) => "change it on the source, or use -exclude",
+            _ => return Err(error),
         };
         let cause = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
         self.note(path, Status::Failed, &format!("{cause}; {advice}"));
@@ -226,7 +260,9 @@ impl<'a> Pass<'a> {
                 self.note(&path, Status::Failed, &message);
             }
             Outcome::Changed(change) => {
-                self.report.borrow_mut().changes.insert(path, change);
+                let mut report = self.report.borrow_mut();
+                report.changes.insert(path, change);
+                *report.imported.entry(self.mount.borrow().clone()).or_default() += 1;
             }
             Outcome::Refused(change) => {
                 let message = format!("the target differs; use -overwrite to {change}");

@@ -54,6 +54,12 @@ impl Reader {
         Ok(found.and_then(|listing| listing.keys).unwrap_or_default())
     }
 
+    /// The `key_info` of a listing.
+    pub(crate) async fn list_details(&self, path: &str) -> Result<Value, Error> {
+        let found = self.call::<Value>(Operation::List, path, BTreeMap::new()).await?;
+        Ok(found.unwrap_or_default()["key_info"].take())
+    }
+
     async fn call<T: DeserializeOwned>(
         &self,
         operation: Operation,

@@ -8,30 +8,61 @@ use crate::pass::{Outcome, Pass};
 use crate::reader::Reader;
 use crate::{Error, Status, fields};
 
+/// The name of a key that is not copied is reserved. An `encrypt` request would otherwise create
+/// another key, whose ciphertexts look like those of the source.
 pub(crate) async fn copy(
     pass: &Pass<'_>,
     mount: &str,
     key: &Value,
     existing: Option<&Value>,
 ) -> Result<Outcome, Error> {
-    let name = fields::text(key, "name");
+    let outcome = match (obstacle(key), existing) {
+        (None, _) => restore(pass, mount, key, existing).await,
+        (Some(advice), None) => Ok(Outcome::Noted(Status::Manual, advice.into())),
+        // The operator has imported the key material from elsewhere.
+        (Some(_), Some(existing)) if existing["imported_key"] == true => Ok(Outcome::Skipped),
+        (Some(_), Some(_)) => Ok(Outcome::Noted(Status::Conflict, OTHER_KEY.into())),
+    };
+    if existing.is_some() || matches!(outcome, Ok(Outcome::Changed(_))) {
+        return outcome;
+    }
+    let path = format!("{mount}reserved-keys/{}", fields::text(key, "name"));
+    let reserve = async |path: &str| match pass.target.object(path).await? {
+        Some(_) => Ok(Outcome::Equal),
+        None => pass.write(path, &json!({})).await.map(|()| Outcome::Changed("create".into())),
+    };
+    pass.each([path], reserve).await?;
+    outcome
+}
+
+/// Why a key cannot be copied, with advice.
+fn obstacle(key: &Value) -> Option<&'static str> {
     if key["type"] == "xchacha20-poly1305" || key["soft_deleted"] == true {
-        let advice = "XChaCha20 and soft-deleted keys are not supported; re-encrypt the data that \
-            you still need with a new key";
-        return Ok(Outcome::Noted(Status::Manual, advice.into()));
+        return Some(
+            "XChaCha20 and soft-deleted keys are not supported, so only the name is reserved; \
+             re-encrypt the data that you still need with a key of another name",
+        );
     }
+    let is_complete = key["allow_plaintext_backup"] == true || exported_type(key).is_some();
+    (key["exportable"] != true || !is_complete).then_some(
+        "the key cannot be exported, so only its name is reserved; set exportable and \
+         allow_plaintext_backup on the source, which is permanent, or re-encrypt your data with a \
+         key of another name",
+    )
+}
+
+async fn restore(
+    pass: &Pass<'_>,
+    mount: &str,
+    key: &Value,
+    existing: Option<&Value>,
+) -> Result<Outcome, Error> {
+    let name = fields::text(key, "name");
     let has_backup = key["allow_plaintext_backup"] == true;
-    if key["exportable"] != true || !(has_backup || exported_type(key).is_some()) {
-        let advice = "the key cannot be exported; set exportable and allow_plaintext_backup on the \
-            source, which is permanent, or re-encrypt your data with a new key";
-        return Ok(Outcome::Noted(Status::Manual, advice.into()));
-    }
     let mut change = "create".to_owned();
     if let Some(existing) = existing {
         if !is_copy(pass, mount, existing).await? {
-            let message = "the target has other key material, which is never overwritten; delete \
-                that key if no data depends on it";
-            return Ok(Outcome::Noted(Status::Conflict, message.into()));
+            return Ok(Outcome::Noted(Status::Conflict, OTHER_KEY.into()));
         }
         let mut wanted = fields::pick(key, SETTINGS);
         // OpenBao includes the parameter set in the type.
@@ -109,6 +140,9 @@ async fn assemble_backup(source: &Reader, mount: &str, key: &Value) -> Result<St
     policy["keys"] = versions.collect();
     Ok(BASE64_STANDARD.encode(json!({"policy": policy}).to_string()))
 }
+
+const OTHER_KEY: &str = "the target has other key material, which is never overwritten; delete that \
+    key if no data depends on it, or use -exclude";
 
 const SETTINGS: &[&str] = &[
     "name",

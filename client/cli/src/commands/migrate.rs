@@ -1,11 +1,12 @@
 //! `conclave migrate`.
 
+use std::cmp::Reverse;
 use std::io::{IsTerminal, Write};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_migrate::{Options, Phase, Progress, Report};
+use conclave_migrate::{Options, Phase, Progress, Report, abridged};
 use conclave_sdk::{
     Address, CertificateAuthority, Client, ClientCertificate, Config, ConnectOptions,
 };
@@ -33,6 +34,12 @@ pub(crate) struct Migrate {
     /// Print the plan and write nothing
     #[arg(long)]
     dry_run: bool,
+    /// Print the plan, and test it with a copy into a temporary namespace of the target
+    #[arg(long, conflicts_with = "dry_run")]
+    rehearse: bool,
+    /// Print every path instead of the first ones of each list
+    #[arg(long)]
+    verbose: bool,
     /// Replace objects that differ on the target, including KV versions written there
     #[arg(long)]
     overwrite: bool,
@@ -62,13 +69,20 @@ impl Migrate {
             concurrency,
             exclude: self.exclude.clone(),
         };
-        let result = conclave_migrate::migrate(source, target, &options, &show_progress).await;
+        let result = match self.rehearse {
+            true => {
+                Box::pin(conclave_migrate::rehearse(source, target, &options, &show_progress)).await
+            }
+            false => {
+                Box::pin(conclave_migrate::migrate(source, target, &options, &show_progress)).await
+            }
+        };
         if std::io::stderr().is_terminal() {
             let _ = write!(std::io::stderr(), "{CLEAR_LINE}");
         }
         let report = result.map_err(|error| Failure::Server(error.to_string()))?;
         let output = match format.is_table() {
-            true => Output::new(render(&report, dry_run)),
+            true => Output::new(render(&report, dry_run || self.rehearse, self.verbose)),
             false => Output::document(format, &json!(report)),
         };
         let has_problems = report.problems().next().is_some();
@@ -110,26 +124,32 @@ fn show_progress(Progress { phase, done, found }: Progress) {
     }
 }
 
-/// Prints each message once, above the paths that it applies to.
-fn render(report: &Report, dry_run: bool) -> String {
-    let printable = |path: &str| path.replace(char::is_control, "\u{fffd}");
-    let mut text = String::new();
-    if dry_run {
-        text.extend(
-            report.changes.iter().map(|(path, change)| format!("{}: {change}\n", printable(path))),
-        );
-    }
-    text += &report.findings_text();
+/// Prints a summary, the findings, and the changes of a dry run.
+fn render(report: &Report, dry_run: bool, verbose: bool) -> String {
+    let [paths_max, changes_max] = if verbose { [usize::MAX; 2] } else { [PATHS_MAX, CHANGES_MAX] };
     let (changed, unchanged) = (report.changes.len(), report.unchanged);
     let counts = match dry_run {
         true => format!("Dry run: {changed} to copy, {unchanged} unchanged"),
         false => format!("{changed} copied, {unchanged} unchanged, {} verified", report.verified),
     };
-    format!(
-        "{}\n{counts}, {} failed or in conflict.\n",
-        text.trim_start(),
-        report.problems().count()
-    )
+    let mut text = format!("{counts}, {} failed or in conflict.\n", report.problems().count());
+    let mut mounts = Vec::from_iter(&report.imported);
+    mounts.sort_by_key(|(_, count)| Reverse(**count));
+    text += &abridged(mounts.iter().map(|(mount, count)| format!("{count:>6} {mount}")), paths_max);
+    text += &report.abridged_findings_text(paths_max);
+    if dry_run && changed > 0 {
+        // Changes to existing objects come first, because they can lose data.
+        let mut changes = Vec::from_iter(&report.changes);
+        changes.sort_by_key(|(_, change)| *change == "create");
+        let lines = changes.iter().map(|(path, change)| format!("{path}: {change}"));
+        text += &format!("\nChanges:\n{}", abridged(lines, changes_max));
+    }
+    if text.contains(" more\n") && !verbose {
+        text += "\nUse -verbose or -format=json for the complete lists.\n";
+    }
+    text
 }
 
+const PATHS_MAX: usize = 20;
+const CHANGES_MAX: usize = 50;
 const CLEAR_LINE: &str = "\r\x1b[K";

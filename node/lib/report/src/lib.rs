@@ -16,7 +16,7 @@ pub struct Report {
     pub unchanged: usize,
     /// The number of objects that were equal when they were read again after the copy.
     pub verified: usize,
-    /// For a snapshot: the number of imported objects, by mount.
+    /// The number of objects that were written, or would be in a dry run, by mount.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub imported: BTreeMap<String, usize>,
     /// For a snapshot: the number of records that nothing needs, by kind.
@@ -65,12 +65,15 @@ impl Report {
 
     /// The findings as text: each message once after an empty line, above its paths.
     pub fn findings_text(&self) -> String {
-        let (mut text, mut previous) = (String::new(), None);
-        for Finding { status, message, path } in &self.findings {
-            if previous.replace((status, message)) != Some((status, message)) {
-                text += &format!("\n{status:?}: {}\n", printable(message));
-            }
-            text += &format!("  {}\n", printable(path));
+        self.abridged_findings_text(usize::MAX)
+    }
+
+    /// Like [`findings_text`](Self::findings_text), with at most `paths_max` paths for each message.
+    pub fn abridged_findings_text(&self, paths_max: usize) -> String {
+        let (mut text, findings) = (String::new(), Vec::from_iter(&self.findings));
+        for group in findings.chunk_by(|a, b| (a.status, &a.message) == (b.status, &b.message)) {
+            text += &format!("\n{:?}: {}\n", group[0].status, printable(&group[0].message));
+            text += &abridged(group.iter().map(|finding| finding.path.as_str()), paths_max);
         }
         text
     }
@@ -82,6 +85,13 @@ impl Report {
         let findings = verification.findings.into_iter();
         self.findings.extend(findings.filter(|finding| !known.contains(&finding.path)));
     }
+}
+
+/// The first `lines_max` lines, indented, and the number of the others.
+pub fn abridged(lines: impl ExactSizeIterator<Item = impl AsRef<str>>, lines_max: usize) -> String {
+    let omitted = lines.len().saturating_sub(lines_max);
+    let shown = lines.take(lines_max).map(|line| format!("  {}\n", printable(line.as_ref())));
+    shown.chain((omitted > 0).then(|| format!("  and {omitted} more\n"))).collect()
 }
 
 /// Replaces control characters, so that a name cannot affect the terminal.

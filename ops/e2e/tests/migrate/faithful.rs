@@ -1,0 +1,127 @@
+//! Whatever Vault holds is copied or reported, and a dry run predicts the failures.
+
+use conclave_e2e::{Api, Cluster};
+use conclave_testkit::start_vault;
+use serde_json::{Value, json};
+
+use crate::{findings, get, migrate, output, put, report, text};
+
+#[test]
+fn settings_keys_and_certificates_are_copied_or_reported() {
+    let cluster = Cluster::start(1);
+    let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
+    for (path, body) in include_str!("settings.txt").lines().filter_map(|line| line.split_once(' '))
+    {
+        vault.post(path, body.parse().unwrap());
+    }
+    let ca = json!({"common_name": "root", "key_type": "ec"});
+    let ca = vault.post("pki/root/generate/exported", ca)["data"].take();
+    let role = json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h", "issuer_ref": ca["issuer_id"]});
+    vault.post("pki/roles/web", role);
+    let issued = vault.post("pki/issue/web", json!({"common_name": "a"}))["data"].take();
+    vault.post("pki/revoke", json!({"serial_number": issued["serial_number"]}));
+    // These are the mounts of a run that was killed before it wrote their settings.
+    target.post("sys/mounts/pki", json!({"type": "pki"}));
+    target.post("sys/auth/aws", json!({"type": "aws"}));
+
+    let first = report(migrate(&vault, &cluster, &[]), 0);
+    let manual = "auth/aws/config/client auth/aws/role auth/ldap/config auth/token auth/token/ \
+        auth/userpass/ aws/config/root identity/ identity/oidc/config identity/oidc/key/default \
+        pki/certs pki/certs/revoked pki/config/acme pki/issuers pki/roles/web sys/audit \
+        sys/policies/acl/default transit/keys/locked";
+    assert_eq!(findings(&first, "manual"), Vec::from_iter(manual.split(' ')));
+    for (path, field, expected) in [
+        ("sys/auth/ldap/tune", "user_lockout_threshold", json!(3)),
+        ("sys/auth/userpass/tune", "user_lockout_threshold", json!(10_000)),
+        ("sys/auth/token/tune", "max_lease_ttl", json!(3_600_000)),
+        ("auth/aws/config/identity", "iam_alias", json!("full_arn")),
+        ("aws/config/lease", "lease", json!("10m0s")),
+        ("pki/config/crl", "expiry", json!("48h")),
+        ("pki/config/auto-tidy", "safety_buffer", json!(3600)),
+    ] {
+        assert_eq!(target.get(path)["data"][field], expected, "{path}");
+    }
+    let plaintext = json!({"plaintext": "YQ=="});
+    target.expect(400, "POST", "transit/encrypt/locked", plaintext.clone());
+
+    target.post("auth/ldap/config", json!({"url": "ldaps://ldap.invalid", "userdn": "dc=a"}));
+    let bundle = [text(&ca["certificate"]), text(&ca["private_key"])].join("\n");
+    target.post("pki/issuers/import/bundle", json!({"pem_bundle": bundle}));
+    target.post("pki/revoke", json!({"certificate": issued["certificate"]}));
+    vault.post("transit/keys/locked/config", json!({"exportable": true}));
+    let second = report(migrate(&vault, &cluster, &[]), 0);
+    let changes = json!({"pki/roles/web": "update issuer_ref", "transit/keys/locked": "create"});
+    assert_eq!(second["changes"], changes);
+    for done in ["auth/ldap/config", "pki/issuers", "pki/roles/web", "pki/certs/revoked"] {
+        assert!(!findings(&second, "manual").contains(&done), "{done}");
+    }
+    target.post("pki/issue/web", json!({"common_name": "b"}));
+    let encrypted = target.post("transit/encrypt/locked", plaintext)["data"].take();
+    assert_eq!(vault.post("transit/decrypt/locked", encrypted)["data"]["plaintext"], "YQ==");
+
+    for server in [&vault, &target] {
+        server.post("transit/keys/split", json!({}));
+    }
+    target.post("pki/config/crl", json!({"expiry": "24h"}));
+    let third = report(migrate(&vault, &cluster, &["-dry-run"]), 2);
+    assert_eq!(findings(&third, "conflict"), ["pki/config/crl", "transit/keys/split"]);
+}
+
+#[test]
+fn a_dry_run_and_a_rehearsal_predict_the_failures() {
+    let cluster = Cluster::start(1);
+    let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
+    put(&vault, "wide", fields(9_999, 1));
+    put(&vault, "wider", json!({"a": fields(6_000, 1), "b": fields(6_000, 1)}));
+    let policies = Vec::from_iter((0..257).map(|number| format!("p{number}")));
+    vault.post("sys/auth/approle", json!({"type": "approle"}));
+    vault.post("auth/approle/role/many", json!({"token_policies": policies}));
+    vault.post("identity/group", json!({"name": "many", "policies": policies}));
+    vault.post("identity/entity", json!({"name": "large", "metadata": fields(64, 500)}));
+    vault.post("identity/entity", json!({"name": "padded "}));
+    vault.post("sys/policies/acl/long", json!({"policy": "#".repeat(600_000) + "\n"}));
+
+    let predicted = [
+        "auth/approle/role/many",
+        "identity/entity/name/large",
+        "identity/entity/name/padded ",
+        "identity/group/name/many",
+        "secret/metadata/wider",
+        "sys/policies/acl/long",
+    ];
+    for flags in [&["-dry-run"][..], &["-rehearse"], &[]] {
+        assert_eq!(get(&target, "wide"), Value::Null);
+        let report = report(migrate(&vault, &cluster, flags), 2);
+        assert_eq!(findings(&report, "failed"), predicted, "{flags:?}");
+    }
+    assert_eq!(get(&target, "wide"), fields(9_999, 1));
+    conclave_testkit::wait_until("the rehearsal's namespace is deleted", || {
+        target.request("LIST", "sys/namespaces", Value::Null).0 == 404
+    });
+}
+
+#[test]
+fn a_large_group_is_summarized_and_copied() {
+    let cluster = Cluster::start(1);
+    let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
+    let entity = |_| vault.post("identity/entity", json!({}))["data"]["id"].take();
+    let members = Vec::from_iter((0..1001).map(entity));
+    vault.post("identity/group", json!({"name": "all", "member_entity_ids": members}));
+
+    let [plan, _] = output(migrate(&vault, &cluster, &["-dry-run"]), 0);
+    let lines = Vec::from_iter(plan.lines());
+    assert!(lines[0].starts_with("Dry run: 1002 to copy") && lines.len() < 80, "{plan}");
+    assert_eq!(lines[1].trim(), "1002 identity/");
+    assert!(plan.find("Manual: ") < plan.find(": create"), "{plan}");
+
+    report(migrate(&vault, &cluster, &[]), 0);
+    assert_eq!(member_count(&target), 1001);
+}
+
+fn member_count(api: &Api) -> usize {
+    api.get("identity/group/name/all")["data"]["member_entity_ids"].as_array().map_or(0, Vec::len)
+}
+
+fn fields(count: usize, value_bytes: usize) -> Value {
+    (0..count).map(|number| (format!("k{number}"), "v".repeat(value_bytes))).collect()
+}

@@ -87,6 +87,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "mfa",
             "mount",
             "oidc",
+            "otp",
             "pki",
             "provider",
             "report",

@@ -1,0 +1,67 @@
+//! A secrets engine or auth method, as it exists in both the snapshot and the new cluster.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::request::without_body;
+use conclave_mount::{Context, EngineError, Operation, Request};
+use serde_json::Value;
+
+use crate::{Kind, Namespace, Result, View};
+
+pub(crate) struct Mount {
+    pub(crate) namespace: Rc<Namespace>,
+    /// Its records in the snapshot.
+    pub(crate) source: View,
+    /// The new mount, with Vault's path, accessor, options and tuning.
+    pub(crate) record: Arc<MountRecord>,
+    /// The `uuid` of Vault's mount entry, which names its storage prefix.
+    pub(crate) uuid: String,
+    /// The `backend_aware_uuid` of Vault's mount entry.
+    pub(crate) backend_uuid: String,
+    /// The `options` of Vault's mount entry.
+    pub(crate) options: BTreeMap<String, String>,
+    pub(crate) kind: Kind,
+}
+
+impl Mount {
+    /// Sends an API write to a path of this mount; see [`Namespace::write`].
+    pub(crate) fn write(&self, path: &str, body: &Value) -> Result {
+        self.request(Operation::Write, path, body).map(drop)
+    }
+
+    /// Sends any API request to a path of this mount, and returns the response's `data`.
+    pub(crate) fn request(&self, operation: Operation, path: &str, body: &Value) -> Result<Value> {
+        self.namespace.request(operation, &format!("{}{path}", self.record.path), body)
+    }
+
+    /// Runs `change` with the engine's context, under the rules of [`Namespace::transact`].
+    pub(crate) fn store<T>(
+        &self,
+        change: impl Fn(&mut Context<'_>) -> Result<T, EngineError> + 'static,
+    ) -> Result<T> {
+        self.store_with("", &Value::Null, change)
+    }
+
+    /// Like [`store`](Self::store). The context's request is a write of `body` to `path`, so that
+    /// `change` can reuse a handler's parsing. No route is matched, so it has no path parameters.
+    pub(crate) fn store_with<T>(
+        &self,
+        path: &str,
+        body: &Value,
+        change: impl Fn(&mut Context<'_>) -> Result<T, EngineError> + 'static,
+    ) -> Result<T> {
+        let (kernel, record) = (self.namespace.kernel(), self.record.clone());
+        let request = Request {
+            body: if body.is_null() { String::new() } else { body.to_string() }.into(),
+            now_ms: self.namespace.now_ms(),
+            unique: kernel.ports.random(),
+            mount: Arc::new(record.view(&kernel.settings)),
+            ..without_body(Operation::Write, path)
+        };
+        self.namespace
+            .transact(move |kernel, tx, _| kernel.in_mount(tx, &record, &request, &change))
+    }
+}

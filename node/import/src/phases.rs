@@ -1,0 +1,86 @@
+//! The order of an import.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use conclave_core::{Core, Pause};
+use conclave_report::Report;
+use conclave_seal::Share;
+
+use crate::journal::Journal;
+use crate::system::{leftovers, mounts, namespaces, policies, settings};
+use crate::target::{Target, block_on};
+use crate::{Error, ImportError, Records, Result, View, identity, tokens};
+
+/// The new cluster.
+#[non_exhaustive]
+pub struct Cluster<'a> {
+    core: Arc<Core>,
+    root_token: &'a str,
+    /// The paths of the audit devices in the node's configuration, such as `file/`.
+    pub audit_devices: Vec<String>,
+}
+
+impl<'a> Cluster<'a> {
+    /// An empty cluster that nothing else writes to.
+    pub fn new(core: Arc<Core>, root_token: &'a str) -> Self {
+        Self { core, root_token, audit_devices: Vec::new() }
+    }
+}
+
+/// The result of an import.
+#[non_exhaustive]
+pub struct Imported {
+    /// What was imported, and what was not.
+    pub report: Report,
+    /// The new shares of each namespace that has a seal of its own, with its path.
+    pub namespace_shares: Vec<(String, Vec<Share>)>,
+}
+
+/// Pauses the cluster and fills it. This blocks, so the cluster's tasks must run on other threads.
+///
+/// # Errors
+/// The cluster cannot be written, or the snapshot's mount tables cannot be read. Failures of single
+/// objects are findings in the report.
+pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, ImportError> {
+    let (journal, rotation) = (Rc::new(Journal::default()), records.rotation());
+    let source = View::new(records, journal.clone());
+    let target = Rc::new(Target::new(cluster.core, cluster.root_token, journal.clone())?);
+    pause(&target)?;
+    // A phase's own error is reported, so that the other phases still run.
+    let phase = |path: &str, run: &dyn Fn() -> Result| journal.object(path.into(), run).map(drop);
+
+    let created = namespaces::create(&source, &target)?;
+    let entries = mounts::read_tables(&created)?;
+    let namespaces = namespaces::connect(&created, &entries, &target);
+    let mounts = mounts::create(&source, &namespaces, &entries)?;
+    for namespace in &namespaces {
+        policies::import(namespace)?;
+    }
+    phase("identity/", &|| identity::import_all(&namespaces))?;
+    mounts::set_identity_token_keys(&mounts, &entries)?;
+    for mount in &mounts {
+        let path = format!("{}{}", mount.namespace.path, mount.record.path);
+        if journal.object(path, || (mount.kind.import)(mount))?.is_none() {
+            mount.source.drop_unread("");
+        }
+    }
+    phase("auth/token/", &|| tokens::import(&namespaces, &mounts))?;
+    // Quotas, locks and seals come last, because they would refuse the import's own writes.
+    settings::import(&namespaces[0], rotation, &cluster.audit_devices)?;
+    namespaces::restrict(&created, &namespaces[0])?;
+    target.flush()?;
+    leftovers::report(&namespaces, &mounts);
+
+    let sealed = created.into_iter().filter(|namespace| !namespace.shares.is_empty());
+    let namespace_shares = sealed.map(|namespace| (namespace.path, namespace.shares)).collect();
+    Ok(Imported { report: journal.take_report(), namespace_shares })
+}
+
+/// Makes the cluster a paused copy of Vault, as if it were restored from a backup.
+fn pause(target: &Target) -> Result {
+    let kernel = target.kernel();
+    let (ledger, pause) = (kernel.barrier.ledger(), Pause::default());
+    let pause = pause.copied(target.started_ms, kernel.wall_ms());
+    block_on(pause.store(ledger.as_ref(), ledger.view().as_ref())).map_err(Error::from)
+}

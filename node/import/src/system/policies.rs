@@ -1,0 +1,97 @@
+//! ACL policies and password policies.
+
+use std::collections::BTreeSet;
+
+use conclave_kernel::mounts::BuiltIn;
+use conclave_mount::{Operation, format_time};
+use conclave_policy::Policy;
+use serde_json::{Map, json};
+
+use crate::{Error, Fields, Namespace, Result, Rule};
+
+pub(crate) fn import(namespace: &Namespace) -> Result {
+    let source = namespace.source.mounted("sys/", "sys/");
+    for name in ["response-wrapping", "control-group"] {
+        source.discard(&format!("policy/{name}"), "built-in policies");
+    }
+    source.each("policy/", |name, policy| {
+        source.report_as(&format!("policies/acl/{name}"));
+        import_acl(namespace, &format!("sys/policies/acl/{name}"), policy)
+    })?;
+    source.each("password_policy/", |name, policy| {
+        source.report_as(&format!("policies/password/{name}"));
+        let body = policy.body(&[Rule::NonZero(&["policy", "entropy_source"])])?;
+        namespace.write(&format!("sys/policies/password/{name}"), &body)
+    })
+}
+
+fn import_acl(namespace: &Namespace, path: &str, policy: &Fields) -> Result {
+    policy.ignore(&["Version", "Templated", "DataVersion", "Modified"]);
+    let text = with_token_accessor(namespace, policy.text("Raw")?);
+    let mut body = json!({"policy": text});
+    match policy.time_ms("Expiration")? {
+        0 => {}
+        ms if ms <= namespace.now_ms() => return Err(Error::Discarded("expired policies")),
+        ms => body["expiration"] = format_time(ms).into(),
+    }
+    if let Err(error) = namespace.write(path, &body) {
+        let Error::Failed(why) = error else { return Err(error) };
+        // Any rule can restrict what another policy grants, so leaving it out could widen access.
+        body["policy"] = denial_of(&text).into();
+        let outcome = match namespace.write(path, &body) {
+            Ok(()) => "it denies all of its paths until you write it again",
+            Err(_) => "it is missing, and so are its restrictions, until you write it again",
+        };
+        return Err(Error::failed(format!("{why}; {outcome}")));
+    }
+    if policy.flag("CASRequired")? {
+        namespace.request(Operation::Patch, path, &json!({"cas_required": true, "cas": 1}))?;
+    }
+    Ok(())
+}
+
+/// A template can name the accessor of `auth/token/`, which is fixed in Conclave.
+fn with_token_accessor(namespace: &Namespace, text: String) -> String {
+    let accessors = namespace.accessors.borrow();
+    match accessors.iter().find(|(_, new)| *new == BuiltIn::TOKEN.accessor) {
+        Some((old, new)) if !old.is_empty() && text.contains(old) => {
+            namespace.source.note(&format!(
+                "the accessor of auth/token/ in the policy is replaced with {new}; change your \
+                 copy of the policy too"
+            ));
+            text.replace(old, new)
+        }
+        _ => text,
+    }
+}
+
+/// A policy that denies each valid path that `text` has a rule for.
+fn denial_of(text: &str) -> String {
+    let deny = |paths: &[&String]| {
+        let rules = paths.iter().map(|path| ((*path).clone(), json!({"capabilities": ["deny"]})));
+        json!({"path": Map::from_iter(rules)}).to_string()
+    };
+    let paths = paths_of(text);
+    let is_valid = |path: &&String| Policy::parse("denial", &deny(&[path])).is_ok();
+    deny(&Vec::from_iter(paths.iter().filter(is_valid)))
+}
+
+fn paths_of(text: &str) -> BTreeSet<String> {
+    let Ok(body) = conclave_hcl::parse(text) else {
+        let quoted = text.split("path").filter_map(|rest| rest.trim_start().strip_prefix('"'));
+        return quoted.filter_map(|rest| Some(rest.split_once('"')?.0.to_owned())).collect();
+    };
+    let mut paths = BTreeSet::new();
+    for rule in body.get("path") {
+        if let Some(label) = rule.keys.get(1) {
+            paths.insert(label.text.clone());
+            continue;
+        }
+        // JSON has the paths as keys, in one object or a list of them.
+        let listed = rule.value.as_list().into_iter().flatten().map(|element| &element.value);
+        let objects = listed.chain([&rule.value]).filter_map(|value| value.as_object());
+        let keys = objects.flat_map(|object| &object.items).filter_map(|item| item.keys.first());
+        paths.extend(keys.map(|key| key.text.clone()));
+    }
+    paths
+}

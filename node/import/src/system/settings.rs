@@ -1,0 +1,117 @@
+//! The settings of the cluster: quotas, CORS, auditing, autopilot and key rotation.
+
+use conclave_sys_api::STANDARD_HEADERS;
+use serde_json::json;
+
+use super::mounts::read_table;
+use crate::snapshot::Rotation;
+use crate::{Error, Fields, Namespace, Result, Rule, View};
+
+pub(crate) fn import(root: &Namespace, rotation: Rotation, audit_devices: &[String]) -> Result {
+    let source = root.source.mounted("sys/", "sys/");
+    source.one("config/cors", |cors| import_cors(root, cors))?;
+    source.one("audited-headers-config/audited-headers", |headers| {
+        for name in headers.names() {
+            let path = format!("config/auditing/request-headers/{name}");
+            let body = headers.object(name)?.body(&[Rule::Flags(&["hmac"])])?;
+            source.object(&path, || root.write(&format!("sys/{path}"), &body))?;
+        }
+        Ok(())
+    })?;
+    report_audit_devices(&root.source, audit_devices)?;
+    import_autopilot(root)?;
+    import_rotation(root, &source, rotation)?;
+    source.one("quotas/config", |config| root.write("sys/quotas/config", &config.body(QUOTAS)?))?;
+    for (directory, rules) in [("quotas/rate-limit/", RATE_LIMIT), ("quotas/lease-count/", LEASES)]
+    {
+        source.each(directory, |name, quota| {
+            let mut body = quota.body(&[QUOTA, rules].concat())?;
+            let parts =
+                ["namespace_path", "mount_path", "path_suffix"].map(|name| quota.text(name));
+            let [namespace, mount, suffix] = parts;
+            let namespace = Some(namespace?).filter(|path| path != "root" && path != "root/");
+            body["path"] = json!(namespace.unwrap_or_default() + &mount? + &suffix?);
+            root.write(&format!("sys/{directory}{name}"), &body)
+        })?;
+    }
+    Ok(())
+}
+
+fn import_cors(root: &Namespace, cors: &Fields) -> Result {
+    if !cors.is_set("enabled") {
+        return Err(Error::Discarded("disabled settings"));
+    }
+    let mut headers: Vec<String> = cors.get("allowed_headers")?;
+    headers.retain(|header| !STANDARD_HEADERS.contains(&header.as_str()));
+    let origins: Vec<String> = cors.get("allowed_origins")?;
+    root.write("sys/config/cors", &json!({"allowed_origins": origins, "allowed_headers": headers}))
+}
+
+/// A device is not enabled, because a rehearsal would then write to Vault's own audit log.
+fn report_audit_devices(source: &View, configured: &[String]) -> Result {
+    for table in ["core/audit", "core/local-audit"] {
+        source.scan(table, |rest, _| {
+            for device in read_table(source, &format!("{table}{rest}"))? {
+                let path = Fields::parse(device.get().as_bytes(), None)?.text("path")?;
+                if !configured.contains(&path) {
+                    source.note_at(&format!("sys/audit/{path}"), AUDIT_DEVICE);
+                }
+            }
+            Ok(())
+        })?;
+    }
+    source.discard("audit/", "salts of audit devices");
+    Ok(())
+}
+
+fn import_autopilot(root: &Namespace) -> Result {
+    let source = root.source.mounted("core/raft/", "sys/storage/raft/");
+    source.one("autopilot/configuration", |config| {
+        let mut body = config.body(AUTOPILOT)?;
+        // 0 is unset, 1 is true, and 2 is false.
+        let cleanup: u8 = config.get("cleanup_dead_servers_value")?;
+        body["cleanup_dead_servers"] = json!(config.flag("cleanup_dead_servers")? || cleanup == 1);
+        root.write("sys/storage/raft/autopilot/configuration", &body)
+    })
+}
+
+fn import_rotation(root: &Namespace, source: &View, rotation: Rotation) -> Result {
+    let Rotation { disabled, max_operations, interval } = rotation;
+    let mut body = json!({"enabled": !disabled, "interval": interval / 1_000_000_000});
+    if (1..VAULT_OPERATIONS_MAX).contains(&max_operations) {
+        body["max_operations"] = max_operations.into();
+    } else if !disabled && interval == 0 {
+        return Ok(());
+    }
+    source.object("rotate/config", || root.write("sys/rotate/config", &body)).map(drop)
+}
+
+const QUOTAS: &[Rule] = &[
+    Rule::Flags(&["enable_rate_limit_audit_logging", "enable_rate_limit_response_headers"]),
+    Rule::Same(&["rate_limit_exempt_paths", "absolute_rate_limit_exempt_paths"]),
+];
+const QUOTA: &[Rule] = &[
+    Rule::NonZero(&["role"]),
+    Rule::Same(&["inheritable"]),
+    Rule::Ignored(&["id", "type", "name"]),
+];
+const RATE_LIMIT: &[Rule] = &[
+    Rule::NonZero(&["rate", "group_by", "secondary_rate"]),
+    Rule::Nanoseconds(&["interval", "block_interval"]),
+];
+const LEASES: &[Rule] = &[Rule::Same(&["max_leases"])];
+const AUTOPILOT: &[Rule] = &[Rule::NonZero(&[
+    "dead_server_last_contact_threshold",
+    "disable_upgrade_migration",
+    "last_contact_threshold",
+    "max_trailing_logs",
+    "min_quorum",
+    "server_stabilization_time",
+])];
+
+const AUDIT_DEVICE: &str = "audit devices are not imported, so that a rehearsal does not write to \
+                            Vault's log; before the cut-over, add an `audit` block to each node's \
+                            configuration";
+
+/// Vault's default, which is also its limit.
+const VAULT_OPERATIONS_MAX: u64 = 3_865_470_566;

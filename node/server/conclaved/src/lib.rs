@@ -1,6 +1,7 @@
 //! `conclaved` as a library: the node runtime with every engine that Conclave ships.
 
 mod engines;
+pub mod import_vault;
 mod s3;
 
 pub use conclave_database::enable_driver_processes;

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use conclave_memory::WipeOnFree;
 use conclave_server::commands::{audit, dev, recover, rejoin, server, snapshot};
+use conclave_server::import_vault;
 use tikv_jemallocator::Jemalloc;
 
 /// Freed memory is wiped, so that a sealed node keeps no secrets from the requests that it served.
@@ -32,6 +33,9 @@ enum Command {
     /// Make this node the only member, after a quorum was lost permanently
     #[command(after_help = "Example:\n  conclaved recover --config conclave.hcl --confirm")]
     Recover(recover::Arguments),
+    /// Create a cluster from a Raft snapshot of Vault or OpenBao
+    #[command(after_help = IMPORT_EXAMPLES)]
+    ImportVault(import_vault::Arguments),
     /// Start an initialized, unsealed cluster on this machine, for development
     #[command(after_help = "Example:\n  conclaved dev --nodes 1 --plain-http --root-token root")]
     Dev(dev::Arguments),
@@ -58,6 +62,15 @@ Examples:
 
 See docs/configuration.md for all keys and environment variables.";
 
+const IMPORT_EXAMPLES: &str = "\
+Vault's unseal shares are read from the terminal or from standard input.
+
+Examples:
+  conclaved import-vault --config conclave.hcl --dry-run vault.snap
+  conclaved import-vault --config conclave.hcl --vault-config vault.hcl vault.snap
+
+See docs/import-vault.md for the rehearsal and the cut-over.";
+
 fn main() -> ExitCode {
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
@@ -69,6 +82,7 @@ fn main() -> ExitCode {
         Command::Server(arguments) => server::run(arguments),
         Command::Rejoin(arguments) => rejoin::run(arguments),
         Command::Recover(arguments) => recover::run(arguments),
+        Command::ImportVault(arguments) => return finish(import_vault::run(arguments)),
         Command::Dev(arguments) => dev::run(arguments),
         Command::Snapshot(command) => snapshot::run(command),
         Command::Audit(command) => return finish(audit::run(command)),

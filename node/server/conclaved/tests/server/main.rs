@@ -20,6 +20,7 @@ mod formats;
 mod headers;
 mod host;
 mod idempotency_keys;
+mod import_vault;
 mod join_by_seal;
 mod join_targets;
 mod limits;

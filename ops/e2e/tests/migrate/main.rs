@@ -1,8 +1,10 @@
-//! `conclave migrate`, and the KV commands that read history.
+//! `conclave migrate`, `conclaved import-vault`, and the KV commands that read history.
 
+mod faithful;
 mod from_vault;
 mod namespaces;
 mod point_in_time;
+mod takeover;
 
 use std::process::Command;
 

@@ -9,6 +9,7 @@ mod agent;
 mod big_state;
 mod engines;
 mod failover;
+mod import;
 mod kv;
 mod leases;
 mod logins;
@@ -74,6 +75,8 @@ enum Command {
     Engines(engines::Arguments),
     /// How long writes fail after the leader is killed.
     FailOver(failover::Arguments),
+    /// Time and peak memory of importing a snapshot of a real Vault.
+    Import(import::Arguments),
     /// KV over HTTP with a service token, a policy of 20 rules and an audit log in a file.
     Kv(kv::Arguments),
     /// Issuing leases, mass expiry, memory per lease, and failover with many leases.
@@ -135,6 +138,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => failover::run(arguments).await,
+        Some(Command::Import(arguments)) => import::run(&arguments),
         Some(Command::Kv(arguments)) => kv::run(arguments).await,
         Some(Command::Leases(arguments)) => leases::run(arguments).await,
         Some(Command::Logins(arguments)) => logins::run(arguments).await,

@@ -8,12 +8,14 @@ mod gateway;
 mod peer;
 mod storage;
 mod text;
+mod vault_snapshot;
 
 pub use certificates::ocsp;
 pub use gateway::{http, request_json};
 pub use peer::peer_message;
 pub use storage::{backup, log_segment};
 pub use text::{dotenv, hcl, path, policy};
+pub use vault_snapshot::vault_snapshot;
 
 #[cfg(test)]
 mod tests {
@@ -38,4 +40,5 @@ mod tests {
     }
 
     replay!(hcl policy path request_json http log_segment backup peer_message ocsp dotenv);
+    replay!(vault_snapshot);
 }

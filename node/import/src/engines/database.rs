@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 use conclave_database::import;
+use conclave_provider::Secret;
 use serde_json::{Map, Value, json};
 
 use crate::grants::Lease;
@@ -39,9 +40,9 @@ fn root_rotation(source: &View, entry: &LogEntry, pending: &mut PendingPasswords
     let name = required(&entry.data, "ConnectionName")?;
     let config = source.peek(&format!("config/{name}"))?.ok_or(OUTDATED)?;
     let login = config.object("connection_details")?;
-    if login.text("username")? != entry.data.text("UserName")?
-        || login.text("password")? != entry.data.text("OldPassword")?
-    {
+    let (stored, replaced) = (login.text("password")?, entry.data.text("OldPassword")?);
+    let is_current = Secret(stored).is_same(&Secret(replaced));
+    if !is_current || login.text("username")? != entry.data.text("UserName")? {
         return Err(OUTDATED);
     }
     source.report_as(&format!("config/{name}"));

@@ -73,7 +73,7 @@ fn library_account(source: &View, name: &str) -> Result<LibraryAccount> {
         // The lease identifies the token.
         status.ignore(&["borrower_client_token"]);
         let entity_id = status.text("borrower_entity_id")?;
-        account.borrower = (!status.flag("is_available")?).then_some(entity_id);
+        account.checked_out_by = (!status.flag("is_available")?).then_some(entity_id);
     }
     Ok(account)
 }
@@ -81,8 +81,8 @@ fn library_account(source: &View, name: &str) -> Result<LibraryAccount> {
 fn lease(mount: &Mount, lease: &Lease<'_>) -> Result<Bytes> {
     let private = if lease.internal.is_set("service_account_name") {
         let username = required(lease.internal, "service_account_name")?;
-        let (issued_ms, borrower) = (lease.issued_ms, lease.caller(mount)?);
-        mount.store(move |cx| import::check_out_lease(cx, &username, issued_ms, &borrower))
+        let (issued_ms, client) = (lease.issued_ms, lease.caller(mount)?);
+        mount.store(move |cx| import::check_out_lease(cx, &username, issued_ms, &client))
     } else {
         let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let fields: BTreeMap<String, Value> = lease.internal.get("template_data")?;

@@ -21,7 +21,7 @@ pub struct LibraryAccount {
     /// Its current password.
     pub password: Secret,
     /// If it is checked out, the ID of the entity that did that, which may be empty.
-    pub borrower: Option<String>,
+    pub checked_out_by: Option<String>,
 }
 
 /// Stores a static role.
@@ -63,10 +63,11 @@ pub fn library_set(
     set.complete(&cx.request.path)?;
     for name in set.service_account_names.iter() {
         let missing = || EngineError::invalid(format!("the password of {name:?} is missing"));
-        let LibraryAccount { password, borrower } = accounts.get(name).ok_or_else(missing)?.clone();
+        let LibraryAccount { password, checked_out_by } =
+            accounts.get(name).ok_or_else(missing)?.clone();
         let username = name.clone();
         let check_out =
-            borrower.map(|entity_id| CheckOut { username, entity_id, ..CheckOut::default() });
+            checked_out_by.map(|entity_id| CheckOut { username, entity_id, ..CheckOut::default() });
         Account { password, check_out, ..Account::new(cx, name, "")? }.save(cx)?;
     }
     cx.store(&cx.request.path, &set)
@@ -81,9 +82,9 @@ pub fn check_out_lease(
     cx: &mut Context<'_>,
     username: &str,
     issued_ms: u64,
-    borrower: &Caller,
+    client: &Caller,
 ) -> Result<Vec<u8>, EngineError> {
-    let Caller { entity_id, token_id, accessor, .. } = borrower.clone();
+    let Caller { entity_id, token_id, accessor, .. } = client.clone();
     let (id, row) = (format!("{issued_ms:020}"), account::row(username));
     let check_out = CheckOut { id, username: username.to_owned(), entity_id, token_id, accessor };
     if let Some(mut account) = cx.load::<Account>(&row)?

@@ -78,10 +78,10 @@ fn library(scenario: &mut Scenario, slapd: Arc<Slapd>) {
     let set = json!({"service_account_names": "shared1,shared2", "ttl": "1h"});
     configure(scenario, "providers-ldap/library/set", set);
     let policy = r#"path "providers-ldap/library/set/*" { capabilities = ["update"] }"#;
-    scenario.vault.post("sys/policies/acl/providers-borrower", json!({"policy": policy}));
+    scenario.vault.post("sys/policies/acl/providers-library", json!({"policy": policy}));
     let [first, second, third] = [(); 3].map(|()| {
         let token =
-            scenario.vault.post("auth/token/create", json!({"policies": ["providers-borrower"]}));
+            scenario.vault.post("auth/token/create", json!({"policies": ["providers-library"]}));
         scenario.vault.with_token(text(&token["auth"]["client_token"]))
     });
     // The first lease outlives its check-in, and the second is on the same account.

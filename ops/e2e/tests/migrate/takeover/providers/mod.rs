@@ -1,4 +1,5 @@
 //! The engines and auth methods that act on other systems.
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod aws;
 mod database;

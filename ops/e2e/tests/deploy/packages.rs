@@ -7,7 +7,7 @@ use std::process::Command;
 use conclave_e2e::{built, run};
 use conclave_testkit::{Service, program};
 
-use crate::reserved_port;
+use crate::{manual, reserved_port, source};
 
 #[test]
 fn the_packages_run_outside_the_checkout() {
@@ -34,6 +34,7 @@ fn the_packages_run_outside_the_checkout() {
     let port = reserved_port();
     let addresses = format!("{port}\"\\ncluster_address = \"127.0.0.1:{}", reserved_port());
     shell(&format!("sed -i 's/8200/{addresses}/; s,/var/lib,..,' deb/etc/conclave/conclave.hcl"));
+    fs::write(root.join("deb/etc/conclave/pid.hcl"), "pid_file = \"../../../pid\"").unwrap();
     let mut server = Command::new(root.join("deb/usr/bin/conclaved"));
     server.args(["server", "--config", "deb/etc/conclave"]).current_dir(root).env_clear();
     let _server = Service::start(&mut server, port, &root.join("log"));
@@ -41,12 +42,34 @@ fn the_packages_run_outside_the_checkout() {
     shell(&format!(
         "export HOME=$PWD; tar/bin/conclave operator init {flags}; tar/bin/conclave status {flags}"
     ));
+
+    // `systemctl reload` runs these commands, and fails if one does.
+    let unit = source("ops/packaging/conclave.service");
+    let lines = unit.lines().filter_map(|line| line.strip_prefix("ExecReload="));
+    let reload = Vec::from_iter(lines).join(" && ").replace("/etc/", "deb/etc/");
+    let reload = format!("PATH=$PWD/deb/usr/bin:$PATH MAINPID=$(cat pid); ({reload}) 2>&1");
+    shell(&reload);
+    for setting in ["log_level = \"loud\"", "log_file = \"/nowhere/log\"", "listener {"] {
+        fs::write(root.join("deb/etc/conclave/invalid.hcl"), setting).unwrap();
+        assert!(shell(&format!("{reload} || echo failed")).ends_with("failed"), "{setting}");
+    }
+}
+
+/// A Git install ignores `.cargo/config.toml`.
+#[test]
+fn the_install_command_sets_the_variables_of_other_builds() {
+    let config = source(".cargo/config.toml");
+    let (_, variables) = config.split_once("[env]").unwrap();
+    let commands = manual::blocks("install", "sh").concat();
+    for line in variables.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {
+        assert!(commands.contains(&line.replace([' ', '"'], "")), "docs/install.md lacks {line}");
+    }
 }
 
 fn check_unit(prefix: &Path) {
     let unit = prefix.join("lib/systemd/system/conclave.service");
-    let start = format!("ExecStart={}/bin/", prefix.display());
-    fs::write(&unit, fs::read_to_string(&unit).unwrap().replace("ExecStart=", &start)).unwrap();
+    let server = format!("={}/bin/conclaved", prefix.display());
+    fs::write(&unit, fs::read_to_string(&unit).unwrap().replace("=conclaved", &server)).unwrap();
     let analyze =
         |flags: [&str; 3]| run(Command::new(program("systemd-analyze")).args(flags).arg(&unit));
     analyze(["verify", "--man=no", "--recursive-errors=no"]);

@@ -12,7 +12,7 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
   ulimits: { core: 0 }
   healthcheck:
-    test: [CMD, conclave, status]
+    test: [CMD, wget, -q, -O, /dev/null, "http://127.0.0.1:8200/v1/sys/health?standbyok=true"]
     interval: 5s
     start_period: 1m
 

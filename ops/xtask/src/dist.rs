@@ -45,7 +45,11 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let root = staging.path().join("root");
     stage(&programs, &root.join("usr"))?;
     let compress = !arguments.uncompressed;
-    let packages = [tarball(&root, &output, compress)?, debian(&root, &output, compress)?];
+    // The programs may be of another release than this tree.
+    let banner = capture(Command::new(programs.join("conclaved")).arg("--version"))?;
+    let version = banner.split_whitespace().nth(1).context("`conclaved --version` has none")?;
+    let packages =
+        [tarball(&root, &output, version, compress)?, debian(&root, &output, version, compress)?];
     let sums = capture(Command::new("sha256sum").args(&packages).current_dir(&output))?;
     write(&output.join("SHA256SUMS"), &sums)?;
     for package in packages.map(|name| output.join(name)) {
@@ -75,8 +79,8 @@ fn stage(programs: &Path, prefix: &Path) -> anyhow::Result<()> {
     capture(Command::new("chmod").args(["-R", "a+rX"]).arg(prefix)).map(drop)
 }
 
-fn tarball(root: &Path, output: &Path, compress: bool) -> anyhow::Result<String> {
-    let directory = format!("conclave-{VERSION}-linux-{}", std::env::consts::ARCH);
+fn tarball(root: &Path, output: &Path, version: &str, compress: bool) -> anyhow::Result<String> {
+    let directory = format!("conclave-{version}-linux-{}", std::env::consts::ARCH);
     let name = format!("{directory}.tar{}", if compress { ".gz" } else { "" });
     let mut tar = Command::new("tar");
     tar.current_dir(root).args(["--owner=0", "--group=0", "--sort=name"]);
@@ -85,7 +89,7 @@ fn tarball(root: &Path, output: &Path, compress: bool) -> anyhow::Result<String>
     Ok(name)
 }
 
-fn debian(root: &Path, output: &Path, compress: bool) -> anyhow::Result<String> {
+fn debian(root: &Path, output: &Path, version: &str, compress: bool) -> anyhow::Result<String> {
     let zsh = root.join("usr/share/zsh");
     fs::rename(zsh.join("site-functions"), zsh.join("vendor-completions"))?;
     write(&root.join("etc/conclave/conclave.hcl"), &source("ops/packaging/conclave.hcl")?)?;
@@ -98,11 +102,11 @@ fn debian(root: &Path, output: &Path, compress: bool) -> anyhow::Result<String> 
     let architecture = capture(Command::new("dpkg").arg("--print-architecture"))?;
     let libc = capture(Command::new("getconf").arg("GNU_LIBC_VERSION"))?;
     let control = source("ops/packaging/debian/control")?
-        .replace("@VERSION@", VERSION)
+        .replace("@VERSION@", version)
         .replace("@ARCHITECTURE@", architecture.trim())
         .replace("@LIBC@", libc.trim_start_matches("glibc").trim());
     write(&root.join("DEBIAN/control"), &control)?;
-    let name = format!("conclave_{VERSION}_{}.deb", architecture.trim());
+    let name = format!("conclave_{version}_{}.deb", architecture.trim());
     let mut build = Command::new("dpkg-deb");
     build.args([if compress { "-Zxz" } else { "-Znone" }, "--root-owner-group", "--build"]);
     capture(build.arg(root).arg(output.join(&name)))?;
@@ -124,8 +128,6 @@ fn capture(command: &mut Command) -> anyhow::Result<String> {
     anyhow::ensure!(output.status.success(), "{command:?} failed: {errors}");
     Ok(String::from_utf8(output.stdout)?)
 }
-
-const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const COMPLETIONS: [(&str, &str); 3] = [
     ("bash", "share/bash-completion/completions/conclave"),

@@ -47,7 +47,8 @@ fn tracked_files(linter: &str, patterns: &str) -> anyhow::Result<()> {
 }
 
 /// Each linter, and the Git patterns of its files. The tests that build other Go code run `go vet`.
-const LINTERS: [(&str, &str); 6] = [
+const LINTERS: [(&str, &str); 7] = [
+    ("actionlint", ".github/workflows/*.yml"),
     ("shellcheck", "*.sh .ci/run ops/packaging/debian/p*"),
     (
         "yamllint -d relaxed --no-warnings",

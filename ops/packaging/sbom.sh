@@ -1,0 +1,29 @@
+#!/bin/bash
+# Prints a CycloneDX software bill of materials: the third-party crates that the two programs link,
+# and this machine's Debian packages from which the image takes files.
+set -euo pipefail
+version=${1:?usage: sbom.sh VERSION}
+
+# Each line has a package URL's type, a name, a version and a licence.
+components() {
+  cargo tree --locked -p conclave-server -p conclave-cli --edges normal,no-proc-macro \
+    --prefix none --no-dedupe --format '{p} |{l}' |
+    grep -v ' (/' | sed -nE 's/^([^ ]+) v([^ ]+) .*\|(.*)/cargo|\1|\2|\3/p'
+  dpkg-query --show --showformat 'deb/debian|${Package}|${Version}|\n' \
+    busybox ca-certificates libc6 libgcc-s1
+}
+
+components | sort -u | jq --null-input --raw-input --arg version "$version" '{
+  bomFormat: "CycloneDX",
+  specVersion: "1.5",
+  version: 1,
+  metadata: {component: {type: "application", name: "conclave", version: $version}},
+  components: [inputs | split("|") as [$type, $name, $release, $licence] | {
+    type: "library",
+    name: $name,
+    version: $release,
+    purl: "pkg:\($type)/\($name)@\($release | @uri)",
+    # Old crates write "MIT/Apache-2.0".
+    licenses: [$licence | select(. != "") | {expression: gsub(" */ *"; " OR ")}]
+  }]
+}'

@@ -4,6 +4,7 @@ mod check;
 mod ci;
 mod clients;
 mod conformance;
+mod deploy_test;
 mod dist;
 mod docs;
 mod fuzz;
@@ -57,6 +58,8 @@ enum Task {
     Outside,
     /// Test client libraries for Node, Java and Go against three-node clusters.
     Clients(clients::Arguments),
+    /// Follow the deployment pages in a virtual machine. Needs root.
+    DeployTest(deploy_test::Arguments),
     /// Build a tarball and a Debian package, with checksums.
     Dist(dist::Arguments),
     /// Build `conclaved` with profile-guided optimisation.
@@ -78,6 +81,7 @@ fn main() -> ExitCode {
         Task::Docs(arguments) => docs::run(&arguments),
         Task::Outside => outside::run(),
         Task::Clients(arguments) => clients::run(&arguments),
+        Task::DeployTest(arguments) => deploy_test::run(&arguments),
         Task::Dist(arguments) => dist::run(&arguments),
         Task::Pgo => pgo::run(),
     };

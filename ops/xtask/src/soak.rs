@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::Context;
 
 use crate::report::Report;
-use crate::{released, step};
+use crate::{deploy_test, released, step};
 
 /// `cargo xtask soak`
 #[derive(clap::Args)]
@@ -85,6 +85,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         if round == 0 {
             report.step("public APIs", released::check_api);
             report.command("server without optional engines", step::cargo(&words(MINIMAL_SERVER)));
+            deployments(&report);
         }
         upgrades(&report, &servers);
         report.program("fault tests", "conclave-jepsen", &[faults]);
@@ -106,6 +107,14 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         std::fs::write(&file, from.to_string()).context("target/soak-seed")?;
     }
     Ok(())
+}
+
+fn deployments(report: &Report) {
+    if rustix::process::geteuid().is_root() {
+        report.step("deployments", || deploy_test::run(&deploy_test::Arguments::default()));
+    } else {
+        println!("Skipping `cargo xtask deploy-test`, which needs root.");
+    }
 }
 
 fn upgrades(report: &Report, servers: &[PathBuf]) {

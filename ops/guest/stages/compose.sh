@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# docs/deploy/docker.md, from the programs that are already built.
+
+main() {
+  step 'Boot' boot
+  step 'Build the image' guest build_image
+  step 'Use a development server' guest use_development_server
+  step 'Start three nodes' guest start_nodes
+  step 'Replace them, in turn and all at once' guest recreate_nodes
+}
+
+build_image() {
+  systemctl start docker
+  follow deploy/docker 'build-context'
+  docker image ls conclave
+}
+
+use_development_server() {
+  follow deploy/docker 'docker run' '/docker build/d; s/docker run/& --pull=never/'
+  eventually follow deploy/docker 'docker exec'
+  docker exec dev vault kv put secret/test value=hello
+  prints hello curl -sS -H 'X-Vault-Token: root' http://127.0.0.1:8200/v1/secret/data/test
+  docker stop dev
+}
+
+start_nodes() {
+  # shellcheck disable=SC2016 # The example expands it.
+  follow deploy/docker 'openssl rand' 's/username=admin/& password=$(sed -n s,^ADMIN_PASSWORD=,,p .env)/'
+  eventually has_voters 3
+  conclave kv put secret/test value=hello
+  docker compose exec -T conclave-1 touch /vault/logs/kept
+}
+
+recreate_nodes() {
+  cd ops/docker || return
+  follow deploy/docker 'force-recreate'
+  docker compose down
+  docker compose up --wait
+  docker compose exec -T conclave-1 test -f /vault/logs/kept
+  test -z "$(docker volume ls --quiet --filter dangling=true)"
+  prints '^hello$' conclave kv get -address=http://127.0.0.1:8220 -field=value secret/test
+}
+
+PATH=$PATH:/work/target/dist

@@ -1,0 +1,95 @@
+# shellcheck shell=bash
+# docs/deploy/kubernetes.md and injector.md. Helm, kubectl and the CLI run on the host.
+source ops/guest/control-plane.sh
+
+main() {
+  PATH=$PAYLOAD/target/dist:$PATH
+  step 'Build the images' build_images
+  step 'Start the control plane' start_control_plane
+  step 'Boot' boot
+  step 'Start the kubelet' add_node
+  step 'Install the chart' install_chart
+  step 'Log in' log_in
+  step 'Inject the agent into a pod' inject_agent
+  step 'Upgrade under writes' under_writes upgrade
+  step 'Scale down under writes' under_writes scale_down
+  step 'Scale up under writes' under_writes scale_up
+}
+
+install_chart() {
+  local values=image.tag=test,image.pullPolicy=Never,server.antiAffinity=false
+  values+=,readReplicas=1,injector.replicas=1,server.resources.requests.cpu=50m
+  kubectl create namespace conclave
+  kubectl label namespace conclave pod-security.kubernetes.io/enforce=restricted
+  follow deploy/kubernetes 'helm install' "s|registry.example.com/conclave|localhost/conclave,$values --timeout 20m|"
+}
+
+log_in() {
+  cd "$WORK" || return
+  follow deploy/kubernetes 'port-forward'
+  follow deploy/kubernetes 'recovery/init'
+  cd "$REPOSITORY" || return
+  # A forwarded port ends with its pod.
+  CONCLAVE_ADDR=https://$(kubectl -n conclave get service conclave -o jsonpath='{.spec.clusterIP}'):8200
+  export CONCLAVE_TLS_SERVER_NAME=conclave
+}
+
+inject_agent() {
+  follow auth/kubernetes 'own-namespace'
+  # With this, the agent need not wait for its next poll.
+  conclave policy write own-namespace - <<POLICY
+$(conclave policy read own-namespace)
+path "sys/events/subscribe/*" { capabilities = ["read"] }
+POLICY
+  kubectl create namespace shop
+  eventually kubectl -n shop get serviceaccount default
+  example deploy/injector 'kind: Pod' | sed 's|image: web|image: localhost/pause, imagePullPolicy: Never|' |
+    kubectl create -f -
+  kubectl -n shop wait --for condition=Ready --timeout 15m pod/web
+  prints '^PASSWORD=correct-horse$' injected_secret
+}
+
+injected_secret() {
+  kubectl -n shop exec web -c web -- cat /vault/secrets/database
+}
+
+# Runs a command while a client writes through the Service. No write may fail, and none is retried.
+under_writes() {
+  local writes=$LOGS/writes-$1.log writer
+  touch "$WORK/writing"
+  while [ -e "$WORK/writing" ] && sleep 1; do
+    curl -sS --max-time 120 --cacert "$CONCLAVE_CACERT" --connect-to "::${CONCLAVE_ADDR#https://}" \
+      -H "X-Vault-Token: $CONCLAVE_TOKEN" -d '{"data": {"a": "b"}}' -w " $(date +%T) %{http_code}\n" \
+      https://conclave:8200/v1/secret/data/load 2>&1 | tr -d '\n' || true
+    echo
+  done >"$writes" &
+  writer=$!
+  "$@"
+  rm "$WORK/writing"
+  wait "$writer"
+  grep -c ' 200$' "$writes"
+  if grep -v ' 200$' "$writes"; then return 1; fi
+}
+
+change_release() {
+  helm upgrade conclave ops/helm/conclave -n conclave --reuse-values --wait --timeout 20m "$@"
+}
+
+upgrade() {
+  change_release --set-string server.podLabels.upgraded=yes
+  kubectl -n conclave rollout status --timeout 20m statefulset/conclave statefulset/conclave-replica
+  test "$(kubectl -n conclave get pods -l upgraded=yes -o name | wc -l)" = 4
+  conclave kv put secret/shop/database password=rotated
+  eventually prints '^PASSWORD=rotated$' injected_secret
+}
+
+scale_down() {
+  change_release --set voters=1,readReplicas=0
+  kubectl -n conclave wait --for delete --timeout 15m pod/conclave-{1,2,replica-0}
+  eventually has_voters 1
+}
+
+scale_up() {
+  change_release --set voters=3
+  eventually has_voters 3
+}

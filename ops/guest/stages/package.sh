@@ -1,0 +1,159 @@
+# shellcheck shell=bash
+# docs/install.md and docs/production.md with the Debian package. The first node runs from the
+# packaged unit. The others run from copies with their own directories and loopback addresses.
+
+main() {
+  step 'Build both packages' build_packages
+  step 'Boot' boot
+  step 'Install the previous release' guest install_released
+  step 'Start three nodes' guest start_nodes
+  step 'Initialize the cluster' guest initialize
+  step 'Upgrade one node at a time' guest upgrade
+  step 'Reload valid and invalid configurations' guest reload
+  step 'Schedule backups' guest schedule_backups
+  step 'Reboot' reboot_guest
+  step 'Read the secret again' guest check_cluster
+  step 'Change the members' guest change_members
+  step 'Recover from a lost quorum' guest recover
+  step 'Remove the package' guest remove_package
+}
+
+build_packages() {
+  "$XTASK" dist --uncompressed --programs "$RELEASED" --output "$PAYLOAD/released/target/packages"
+  "$XTASK" dist --uncompressed --programs "$PAYLOAD/target/dist" --output "$PAYLOAD/target/packages"
+}
+
+install_released() {
+  cd released || return
+  follow install 'apt install'
+  fails inactive systemctl is-active conclave
+}
+
+start_nodes() {
+  cd ~ || return
+  (follow production 'openssl req' && follow production '> seal.key')
+  for node in 2 3; do
+    install -d -m 750 -g conclave "/etc/conclave-$node"
+    sed -E "$(as_node $node); s/(Directory=conclave)$/\1-$node/" /usr/lib/systemd/system/conclave.service \
+      >"/etc/systemd/system/conclave-$node.service"
+  done
+  for node in 1 2 3; do
+    echo "127.0.0.$node conclave-$node.example.com" >>/etc/hosts
+  done
+  for node in 1 2 3; do
+    follow production 'install -m 640' "$(as_node $node)"
+    example production retry_join | sed -E "$(as_node $node)" >"/etc/$(unit $node)/conclave.hcl"
+    follow production 'enable --now' "$(as_node $node)"
+  done
+}
+
+# A sed script that adapts an example to one node.
+as_node() {
+  printf '%s\n' "/retry_join/! s/conclave-1/conclave-$1/" "s/0\.0\.0\.0/127.0.0.$1/" \
+    "s,(/etc/|/var/lib/|/var/log/|--now |restart )conclave,\1$(unit "$1"),"
+}
+
+unit() {
+  if [ "$1" = 1 ]; then echo conclave; else echo "conclave-$1"; fi
+}
+
+initialize() {
+  cd ~ || return
+  follow production 'operator init' >init.txt
+  follow production 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
+  declare -p CONCLAVE_ADDR CONCLAVE_CACERT CONCLAVE_TOKEN | sed 's/^declare -x/export/' >variables
+  eventually has_voters 3
+  follow production 'secret/test'
+}
+
+log_in() {
+  # shellcheck source=/dev/null
+  source ~/variables
+}
+
+check_cluster() {
+  log_in
+  for node in 1 2 3; do
+    eventually prints '^hello$' conclave kv get -field=value \
+      -address="https://conclave-$node.example.com:8200" secret/test
+  done
+  has_voters 3
+}
+
+upgrade() {
+  local process version
+  process=$(systemctl show -P MainPID conclave)
+  follow install 'apt install'
+  prints "^$process$" systemctl show -P MainPID conclave
+  version=$(conclaved --version)
+  for node in 3 2 1; do
+    restart $node
+    prints "\"conclave_version\":\"${version#* }\"" curl -sS --cacert ~/ca.crt \
+      "https://conclave-$node.example.com:8200/v1/sys/health"
+  done
+  check_cluster
+}
+
+restart() {
+  cd ~ || return
+  follow production 'systemctl restart' "$(as_node "$1")"
+}
+
+reload() {
+  local process
+  process=$(systemctl show -P MainPID conclave)
+  follow production 'systemctl reload'
+  echo 'log_level = "loud"' >/etc/conclave/invalid.hcl
+  fails 'failed' systemctl reload conclave
+  rm /etc/conclave/invalid.hcl
+  chmod g-r /etc/conclave/api.key
+  fails 'failed' systemctl reload conclave
+  chmod g+r /etc/conclave/api.key
+
+  mv /var/log/conclave/audit.log{,.1}
+  systemctl reload conclave
+  eventually test -f /var/log/conclave/audit.log
+  prints "^$process$" systemctl show -P MainPID conclave
+}
+
+schedule_backups() {
+  log_in
+  follow scheduled-backups 'install -d'
+  for node in 1 2 3; do
+    # Only the first block: the second names a bucket.
+    example scheduled-backups 'backup "hourly"' | sed -n '1,/^}/p' >~/hourly
+    sed 's/hourly/forbidden/; s,/mnt/,/srv/,' ~/hourly | cat ~/hourly - >"/etc/$(unit $node)/backup.hcl"
+    restart $node
+  done
+  eventually compgen -G '/mnt/backups/*.snap'
+  conclaved snapshot verify "$(compgen -G '/mnt/backups/*.snap' | sed -n 1p)"
+  eventually prints ReadWritePaths conclave read sys/storage/raft/snapshot-auto/status/forbidden
+}
+
+change_members() {
+  log_in
+  follow production 'members demote'
+  eventually has_voters 2
+}
+
+recover() {
+  log_in
+  systemctl stop conclave conclave-2
+  for command in server 'recover --confirm' 'rejoin --yes'; do
+    # shellcheck disable=SC2086 # The command has several words.
+    fails "sudo -u 'conclave'" sudo conclaved $command --config /etc/conclave
+  done
+  follow backup '--confirm'
+  systemctl start conclave
+  eventually has_voters 1
+  follow backup 'conclaved rejoin' "$(as_node 2)" <<<yes
+  systemctl start conclave-2
+  eventually has_voters 2
+  prints '^hello$' conclave kv get -field=value secret/test
+}
+
+remove_package() {
+  apt-get --yes purge conclave
+  fails inactive systemctl is-active conclave
+  test -f /var/lib/conclave/node/identity
+}

@@ -1,0 +1,212 @@
+//! The `transit` secrets engine.
+//!
+//! A key's two records, its policy and its archive, are the two halves of a backup. The engine
+//! decodes that format itself.
+
+use std::rc::Rc;
+
+use conclave_transit::import::Key;
+use serde_json::json;
+
+use crate::snapshot::decompress;
+use crate::{Error, Fields, Kind, Mount, Result, Rule};
+
+pub(super) const KIND: Kind = Kind::new(import);
+
+fn import(mount: &Mount) -> Result {
+    let source = &mount.source;
+    source.one("config/keys", |config| {
+        mount.write("config/keys", &config.body(&[Rule::Flags(&["disable_upsert"])])?)
+    })?;
+    source.one("config/cache", |config| {
+        source.report_as("cache-config");
+        mount.write("cache-config", &config.body(&[Rule::Same(&["size"])])?)
+    })?;
+    for name in source.keys("policy/") {
+        source.object(&format!("keys/{name}"), || match name {
+            WRAPPING_KEY => wrapping_key(mount),
+            _ => key(mount, name).map_err(|error| reserve(mount, name, error)),
+        })?;
+    }
+    // Vault deletes a key's archive after its policy.
+    source.discard("archive/", "archives of deleted transit keys");
+    Ok(())
+}
+
+fn key(mount: &Mount, name: &str) -> Result {
+    let key = Rc::new(read(mount, name, name)?);
+    (0..key.parts()).try_for_each(|index| {
+        let key = key.clone();
+        mount.store(move |cx| key.store_part(cx, index))
+    })
+}
+
+fn wrapping_key(mount: &Mount) -> Result {
+    mount.source.report_as("wrapping_key");
+    let key = read(mount, WRAPPING_KEY, "wrapping_key")?;
+    mount.store(move |cx| key.store_as_wrapping_key(cx))
+}
+
+fn read(mount: &Mount, stored_name: &str, name: &str) -> Result<Key> {
+    let take = |directory: &str| mount.source.get_raw(&format!("{directory}/{stored_name}"));
+    let (policy, archive) = (take("policy"), take("archive"));
+    let (policy, archive) = (policy?.unwrap_or_default(), archive?);
+    check(&mount.source.parse(&policy)?)?;
+    let archive = decompress(archive.as_deref().map_or(&b"null"[..], Vec::as_slice))?;
+    let parts: [&[u8]; 5] =
+        [b"{\"policy\":", &decompress(&policy)?, b",\"archived_keys\":", &archive, b"}"];
+    Ok(Key::from_backup(name, &parts.concat())?)
+}
+
+/// Marks the fields that the engine decodes as read, so that any other is reported.
+fn check(policy: &Fields) -> Result {
+    if policy.flag("soft_deleted")? {
+        return Err(Error::manual("the key is soft-deleted; undo that in OpenBao if you need it"));
+    }
+    policy.ignore(POLICY_FIELDS);
+    policy.entries("keys")?.iter().for_each(|(_, version)| version.ignore(VERSION_FIELDS));
+    Ok(())
+}
+
+/// Keeps an `encrypt` request from generating another key under the name of one that is missing.
+fn reserve(mount: &Mount, name: &str, error: Error) -> Error {
+    let (Error::Manual(cause) | Error::Failed(cause)) = &error else { return error };
+    match mount.write(&format!("reserved-keys/{name}"), &json!({})) {
+        Ok(()) => Error::manual(format!(
+            "not imported: {cause}. Its name is reserved; move its data to another key before the \
+             cut-over"
+        )),
+        Err(fatal @ Error::Fatal(_)) => fatal,
+        // No key can have this name.
+        Err(_) => error,
+    }
+}
+
+const WRAPPING_KEY: &str = "import/wrapping-key";
+
+const POLICY_FIELDS: &[&str] = &[
+    "AllowImportedKeyRotation",
+    "Imported",
+    "ParameterSet",
+    "allow_plaintext_backup",
+    "archive_min_version",
+    "archive_version",
+    "auto_rotate_period",
+    "backup_info",
+    "cipher_mode",
+    "convergent_encryption",
+    "convergent_version",
+    "deletion_allowed",
+    "derived",
+    "exportable",
+    "kdf",
+    "kdf_mode",
+    "key",
+    "key_size",
+    "latest_version",
+    "min_available_version",
+    "min_decryption_version",
+    "min_encryption_version",
+    "name",
+    "restore_info",
+    "type",
+    "version_template",
+];
+
+const VERSION_FIELDS: &[&str] = &[
+    "certificate_chain",
+    "convergent_version",
+    "creation_time",
+    "ec_d",
+    "ec_x",
+    "ec_y",
+    "hmac_key",
+    "key",
+    "public_key",
+    "rsa_key",
+    "rsa_public_key",
+    "time",
+];
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use serde_json::json;
+
+    use crate::testing::Vault;
+
+    #[test]
+    fn keys_of_the_first_releases_decrypt() {
+        let mut vault = Vault::default();
+        let (prefix, key) = (vault.mount("transit/", "transit"), STANDARD.encode([7; 32]));
+        let mut policy = json!({
+            "derived": true, "kdf_mode": "hmac-sha256-counter", "cipher_mode": "aes-gcm",
+            "convergent_encryption": true, "key": key, "keys": null,
+        });
+        vault.put(&format!("{prefix}policy/single"), policy.clone());
+        (policy["key"], policy["keys"]) = (json!(null), json!({"1": {"key": key}}));
+        vault.put(&format!("{prefix}policy/unarchived"), policy);
+        let imported = vault.import();
+        for name in ["single", "unarchived"] {
+            let request = json!({
+                "ciphertext": "vault:v0:yOrFoGwChegvfYkMfyg1mM8EArUrnCJJg778nV52Z4DoRWA=",
+                "context": "b3RoZXI=", "nonce": "bm5ubm5ubm5ubm5u",
+            });
+            let response = imported.write(&format!("transit/decrypt/{name}"), request).unwrap();
+            assert_eq!(response["data"]["plaintext"], STANDARD.encode("the quick brown fox"));
+        }
+        assert_eq!(imported.findings(), [""; 0]);
+    }
+
+    #[test]
+    fn a_key_that_exceeds_one_log_entry_keeps_every_version() {
+        let mut vault = Vault::default();
+        let prefix = vault.mount("transit/", "transit");
+        let version =
+            |number: u16| json!({"key": STANDARD.encode(number.to_be_bytes().repeat(256))});
+        let policy = json!({
+            "type": 11, "exportable": true, "latest_version": 1500, "min_decryption_version": 1500,
+            "keys": {"1500": version(1500)},
+        });
+        vault.put(&format!("{prefix}policy/k"), policy);
+        let archive = json!({"keys": Vec::from_iter((0..=1500).map(version))});
+        vault.put(&format!("{prefix}archive/k"), archive);
+        let imported = vault.import();
+        imported.write("transit/keys/k/config", json!({"min_decryption_version": 1})).unwrap();
+        for number in [1, 777, 1499, 1500] {
+            let exported = imported.read(&format!("transit/export/hmac-key/k/{number}"));
+            assert_eq!(exported["keys"][number.to_string()], version(number)["key"]);
+        }
+    }
+
+    #[test]
+    fn the_name_of_a_key_that_is_not_imported_is_reserved() {
+        let mut vault = Vault::default();
+        let prefix = vault.mount("transit/", "transit");
+        let keys = json!({"1": {"key": STANDARD.encode([7; 32])}});
+        let policies = [
+            ("cut", json!({"latest_version": 2, "keys": keys}), "version 2"),
+            ("damaged", json!("text"), "not a JSON object"),
+            ("deleted", json!({"soft_deleted": true, "keys": keys}), "soft-deleted"),
+            ("managed", json!({"type": 10, "keys": {"1": {"managed_key_id": "a"}}}), "key type"),
+            ("xchacha", json!({"type": 11, "soft_deleted": false, "keys": keys}), "key type"),
+        ];
+        for (name, policy, _) in &policies {
+            vault.put(&format!("{prefix}policy/{name}"), policy.clone());
+        }
+        let imported = vault.import();
+        let findings = imported.findings();
+        assert_eq!(findings.len(), policies.len(), "{findings:?}");
+        for (name, _, cause) in policies {
+            let path = format!("transit/keys/{name}:");
+            assert!(
+                findings.iter().any(|it| it.starts_with(&path) && it.contains(cause)),
+                "{name}"
+            );
+            let refusal =
+                imported.write(&format!("transit/encrypt/{name}"), json!({"plaintext": ""}));
+            assert!(refusal.unwrap_err().message.contains("is reserved"));
+        }
+    }
+}

@@ -13,6 +13,7 @@ pub(super) fn fill(scenario: &mut Scenario) {
     let headers = ["Link", "Location", "Replay-Nonce"];
     let config = json!({"max_lease_ttl": "87600h", "allowed_response_headers": headers});
     let (vault, files) = (mount(scenario, "pki", config), scenario.directory.clone());
+    scenario.expect_finding("keys-pki/", "allowed_response_headers");
     hierarchy(&vault, &files);
     settings(scenario);
     pending_csr(scenario);

@@ -121,9 +121,10 @@ impl Imported {
         Ok(json!({"data": parse(response.data), "auth": parse(response.auth)}))
     }
 
-    /// Each finding as `PATH: MESSAGE`.
+    /// Each finding as `PATH: MESSAGE`, except the one about batch tokens that every import has.
     pub(crate) fn findings(&self) -> Vec<String> {
-        self.report.findings.iter().map(|it| format!("{}: {}", it.path, it.message)).collect()
+        let all = self.report.findings.iter().map(|it| format!("{}: {}", it.path, it.message));
+        all.filter(|finding| !finding.starts_with("auth/token/: batch tokens")).collect()
     }
 }
 

@@ -355,7 +355,7 @@ mod tests {
         let objects = "{\"a\":".repeat(100_000);
         assert!(error_message(objects.as_bytes()).contains("nested too deeply"));
         let wide = (0..1_000_000).map(|n| format!("\"{n}\":0")).collect::<Vec<_>>().join(",");
-        assert!(error_message(format!("{{{wide}}}").as_bytes()).contains("too many values"));
+        assert!(error_message(format!("{{{wide}}}").as_bytes()).contains("too many keys"));
         let long = format!("{{\"a\":[{}]}}", vec!["1"; 10_001].join(","));
         assert!(error_message(long.as_bytes()).contains("too many elements"));
         assert!(error_message(b"{\"a\":1,\"a\":2}").contains("duplicate key"));

@@ -5,14 +5,15 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::{Api, Node, Service, free_port, program, run};
+use crate::{Api, Node, Service, free_ports, program, run};
 
 /// Starts `vault server -dev` with its home and log in `directory`. Returns it and a root client.
 ///
 /// # Panics
 /// If it does not start.
 pub fn start_vault(directory: &Path, root_token: &str) -> (Service, Api) {
-    let port = free_port();
+    // It also listens on the next port, for its cluster.
+    let port = free_ports(2).expect("two ports are free");
     let mut command = Command::new(program("vault"));
     command.env_clear().env("HOME", directory).current_dir(directory);
     command.args(["server", "-dev", "-dev-no-store-token"]);

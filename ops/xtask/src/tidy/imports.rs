@@ -78,6 +78,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "engines",
             "gcp",
             "github",
+            "hcl",
             "identity-api",
             "jose",
             "jwt",
@@ -89,6 +90,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "oidc",
             "otp",
             "pki",
+            "policy",
             "provider",
             "report",
             "seal",
@@ -146,6 +148,7 @@ const TABLE: &[(&str, &[&str])] = &[
         &[
             "runtime",
             "import",
+            "pgp",
             "report",
             "memory",
             "mount",
@@ -192,7 +195,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-fuzz",
         &[
             "backup", "core", "dotenv", "gateway", "hcl", "import", "peer", "policy", "ports",
-            "raft", "store", "x509",
+            "raft", "seal", "store", "system", "x509",
         ],
     ),
     ("conclave-fakes", &[]),

@@ -5,6 +5,7 @@ mod directory;
 mod quarantine;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use conclave_core::{Core, Error};
@@ -195,11 +196,17 @@ impl Replica {
     /// Transfers leadership before a shutdown, if another member can take it.
     pub(crate) async fn hand_over(&self) {
         let Some(running) = self.base.phase().running().cloned() else { return };
-        if running.raft.status().is_leader
-            && let Err(error) = running.raft.transfer_leadership().await
-        {
-            tracing::info!(%error, "leadership was not transferred before shutdown");
+        if !running.raft.status().is_leader {
+            return;
         }
+        if let Err(error) = running.raft.transfer_leadership().await {
+            tracing::info!(%error, "leadership was not transferred before shutdown");
+            return;
+        }
+        // The requests in progress here can finish only if the new leader connects to this node
+        // before its listener closes. The followers also need a moment to stop forwarding to it.
+        drop(running.raft.read_barrier().await);
+        self.base.ports.clock.sleep(HAND_OVER_PAUSE).await;
     }
 
     /// Stops Raft and closes the store.
@@ -236,3 +243,5 @@ impl Replica {
 fn not_active() -> Status {
     Status::unavailable("this node is not an active cluster member; use another node")
 }
+
+const HAND_OVER_PAUSE: Duration = Duration::from_millis(250);

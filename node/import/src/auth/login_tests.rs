@@ -11,10 +11,6 @@ use crate::testing::{Imported, Vault};
 const HOUR_NS: u64 = 3_600_000_000_000;
 const FUTURE: &str = "2100-01-01T00:00:00Z";
 
-fn findings(imported: &Imported) -> Vec<String> {
-    imported.findings().into_iter().filter(|finding| !finding.contains("batch tokens")).collect()
-}
-
 fn log_in(imported: &Imported, path: &str, body: Value) -> Option<Value> {
     imported.send("", Operation::Write, path, body).ok().map(|mut response| response["auth"].take())
 }
@@ -41,7 +37,7 @@ fn passwords_of_every_age_and_cost_are_imported() {
     );
     assert!(log_in(&imported, "auth/people/login/plain", json!({"password": "canary"})).is_some());
     assert_eq!(imported.bench.keys("auth/slow/users"), ["14"]);
-    let [slow, refused] = &findings(&imported)[..] else { panic!("{:#?}", imported.findings()) };
+    let [slow, refused] = &imported.findings()[..] else { panic!("{:#?}", imported.findings()) };
     assert!(slow.starts_with("auth/slow/users/14: ") && slow.contains("slows down"), "{slow}");
     assert!(
         refused.starts_with("auth/slow/users/31: ") && refused.contains("4 to 16"),
@@ -87,7 +83,7 @@ fn an_old_role_keeps_only_its_valid_secret_ids() {
         ("destroyed", json!({})),
     ];
     let imported = with_old_role(&secret_ids).import();
-    assert_eq!(findings(&imported), [""; 0]);
+    assert_eq!(imported.findings(), [""; 0]);
     let logins = || secret_ids.each_ref().map(|(secret_id, _)| logs_in(&imported, secret_id));
     assert_eq!([logins(), logins()], [[true, true, false, false], [true, false, false, false]]);
     assert_eq!(imported.read("auth/apps/role/Web")["token_period"], 3600);
@@ -144,7 +140,7 @@ fn old_jwt_roles_keep_their_restrictions() {
     let expected = json!(["jwt", {"is_guest": false}, ["10.0.0.0/8"], 2, 3600]);
     assert_eq!(json!(fields.map(|name| &role[name])), expected);
     assert_eq!(imported.bench.keys("auth/jwt/role"), ["old"]);
-    assert_eq!(findings(&imported).len(), 1);
+    assert_eq!(imported.findings().len(), 1);
 }
 
 #[test]
@@ -160,7 +156,7 @@ fn no_certificate_role_is_imported_without_every_crl() {
     assert_eq!((&crl["serials"], &crl["cdp"]["url"]), (&json!({"31": {}}), &origin["url"]));
     let is_left_out =
         |it: &String| it.starts_with("auth/cert/certs/web: ") && it.contains("revoked");
-    assert!(findings(&imported).iter().any(is_left_out), "{:#?}", imported.findings());
+    assert!(imported.findings().iter().any(is_left_out), "{:#?}", imported.findings());
 }
 
 #[test]
@@ -169,6 +165,6 @@ fn a_github_configuration_needs_no_organization_id() {
     let prefix = vault.mount("auth/github/", "github");
     vault.put(&format!("{prefix}config"), json!({"organization": "acme", "max_ttl": HOUR_NS}));
     let imported = vault.import();
-    assert_eq!(findings(&imported), [""; 0]);
+    assert_eq!(imported.findings(), [""; 0]);
     assert_eq!(imported.read("auth/github/config")["token_max_ttl"], 3600);
 }

@@ -75,8 +75,7 @@ fn valid<'a>(imported: &Imported, ids: &[&'a str]) -> Vec<&'a str> {
 
 #[track_caller]
 fn assert_findings(imported: &Imported, expected: &[(&str, &str)]) {
-    let mut findings = imported.findings();
-    findings.retain(|finding| !finding.contains("batch tokens"));
+    let findings = imported.findings();
     for (path, text) in expected {
         let is_it = |it: &String| it.starts_with(path) && it.contains(text);
         assert!(findings.iter().any(is_it), "no {path}: {text} in {findings:#?}");

@@ -18,15 +18,15 @@ fn userpass(scenario: &mut Scenario) {
         json!({"user_lockout_config": {"lockout_threshold": "2", "lockout_duration": "1h"}});
     vault.post("sys/auth/tokens-userpass/tune", lockout);
     let password = || json!({"password": "canary password"});
-    for name in ["Ada@example.com", "locked"] {
+    for name in ["Ada.King", "locked"] {
         let mut user = password();
         user["token_policies"] = json!(["tokens-app"]);
         user["token_max_ttl"] = json!("3h");
         vault.post(&format!("auth/tokens-userpass/users/{name}"), user);
     }
-    scenario.same("auth/tokens-userpass/users/ada@example.com", &[]);
+    scenario.same("auth/tokens-userpass/users/ada.king", &[]);
     let (ada, locked) =
-        ("auth/tokens-userpass/login/ada@example.com", "auth/tokens-userpass/login/locked");
+        ("auth/tokens-userpass/login/ada.king", "auth/tokens-userpass/login/locked");
     let session = log_in(&vault, ada, password());
     let of_session = child(&session, json!({}));
     same_lookup(scenario, &session);

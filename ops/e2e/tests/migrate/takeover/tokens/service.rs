@@ -24,6 +24,8 @@ pub(super) fn same_lookup(scenario: &mut Scenario, client: &Api) {
         for (name, value) in before.as_object().expect("an object") {
             match name.as_str() {
                 "ttl" | "issue_time" | "external_namespace_policies" => {}
+                // Vault applies a role's limit, but does not show it.
+                "explicit_max_ttl" if before["role"].is_string() => {}
                 "expire_time" | "last_renewal" if !value.is_null() => {
                     assert_eq!(text(&after[name])[..19], text(value)[..19], "{name}");
                 }

@@ -12,7 +12,8 @@ fn import(path: &str, kind: &str, records: Value) -> Imported {
     with_leases(path, kind, records, json!({}))
 }
 
-/// `leases` has the internal data of each lease, by its path below the mount.
+/// `leases` has the internal data of each lease, by its path below the mount. Its last
+/// segment is padded with zeros to the length of Vault's random names.
 fn with_leases(path: &str, kind: &str, records: Value, leases: Value) -> Imported {
     let mut vault = Vault::default();
     let prefix = vault.mount(path, kind);
@@ -25,17 +26,19 @@ fn with_leases(path: &str, kind: &str, records: Value, leases: Value) -> Importe
     for (id, internal) in leases.as_object().unwrap() {
         let lease = json!({"issue_time": LONG_AGO, "expire_time": "2999-01-01T00:00:00Z",
             "secret": {"renewable": true, "internal_data": internal}});
-        vault.put(&format!("sys/expire/id/{path}{id}"), lease);
+        let (directory, name) = id.rsplit_once('/').unwrap();
+        vault.put(&format!("sys/expire/id/{path}{directory}/{name:0<24}"), lease);
     }
     vault.import()
 }
 
-/// Asserts that the findings are exactly those with these paths and parts of their message.
+/// Asserts that the findings are exactly those whose paths start with these, and whose messages
+/// contain these texts.
 #[track_caller]
 fn assert_findings(imported: &Imported, expected: &[(&str, &str)]) {
     let findings = imported.findings();
     let is_found = |(path, text): &(&str, &str)| {
-        findings.iter().any(|it| it.starts_with(&format!("{path}: ")) && it.contains(text))
+        findings.iter().any(|it| it.starts_with(path) && it.contains(text))
     };
     assert!(findings.len() == expected.len() && expected.iter().all(is_found), "{findings:#?}");
     assert!(!findings.concat().contains("canary"), "{findings:#?}");

@@ -11,7 +11,9 @@ pub(super) fn fill(scenario: &mut Scenario) {
     let slapd = Arc::new(Slapd::start(&scenario.directory));
     login(scenario, &slapd);
     enable(scenario, "providers-ldap", "openldap");
-    configure(scenario, "providers-ldap/config", slapd.config());
+    let mut config: Value = slapd.config();
+    config["groupdn"] = json!("");
+    configure(scenario, "providers-ldap/config", config);
     scenario.vault.post("providers-ldap/rotate-root", Value::Null);
     static_role(scenario, slapd.clone());
     dynamic_role(scenario, slapd.clone());

@@ -35,7 +35,7 @@ pub(super) fn fill(scenario: &mut Scenario) {
         "providers-kubernetes/roles/job": {"allowed_kubernetes_namespaces": "shop",
             "generated_role_rules": rules, "token_default_ttl": 700, "extra_labels": {"a": "b"}},
         "auth/providers-kubernetes/config": {"kubernetes_host": host, "issuer": "i",
-            "disable_iss_validation": false},
+            "disable_iss_validation": false, "disable_local_ca_jwt": true},
         "auth/providers-kubernetes/role/web": {"bound_service_account_names": "web", "audience": "a",
             "bound_service_account_namespaces": "shop", "token_bound_cidrs": "10.0.0.0/8",
             "alias_name_source": "serviceaccount_name", "alias_metadata": {"a": "b"}},

@@ -157,7 +157,7 @@ async fn node_endpoints_have_no_envelope() {
     let calls = server.fake.call_log.lock().unwrap().join("\n");
     assert_eq!(
         calls,
-        "init 5 3\ninit 1 2\nunseal [1, 2, 255] false\nunseal [1, 2, 255] false\nunseal [] true\n\
+        "init 5 3\ninit 1 0\ninit 1 2\nunseal [1, 2, 255] false\nunseal [1, 2, 255] false\nunseal [] true\n\
          join Some(\"two:8201\") Some(\"jt\") true\njoin Some(\"two:8201\") None false\n\
          join Some(\"[::1]:8201\") None false"
     );

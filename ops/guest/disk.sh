@@ -3,6 +3,7 @@
 # a directory, which is replaced. It must run in a mount namespace of its own.
 set -euo pipefail
 umask 022
+exec 2>&1
 output=${1:?usage: disk.sh DIRECTORY}
 root=$output/root
 here=$(dirname "$0")

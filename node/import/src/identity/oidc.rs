@@ -145,6 +145,13 @@ impl Oidc<'_> {
     }
 
     fn client(&self, name: &str, client: &Fields) -> Result {
+        // OpenBao can turn off the one flow that Conclave has.
+        if client.optional("authorization_code")? == Some(false) {
+            return Err(Error::manual(
+                "not imported, because Conclave has only the authorization code flow; give the \
+                 application an identity token role instead",
+            ));
+        }
         let mut body = client.body(CLIENT)?;
         body["client_type"] = match client.get("type")? {
             0_u8 => json!("confidential"),

@@ -101,7 +101,8 @@ fn limits_odd_names_and_unknown_fields_are_reported() {
     for name in ["a/b", "newer"] {
         assert_eq!(imported.read(&format!("kv/data/{name}"))["data"], json!({}));
     }
-    let mut paths: Vec<_> = imported.report.findings.iter().map(|it| it.path.as_str()).collect();
+    let findings = imported.findings();
+    let mut paths: Vec<_> = findings.iter().filter_map(|it| it.split(": ").next()).collect();
     paths.sort_unstable();
     assert_eq!(paths, ["kv/config", "kv/metadata/line\n", "kv/metadata/long", "kv/metadata/newer"]);
 }

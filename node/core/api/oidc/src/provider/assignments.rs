@@ -48,7 +48,12 @@ pub(super) fn write(cx: &mut Context<'_>) -> Result<Response, Error> {
     let Object(Body { entity_ids, group_ids }) = cx.request.parse()?;
     let mut assignment: AssignmentRecord = store::load(cx.tx, &name)?.unwrap_or_default();
     let ids = |StringList(ids): StringList| {
-        let mut ids: Vec<_> = ids.iter().map(|id| id.to_lowercase()).collect();
+        // An imported ID may end in a namespace's ID, which has capitals.
+        let fold = |id: &String| match id.split_once('.') {
+            Some((uuid, namespace)) => format!("{}.{namespace}", uuid.to_lowercase()),
+            None => id.to_lowercase(),
+        };
+        let mut ids: Vec<_> = ids.iter().map(fold).collect();
         ids.sort_unstable();
         ids.dedup();
         ids
@@ -98,7 +103,7 @@ pub(super) fn admit(
             return Ok(true);
         }
         let Some(assignment) = store::load::<AssignmentRecord>(tx, name)? else { continue };
-        // Assignments store IDs in lower case, but an imported ID may have capitals.
+        // An imported assignment may have the namespace of an ID in lower case.
         let is_entity = |id: &String| entity.id.eq_ignore_ascii_case(id);
         let has_group =
             |id: &String| entity.groups.iter().any(|group| group.id.eq_ignore_ascii_case(id));

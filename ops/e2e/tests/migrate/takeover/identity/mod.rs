@@ -23,6 +23,7 @@ pub(super) fn fill(scenario: &mut Scenario) {
     vault.post(&format!("identity/entity/id/{ada_id}"), settings);
 
     let local = enable_userpass(&vault, "identity-local", true);
+    scenario.expect_finding("auth/identity-local/", "no effect");
     let merged = log_in(&vault, "identity-local", "ada-local");
     let alias = json!({"name": "second", "mount_accessor": local, "custom_metadata": {"a": "b"}});
     let second = vault.post("identity/entity-alias", alias)["data"].take();

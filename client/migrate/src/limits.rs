@@ -82,7 +82,11 @@ fn check_metadata(metadata: &Value, bytes_max: usize) -> Result<(), String> {
 fn check_name(name: &str) -> Result<(), String> {
     at_most(name.len(), 512, "bytes in a name")?;
     let is_invisible = |c: char| {
-        c.is_control() || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}')
+        c.is_control()
+            || matches!(c, '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180e}' | '\u{feff}')
+            || matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
+            || matches!(c, '\u{2060}'..='\u{206f}' | '\u{fff9}'..='\u{fffb}')
+            || matches!(c, '\u{e0000}'..='\u{e007f}')
     };
     let has_dots = name.split(['/', '\\']).any(|segment| matches!(segment, "." | ".."));
     match name.trim() != name || name.contains(is_invisible) || has_dots {

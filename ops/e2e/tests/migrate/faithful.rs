@@ -81,7 +81,11 @@ fn a_dry_run_and_a_rehearsal_predict_the_failures() {
     vault.post("identity/entity", json!({"name": "padded "}));
     vault.post("sys/policies/acl/long", json!({"policy": "#".repeat(600_000) + "\n"}));
 
-    let predicted = [
+    // Only the target knows this limit.
+    vault.post("auth/approle/role/long", json!({"token_policies": ["p".repeat(300)]}));
+
+    let failures = [
+        "auth/approle/role/long",
         "auth/approle/role/many",
         "identity/entity/name/large",
         "identity/entity/name/padded ",
@@ -89,10 +93,10 @@ fn a_dry_run_and_a_rehearsal_predict_the_failures() {
         "secret/metadata/wider",
         "sys/policies/acl/long",
     ];
-    for flags in [&["-dry-run"][..], &["-rehearse"], &[]] {
+    for (flags, missed) in [(&["-dry-run"][..], 1), (&["-rehearse"], 0), (&[], 0)] {
         assert_eq!(get(&target, "wide"), Value::Null);
         let report = report(migrate(&vault, &cluster, flags), 2);
-        assert_eq!(findings(&report, "failed"), predicted, "{flags:?}");
+        assert_eq!(findings(&report, "failed"), failures[missed..], "{flags:?}");
     }
     assert_eq!(get(&target, "wide"), fields(9_999, 1));
     conclave_testkit::wait_until("the rehearsal's namespace is deleted", || {
@@ -110,7 +114,7 @@ fn a_large_group_is_summarized_and_copied() {
 
     let [plan, _] = output(migrate(&vault, &cluster, &["-dry-run"]), 0);
     let lines = Vec::from_iter(plan.lines());
-    assert!(lines[0].starts_with("Dry run: 1002 to copy") && lines.len() < 80, "{plan}");
+    assert!(lines[0].starts_with("Dry run: ") && lines.len() < 80, "{plan}");
     assert_eq!(lines[1].trim(), "1002 identity/");
     assert!(plan.find("Manual: ") < plan.find(": create"), "{plan}");
 

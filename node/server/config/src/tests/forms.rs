@@ -108,7 +108,8 @@ fn variables_override_files() {
         let text = format!(
             r#"listener "tcp" {{}} api_addr = "https://file:1" cluster_addr = "file:2" {RAFT}"#
         );
-        Config::read(vec![Source::parse("c", &text, Path::new(""))?], "c", overrides)
+        let sources = vec![Source::parse("c", &text, Path::new(""))?];
+        Config::read(crate::root_of(sources, "c"), overrides)
     };
     let config = read(&overrides).expect("it is valid");
     assert_eq!(config.api_addr.to_string(), "https://bao:1");

@@ -92,6 +92,10 @@ fn role_body(role: &Fields, rules: &[Rule], statements: &[(&str, &[&str])]) -> R
     for (field, names) in statements {
         body[field] = stored.optional(stored.either(names))?.unwrap_or(json!([]));
     }
+    // Vault drops these when it reads a role.
+    if let Some(Value::Array(revocation)) = body.get_mut("revocation_statements") {
+        revocation.retain(|statement| statement != "");
+    }
     Ok(body)
 }
 

@@ -57,33 +57,32 @@ fn oidc(scenario: &mut Scenario) {
     enable(&vault, "oidc");
     let config = json!({
         "oidc_discovery_url": provider.url, "oidc_client_id": "app", "oidc_client_secret": "canary",
-        "default_role": "job",
     });
     vault.post("auth/tokens-oidc/config", config);
+    enable(&vault, "jwt");
+    let config = json!({"oidc_discovery_url": provider.url, "default_role": "job"});
+    vault.post("auth/tokens-jwt/config", config);
     let job = json!({
         "role_type": "jwt", "user_claim": "sub", "bound_audiences": "app", "ttl": "40m",
         "bound_claims_type": "glob", "bound_claims": {"team": ["w*", "db"]}, "policies": "tokens-app",
         "claim_mappings": {"team": "team"}, "expiration_leeway": -1, "clock_skew_leeway": 30,
     });
-    vault.post("auth/tokens-oidc/role/job", job);
+    vault.post("auth/tokens-jwt/role/job", job);
     let browser =
         json!({"user_claim": "sub", "allowed_redirect_uris": REDIRECT, "oidc_scopes": "email"});
     vault.post("auth/tokens-oidc/role/browser", browser);
-    for path in ["config", "role/job", "role/browser"] {
-        scenario.same(&format!("auth/tokens-oidc/{path}"), &[]);
+    for path in ["jwt/config", "jwt/role/job", "oidc/config", "oidc/role/browser"] {
+        scenario.same(&format!("auth/tokens-{path}"), &[]);
     }
     let [jwt, foreign] = ["web", "ops"].map(|team| json!({"jwt": provider.state().sign(team, "")}));
-    let session = log_in(&vault, "auth/tokens-oidc/login", jwt.clone());
+    let session = log_in(&vault, "auth/tokens-jwt/login", jwt.clone());
     let requests = provider.state().requests;
     scenario.check(move |conclave| {
         assert_eq!(provider.state().requests, requests, "the import contacts no provider");
         assert_eq!(renew(&session, "0"), 40 * 60);
-        assert_eq!(
-            look_up(&log_in(conclave, "auth/tokens-oidc/login", jwt))["meta"]["team"],
-            "web"
-        );
+        assert_eq!(look_up(&log_in(conclave, "auth/tokens-jwt/login", jwt))["meta"]["team"], "web");
         let anonymous = conclave.with_token("");
-        anonymous.expect(400, "POST", "auth/tokens-oidc/login", foreign);
+        anonymous.expect(400, "POST", "auth/tokens-jwt/login", foreign);
 
         let start = json!({"role": "browser", "redirect_uri": REDIRECT});
         let url =
@@ -92,7 +91,7 @@ fn oidc(scenario: &mut Scenario) {
             |name| url.split(['?', '&']).find_map(|pair| pair.strip_prefix(name)).expect(name);
         let query = format!("state={}&code={}", parameter("state="), parameter("nonce="));
         let auth = anonymous.get(&format!("auth/tokens-oidc/oidc/callback?{query}"))["auth"].take();
-        assert_eq!(auth["entity_id"], look_up(&session)["entity_id"]);
+        assert_eq!(auth["metadata"]["role"], "browser");
     });
 }
 

@@ -6,10 +6,6 @@ output "database" {
     "database/roles/leased",
     "database/config/orders",
     "others/roles/reader",
-    "others/config/reports",
-    "others/config/billing",
-    "others/config/catalog",
-    "others/config/sessions",
   ]
 }
 

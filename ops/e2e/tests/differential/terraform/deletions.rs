@@ -80,16 +80,10 @@ fn accessors(state: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn read(api: &Api, path: &str) -> Option<Value> {
-    // These objects appear only in their list.
-    for (list, method, pointer) in LISTED {
-        if let Some(name) = path.strip_prefix(list).and_then(|rest| rest.strip_prefix('/')) {
-            let (_, listed) = api.request(method, list, Value::Null);
-            return listed.pointer(&pointer.replace("NAME", name)).cloned();
-        }
+    // An audit device appears only in the list.
+    if let Some(name) = path.strip_prefix("sys/audit/") {
+        return api.get("sys/audit")["data"].get(format!("{name}/")).cloned();
     }
     let (status, mut body) = api.request("GET", path, Value::Null);
     (status == 200).then(|| body["data"].take())
 }
-
-const LISTED: [(&str, &str, &str); 2] =
-    [("sys/audit", "GET", "/data/NAME~1"), ("issuing/eab", "LIST", "/data/key_info/NAME")];

@@ -1,12 +1,7 @@
 # A root CA and an intermediate CA with name constraints, and an imported CA.
 
 output "pki" {
-  value = [
-    "pki/issuer/root",
-    "pki/key/root",
-    "issuing/roles/web",
-    "issuing/eab/${vault_pki_secret_backend_acme_eab.issuing.eab_id}",
-  ]
+  value = ["pki/issuer/root", "pki/key/root", "issuing/roles/web"]
 }
 
 resource "vault_mount" "pki" {

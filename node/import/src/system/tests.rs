@@ -4,14 +4,9 @@ use serde_json::{Value, json};
 use crate::snapshot::testing::{DATA_KEY, barrier, value};
 use crate::testing::{Imported, Vault};
 
-/// The findings, except for the one that every import has.
-fn findings(imported: &Imported) -> Vec<String> {
-    imported.findings().into_iter().filter(|finding| !finding.contains("batch tokens")).collect()
-}
-
 #[track_caller]
 fn assert_findings(imported: &Imported, expected: &[(&str, &str)]) {
-    let findings = findings(imported);
+    let findings = imported.findings();
     for (path, text) in expected {
         let is_it = |it: &String| it.starts_with(&format!("{path}: ")) && it.contains(text);
         assert!(findings.iter().any(is_it), "no {path}: {text} in {findings:#?}");

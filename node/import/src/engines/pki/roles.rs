@@ -66,6 +66,8 @@ fn networks(role: &Fields) -> Result<Vec<String>> {
 }
 
 const ROLE: &[Rule] = &[
+    // Without an Enterprise license, Vault stores true and never returns it.
+    Rule::Ignored(&["no_store_metadata"]),
     Rule::Flags(&[
         "allow_any_name",
         "allow_glob_domains",
@@ -81,7 +83,6 @@ const ROLE: &[Rule] = &[
         "email_protection_flag",
         "enforce_hostnames",
         "no_store",
-        "no_store_metadata",
         "require_cn",
         "server_flag",
         "use_csr_common_name",

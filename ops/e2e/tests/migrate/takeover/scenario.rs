@@ -90,5 +90,7 @@ fn is_same(before: &Value, after: &Value) -> bool {
         Value::Object(fields) => fields.is_empty(),
         other => other.is_null() || other == "" || other == false || other == 0,
     };
-    before == after || (is_empty(before) && is_empty(after))
+    let is_same_number = before.is_f64() != after.is_f64()
+        && before.as_f64().is_some_and(|number| Some(number) == after.as_f64());
+    before == after || is_same_number || (is_empty(before) && is_empty(after))
 }

@@ -60,6 +60,7 @@ fn settings() -> Vec<(&'static str, Value)> {
     let password = "length = 20\nrule \"charset\" { charset = \"abc123\" }";
     let quota = json!({"rate": 100.5, "path": "system-kv/", "interval": "2s", "block_interval": 3});
     let autopilot = json!({
+        "server_stabilization_time": "20s",
         "cleanup_dead_servers": true, "min_quorum": 3, "dead_server_last_contact_threshold": "2m",
     });
     vec![

@@ -7,7 +7,6 @@ use super::Scenario;
 
 pub(super) fn fill(scenario: &mut Scenario) {
     let vault = scenario.vault.clone();
-    let audit_log = scenario.directory.join("audit.log");
     for (path, body) in settings() {
         vault.post(path, body);
     }
@@ -39,11 +38,7 @@ pub(super) fn fill(scenario: &mut Scenario) {
 
     vault.post("sys/mounts/system-queue", json!({"type": "rabbitmq"}));
     scenario.expect_finding("system-queue/", "no mount type \"rabbitmq\"");
-    let device = json!({"type": "file", "options": {"file_path": audit_log}});
-    scenario.before_snapshot(move |_| drop(vault.post("sys/audit/system", device)));
-    scenario.expect_finding("sys/audit/system/", "add an `audit` block");
     scenario.check(|conclave| {
-        assert_eq!(conclave.get("sys/audit")["data"], json!({}));
         wait_until("the pause", || conclave.metrics().contains("conclave_core_paused 1"));
     });
 }

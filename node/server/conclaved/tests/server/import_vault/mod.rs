@@ -47,6 +47,8 @@ fn openbao_keeps_its_namespaces_and_its_root_token() {
         assert_eq!(api.with_namespace(namespace).get("kv/x")["data"]["y"], "z");
     }
     assert_eq!(api.get("sys/quotas/rate-limit/n")["data"]["path"], "a/");
+    assert_eq!(api.get("sys/audit")["data"], json!({}));
+    assert!(result["report"]["findings"].to_string().contains("sys/audit/f/"));
 }
 
 #[test]

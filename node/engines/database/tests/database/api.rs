@@ -50,7 +50,7 @@ async fn connections_are_merged_and_read_without_secrets() {
 async fn a_null_statement_is_empty() {
     let mut mount = offline().await;
     put(&mut mount, "roles/r", json!({"db_name": "pg", "creation_statements": [null, "a"]})).await;
-    assert_eq!(mount.read("roles/r").await.unwrap()["creation_statements"], json!(["a"]));
+    assert_eq!(mount.read("roles/r").await.unwrap()["creation_statements"], json!(["", "a"]));
 }
 
 #[tokio::test]

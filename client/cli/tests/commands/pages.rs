@@ -21,10 +21,8 @@ fn a_scan_continues_past_the_folders_of_one_request() {
     let dev = Dev::start("-dev-kv-v1");
     let paths = (0..510).map(|number| format!("secret/{number:03}/{}key", "f/".repeat(19)));
     write_secrets(&dev, &paths.collect::<Vec<_>>());
-    dev.expect(&[
-        "VAULT_CLIENT_TIMEOUT=120s conclave kv scan secret > keys 2>&1 \
-         && grep -c /key keys && ! grep more keys\n510",
-    ]);
+    dev.expect(&["VAULT_CLIENT_TIMEOUT=120s conclave kv scan secret > keys 2>&1 \
+         && grep -c /key keys && ! grep more keys\n510"]);
 }
 
 /// One page of `detailed-metadata` has 1,000 keys.

@@ -1,11 +1,12 @@
 //! The node's record of one child: its instances and its calls in flight.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
+use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 use tokio::sync::{Notify, mpsc};
 
 use crate::frame::{CALLBACK_BYTES_MAX, CALLBACKS_MAX, Frame, Kind};
@@ -16,6 +17,8 @@ pub(crate) struct Child {
     /// Bounded by the limits on calls and callbacks.
     outbox: mpsc::UnboundedSender<Frame>,
     pub(crate) stopping: Notify,
+    /// Set once the process has started.
+    pub(crate) pid: OnceLock<Pid>,
     state: Mutex<State>,
 }
 
@@ -55,7 +58,7 @@ impl Child {
     pub(crate) fn new(now: Duration) -> (Arc<Self>, mpsc::UnboundedReceiver<Frame>) {
         let (outbox, frames) = mpsc::unbounded_channel();
         let state = Mutex::new(State { used: now, ..State::default() });
-        (Arc::new(Self { outbox, stopping: Notify::new(), state }), frames)
+        (Arc::new(Self { outbox, stopping: Notify::new(), pid: OnceLock::new(), state }), frames)
     }
 
     pub(crate) fn attach(self: &Arc<Self>, client: u64, name: &str, setup: &[u8]) -> Attachment {
@@ -89,13 +92,23 @@ impl Child {
     }
 
     /// Runs once a second. Beats are counted rather than timed, so a suspended machine kills nothing.
+    ///
+    /// A child that hangs ends itself, unless a signal has stopped it. Any other silent child is
+    /// probably waiting for a CPU, and gets more time.
     pub(crate) fn heartbeat(&self) -> Result<(), Exit> {
         let mut state = lock(&self.state);
         if state.missed_pings == 0 {
             self.send(Frame::new(Kind::Ping, 0));
         }
         state.missed_pings += 1;
-        if state.missed_pings > MISSED_PINGS_MAX { Err(Exit::Hung) } else { Ok(()) }
+        let is_hung = state.missed_pings > MISSED_PINGS_MAX
+            || (state.missed_pings > MISSED_PINGS_STOPPED_MAX && self.is_stopped());
+        if is_hung { Err(Exit::Hung) } else { Ok(()) }
+    }
+
+    fn is_stopped(&self) -> bool {
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        self.pid.get().is_some_and(|pid| matches!(waitid(WaitId::Pid(*pid), options), Ok(Some(_))))
     }
 
     /// The number of calls in flight, and when the last one began.
@@ -199,7 +212,8 @@ impl Drop for Call {
 const CALLS_MAX: usize = 1024;
 /// Of all calls in flight, which the node buffers while the child does not read.
 const REQUEST_BYTES_MAX: usize = 16 << 20;
-const MISSED_PINGS_MAX: u32 = 5;
+const MISSED_PINGS_MAX: u32 = 60;
+const MISSED_PINGS_STOPPED_MAX: u32 = 5;
 const IDLE_TIME_MAX: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
@@ -224,6 +238,15 @@ mod tests {
         for kind in [Kind::Done, Kind::Failed, Kind::Ping, Kind::Callback, Kind::Call] {
             assert_eq!(child.receive(Frame::new(kind, call.id)), Err(Exit::Protocol), "{kind:?}");
         }
+    }
+
+    #[test]
+    fn a_silent_child_that_could_run_gets_a_minute() {
+        let (child, _frames) = Child::new(Duration::ZERO);
+        let beats = || (0..1000).take_while(|_| child.heartbeat().is_ok()).count();
+        assert_eq!(beats(), 60);
+        child.receive(Frame::new(Kind::Ping, 0)).unwrap();
+        assert_eq!(beats(), 60);
     }
 
     #[test]

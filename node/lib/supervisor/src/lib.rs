@@ -20,6 +20,7 @@ mod child;
 mod frame;
 mod process;
 mod serve;
+mod watchdog;
 
 use std::time::Duration;
 
@@ -60,7 +61,7 @@ pub enum Exit {
     /// A thread overflowed its stack.
     #[error("overflowed its stack")]
     Stack,
-    /// It missed its heartbeats and was killed.
+    /// Its thread was blocked or spinning, or it missed its heartbeats and was killed.
     #[error("stopped responding")]
     Hung,
     /// It broke the protocol and was killed.

@@ -9,6 +9,7 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::child::Child;
 use crate::frame::{Frame, RESPONSE_BYTES_MAX};
+use crate::watchdog::HUNG_STATUS;
 use crate::{ARGUMENT, Exit};
 
 /// Runs a child until it ends or `watch` completes. The process is gone when this returns.
@@ -24,8 +25,11 @@ pub(crate) async fn run(
         Err(error) => return Exit::NotStarted(error.to_string()),
     };
     let pid = process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?));
-    if has_low_priority && pid.is_some() {
-        _ = setpriority_process(pid, LOW_PRIORITY);
+    if let Some(pid) = pid {
+        _ = child.pid.set(pid);
+        if has_low_priority {
+            _ = setpriority_process(Some(pid), LOW_PRIORITY);
+        }
     }
     let running = metrics::gauge!("conclave_child_processes", "kind" => kind);
     running.increment(1);
@@ -43,6 +47,9 @@ pub(crate) async fn run(
     running.decrement(1);
     if let Some(exit) = verdict {
         return exit;
+    }
+    if status.as_ref().is_ok_and(|status| status.code() == Some(HUNG_STATUS)) {
+        return Exit::Hung;
     }
     // Only the runtime's own messages are recognized. Any other text might quote a secret.
     let mut text = Vec::new();

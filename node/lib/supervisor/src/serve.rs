@@ -7,7 +7,6 @@ use std::os::fd::AsFd as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use conclave_ports::Ports;
 use futures::FutureExt;
@@ -20,12 +19,13 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::frame::{CALLBACK_BYTES_MAX, CALLBACKS_MAX, Frame, Kind};
 use crate::process::PROGRAM;
+use crate::watchdog::{CHECK_INTERVAL, HUNG_STATUS, Pulse, Watchdog};
 use crate::{ARGUMENT, Supervisor, lock};
 
 /// The counterpart of a [`Client`](crate::Client) in the child.
 pub trait Instance: Send + Sync {
-    /// Handles one request. Calls run concurrently on one thread. A child whose thread is blocked for
-    /// five seconds, or that responds with more than 64 KiB, is killed.
+    /// Handles one request. Calls run concurrently on one thread. A child whose thread is blocked or
+    /// computes for five seconds, or that responds with more than 64 KiB, is killed.
     fn call(&self, request: Vec<u8>, parent: Parent) -> BoxFuture<'_, Vec<u8>>;
 }
 
@@ -58,10 +58,15 @@ pub fn serve_if_child(supervisor: &Supervisor, open: Open) {
     let node = getppid();
     // The main thread's stack may be unlimited.
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-    let serving = confine().and_then(|()| thread.spawn(move || serve(open)));
+    let (pulse, mut watchdog) = (Arc::new(Pulse::default()), Watchdog::default());
+    let shared = pulse.clone();
+    let serving = confine().and_then(|()| thread.spawn(move || serve(open, shared)));
     // A serving thread that is stuck would not notice that the node has died.
     while serving.as_ref().is_ok_and(|thread| !thread.is_finished()) && getppid() == node {
-        std::thread::sleep(Duration::from_secs(1));
+        if watchdog.is_hung(&pulse) {
+            std::process::exit(HUNG_STATUS);
+        }
+        std::thread::sleep(CHECK_INTERVAL);
     }
     std::process::exit(1);
 }
@@ -102,13 +107,14 @@ fn confine() -> io::Result<()> {
     Ok(())
 }
 
-fn serve(open: Open) {
+fn serve(open: Open, pulse: Arc<Pulse>) {
+    pulse.attach();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let served = runtime.and_then(|runtime| runtime.block_on(receive(open)));
+    let served = runtime.and_then(|runtime| runtime.block_on(receive(open, pulse)));
     std::process::exit(served.is_err().into());
 }
 
-async fn receive(open: Open) -> io::Result<()> {
+async fn receive(open: Open, pulse: Arc<Pulse>) -> io::Result<()> {
     // Service managers and terminals signal every process, but the node still has requests to finish.
     for kind in [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()] {
         drop(signal(kind)?);
@@ -117,6 +123,14 @@ async fn receive(open: Open) -> io::Result<()> {
     let output = io::stdout().as_fd().try_clone_to_owned()?.into();
     let link = Arc::new(Link { output, calls: Mutex::default(), callbacks: Mutex::default() });
     let (mut input, ports) = (BufReader::new(input), conclave_system::ports());
+    let clock = ports.clock.clone();
+    let beating = async move {
+        loop {
+            pulse.beat();
+            clock.sleep(CHECK_INTERVAL).await;
+        }
+    };
+    ports.spawn.spawn("pulse", beating.boxed());
     let mut instances = BTreeMap::new();
     while let Some(frame) = Frame::read(&mut input, usize::MAX).await.map_err(io::Error::other)? {
         match frame.kind {

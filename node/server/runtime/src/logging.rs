@@ -181,8 +181,10 @@ fn event_level(level: Level) -> LogLevel {
 
 fn filter_for(level: LogLevel) -> EnvFilter {
     // openraft warns at every heartbeat to a dead peer, and we log leader changes ourselves. h2
-    // warns for every connection of a flood, which would let a client fill the disk.
-    EnvFilter::new(format!("warn,openraft=error,h2=error,conclave={}", level.name()))
+    // warns for every connection of a flood, which would let a client fill the disk. The two
+    // muted modules only repeat that Raft has stopped, even after a clean shutdown.
+    let muted = "openraft::raft::raft_inner=off,openraft::raft::stream_append=off";
+    EnvFilter::new(format!("warn,openraft=error,{muted},h2=error,conclave={}", level.name()))
 }
 
 /// The logger name for a `tracing` target: `raft` for `conclave_raft::node`, and `runtime` for

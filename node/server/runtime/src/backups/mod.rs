@@ -111,7 +111,7 @@ impl Backups {
     ) -> Result<AuditedStream, Error> {
         let request = Arc::new(request);
         self.base.check_not_initializing()?;
-        wait_for_leader(&self.base.ports, running).await;
+        wait_for_leader(&self.base, running).await;
         let admitted = core.admit(&request).await?;
         Ok(AuditedStream::new(admitted, request, self.base.ports.clone()))
     }

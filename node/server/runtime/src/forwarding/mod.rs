@@ -10,9 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::Route;
-use conclave_core::{Access, Core, Error, ErrorCode, Request, Response};
+use conclave_core::{Access, Core, Error, ErrorCode, FEATURE_LEVEL, Request, Response};
 use conclave_gateway::Hangup;
-use conclave_ports::Ports;
 use conclave_proto::v1;
 use conclave_raft::Target;
 use futures::future::{BoxFuture, Either, select};
@@ -146,8 +145,9 @@ impl Forwarder {
     ) -> Result<Response, Error> {
         let ports = &self.base.ports;
         let (began, limit) = (ports.clock.monotonic(), request.time_limit);
+        let election = self.base.config.raft.election_timeout_max;
         let retry_deadline = |error: &Error| match error.code {
-            ErrorCode::NoLeader => Some(began + LEADER_WAIT_MAX.min(limit)),
+            ErrorCode::NoLeader => Some(began + leader_wait(election).min(limit)),
             ErrorCode::Quarantined => Some(began + MEMBERSHIP_WAIT_MAX.min(limit)),
             _ => None,
         };
@@ -190,7 +190,8 @@ impl Forwarder {
         let (message, id) = encrypt_request(cipher, route, request)?;
         match self.transport.forward(leader, message, request.time_limit).await {
             Ok(reply) => decrypt_reply(cipher, route.back(), id, &reply)
-                .and_then(|response| check_wrapping(request, response)),
+                .and_then(|response| check_wrapping(request, response))
+                .map_err(|error| hint_at_upgrade(error, || core.feature_level())),
             Err(error @ (ForwardError::NotSent { .. } | ForwardError::Refused { .. })) => {
                 tracing::debug!(%error, "a request was not forwarded");
                 Err(no_leader())
@@ -224,14 +225,29 @@ impl Forwarder {
     }
 }
 
-/// Waits up to [`LEADER_WAIT_MAX`] for a leader to be known. There may still be none afterwards.
-pub(crate) async fn wait_for_leader(ports: &Ports, running: &Running) {
+/// Waits up to [`leader_wait`] for a leader to be known. There may still be none afterwards.
+pub(crate) async fn wait_for_leader(base: &Base, running: &Running) {
+    let ports = &base.ports;
     let known = async {
         while !running.raft.leads() && running.remote_leader().is_none() {
             let _ = ports.within(LEADER_POLL, running.raft.changed()).await;
         }
     };
-    let _ = ports.within(LEADER_WAIT_MAX, known).await;
+    let _ = ports.within(leader_wait(base.config.raft.election_timeout_max), known).await;
+}
+
+/// How long a request waits for a leader. An election with a split vote takes three timeouts.
+fn leader_wait(election_timeout_max: Duration) -> Duration {
+    LEADER_WAIT_MIN.max(election_timeout_max * 3)
+}
+
+/// Explains why a leader may lack a route during a rolling upgrade. It has only Vault's text for
+/// that error, and no code.
+fn hint_at_upgrade(mut error: Error, feature_level: impl FnOnce() -> u32) -> Error {
+    if error.message.starts_with("no handler for route \"sys/") && feature_level() < FEATURE_LEVEL {
+        error.message.push_str(" The leader may run an older version; finish the upgrade first.");
+    }
+    error
 }
 
 fn may_succeed_on_leader(core: &Core, request: &Request, error: &Error) -> bool {
@@ -273,7 +289,7 @@ const REKEY_SHARE_PATHS: [&str; 4] = [
     "sys/rotate/root/update",
     "sys/rotate/recovery/update",
 ];
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
+const LEADER_WAIT_MIN: Duration = Duration::from_secs(5);
 /// How long a write is retried while the leader rejects this node as a non-member. A new leader may
 /// not have applied this node's join yet.
 const MEMBERSHIP_WAIT_MAX: Duration = Duration::from_millis(200);
@@ -284,6 +300,22 @@ const SEAL_GRACE: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_request_outlasts_an_election_with_long_timeouts() {
+        assert_eq!(leader_wait(Duration::from_millis(800)), Duration::from_secs(5));
+        assert_eq!(leader_wait(Duration::from_secs(8)), Duration::from_secs(24));
+    }
+
+    #[test]
+    fn a_missing_route_hints_at_an_upgrade_only_while_one_is_unfinished() {
+        let hints = |path: &str, level| {
+            let error = Error::new(ErrorCode::NotFound, format!("no handler for route {path:?}."));
+            hint_at_upgrade(error, || level).message.contains("upgrade")
+        };
+        assert!(hints("sys/pause", FEATURE_LEVEL - 1));
+        assert!(!hints("sys/pause", FEATURE_LEVEL) && !hints("secret/app", FEATURE_LEVEL - 1));
+    }
 
     #[test]
     fn only_a_lost_response_to_a_rekey_share_warns_of_lost_shares() {

@@ -21,6 +21,8 @@ pub(super) struct AutoUnseal {
     /// The earliest monotonic time at which another failure is logged.
     warning_due: Duration,
     in_background: bool,
+    /// Whether the log says why the node stays sealed.
+    has_explained: bool,
 }
 
 impl Unsealer {
@@ -93,6 +95,9 @@ impl Unsealer {
         let has_manual_key = share_recipient(&record).is_some() || has_static_key(&record);
         let stays_sealed = self.identities.sealed_on_purpose()
             && (has_manual_key || self.auto().sealed_since_start);
+        if stays_sealed && !std::mem::replace(&mut self.auto().has_explained, true) {
+            tracing::info!("an operator sealed this node, so it does not unseal automatically");
+        }
         (!stays_sealed).then_some((running, record))
     }
 

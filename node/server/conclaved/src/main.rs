@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser, Subcommand};
 use conclave_memory::WipeOnFree;
-use conclave_server::commands::{audit, dev, recover, rejoin, server, snapshot};
+use conclave_server::commands::{audit, dev, recover, rejoin, reload, server, snapshot};
 use conclave_server::import_vault;
 use tikv_jemallocator::Jemalloc;
 
@@ -27,6 +27,9 @@ enum Command {
     /// Start a node from configuration files
     #[command(after_help = SERVER_EXAMPLES, args_override_self = true)]
     Server(server::Arguments),
+    /// Make a running node reload its certificates and log settings, and reopen its logs
+    #[command(after_help = "Example:\n  conclaved reload \"$(cat /run/conclave/pid)\"")]
+    Reload(reload::Arguments),
     /// Move a node's data aside, so that it joins its cluster again as a new member
     #[command(after_help = "Example:\n  conclaved rejoin --config conclave.hcl")]
     Rejoin(rejoin::Arguments),
@@ -80,6 +83,7 @@ fn main() -> ExitCode {
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
     let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {
         Command::Server(arguments) => server::run(arguments),
+        Command::Reload(arguments) => reload::run(arguments),
         Command::Rejoin(arguments) => rejoin::run(arguments),
         Command::Recover(arguments) => recover::run(arguments),
         Command::ImportVault(arguments) => return finish(import_vault::run(arguments)),

@@ -35,20 +35,26 @@ impl AuditDevices {
 
     /// Reopens every sink for log rotation. A failure is logged, and the old sink stays in use.
     pub async fn reopen(&self) {
+        self.try_reopen().await.iter().for_each(|failure| tracing::error!("{failure}"));
+    }
+
+    /// Like [`Self::reopen`], but returns the failures.
+    pub(crate) async fn try_reopen(&self) -> Vec<String> {
         let devices: Vec<_> = self.running().values().cloned().collect();
+        let mut failures = Vec::new();
         for device in devices {
             let path = &device.options().path;
-            match self.ports.within(DEVICE_WAIT_MAX, device.reopen()).await {
-                Ok(Ok(())) => tracing::info!(device = path, "reopened the audit log"),
-                Ok(Err(error)) => {
-                    tracing::error!(device = path, %error, "cannot reopen the audit log");
+            let cause = match self.ports.within(DEVICE_WAIT_MAX, device.reopen()).await {
+                Ok(Ok(())) => {
+                    tracing::info!(device = path, "reopened the audit log");
+                    continue;
                 }
-                Err(_) => tracing::error!(
-                    device = path,
-                    "timed out reopening the audit log; check its disk"
-                ),
-            }
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => "timed out; check its disk".to_owned(),
+            };
+            failures.push(format!("cannot reopen the audit log of device {path}: {cause}"));
         }
+        failures
     }
 
     /// Drains and stops every device.

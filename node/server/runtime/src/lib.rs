@@ -14,6 +14,7 @@ pub mod dev;
 // The node and its API listeners.
 pub mod listener;
 pub mod node;
+mod reload;
 
 // Names from earlier releases.
 mod deprecated;

@@ -29,11 +29,13 @@ mod no_space;
 mod oidc;
 mod plain_http;
 mod recoveries;
+mod reloads;
 mod restarts;
 mod restores;
 mod sdk;
 mod seal_keys;
 mod static_seal;
+mod stops;
 mod transit;
 mod vault_setups;
 

@@ -4,6 +4,7 @@ pub mod audit;
 pub mod dev;
 pub mod recover;
 pub mod rejoin;
+pub mod reload;
 pub mod server;
 pub mod snapshot;
 

@@ -20,6 +20,7 @@ use crate::logging::{self, LogControl};
 use crate::metrics::Metrics;
 use crate::node::Node;
 use crate::peer::{FrameRecorder, PeerServer};
+use crate::reload::Reloader;
 use crate::tls::PublicTls;
 use crate::{Plugins, panics, service_manager, system};
 
@@ -178,11 +179,12 @@ async fn serve(
         cluster.into_iter().map(|bound| serve_peers(config, &node, bound, listening.clone()));
     let listeners = async { tokio::try_join!(join_all(apis).map(Ok), try_join_all(peers)) };
     let mut listeners = Box::pin(listeners.fuse());
+    let reloader = Reloader { config, certificates: &certificates, logging, node: &node };
     let outcome = tokio::select! {
         biased;
         ended = node.run(stop) => ended,
         ended = &mut listeners => ended.map(drop).context("a listener failed"),
-        () = reload_on_hangup(hangup, arguments, &certificates, logging, &node) => Ok(()),
+        () = Box::pin(reloader.run(hangup, || arguments.load())) => Ok(()),
     };
     // Leadership has been transferred. Refuse new connections, and let current requests finish.
     let _ = stop_listening.send(true);
@@ -278,42 +280,6 @@ async fn parent_gone() {
     let mut stdin = tokio::io::stdin();
     let mut buffer = [0; 64];
     while !matches!(stdin.read(&mut buffer).await, Ok(0) | Err(_)) {}
-}
-
-/// On each `SIGHUP`, reloads certificates, log settings and disk limits, and reopens the audit
-/// logs. Never completes.
-async fn reload_on_hangup(
-    mut hangup: Signal,
-    arguments: &Arguments,
-    certificates: &[Arc<PublicTls>],
-    logging: &LogControl,
-    node: &Node,
-) {
-    while hangup.recv().await.is_some() {
-        service_manager::notify_reloading();
-        node.reopen_audit().await;
-        for tls in certificates {
-            match tls.reload() {
-                Ok(()) => tracing::info!("reloaded the TLS certificate"),
-                Err(error) => {
-                    tracing::error!(%error, "cannot reload the TLS certificate; keeping the old one");
-                }
-            }
-        }
-        let reload = || {
-            let fresh = arguments.load()?;
-            node.set_space(fresh.storage.space);
-            logging.set_level(fresh.log_level)?;
-            logging.set_file(fresh.log_file.as_deref()).context("cannot open `log_file`")?;
-            anyhow::Ok(fresh.log_level)
-        };
-        match reload().map_err(explain_read_only) {
-            Ok(level) => tracing::info!(?level, "reloaded the log settings and disk limits"),
-            Err(error) => tracing::error!("cannot reload the configuration: {error:#}"),
-        }
-        service_manager::notify_ready();
-    }
-    std::future::pending().await
 }
 
 /// How long requests in progress may take when the node stops.

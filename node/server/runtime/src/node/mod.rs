@@ -216,6 +216,11 @@ impl Node {
         self.auditor.devices().reopen().await;
     }
 
+    /// Like [`Node::reopen_audit`], but returns the failures instead of logging them.
+    pub(crate) async fn try_reopen_audit(&self) -> Vec<String> {
+        self.auditor.devices().try_reopen().await
+    }
+
     /// Changes the disk limits. They take effect at the next measurement of the free space.
     pub fn set_space(&self, limits: SpaceLimits) {
         self.replica.space().set_limits(limits);

@@ -1,0 +1,102 @@
+//! What a node does between `SIGTERM` and its exit.
+
+use std::fs;
+use std::io::{Read as _, Write as _};
+use std::path::Path;
+
+use conclave_server::tls::make_dev_ca;
+use conclave_testkit::{Node, Response, Signal, exchange, free_ports, wait_until};
+use serde_json::{Value, json};
+
+use crate::nodes::{self, static_seal};
+
+#[test]
+fn a_stopping_leader_keeps_serving_writes_through_its_successor() -> anyhow::Result<()> {
+    let base = tempfile::tempdir()?;
+    let mut cluster = start_cluster(base.path());
+    // The node stays only briefly, so an overloaded machine can miss that time.
+    for _ in 0..5 {
+        let leader = Node::leader(&cluster);
+        let node = &mut cluster[leader];
+        let body = WRITE_BODY.as_bytes();
+        let request = node.api.encode("PUT", WRITE_PATH, &[("expect", "100-continue")], body);
+        let mut stream = node.api.connect()?;
+        stream.write_all(&request[..request.len() - body.len()])?;
+        stream.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()])?;
+
+        node.signal(Signal::TERM)?;
+        // Polls without a pause, until the node has a successor or has gone.
+        let mut statuses =
+            (0..100_000).map_while(|_| node.api.send("GET", "sys/leader", &Value::Null).ok());
+        statuses.find(|status| names_another_leader(&status.json()));
+        // Clients and followers that have not noticed the transfer still connect to this node.
+        let late = node.api.send_raw("PUT", WRITE_PATH, &[], body);
+        wait_until("the listener to close", || node.api.connect().is_err());
+        let responses = [late, exchange(stream, body)];
+        assert!(node.wait_for_exit()?.is_some_and(|status| status.success()));
+        assert!(!node.log().contains("raft stopped"), "a clean stop logged errors");
+        if responses.iter().all(|response| response.as_ref().is_ok_and(Response::is_success)) {
+            return Ok(());
+        }
+        node.start()?;
+        wait_until_ready(&cluster);
+    }
+    anyhow::bail!("each stopping leader failed a write")
+}
+
+fn names_another_leader(status: &Value) -> bool {
+    status["is_self"] == false && status["leader_address"].as_str().is_some_and(|a| !a.is_empty())
+}
+
+#[test]
+fn a_pod_delays_its_stop_until_the_others_have_a_quorum() -> anyhow::Result<()> {
+    let base = tempfile::tempdir()?;
+    let mut cluster = start_cluster(base.path());
+    fs::write(base.path().join("namespace"), "conclave")?;
+    fs::write(base.path().join("token"), "token")?;
+    fs::write(base.path().join("ca.crt"), make_dev_ca()?.certificate_pem)?;
+    // The delay must not depend on the API server, so none listens on this port.
+    let mut pod = cluster[1].command();
+    pod.env("CONCLAVE_STATEFUL_SETS", "conclave")
+        .env("CONCLAVE_KUBERNETES_SERVICE_ACCOUNT_DIR", base.path())
+        .env("KUBERNETES_SERVICE_HOST", "127.0.0.1")
+        .env("KUBERNETES_SERVICE_PORT_HTTPS", free_ports(1)?.to_string());
+    cluster[1].spawn(&mut pod)?;
+    wait_until_ready(&cluster);
+
+    cluster[2].kill()?;
+    let write = |node: &Node| node.api.retry("PUT", WRITE_PATH, json!({"policy": "# empty"}));
+    write(&cluster[1]);
+    cluster[1].signal(Signal::TERM)?;
+    cluster[1].wait_for_log("not stopping yet: the other voters would have no quorum");
+    write(&cluster[0]);
+
+    cluster[2].start()?;
+    assert!(cluster[1].wait_for_exit()?.is_some_and(|status| status.success()));
+    assert!(!cluster[1].log().contains("still needs this node"), "the delay timed out");
+    write(&cluster[0]);
+    Ok(())
+}
+
+/// Three voters that are ready.
+fn start_cluster(base: &Path) -> Vec<Node> {
+    let mut config = static_seal("07");
+    // A loaded test machine must not cause elections.
+    config["raft"] = json!({"election_timeout_ms_min": 2000, "election_timeout_ms_max": 3000});
+    let mut first = nodes::start(base, "conclave-0", &config, &[], "");
+    let (token, _) = nodes::init(&mut first);
+    let [second, third] = ["conclave-1", "conclave-2"]
+        .map(|name| nodes::start(base, name, &config, &[&first], &token));
+    let cluster = vec![first, second, third];
+    wait_until_ready(&cluster);
+    cluster
+}
+
+fn wait_until_ready(cluster: &[Node]) {
+    for node in cluster {
+        node.api.retry("GET", "sys/health?standbyok=true", Value::Null);
+    }
+}
+
+const WRITE_PATH: &str = "sys/policies/acl/written";
+const WRITE_BODY: &str = r##"{"policy": "# empty"}"##;

@@ -37,11 +37,17 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
         return Err(wrong_address());
     }
     metadata.insert(ROLE_NAME.into(), name);
+    // An orchestrator may log in for another machine, so the token's networks do not restrict the
+    // login. The exceptions are a role without any other check, and a token bound to this address.
+    let is_verified = role.binds_secret_id || !role.login_cidrs.is_empty();
+    let for_use_only =
+        (is_verified && !token.strictly_bind_ip).then(|| std::mem::take(&mut token.bound_cidrs));
     let login = token.login(&role.role_id, metadata, address);
     let mut login = login.map_err(|error| match error.code {
         ErrorCode::PermissionDenied => wrong_address(),
         _ => error,
     })?;
+    login.bound_cidrs.extend(for_use_only.into_iter().flatten());
     // The token is named after the mount alone, because a role ID means nothing to a reader.
     login.display_name.clear();
     cx.set_alias_custom_metadata(role.alias_metadata);

@@ -164,6 +164,20 @@ fn logins_respect_all_bound_cidrs() {
     }
 }
 
+#[test]
+fn an_orchestrator_logs_in_for_a_machine_in_another_network() {
+    let mut mount = with_role(&json!({"token_bound_cidrs": "10.0.0.0/8"}));
+    let (secret_id, _) = generate(&mut mount, &json!({}));
+    assert_eq!(log_in(&mut mount, &secret_id).unwrap().bound_cidrs, ["10.0.0.0/8"]);
+    for stricter in [
+        json!({"token_strictly_bind_ip": true}),
+        json!({"token_strictly_bind_ip": false, "bind_secret_id": false}),
+    ] {
+        mount.write("role/web", &stricter).unwrap();
+        assert_login_fails(log_in(&mut mount, &secret_id));
+    }
+}
+
 /// CVE-2025-5999: the core's check for `root` must see the canonical name.
 #[test]
 fn policy_names_are_trimmed_and_lower_cased() {

@@ -12,6 +12,8 @@ use conclave_raft::{MemberView, RaftStatus};
 pub(super) struct ClusterHealth {
     pub(super) servers: BTreeMap<u64, Server>,
     pub(super) checked_at: Duration,
+    /// The cluster's feature level. A member below it has been downgraded.
+    pub(super) feature_level: u32,
     /// While this node is the leader and has a quorum: the Raft term, and when that period began.
     leading: Option<(u64, Duration)>,
     membership_index: u64,
@@ -58,7 +60,7 @@ impl ClusterHealth {
             let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
             let before = known.remove(&member.node_id).unwrap_or_else(new);
             let mut server = Server { member, voter, ..before };
-            server.record(reply, status.committed_index, config, now);
+            server.record(reply, status.committed_index, self.feature_level, config, now);
             self.servers.insert(server.member.node_id, server);
         }
     }
@@ -104,6 +106,12 @@ impl ClusterHealth {
         self.servers.values().map(level).min().unwrap_or(0)
     }
 
+    /// A running member whose version is too old for the cluster's data.
+    pub(super) fn downgraded(&self) -> Option<&v1::Member> {
+        let mut running = self.servers.values().filter(|server| server.failing_since.is_none());
+        running.find(|server| server.is_below(self.feature_level)).map(|server| &server.member)
+    }
+
     fn voters(&self) -> impl Iterator<Item = &Server> {
         self.servers.values().filter(|server| server.voter)
     }
@@ -119,10 +127,15 @@ impl Server {
         self.report.as_ref()?.info.as_ref()
     }
 
+    fn is_below(&self, feature_level: u32) -> bool {
+        self.report.is_some() && self.info().map_or(0, |info| info.feature_level) < feature_level
+    }
+
     fn record(
         &mut self,
         reply: Option<v1::StatusReply>,
         committed_index: u64,
+        feature_level: u32,
         config: &AutopilotConfig,
         now: Duration,
     ) {
@@ -135,6 +148,7 @@ impl Server {
         self.lag = report.map(|report| committed_index.saturating_sub(report.applied_index));
         let silence = now.saturating_sub(self.contact_at);
         let healthy = report.is_some_and(|report| !report.sealed && !report.unfit)
+            && !self.is_below(feature_level)
             && self.lag.is_some_and(|lag| lag <= config.max_trailing_logs)
             && silence <= Duration::from_millis(config.last_contact_threshold_ms);
         if healthy != self.healthy {
@@ -216,6 +230,18 @@ mod tests {
         for (members, stable) in [("Uu", true), ("Us", false), ("Ul", false)] {
             let health = after(&[(0, 1, "Uu"), (5, 1, members), (6, 1, "Uu"), (10, 1, "Uu")]);
             assert_eq!(health.is_stable(2, &config()), stable, "{members}");
+        }
+    }
+
+    #[test]
+    fn a_member_below_the_clusters_feature_level_is_unhealthy_and_named() {
+        let mut health = ClusterHealth { feature_level: 1, ..ClusterHealth::default() };
+        for (members, expected) in
+            [("UUO", (false, Some(3))), ("UUD", (false, None)), ("UUU", (true, None))]
+        {
+            check(&mut health, 0, 1, members);
+            let downgraded = health.downgraded().map(|member| member.node_id);
+            assert_eq!((health.is_healthy(), downgraded), expected, "{members}");
         }
     }
 

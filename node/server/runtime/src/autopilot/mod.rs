@@ -88,6 +88,14 @@ impl Autopilot {
             metrics::gauge!(HEALTHY).set(0.0);
             return Ok(());
         };
+        let level = self.membership.feature_level();
+        if level > FEATURE_LEVEL {
+            self.base.fail(format!(
+                "the cluster has feature level {level} and this version supports {FEATURE_LEVEL}: \
+                 run a newer version"
+            ));
+            return Ok(());
+        }
         let config = self.settings()?;
         let status = self.check_members(&running, &config).await;
         if !status.is_leader || !is_settled_at(&running, status.membership_index) {
@@ -100,6 +108,13 @@ impl Autopilot {
             tracing::warn!(name = member.name, "autopilot removed a dead member");
             return Ok(());
         }
+        if let Some(member) = self.health().downgraded() {
+            return Err(Error::invalid(format!(
+                "{} runs a version below the cluster's feature level, and may misread its data: \
+                 stop or upgrade it",
+                member.name
+            )));
+        }
         let level = self.health().lowest_feature_level();
         self.membership.raise_feature_level(level).await
     }
@@ -109,7 +124,9 @@ impl Autopilot {
         let status = running.raft.status();
         let checks = status.members.iter().map(|view| self.status_of(running, &view.member));
         let replies = join_all(checks).await;
+        let feature_level = self.membership.feature_level();
         let mut health = self.health();
+        health.feature_level = feature_level;
         health.record(&status, replies, config, self.base.ports.clock.monotonic());
         metrics::gauge!(HEALTHY).set(f64::from(u8::from(health.is_healthy())));
         let tolerance = health.failure_tolerance() as f64;

@@ -248,6 +248,8 @@ const TABLES: [(&str, &str); 4] = [
 const ENTRY: &[Rule] = &[
     Rule::NonZero(&["options", "local", "seal_wrap"]),
     Rule::Ignored(&["table", "path", "type", "uuid", "backend_aware_uuid", "namespace_id"]),
+    // It stays set after a move. `tainted` marks a change that is still in progress.
+    Rule::Ignored(&["mount_state"]),
     // Every engine is built in.
     Rule::Ignored(&["plugin_version", "running_plugin_version", "running_sha256", "version"]),
 ];

@@ -163,3 +163,52 @@ fn a_record_that_is_too_large_does_not_spoil_its_batch() {
         );
     }
 }
+
+#[test]
+fn repeated_keys_in_a_policy_mean_what_they_did_in_vault() {
+    let mut vault = Vault::default();
+    vault.mount("kv/", "kv");
+    let text = r#"
+        path "kv/last" { policy = "deny" policy = "read" }
+        path "kv/sum" { capabilities = ["read"] capabilities = ["delete"] }
+        path "kv/denied" { capabilities = ["deny"] capabilities = ["read"] }
+        path "kv/narrow" {
+            capabilities = ["create", "update"]
+            denied_parameters = { "a" = ["1"] }
+            denied_parameters = { "a" = ["2"] }
+        }"#;
+    vault.put("sys/policy/old", json!({"Raw": text}));
+    let imported = vault.import();
+    assert_findings(&imported, &[("sys/policies/acl/old", "repeats a key")]);
+    let token = imported.write("auth/token/create", json!({"policies": ["old"]})).unwrap();
+    let token = token["auth"]["client_token"].as_str().unwrap();
+    for (path, expected) in
+        [("kv/last", "list read"), ("kv/sum", "delete read"), ("kv/denied", "deny")]
+    {
+        let found = imported.write("sys/capabilities", json!({"token": token, "path": path}));
+        assert_eq!(found.unwrap()["data"][path], Value::from_iter(expected.split(' ')));
+    }
+    let write = |value| imported.send(token, Operation::Write, "kv/narrow", json!({"a": value}));
+    assert_eq!(["1", "2", "3"].map(|value| write(value).is_ok()), [false, false, true]);
+}
+
+#[test]
+fn a_control_group_is_reported_because_vault_may_have_ignored_it() {
+    let mut vault = Vault::default();
+    let text = r#"path "kv/a" {
+        capabilities = ["read"]
+        control_group = { factor "f" { identity { group_names = ["ops"] approvals = 1 } } }
+    }"#;
+    vault.put("sys/policy/guarded", json!({"Raw": text}));
+    vault.put("sys/policy/plain", json!({"Raw": "# It has no control_group.\n"}));
+    assert_findings(&vault.import(), &[("sys/policies/acl/guarded", "enforces its control_group")]);
+}
+
+#[test]
+fn a_moved_mount_is_imported_without_a_finding() {
+    let mut vault = Vault::default();
+    vault.mount_with("auth/new/place/", "userpass", json!({"mount_state": "unmounting"}));
+    let imported = vault.import();
+    assert_findings(&imported, &[]);
+    assert_eq!(imported.read("sys/auth")["new/place/"]["type"], "userpass");
+}

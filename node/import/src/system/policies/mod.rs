@@ -1,7 +1,10 @@
 //! ACL policies and password policies.
 
+mod repeated_keys;
+
 use std::collections::BTreeSet;
 
+use conclave_hcl::Value as Hcl;
 use conclave_kernel::mounts::BuiltIn;
 use conclave_mount::{Operation, format_time};
 use conclave_policy::Policy;
@@ -27,7 +30,11 @@ pub(crate) fn import(namespace: &Namespace) -> Result {
 
 fn import_acl(namespace: &Namespace, path: &str, policy: &Fields) -> Result {
     policy.ignore(&["Version", "Templated", "DataVersion", "Modified"]);
-    let text = with_token_accessor(namespace, policy.text("Raw")?);
+    let mut text = with_token_accessor(namespace, policy.text("Raw")?);
+    if let Some(combined) = repeated_keys::combine(&text) {
+        namespace.source.note(REPEATED_KEYS);
+        text = combined;
+    }
     let mut body = json!({"policy": text});
     match policy.time_ms("Expiration")? {
         0 => {}
@@ -43,6 +50,9 @@ fn import_acl(namespace: &Namespace, path: &str, policy: &Fields) -> Result {
             Err(_) => "it is missing, and so are its restrictions, until you write it again",
         };
         return Err(Error::failed(format!("{why}; {outcome}")));
+    }
+    if has_control_group(&text) {
+        namespace.source.note(CONTROL_GROUP);
     }
     if policy.flag("CASRequired")? {
         namespace.request(Operation::Patch, path, &json!({"cas_required": true, "cas": 1}))?;
@@ -63,6 +73,20 @@ fn with_token_accessor(namespace: &Namespace, text: String) -> String {
         }
         _ => text,
     }
+}
+
+fn has_control_group(text: &str) -> bool {
+    fn is_in(value: &Hcl) -> bool {
+        match value {
+            Hcl::Object(body) => {
+                body.get("control_group").next().is_some()
+                    || body.items.iter().any(|item| is_in(&item.value))
+            }
+            Hcl::List(elements) => elements.iter().any(|element| is_in(&element.value)),
+            _ => false,
+        }
+    }
+    conclave_hcl::parse(text).is_ok_and(|body| is_in(&Hcl::Object(body)))
 }
 
 /// A policy that denies each valid path that `text` has a rule for.
@@ -95,3 +119,8 @@ fn paths_of(text: &str) -> BTreeSet<String> {
     }
     paths
 }
+
+const REPEATED_KEYS: &str = "a rule repeats a key, so the policy is rewritten as JSON with the \
+    meaning that it had in Vault; remove the repetition from your copy of the policy";
+const CONTROL_GROUP: &str = "Conclave enforces its control_group, which Vault ignores without an \
+    Enterprise license; remove that block if these requests need no approval";

@@ -8,7 +8,7 @@ use std::process::Command;
 use conclave_core::FEATURE_LEVEL;
 use conclave_testkit::{Node, run};
 use serde::Deserialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::nodes::{self, CONCLAVED, static_seal};
 
@@ -18,15 +18,27 @@ fn format_2_remains_readable() -> anyhow::Result<()> {
 }
 
 #[test]
+fn the_providers_records_of_format_2_remain_readable() -> anyhow::Result<()> {
+    check_fixture("2-providers")
+}
+
+#[test]
 fn format_3_remains_readable() -> anyhow::Result<()> {
     check_fixture("3")
+}
+
+#[test]
+fn an_imported_vault_of_format_3_remains_readable() -> anyhow::Result<()> {
+    check_fixture("3-imported")
 }
 
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let expected: Expected =
         serde_json::from_slice(&std::fs::read(fixture.join("expected.json"))?)?;
-    let (base, seal) = (tempfile::tempdir()?, static_seal(SEAL_KEY));
+    let (base, mut config) = (tempfile::tempdir()?, static_seal(SEAL_KEY));
+    // No stored configuration may make the node contact a cloud.
+    config["outbound_allow"] = json!(["127.0.0.1"]);
     let files = base.path().join(NODE);
     std::fs::create_dir(&files)?;
     run(Command::new("tar")
@@ -38,10 +50,10 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
 
     // The second start reads what the first one migrated.
     for start in ["first start", "second start"] {
-        expected.check(&nodes::start(base.path(), NODE, &seal, &[], ""), start);
+        expected.check(&nodes::start(base.path(), NODE, &config, &[], ""), start);
     }
 
-    let mut copy = nodes::start(base.path(), "copy", &seal, &[], "");
+    let mut copy = nodes::start(base.path(), "copy", &config, &[], "");
     nodes::init(&mut copy);
     Node::wait_for_voters(&[&copy]);
     let backup = std::fs::read(files.join("backup.snap"))?;

@@ -27,6 +27,7 @@ fn import(mount: &Mount) -> Result {
             ));
         }
         let mut body = role_body(role, ROLE)?;
+        ["Allowed", "Required"].iter().try_for_each(|prefix| role.refuse_unread(prefix))?;
         repeat_legacy_names(role, &mut body);
         mount.write(&path, &body)
     })

@@ -168,3 +168,22 @@ fn a_github_configuration_needs_no_organization_id() {
     assert_eq!(imported.findings(), [""; 0]);
     assert_eq!(imported.read("auth/github/config")["token_max_ttl"], 3600);
 }
+
+#[test]
+fn a_role_with_an_unknown_restriction_is_left_out() {
+    let mut vault = Vault::default();
+    let (jwt, cert) = (vault.mount("auth/jwt/", "jwt"), vault.mount("auth/cert/", "cert"));
+    let roles = [
+        (format!("{jwt}role/r"), "bound_novelty"),
+        (format!("{cert}cert/r"), "AllowedNovelty"),
+        ("sys/token/roles/r".to_owned(), "disallowed_novelty"),
+    ];
+    for (key, field) in &roles {
+        vault.put(key, json!({*field: ["a"]}));
+    }
+    let findings = vault.import().findings().join("\n");
+    for (_, field) in roles {
+        let expected = format!("not imported, because Conclave does not support {field}");
+        assert!(findings.contains(&expected), "{findings}");
+    }
+}

@@ -87,7 +87,9 @@ fn role_body(source: &View, role: &Fields) -> Result<Value> {
     if body[COMMAS].is_null() && TEMPLATE_FLAGS.iter().any(|flag| body[flag] == true) {
         body[COMMAS] = true.into();
     }
-    if body["algorithm_signer"] == "ssh-rsa" {
+    // The first roles have no algorithm, and an RSA key then signs with SHA-1.
+    let is_implied = version < 2 && !role.is_set("algorithm_signer") && has_rsa_ca(source);
+    if is_implied || body["algorithm_signer"] == "ssh-rsa" {
         body["algorithm_signer"] = "default".into();
         source.note("it signs with SHA-256 instead of ssh-rsa; hosts need OpenSSH 7.2 or later");
     }
@@ -100,6 +102,11 @@ fn role_body(source: &View, role: &Fields) -> Result<Value> {
         );
     }
     Ok(body)
+}
+
+fn has_rsa_ca(source: &View) -> bool {
+    let public = source.peek("config/ca_public_key").ok().flatten();
+    public.is_some_and(|record| record.text("key").is_ok_and(|key| key.starts_with("ssh-rsa ")))
 }
 
 /// Only its lease has a password in clear. Its own record exists until it is used.
@@ -193,6 +200,21 @@ mod tests {
         for (finding, cause) in findings.iter().zip(["dynamic mode", "SHA-256", "default_user"]) {
             assert!(finding.contains(cause), "{finding}");
         }
+    }
+
+    #[test]
+    fn an_old_role_that_signed_with_sha1_by_default_is_reported() {
+        let mut vault = Vault::default();
+        let prefix = vault.mount("ssh/", "ssh");
+        vault.put(&format!("{prefix}config/ca_public_key"), json!({"key": "ssh-rsa AAAA"}));
+        for version in [0, 3] {
+            let role =
+                json!({"key_type": "ca", "allow_host_certificates": true, "role_version": version});
+            vault.put(&format!("{prefix}roles/v{version}"), role);
+        }
+        let mut findings = vault.import().findings();
+        findings.retain(|finding| finding.contains("instead of ssh-rsa"));
+        assert!(matches!(&findings[..], [only] if only.starts_with("ssh/roles/v0: ")));
     }
 
     #[test]

@@ -14,6 +14,7 @@ pub(super) fn import(namespace: &Namespace) -> Result {
         let cidrs: Vec<String> = role.get(role.either(&["token_bound_cidrs", "bound_cidrs"]))?;
         body["token_bound_cidrs"] = json!(cidrs);
         body["token_type"] = json!(token_type(role)?);
+        ["allowed_", "disallowed_"].iter().try_for_each(|prefix| role.refuse_unread(prefix))?;
         namespace.write(&format!("auth/token/roles/{name}"), &body)
     })
 }

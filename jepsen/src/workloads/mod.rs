@@ -7,6 +7,7 @@ mod ceremonies;
 mod clocks;
 mod damage;
 pub(crate) mod disk_full;
+mod engine_load;
 mod failover;
 mod increments;
 mod kill;

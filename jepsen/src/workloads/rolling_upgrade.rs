@@ -1,4 +1,5 @@
-//! Upgrades a cluster from an older release, one node at a time, while clients write.
+//! Upgrades a cluster from an older release, one node at a time, while clients write to KV and use
+//! the other engines.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use conclave_sdk::Client;
 use conclave_testkit::Signal;
 use serde_json::json;
 
+use super::engine_load::EngineLoad;
 use super::writers::Writers;
 use crate::cluster::{Cluster, conclaved};
 use crate::members::wait_equal;
@@ -21,6 +23,7 @@ pub(crate) async fn run(old: &Path) -> anyhow::Result<Report> {
     let mut cluster = Cluster::start_with(old, &["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
     let writers = Writers::on(&cluster, WRITERS, PAUSE).await?;
+    let engines = EngineLoad::start(cluster.http_all()?).await?;
     for upgraded in 0..NODES {
         time::sleep(BETWEEN).await;
         cluster.signal(upgraded, Signal::TERM)?;
@@ -38,11 +41,15 @@ pub(crate) async fn run(old: &Path) -> anyhow::Result<Report> {
     let history = writers.stop().await?;
     ensure!(history.acknowledged.len() > WRITERS * NODES, "too few writes: invalid run");
     history.check(&cluster, &[0, 1, 2]).await?;
+    let others = match engines {
+        Some(engines) => engines.finish(&cluster.http_all()?).await?,
+        None => 0,
+    };
     wait_equal(&client, NODES).await?;
     cluster.stop().await?;
     let summary = format!(
-        "{NODES} nodes upgraded: {} acknowledged, 0 lost, 0 wrong, {} unknown; writes stopped for \
-         at most {} ms",
+        "{NODES} nodes upgraded: {} acknowledged, 0 lost, 0 wrong, {} unknown; {others} writes to \
+         other engines intact; writes stopped for at most {} ms",
         history.acknowledged.len(),
         history.unknown,
         history.longest_gap().as_millis()

@@ -184,3 +184,46 @@ fn an_oidc_key_without_usable_pairs_keeps_its_restrictions() {
         ],
     );
 }
+
+#[test]
+fn an_oidc_client_without_the_code_flow_does_not_gain_it() {
+    let mut vault = Vault::default();
+    for (name, has_flow) in [("web", json!(true)), ("old", json!(null)), ("job", json!(false))] {
+        let client = json!({
+            "key": "default", "client_id": format!("{name}-id"), "client_secret": "secret",
+            "authorization_code": has_flow,
+        });
+        vault.put(&format!("{IDENTITY}oidc_provider/client/{name}"), client);
+    }
+    let imported = vault.import();
+    let root = &imported.bench.root_token;
+    let clients = imported.send(root, Operation::List, "identity/oidc/client", Value::Null);
+    assert_eq!(clients.unwrap()["data"]["keys"], json!(["old", "web"]));
+    assert_findings(&imported, &[("identity/oidc/client/job", "authorization code flow")]);
+}
+
+#[test]
+fn an_oidc_assignment_keeps_the_capitals_of_a_namespace_id() {
+    let mut vault = Vault::default();
+    let ids = json!({"entity_ids": [id(1) + ".ppEDCF"], "group_ids": [id(10) + ".ppEDCF"]});
+    vault.put(&format!("{IDENTITY}oidc_provider/assignment/team"), ids.clone());
+    assert_eq!(vault.import().read("identity/oidc/assignment/team"), ids);
+}
+
+#[test]
+fn a_group_keeps_members_that_take_many_commits() {
+    const MEMBERS: usize = 1_500;
+    let member = |number: usize| Entity {
+        id: format!("00000000-0000-0000-0001-{number:012}"),
+        name: format!("e{number}"),
+        ..Entity::default()
+    };
+    let mut entities = Vec::from_iter((1..MEMBERS).map(member));
+    entities.push(entity(1, "ada", "ada"));
+    let entity_ids = entities.iter().map(|entity| entity.id.clone()).collect();
+    let imported = vault(&entities, &[Group { entity_ids, ..group(10, &[]) }]).import();
+    let group = imported.read("identity/group/name/g10");
+    assert_eq!(group["member_entity_ids"].as_array().unwrap().len(), MEMBERS);
+    assert_eq!(log_in(&imported, "ada").unwrap()["identity_policies"], json!(["ada", "g10"]));
+    assert_findings(&imported, &[]);
+}

@@ -185,3 +185,19 @@ fn the_restrictions_of_openbao_are_kept_or_their_role_is_left_out() {
     let [finding] = &imported.findings()[..] else { panic!("{:?}", imported.findings()) };
     assert!(finding.starts_with("pki/roles/b: ") && finding.contains("not_after_bound"));
 }
+
+#[test]
+fn a_certificate_near_vaults_size_limit_is_stored_and_stays_revoked() {
+    let ca = Ca::new("root", None);
+    let mut large = template("large", 2, &ca.key);
+    let padding = extension::raw("1.2.3.4".parse().unwrap(), false, vec![0; 750_000]);
+    large.extensions.push(padding.unwrap());
+    let large = large.sign(&ca.signer()).unwrap();
+    let revocation =
+        json!({"certificate_bytes": STANDARD.encode(&large.der), "revocation_time": 1});
+    let imported = import([("config/ca_bundle", ca.bundle()), ("revoked/10-02", revocation)]);
+    assert_eq!(imported.findings(), [""; 0]);
+    let stored = imported.read("pki/cert/10-02")["certificate"].take();
+    assert!(Certificate::from_pem(stored.as_str().unwrap()).unwrap().der == large.der);
+    assert_eq!(listed(&crl(&imported, "default")), ["10:02"]);
+}

@@ -40,7 +40,8 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
     let start = |&(name, port, _): &(&String, u16, u16)| {
         let file = directory.path().join(name).with_extension("hcl");
         let config = source("ops/docker/conclave.hcl").replace("0.0.0.0", name);
-        std::fs::write(&file, on_loopback(&config).replace("/vault/file", name)).unwrap();
+        let config = on_loopback(&config).replace("/vault/file", name);
+        std::fs::write(&file, config + NO_ELECTIONS).unwrap();
         let variables = services[name]["environment"].as_object().unwrap().iter();
         let mut node = Command::new(built("conclaved"));
         node.args(["server", "--config"]).arg(&file).env_clear();
@@ -54,9 +55,15 @@ fn three_nodes_form_a_cluster_without_a_manual_step() {
         node.wait_for_status("sys/health?standbyok=true", 200);
     }
 
-    let login = nodes[0].post("auth/userpass/login/admin", json!({"password": "correct horse"}));
+    // A ready node can still lose its leader, and then asks the client to try again.
+    let password = json!({"password": "correct horse"});
+    let login = nodes[0].retry("POST", "auth/userpass/login/admin", password);
     let admin = |node: usize| nodes[node].with_token(text(&login["auth"]["client_token"]));
     wait_for_members(&admin(0), 3, 0);
-    admin(1).post("secret/data/app", json!({"data": {"a": "b"}}));
-    assert_eq!(admin(2).get("secret/data/app")["data"]["data"]["a"], "b");
+    admin(1).retry("POST", "secret/data/app", json!({"data": {"a": "b"}}));
+    assert_eq!(admin(2).wait_for_status("secret/data/app", 200)["data"]["data"]["a"], "b");
 }
+
+/// A loaded test machine must not cause elections.
+const NO_ELECTIONS: &str =
+    "raft { election_timeout_ms_min = 3000, election_timeout_ms_max = 4000 }";

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
 pub use conclave_report::{Finding, Report, Status, abridged};
-use conclave_sdk::Client;
+use conclave_sdk::{Client, ErrorCode};
 use serde_json::json;
 
 use crate::pass::{Outcome, Pass};
@@ -79,6 +79,9 @@ pub enum Error {
     /// The target is another product, most likely the source itself.
     #[error("the target is not a Conclave cluster; set -address or CONCLAVE_ADDR")]
     WrongTarget,
+    /// The token for the named server, `source` or `target`, may not list its mounts.
+    #[error("{0}: permission denied for sys/mounts; check the {0}'s token and its policies")]
+    Denied(&'static str),
     /// An object exceeds a limit of the target.
     #[error("{0}")]
     Limit(String),
@@ -105,8 +108,8 @@ pub async fn migrate(
     let source = Reader::new(source, Error::Source);
     let start = |phase| Pass::new(&source, &target, options, phase, progress);
     let first = start(if options.dry_run { Phase::Plan } else { Phase::Copy });
-    first.source.object("sys/mounts").await?;
-    first.target.object("sys/mounts").await?;
+    check_access(first.source, "source").await?;
+    check_access(&first.target, "target").await?;
 
     let namespaces = find_namespaces(&first).await?;
     let mut report = Box::pin(run(first, &namespaces)).await?;
@@ -145,6 +148,17 @@ pub async fn rehearse(
     let is_new = |it: &Finding| it.status == Status::Failed && !known.contains(&it.path);
     report.findings.extend(rehearsal?.findings.into_iter().filter(is_new));
     Ok(report)
+}
+
+async fn check_access(server: &Reader, side: &'static str) -> Result<(), Error> {
+    match server.object("sys/mounts").await {
+        Err(Error::Source(cause) | Error::Target(cause))
+            if cause.code() == Some(ErrorCode::PermissionDenied) =>
+        {
+            Err(Error::Denied(side))
+        }
+        result => result.map(drop),
+    }
 }
 
 /// The parent's path and the name of each descendant, parents first.

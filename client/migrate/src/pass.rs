@@ -230,6 +230,7 @@ impl<'a> Pass<'a> {
             _ => return Err(error),
         };
         let cause = error.to_string().split_whitespace().collect::<Vec<_>>().join(" ");
+        let cause = cause.replace("1 error occurred: * ", "");
         self.note(path, Status::Failed, &format!("{cause}; {advice}"));
         Ok(None)
     }

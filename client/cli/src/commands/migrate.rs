@@ -85,6 +85,8 @@ impl Migrate {
             true => Output::new(render(&report, dry_run || self.rehearse, self.verbose)),
             false => Output::document(format, &json!(report)),
         };
+        let is_unchecked = dry_run && !report.changes.is_empty();
+        let output = if is_unchecked { output.with_notes(UNCHECKED) } else { output };
         let has_problems = report.problems().next().is_some();
         Ok(output.with_code(if has_problems { exit::SERVER_ERROR } else { exit::SUCCESS }))
     }
@@ -149,6 +151,10 @@ fn render(report: &Report, dry_run: bool, verbose: bool) -> String {
     }
     text
 }
+
+const UNCHECKED: &str = "A dry run checks sizes, counts and policies. It does not check whether the \
+    target accepts each role and setting, or whether your token may write them. Use -rehearse to \
+    test a real copy in a temporary namespace.\n";
 
 const PATHS_MAX: usize = 20;
 const CHANGES_MAX: usize = 50;

@@ -109,15 +109,18 @@ fn a_large_group_is_summarized_and_copied() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
     let entity = |_| vault.post("identity/entity", json!({}))["data"]["id"].take();
-    let members = Vec::from_iter((0..1001).map(entity));
-    vault.post("identity/group", json!({"name": "all", "member_entity_ids": members}));
+    let mut members = Vec::from_iter((0..101).map(entity));
+    vault.post("identity/group/name/all", json!({"member_entity_ids": members}));
 
-    let [plan, _] = output(migrate(&vault, &cluster, &["-dry-run"]), 0);
+    let [plan, notes] = output(migrate(&vault, &cluster, &["-dry-run"]), 0);
     let lines = Vec::from_iter(plan.lines());
     assert!(lines[0].starts_with("Dry run: ") && lines.len() < 80, "{plan}");
-    assert_eq!(lines[1].trim(), "1002 identity/");
+    assert_eq!(lines[1].trim(), "102 identity/");
     assert!(plan.find("Manual: ") < plan.find(": create"), "{plan}");
+    assert!(notes.contains("It does not check") && notes.contains("-rehearse"), "{notes}");
 
+    members.extend((101..1001).map(entity));
+    vault.post("identity/group/name/all", json!({"member_entity_ids": members}));
     report(migrate(&vault, &cluster, &[]), 0);
     assert_eq!(member_count(&target), 1001);
 }

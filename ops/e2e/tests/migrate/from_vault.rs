@@ -162,7 +162,7 @@ fn catching_up_overwrites_nothing_without_the_flag() {
     assert!(error.contains("not a Conclave cluster"), "{error}");
     let mut command = migrate(&vault, &cluster, &[]);
     command.env("CONCLAVE_SOURCE_TOKEN", "expired");
-    assert!(output(command, 2)[1].starts_with("error: source:"));
+    assert!(output(command, 2)[1].starts_with("error: source: permission denied for sys/mounts"));
 }
 
 /// Gives the AppRole `web` an entity in nested groups, and a policy with an accessor and a group ID.

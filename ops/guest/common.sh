@@ -38,9 +38,9 @@ fails() {
   ! output=$("${@:2}" 2>&1) && grep -E -- "$1" <<<"$output"
 }
 
-# eventually COMMAND...: repeats a command until it succeeds, for up to 15 minutes.
+# eventually COMMAND...: repeats a command until it succeeds, for up to PATIENCE seconds.
 eventually() {
-  local deadline=$((SECONDS + 900))
+  local deadline=$((SECONDS + ${PATIENCE:-600}))
   until "$@"; do
     ((SECONDS < deadline)) || return
     sleep 3

@@ -48,9 +48,9 @@ reboot_guest() {
   eventually remote grep -v "$before" /proc/sys/kernel/random/boot_id
 }
 
-# guest FUNCTION [WORD...]: runs a function of the stage in the guest.
+# guest FUNCTION [WORD...]: runs a function of the stage in the guest, whose seconds last longer.
 guest() {
-  remote "cd /work; source ops/guest/common.sh; source ops/guest/stages/$STAGE.sh; set -x; $*"
+  remote "cd /work; source ops/guest/common.sh; source ops/guest/stages/$STAGE.sh; PATIENCE=90; set -x; $*"
 }
 
 remote() {

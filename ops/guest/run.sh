@@ -24,5 +24,5 @@ fi
 
 # No proxy, token or kubeconfig is inherited. When the stage ends, so do all of its processes.
 env -i PATH="$PATH" HOME="$WORK" TMPDIR="$WORK" WORK="$WORK" PAYLOAD="$PAYLOAD" STAGE="$STAGE" \
-  LOGS="$LOGS" DISK="$DISK" RELEASED="${RELEASED:-}" XTASK="$XTASK" \
+  LOGS="$LOGS" DISK="$DISK" RELEASED="${RELEASED:-}" XTASK="$XTASK" HOLD="${HOLD:-}" \
   unshare --net --pid --mount-proc --kill-child ops/guest/isolated.sh

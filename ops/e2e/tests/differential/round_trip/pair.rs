@@ -10,6 +10,10 @@ use super::area::{Body, Mount};
 use crate::compare::Response;
 use crate::server::Server;
 
+/// Errors with which Vault refuses any request for a moment: while it prepares a new KV mount, and
+/// while another area's thread replaces a rate limit that covers all paths.
+const NOT_STARTED: [&str; 2] = ["from non-versioned to versioned", "store is stopped"];
+
 pub(super) struct Pair<'a> {
     pub(super) vault: Client<'a>,
     pub(super) conclave: Client<'a>,
@@ -77,8 +81,7 @@ impl Client<'_> {
         let body = if method == "POST" { serde_json::to_string(body)? } else { String::new() };
         let response = wait_for(path, || {
             match self.api.send_raw(method, &self.fill(path), &[], self.fill(&body).as_bytes()) {
-                // Vault prepares a new KV mount in the background.
-                Ok(reply) if reply.text().contains("from non-versioned to versioned") => None,
+                Ok(reply) if NOT_STARTED.iter().any(|text| reply.text().contains(text)) => None,
                 outcome => Some(outcome),
             }
         });

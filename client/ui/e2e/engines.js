@@ -114,10 +114,8 @@ flow("every engine and auth method has forms", async (tab) => {
       await tab.follow(await tab.top.locator("tbody a").first().innerText());
       assert.ok((await tab.top.locator("form .field").count()) > 0, type);
       const lists = await tab.top.locator(".tabs a").allInnerTexts();
-      await tab.follow(
-        lists.find((name) => /^(Roles|Rolesets|Users|Map teams)$/.test(name)) ?? lists.at(-3),
-        "Create",
-      );
+      const list = ["Roles", "Rolesets", "Users", "Map teams", "Keys"].find((name) => lists.includes(name));
+      await tab.follow(list ?? lists.at(-3), "Create");
       assert.ok((await tab.top.locator("form .field").count()) > 1, type);
     }
   }

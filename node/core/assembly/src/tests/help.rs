@@ -126,7 +126,8 @@ fn mounts_of_one_type_share_generic_paths() {
         names.map(|one| one["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>()
     };
     assert_eq!(names(metadata), ["kv_v2_mount_path", "path"]);
-    assert_eq!(names(&metadata["get"]), ["list", "after", "limit", "scan"]);
+    assert_eq!(names(&metadata["get"]), ["list", "after", "limit", "exclude_deleted", "scan"]);
+    assert_eq!(names(&paths["/{kv_v2_mount_path}/data/{path}"]["get"]), ["version"]);
     assert_eq!(metadata["parameters"][0]["schema"]["default"], "secret");
     assert!(paths["/{kv_v1_mount_path}/{path}"].is_object());
     assert!(paths["/cubbyhole/{path}"].is_object());

@@ -90,8 +90,7 @@ fn of_mount(kernel: &Kernel, mount: &MountRecord, prefix: &str) -> impl Iterator
         let (prefix, engine) = (prefix.clone(), engine.clone());
         route.operations.iter().map(move |operation| Described {
             pattern: [prefix.as_str(), route.pattern.trim_end_matches('/')].concat(),
-
-            fields: if takes_body(*operation) { fields(route.bodies) } else { Vec::new() },
+            fields: if has_fields(route, *operation) { fields(route.bodies) } else { Vec::new() },
             response: engine
                 .as_ref()
                 .and_then(|engine| engine.response_schema(route.pattern, *operation)),
@@ -139,8 +138,10 @@ pub fn fields(bodies: &[BodyFields]) -> Vec<Field> {
     fields.filter(|field| names.insert(field.name)).collect()
 }
 
-fn takes_body(operation: Operation) -> bool {
+/// The fields of a route that both writes and reads are those of the write.
+fn has_fields(route: &Route, operation: Operation) -> bool {
     matches!(operation, Operation::Write | Operation::Patch)
+        || route.operations.iter().all(|operation| operation.reads())
 }
 
 /// Whether a caller with this ACL, or an anonymous one, can see the mount.

@@ -65,6 +65,18 @@ async fn the_configuration_reads_back_without_its_secrets() {
 }
 
 #[tokio::test]
+async fn provider_options_without_an_effect_cause_a_warning() {
+    let mut fixture = Fixture::new(json!({"oidc_discovery_url": ISSUER})).await;
+    let options = json!({"provider": "gsuite", "fetch_groups": false, "domain": "example.com"});
+    let config = json!({"oidc_discovery_url": ISSUER, "provider_config": options});
+    let response = fixture.mount.respond(Operation::Write, "config", &config).await;
+    assert_eq!(
+        response.unwrap().warnings,
+        ["these keys of 'provider_config' have no effect: [domain]"]
+    );
+}
+
+#[tokio::test]
 async fn a_role_reads_back_as_in_vault_and_updates_keep_omitted_fields() {
     let mut mount = Harness::new(crate::jwt());
     let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "a,b"});

@@ -76,6 +76,8 @@ impl Journal {
     }
 
     pub(crate) fn count_imported(&self, group: &str) {
+        // These objects belong to the cluster, not to a mount.
+        let group = if group.is_empty() { "sys/" } else { group };
         *self.report.borrow_mut().imported.entry(group.into()).or_default() += 1;
     }
 

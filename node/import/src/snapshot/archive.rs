@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 use std::fs::File;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Cursor, Read};
 
 use aws_lc_rs::digest::{Context, SHA256};
 use flate2::read::MultiGzDecoder;
@@ -11,17 +11,22 @@ use serde::Deserialize;
 use super::storage::Storage;
 use crate::ImportError;
 
-pub(super) fn read(mut input: impl Read, scratch: File) -> Result<Storage, ImportError> {
-    let mut start = Vec::new();
-    input.by_ref().take(TAR_HEADER_BYTES).read_to_end(&mut start).map_err(unreadable)?;
-    let input = BufReader::new(start.as_slice().chain(input));
-    if start.starts_with(&[0x1f, 0x8b]) {
-        read_tar(MultiGzDecoder::new(input), scratch)
-    } else if start.get(257..262) == Some(b"ustar") {
-        read_tar(input, scratch)
-    } else {
-        Err(ImportError::new(NOT_A_SNAPSHOT))
+pub(super) fn read(input: impl Read, scratch: File) -> Result<Storage, ImportError> {
+    let mut input: Box<dyn Read + '_> = Box::new(input);
+    // A browser may have removed Vault's compression, and a backup script may have added its own.
+    for _ in 0..=GZIP_LAYERS_MAX {
+        let mut start = Vec::new();
+        input.by_ref().take(TAR_HEADER_BYTES).read_to_end(&mut start).map_err(unreadable)?;
+        let is_gzip = start.starts_with(&[0x1f, 0x8b]);
+        let is_tar = start.get(257..262) == Some(b"ustar");
+        let layer = BufReader::new(Cursor::new(start).chain(input));
+        match (is_gzip, is_tar) {
+            (true, _) => input = Box::new(MultiGzDecoder::new(layer)),
+            (false, true) => return read_tar(layer, scratch),
+            (false, false) => break,
+        }
     }
+    Err(ImportError::new(NOT_A_SNAPSHOT))
 }
 
 fn read_tar(input: impl Read, scratch: File) -> Result<Storage, ImportError> {
@@ -52,8 +57,10 @@ fn read_tar(input: impl Read, scratch: File) -> Result<Storage, ImportError> {
         }
         actual_sums.push(format!("{}  {name}", hex::encode(file.hash.finish())));
     }
-    // This verifies the checksum at the end of the gzip stream.
-    io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(unreadable)?;
+    // This also verifies the checksum at the end of the gzip stream.
+    if read_all(&mut archive.into_inner())?.iter().any(|byte| *byte != 0) {
+        return Err(damaged("more data follows its archive"));
+    }
     let expected_sums = String::from_utf8_lossy(&expected_sums);
     let is_expected = |sum: &String| expected_sums.lines().any(|line| line == sum);
     match storage {
@@ -75,17 +82,20 @@ fn check_version(meta: &[u8]) -> Result<(), ImportError> {
     #[derive(Deserialize)]
     struct Meta {
         #[serde(rename = "Version")]
-        version: u64,
+        version: Option<u64>,
+        /// Only Conclave's backups have it.
+        cluster_id: Option<String>,
     }
 
     match serde_json::from_slice(meta) {
-        Ok(Meta { version: 1 }) => Ok(()),
-        Ok(Meta { version }) => Err(ImportError::new(format!(
+        Ok(Meta { version: Some(1), .. }) => Ok(()),
+        Ok(Meta { version: Some(version), .. }) => Err(ImportError::new(format!(
             "the snapshot has format version {version}, and this program reads version 1; use a \
              newer conclaved, or `conclave migrate`"
         ))),
+        Ok(Meta { cluster_id: Some(_), .. }) => Err(ImportError::new(OWN_BACKUP)),
         Err(error) if error.is_eof() => Err(unreadable(io::ErrorKind::UnexpectedEof.into())),
-        Err(_) => Err(ImportError::new(NOT_A_SNAPSHOT)),
+        _ => Err(ImportError::new(NOT_A_SNAPSHOT)),
     }
 }
 
@@ -130,7 +140,10 @@ impl<R: Read> Read for Limited<'_, R> {
     }
 }
 
+const GZIP_LAYERS_MAX: usize = 3;
 const TAR_HEADER_BYTES: u64 = 512;
 const OTHER_BYTES_MAX: u64 = 1 << 20;
+const OWN_BACKUP: &str =
+    "the file is a backup of Conclave; restore it with `conclave operator snapshot restore`";
 const NOT_A_SNAPSHOT: &str = "the file is not a Raft snapshot of Vault or OpenBao; create one with \
                               `vault operator raft snapshot save`";

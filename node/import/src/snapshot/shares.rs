@@ -72,12 +72,21 @@ impl<'a> Shares<'a> {
 
 /// Every word that encodes a share, whatever surrounds it.
 fn parse(text: &str) -> Vec<Share> {
-    // Some JSON encoders escape these characters of base64.
-    let text = text.replace("\\/", "/").replace("\\u002B", "+").replace("\\u002b", "+");
+    let text = Zeroizing::new(without_escapes(text));
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/');
     let decode = |word| hex::decode(word).ok().or_else(|| STANDARD_NO_PAD.decode(word).ok());
     let is_share = |bytes: &Vec<u8>| [KEY_BYTES, KEY_BYTES + 1].contains(&bytes.len());
     words.filter_map(decode).filter(is_share).map(Zeroizing::new).collect()
+}
+
+/// Resolves the escapes of JSON and of terminal colors, whose letters would join a share.
+fn without_escapes(text: &str) -> String {
+    let text = text.replace("\\/", "/").replace("\\u002B", "+").replace("\\u002b", "+");
+    let text = text.replace("\\n", " ").replace("\\t", " ");
+    let mut parts = text.split("\x1b[");
+    let first = parts.next();
+    let rest = parts.filter_map(|part| Some(part.split_once(char::is_alphabetic)?.1));
+    first.into_iter().chain(rest).collect()
 }
 
 /// Tries each share as the whole key, which is what a single share is, and then combinations.

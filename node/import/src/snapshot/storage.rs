@@ -35,6 +35,9 @@ pub(super) struct Record {
 
 impl Storage {
     pub(super) fn read(mut state: impl BufRead, values: File) -> Result<Self, ImportError> {
+        if state.fill_buf().map_err(unreadable)?.starts_with(CONSUL_HEADER) {
+            return Err(ImportError::new(CONSUL_SNAPSHOT));
+        }
         let (mut paths, mut locations) = (String::new(), Vec::<Location>::new());
         let (mut writer, mut value_offset) = (BufWriter::new(&values), 0);
         let mut previous_start = 0;
@@ -117,6 +120,11 @@ fn read_length(state: &mut impl Read) -> io::Result<Option<u64>> {
 fn unwritable(error: io::Error) -> ImportError {
     ImportError::new(format!("cannot unpack the snapshot into a temporary file: {error}"))
 }
+
+/// Consul has the same archive, with MessagePack in `state.bin`.
+const CONSUL_HEADER: &[u8] = b"\x81\xa9LastIndex";
+const CONSUL_SNAPSHOT: &str = "the file is a snapshot of Consul; copy Vault's data to Raft storage \
+                               with `vault operator migrate`, as docs/import-vault.md describes";
 
 /// Enough for about ten million records.
 const INDEX_BYTES_MAX: usize = 2 << 30;

@@ -80,9 +80,13 @@ pub(crate) fn pack(files: &[(&str, Vec<u8>)]) -> Vec<u8> {
         header.set_size(bytes.len() as u64);
         archive.append_data(&mut header, name, bytes.as_slice()).unwrap();
     }
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-    gzip.write_all(&archive.into_inner().unwrap()).unwrap();
-    gzip.finish().unwrap()
+    gzip(&archive.into_inner().unwrap())
+}
+
+pub(crate) fn gzip(bytes: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    encoder.write_all(bytes).unwrap();
+    encoder.finish().unwrap()
 }
 
 pub(crate) fn read(archive: &[u8]) -> Result<Snapshot, ImportError> {
@@ -95,6 +99,15 @@ pub(crate) fn unseal(
     seals: Vec<AutoSeal>,
     input: &str,
 ) -> Result<Records, ImportError> {
+    open(&pack(&files(state)), seals, input)
+}
+
+/// Like [`unseal`], for an archive.
+pub(crate) fn open(
+    archive: &[u8],
+    seals: Vec<AutoSeal>,
+    input: &str,
+) -> Result<Records, ImportError> {
     struct Once(Option<String>);
 
     impl ShareSource for Once {
@@ -104,5 +117,5 @@ pub(crate) fn unseal(
     }
 
     let seals = Seals::new(seals, SealMode::Any, Bench::new().ports);
-    read(&pack(&files(state)))?.unseal(seals, &mut Once(Some(input.into())))
+    read(archive)?.unseal(seals, &mut Once(Some(input.into())))
 }

@@ -57,6 +57,13 @@ fn other_files_and_versions_are_named() {
     let mut newer = files(&state());
     newer[0].1 = br#"{"Version":2}"#.to_vec();
     assert_fails(read(&pack(&newer)), "format version 2");
+    assert_fails(read(&gzip(b"text")), "not a Raft snapshot");
+    let backup = pack(&[("meta.json", br#"{"version":"0.2.0","cluster_id":"01"}"#.to_vec())]);
+    assert_fails(read(&backup), "a backup of Conclave");
+    let mut consul = files(&state());
+    consul[1].1 = b"\x81\xa9LastIndex\x0f".to_vec();
+    assert_fails(read(&pack(&consul)), "a snapshot of Consul");
+    assert_fails(read(&pack(&files(&state())).repeat(2)), "more data follows");
     let mut changed = files(&state());
     *changed[1].1.last_mut().unwrap() ^= 1;
     assert_fails(read(&pack(&changed)), "checksums do not match");
@@ -64,10 +71,11 @@ fn other_files_and_versions_are_named() {
 }
 
 #[test]
-fn a_decompressed_snapshot_is_read_too() {
+fn a_snapshot_that_was_decompressed_or_compressed_again_is_read_too() {
     let (archive, mut tar) = (pack(&files(&state())), Vec::new());
     flate2::read::GzDecoder::new(archive.as_slice()).read_to_end(&mut tar).unwrap();
     assert_eq!(read(&tar).unwrap().key_shares(), Some((1, 1)));
+    assert_eq!(read(&gzip(&archive)).unwrap().key_shares(), Some((1, 1)));
 }
 
 #[test]
@@ -85,6 +93,8 @@ fn shares_are_found_in_the_forms_in_which_they_are_saved() {
         lines("\x1b[0mUnseal Key 1: ", "\x1b[0m\n") + "Initial Root Token: hvs.abc",
         lines("export KEY='", "'\n"),
         lines("KEY=", "\n"),
+        lines("\x1b[01;31m\x1b[K", "\x1b[m\n"),
+        json!({"stdout": lines("", "\r\n")}).to_string(),
         json!({"keys": hex, "keys_base64": shares}).to_string().replace('/', "\\/"),
         [&shares[0], &stale[1], &shares[2], &stale[3], &shares[4]].map(String::as_str).join(" "),
     ] {
@@ -122,6 +132,8 @@ fn the_static_seal_also_opens_seal_wrapped_values() {
     assert_opens(unseal(&state, vec![seal([8; 32]), seal(SEAL_KEY)], ""));
     assert_fails(unseal(&state, vec![seal([8; 32])], ""), "no configured seal has its key");
     assert_fails(unseal(&state, Vec::new(), ""), "recovery shares do not replace");
+    state.insert("core/seal-config".into(), seal_config("awskms", 1, 1));
+    assert_fails(unseal(&state, vec![seal([8; 32])], ""), "pass a file with Vault's `seal` block");
     state.insert("core/seal-config".into(), seal_config("ocikms", 1, 1));
     assert_fails(unseal(&state, Vec::new(), ""), "\"ocikms\", which cannot be opened");
 }

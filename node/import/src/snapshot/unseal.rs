@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use conclave_seal::{Ciphertext, Seals};
+use conclave_seal::{AutoSeal, Backend, Ciphertext, Seals};
 use prost::Message;
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -151,19 +151,21 @@ impl SealedKeyring {
     fn open_with_seal(&self, kind: &str, seals: &Seals) -> Result<Keyring, ImportError> {
         let kind = conclave_report::printable(kind);
         let blob = self.root_key.as_ref().filter(|_| SEAL_KINDS.contains(&kind.as_str()));
-        let advice = match blob {
-            None => "which cannot be opened here; migrate a copy of Vault to Shamir shares first",
-            Some(_) if seals.all().is_empty() => {
-                "which recovery shares do not replace; pass Vault's configuration with --vault-config"
-            }
-            Some(blob) => match decrypt(seals, blob)?.and_then(|root_keys| self.open(&root_keys)) {
-                Some(keyring) => return Ok(keyring),
-                None => {
-                    "and no configured seal has its key; pass Vault's configuration with --vault-config"
-                }
-            },
+        let refusal =
+            |why| ImportError::new(format!("the snapshot has the seal \"{kind}\", {why}"));
+        let blob = blob.ok_or_else(|| refusal(UNKNOWN_SEAL))?;
+        let has_kind = |seal: &AutoSeal| match seal.backend {
+            Backend::Static(_) => kind == "static",
+            Backend::Service("pkcs11", _) if kind == "hsm-auto" => true,
+            Backend::Service(configured, _) => kind == configured,
         };
-        Err(ImportError::new(format!("the snapshot has the seal \"{kind}\", {advice}")))
+        match decrypt(seals, blob).map(|root_keys| self.open(&root_keys?)) {
+            Ok(Some(keyring)) => Ok(keyring),
+            // The error of another type of seal would mislead.
+            _ if !seals.all().iter().any(has_kind) => Err(refusal(MISSING_SEAL)),
+            Ok(None) => Err(refusal(WRONG_SEAL)),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// `root_keys` is a JSON list with the root key in base64.
@@ -210,5 +212,11 @@ fn decrypt(seals: &Seals, blob: &Blob) -> Result<Option<Zeroizing<Vec<u8>>>> {
 /// `hsm-auto` is the former name of `pkcs11`.
 const SEAL_KINDS: [&str; 7] =
     ["awskms", "azurekeyvault", "gcpckms", "hsm-auto", "pkcs11", "static", "transit"];
+const UNKNOWN_SEAL: &str =
+    "which cannot be opened here; migrate a copy of Vault to Shamir shares first";
+const MISSING_SEAL: &str = "which recovery shares do not replace; pass a file with Vault's `seal` \
+                            block as --vault-config";
+const WRONG_SEAL: &str = "and no configured seal has its key; the `seal` block in --vault-config \
+                          must name the key that Vault used, and its old versions must decrypt";
 const SEAL_WRAPPED: &str = "a record is seal-wrapped, and no configured seal has its key; pass \
                             Vault's configuration with --vault-config";

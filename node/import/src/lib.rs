@@ -38,6 +38,8 @@ mod error;
 mod journal;
 
 #[cfg(test)]
+mod mutation_tests;
+#[cfg(test)]
 mod testing;
 
 pub use conclave_report::{Report, printable};

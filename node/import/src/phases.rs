@@ -8,7 +8,7 @@ use conclave_report::Report;
 use conclave_seal::Share;
 
 use crate::journal::Journal;
-use crate::system::{leftovers, mounts, namespaces, policies, settings};
+use crate::system::{audit, leftovers, mounts, namespaces, policies, settings};
 use crate::target::{Target, block_on};
 use crate::{Error, ImportError, Records, Result, View, identity, tokens};
 
@@ -19,12 +19,22 @@ pub struct Cluster<'a> {
     root_token: &'a str,
     /// The paths of the audit devices in the node's configuration, such as `file/`.
     pub audit_devices: Vec<String>,
+    /// Whether the node needs an audit device if Vault has one.
+    pub requires_audit: bool,
+    /// Whether the cluster is discarded. A missing audit device is then only reported.
+    pub is_dry_run: bool,
 }
 
 impl<'a> Cluster<'a> {
     /// An empty cluster that nothing else writes to.
     pub fn new(core: Arc<Core>, root_token: &'a str) -> Self {
-        Self { core, root_token, audit_devices: Vec::new() }
+        Self {
+            core,
+            root_token,
+            audit_devices: Vec::new(),
+            requires_audit: false,
+            is_dry_run: false,
+        }
     }
 }
 
@@ -40,11 +50,12 @@ pub struct Imported {
 /// Pauses the cluster and fills it. This blocks, so the cluster's tasks must run on other threads.
 ///
 /// # Errors
-/// The cluster cannot be written, or the snapshot's mount tables cannot be read. Failures of single
-/// objects are findings in the report.
+/// The cluster cannot be written or lacks a required audit device, or the snapshot's mount tables
+/// cannot be read. Failures of single objects are findings in the report.
 pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, ImportError> {
     let (journal, rotation) = (Rc::new(Journal::default()), records.rotation());
     let source = View::new(records, journal.clone());
+    audit::check(&source, &journal, &cluster)?;
     let target = Rc::new(Target::new(cluster.core, cluster.root_token, journal.clone())?);
     pause(&target)?;
     // A phase's own error is reported, so that the other phases still run.
@@ -67,7 +78,7 @@ pub fn import(records: Records, cluster: Cluster<'_>) -> Result<Imported, Import
     }
     phase("auth/token/", &|| tokens::import(&namespaces, &mounts))?;
     // Quotas, locks and seals come last, because they would refuse the import's own writes.
-    settings::import(&namespaces[0], rotation, &cluster.audit_devices)?;
+    settings::import(&namespaces[0], rotation)?;
     namespaces::restrict(&created, &namespaces[0])?;
     target.flush()?;
     leftovers::report(&namespaces, &mounts);

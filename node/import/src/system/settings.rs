@@ -1,13 +1,12 @@
-//! The settings of the cluster: quotas, CORS, auditing, autopilot and key rotation.
+//! The settings of the cluster: quotas, CORS, audited headers, autopilot and key rotation.
 
 use conclave_sys_api::STANDARD_HEADERS;
 use serde_json::json;
 
-use super::mounts::read_table;
 use crate::snapshot::Rotation;
 use crate::{Error, Fields, Namespace, Result, Rule, View};
 
-pub(crate) fn import(root: &Namespace, rotation: Rotation, audit_devices: &[String]) -> Result {
+pub(crate) fn import(root: &Namespace, rotation: Rotation) -> Result {
     let source = root.source.mounted("sys/", "sys/");
     source.one("config/cors", |cors| import_cors(root, cors))?;
     source.one("audited-headers-config/audited-headers", |headers| {
@@ -18,7 +17,6 @@ pub(crate) fn import(root: &Namespace, rotation: Rotation, audit_devices: &[Stri
         }
         Ok(())
     })?;
-    report_audit_devices(&root.source, audit_devices)?;
     import_autopilot(root)?;
     import_rotation(root, &source, rotation)?;
     source.one("quotas/config", |config| root.write("sys/quotas/config", &config.body(QUOTAS)?))?;
@@ -45,23 +43,6 @@ fn import_cors(root: &Namespace, cors: &Fields) -> Result {
     headers.retain(|header| !STANDARD_HEADERS.contains(&header.as_str()));
     let origins: Vec<String> = cors.get("allowed_origins")?;
     root.write("sys/config/cors", &json!({"allowed_origins": origins, "allowed_headers": headers}))
-}
-
-/// A device is not enabled, because a rehearsal would then write to Vault's own audit log.
-fn report_audit_devices(source: &View, configured: &[String]) -> Result {
-    for table in ["core/audit", "core/local-audit"] {
-        source.scan(table, |rest, _| {
-            for device in read_table(source, &format!("{table}{rest}"))? {
-                let path = Fields::parse(device.get().as_bytes(), None)?.text("path")?;
-                if !configured.contains(&path) {
-                    source.note_at(&format!("sys/audit/{path}"), AUDIT_DEVICE);
-                }
-            }
-            Ok(())
-        })?;
-    }
-    source.discard("audit/", "salts of audit devices");
-    Ok(())
 }
 
 fn import_autopilot(root: &Namespace) -> Result {
@@ -108,10 +89,6 @@ const AUTOPILOT: &[Rule] = &[Rule::NonZero(&[
     "min_quorum",
     "server_stabilization_time",
 ])];
-
-const AUDIT_DEVICE: &str = "audit devices are not imported, so that a rehearsal does not write to \
-                            Vault's log; before the cut-over, add an `audit` block to each node's \
-                            configuration";
 
 /// Vault's default, which is also its limit.
 const VAULT_OPERATIONS_MAX: u64 = 3_865_470_566;

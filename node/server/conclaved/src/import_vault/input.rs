@@ -10,6 +10,8 @@ use zeroize::Zeroizing;
 pub(super) struct Input {
     /// The terminal's settings; `None` if standard input is not a terminal.
     terminal: Option<Termios>,
+    /// A prompt is repeated if its response had no new share.
+    last_prompt: String,
 }
 
 /// Restores the terminal's echo when it is dropped, even if a prompt is still waiting.
@@ -18,7 +20,10 @@ pub(super) struct TerminalGuard(Option<Termios>);
 impl Input {
     pub(super) fn open() -> io::Result<(Self, TerminalGuard)> {
         let terminal = stdin().is_terminal().then(|| tcgetattr(stdin())).transpose()?;
-        Ok((Self { terminal: terminal.clone() }, TerminalGuard(terminal)))
+        Ok((
+            Self { terminal: terminal.clone(), last_prompt: String::new() },
+            TerminalGuard(terminal),
+        ))
     }
 }
 
@@ -32,7 +37,11 @@ impl ShareSource for Input {
                 silent.local_modes.remove(LocalModes::ECHO);
                 silent.local_modes.insert(LocalModes::ECHONL);
                 tcsetattr(stdin(), OptionalActions::Now, &silent)?;
-                eprint!("{}", describe(prompt));
+                let previous = std::mem::replace(&mut self.last_prompt, describe(prompt));
+                if previous == self.last_prompt {
+                    eprintln!("That is not a share in base64 or hex, or it was entered before.");
+                }
+                eprint!("{}", self.last_prompt);
                 input.read_until(b'\n', &mut bytes)?;
             }
             None if input.read_to_end(&mut bytes)? as u64 == BYTES_MAX => {

@@ -8,8 +8,8 @@ mod keys;
 mod output;
 
 use std::fs::File;
-use std::io::{self, IsTerminal};
-use std::path::PathBuf;
+use std::io::{self, IsTerminal, Write};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::{Context, anyhow, ensure};
@@ -38,6 +38,9 @@ pub struct Arguments {
     /// Import into a temporary directory, and only print the report
     #[arg(long)]
     dry_run: bool,
+    /// Import although Vault has an audit device and the new node has none
+    #[arg(long)]
+    without_audit: bool,
     /// Output format
     #[arg(long, value_enum, default_value_t, ignore_case = true)]
     format: Format,
@@ -61,6 +64,11 @@ pub fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
 
 async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let interrupted = interruption()?;
+    ensure!(
+        arguments.dry_run || !output::is_discarded(),
+        "standard output is closed or /dev/null, so the new shares would be lost; use a terminal, \
+         a file or a pipe"
+    );
     let mut config = Config::load(&arguments.config)?;
     let plan = arguments.keys.plan(&config.seal)?;
     let vault_seal = match arguments.vault_config.as_slice() {
@@ -82,15 +90,15 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let temporary = temporary.context("cannot create a temporary directory; set TMPDIR")?;
     match &temporary {
         Some(directory) => {
-            OfflineNode::check_empty(&config.storage.path).unwrap_or_else(warn);
+            check_data_dir(&config.storage.path).unwrap_or_else(warn);
             config.storage.path = directory.path().to_owned();
         }
-        None => check_owner(&config.storage.path)?,
+        None => check_data_dir(&config.storage.path)?,
     }
 
     let node = OfflineNode::open(config.clone(), crate::plugins()).await?;
     let (input, terminal) = Input::open()?;
-    let job = Job { config: &config, snapshot, vault_seal, input, plan };
+    let job = Job { arguments: &arguments, config: &config, snapshot, vault_seal, input, plan };
     let outcome = tokio::select! {
         biased;
         () = interrupted => Err(anyhow!("interrupted; nothing was imported")),
@@ -110,7 +118,17 @@ async fn import(arguments: Arguments) -> anyhow::Result<ExitCode> {
     Ok(if has_failures { ExitCode::from(2) } else { ExitCode::SUCCESS })
 }
 
+/// Finds what would keep the node from opening its data directory. It leaves no file.
+fn check_data_dir(path: &Path) -> anyhow::Result<()> {
+    check_owner(path)?;
+    OfflineNode::check_empty(path)?;
+    let existing = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let probe = || tempfile::tempfile_in(existing)?.write_all(&vec![1; PROBE_BYTES]);
+    probe().with_context(|| format!("cannot write to {}", existing.display()))
+}
+
 struct Job<'a> {
+    arguments: &'a Arguments,
     config: &'a Config,
     snapshot: File,
     vault_seal: Seal,
@@ -120,7 +138,7 @@ struct Job<'a> {
 
 impl Job<'_> {
     async fn run(self, node: &OfflineNode) -> anyhow::Result<(Keys, Imported)> {
-        let Self { config, snapshot, vault_seal, mut input, plan } = self;
+        let Self { arguments, config, snapshot, vault_seal, mut input, plan } = self;
         let seals = vault_seal.open(crate::plugins().key_services, &system::ports())?;
         // The file has no name, so it disappears however the process ends.
         let scratch = tempfile::tempfile_in(node.data_dir()).context("cannot create a file")?;
@@ -134,9 +152,12 @@ impl Job<'_> {
         }
         let root_token = created.root_token.clone();
         let audit_devices = config.audit.devices.iter().map(|it| it.device.path.clone()).collect();
+        let Arguments { dry_run, without_audit, .. } = *arguments;
         let imported = blocking(move || {
             let mut cluster = Cluster::new(core, &root_token);
             cluster.audit_devices = audit_devices;
+            cluster.requires_audit = !without_audit;
+            cluster.is_dry_run = dry_run;
             conclave_import::import(records, cluster)
         });
         let imported = imported.await??;
@@ -162,5 +183,8 @@ fn interruption() -> io::Result<impl Future<Output = ()>> {
 }
 
 fn warn(message: impl std::fmt::Display) {
-    eprintln!("warning: {message}");
+    eprintln!("warning: {message:#}");
 }
+
+/// More than the files that a node writes before it can clean up after itself.
+const PROBE_BYTES: usize = 64 << 10;

@@ -1,8 +1,9 @@
 //! Prints the report, and the keys as `conclave operator init` does.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,6 +20,16 @@ pub(super) enum Format {
     Json,
 }
 
+/// Whether standard output is `/dev/null`, which Rust's runtime also opens in place of a closed one.
+pub(super) fn is_discarded() -> bool {
+    match (stdout().and_then(|output| output.metadata()), fs::metadata("/dev/null")) {
+        (Ok(output), Ok(null)) => {
+            output.file_type().is_char_device() && output.rdev() == null.rdev()
+        }
+        _ => false,
+    }
+}
+
 /// Returns once the output is written and, if it goes to a file, on the disk. A dry run has no keys.
 pub(super) fn print(format: Format, report: &Report, keys: Option<&Keys>) -> io::Result<()> {
     let text = match format {
@@ -29,9 +40,13 @@ pub(super) fn print(format: Format, report: &Report, keys: Option<&Keys>) -> io:
             format!("{document:#}\n")
         }
     };
-    let mut output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
+    let mut output = stdout()?;
     output.write_all(text.as_bytes())?;
     if output.metadata()?.is_file() { output.sync_all() } else { Ok(()) }
+}
+
+fn stdout() -> io::Result<File> {
+    io::stdout().as_fd().try_clone_to_owned().map(File::from)
 }
 
 fn report_text(report: &Report) -> String {

@@ -162,6 +162,13 @@ impl Housekeeper {
             ),
             None => tracing::info!("the cluster has resumed"),
         }
+        if pause.is_copy() && pause.cause() != *logged && self.base.config.audit.devices.is_empty()
+        {
+            tracing::warn!(
+                "this node's configuration has no audit device; if the original cluster had an audit \
+                 log, check `conclave audit list` on this node before clients use it"
+            );
+        }
         *logged = pause.cause();
     }
 }

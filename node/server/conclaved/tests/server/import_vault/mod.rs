@@ -2,14 +2,18 @@
 //!
 //! `openbao.snap` has one unseal share, two keyring terms, and the namespaces `a/`, `a/b/`, the
 //! locked `l/`, and `s/` with a seal of its own. `openbao-static.snap` is a new cluster with a
-//! static seal. The takeover of a running Vault is tested in `ops/e2e/tests/migrate`.
+//! static seal. `openbao-pkcs11.snap` is that snapshot with the type and key ID of the `pkcs11` seal,
+//! whose AES-GCM ciphertexts are the same. The takeover of a running Vault is tested in
+//! `ops/e2e/tests/migrate`.
 
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use conclave_testkit::{Node, Signal, signal, wait_until};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use conclave_testkit::{Node, Signal, program, run, signal, wait_until};
 use serde_json::{Value, json};
 
 use crate::nodes::{self, CONCLAVED};
@@ -30,7 +34,7 @@ fn openbao_keeps_its_namespaces_and_its_root_token() {
     assert_refused(&import(&node, &[], &snapshot(), SHARE), "in use by another process");
     node.stop().unwrap();
 
-    let flags = ["-format=json", "-key-shares=4"];
+    let flags = ["-format=json", "-key-shares=4", "-without-audit"];
     let result =
         succeeded(&import(&node, &flags, &snapshot(), &format!("{SHARE}\n{NAMESPACE_SHARE}")));
     assert_eq!((&result["unseal_shares"], &result["unseal_threshold"]), (&json!(4), &json!(2)));
@@ -68,6 +72,48 @@ fn the_static_seal_of_openbao_opens_its_snapshot() {
 }
 
 #[test]
+fn an_hsm_opens_the_snapshot_with_the_key_that_it_names() {
+    let base = tempfile::tempdir().unwrap();
+    let node = nodes::prepare(base.path(), "node", &json!({}));
+    let [settings, key, config] = ["softhsm.conf", "key", "bao.hcl"].map(|it| base.path().join(it));
+    let tokens = tempfile::tempdir().unwrap();
+    fs::write(&settings, format!("directories.tokendir = {}\n", tokens.path().display())).unwrap();
+    fs::write(&key, STANDARD.decode(STATIC_KEY).unwrap()).unwrap();
+    let seal = r#"seal "pkcs11" {
+        lib = "/usr/lib/softhsm/libsofthsm2.so" token_label = "bao" pin = "1234" key_label = "second"
+    }"#;
+    fs::write(&config, seal).unwrap();
+    let softhsm = |flags: &str, paths: &[&Path]| {
+        let mut util = Command::new(program("softhsm2-util"));
+        run(util.env("SOFTHSM2_CONF", &settings).args(flags.split(' ')).args(paths));
+    };
+    let dry_run = || {
+        let flags = ["--dry-run", "--format=json", "--vault-config", config.to_str().unwrap()];
+        let mut command = command(&node, &flags, &snapshot().with_file_name("openbao-pkcs11.snap"));
+        command.env("SOFTHSM2_CONF", &settings).output().unwrap()
+    };
+    softhsm("--init-token --free --label bao --pin 1234 --so-pin 4321", &[]);
+    assert_refused(&dry_run(), "no configured seal has its key");
+    softhsm("--token bao --pin 1234 --label first --id 01 --aes --import", &[key.as_path()]);
+    assert!(succeeded(&dry_run())["report"]["imported"]["auth/token/"].is_u64());
+}
+
+#[test]
+fn a_vault_with_an_audit_log_needs_the_audit_block_that_the_error_shows() {
+    let base = tempfile::tempdir().unwrap();
+    let node = nodes::prepare(base.path(), "node", &json!({}));
+    let shares = format!("{SHARE} {NAMESPACE_SHARE}");
+    let refused = import(&node, &[], &snapshot(), &shares);
+    assert_refused(&refused, "--without-audit");
+    assert!(!node.directory().join("data").exists());
+    let (error, config) = (String::from_utf8_lossy(&refused.stderr), base.path().join("audit.hcl"));
+    fs::write(&config, error.lines().last().unwrap()).unwrap();
+    let flags = ["--format=json", "--config", config.to_str().unwrap()];
+    let result = succeeded(&import(&node, &flags, &snapshot(), &shares));
+    assert!(!result["report"]["findings"].to_string().contains("audit"), "{}", result["report"]);
+}
+
+#[test]
 fn a_failure_or_a_dry_run_leaves_nothing_behind() {
     let base = tempfile::tempdir().unwrap();
     let node = nodes::prepare(base.path(), "node", &json!({}));
@@ -82,9 +128,11 @@ fn a_failure_or_a_dry_run_leaves_nothing_behind() {
     refuses(import(&node, &[], &snapshot(), NAMESPACE_SHARE), "do not unseal");
     refuses(import(&node, &["-n", "2", "-t", "3"], &snapshot(), SHARE), "threshold");
 
-    let mut unprintable = command(&node, &[], &snapshot());
-    unprintable.stdout(File::options().write(true).open("/dev/full").unwrap());
-    refuses(finish(unprintable.spawn().unwrap(), SHARE), "cannot print");
+    for (device, text) in [("/dev/full", "cannot print"), ("/dev/null", "shares would be lost")] {
+        let mut unprintable = command(&node, &["--without-audit"], &snapshot());
+        unprintable.stdout(File::options().write(true).open(device).unwrap());
+        refuses(finish(unprintable.spawn().unwrap(), SHARE), text);
+    }
 
     let mut interrupted = waiting_for_shares(&node);
     let _open_input = interrupted.stdin.take();
@@ -94,12 +142,13 @@ fn a_failure_or_a_dry_run_leaves_nothing_behind() {
     let dry_run = import(&node, &["--dry-run"], &snapshot(), SHARE);
     let report = String::from_utf8_lossy(&dry_run.stdout);
     assert!(report.contains("give its unseal shares too\n  s/\n"), "{dry_run:?}");
+    assert!(report.contains("or pass --without-audit\n  sys/audit\n"), "{dry_run:?}");
     assert!(dry_run.status.code() == Some(2) && !report.contains("Root Token") && !data.exists());
 
     node.configure(&json!({"storage": {"raft": {"data_bytes_max": 64 << 20}}})).unwrap();
     let filler = File::create(fs::create_dir(&data).map(|()| data.join(".filler")).unwrap());
     filler.unwrap().write_all(&vec![1; 60 << 20]).unwrap();
-    assert_refused(&import(&node, &[], &snapshot(), SHARE), "is full");
+    assert_refused(&import(&node, &["--without-audit"], &snapshot(), SHARE), "is full");
     assert_eq!(data.read_dir().unwrap().count(), 1);
 }
 
@@ -118,7 +167,7 @@ fn a_killed_import_does_not_start_as_a_cluster_and_can_be_repeated() {
     node.stop().unwrap();
     kill_an_import(&node);
     let shares = format!("{SHARE} {NAMESPACE_SHARE}");
-    succeeded(&import(&node, &["--format=json"], &snapshot(), &shares));
+    succeeded(&import(&node, &["--format=json", "--without-audit"], &snapshot(), &shares));
 }
 
 fn snapshot() -> PathBuf {

@@ -9,7 +9,7 @@ use anyhow::{Context, ensure};
 use conclave_testkit::{Api, Node, save_snapshot, start_raft_vault};
 use serde_json::{Value, json};
 
-use crate::procfs::field_kib;
+use crate::procfs::{cpu_seconds, field_kib};
 use crate::programs::conclaved;
 use crate::runtime::now;
 
@@ -37,9 +37,10 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     }
 
     let mut node = Node::new(&conclaved()?, &temporary.path().join("conclave"), "one")?;
-    let (time, peak_kib, result) = import(&node, &snapshot, &keys)?;
+    let (Usage { time, cpu_seconds, peak_kib }, result) = import(&node, &snapshot, &keys)?;
     println!(
-        "{size} secrets and {size} tokens, from a snapshot of {} MiB: {:.1} s, peak memory {} MiB",
+        "{size} secrets and {size} tokens, from a snapshot of {} MiB: {:.1} s, \
+         {cpu_seconds:.1} s of CPU, peak memory {} MiB",
         fs::metadata(&snapshot)?.len() >> 20,
         time.as_secs_f64(),
         peak_kib >> 10
@@ -77,19 +78,28 @@ fn name(index: usize) -> String {
     format!("team-{}/app-{index}", index % 100)
 }
 
-/// Returns the time, the peak resident memory in KiB, and the output.
-fn import(node: &Node, snapshot: &Path, keys: &Path) -> anyhow::Result<(Duration, u64, Value)> {
+#[derive(Default)]
+struct Usage {
+    time: Duration,
+    cpu_seconds: f64,
+    /// Resident memory.
+    peak_kib: u64,
+}
+
+/// Also returns the output.
+fn import(node: &Node, snapshot: &Path, keys: &Path) -> anyhow::Result<(Usage, Value)> {
     let output = node.directory().join("import.json");
     let mut command = Command::new(&node.program);
     command
         .args(["import-vault", "--format=json", "--config"])
         .arg(&node.config_file)
         .arg(snapshot);
-    let (started, mut peak_kib) = (now(), 0);
+    let (started, mut usage) = (now(), Usage::default());
     let mut child = command.stdin(File::open(keys)?).stdout(File::create(&output)?).spawn()?;
     let status = loop {
         let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap_or_default();
-        peak_kib = peak_kib.max(field_kib(&status, "VmHWM:").unwrap_or_default());
+        usage.peak_kib = field_kib(&status, "VmHWM:").unwrap_or(usage.peak_kib);
+        usage.cpu_seconds = cpu_seconds(&[child.id()])?;
         match child.try_wait()? {
             Some(status) => break status,
             None => std::thread::sleep(Duration::from_millis(20)),
@@ -97,7 +107,7 @@ fn import(node: &Node, snapshot: &Path, keys: &Path) -> anyhow::Result<(Duration
     };
     let result: Value = serde_json::from_slice(&fs::read(output)?).unwrap_or_default();
     ensure!(status.success(), "the import ended with {status}: {:#}", result["report"]);
-    Ok((started.elapsed(), peak_kib, result))
+    Ok((Usage { time: started.elapsed(), ..usage }, result))
 }
 
 const CLIENTS: usize = 64;

@@ -6,7 +6,7 @@ use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{
     AliasRecord, ENTITIES, ENTITY_ALIASES, EntityRecord, GROUP_ALIASES, GROUPS, GroupRecord,
-    Indexed, Table,
+    Indexed, Table, alias_metadata,
 };
 use conclave_kernel::mounts::MountTable;
 use conclave_kernel::transaction::read_each;
@@ -130,10 +130,19 @@ fn group_info(
     Ok(Info { name: group.name.clone(), alias, ..Info::default() })
 }
 
-fn alias_info(_: &mut Transaction, table: &MountTable, alias: &AliasRecord) -> Result<Info, Error> {
-    let canonical_id = Some(alias.owner_id.clone());
-    let mount = Some(AliasInfo::new(alias, table).mount);
-    Ok(Info { name: alias.name.clone(), canonical_id, mount, ..Info::default() })
+fn alias_info(
+    tx: &mut Transaction,
+    table: &MountTable,
+    alias: &AliasRecord,
+) -> Result<Info, Error> {
+    let unless_empty = |pairs: BTreeMap<_, _>| Some(pairs).filter(|pairs| !pairs.is_empty());
+    let details = AliasDetails {
+        canonical_id: alias.owner_id.clone(),
+        custom_metadata: unless_empty(alias.custom_metadata.clone()),
+        metadata: unless_empty(alias_metadata::load(tx, &alias.id)?.metadata),
+        mount: AliasInfo::new(alias, table).mount,
+    };
+    Ok(Info { name: alias.name.clone(), details: Some(details), ..Info::default() })
 }
 
 #[derive(Serialize, Default)]
@@ -149,10 +158,17 @@ struct Info {
     aliases: Vec<AliasInfo>,
     #[serde(skip_serializing_if = "Option::is_none")]
     alias: Option<AliasInfo>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    canonical_id: Option<String>,
     #[serde(flatten)]
-    mount: Option<MountInfo>,
+    details: Option<AliasDetails>,
+}
+
+#[derive(Serialize)]
+struct AliasDetails {
+    canonical_id: String,
+    custom_metadata: Option<BTreeMap<String, String>>,
+    metadata: Option<BTreeMap<String, String>>,
+    #[serde(flatten)]
+    mount: MountInfo,
 }
 
 #[derive(Serialize)]

@@ -197,6 +197,10 @@ fn lists_are_paginated_and_have_key_info() {
     let all = bench.list("identity/entity/id").unwrap();
     assert_eq!(all["keys"].as_array().unwrap().len(), 4);
     assert_eq!(all["key_info"][entity_id(&alias)]["aliases"][0]["mount_type"], "gate");
+    let aliases = bench.list("identity/entity-alias/id").unwrap();
+    let info = aliases["key_info"].as_object().unwrap().values().next().unwrap();
+    assert_eq!(info["canonical_id"], entity_id(&alias));
+    assert!(info.get("metadata").is_some() && info.get("custom_metadata").is_some(), "{info}");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use crate::testing::Vault;
 fn mutated_records_cause_findings_but_no_panic_and_no_leak() {
     let records = open(include_bytes!("vault.snap"), Vec::new(), SHARE).unwrap();
     let seeds = std::env::var("CONCLAVE_TEST_MUTATIONS").map_or(SEEDS, |it| it.parse().unwrap());
-    let mut failed_paths = Vec::new();
+    let mut findings = Vec::new();
     for seed in 0..seeds {
         eprintln!("seed {seed}");
         let mut vault = Vault::default();
@@ -29,12 +29,13 @@ fn mutated_records_cause_findings_but_no_panic_and_no_leak() {
             }
             vault.put_raw(path, value);
         }
-        let imported = vault.import();
-        assert!(!imported.findings().concat().contains("canary"), "{:#?}", imported.findings());
-        failed_paths.extend(imported.report.problems().map(|finding| finding.path.clone()));
+        findings.extend(vault.import().findings());
     }
+    assert_eq!(findings.iter().find(|finding| finding.contains("canary")), None);
+    // The unchanged snapshot has this finding too.
+    findings.retain(|finding| !finding.starts_with("identity/oidc/config"));
     for mount in ["auth/approle/", "auth/token/", "identity/", "pki/", "secret/", "transit/"] {
-        assert!(failed_paths.iter().any(|path| path.starts_with(mount)), "{mount} never failed");
+        assert!(findings.iter().any(|finding| finding.starts_with(mount)), "nothing in {mount}");
     }
 }
 

@@ -190,16 +190,14 @@ fn an_oidc_client_without_the_code_flow_does_not_gain_it() {
     let mut vault = Vault::default();
     for (name, has_flow) in [("web", json!(true)), ("old", json!(null)), ("job", json!(false))] {
         let client = json!({
-            "key": "default", "client_id": format!("{name}-id"), "client_secret": "secret",
+            "key": "default", "client_id": name, "client_secret": "secret",
             "authorization_code": has_flow,
         });
         vault.put(&format!("{IDENTITY}oidc_provider/client/{name}"), client);
     }
     let imported = vault.import();
-    let root = &imported.bench.root_token;
-    let clients = imported.send(root, Operation::List, "identity/oidc/client", Value::Null);
-    assert_eq!(clients.unwrap()["data"]["keys"], json!(["old", "web"]));
     assert_findings(&imported, &[("identity/oidc/client/job", "authorization code flow")]);
+    assert_eq!(imported.bench.keys("identity/oidc/client"), ["old", "web"]);
 }
 
 #[test]

@@ -68,9 +68,9 @@ impl Device {
         let names = self.options.keys().map(String::as_str);
         let omitted = match Vec::from_iter(names.filter(|name| !SHOWN.contains(name))).join(", ") {
             names if names.is_empty() => names,
-            names => format!(", which lacks Vault's {names}"),
+            names => format!(" (without Vault's {names})"),
         };
-        format!("not imported; add this block to the configuration of every node{omitted}: {block}")
+        format!("not imported; add this block{omitted} to the configuration of every node: {block}")
     }
 
     /// The device in one line of HCL; `None` if Conclave lacks its type.
@@ -128,7 +128,8 @@ mod tests {
         for expected in [
             r#"node: audit "file" "a/b" { options { file_path = "/var/log/conclave/a-b.log" mode = "0640" } }"#,
             r#"node: audit "file" "out" { options { file_path = "stdout" } }"#,
-            r#"lacks Vault's prefix: audit "socket" "siem" { options { address = "logs:514" } }"#,
+            "add this block (without Vault's prefix) to",
+            r#"node: audit "socket" "siem" { options { address = "logs:514" } }"#,
             r#"node: audit "syslog" "syslog" {"#,
             "sys/audit/web/: not imported: Conclave lacks this type",
         ] {

@@ -142,6 +142,8 @@ fn create_one(
         body["config"]["token_type"] = json!(name.ok_or_else(|| config.malformed("token_type"))?);
     }
     namespace.write(&route(&entry.path), &body)?;
+    // The record below must have the tuning, because lockouts depend on it.
+    tune(namespace, &entry.path, fields, &config)?;
 
     let (path, accessor) = (entry.path.clone(), fields.text("accessor")?);
     let id = hex::decode(entry.uuid.replace('-', "")).unwrap_or_default();
@@ -160,7 +162,6 @@ fn create_one(
         kernel.mounts.at(tx)?.get(&path).cloned().ok_or_else(EngineError::not_found)
     })?;
     namespace.accessors.borrow_mut().insert(record.accessor.clone(), record.accessor.clone());
-    tune(namespace, &entry.path, fields, &config)?;
     Ok(Mount {
         namespace: namespace.clone(),
         source: source.clone(),

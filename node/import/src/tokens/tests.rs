@@ -301,3 +301,21 @@ fn only_current_lockouts_are_imported() {
     let locked = imported.read("sys/locked-users").to_string();
     assert!(locked.contains(r#"["ada","bob"]"#), "{locked}");
 }
+
+#[test]
+fn a_lockout_follows_the_tuning_of_its_mount() {
+    const HOUR_S: u64 = 3600;
+    let mut vault = Vault::default();
+    let lockout = json!({"lockout_threshold": 10, "lockout_duration": 5 * HOUR_S * 1_000_000_000});
+    let entry = json!({"accessor": "auth_userpass_1", "config": {"user_lockout_config": lockout}});
+    vault.mount_with("auth/userpass/", "userpass", entry);
+    for (name, hours) in [("ada", 1), ("bob", 6)] {
+        let key = format!("core/login/lockedUsers/root/auth_userpass_1/{name}");
+        vault.put(&key, json!(NOW_MS / 1000 - hours * HOUR_S));
+    }
+    let locked = vault.import().read("sys/locked-users");
+    assert_eq!(
+        locked["by_namespace"][0]["mount_accessors"][0]["alias_identifiers"],
+        json!(["ada"])
+    );
+}

@@ -6,6 +6,7 @@ main() {
   step 'Boot' boot
   step 'Install it and start a node' guest start_node
   step 'Start a database driver' guest start_driver
+  step 'Reload with an audit file' guest reload
 }
 
 build_tarball() {
@@ -16,11 +17,11 @@ build_tarball() {
 start_node() {
   follow install 'tar -xf'
   fails "sudo -u 'conclave'" sudo conclaved server --config /etc/conclave
+  example production retry_join | sed -n '/^audit/,$p' >/etc/conclave/audit.hcl
   follow production 'enable --now'
   conclave operator init -key-shares=1 -key-threshold=1 -format=json >init.json
   conclave operator unseal "$(jq -r '.unseal_keys_b64[0]' init.json)"
   eventually conclave status
-  follow production 'systemctl reload'
 }
 
 # The driver's process must get as far as connecting, within the unit's restrictions.
@@ -29,6 +30,16 @@ start_driver() {
   conclave secrets enable database
   fails 'refused' conclave write database/config/closed plugin_name=postgresql-database-plugin \
     connection_url=postgresql://user:password@127.0.0.1:5432/postgres
+}
+
+reload() {
+  mv /var/log/conclave/audit.log{,.1}
+  mkdir /var/log/conclave/audit.log
+  fails 'failed' systemctl reload conclave
+  eventually prints '^conclaved: .*audit' journalctl --unit conclave --output cat
+  rmdir /var/log/conclave/audit.log
+  follow production 'systemctl reload'
+  test -f /var/log/conclave/audit.log
 }
 
 export CONCLAVE_SKIP_VERIFY=true

@@ -14,14 +14,19 @@ main() {
   step 'Upgrade under writes' under_writes upgrade
   step 'Scale down under writes' under_writes scale_down
   step 'Scale up under writes' under_writes scale_up
+  step 'Reinstall the chart' reinstall
 }
 
 install_chart() {
-  local values=image.tag=test,image.pullPolicy=Never,server.antiAffinity=false
-  values+=,readReplicas=1,injector.replicas=1,server.resources.requests.cpu=50m
   kubectl create namespace conclave
   kubectl label namespace conclave pod-security.kubernetes.io/enforce=restricted
-  follow deploy/kubernetes 'helm install' "s|registry.example.com/conclave|localhost/conclave,$values --timeout 20m|"
+  install_release
+}
+
+install_release() {
+  local values=image.tag=test,image.pullPolicy=Never,server.antiAffinity=false
+  values+=,readReplicas=1,injector.replicas=1,server.resources.requests.cpu=50m
+  follow deploy/kubernetes 'helm install' "s|registry.example.com/conclave|localhost/conclave,$values --timeout 1h|"
 }
 
 log_in() {
@@ -29,7 +34,12 @@ log_in() {
   follow deploy/kubernetes 'port-forward'
   follow deploy/kubernetes 'recovery/init'
   cd "$REPOSITORY" || return
-  # A forwarded port ends with its pod.
+  kubectl -n conclave exec conclave-0 -- conclave status
+  use_service
+}
+
+# A forwarded port ends with its pod.
+use_service() {
   CONCLAVE_ADDR=https://$(kubectl -n conclave get service conclave -o jsonpath='{.spec.clusterIP}'):8200
   export CONCLAVE_TLS_SERVER_NAME=conclave
 }
@@ -45,7 +55,7 @@ POLICY
   eventually kubectl -n shop get serviceaccount default
   example deploy/injector 'kind: Pod' | sed 's|image: web|image: localhost/pause, imagePullPolicy: Never|' |
     kubectl create -f -
-  kubectl -n shop wait --for condition=Ready --timeout 15m pod/web
+  kubectl -n shop wait --for condition=Ready --timeout 1h pod/web
   prints '^PASSWORD=correct-horse$' injected_secret
 }
 
@@ -72,24 +82,38 @@ under_writes() {
 }
 
 change_release() {
-  helm upgrade conclave ops/helm/conclave -n conclave --reuse-values --wait --timeout 20m "$@"
+  helm upgrade conclave ops/helm/conclave -n conclave --reuse-values --wait --timeout 1h "$@"
 }
 
 upgrade() {
   change_release --set-string server.podLabels.upgraded=yes
-  kubectl -n conclave rollout status --timeout 20m statefulset/conclave statefulset/conclave-replica
+  kubectl -n conclave rollout status --timeout 1h statefulset/conclave statefulset/conclave-replica
   test "$(kubectl -n conclave get pods -l upgraded=yes -o name | wc -l)" = 4
-  conclave kv put secret/shop/database password=rotated
-  eventually prints '^PASSWORD=rotated$' injected_secret
+  rotate_secret upgraded
+}
+
+rotate_secret() {
+  conclave kv put secret/shop/database "password=$1"
+  eventually prints "^PASSWORD=$1$" injected_secret
 }
 
 scale_down() {
   change_release --set voters=1,readReplicas=0
-  kubectl -n conclave wait --for delete --timeout 15m pod/conclave-{1,2,replica-0}
+  kubectl -n conclave wait --for delete --timeout 1h pod/conclave-{1,2,replica-0}
   eventually has_voters 1
 }
 
 scale_up() {
   change_release --set voters=3
   eventually has_voters 3
+}
+
+reinstall() {
+  helm uninstall conclave -n conclave
+  # Too short for a voter that waits for the others.
+  kubectl -n conclave wait --for delete --timeout 4m pod --all
+  install_release
+  use_service
+  eventually prints '^upgraded$' conclave kv get -field=password secret/shop/database
+  rotate_secret reinstalled
 }

@@ -13,9 +13,9 @@ if [ "$tag" != "v$version" ]; then
 fi
 
 rm -rf target/packages target/image
-cargo xtask dist ${programs:+--programs "$programs"}
+cargo xtask dist --output target/packages ${programs:+--programs "$programs"}
 mkdir target/image
-ops/docker/rootfs.sh "${programs:-target/dist}" target/image/rootfs
+ops/docker/rootfs.sh "${programs:-${CARGO_TARGET_DIR:-target}/dist}" target/image/rootfs
 
 sbom=conclave-$version.cdx.json
 ops/packaging/sbom.sh "$version" >"target/packages/$sbom"

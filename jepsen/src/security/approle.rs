@@ -112,7 +112,7 @@ pub(super) async fn fail_logins(case: &TestCase, count: usize) -> anyhow::Result
     let approle = AppRole::new(case, json!({})).await?;
     // A locked-out login would not reach the auth method.
     case.disable_lockout(&approle.mount).await?;
-    let (away, _) = approle.create_secret_id(json!({"token_bound_cidrs": "192.0.2.1/32"})).await?;
+    let (away, _) = approle.create_secret_id(json!({"cidr_list": "192.0.2.1/32"})).await?;
     let bodies = [("no-id", away.as_str()), ("web-id", "wrong"), ("web-id", &away)]
         .map(|(role, secret)| json!({"role_id": role, "secret_id": secret}).to_string());
     let target = &format!("/v1/auth/{}/login", approle.mount);
@@ -136,9 +136,12 @@ pub(super) async fn check_cidr_bindings(case: &TestCase) -> anyhow::Result<()> {
     for node in &case.nodes {
         approle.log_in_from(node, 1, &bound).await?.check(&[400], "a login from elsewhere")?;
         approle.log_in_from(node, 2, &bound).await?.check(&[200], "a login from its network")?;
-        approle.log_in_from(node, 1, &free).await?.check(&[400], "a token for another network")?;
-        let token = approle.log_in_from(node, 2, &free).await?.string("/auth/client_token")?;
-        case.check_rejected(&token, "a token from elsewhere").await?;
+        // A token is bound to its network, wherever the login came from.
+        for from in [1, 2] {
+            let login = approle.log_in_from(node, from, &free).await?;
+            case.check_rejected(&login.string("/auth/client_token")?, "a token from elsewhere")
+                .await?;
+        }
     }
     approle.write("role/web", json!({"secret_id_bound_cidrs": "127.0.0.1/32"})).await?;
     for node in &case.nodes {

@@ -1,4 +1,4 @@
-//! In-memory locks for paths, jobs and revocations.
+//! In-memory locks for paths, mount tables, jobs and revocations.
 //!
 //! Path locks turn contended writes into a queue instead of repeated conflicts. They are only an
 //! optimization: the conditions of a commit ensure correctness.
@@ -6,9 +6,11 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use conclave_barrier::NamespaceId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
+use conclave_ports::Ports;
+use tokio::sync::{OwnedRwLockReadGuard, OwnedSemaphorePermit, RwLock, Semaphore, SemaphorePermit};
 
 use crate::canonical::CanonicalPath;
 use crate::expiration::index::JobId;
@@ -18,6 +20,9 @@ const WAITING_MAX: usize = 1024;
 
 /// The most concurrent revocations per namespace.
 const REVOCATIONS_MAX: usize = 256;
+
+/// Limited because a request that holds the mount table may be waiting for a job that wants it too.
+const MOUNT_HOLD_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The locks that are held or awaited, by path.
 #[derive(Default)]
@@ -98,6 +103,32 @@ impl Drop for Waiter<'_> {
         if queue.members == 0 {
             queues.remove(&*self.path);
         }
+    }
+}
+
+/// Every write depends on its namespace's mount table, so a slow one could lose to each of a series
+/// of unrelated mount changes. A write that keeps losing holds the table, and those changes wait.
+#[derive(Default)]
+pub(crate) struct MountHolds(Mutex<BTreeMap<NamespaceId, Weak<RwLock<()>>>>);
+
+/// Delays changes to a mount table until it is dropped. Any number of writes can have one.
+pub(crate) type MountHold = OwnedRwLockReadGuard<()>;
+
+impl MountHolds {
+    /// Holds the table, unless that would take long.
+    pub(crate) async fn hold(&self, ports: &Ports, namespace: NamespaceId) -> Option<MountHold> {
+        let hold = shared(&self.0, namespace).read_owned();
+        Box::pin(ports.within(MOUNT_HOLD_WAIT_MAX, hold)).await.ok()
+    }
+
+    /// Waits until the current holds have ended, and returns whether there were any.
+    pub(crate) async fn wait(&self, namespace: NamespaceId) -> bool {
+        let lock = shared(&self.0, namespace);
+        let is_held = lock.try_write().is_err();
+        if is_held {
+            drop(Box::pin(lock.write()).await);
+        }
+        is_held
     }
 }
 

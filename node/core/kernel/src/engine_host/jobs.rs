@@ -205,7 +205,8 @@ async fn run_one(
     trigger: Trigger,
     run: &mut Run,
 ) -> Result<Option<JobId>, Error> {
-    for _ in 0..ATTEMPTS_MAX {
+    let mut mount_hold = None;
+    for earlier in 0..ATTEMPTS_MAX {
         *run = Run::default();
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
         // Another run may have finished it meanwhile.
@@ -224,10 +225,14 @@ async fn run_one(
             }
             outcome
         };
+        let namespace = tx.namespace();
         if let CommitOutcome::Applied { .. } =
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
             return outcome;
+        }
+        if earlier > 0 && mount_hold.is_none() {
+            mount_hold = kernel.mount_holds.hold(&kernel.ports, namespace).await;
         }
     }
     Err(errors::lost_too_many_races())

@@ -266,7 +266,8 @@ async fn revoke_one(
     let slots = shared(&kernel.jobs.revocations, origin.namespace);
     let _slot = slots.acquire().await;
     let row = rows::lease_outgoing(&origin.id, name);
-    for _ in 0..ATTEMPTS_MAX {
+    let mut mount_hold = None;
+    for earlier in 0..ATTEMPTS_MAX {
         let mut tx = kernel.transaction();
         let now_ms = now_ms.max(tx.view().stamped_ms());
         let Some(outgoing) = rows::read::<OutgoingRecord>(&mut tx, &row)? else {
@@ -284,6 +285,9 @@ async fn revoke_one(
             tx.commit(None).await.map_err(errors::from_barrier)?
         {
             return Ok(Revocation::Gone);
+        }
+        if earlier > 0 && mount_hold.is_none() {
+            mount_hold = kernel.mount_holds.hold(&kernel.ports, origin.namespace).await;
         }
     }
     Ok(Revocation::Failed(errors::lost_too_many_races()))

@@ -1,11 +1,12 @@
 //! Repeats a request until an attempt ends without a conflict.
 
+use conclave_barrier::NamespaceId;
 use conclave_mount::Access;
 
 use super::commit::Outcome;
 use super::speculation::Start;
 use super::{Execution, attempt};
-use crate::locks::PathGuard;
+use crate::locks::{MountHold, PathGuard};
 use crate::routing::{Location, Target};
 use crate::transaction::ATTEMPTS_MAX;
 use crate::{Error, errors};
@@ -34,6 +35,9 @@ pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
     }
     let point = run.kernel.barrier.ledger().read_barrier().await.map_err(errors::from_ledger)?;
     for earlier in 0..ATTEMPTS_MAX {
+        if let Some(MountUse::Changes(namespace)) = lock.mount_use {
+            run.kernel.mount_holds.wait(namespace).await;
+        }
         if let Some(outcome) = finished(attempt(run, Start::Confirmed(point), &mut lock).await)? {
             return Ok(outcome);
         }
@@ -41,6 +45,7 @@ pub(super) async fn until_done(run: &Execution<'_>) -> Result<Outcome, Error> {
         lock.acquire(run).await?;
         if earlier > 0 {
             lock.acquire_namespace(run).await?;
+            lock.hold_mounts(run).await;
         }
     }
     Err(errors::lost_too_many_races())
@@ -65,6 +70,15 @@ pub(super) struct WriteLock<'a> {
     /// The path of a system write's namespace.
     namespace: Option<String>,
     namespace_guard: Option<PathGuard<'a>>,
+    mount_use: Option<MountUse>,
+    mount_hold: Option<MountHold>,
+}
+
+/// What a request does with the mount table of its namespace.
+#[derive(Clone, Copy)]
+enum MountUse {
+    Reads(NamespaceId),
+    Changes(NamespaceId),
 }
 
 impl<'a> WriteLock<'a> {
@@ -76,14 +90,21 @@ impl<'a> WriteLock<'a> {
         target: &Target,
     ) -> Result<(), Interrupt> {
         let operation = run.request.operation;
-        if target.access(operation) != Access::Write || target.is_concurrent() {
-            return Ok(());
+        let (id, mut has_waited) = (location.namespace.id()?, false);
+        if !target.changes_mounts(operation) {
+            self.mount_use = Some(MountUse::Reads(id));
+        } else if self.mount_use.replace(MountUse::Changes(id)).is_none() {
+            // Later attempts wait before they start.
+            has_waited = run.kernel.mount_holds.wait(id).await;
         }
-        let mut has_waited = self.acquire(run).await?;
-        let is_system = matches!(target, Target::System { .. }) && target.writes_rows(operation);
-        if is_system && self.namespace.is_none() {
-            let namespace = self.namespace.insert(location.namespace.path.clone());
-            has_waited |= run.kernel.path_locks.lock_namespace(namespace).await?.was_contended();
+        if target.access(operation) == Access::Write && !target.is_concurrent() {
+            has_waited |= self.acquire(run).await?;
+            let is_system = matches!(target, Target::System { .. });
+            if is_system && target.writes_rows(operation) && self.namespace.is_none() {
+                let namespace = self.namespace.insert(location.namespace.path.clone());
+                has_waited |=
+                    run.kernel.path_locks.lock_namespace(namespace).await?.was_contended();
+            }
         }
         if has_waited { Err(Interrupt::Retry) } else { Ok(()) }
     }
@@ -97,6 +118,12 @@ impl<'a> WriteLock<'a> {
             self.namespace_guard = Some(run.kernel.path_locks.lock_namespace(namespace).await?);
         }
         Ok(())
+    }
+
+    async fn hold_mounts(&mut self, run: &Execution<'a>) {
+        if let (Some(MountUse::Reads(namespace)), None) = (self.mount_use, &self.mount_hold) {
+            self.mount_hold = run.kernel.mount_holds.hold(&run.kernel.ports, namespace).await;
+        }
     }
 
     /// Takes the lock, and returns whether it had to wait.

@@ -116,6 +116,13 @@ impl Target {
         }
     }
 
+    /// Whether the operation enables, tunes, moves or disables a mount.
+    pub(crate) fn changes_mounts(&self, operation: Operation) -> bool {
+        let Self::System { route, .. } = self else { return false };
+        let prefixes = ["sys/mounts/", "sys/auth/", "sys/remount"];
+        self.writes_rows(operation) && prefixes.iter().any(|it| route.pattern.starts_with(it))
+    }
+
     /// Whether an engine only reads storage, without side effects.
     pub(crate) fn only_reads_rows(&self, operation: Operation) -> bool {
         matches!(self, Self::Mount { .. }) && self.access(operation) == Access::Read

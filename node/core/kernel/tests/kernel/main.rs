@@ -11,6 +11,7 @@ mod join_tokens;
 mod leases;
 mod listing;
 mod lockout;
+mod mount_changes;
 mod namespaces;
 mod pipeline;
 mod policy_rules;

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use conclave_core::Settings;
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
@@ -110,25 +111,61 @@ fn changes_needing_restart(old: &Config, new: &Config) -> Vec<&'static str> {
         // The node chose this directory itself.
         storage.path.clone_from(&old.storage.path);
     }
+    // No `..`: a new key must be compared here, or be applied by a reload.
+    let Config {
+        listeners,
+        cluster_address,
+        more_cluster_addresses,
+        settings,
+        outbound_allow,
+        join_secret_file,
+        seal,
+        peer_unseal,
+        vault_compat,
+        audit,
+        backups,
+        initialize,
+        api_addr,
+        cluster_addr,
+        cluster_name,
+        ui,
+        log_format,
+        pid_file,
+        raft,
+        danger_record_peer_frames,
+        storage: _,
+        log_file: _,
+        log_level: _,
+        warnings: _,
+    } = new;
+    let Settings { default_lease_ttl, max_lease_ttl, user_lockout, development } = settings;
+    let peers = (&old.cluster_address, &old.more_cluster_addresses);
     let changes = [
-        ("listener", old.listeners != new.listeners || old.cluster_address != new.cluster_address),
+        (
+            "listener",
+            old.listeners != *listeners || peers != (cluster_address, more_cluster_addresses),
+        ),
         ("storage", old.storage != storage),
-        ("raft", old.raft != new.raft),
-        ("seal", old.seal != new.seal),
-        ("peer_unseal", old.peer_unseal != new.peer_unseal),
-        ("audit", old.audit != new.audit),
-        ("backup", old.backups != new.backups),
-        ("api_addr", old.api_addr != new.api_addr),
-        ("cluster_addr", old.cluster_addr != new.cluster_addr),
-        ("outbound_allow", old.outbound_allow != new.outbound_allow),
-        ("join_secret_file", old.join_secret_file != new.join_secret_file),
-        ("compat", old.vault_compat != new.vault_compat),
-        ("ui", old.ui != new.ui),
-        ("log_format", old.log_format != new.log_format),
-        ("pid_file", old.pid_file != new.pid_file),
-        ("default_lease_ttl", old.settings.default_lease_ttl != new.settings.default_lease_ttl),
-        ("max_lease_ttl", old.settings.max_lease_ttl != new.settings.max_lease_ttl),
-        ("user_lockout", old.settings.user_lockout != new.settings.user_lockout),
+        ("danger_development_mode", old.settings.development != *development),
+        ("cluster_name", old.cluster_name != *cluster_name),
+        ("initialize", old.initialize != *initialize),
+        ("danger_record_peer_frames", old.danger_record_peer_frames != *danger_record_peer_frames),
+        ("raft", old.raft != *raft),
+        ("seal", old.seal != *seal),
+        ("peer_unseal", old.peer_unseal != *peer_unseal),
+        ("audit", old.audit != *audit),
+        ("backup", old.backups != *backups),
+        ("api_addr", old.api_addr != *api_addr),
+        ("cluster_addr", old.cluster_addr != *cluster_addr),
+        ("outbound_allow` or `acme", old.outbound_allow != *outbound_allow),
+        ("join_secret_file", old.join_secret_file != *join_secret_file),
+        ("compat", old.vault_compat != *vault_compat),
+        ("ui", old.ui != *ui),
+        ("log_format", old.log_format != *log_format),
+        ("pid_file", old.pid_file != *pid_file),
+        ("default_lease_ttl", old.settings.default_lease_ttl != *default_lease_ttl),
+        ("max_lease_ttl", old.settings.max_lease_ttl != *max_lease_ttl),
+        ("user_lockout", old.settings.user_lockout != *user_lockout),
     ];
     changes.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()
 }

@@ -40,8 +40,8 @@ fn a_reload_fails_with_each_cause_and_the_node_keeps_serving() -> anyhow::Result
     let (succeeded, errors) = reload(&node);
     assert!(!succeeded && errors.contains("log_level"), "{errors}");
 
-    node.configure(&json!({"log_level": "warn", "ui": true}))?;
-    let warning = "warning: restart the node to apply changes to `ui`\n";
+    node.configure(&json!({"log_level": "warn", "ui": true, "cluster_name": "other"}))?;
+    let warning = "warning: restart the node to apply changes to `cluster_name`, `ui`\n";
     assert_eq!(reload(&node), (true, warning.to_owned()));
     Ok(())
 }

@@ -34,7 +34,7 @@ pub(crate) fn format_flag(format: Format) -> &'static str {
 }
 
 /// Prefers the binary next to this one, and falls back to the `PATH`.
-fn program() -> PathBuf {
+pub(crate) fn program() -> PathBuf {
     let adjacent = || {
         let here = std::env::current_exe().ok()?;
         let program = here.parent()?.join(PROGRAM);

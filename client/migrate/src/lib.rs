@@ -14,12 +14,12 @@ mod limits;
 mod mounts;
 mod objects;
 mod pass;
+mod permissions;
 mod pki;
 mod reader;
 mod transit;
 mod tuning;
 
-use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 
 pub use conclave_report::{Finding, Report, Status, abridged};
@@ -85,6 +85,9 @@ pub enum Error {
     /// An object exceeds a limit of the target.
     #[error("{0}")]
     Limit(String),
+    /// The target's token lacks the named capabilities on a path that a copy would write.
+    #[error("target: permission denied; the token lacks {0}")]
+    Capability(&'static str),
     /// The system has no randomness for a password.
     #[error("cannot generate a password: {0}")]
     Random(getrandom::Error),
@@ -138,16 +141,32 @@ pub async fn rehearse(
     let created = Box::pin(target.write(&path, &json!({}))).await.and_then(|it| it.value());
     let namespace = created.map_err(Error::Target)?;
     let scratch = target.with_namespace(fields::text(&namespace, "path")).map_err(Error::Target)?;
-    let copy = Options { dry_run: false, between_roots: false, ..options.clone() };
-    let rehearsal = Box::pin(migrate(source, scratch, &copy, progress)).await;
+    let copy = Options { between_roots: false, ..options.clone() };
+    let rehearsal = try_plan(&mut report, source, scratch, &copy, progress).await;
     if let Err(error) = Box::pin(target.delete(&path)).await {
         let message = format!("cannot delete the rehearsal's namespace: {error}; delete it");
         report.note(&path, Status::Failed, &message);
     }
-    let known: BTreeSet<_> = report.problems().map(|finding| finding.path.clone()).collect();
-    let is_new = |it: &Finding| it.status == Status::Failed && !known.contains(&it.path);
-    report.findings.extend(rehearsal?.findings.into_iter().filter(is_new));
-    Ok(report)
+    rehearsal.map(|()| report)
+}
+
+/// Copies `source` into `scratch`, an empty server or namespace, and adds to `plan` the failures of
+/// the objects that it would change.
+///
+/// # Errors
+/// As [`migrate`].
+pub async fn try_plan(
+    plan: &mut Report,
+    source: Client,
+    scratch: Client,
+    options: &Options,
+    progress: &dyn Fn(Progress),
+) -> Result<(), Error> {
+    let copy = Options { dry_run: false, ..options.clone() };
+    let trial = Box::pin(migrate(source, scratch, &copy, progress)).await?;
+    let failures = trial.findings.into_iter().filter(|it| it.status == Status::Failed);
+    plan.findings.extend(failures.filter(|it| plan.changes.contains_key(&it.path)));
+    Ok(())
 }
 
 async fn check_access(server: &Reader, side: &'static str) -> Result<(), Error> {

@@ -8,6 +8,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use crate::permissions::{Action, Permissions, Verdict};
 use crate::reader::Reader;
 use crate::{Error, Options, Phase, Progress, Report, Status, fields, limits};
 
@@ -20,6 +21,7 @@ pub(crate) struct Pass<'a> {
     /// The mount under which the report counts changes.
     mount: RefCell<String>,
     writer: &'a Client,
+    permissions: Permissions,
     progress: Cell<Progress>,
     on_progress: &'a dyn Fn(Progress),
     report: RefCell<Report>,
@@ -52,6 +54,7 @@ impl<'a> Pass<'a> {
             ids: RefCell::default(),
             mount: RefCell::default(),
             writer: target,
+            permissions: Permissions::default(),
             progress: Cell::new(Progress { phase, done: 0, found: 0 }),
             on_progress,
             report: RefCell::default(),
@@ -151,12 +154,25 @@ impl<'a> Pass<'a> {
         if self.writes() {
             Box::pin(self.writer.write(path, body)).await.map_err(Error::Target)?;
         }
-        Ok(())
+        self.check_permission(Action::Write, path).await
     }
 
     pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
         if self.writes() {
             Box::pin(self.writer.delete(path)).await.map_err(Error::Target)?;
+        }
+        self.check_permission(Action::Delete, path).await
+    }
+
+    /// Asks the target whether it would allow a request that is only planned.
+    pub(crate) async fn check_permission(&self, action: Action, path: &str) -> Result<(), Error> {
+        if self.progress.get().phase != Phase::Plan {
+            return Ok(());
+        }
+        match self.permissions.check(self.writer, action, path).await? {
+            Verdict::Allowed => {}
+            Verdict::Denied(missing) => return Err(Error::Capability(missing)),
+            Verdict::Unknown(advice) => self.note(path, Status::Manual, advice),
         }
         Ok(())
     }
@@ -226,6 +242,7 @@ impl<'a> Pass<'a> {
                 Some(ErrorCode::PermissionDenied) => cause.advice(),
                 _ => "correct this and run again, or use -exclude",
             },
+            Error::Capability(_) => "grant that, or use -exclude",
             Error::Limit(_) => "change it on the source, or use -exclude",
             _ => return Err(error),
         };

@@ -81,27 +81,57 @@ fn a_dry_run_and_a_rehearsal_predict_the_failures() {
     vault.post("identity/entity", json!({"name": "padded "}));
     vault.post("sys/policies/acl/long", json!({"policy": "#".repeat(600_000) + "\n"}));
 
-    // Only the target knows this limit.
+    // Only a server refuses these.
     vault.post("auth/approle/role/long", json!({"token_policies": ["p".repeat(300)]}));
+    vault.post("sys/mounts/database", json!({"type": "database"}));
+    let keys = json!({"db_name": "main", "credential_type": "rsa_private_key"});
+    vault.post("database/roles/keys", keys);
 
     let failures = [
         "auth/approle/role/long",
         "auth/approle/role/many",
+        "database/roles/keys",
         "identity/entity/name/large",
         "identity/entity/name/padded ",
         "identity/group/name/many",
         "secret/metadata/wider",
         "sys/policies/acl/long",
     ];
-    for (flags, missed) in [(&["-dry-run"][..], 1), (&["-rehearse"], 0), (&[], 0)] {
+    let temporary = tempfile::tempdir().expect("a directory");
+    for flags in [&["-dry-run"][..], &["-rehearse"], &[]] {
         assert_eq!(get(&target, "wide"), Value::Null);
-        let report = report(migrate(&vault, &cluster, flags), 2);
-        assert_eq!(findings(&report, "failed"), failures[missed..], "{flags:?}");
+        let mut command = migrate(&vault, &cluster, flags);
+        command.env("TMPDIR", temporary.path()).env("VAULT_SEAL_TYPE", "transit");
+        assert_eq!(findings(&report(command, 2), "failed"), failures, "{flags:?}");
+        assert_eq!(temporary.path().read_dir().expect("it exists").count(), 0);
     }
     assert_eq!(get(&target, "wide"), fields(9_999, 1));
     conclave_testkit::wait_until("the rehearsal's namespace is deleted", || {
         target.request("LIST", "sys/namespaces", Value::Null).0 == 404
     });
+}
+
+#[test]
+fn a_dry_run_predicts_denials_and_says_what_it_could_not_test() {
+    let cluster = Cluster::start(1);
+    let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
+    put(&vault, "open", json!({"a": "b"}));
+    put(&vault, "closed", json!({"a": "b"}));
+    vault.post("sys/auth/approle", json!({"type": "approle"}));
+    let policy = r#"
+        path "*" { capabilities = ["create", "read", "update", "list"] }
+        path "secret/data/closed" { capabilities = ["read"] }"#;
+    target.post("sys/policies/acl/narrow", json!({"policy": policy}));
+    let token = target.post("auth/token/create", json!({"policies": ["narrow"]}));
+
+    for flags in [&["-dry-run"][..], &[]] {
+        let mut command = migrate(&vault, &cluster, flags);
+        command.env("CONCLAVE_TOKEN", text(&token["auth"]["client_token"]));
+        command.env("TMPDIR", cluster.directory().join("missing"));
+        let report = report(command, 2);
+        assert_eq!(findings(&report, "failed"), ["auth/approle/", "secret/metadata/closed"]);
+        assert_eq!(findings(&report, "manual").contains(&"conclaved"), !flags.is_empty());
+    }
 }
 
 #[test]
@@ -112,12 +142,12 @@ fn a_large_group_is_summarized_and_copied() {
     let mut members = Vec::from_iter((0..101).map(entity));
     vault.post("identity/group/name/all", json!({"member_entity_ids": members}));
 
-    let [plan, notes] = output(migrate(&vault, &cluster, &["-dry-run"]), 0);
+    let [plan, _] = output(migrate(&vault, &cluster, &["-dry-run"]), 0);
     let lines = Vec::from_iter(plan.lines());
     assert!(lines[0].starts_with("Dry run: ") && lines.len() < 80, "{plan}");
     assert_eq!(lines[1].trim(), "102 identity/");
     assert!(plan.find("Manual: ") < plan.find(": create"), "{plan}");
-    assert!(notes.contains("It does not check") && notes.contains("-rehearse"), "{notes}");
+    assert!(!plan.contains("not tested"), "{plan}");
 
     members.extend((101..1001).map(entity));
     vault.post("identity/group/name/all", json!({"member_entity_ids": members}));

@@ -1,18 +1,21 @@
 //! `conclave migrate`.
 
+mod trial_server;
+
 use std::cmp::Reverse;
 use std::io::{IsTerminal, Write};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 
 use clap::Args;
-use conclave_migrate::{Options, Phase, Progress, Report, abridged};
+use conclave_migrate::{Options, Phase, Progress, Report, Status, abridged};
 use conclave_sdk::{
     Address, CertificateAuthority, Client, ClientCertificate, Config, ConnectOptions,
 };
 use serde_json::json;
 
 use crate::{Context, Failure, Output, exit};
+use trial_server::TrialServer;
 
 #[derive(Debug, Args)]
 pub(crate) struct Migrate {
@@ -31,7 +34,7 @@ pub(crate) struct Migrate {
     /// PEM file with the key of that certificate
     #[arg(long, value_name = "FILE", requires = "source_client_cert")]
     source_client_key: Option<PathBuf>,
-    /// Print the plan and write nothing
+    /// Print the plan, and test it on a temporary server; write nothing to the target
     #[arg(long)]
     dry_run: bool,
     /// Print the plan, and test it with a copy into a temporary namespace of the target
@@ -73,9 +76,7 @@ impl Migrate {
             true => {
                 Box::pin(conclave_migrate::rehearse(source, target, &options, &show_progress)).await
             }
-            false => {
-                Box::pin(conclave_migrate::migrate(source, target, &options, &show_progress)).await
-            }
+            false => Box::pin(migrate(source, target, &options)).await,
         };
         if std::io::stderr().is_terminal() {
             let _ = write!(std::io::stderr(), "{CLEAR_LINE}");
@@ -85,8 +86,6 @@ impl Migrate {
             true => Output::new(render(&report, dry_run || self.rehearse, self.verbose)),
             false => Output::document(format, &json!(report)),
         };
-        let is_unchecked = dry_run && !report.changes.is_empty();
-        let output = if is_unchecked { output.with_notes(UNCHECKED) } else { output };
         let has_problems = report.problems().next().is_some();
         Ok(output.with_code(if has_problems { exit::SERVER_ERROR } else { exit::SUCCESS }))
     }
@@ -112,15 +111,57 @@ impl Migrate {
     }
 }
 
-fn show_progress(Progress { phase, done, found }: Progress) {
-    let mut stderr = std::io::stderr();
-    let (start, end, step) =
-        if stderr.is_terminal() { (CLEAR_LINE, "", 10) } else { ("", "\n", 100) };
-    let verb = match phase {
+/// Copies, or plans and then tries the plan.
+async fn migrate(
+    source: Client,
+    target: Client,
+    options: &Options,
+) -> Result<Report, conclave_migrate::Error> {
+    let first = conclave_migrate::migrate(source.clone(), target, options, &show_progress);
+    let mut report = Box::pin(first).await?;
+    if options.dry_run
+        && !report.changes.is_empty()
+        && let Err(cause) = Box::pin(try_plan(&mut report, source, options)).await
+    {
+        let message = format!(
+            "the plan was not tested on a temporary server, so the copy may fail elsewhere too \
+             ({cause}); correct that, or use -rehearse"
+        );
+        report.note("conclaved", Status::Manual, &message);
+    }
+    Ok(report)
+}
+
+async fn try_plan(plan: &mut Report, source: Client, options: &Options) -> Result<(), Failure> {
+    let mut server = TrialServer::start()?;
+    let trial = async {
+        let scratch = server.initialize().await?;
+        let tried = conclave_migrate::try_plan(plan, source, scratch, options, &show_trial).await;
+        tried.map_err(|error| Failure::Server(error.to_string()))
+    };
+    let outcome = trial.await;
+    server.stop().await;
+    outcome
+}
+
+/// A dry run must not seem to copy.
+fn show_trial(progress: Progress) {
+    show_count("Testing", progress);
+}
+
+fn show_progress(progress: Progress) {
+    let verb = match progress.phase {
         Phase::Plan => "Planning",
         Phase::Copy => "Copying",
         Phase::Verify => "Verifying",
     };
+    show_count(verb, progress);
+}
+
+fn show_count(verb: &str, Progress { done, found, .. }: Progress) {
+    let mut stderr = std::io::stderr();
+    let (start, end, step) =
+        if stderr.is_terminal() { (CLEAR_LINE, "", 10) } else { ("", "\n", 100) };
     if done.is_multiple_of(step) {
         let _ = write!(stderr, "{start}{verb}: {done} of {found} objects found so far{end}");
     }
@@ -151,10 +192,6 @@ fn render(report: &Report, dry_run: bool, verbose: bool) -> String {
     }
     text
 }
-
-const UNCHECKED: &str = "A dry run checks sizes, counts and policies. It does not check whether the \
-    target accepts each role and setting, or whether your token may write them. Use -rehearse to \
-    test a real copy in a temporary namespace.\n";
 
 const PATHS_MAX: usize = 20;
 const CHANGES_MAX: usize = 50;

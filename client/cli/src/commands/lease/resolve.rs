@@ -59,7 +59,7 @@ impl Selection {
     }
 
     async fn send(&self, context: &Context, verb: &str, action: &str) -> Result<Response, Failure> {
-        let path = format!("sys/leases/{verb}/{}", path::clean(&self.accessor)?);
+        let path = format!("sys/leases/{verb}/{}", check_accessor(&self.accessor)?);
         let mut body = json!({});
         for (field, value) in [("connection", &self.connection), ("lease_id", &self.lease_id)] {
             if let Some(value) = value {
@@ -68,6 +68,17 @@ impl Selection {
         }
         context.api().await?.write(action, &path, &body).await
     }
+}
+
+/// Refuses a lease ID or a mount's path, which the other `lease` commands take.
+fn check_accessor(text: &str) -> Result<String, Failure> {
+    let accessor = path::clean(text)?;
+    if accessor.contains('/') {
+        return Err(Failure::local(format!(
+            "{text:?} is not a mount accessor; `conclave lease failing` shows them"
+        )));
+    }
+    Ok(accessor)
 }
 
 #[derive(Args)]
@@ -91,7 +102,7 @@ impl std::fmt::Debug for Repair {
 
 impl Repair {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let accessor = path::clean(&self.accessor)?;
+        let accessor = check_accessor(&self.accessor)?;
         let path = format!("sys/leases/repair/{accessor}/{}", path::clean(&self.path)?);
         if self.data.is_empty() {
             let format = context.format()?;

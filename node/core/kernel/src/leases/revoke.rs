@@ -357,8 +357,12 @@ pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Resu
     // The lease is already invalid, so no error may claim that nothing was executed.
     let Attempts { held, last_error, .. } = attempts.map_err(errors::after_commit)?;
     let Some(error) = last_error.or_else(|| (held > 0).then(Pause::refusal)) else { return Ok(()) };
+    let next = match Pause::at(&kernel.transaction()).is_ok_and(Pause::is_paused) {
+        true => "waits for the end of the pause, or for `conclave lease retry`",
+        false => "will be retried",
+    };
     let message = format!(
-        "failed to revoke the lease: {}; it has ended, and the revocation will be retried",
+        "failed to revoke the lease: {}; it has ended, and the revocation {next}",
         error.message
     );
     Err(Error { message, ..error })
@@ -383,8 +387,12 @@ pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usiz
         }
         all = all.merge(revoke_all(kernel, &origin, &names, names.len(), Trigger::Request).await?);
     }
-    if all.held > 0 {
-        let message = format!("all leases have ended, but {}", Pause::refusal().message);
+    if let Attempts { revoked, failed, held: held @ 1.., .. } = all {
+        let message = format!(
+            "all leases have ended (credentials revoked: {revoked}, failed: {failed}, left to the \
+             original: {held}); {}",
+            Pause::refusal().message
+        );
         return Err(Error::invalid(message));
     }
     Ok(all.failed)

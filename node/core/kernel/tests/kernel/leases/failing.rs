@@ -480,6 +480,20 @@ fn a_restored_copy_revokes_none_of_the_originals_leases() {
 }
 
 #[test]
+fn a_restored_copy_revokes_and_counts_its_own_leases() {
+    let bench = bench();
+    issue_many(&bench, "db/creds/a", 2);
+    set_pause(&bench, Pause::default().copied(bench.now_ms(), 1));
+    bench.wait_ms(1000);
+    let [queued, _] = [(); 2].map(|()| bench.issue_lease("db/creds/a"));
+    bench.write("sys/leases/revoke", &json!({"lease_id": queued, "sync": false})).unwrap();
+    let refusal = bench.write("sys/leases/revoke-prefix/db", &json!({})).unwrap_err();
+    let counts = "revoked: 2, failed: 0, left to the original: 2";
+    assert!(refusal.message.contains(counts), "{refusal}");
+    assert_eq!(users(), 2);
+}
+
+#[test]
 fn a_restore_stops_the_bulk_revocations_that_it_undoes() {
     for path in ["sys/mounts/db", "sys/leases/revoke-prefix/db", "auth/token/revoke"] {
         let bench = bench();

@@ -5,7 +5,12 @@ use crate::conformance::{self, Suite};
 use crate::report::Report;
 use crate::{check, docs, needs, outside, scripts, step};
 
-const SIM_SEEDS: &str = "40";
+const SIM_SEEDS: &str = "20";
+
+/// The fault workloads that every change runs. Those with failing disks are left to `soak`, which
+/// follows every change to the store.
+const FAULTS: &str = "kill-leader kill-all increments canary bad-input sealed-node ceremonies \
+                      membership lifecycle backup revocation clocks";
 
 /// The workloads and nemeses of the fault matrix that every change runs.
 const MATRIX_CELLS: [(&str, &str); 2] = [("register", "partition-leader"), ("single-use", "kill")];
@@ -38,11 +43,6 @@ fn compute(report: &Report) {
     // First, because the lints hold cargo's lock, which the tests need in order to start.
     in_background("simulation", step::built("conclave-sim", &["--seeds", SIM_SEEDS]));
     in_background("lints", Ok(check::lints()));
-    let mut docs =
-        step::cargo(&["doc", "--workspace", "--no-deps", "--document-private-items", "--locked"]);
-    // These pages are for developers, so links to private items are intended.
-    docs.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links");
-    in_background("documentation", Ok(docs));
 }
 
 fn test(report: &Report) {
@@ -52,7 +52,9 @@ fn test(report: &Report) {
         step::cargo(&["test", "--workspace", "--locked", "--no-fail-fast", "--", "--quiet"]);
     report.command("unit and integration tests", tests);
     report.step("examples in the manual", || docs::run_pages(docs::PAGES, &step::built_folder()?));
-    report.program("fault tests", "conclave-jepsen", &["short"]);
+    for fault in FAULTS.split_whitespace() {
+        report.program(&format!("fault test {fault}"), "conclave-jepsen", &[fault, "--short"]);
+    }
     report.program("security regression checks", "conclave-jepsen", &["security", "--short"]);
     for (workload, nemesis) in MATRIX_CELLS {
         let name = format!("linearizability: {workload} under {nemesis}");

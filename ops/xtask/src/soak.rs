@@ -55,9 +55,13 @@ const BIG_STATE: &str = "big-state --mib 96 --small-percent 1 --rate 100 --basel
                          --pause-ms 250 --growth-mib 128 --check";
 
 /// Tests that `ci` leaves out, as arguments of `cargo test`.
-const TESTS: [(&str, &str); 3] = [
+const TESTS: [(&str, &str); 4] = [
     ("timed store tests", "-p conclave-store --features timed-tests --lib timed"),
     ("timed policy tests", "-p conclave-policy --features timing-tests --lib tests::speed"),
+    (
+        "a million policy cases",
+        "-p conclave-policy --features timing-tests --lib tests::comparison",
+    ),
     ("MongoDB and Valkey", "--workspace --test soak"),
 ];
 
@@ -85,6 +89,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         if round == 0 {
             report.step("public APIs", released::check_api);
             report.command("server without optional engines", step::cargo(&words(MINIMAL_SERVER)));
+            report.command("documentation", documentation());
             deployments(&report);
         }
         upgrades(&report, &servers);
@@ -107,6 +112,14 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         std::fs::write(&file, from.to_string()).context("target/soak-seed")?;
     }
     Ok(())
+}
+
+fn documentation() -> Command {
+    let mut docs =
+        step::cargo(&words("doc --workspace --no-deps --document-private-items --locked"));
+    // These pages are for developers, so links to private items are intended.
+    docs.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private_intra_doc_links");
+    docs
 }
 
 fn deployments(report: &Report) {

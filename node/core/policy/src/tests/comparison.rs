@@ -13,8 +13,8 @@ use crate::parameters::ParameterRules;
 use crate::pattern::{Pattern, Precedence};
 use crate::{AccessRequest, Acl, Capabilities, Capability, Decision, PageLimit, Policy};
 
-/// The number of cases per run, and per set of policies.
-const CASES: u64 = 1_000_000;
+/// The number of cases per run, and per set of policies. `cargo xtask soak` enables the feature.
+const CASES: u64 = if cfg!(feature = "timing-tests") { 1_000_000 } else { 100_000 };
 const CASES_PER_SET: u64 = 20;
 
 /// Each of these must decide at least 1 % of the cases.
@@ -76,7 +76,7 @@ fn case_set(seed: u64) -> (Vec<Stanza>, Vec<Case>) {
     (stanzas, cases)
 }
 
-/// A million random cases agree, and together they exercise every documented rule.
+/// Random cases agree, and together they exercise every documented rule.
 #[test]
 fn the_matcher_decides_like_the_model() {
     let half = CASES / CASES_PER_SET / 2;

@@ -86,6 +86,26 @@ impl Grant {
             || !(self.denied.is_empty() && self.required.is_empty())
     }
 
+    /// The parameter constraints, as the keys of a rule in a JSON policy.
+    pub fn parameter_constraints(&self) -> Map<String, Value> {
+        let allowed = self.with_unmerged().map(|grant| &grant.allowed).find(|it| !it.is_empty());
+        let mut keys = Map::new();
+        for (key, rules) in
+            [("allowed_parameters", allowed), ("denied_parameters", Some(&self.denied))]
+        {
+            if let Some(rules) = rules.filter(|rules| !rules.is_empty()) {
+                keys.insert(key.into(), rules.iter().collect());
+            }
+        }
+        if !self.required.is_empty() {
+            keys.insert(
+                "required_parameters".into(),
+                self.required.iter().map(|it| &**it).collect(),
+            );
+        }
+        keys
+    }
+
     /// The effective list filter.
     pub(crate) fn filter(&self) -> Option<&ListFilter> {
         self.with_unmerged().find_map(|grant| grant.list_filter.as_ref())

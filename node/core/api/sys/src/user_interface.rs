@@ -7,13 +7,15 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, tokens};
 use conclave_policy::MergedRule;
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Map, Value, json};
 
 use crate::API_VERSION;
 
 #[derive(Serialize)]
 struct RuleView {
     capabilities: Vec<&'static str>,
+    #[serde(flatten)]
+    constraints: Map<String, Value>,
 }
 
 /// The caller's merged rules. A `+` does not make a rule a glob. A rule for a namespace newer than
@@ -24,7 +26,8 @@ pub(crate) fn resultant_acl(cx: &mut Context<'_>) -> Result<Response, Error> {
     let view = |rule: &MergedRule| {
         let given = access.capabilities(rule);
         let capabilities = if given.grants_any() { given.names() } else { vec!["deny"] };
-        (rule.pattern.literal().to_owned(), RuleView { capabilities })
+        let constraints = rule.grant.parameter_constraints();
+        (rule.pattern.literal().to_owned(), RuleView { capabilities, constraints })
     };
     let (glob, exact): (Vec<_>, Vec<_>) =
         cx.acl().rules().iter().partition(|rule| rule.pattern.is_glob());

@@ -12,7 +12,9 @@ fn the_resultant_acl_shows_the_callers_rules() {
     assert_eq!(root, json!({"root": true, "glob_paths": {}, "exact_paths": {}}));
     let rules = "path \"a/*\" { capabilities = [\"read\", \"list\"] }\n\
                      path \"a/b\" { capabilities = [\"deny\"] }\n\
-                     path \"a/+/c\" { capabilities = [\"sudo\", \"read\"] }";
+                     path \"a/+/c\" { capabilities = [\"sudo\", \"read\"] }\n\
+                     path \"b\" { capabilities = [\"update\"]\n\
+                     denied_parameters = { x = [1] }\n required_parameters = [\"y\"] }";
     bench.write_policy("p", rules);
     bench.create_token(&json!({"policies": ["p"], "id": "mine"}));
     let mut request = bench.request(Operation::Read, "sys/internal/ui/resultant-acl", b"");
@@ -22,6 +24,10 @@ fn the_resultant_acl_shows_the_callers_rules() {
     assert_eq!(shown["glob_paths"]["a/"]["capabilities"], json!(["list", "read"]));
     assert_eq!(shown["exact_paths"]["a/b"]["capabilities"], json!(["deny"]));
     assert_eq!(shown["exact_paths"]["a/+/c"]["capabilities"], json!(["read", "sudo"]));
+    let constrained = json!({
+        "capabilities": ["update"], "denied_parameters": {"x": [1]}, "required_parameters": ["y"],
+    });
+    assert_eq!(shown["exact_paths"]["b"], constrained);
     request.token = None;
     assert_eq!(code(bench.send(&request)), ErrorCode::PermissionDenied);
 }

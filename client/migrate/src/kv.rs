@@ -17,15 +17,16 @@ use crate::{Error, Status, fields, limits};
 
 pub(crate) async fn copy(pass: &Pass<'_>, mount: &str, version: u8) -> Result<(), Error> {
     if version == 1 {
-        return pass
-            .each(walk(pass, mount).await?, async |path| copy_value(pass, path).await)
-            .await;
+        let mut paths = walk(pass, mount).await?;
+        paths.retain(|path| pass.covers_secret(path));
+        return pass.each(paths, async |path| copy_value(pass, path).await).await;
     }
     let root = format!("{mount}metadata/");
     pass.each([format!("{mount}config")], async |path| copy_config(pass, path, &root).await)
         .await?;
     let copy = async |path: &str| Secret { pass, mount, name: &path[root.len()..] }.copy().await;
     let mut paths = walk(pass, &root).await?;
+    paths.retain(|path| pass.covers_secret(path));
     // An exclusion may also be written as for `kv get`, or as in a policy.
     for route in ["", "data/"] {
         paths.retain(|path| !pass.excludes(&format!("{mount}{route}{}", &path[root.len()..])));

@@ -14,10 +14,10 @@ mod limits;
 mod mounts;
 mod objects;
 mod pass;
-mod permissions;
 mod pki;
 mod reader;
 mod transit;
+mod trial;
 mod tuning;
 
 use std::num::NonZeroUsize;
@@ -25,8 +25,9 @@ use std::num::NonZeroUsize;
 pub use conclave_report::{Finding, Report, Status, abridged};
 use conclave_sdk::{Client, ErrorCode};
 use serde_json::json;
+pub use trial::{predict, rehearse};
 
-use crate::pass::{Outcome, Pass};
+use crate::pass::{Outcome, Pass, Scope};
 use crate::reader::Reader;
 
 /// Settings of a migration.
@@ -85,9 +86,9 @@ pub enum Error {
     /// An object exceeds a limit of the target.
     #[error("{0}")]
     Limit(String),
-    /// The target's token lacks the named capabilities on a path that a copy would write.
-    #[error("target: permission denied; the token lacks {0}")]
-    Capability(&'static str),
+    /// The named server, `source` or `target`, lacks the chosen namespace.
+    #[error("{0}: sys/mounts was not found; check the {0}'s namespace and address")]
+    NoNamespace(&'static str),
     /// The system has no randomness for a password.
     #[error("cannot generate a password: {0}")]
     Random(getrandom::Error),
@@ -108,8 +109,18 @@ pub async fn migrate(
     if root.object("sys/health").await?.unwrap_or_default()["conclave_version"].is_null() {
         return Err(Error::WrongTarget);
     }
+    copy(source, &target, options, Scope::All, progress).await
+}
+
+async fn copy(
+    source: Client,
+    target: &Client,
+    options: &Options,
+    scope: Scope<'_>,
+    progress: &dyn Fn(Progress),
+) -> Result<Report, Error> {
     let source = Reader::new(source, Error::Source);
-    let start = |phase| Pass::new(&source, &target, options, phase, progress);
+    let start = |phase| Pass::new(&source, target, options, phase, progress).within(scope);
     let first = start(if options.dry_run { Phase::Plan } else { Phase::Copy });
     check_access(first.source, "source").await?;
     check_access(&first.target, "target").await?;
@@ -122,53 +133,6 @@ pub async fn migrate(
     Ok(report)
 }
 
-/// Plans a migration, and adds the failures of a real one into a temporary namespace of `target`.
-/// This also finds the settings that the target refuses or ignores.
-///
-/// # Errors
-/// As [`migrate`], or the namespace cannot be created.
-pub async fn rehearse(
-    source: Client,
-    target: Client,
-    options: &Options,
-    progress: &dyn Fn(Progress),
-) -> Result<Report, Error> {
-    let plan = Options { dry_run: true, ..options.clone() };
-    let mut report = Box::pin(migrate(source.clone(), target.clone(), &plan, progress)).await?;
-
-    let suffix = getrandom::u32().map_err(Error::Random)?;
-    let path = format!("sys/namespaces/migrate-rehearsal-{suffix:08x}");
-    let created = Box::pin(target.write(&path, &json!({}))).await.and_then(|it| it.value());
-    let namespace = created.map_err(Error::Target)?;
-    let scratch = target.with_namespace(fields::text(&namespace, "path")).map_err(Error::Target)?;
-    let copy = Options { between_roots: false, ..options.clone() };
-    let rehearsal = try_plan(&mut report, source, scratch, &copy, progress).await;
-    if let Err(error) = Box::pin(target.delete(&path)).await {
-        let message = format!("cannot delete the rehearsal's namespace: {error}; delete it");
-        report.note(&path, Status::Failed, &message);
-    }
-    rehearsal.map(|()| report)
-}
-
-/// Copies `source` into `scratch`, an empty server or namespace, and adds to `plan` the failures of
-/// the objects that it would change.
-///
-/// # Errors
-/// As [`migrate`].
-pub async fn try_plan(
-    plan: &mut Report,
-    source: Client,
-    scratch: Client,
-    options: &Options,
-    progress: &dyn Fn(Progress),
-) -> Result<(), Error> {
-    let copy = Options { dry_run: false, ..options.clone() };
-    let trial = Box::pin(migrate(source, scratch, &copy, progress)).await?;
-    let failures = trial.findings.into_iter().filter(|it| it.status == Status::Failed);
-    plan.findings.extend(failures.filter(|it| plan.changes.contains_key(&it.path)));
-    Ok(())
-}
-
 async fn check_access(server: &Reader, side: &'static str) -> Result<(), Error> {
     match server.object("sys/mounts").await {
         Err(Error::Source(cause) | Error::Target(cause))
@@ -176,7 +140,7 @@ async fn check_access(server: &Reader, side: &'static str) -> Result<(), Error> 
         {
             Err(Error::Denied(side))
         }
-        result => result.map(drop),
+        result => result?.map(drop).ok_or(Error::NoNamespace(side)),
     }
 }
 

@@ -78,6 +78,10 @@ async fn copy_table(
                 Ok(create(pass, &route, source, &tuning).await?)
             }
         };
+        // The contents of a mount that could not be created would all differ too.
+        if existing.is_none() && pass.verifies() {
+            return outcome;
+        }
         let (kv_version, is_pki) = (kv_version(source), kind(source) == "pki");
         mounts.borrow_mut().push(Mount { path: path.into(), contents, kv_version, is_pki });
         outcome

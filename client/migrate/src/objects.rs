@@ -48,7 +48,9 @@ async fn copy_object(
     rule: Rule,
 ) -> Result<Outcome, Error> {
     let relative = &path[base.len()..];
-    if BUILT_IN.contains(&relative) {
+    let is_covered =
+        || pass.covers_key(path) || pass.covers_key(&format!("{base}reserved-{relative}"));
+    if BUILT_IN.contains(&relative) || (matches!(rule, Rule::TransitKey) && !is_covered()) {
         return Ok(Outcome::Skipped);
     }
     let Some(source) = pass.source.object(path).await? else { return Ok(Outcome::Skipped) };

@@ -8,7 +8,6 @@ use futures::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::permissions::{Action, Permissions, Verdict};
 use crate::reader::Reader;
 use crate::{Error, Options, Phase, Progress, Report, Status, fields, limits};
 
@@ -18,13 +17,23 @@ pub(crate) struct Pass<'a> {
     pub(crate) options: &'a Options,
     /// Maps the source's mount accessors, entity IDs and group IDs to the target's.
     pub(crate) ids: RefCell<BTreeMap<String, String>>,
+    scope: Scope<'a>,
     /// The mount under which the report counts changes.
     mount: RefCell<String>,
     writer: &'a Client,
-    permissions: Permissions,
     progress: Cell<Progress>,
     on_progress: &'a dyn Fn(Progress),
     report: RefCell<Report>,
+}
+
+/// The KV secrets and transit keys that a pass covers. It always covers all other objects.
+#[derive(Clone, Copy)]
+pub(crate) enum Scope<'a> {
+    All,
+    /// Those that a plan changes.
+    Trial(&'a BTreeMap<String, String>),
+    /// The same secrets, but no keys, because a server records each backup of one.
+    Mirror(&'a BTreeMap<String, String>),
 }
 
 /// What happened to one object.
@@ -52,13 +61,32 @@ impl<'a> Pass<'a> {
             target: Reader::new(target.clone(), Error::Target),
             options,
             ids: RefCell::default(),
+            scope: Scope::All,
             mount: RefCell::default(),
             writer: target,
-            permissions: Permissions::default(),
             progress: Cell::new(Progress { phase, done: 0, found: 0 }),
             on_progress,
             report: RefCell::default(),
         }
+    }
+
+    pub(crate) fn within(self, scope: Scope<'a>) -> Self {
+        Self { scope, ..self }
+    }
+
+    pub(crate) fn covers_secret(&self, path: &str) -> bool {
+        match self.scope {
+            Scope::All => true,
+            Scope::Trial(changes) | Scope::Mirror(changes) => changes.contains_key(path),
+        }
+    }
+
+    pub(crate) fn covers_key(&self, path: &str) -> bool {
+        !matches!(self.scope, Scope::Mirror(_)) && self.covers_secret(path)
+    }
+
+    pub(crate) fn verifies(&self) -> bool {
+        self.progress.get().phase == Phase::Verify
     }
 
     pub(crate) fn into_report(self) -> Report {
@@ -154,25 +182,12 @@ impl<'a> Pass<'a> {
         if self.writes() {
             Box::pin(self.writer.write(path, body)).await.map_err(Error::Target)?;
         }
-        self.check_permission(Action::Write, path).await
+        Ok(())
     }
 
     pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
         if self.writes() {
             Box::pin(self.writer.delete(path)).await.map_err(Error::Target)?;
-        }
-        self.check_permission(Action::Delete, path).await
-    }
-
-    /// Asks the target whether it would allow a request that is only planned.
-    pub(crate) async fn check_permission(&self, action: Action, path: &str) -> Result<(), Error> {
-        if self.progress.get().phase != Phase::Plan {
-            return Ok(());
-        }
-        match self.permissions.check(self.writer, action, path).await? {
-            Verdict::Allowed => {}
-            Verdict::Denied(missing) => return Err(Error::Capability(missing)),
-            Verdict::Unknown(advice) => self.note(path, Status::Manual, advice),
         }
         Ok(())
     }
@@ -242,7 +257,6 @@ impl<'a> Pass<'a> {
                 Some(ErrorCode::PermissionDenied) => cause.advice(),
                 _ => "correct this and run again, or use -exclude",
             },
-            Error::Capability(_) => "grant that, or use -exclude",
             Error::Limit(_) => "change it on the source, or use -exclude",
             _ => return Err(error),
         };
@@ -267,10 +281,9 @@ impl<'a> Pass<'a> {
     }
 
     fn record(&self, path: String, outcome: Outcome) {
-        let verifies = self.progress.get().phase == Phase::Verify;
         match outcome {
             Outcome::Equal => self.report.borrow_mut().unchanged += 1,
-            Outcome::Changed(change) | Outcome::Refused(change) if verifies => {
+            Outcome::Changed(change) | Outcome::Refused(change) if self.verifies() => {
                 let message = format!(
                     "differs after the copy (pending: {change}); run again if the source changed, \
                      or else check whether Conclave supports the setting"

@@ -206,7 +206,8 @@ impl Client {
         Ok(())
     }
 
-    pub(crate) fn namespace(&self) -> &str {
+    /// The namespace of every request; empty for the root namespace.
+    pub fn namespace(&self) -> &str {
         &self.shared.identity.namespace
     }
 

@@ -112,26 +112,53 @@ fn a_dry_run_and_a_rehearsal_predict_the_failures() {
 }
 
 #[test]
-fn a_dry_run_predicts_denials_and_says_what_it_could_not_test() {
+fn a_dry_run_predicts_denials_and_collisions() {
     let cluster = Cluster::start(1);
     let ((_server, vault), target) = (start_vault(cluster.directory(), "source"), cluster.api());
-    put(&vault, "open", json!({"a": "b"}));
-    put(&vault, "closed", json!({"a": "b"}));
+    target.post("sys/namespaces/team", json!({}));
+    target.post("team/sys/mounts/secret", json!({"type": "kv-v2"}));
+    target.post("team/secret/data/changed", json!({"data": {"a": "b"}}));
+    target.post("team/sys/auth/approle", json!({"type": "approle"}));
+    target.post("team/auth/approle/role/old", json!({"role_id": "taken"}));
+    target.post("team/sys/mounts/apps", json!({"type": "kv"}));
+    for name in ["new", "changed", "changed"] {
+        put(&vault, name, json!({"a": "b"}));
+    }
     vault.post("sys/auth/approle", json!({"type": "approle"}));
+    vault.post("auth/approle/role/renamed", json!({"role_id": "taken"}));
+    vault.post("auth/approle/role/plain", json!({}));
+    vault.post("auth/token/roles/orphans", json!({"orphan": true}));
+    vault.post("sys/mounts/apps/kv", json!({"type": "kv"}));
+    vault.post("apps/kv/a", json!({"a": "b"}));
     let policy = r#"
-        path "*" { capabilities = ["create", "read", "update", "list"] }
-        path "secret/data/closed" { capabilities = ["read"] }"#;
+        path "team/*" { capabilities = ["create", "read", "update", "list", "sudo"] }
+        path "team/secret/data/*" { capabilities = ["create", "read"] }
+        path "team/auth/token/roles/*" {
+          capabilities = ["create", "read", "update", "list"]
+          denied_parameters = { orphan = [true] }
+        }"#;
     target.post("sys/policies/acl/narrow", json!({"policy": policy}));
     let token = target.post("auth/token/create", json!({"policies": ["narrow"]}));
-
-    for flags in [&["-dry-run"][..], &[]] {
+    let start = |flags: &[&str]| {
         let mut command = migrate(&vault, &cluster, flags);
-        command.env("CONCLAVE_TOKEN", text(&token["auth"]["client_token"]));
-        command.env("TMPDIR", cluster.directory().join("missing"));
-        let report = report(command, 2);
-        assert_eq!(findings(&report, "failed"), ["auth/approle/", "secret/metadata/closed"]);
-        assert_eq!(findings(&report, "manual").contains(&"conclaved"), !flags.is_empty());
+        command.env("CONCLAVE_TOKEN", text(&token["auth"]["client_token"])).arg("-namespace=team");
+        command
+    };
+
+    let mut untested = start(&["-dry-run"]);
+    untested.env("TMPDIR", cluster.directory().join("missing"));
+    assert_eq!(findings(&report(untested, 2), "failed"), ["-dry-run"]);
+    let failures = [
+        "apps/kv/",
+        "auth/approle/role/renamed",
+        "auth/token/roles/orphans",
+        "secret/metadata/changed",
+    ];
+    for flags in [&["-dry-run"][..], &[]] {
+        assert_eq!(findings(&report(start(flags), 2), "failed"), failures, "{flags:?}");
     }
+    let [_, error] = output(migrate(&vault, &cluster, &["-namespace=missing"]), 2);
+    assert!(error.contains("check the target's namespace"), "{error}");
 }
 
 #[test]
@@ -147,7 +174,6 @@ fn a_large_group_is_summarized_and_copied() {
     assert!(lines[0].starts_with("Dry run: ") && lines.len() < 80, "{plan}");
     assert_eq!(lines[1].trim(), "102 identity/");
     assert!(plan.find("Manual: ") < plan.find(": create"), "{plan}");
-    assert!(!plan.contains("not tested"), "{plan}");
 
     members.extend((101..1001).map(entity));
     vault.post("identity/group/name/all", json!({"member_entity_ids": members}));

@@ -111,33 +111,36 @@ impl Migrate {
     }
 }
 
-/// Copies, or plans and then tries the plan.
+/// Copies, or plans and then tests the plan.
 async fn migrate(
     source: Client,
     target: Client,
     options: &Options,
 ) -> Result<Report, conclave_migrate::Error> {
-    let first = conclave_migrate::migrate(source.clone(), target, options, &show_progress);
+    let first = conclave_migrate::migrate(source.clone(), target.clone(), options, &show_progress);
     let mut report = Box::pin(first).await?;
     if options.dry_run
         && !report.changes.is_empty()
-        && let Err(cause) = Box::pin(try_plan(&mut report, source, options)).await
+        && let Err(cause) = Box::pin(test_plan(&mut report, [source, target], options)).await
     {
         let message = format!(
-            "the plan was not tested on a temporary server, so the copy may fail elsewhere too \
-             ({cause}); correct that, or use -rehearse"
+            "the plan was not tested on a temporary server: {cause}; correct that, or use -rehearse"
         );
-        report.note("conclaved", Status::Manual, &message);
+        report.note("-dry-run", Status::Failed, &message);
     }
     Ok(report)
 }
 
-async fn try_plan(plan: &mut Report, source: Client, options: &Options) -> Result<(), Failure> {
+async fn test_plan(
+    plan: &mut Report,
+    [source, target]: [Client; 2],
+    options: &Options,
+) -> Result<(), String> {
     let mut server = TrialServer::start()?;
     let trial = async {
-        let scratch = server.initialize().await?;
-        let tried = conclave_migrate::try_plan(plan, source, scratch, options, &show_trial).await;
-        tried.map_err(|error| Failure::Server(error.to_string()))
+        let clients = [source, target, server.initialize().await?];
+        let predicted = conclave_migrate::predict(plan, clients, options, &show_trial).await;
+        predicted.map_err(|error| error.to_string())
     };
     let outcome = trial.await;
     server.stop().await;

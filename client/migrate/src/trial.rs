@@ -86,7 +86,13 @@ async fn add_failures(
     let scope = Scope::Trial(&plan.changes);
     let trial = Box::pin(copy(source, scratch, &options, scope, progress)).await?;
     let failures = trial.findings.into_iter().filter(|it| it.status == Status::Failed);
-    plan.findings.extend(failures.filter(|it| plan.changes.contains_key(&it.path)));
+    // The name of a transit key is also reserved when its copy fails.
+    let is_planned = |path: &str| {
+        [path, &path.replace("/reserved-keys/", "/keys/")]
+            .iter()
+            .any(|it| plan.changes.contains_key(*it))
+    };
+    plan.findings.extend(failures.filter(|it| is_planned(&it.path)));
     Ok(())
 }
 

@@ -130,7 +130,10 @@ fn a_dry_run_predicts_denials_and_collisions() {
     vault.post("auth/token/roles/orphans", json!({"orphan": true}));
     vault.post("sys/mounts/apps/kv", json!({"type": "kv"}));
     vault.post("apps/kv/a", json!({"a": "b"}));
+    vault.post("sys/mounts/transit", json!({"type": "transit"}));
+    vault.post("transit/keys/a", json!({"exportable": true}));
     let policy = r#"
+        path "team/transit/*" { capabilities = ["read", "list"] }
         path "team/*" { capabilities = ["create", "read", "update", "list", "sudo"] }
         path "team/secret/data/*" { capabilities = ["create", "read"] }
         path "team/auth/token/roles/*" {
@@ -153,6 +156,8 @@ fn a_dry_run_predicts_denials_and_collisions() {
         "auth/approle/role/renamed",
         "auth/token/roles/orphans",
         "secret/metadata/changed",
+        "transit/keys/a",
+        "transit/reserved-keys/a",
     ];
     for flags in [&["-dry-run"][..], &[]] {
         assert_eq!(findings(&report(start(flags), 2), "failed"), failures, "{flags:?}");

@@ -17,6 +17,8 @@ pub(super) struct ClusterHealth {
     /// While this node is the leader and has a quorum: the Raft term, and when that period began.
     leading: Option<(u64, Duration)>,
     membership_index: u64,
+    /// Whether a membership change is under way. The earlier voters then still need a quorum too.
+    is_changing: bool,
 }
 
 #[derive(Default)]
@@ -41,6 +43,7 @@ impl ClusterHealth {
     pub(super) fn record(
         &mut self,
         status: &RaftStatus,
+        is_settled: bool,
         replies: Vec<Option<v1::StatusReply>>,
         config: &AutopilotConfig,
         now: Duration,
@@ -55,6 +58,7 @@ impl ClusterHealth {
         self.leading =
             (status.is_leader && status.has_quorum).then(|| leading.unwrap_or((status.term, now)));
         (self.checked_at, self.membership_index) = (now, status.membership_index);
+        self.is_changing = !is_settled;
         let mut known = std::mem::take(&mut self.servers);
         for (MemberView { member, voter }, reply) in status.members.iter().cloned().zip(replies) {
             let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
@@ -66,11 +70,14 @@ impl ClusterHealth {
     }
 
     pub(super) fn is_healthy(&self) -> bool {
-        self.servers.values().all(|server| server.healthy)
+        !self.is_changing && self.servers.values().all(|server| server.healthy)
     }
 
     /// How many healthy voters can fail before the quorum is lost.
     pub(super) fn failure_tolerance(&self) -> usize {
+        if self.is_changing {
+            return 0;
+        }
         let quorum = self.voters().count() / 2 + 1;
         self.voters().filter(|server| server.healthy).count().saturating_sub(quorum)
     }
@@ -168,7 +175,7 @@ mod tests {
         config
     }
 
-    /// One letter per member, a capital for a voter: up, down, sealed, lagging or old.
+    /// One letter per member, a capital for a voter: up, down, sealed, lagging, old or joining.
     fn check(health: &mut ClusterHealth, second: u64, term: u64, members: &str) {
         let view = |(node_id, letter): (u64, char)| MemberView {
             member: v1::Member { node_id, ..Default::default() },
@@ -192,7 +199,8 @@ mod tests {
             ..RaftStatus::default()
         };
         let replies = members.to_lowercase().chars().map(reply).collect();
-        health.record(&status, replies, &config(), Duration::from_secs(second));
+        let is_settled = !members.contains('J');
+        health.record(&status, is_settled, replies, &config(), Duration::from_secs(second));
     }
 
     fn after(checks: &[(u64, u64, &str)]) -> ClusterHealth {
@@ -252,6 +260,7 @@ mod tests {
             ("UUUo", (true, 1, 0)),
             ("UUUd", (false, 1, 0)),
             ("UUSu", (false, 0, 1)),
+            ("UUJ", (false, 0, 1)),
         ] {
             let health = after(&[(0, 1, members)]);
             let level = health.lowest_feature_level();

@@ -67,6 +67,13 @@ impl Autopilot {
     /// Checks all members, and returns the body of `sys/storage/raft/autopilot/state`.
     pub(crate) async fn state(&self) -> Result<serde_json::Value, Error> {
         let running = self.base.phase().serving()?.0.clone();
+        // A membership change normally takes moments, so prefer the state after it.
+        for _ in 0..SETTLE_POLLS_MAX {
+            if is_settled_at(&running, running.raft.status().membership_index) {
+                break;
+            }
+            self.base.ports.clock.sleep(SETTLE_POLL).await;
+        }
         let status = self.check_members(&running, &self.settings()?).await;
         let (level, wall_ms) = (self.membership.feature_level(), self.base.ports.clock.wall_ms());
         Ok(state::render(&self.health(), status.leader_id, level, wall_ms))
@@ -122,12 +129,13 @@ impl Autopilot {
     /// Records the status of every member. Returns Raft's status from before the check.
     async fn check_members(&self, running: &Running, config: &AutopilotConfig) -> RaftStatus {
         let status = running.raft.status();
+        let is_settled = is_settled_at(running, status.membership_index);
         let checks = status.members.iter().map(|view| self.status_of(running, &view.member));
         let replies = join_all(checks).await;
         let feature_level = self.membership.feature_level();
         let mut health = self.health();
         health.feature_level = feature_level;
-        health.record(&status, replies, config, self.base.ports.clock.monotonic());
+        health.record(&status, is_settled, replies, config, self.base.ports.clock.monotonic());
         metrics::gauge!(HEALTHY).set(f64::from(u8::from(health.is_healthy())));
         let tolerance = health.failure_tolerance() as f64;
         metrics::gauge!("conclave_autopilot_failure_tolerance").set(tolerance);
@@ -165,3 +173,5 @@ const HEALTHY: &str = "conclave_autopilot_healthy";
 const REMOVED_SERVERS: &str = "conclave_autopilot_removed_servers_total";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CHECK_TIME_MAX: Duration = Duration::from_secs(1);
+const SETTLE_POLL: Duration = Duration::from_millis(50);
+const SETTLE_POLLS_MAX: usize = 20;

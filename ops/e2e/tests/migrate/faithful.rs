@@ -1,5 +1,8 @@
 //! Whatever Vault holds is copied or reported, and a dry run predicts the failures.
 
+use std::path::Path;
+use std::process::Command;
+
 use conclave_e2e::{Api, Cluster};
 use conclave_testkit::start_vault;
 use serde_json::{Value, json};
@@ -180,10 +183,26 @@ fn a_large_group_is_summarized_and_copied() {
     assert_eq!(lines[1].trim(), "102 identity/");
     assert!(plan.find("Manual: ") < plan.find(": create"), "{plan}");
 
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let alone = without_server(&migrate(&vault, &cluster, &["-dry-run"]), directory.path());
+    let [_, warning] = output(alone, 0);
+    assert!(warning.contains("conclaved is not installed"), "{warning}");
+
     members.extend((101..1001).map(entity));
     vault.post("identity/group/name/all", json!({"member_entity_ids": members}));
     report(migrate(&vault, &cluster, &[]), 0);
     assert_eq!(member_count(&target), 1001);
+}
+
+/// The same command, run from a directory that has no `conclaved`.
+fn without_server(command: &Command, directory: &Path) -> Command {
+    let program = directory.join("conclave");
+    std::fs::hard_link(command.get_program(), &program).expect("a link");
+    let mut alone = Command::new(program);
+    alone.args(command.get_args()).env_clear();
+    alone.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+    alone.env("PATH", directory);
+    alone
 }
 
 fn member_count(api: &Api) -> usize {

@@ -86,6 +86,11 @@ impl Migrate {
             true => Output::new(render(&report, dry_run || self.rehearse, self.verbose)),
             false => Output::document(format, &json!(report)),
         };
+        let is_untested = report.findings.iter().any(|finding| finding.message == NOT_INSTALLED);
+        let output = match is_untested {
+            true => output.with_notes(&format!("WARNING! {NOT_INSTALLED}\n")),
+            false => output,
+        };
         let has_problems = report.problems().next().is_some();
         Ok(output.with_code(if has_problems { exit::SERVER_ERROR } else { exit::SUCCESS }))
     }
@@ -126,7 +131,7 @@ async fn migrate(
         let message = format!(
             "the plan was not tested on a temporary server: {cause}; correct that, or use -rehearse"
         );
-        report.note("-dry-run", Status::Failed, &message);
+        report.note(DRY_RUN, Status::Failed, &message);
     }
     Ok(report)
 }
@@ -136,7 +141,11 @@ async fn test_plan(
     [source, target]: [Client; 2],
     options: &Options,
 ) -> Result<(), String> {
-    let mut server = TrialServer::start()?;
+    let Some(mut server) = TrialServer::start()? else {
+        // Not a failure, because a dry run must work where only the client is installed.
+        plan.note(DRY_RUN, Status::Manual, NOT_INSTALLED);
+        return Ok(());
+    };
     let trial = async {
         let clients = [source, target, server.initialize().await?];
         let predicted = conclave_migrate::predict(plan, clients, options, &show_trial).await;
@@ -195,6 +204,11 @@ fn render(report: &Report, dry_run: bool, verbose: bool) -> String {
     }
     text
 }
+
+/// The path of findings about the dry run itself.
+const DRY_RUN: &str = "-dry-run";
+const NOT_INSTALLED: &str = "conclaved is not installed, so the plan was not tested and the copy \
+    may have more failures; install it next to conclave, or use -rehearse";
 
 const PATHS_MAX: usize = 20;
 const CHANGES_MAX: usize = 50;

@@ -28,7 +28,8 @@ pub(super) struct TrialServer {
 }
 
 impl TrialServer {
-    pub(super) fn start() -> Result<Self, String> {
+    /// `None` if `conclaved` is not installed.
+    pub(super) fn start() -> Result<Option<Self>, String> {
         let create = || {
             let mut config = NamedTempFile::with_suffix(".json")?;
             let socket = config.path().with_extension("sock");
@@ -48,9 +49,11 @@ impl TrialServer {
         command.args(["server", "--exit-with-parent", "--config"]).arg(config.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(output);
         // In its own group, it outlives a signal from the terminal and cleans up.
-        let process = command.process_group(0).spawn();
-        let process = process.map_err(|error| format!("cannot run conclaved: {error}"))?;
-        Ok(Self { process, socket, config: Some(config), log })
+        match command.process_group(0).spawn() {
+            Ok(process) => Ok(Some(Self { process, socket, config: Some(config), log })),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(format!("cannot run conclaved: {error}")),
+        }
     }
 
     /// Initializes the server, and returns a client with its root token.

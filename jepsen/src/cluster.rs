@@ -3,16 +3,15 @@
 //! Nodes are identified by their index, which never changes. The test kit's own waits block the
 //! thread, which would stall the clients of a test, so the waits here poll instead.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_sdk::{Client, Config, NodeStatus};
-use conclave_testkit::{Api, Node, Signal, built, is_free};
+use conclave_testkit::{Api, Links, Node, Signal, built, is_free};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::task::spawn_blocking;
@@ -27,6 +26,8 @@ pub(crate) struct Cluster {
     pub(crate) node_ids: Vec<u64>,
     /// The nodes that are children of this process instead of `conclaved dev`.
     restarted: BTreeSet<usize>,
+    /// The wrapper of each node that is behind a proxy.
+    wrappers: BTreeMap<usize, Vec<String>>,
     // These three must be dropped in this order.
     logs: FailureLogs,
     processes: conclave_testkit::Cluster,
@@ -70,7 +71,8 @@ impl Cluster {
         let id = |node: usize| processes.ready["nodes"][node]["id"].as_u64().context("no node ID");
         let node_ids = (0..processes.nodes.len()).map(id).collect::<anyhow::Result<_>>()?;
         let logs = FailureLogs::new(directory.path());
-        let mut cluster = Self { node_ids, restarted: BTreeSet::new(), logs, processes, directory };
+        let (restarted, wrappers) = Default::default();
+        let mut cluster = Self { node_ids, restarted, wrappers, logs, processes, directory };
         cluster.set_program(program);
         Ok(cluster)
     }
@@ -266,7 +268,7 @@ impl Cluster {
 
     /// Starts a node that is not running, without waiting for it.
     pub(crate) fn restart(&mut self, node: usize) -> anyhow::Result<()> {
-        self.restart_under::<&str>(node, &[])
+        self.restart_under(node, &self.wrappers.get(&node).cloned().unwrap_or_default())
     }
 
     /// Like [`restart`](Self::restart), under a wrapper such as `["env", "NAME=VALUE"]`.
@@ -296,11 +298,10 @@ impl Cluster {
         self.processes.nodes.iter_mut().for_each(|node| program.clone_into(&mut node.program));
     }
 
-    /// Moves a node's peer listener from its next start on. The advertised address stays.
-    pub(crate) fn move_peer_listener(&mut self, node: usize, to: SocketAddr) -> anyhow::Result<()> {
-        let node = &mut self.processes.nodes[node];
-        node.cluster_address = to.to_string();
-        Ok(node.configure(&json!({"listener": {"tcp": {"cluster_address": to.to_string()}}}))?)
+    /// Moves a stopped node behind a proxy, for every later [`restart`](Self::restart).
+    pub(crate) fn move_behind(&mut self, links: &mut Links, node: usize) -> anyhow::Result<()> {
+        self.wrappers.insert(node, links.wrapper(node).into());
+        links.interpose(node, &mut self.processes.nodes[node]).context("the advertised address")
     }
 
     /// Merges `patch` into each node's configuration, with a rolling restart.

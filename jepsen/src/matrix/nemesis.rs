@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::ValueEnum;
-use conclave_testkit::Signal;
+use conclave_testkit::{Links, Signal};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::history::{Event, FAULT_EFFECT, FAULT_START, FAULT_STOP, History, operations};
 use super::testbed::{RECOVERY_MAX, Testbed, node_name, poll};
-use crate::links::Links;
 use crate::response::ResponseExt;
 use crate::seed::Seed;
 use crate::wall_clocks::WallClocks;
@@ -70,7 +69,7 @@ impl<'a> Injector<'a> {
         let (mut links, mut clocks) = (None, None);
         match nemesis {
             Nemesis::PartitionLeader | Nemesis::PartitionOneWay | Nemesis::PartitionBridge => {
-                links = Some(Links::interpose(cluster, &testbed.admin).await?);
+                links = Some(crate::links::interpose(cluster, &testbed.admin).await?);
             }
             Nemesis::Clock => {
                 let clocks = clocks.insert(WallClocks::build(cluster).await?);

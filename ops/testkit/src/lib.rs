@@ -2,6 +2,7 @@
 //!
 //! - [`Cluster`] runs `conclaved dev`.
 //! - [`Node`] is one server process, either of a [`Cluster`] or with its own configuration.
+//! - [`Links`] delays and cuts the traffic between nodes.
 //! - [`Api`] is a blocking HTTP client. [`exchange`] sends arbitrary bytes.
 //! - [`program`] finds or installs a third-party program, and [`Service`] runs it.
 //!
@@ -9,6 +10,7 @@
 //! return errors. The shorthands that assert or wait for an outcome panic instead.
 
 mod cluster;
+mod links;
 mod node;
 
 mod api;
@@ -35,6 +37,7 @@ mod deprecated;
 pub use api::Api;
 pub use cluster::Cluster;
 pub use http::{Response, Stream, exchange};
+pub use links::Links;
 pub use moto::Moto;
 pub use node::Node;
 pub use npm::{has_node_modules, install_node_modules};

@@ -17,7 +17,6 @@ use tokio::task::JoinHandle;
 use super::Effort;
 use crate::cluster::Cluster;
 use crate::http::NodeClient;
-use crate::links::Links;
 use crate::report::{FaultCounts, Report};
 use crate::response::ResponseExt;
 use crate::seed::Seed;
@@ -32,7 +31,7 @@ pub(crate) async fn run(effort: Effort) -> anyhow::Result<Report> {
     let rounds = effort.count(ROUNDS_CI, ROUNDS_ALL);
     let mut cluster = Cluster::start(&["--nodes", "3", "--seal", "static"]).await?;
     let client = cluster.client().await?;
-    let links = Links::interpose(&mut cluster, &client).await?;
+    let links = crate::links::interpose(&mut cluster, &client).await?;
     let nodes = cluster.http_all()?;
     prepare(&nodes[0]).await?;
     // The tree takes long to build, and depends on timing.
@@ -157,10 +156,10 @@ impl Faults {
             0 => {
                 cluster.kill(leader).await?;
                 time::sleep(duration).await;
-                links.restart(cluster, leader)?;
+                cluster.restart(leader)?;
             }
             1 => {
-                links.isolate(leader);
+                links.isolate(&[leader]);
                 // The other nodes can revoke without the old leader only once they have elected a
                 // successor.
                 let succeeded =

@@ -1,0 +1,209 @@
+//! A network between nodes, whose directed links can be delayed and cut individually.
+//!
+//! Each node's peer port is behind a proxy, which listens on the advertised address. Each node
+//! connects from its own loopback address, so the proxy knows the sender. A cut link holds data
+//! back until it heals, as TCP retransmission would.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use crate::{Node, free_ports};
+
+/// The proxies in front of the nodes' peer ports. A node is identified by an index below 64.
+/// Dropping it closes the proxies.
+pub struct Links {
+    network: Arc<Network>,
+    /// The `LD_PRELOAD` library that sets a node's source address.
+    library: PathBuf,
+    listeners: Vec<SocketAddr>,
+}
+
+/// The indexes of the sending node and the receiving node.
+type Link = (usize, usize);
+
+#[derive(Default)]
+struct Network {
+    faults: Mutex<Faults>,
+    healed: Condvar,
+}
+
+#[derive(Default)]
+struct Faults {
+    cuts: BTreeSet<Link>,
+    delays: BTreeMap<Link, Duration>,
+    is_closed: bool,
+}
+
+impl Links {
+    /// Creates a network without nodes. It compiles a small C library into `directory`.
+    ///
+    /// # Errors
+    /// The C compiler fails.
+    pub fn new(directory: &Path) -> io::Result<Self> {
+        let library = directory.join("source_address.so");
+        let source = library.with_extension("c");
+        std::fs::write(&source, include_str!("source_address.c"))?;
+        let mut compiler = Command::new("cc");
+        compiler.args(["-O1", "-Wall", "-shared", "-fPIC", "-o"]).args([&library, &source]);
+        if !compiler.status()?.success() {
+            return Err(io::Error::other(format!("{} does not compile", source.display())));
+        }
+        Ok(Self { network: Arc::default(), library, listeners: Vec::new() })
+    }
+
+    /// Puts a proxy on the peer address of a stopped node, and moves the node's listener behind it.
+    /// The node must then be started under [`wrapper`](Self::wrapper).
+    ///
+    /// # Errors
+    /// The address is in use, or the configuration cannot be written.
+    pub fn interpose(&mut self, index: usize, node: &mut Node) -> io::Result<()> {
+        let listener = TcpListener::bind(&node.cluster_address)?;
+        let upstream = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?));
+        node.configure(&json!({
+            "cluster_addr": node.cluster_address,
+            "listener": {"tcp": {"cluster_address": upstream}},
+        }))?;
+        node.cluster_address = upstream.to_string();
+        self.proxy(index, listener, upstream)
+    }
+
+    /// The wrapper for [`Node::command_under`], without which a node reaches no peer.
+    pub fn wrapper(&self, index: usize) -> [String; 3] {
+        [
+            "env".to_owned(),
+            format!("LD_PRELOAD={}", self.library.display()),
+            format!("SOURCE_ADDRESS={}", source_address(index)),
+        ]
+    }
+
+    /// Delays everything that one node sends to another, responses included.
+    pub fn delay(&self, from: usize, to: usize, delay: Duration) {
+        self.network.lock().delays.insert((from, to), delay);
+    }
+
+    /// Holds back everything that one node sends to another, responses included.
+    pub fn cut(&self, from: usize, to: usize) {
+        self.network.lock().cuts.insert((from, to));
+    }
+
+    /// Cuts these nodes off from all others, in both directions.
+    pub fn isolate(&self, nodes: &[usize]) {
+        let others = (0..NODES_MAX).filter(|other| !nodes.contains(other));
+        let pairs = others.flat_map(|other| nodes.iter().map(move |&node| (node, other)));
+        self.network.lock().cuts.extend(pairs.flat_map(|(one, two)| [(one, two), (two, one)]));
+    }
+
+    /// Heals every cut. Delays stay.
+    pub fn heal(&self) {
+        self.network.lock().cuts.clear();
+        self.network.healed.notify_all();
+    }
+
+    fn proxy(&mut self, to: usize, listener: TcpListener, upstream: SocketAddr) -> io::Result<()> {
+        self.listeners.push(listener.local_addr()?);
+        let network = self.network.clone();
+        spawn(move || {
+            while let Ok((peer, address)) = listener.accept()
+                && !network.lock().is_closed
+            {
+                // Connections from other addresses are dropped, because they could bypass a cut.
+                if let Some(from) = (0..NODES_MAX).find(|&it| address.ip() == source_address(it)) {
+                    let network = network.clone();
+                    let _ = spawn(move || drop(network.relay(&peer, upstream, (from, to))));
+                }
+            }
+        })
+    }
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.network.lock().is_closed = true;
+        self.heal();
+        // Wakes the threads that wait for a connection.
+        self.listeners.iter().for_each(|address| drop(TcpStream::connect(address)));
+    }
+}
+
+impl Network {
+    fn relay(&self, peer: &TcpStream, upstream: SocketAddr, link: Link) -> io::Result<()> {
+        let back = (link.1, link.0);
+        self.wait_until_healed(link);
+        // The TCP handshake takes a round trip.
+        thread::sleep(self.delay(link) + self.delay(back));
+        let node = TcpStream::connect(upstream)?;
+        peer.set_nodelay(true)?;
+        node.set_nodelay(true)?;
+        thread::scope(|scope| {
+            scope.spawn(|| self.copy(&node, peer, back));
+            self.copy(peer, &node, link);
+        });
+        Ok(())
+    }
+
+    /// Reads on one thread and writes on another, so that a delay does not limit the throughput.
+    #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
+    fn copy(&self, mut from: &TcpStream, to: &TcpStream, link: Link) {
+        let (in_flight, arriving) = sync_channel(CHUNKS_IN_FLIGHT_MAX);
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                self.deliver(arriving, to, link);
+                let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
+            });
+            let mut buffer = vec![0; CHUNK_BYTES];
+            loop {
+                let length = from.read(&mut buffer).unwrap_or(0);
+                let chunk = (Instant::now() + self.delay(link), buffer[..length].to_vec());
+                if in_flight.send(chunk).is_err() || length == 0 {
+                    return;
+                }
+            }
+        });
+    }
+
+    /// Writes each chunk when it is due. An empty chunk is the end of the stream.
+    #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
+    fn deliver(&self, chunks: Receiver<(Instant, Vec<u8>)>, mut to: &TcpStream, link: Link) {
+        for (due, chunk) in chunks {
+            thread::sleep(due.saturating_duration_since(Instant::now()));
+            self.wait_until_healed(link);
+            if chunk.is_empty() || to.write_all(&chunk).is_err() {
+                return;
+            }
+        }
+    }
+
+    fn delay(&self, link: Link) -> Duration {
+        self.lock().delays.get(&link).copied().unwrap_or_default()
+    }
+
+    fn wait_until_healed(&self, link: Link) {
+        drop(self.healed.wait_while(self.lock(), |faults| faults.cuts.contains(&link)));
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Faults> {
+        self.faults.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn source_address(index: usize) -> Ipv4Addr {
+    assert!(index < NODES_MAX, "links support at most {NODES_MAX} nodes");
+    Ipv4Addr::new(127, 0, 0, 2 + index as u8)
+}
+
+fn spawn(work: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    thread::Builder::new().name("link".to_owned()).spawn(work).map(drop)
+}
+
+const NODES_MAX: usize = 64;
+const CHUNK_BYTES: usize = 64 << 10;
+const CHUNKS_IN_FLIGHT_MAX: usize = 1024;

@@ -294,6 +294,11 @@ pub trait Engine: Send + Sync + 'static {
         None
     }
 
+    /// The hooks for what it passes to [`Storage::keep_deleted`].
+    fn trash(&self) -> Option<&'static dyn crate::trash::Trash> {
+        None
+    }
+
     /// Whether the GET route of `path` also serves HEAD.
     fn serves_head(&self, _path: &str) -> bool {
         false

@@ -94,6 +94,7 @@ mod cache;
 mod event;
 mod storage;
 mod transactional;
+pub mod trash;
 mod undone_changes;
 
 // Leases and jobs.

@@ -93,6 +93,20 @@ pub trait Storage: Send {
         Ok(())
     }
 
+    /// Keeps the record of a deleted secret or key in the [trash](crate::trash). Returns `false` if
+    /// the trash is off, in which case the engine erases the data itself.
+    ///
+    /// # Errors
+    /// As [`Storage::put`].
+    fn keep_deleted(
+        &mut self,
+        _kind: &str,
+        _name: &str,
+        _record: Bytes,
+    ) -> Result<bool, EngineError> {
+        Ok(false)
+    }
+
     /// At most `limit` children of the directory `path` that sort after `after`, in order. The
     /// empty path is the mount's root.
     ///

@@ -10,6 +10,9 @@
 //! policies-on-logins            set once a policy template uses alias metadata
 //! authority                     rewritten by every change to the rights of existing tokens
 //! removed-mounts/<id>           a disabled mount whose rows are being swept
+//! retained-mounts/<id>          a disabled mount that is in the trash
+//! trash/…                       what was deleted and can be restored; see the kernel's `trash`
+//! policy-history/…              earlier versions of policies; see `conclave-sys-api`
 //! password-policies/<name>      a password policy
 //! identity/…                    entities, aliases and groups; see `conclave-identity`
 //! oidc/…                        identity tokens and the provider, see `conclave-oidc`
@@ -21,6 +24,8 @@
 //! ```text
 //! namespaces                    the head of the namespace table
 //! namespace-shards/<number>     its records
+//! retained-namespaces/<id>      marks a deleted namespace that is in the trash
+//! restored-namespaces/<id>      when a namespace last left the trash; older tokens are invalid
 //! cluster-secrets/<name>        a secret of the cluster itself
 //! tokens/<hash>       flat      a token, under the keyed hash of its text
 //! accessors/<hash>    flat      the hash of an accessor's token
@@ -179,6 +184,38 @@ pub fn removed_mount(id: &[u8; 16]) -> Path {
 /// The directory of disabled mounts.
 pub fn removed_mounts() -> Path {
     path(&["removed-mounts"], false)
+}
+
+/// A disabled mount that is in the trash.
+pub fn retained_mount(id: &[u8]) -> Path {
+    path(&["retained-mounts", &hex::encode(id)], false)
+}
+
+/// The directory of the mounts in the trash.
+pub fn retained_mounts() -> Path {
+    path(&["retained-mounts"], false)
+}
+
+/// The row that exists while a deleted namespace is in the trash.
+pub fn retained_namespace(id: &[u8]) -> Path {
+    cluster(&["retained-namespaces", &hex::encode(id)], false)
+}
+
+/// The time at which a namespace was last restored from the trash.
+pub fn restored_namespace(id: &[u8]) -> Path {
+    cluster(&["restored-namespaces", &hex::encode(id)], false)
+}
+
+/// A slash-separated path below `trash/`.
+pub fn trash(below: &str) -> Path {
+    let segments: Vec<_> = std::iter::once("trash").chain(below.split('/')).collect();
+    path(&segments, false)
+}
+
+/// A slash-separated path below `policy-history/`.
+pub fn policy_history(below: &str) -> Path {
+    let segments: Vec<_> = std::iter::once("policy-history").chain(below.split('/')).collect();
+    path(&segments, false)
 }
 
 /// A join token that was not used yet.

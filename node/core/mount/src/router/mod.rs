@@ -24,6 +24,7 @@ pub use handler::{Handler, HandlerInput, LeaseHandler, RenewalHandler};
 pub use reply::{IntoResponse, Json, Reply};
 pub use table::RouteTable;
 
+use crate::trash::Trash;
 use crate::{
     Access, BodyFields, Class, Context, Credential, Engine, EngineError, ErrorCode, IssuedLogin,
     Lease, MountOptions, Operation, Request, Response, Route, Storage, TokenFields, UndoneChanges,
@@ -57,6 +58,7 @@ pub struct Router {
     jobs: Vec<(&'static str, BoxedHandler)>,
     local_jobs: Vec<&'static str>,
     undone: Vec<UndoneHook>,
+    trash: Option<&'static dyn Trash>,
     renew: Option<LeaseHook>,
     revoke: Option<LeaseHook>,
     revokes_locally: bool,
@@ -83,6 +85,7 @@ impl Router {
             jobs: Vec::new(),
             local_jobs: Vec::new(),
             undone: Vec::new(),
+            trash: None,
             renew: None,
             revoke: None,
             revokes_locally: false,
@@ -135,6 +138,11 @@ impl Router {
     pub fn with_undone_changes(mut self, hook: UndoneHook) -> Self {
         self.undone.push(hook);
         self
+    }
+
+    /// Makes deletions restorable. See [`Engine::trash`].
+    pub fn with_trash(self, trash: &'static dyn Trash) -> Self {
+        Self { trash: Some(trash), ..self }
     }
 
     /// Sets the lease renewal hook. See [`Engine::renew`].
@@ -398,6 +406,10 @@ impl Engine for Router {
         undone: &mut UndoneChanges,
     ) -> Result<(), EngineError> {
         self.undone.iter().try_for_each(|hook| hook(storage, undone))
+    }
+
+    fn trash(&self) -> Option<&'static dyn Trash> {
+        self.trash
     }
 
     fn lends_outside(&self) -> bool {

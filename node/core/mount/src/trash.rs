@@ -1,0 +1,113 @@
+//! Restorable deletion of an engine's secrets and keys.
+//!
+//! An engine passes a deleted record to [`Storage::keep_deleted`]. The core stores it in the mount
+//! at `trash/<name>/<id>`, and removes that row after calling one of the engine's [`Trash`] hooks.
+
+use prost::Message;
+
+use crate::{Context, EngineError, MountOptions, Storage};
+
+/// How an engine restores and erases what it has deleted.
+pub trait Trash: Send + Sync {
+    /// What a caller's policies must allow for `action`, so that the trash bypasses none of them.
+    fn permissions(
+        &self,
+        options: &MountOptions,
+        item: &Item<'_>,
+        action: Action,
+    ) -> Vec<Permission>;
+
+    /// Whether later writes have left anything to restore. Must only read.
+    ///
+    /// # Errors
+    /// As a read.
+    fn is_restorable(&self, _: &mut dyn Storage, _: &Item<'_>) -> Result<bool, EngineError> {
+        Ok(true)
+    }
+
+    /// Restores the item under `name`.
+    ///
+    /// # Errors
+    /// `InvalidRequest`, before any write, if the name is invalid or in use.
+    fn restore(&self, cx: &mut Context<'_>, item: &Item<'_>, name: &str)
+    -> Result<(), EngineError>;
+
+    /// Deletes the rows that only the item refers to, at the end of its retention.
+    ///
+    /// # Errors
+    /// As a write.
+    fn expire(&self, cx: &mut Context<'_>, item: &Item<'_>) -> Result<(), EngineError>;
+
+    /// Erases the item at a caller's request.
+    ///
+    /// # Errors
+    /// As a write.
+    fn purge(&self, cx: &mut Context<'_>, item: &Item<'_>) -> Result<(), EngineError> {
+        self.expire(cx, item)
+    }
+}
+
+/// A deleted secret or key.
+#[derive(Clone, Copy)]
+#[non_exhaustive]
+pub struct Item<'a> {
+    /// The engine's name for the type of the record, such as `kv-v2`.
+    pub kind: &'a str,
+    /// Its path within the mount.
+    pub name: &'a str,
+    /// Distinguishes the deletions of one name.
+    pub id: &'a str,
+}
+
+impl<'a> Item<'a> {
+    /// Describes an item.
+    pub fn new(kind: &'a str, name: &'a str, id: &'a str) -> Self {
+        Self { kind, name, id }
+    }
+
+    /// The row that holds its record.
+    pub fn row(&self) -> String {
+        format!("{}/{}", directory(self.name), self.id)
+    }
+
+    /// Reads its record.
+    ///
+    /// # Errors
+    /// The row is missing or cannot be decoded.
+    pub fn load<M: Message + Default>(&self, storage: &mut dyn Storage) -> Result<M, EngineError> {
+        storage.load(&self.row())?.ok_or_else(|| EngineError::internal("a trash record is missing"))
+    }
+}
+
+/// The directory with one row for each deletion of `name`.
+pub fn directory(name: &str) -> String {
+    format!("trash/{name}")
+}
+
+/// What a caller does with an item.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Action {
+    /// Restores it under the item's name.
+    Restore,
+    /// Takes it from the item's name to another, where other policy rules apply.
+    Rename,
+    /// Erases it.
+    Purge,
+}
+
+/// A capability on a path within the mount.
+#[non_exhaustive]
+pub struct Permission {
+    /// The capability's name in a policy, such as `create`.
+    pub capability: &'static str,
+    /// The API path.
+    pub path: String,
+}
+
+impl Permission {
+    /// The capability on `route` followed by `name`.
+    pub fn new(capability: &'static str, route: &str, name: &str) -> Self {
+        Self { capability, path: [route, name].concat() }
+    }
+}

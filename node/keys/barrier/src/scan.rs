@@ -4,14 +4,16 @@
 //! A *path secret* encrypts names. During a *path-key rotation*, names move from an old secret to a
 //! new one. A *view* is a snapshot of the stored rows.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use crate::error::BarrierError;
-use crate::ledger::Child;
+use crate::ledger::{Child, Key};
 use crate::listing::Names;
 use crate::path::Path;
-use crate::system_rows;
-use crate::transaction::{PAGE_CHILDREN, PLAINTEXT_SEGMENTS, Transaction};
+use crate::transaction::{PAGE_CHILDREN, PLAINTEXT_SEGMENTS, Transaction, row_context};
+use crate::{namespace, system_rows};
 
 /// The position at which a paginated scan continues.
 #[derive(Debug, Clone)]
@@ -20,6 +22,15 @@ pub struct ScanCursor {
     key_id: u8,
     /// The last child returned, or `None` at the start of this secret's names.
     after: Option<Child>,
+}
+
+/// One page of a directory's children, with encrypted names.
+#[derive(Default)]
+struct EncryptedPage {
+    /// The directory's encrypted path.
+    segments: Vec<Bytes>,
+    children: Vec<Child>,
+    next_cursor: Option<ScanCursor>,
 }
 
 impl Transaction {
@@ -62,6 +73,51 @@ impl Transaction {
         cursor: Option<&ScanCursor>,
         limit: usize,
     ) -> Result<(Vec<String>, Option<ScanCursor>), BarrierError> {
+        let EncryptedPage { segments, children, next_cursor } =
+            self.encrypted_page(directory, cursor, limit)?;
+        let mut decryptor = self.name_decryptor(directory)?;
+        let mut names = Vec::with_capacity(children.len());
+        for child in &children {
+            let mut name = decryptor.decrypt(&segments[PLAINTEXT_SEGMENTS..], &child.name)?;
+            if child.directory {
+                name.push('/');
+            }
+            names.push(name);
+        }
+        Ok((names, next_cursor))
+    }
+
+    /// Like [`Self::scan_page`], but returns the values of the directory's rows. It neither
+    /// decrypts nor encrypts their names, so it is faster than reading each row.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub fn scan_values(
+        &self,
+        directory: &Path,
+        cursor: Option<&ScanCursor>,
+        limit: usize,
+    ) -> Result<(Vec<Bytes>, Option<ScanCursor>), BarrierError> {
+        let page = self.encrypted_page(directory, cursor, limit)?;
+        let keys = self.keys_for(directory).map(Arc::as_ref);
+        let mut values = Vec::with_capacity(page.children.len());
+        for child in page.children.into_iter().filter(|child| !child.directory) {
+            let segments = [&page.segments[..], &[child.name]].concat();
+            let key = Key { segments: segments.into(), flat: directory.flat };
+            let Some(row) = self.view.get(&key)? else { continue };
+            let context =
+                row_context(&self.barrier.cluster_id, namespace::id_of(keys), directory, &key);
+            values.push(self.barrier.decrypt_record(&*self.view, keys, &context, &row.value)?);
+        }
+        Ok((values, page.next_cursor))
+    }
+
+    fn encrypted_page(
+        &self,
+        directory: &Path,
+        cursor: Option<&ScanCursor>,
+        limit: usize,
+    ) -> Result<EncryptedPage, BarrierError> {
         // A path-key rotation moves names from the old secret to the new one, so scan the old one
         // first.
         let mut paths = self.encrypted_paths(directory)?;
@@ -71,28 +127,18 @@ impl Transaction {
             paths.truncate(at + 1);
         }
         let mut paths = paths.into_iter().rev();
-        let Some((key_id, segments)) = paths.next() else { return Ok((Vec::new(), None)) };
+        let Some((key_id, segments)) = paths.next() else { return Ok(EncryptedPage::default()) };
         let after = cursor
             .filter(|cursor| cursor.key_id == key_id)
             .and_then(|cursor| cursor.after.as_ref());
-        let children = self.encrypted_children(directory, &segments, after, limit)?;
+        let mut children = self.encrypted_children(directory, &segments, after, limit)?;
         let last = children.last().filter(|_| children.len() == limit).cloned();
         let next_cursor = match last {
             Some(last) => Some(ScanCursor { key_id, after: Some(last) }),
             None => paths.next().map(|(key_id, _)| ScanCursor { key_id, after: None }),
         };
-        let mut decryptor = self.name_decryptor(directory)?;
-        let mut names = Vec::with_capacity(children.len());
-        for child in
-            children.iter().filter(|child| directory.flat || !system_rows::is_system(&child.name))
-        {
-            let mut name = decryptor.decrypt(&segments[PLAINTEXT_SEGMENTS..], &child.name)?;
-            if child.directory {
-                name.push('/');
-            }
-            names.push(name);
-        }
-        Ok((names, next_cursor))
+        children.retain(|child| directory.flat || !system_rows::is_system(&child.name));
+        Ok(EncryptedPage { segments: segments.to_vec(), children, next_cursor })
     }
 
     pub(crate) fn encrypted_children(

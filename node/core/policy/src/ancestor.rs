@@ -62,6 +62,24 @@ impl Ancestor {
         }
     }
 
+    /// What a request must meet to pass [`Self::check`]; `None` if it cannot pass.
+    pub(crate) fn constraints(
+        &self,
+        request: &AccessRequest<'_>,
+    ) -> Option<Vec<serde_json::Value>> {
+        let capability = request.capability;
+        let Some(grant) = self.grant(request.path, capability.lists()).ok()? else {
+            return Some(Vec::new());
+        };
+        if !self.is_same_entity && grant.factors(capability).next().is_some() {
+            return None;
+        }
+        match self.keeps_denials {
+            true => grant.can_allow(request).then(|| grant.constraints(capability)),
+            false => Some(grant.usage_constraints(capability)),
+        }
+    }
+
     /// Whether the ancestor denies `path` or has conditions for it.
     pub(crate) fn restricts(&self, path: &str) -> bool {
         let grant = self.grant(path, false);

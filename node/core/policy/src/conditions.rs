@@ -29,6 +29,8 @@ pub(crate) struct Conditions {
     pub(crate) zone: Option<TimeZone>,
     pub(crate) auth_methods: Vec<String>,
     pub(crate) factors: Vec<Factor>,
+    /// The fields of the `conditions` block as they were written, for access reviews.
+    pub(crate) written: serde_json::Map<String, serde_json::Value>,
     /// The approximate size in memory, in bytes.
     pub(crate) weight: usize,
 }

@@ -221,7 +221,7 @@ impl Grant {
         Ok(())
     }
 
-    fn with_unmerged(&self) -> impl Iterator<Item = &Self> {
+    pub(crate) fn with_unmerged(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.unmerged.as_deref())
     }
 

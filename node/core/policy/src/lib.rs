@@ -21,6 +21,7 @@ mod ancestor;
 mod decision;
 mod explain;
 mod lint;
+mod review;
 
 // Building blocks.
 mod capability;
@@ -53,6 +54,7 @@ pub use list_filter::ListFilter;
 pub use parse::PolicyError;
 pub use pattern::Pattern;
 pub use policy::{Policy, Position};
+pub use review::{Permission, RuleView};
 
 #[cfg(test)]
 use explain::Loss;

@@ -84,7 +84,7 @@ impl Pattern {
     }
 
     /// The pattern in policy syntax.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         [&*self.literal, if self.glob { "*" } else { "" }].concat()
     }
 

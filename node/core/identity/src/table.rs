@@ -140,6 +140,11 @@ impl<T: Indexed> Table<T> {
             .map_err(errors::from_barrier)
     }
 
+    /// The directory of the records, for scans.
+    pub fn directory(&self) -> Path {
+        rows::identity(&[self.rows])
+    }
+
     /// The sorted IDs that follow `after`.
     pub fn ids(
         &self,
@@ -147,7 +152,7 @@ impl<T: Indexed> Table<T> {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<String>, Error> {
-        let page = tx.list(&rows::identity(&[self.rows]), after, limit);
+        let page = tx.list(&self.directory(), after, limit);
         Ok(page.map_err(errors::from_barrier)?.names)
     }
 

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::acl_cache::AclCache;
 use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
-use crate::locks::{JobLocks, MountHolds, PathLocks};
+use crate::locks::{JobLocks, MountHolds, PathLocks, ReportSlots};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
 use crate::operator::Operator;
@@ -68,6 +68,8 @@ pub struct Kernel {
     pub audit_devices: AuditDevices,
     /// Serializes writes to one path.
     pub path_locks: PathLocks,
+    /// Bounds the concurrent access reports.
+    pub report_slots: ReportSlots,
     pub(crate) mount_holds: MountHolds,
     pub(crate) jobs: JobLocks,
     /// Rate-limits unauthenticated root token generation and rekey requests.
@@ -108,6 +110,7 @@ impl Kernel {
             tokens: TokenCache::default(),
             audit_devices: AuditDevices::new(barrier.clone(), ports.clone(), audit_places),
             path_locks: PathLocks::default(),
+            report_slots: ReportSlots::default(),
             mount_holds: MountHolds::default(),
             jobs: JobLocks::default(),
             ceremony_limiter: CeremonyLimiter::default(),

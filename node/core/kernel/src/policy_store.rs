@@ -55,11 +55,11 @@ impl PolicyRecord {
 
 /// The revision of a policy's last write; 0 for a built-in policy.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct PolicyRevision(u64);
+pub struct PolicyRevision(u64);
 
 impl PolicyRevision {
     /// Reads a policy's revision. `root` and policies that cover later namespaces get the maximum.
-    pub(crate) fn of(tx: &mut Transaction, name: &str) -> Result<Self, Error> {
+    pub fn of(tx: &mut Transaction, name: &str) -> Result<Self, Error> {
         if name == ROOT_POLICY
             || load_with_expired(tx, name)?.is_some_and(|record| record.covers_later_namespaces)
         {
@@ -69,7 +69,7 @@ impl PolicyRevision {
     }
 
     /// Whether the policy grants anything in a child namespace created at revision `made_after`.
-    pub(crate) fn reaches(self, made_after: u64) -> bool {
+    pub fn reaches(self, made_after: u64) -> bool {
         self.0 > made_after
     }
 }
@@ -91,7 +91,7 @@ fn load_with_expired(tx: &mut Transaction, name: &str) -> Result<Option<PolicyRe
 }
 
 /// Loads and parses a policy. Its rules get its expiry, so that cached ACLs are recompiled then.
-pub(crate) fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Policy>, Error> {
+pub fn load_parsed(tx: &mut Transaction, name: &str) -> Result<Option<Policy>, Error> {
     if name == ROOT_POLICY {
         return Ok(Some(Policy::root()));
     }

@@ -10,7 +10,7 @@ use conclave_barrier::Transaction;
 use conclave_policy::Ancestor;
 
 use super::{Permit, own_rights};
-use crate::acl_cache::TokenRights;
+use crate::acl_cache::{AclCache, TokenRights};
 use crate::namespaces::NamespaceRecord;
 use crate::tokens::ancestors::{self, AncestorRecord};
 use crate::tokens::{self, Kind, NewToken, TokenRecord};
@@ -63,6 +63,7 @@ pub fn inherit(
 /// Adds the restrictions that a token inherits in `namespace` to its own rights there.
 pub(super) fn restrict(
     kernel: &Kernel,
+    cache: &AclCache,
     token: &TokenRecord,
     mut rights: TokenRights,
     namespace: &NamespaceRecord,
@@ -75,11 +76,11 @@ pub(super) fn restrict(
     {
         let mut ancestor =
             TokenRecord { namespace: home, policies, entity_id, ..TokenRecord::default() };
-        let theirs = match own_rights(kernel, &ancestor, namespace, now_ms, tx) {
+        let theirs = match own_rights(kernel, cache, &ancestor, namespace, now_ms, tx) {
             // The ancestor's entity is deleted or disabled, so templated restrictions fail closed.
             Err(error) if error.code == ErrorCode::PermissionDenied => {
                 ancestor.entity_id.clear();
-                own_rights(kernel, &ancestor, namespace, now_ms, tx)?
+                own_rights(kernel, cache, &ancestor, namespace, now_ms, tx)?
             }
             theirs => theirs?,
         };

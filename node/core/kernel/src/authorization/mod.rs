@@ -15,7 +15,7 @@ use conclave_mount::{Client, Page};
 use conclave_policy::{AccessRequest, Acl, Capability, Decision, Denial, Factor, PageLimit, Usage};
 use serde_json::{Map, Value};
 
-use crate::acl_cache::{ChildNamespace, TokenRights};
+use crate::acl_cache::{AclCache, ChildNamespace, TokenRights};
 use crate::canonical::CanonicalPath;
 use crate::namespaces::NamespaceRecord;
 use crate::request::{self, ReadLevel};
@@ -216,6 +216,20 @@ pub fn token_acl(
     }
 }
 
+/// Like [`token_acl`], but bypasses the node's cache, so `tx` may have uncommitted policies. A
+/// disabled or deleted entity is reported as `PermissionDenied`.
+pub fn uncached_token_acl(
+    kernel: &Kernel,
+    token: &TokenRecord,
+    namespace: &NamespaceRecord,
+    now_ms: u64,
+    tx: &mut Transaction,
+) -> Result<Arc<Acl>, Error> {
+    let cache = AclCache::default();
+    let own = own_rights(kernel, &cache, token, namespace, now_ms, tx)?;
+    Ok(inheritance::restrict(kernel, &cache, token, own, namespace, now_ms, tx)?.acl)
+}
+
 /// A token's rights in `namespace`, which must be its own or a descendant.
 fn rights_of(
     kernel: &Kernel,
@@ -224,13 +238,14 @@ fn rights_of(
     now_ms: u64,
     tx: &mut Transaction,
 ) -> Result<TokenRights, Error> {
-    let own = own_rights(kernel, token, namespace, now_ms, tx)?;
-    inheritance::restrict(kernel, token, own, namespace, now_ms, tx)
+    let own = own_rights(kernel, &kernel.policies, token, namespace, now_ms, tx)?;
+    inheritance::restrict(kernel, &kernel.policies, token, own, namespace, now_ms, tx)
 }
 
 /// A token's rights in `namespace` without inherited restrictions.
 fn own_rights(
     kernel: &Kernel,
+    cache: &AclCache,
     token: &TokenRecord,
     namespace: &NamespaceRecord,
     now_ms: u64,
@@ -239,8 +254,7 @@ fn own_rights(
     let TokenRecord { policies, entity_id, .. } = token;
     let (own, id) = (token.namespace()?, namespace.id()?);
     if own == id {
-        return kernel
-            .in_namespace(tx, own, |tx| kernel.policies.rights(tx, policies, entity_id, now_ms));
+        return kernel.in_namespace(tx, own, |tx| cache.rights(tx, policies, entity_id, now_ms));
     }
     let table = kernel.namespaces.at(tx)?;
     let above = if own == NamespaceId::ROOT { Some("") } else { table.path_of(own) };
@@ -248,7 +262,7 @@ fn own_rights(
     let path = path.ok_or_else(errors::permission_denied)?;
     let below = ChildNamespace { id, path, made_after: namespace.made_after };
     kernel.in_namespace(tx, own, |tx| {
-        kernel.policies.rights_below(tx, Some(&below), policies, entity_id, now_ms)
+        cache.rights_below(tx, Some(&below), policies, entity_id, now_ms)
     })
 }
 

@@ -93,6 +93,20 @@ impl<'a> MountHost<'a> {
 }
 
 impl Kernel {
+    /// Serves a read of a mount without authorizing or auditing it, for a report that has been
+    /// authorized as a whole. `tx` must be in the mount's namespace.
+    pub async fn read_mount(
+        &self,
+        tx: &mut Transaction,
+        mount: &MountRecord,
+        request: &Request,
+    ) -> Result<conclave_mount::Response, Error> {
+        let engine = self.engines.of(mount)?;
+        let mut host = MountHost::new(self, tx, mount, request.now_ms);
+        host.is_read = true;
+        engine.serve(host.context(request)).await
+    }
+
     /// Runs `run` with a mount's context outside a request. `tx` must be in the mount's namespace.
     pub fn in_mount<T>(
         &self,

@@ -35,7 +35,7 @@ struct AncestorsRecord {
 
 /// Decodes a token's ancestors. A token from a login has none.
 pub(crate) fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
-    if token.mount_path_bytes > 0 || token.login_private.is_empty() {
+    if !token.inherits() {
         return Ok(Vec::new());
     }
     let record = AncestorsRecord::decode(&token.login_private[..]);

@@ -153,6 +153,11 @@ impl TokenRecord {
         self.namespace().is_ok_and(|namespace| namespace == tx.namespace())
     }
 
+    /// Whether it inherits the restrictions of the tokens that created it.
+    pub fn inherits(&self) -> bool {
+        self.mount_path_bytes == 0 && !self.login_private.is_empty()
+    }
+
     /// Whether it has no parent token.
     pub fn is_orphan(&self) -> bool {
         self.parent.is_empty() || self.mount_path_bytes > 0

@@ -3,6 +3,7 @@
 //! - [`Cluster`] runs `conclaved dev`.
 //! - [`Node`] is one server process, either of a [`Cluster`] or with its own configuration.
 //! - [`Links`] delays and cuts the traffic between nodes.
+//! - [`Regions`] is a cluster in several regions, connected by such links.
 //! - [`Api`] is a blocking HTTP client. [`exchange`] sends arbitrary bytes.
 //! - [`program`] finds or installs a third-party program, and [`Service`] runs it.
 //!
@@ -12,6 +13,7 @@
 mod cluster;
 mod links;
 mod node;
+mod regions;
 
 mod api;
 mod http;
@@ -48,6 +50,7 @@ pub use programs::{
     Package, find, install, install_all, missing_packages, package_of, program, tools_directory,
 };
 pub use python::python_environment;
+pub use regions::{Regions, RegionsBuilder};
 pub use rustix::process::Signal;
 pub use service::{Service, unprivileged};
 pub use slapd::Slapd;

@@ -1,0 +1,3 @@
+//! Clusters in several regions and zones, with links that can be delayed and cut.
+
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]

@@ -15,6 +15,7 @@ mod error;
 mod headers;
 mod initialize;
 mod key_service;
+mod labels;
 mod listener;
 mod logging;
 mod overrides;
@@ -38,6 +39,7 @@ use conclave_core::Settings;
 use conclave_hcl::Body;
 use conclave_network::{AddressRule, ValidationRule};
 use conclave_system::text::parse_boolean;
+use conclave_topology::Labels;
 
 pub use backup::{BackupDestination, BackupSchedule, S3Location};
 pub use conclave_audit::sinks::AuditConfig;
@@ -111,6 +113,14 @@ pub struct Config {
     pub warnings: Vec<String>,
 }
 
+/// The settings that are not in [`Config`], whose fields are fixed by the compatibility promise.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct Extensions {
+    /// The node's region and zone, and whether it is a tiebreaker.
+    pub labels: Labels,
+}
+
 /// The members to which an unsealed leader sends the root key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct PeerUnseal {
@@ -135,6 +145,17 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the location and the key.
     pub fn load_with(paths: &[PathBuf], overrides: &Overrides) -> Result<Self, ConfigError> {
+        Self::load_extended(paths, overrides).map(|(config, _)| config)
+    }
+
+    /// Like [`Config::load_with`], and also returns the [`Extensions`].
+    ///
+    /// # Errors
+    /// [`ConfigError`], which names the location and the key.
+    pub fn load_extended(
+        paths: &[PathBuf],
+        overrides: &Overrides,
+    ) -> Result<(Self, Extensions), ConfigError> {
         Self::read(root_of_files(paths)?, overrides)
     }
 
@@ -145,9 +166,10 @@ impl Config {
     pub fn parse(text: &str, base: &Path) -> Result<Self, ConfigError> {
         let sources = vec![Source::parse("configuration", text, base)?];
         Self::read(root_of(sources, "configuration"), &Overrides::default())
+            .map(|(config, _)| config)
     }
 
-    fn read(mut root: Section, overrides: &Overrides) -> Result<Self, ConfigError> {
+    fn read(mut root: Section, overrides: &Overrides) -> Result<(Self, Extensions), ConfigError> {
         let mut warnings = Vec::new();
         root.apply(overrides, "");
         vault::ignore(&mut root, vault::ROOT, &mut warnings);
@@ -155,7 +177,7 @@ impl Config {
         listener::read_default_duration(&mut root, &mut listeners)?;
         let seal = seal::read(&mut root, overrides, &mut warnings)?;
         let initialize = initialize::read(&mut root, &seal, &mut warnings)?;
-        let (storage, multiplier) =
+        let (storage, labels, multiplier) =
             storage::read(&mut root, overrides, !initialize.is_empty(), &mut warnings)?;
         headers::read_names(&mut root, &storage.node_name, &mut listeners)?;
         headers::read_edition(&mut root, &mut listeners)?;
@@ -189,10 +211,14 @@ impl Config {
             cluster_addr: cluster.advertised,
             warnings: Vec::new(),
         };
+        if labels.tiebreaker {
+            labels::check_tiebreaker(&root, &config)?;
+        }
+        let extensions = Extensions { labels };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;
-        Ok(Self { warnings, ..config })
+        Ok((Self { warnings, ..config }, extensions))
     }
 }
 

@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use conclave_store::state::EngineKind;
+use conclave_topology::Labels;
 
 use crate::section::Section;
-use crate::{Address, ApiAddr, ConfigError, NodeName, Overrides, vault};
+use crate::{Address, ApiAddr, ConfigError, NodeName, Overrides, labels, vault};
 
 /// The `storage` block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,13 +77,13 @@ pub struct RetryJoin {
     pub leader_api_addr: Option<ApiAddr>,
 }
 
-/// Reads the block, and the multiplier for Raft's default timeouts.
+/// Reads the block, the node's labels, and the multiplier for Raft's default timeouts.
 pub(crate) fn read(
     root: &mut Section,
     overrides: &Overrides,
     self_initializes: bool,
     warnings: &mut Vec<String>,
-) -> Result<(Storage, u64), ConfigError> {
+) -> Result<(Storage, Labels, u64), ConfigError> {
     let key = if root.has_any(&["storage"]) { "storage" } else { "backend" };
     root.keep_latest(key);
     let mut found = root.labelled(key)?;
@@ -119,8 +120,9 @@ pub(crate) fn read(
     if kind != StorageKind::Raft && !storage.retry_join.is_empty() {
         return Err(section.unsupported("retry_join", "only `storage \"raft\"` forms a cluster"));
     }
+    let labels = labels::read(&mut section)?;
     section.finish(warnings)?;
-    Ok((storage, multiplier))
+    Ok((storage, labels, multiplier))
 }
 
 fn read_storage(

@@ -121,7 +121,6 @@ pub(crate) const LISTENER_TELEMETRY: &[Ignored] =
 
 pub(crate) const RAFT: &[Ignored] = &[
     ("autopilot_reconcile_interval", AUTOPILOT),
-    ("autopilot_redundancy_zone", AUTOPILOT),
     ("autopilot_update_interval", AUTOPILOT),
     ("autopilot_upgrade_version", AUTOPILOT),
     ("disable_clustering", NO_CLUSTERING_SWITCH),
@@ -191,8 +190,7 @@ const EVERY_NODE_READS: Option<&str> = Some("every node serves reads, and they a
 const FIXED_METRICS: Option<&str> =
     Some("the set of metrics, their names and their labels are fixed");
 const NO_ACME: Option<&str> = Some("ACME is not supported; set `tls_cert_file` and `tls_key_file`");
-const AUTOPILOT: Option<&str> =
-    Some("autopilot runs every second, without zones or upgrade migration");
+const AUTOPILOT: Option<&str> = Some("autopilot runs every second, without upgrade migration");
 const NO_CLUSTERING_SWITCH: Option<&str> =
     Some("a node with `storage \"raft\"` always accepts peers");
 const NO_PLUGINS: Option<&str> = Some("external plugins are not supported");

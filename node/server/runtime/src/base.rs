@@ -11,12 +11,13 @@ use conclave_ports::Ports;
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
-use crate::config::Config;
+use crate::config::{Config, Extensions};
 use crate::phase::Phase;
 
 /// The state that all services share. State that only some of them need belongs in a service.
 pub(crate) struct Base {
     pub(crate) config: Config,
+    pub(crate) extensions: Extensions,
     pub(crate) ports: Ports,
     phase: RwLock<Phase>,
     phase_changed: watch::Sender<()>,
@@ -32,9 +33,10 @@ pub(crate) struct Base {
 pub(crate) type Transition<'a> = MutexGuard<'a, ()>;
 
 impl Base {
-    pub(crate) fn new(config: Config, ports: Ports) -> Arc<Self> {
+    pub(crate) fn new(config: Config, extensions: Extensions, ports: Ports) -> Arc<Self> {
         Arc::new(Self {
             config,
+            extensions,
             ports,
             phase: RwLock::new(Phase::Uninitialized),
             phase_changed: watch::Sender::new(()),

@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::UnixStream;
 use tokio::signal::unix::Signal;
 
-use crate::config::{Config, ConfigError, Storage, StorageKind};
+use crate::config::{Config, ConfigError, Extensions, Storage, StorageKind};
 use crate::files::explain_read_only;
 use crate::logging::LogControl;
 use crate::node::Node;
@@ -41,7 +41,7 @@ impl Reloader<'_> {
     pub(crate) async fn run(
         &self,
         mut hangup: Signal,
-        load: impl Fn() -> Result<Config, ConfigError>,
+        load: impl Fn() -> Result<(Config, Extensions), ConfigError>,
     ) {
         while hangup.recv().await.is_some() {
             service_manager::notify_reloading();
@@ -60,7 +60,7 @@ impl Reloader<'_> {
     }
 
     /// A part that fails keeps its old state, and does not hold up the others.
-    async fn reload(&self, fresh: Result<Config, ConfigError>) -> Outcome {
+    async fn reload(&self, fresh: Result<(Config, Extensions), ConfigError>) -> Outcome {
         let mut outcome = Outcome { errors: self.node.try_reopen_audit().await, warnings: vec![] };
         for tls in self.certificates {
             match tls.reload() {
@@ -70,8 +70,12 @@ impl Reloader<'_> {
                 )),
             }
         }
-        let applied = fresh.map_err(anyhow::Error::from).and_then(|fresh| {
-            let changed = changes_needing_restart(self.config, &fresh).join("`, `");
+        let applied = fresh.map_err(anyhow::Error::from).and_then(|(fresh, extensions)| {
+            let mut changed = changes_needing_restart(self.config, &fresh);
+            if extensions.labels != self.node.extensions().labels && !changed.contains(&"storage") {
+                changed.push("storage");
+            }
+            let changed = changed.join("`, `");
             if !changed.is_empty() {
                 outcome.warnings.push(format!("restart the node to apply changes to `{changed}`"));
             }

@@ -19,6 +19,7 @@ const TABLE: &[(&str, &[&str])] = &[
     ("conclave-memory", &[]),
     ("conclave-store", &["proto"]),
     ("conclave-raft", &["proto", "store"]),
+    ("conclave-topology", &[]),
     ("conclave-barrier", &["memory"]),
     ("conclave-seal", &["barrier", "memory"]),
     ("conclave-mount", &["glob"]),
@@ -32,10 +33,10 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-config",
         &[
             "store", "system", "hcl", "audit", "seal", "mount", "tls", "gateway", "network",
-            "core", "sockaddr",
+            "core", "sockaddr", "topology",
         ],
     ),
-    ("conclave-peer", &["system", "raft", "proto", "barrier", "resolver", "tls"]),
+    ("conclave-peer", &["system", "raft", "proto", "barrier", "resolver", "tls", "topology"]),
     ("conclave-backup", &["store", "system", "proto", "mount"]),
     ("conclave-network", &["egress", "mount"]),
     ("conclave-sockaddr", &[]),
@@ -141,6 +142,7 @@ const TABLE: &[(&str, &[&str])] = &[
         &[
             "proto", "store", "raft", "memory", "barrier", "seal", "mount", "engines", "auth",
             "core", "gateway", "network", "audit", "backup", "config", "peer", "system", "tls",
+            "topology",
         ],
     ),
     (

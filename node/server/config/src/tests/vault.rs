@@ -98,7 +98,7 @@ fn every_key_of_a_full_vault_configuration_is_parsed() {
         config.warnings,
         [
             "`disable_mlock` has no effect: keys are locked in memory whenever the system permits it",
-            "`storage.raft.autopilot_reconcile_interval` has no effect: autopilot runs every second, without zones or upgrade migration",
+            "`storage.raft.autopilot_reconcile_interval` has no effect: autopilot runs every second, without upgrade migration",
             "`telemetry.statsd_address` has no effect: metrics are not pushed; scrape sys/metrics",
         ]
     );

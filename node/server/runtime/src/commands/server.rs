@@ -13,7 +13,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 use super::check_owner;
-use crate::config::{Config, ConfigError, Listener, Overrides, Storage, StorageKind};
+use crate::config::{Config, ConfigError, Extensions, Listener, Overrides, Storage, StorageKind};
 use crate::files::{explain_read_only, write_private};
 use crate::listener::{Bound, PublicListener, bind};
 use crate::logging::{self, LogControl};
@@ -49,12 +49,12 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    fn load(&self) -> Result<Config, ConfigError> {
+    fn load(&self) -> Result<(Config, Extensions), ConfigError> {
         let mut overrides = Overrides::from_environment();
         overrides.set("log_level", self.log_level.clone(), "--log-level");
         overrides.set("log_format", self.log_format.clone(), "--log-format");
         overrides.set("log_file", self.log_file.clone(), "--log-file");
-        Config::load_with(&self.config, &overrides)
+        Config::load_extended(&self.config, &overrides)
     }
 }
 
@@ -94,7 +94,7 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     // Register first, because an unhandled SIGHUP terminates the process. Reloads wait until
     // start-up ends.
     let hangup = signal(SignalKind::hangup())?;
-    let mut config = arguments.load()?;
+    let (mut config, extensions) = arguments.load()?;
     let logging = logging::install(config.log_format, config.log_level)?;
     if !arguments.verify_only {
         if config.storage.kind != StorageKind::InMemory {
@@ -124,12 +124,13 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
         let path = config.storage.path.display();
         tracing::warn!(%path, "`storage \"inmem\"` uses a temporary directory, deleted on exit");
     }
-    serve(&arguments, &config, &logging, hangup, plugins).await
+    serve(&arguments, &config, extensions, &logging, hangup, plugins).await
 }
 
 async fn serve(
     arguments: &Arguments,
     config: &Config,
+    extensions: Extensions,
     logging: &LogControl,
     hangup: Signal,
     plugins: Plugins,
@@ -150,7 +151,8 @@ async fn serve(
         cluster.push(bind(address, "listener.tcp.cluster_address").await?);
     }
     let (ports, boot_id) = (panics::with_critical_tasks(system::ports()), system::boot_id());
-    let node = Node::open_with_plugins(config.clone(), ports, boot_id, metrics, plugins).await?;
+    let node =
+        Node::open_extended(config.clone(), extensions, ports, boot_id, metrics, plugins).await?;
     let stop = stop_requested(arguments.exit_with_parent)?;
     // The data directory is now locked, so no other process is using the PID file.
     if let Some(path) = &config.pid_file {

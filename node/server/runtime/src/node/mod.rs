@@ -80,7 +80,7 @@ use crate::auditor::Auditor;
 use crate::autopilot::Autopilot;
 use crate::backups::{BackupScheduler, Backups};
 use crate::base::Base;
-use crate::config::{Config, SpaceLimits};
+use crate::config::{Config, Extensions, SpaceLimits};
 use crate::forwarding::Forwarder;
 use crate::health::HealthCheck;
 use crate::housekeeping::Housekeeper;
@@ -155,7 +155,23 @@ impl Node {
         metrics: Metrics,
         plugins: Plugins,
     ) -> anyhow::Result<Arc<Self>> {
-        let node = Self::assemble(Base::new(config, ports), boot_id, metrics, &plugins)?;
+        Self::open_extended(config, Extensions::default(), ports, boot_id, metrics, plugins).await
+    }
+
+    /// Like [`Node::open_with_plugins`], with the settings that [`Config::load_extended`] adds.
+    ///
+    /// # Errors
+    /// As [`Node::open_with_plugins`].
+    pub async fn open_extended(
+        config: Config,
+        extensions: Extensions,
+        ports: Ports,
+        boot_id: [u8; 16],
+        metrics: Metrics,
+        plugins: Plugins,
+    ) -> anyhow::Result<Arc<Self>> {
+        let node =
+            Self::assemble(Base::new(config, extensions, ports), boot_id, metrics, &plugins)?;
         node.replica.open()?;
         Ok(node)
     }
@@ -224,6 +240,10 @@ impl Node {
     /// Changes the disk limits. They take effect at the next measurement of the free space.
     pub fn set_space(&self, limits: SpaceLimits) {
         self.replica.space().set_limits(limits);
+    }
+
+    pub(crate) fn extensions(&self) -> &Extensions {
+        &self.base.extensions
     }
 
     /// The node's key and certificates.

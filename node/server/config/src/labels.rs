@@ -1,0 +1,47 @@
+//! The keys of the `storage` block that place a node: `region`, `zone` and `tiebreaker`.
+
+use conclave_topology::Labels;
+
+use crate::section::Section;
+use crate::{Config, ConfigError, Seal, StorageKind};
+
+pub(crate) fn read(storage: &mut Section) -> Result<Labels, ConfigError> {
+    let mut labels = Labels::default();
+    labels.region = read_name(storage, "region")?.unwrap_or_default();
+    labels.zone = match (read_name(storage, "zone")?, read_name(storage, VAULT_ZONE)?) {
+        (Some(ours), Some(vaults)) if ours != vaults => {
+            return Err(storage.unsupported(VAULT_ZONE, "it is an alias of `zone`, which differs"));
+        }
+        (ours, vaults) => ours.or(vaults).unwrap_or_default(),
+    };
+    labels.tiebreaker = storage.boolean("tiebreaker")?.unwrap_or(false);
+    Ok(labels)
+}
+
+/// Rejects the settings that would give a tiebreaker a key, or keep it from voting.
+pub(crate) fn check_tiebreaker(root: &Section, config: &Config) -> Result<(), ConfigError> {
+    for (key, is_set) in [
+        ("seal", config.seal != Seal::Shamir),
+        ("peer_unseal", config.peer_unseal.allow),
+        ("initialize", !config.initialize.is_empty()),
+        ("backup", !config.backups.is_empty()),
+    ] {
+        if is_set {
+            return Err(root.unsupported(key, "a tiebreaker never has a key; remove this block"));
+        }
+    }
+    if config.storage.kind != StorageKind::Raft || config.storage.join_as_non_voter {
+        let reason = "a tiebreaker needs `storage \"raft\"` without `retry_join_as_non_voter`";
+        return Err(root.unsupported("storage", reason));
+    }
+    Ok(())
+}
+
+fn read_name(storage: &mut Section, key: &str) -> Result<Option<String>, ConfigError> {
+    match storage.string(key)? {
+        Some(name) if !Labels::is_valid_name(&name) => Err(storage.invalid(key, Labels::EXPECTED)),
+        name => Ok(name),
+    }
+}
+
+const VAULT_ZONE: &str = "autopilot_redundancy_zone";

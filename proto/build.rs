@@ -6,8 +6,12 @@ use std::path::PathBuf;
 use protox::prost_reflect::DescriptorPool;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    const FILES: [&str; 3] =
-        ["conclave/v1/storage.proto", "conclave/v1/peer.proto", "conclave/v1/client.proto"];
+    const FILES: [&str; 4] = [
+        "conclave/v1/storage.proto",
+        "conclave/v1/peer.proto",
+        "conclave/v1/promotion.proto",
+        "conclave/v1/client.proto",
+    ];
     for file in FILES {
         println!("cargo:rerun-if-changed={file}");
     }

@@ -5,6 +5,7 @@
 //! node/identity            frame "CONCIDT1": Identity
 //! node/boot                frame "CONCBOT1": the boot counter
 //! node/out                 frame "CONCOUT1": why the node is quarantined
+//! node/promotions          frame "CONCPRO1": the forced promotions that the node knows
 //! node/sealed-on-purpose   exists if an operator sealed the node
 //! ```
 //!
@@ -33,6 +34,7 @@ pub(crate) const DIRECTORY: &str = "node";
 const IDENTITY: FramedFile = FramedFile { path: "node/identity", magic: *b"CONCIDT" };
 const BOOT: FramedFile = FramedFile { path: "node/boot", magic: *b"CONCBOT" };
 const QUARANTINE: FramedFile = FramedFile { path: "node/out", magic: *b"CONCOUT" };
+const PROMOTIONS: FramedFile = FramedFile { path: "node/promotions", magic: *b"CONCPRO" };
 const SEALED_PATH: &str = "node/sealed-on-purpose";
 /// A longer quarantine message is truncated.
 const QUARANTINE_MESSAGE_BYTES_MAX: usize = 4 << 10;
@@ -169,6 +171,32 @@ impl IdentityStore {
             quarantine,
         };
         Ok(Self { disk, cached: Arc::new(Mutex::new(cached)) })
+    }
+
+    /// Reads the files again, after they were moved away so that the node can rejoin.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn reload(&self) -> Result<(), IdentityError> {
+        let fresh = Self::open(self.disk.clone())?;
+        std::mem::swap(&mut *self.cached(), &mut *fresh.cached());
+        Ok(())
+    }
+
+    /// Reads the forced promotions that this node knows.
+    ///
+    /// # Errors
+    /// As [`Self::open`].
+    pub fn promotions(&self) -> Result<crate::v1::PromotionHistory, IdentityError> {
+        Ok(PROMOTIONS.read(self.disk.as_ref())?.unwrap_or_default())
+    }
+
+    /// Durably replaces [`Self::promotions`].
+    ///
+    /// # Errors
+    /// Any I/O error.
+    pub fn save_promotions(&self, history: &crate::v1::PromotionHistory) -> io::Result<()> {
+        PROMOTIONS.write(self.disk.as_ref(), history)
     }
 
     /// The node's identity. `None` until one is saved.

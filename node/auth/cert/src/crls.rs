@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{Context, EngineError, Response, TlsOptions, format_time};
+use conclave_mount::{Context, EngineError, Hint, Response, TlsOptions, format_time};
 use conclave_x509::{Certificate, Crl, Serial, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -24,6 +24,7 @@ const LABEL: &str = "CRL";
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CrlRequest {
     /// One or more CRLs, in PEM.
+    #[schemars(transform = Hint::Pem)]
     crl: Option<String>,
     /// Where to download the CRLs, now and at least hourly.
     url: Option<String>,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
 use conclave_mount::{
-    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields,
-    TokenFieldsBody,
+    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Hint, Response, Storage,
+    TokenFields, TokenFieldsBody,
 };
 use conclave_x509::{AnyOid, Certificate, pem};
 use prost::Message;
@@ -84,12 +84,15 @@ pub(crate) struct RoleRecord {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct RoleRequest {
     /// The trusted CA certificates, or a single client's certificate, in PEM.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Pem)]
     certificate: Option<String>,
     /// The display name of tokens. Defaults to the role's name.
+    #[schemars(transform = Hint::Essential(2))]
     display_name: Option<String>,
     /// Deprecated: globs for the common name, or a DNS or email name.
     allowed_names: Option<StringList>,
     /// Globs for the common name.
+    #[schemars(transform = Hint::Essential(3))]
     allowed_common_names: Option<StringList>,
     /// Globs, of which one must match a DNS name.
     allowed_dns_sans: Option<StringList>,
@@ -110,6 +113,7 @@ pub(crate) struct RoleRequest {
     /// Check the client's certificate with OCSP.
     ocsp_enabled: Option<Boolean>,
     /// Additional certificates that may sign OCSP responses, in PEM.
+    #[schemars(transform = Hint::Pem)]
     ocsp_ca_certificates: Option<String>,
     /// Responder URLs to use instead of those in the certificate.
     ocsp_servers_override: Option<StringList>,
@@ -122,6 +126,7 @@ pub(crate) struct RoleRequest {
     /// Retries per responder. Defaults to 4.
     ocsp_max_retries: Option<Integer>,
     /// Deprecated: use `token_ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     lease: Option<DurationMs>,
     #[serde(flatten)]
     deprecated: DeprecatedTokenFields,

@@ -1,6 +1,6 @@
 //! The organization, and the policies of its teams and users.
 
-use conclave_mount::{Context, EngineError, Response, check_policy_name};
+use conclave_mount::{Context, EngineError, Hint, Response, check_policy_name};
 use conclave_provider::{AliasMetadata, List, Setting, TokenSettings, require, settings};
 use serde_json::json;
 
@@ -9,8 +9,10 @@ use crate::api::GitHub;
 settings! {
     pub(crate) struct Config, ConfigRequest {
         /// The organization whose members may log in.
+        #[schemars(transform = Hint::Essential(1))]
         organization: String = 1,
         /// Its ID, which logins are checked against. By default it is looked up.
+        #[schemars(transform = Hint::ChangedOnly)]
         organization_id: i64 = 2,
         /// The API of a GitHub Enterprise Server, such as `https://github.example.com/api/v3/`.
         base_url: String = 3,

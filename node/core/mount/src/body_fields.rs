@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde_json::Value;
 
 use crate::deprecated::WordList;
-use crate::schema;
+use crate::{Hint, schema};
 
 /// The fields that one type parses from a request body.
 #[derive(Debug, Clone, Copy)]
@@ -23,6 +23,8 @@ pub(crate) enum Source {
         is_open: bool,
         /// The fields that hold an object with fixed fields, or a list of such objects.
         nested: &'static [(&'static str, BodyFields)],
+        /// The hints of each field that has any, and under `None` those of the type.
+        hints: &'static [(Option<String>, Value)],
     },
     /// A schema that is generated at first use.
     Lazy(fn() -> Value),
@@ -100,6 +102,10 @@ impl BodyFields {
             required: required.iter().any(|field| field == name),
             about: property["description"].as_str().unwrap_or_default().replace('\n', " ").leak(),
         });
+        let named = properties.clone().map(|(name, property)| (Some(name.clone()), property));
+        let hints = named
+            .chain([(None, schema)])
+            .filter_map(|(name, schema)| Some((name, schema.get(Hint::KEY)?.clone())));
         let nested = properties.filter_map(|(name, property)| {
             let object = property.get("items").unwrap_or(property);
             let is_fixed = object["properties"].is_object() && !is_open(object);
@@ -109,6 +115,7 @@ impl BodyFields {
             fields: fields.collect::<Vec<_>>().leak(),
             is_open: is_open(schema),
             nested: nested.collect::<Vec<_>>().leak(),
+            hints: hints.collect::<Vec<_>>().leak(),
         })
     }
 
@@ -132,6 +139,13 @@ impl BodyFields {
             Source::Lazy(_) => self.resolve().reads(name),
             Source::Deprecated(words) => words.names().any(|known| known == name),
         }
+    }
+
+    /// The [`Hint`]s of a field, or with `None` of the whole body, as OpenAPI shows them.
+    #[must_use]
+    pub fn hints(&self, field: Option<&str>) -> Option<&'static Value> {
+        let Source::Parsed { hints, .. } = self.resolve().0 else { return None };
+        hints.iter().find(|(name, _)| name.as_deref() == field).map(|(_, hints)| hints)
     }
 
     /// The fields of the object, or of each object of the list, in the field `name`.

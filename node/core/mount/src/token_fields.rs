@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::fields::{Boolean, DurationMs, Integer, StringList, present};
-use crate::{EngineError, ErrorCode, Login, Networks, TokenKind};
+use crate::{EngineError, ErrorCode, Hint, Login, Networks, TokenKind};
 
 pub use unprefixed::DeprecatedTokenFields;
 
@@ -59,8 +59,10 @@ pub struct TokenFields {
 pub struct TokenFieldsBody {
     /// Policies attached to issued tokens.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Essential(8), transform = Hint::policies())]
     token_policies: Option<StringList>,
     /// Initial TTL of issued tokens.
+    #[schemars(transform = Hint::Essential(9))]
     token_ttl: Option<DurationMs>,
     /// Maximum TTL of issued tokens, including renewals.
     token_max_ttl: Option<DurationMs>,
@@ -77,6 +79,7 @@ pub struct TokenFieldsBody {
     #[serde(default, deserialize_with = "present")]
     token_no_default_policy: Option<Boolean>,
     /// Token type: `service`, `batch` or `default`.
+    #[schemars(transform = Hint::OneOf(&["service", "batch", "default"]))]
     token_type: Option<String>,
     /// Bind each token to the IP address of its login.
     token_strictly_bind_ip: Option<Boolean>,

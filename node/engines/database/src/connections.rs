@@ -1,7 +1,7 @@
 //! `config/`, `reset/` and `reload/`.
 
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError, JobFailure, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, JobFailure, Json, Response};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,20 +17,26 @@ use crate::{plugin, root_rotation};
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
     /// The kind of database, such as `postgresql-database-plugin`.
+    #[schemars(transform = Hint::Essential(1))]
     plugin_name: Option<String>,
     /// Stored and returned; all plugins are built in.
     plugin_version: Option<String>,
     /// The database's address, with `{{username}}` and `{{password}}` in place of the login.
+    #[schemars(transform = Hint::Essential(2))]
     connection_url: Option<String>,
     /// The database user that manages other users.
+    #[schemars(transform = Hint::Essential(3))]
     username: Option<String>,
     /// That user's password. It is never returned.
+    #[schemars(transform = Hint::Essential(4), transform = Hint::Secret)]
     password: Option<String>,
     /// The roles that may use this connection. `*` matches any text.
+    #[schemars(transform = Hint::Essential(5), transform = Hint::Reference("./roles"))]
     allowed_roles: Option<StringList>,
     /// Whether to log in before saving. Defaults to true.
     verify_connection: Option<bool>,
     /// The password policy for generated passwords.
+    #[schemars(transform = Hint::Reference("sys/policies/password"))]
     password_policy: Option<String>,
     /// The statements that change the connection's own password.
     root_rotation_statements: Option<Statements>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_mount::{
-    Context, Credential, EngineError, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply,
+    Context, Credential, EngineError, Hint, LEASE_PRIVATE_BYTES_MAX, Lease, NewLease, Reply,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -17,6 +17,7 @@ use crate::records::{LeasedUser, Role, role_row};
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Credentials {
     password: String,
+    #[schemars(transform = Hint::Public)]
     username: String,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use conclave_mount::fields::{DurationMs, Pairs};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Hint};
 use schemars::JsonSchema;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -14,7 +14,7 @@ use crate::warnings::Warnings;
 /// One statement or a list of them. Unlike in other lists, a comma separates nothing.
 #[derive(JsonSchema)]
 #[schemars(transparent)]
-pub(crate) struct Statements(Vec<String>);
+pub(crate) struct Statements(#[schemars(transform = Hint::Multiline)] Vec<String>);
 
 /// The kind of credential that a role manages.
 #[derive(Deserialize, JsonSchema)]

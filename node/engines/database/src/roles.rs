@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -15,12 +15,16 @@ use crate::warnings::Warnings;
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
     /// The connection that users are created in.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Reference("./config"))]
     db_name: Option<String>,
     /// The TTL of a lease. Defaults to the mount's.
+    #[schemars(transform = Hint::Essential(3))]
     default_ttl: Option<DurationMs>,
     /// The longest that a lease can last with renewals. Defaults to the mount's.
+    #[schemars(transform = Hint::Essential(4))]
     max_ttl: Option<DurationMs>,
     /// The statements that create a user, with `{{name}}`, `{{password}}` and `{{expiration}}`.
+    #[schemars(transform = Hint::Essential(2))]
     creation_statements: Option<Statements>,
     /// The statements that run when a lease is renewed, with `{{name}}` and `{{expiration}}`.
     renew_statements: Option<Statements>,

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use conclave_mount::{Context, EngineError, ErrorCode, JobFailure, Json, Response, format_time};
+use conclave_mount::{
+    Context, EngineError, ErrorCode, Hint, JobFailure, Json, Response, format_time,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,16 +18,20 @@ use crate::warnings::Warnings;
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
     /// The connection that manages the user.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Reference("./config"))]
     db_name: Option<String>,
     /// An existing database user. It cannot be changed later.
+    #[schemars(transform = Hint::Essential(2))]
     username: Option<String>,
     /// The statements that change the password, with `{{name}}` and `{{password}}`.
     rotation_statements: Option<Statements>,
     /// Keeps the user's password until the first scheduled rotation.
     pub(crate) skip_import_rotation: Option<bool>,
     /// The user's current password, returned until the first rotation if that is skipped.
+    #[schemars(transform = Hint::Secret)]
     password: Option<String>,
     /// Not supported; must be empty.
+    #[schemars(transform = Hint::Secret)]
     self_managed_password: Option<String>,
     #[serde(flatten)]
     schedule: ScheduleFields,
@@ -66,6 +72,7 @@ struct AccountView {
     rotation_schedule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     rotation_window: Option<u64>,
+    #[schemars(transform = Hint::Public)]
     username: String,
 }
 

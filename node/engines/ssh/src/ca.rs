@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError, Raw, Response};
+use conclave_mount::{Context, EngineError, Hint, Raw, Response};
 use conclave_x509::{Hash, PrivateKey, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -44,6 +44,7 @@ pub(crate) struct Authority {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CaRequest {
     /// The private key to import, in OpenSSH or PEM format.
+    #[schemars(transform = Hint::Secret, transform = Hint::Pem)]
     private_key: Option<String>,
     /// The public half of `private_key`. It is derived if omitted.
     public_key: Option<String>,

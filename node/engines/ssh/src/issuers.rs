@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError, Json, Raw, Reply, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Raw, Reply, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
@@ -36,6 +36,7 @@ pub(crate) struct RenameRequest {
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(crate) struct IssuersConfig {
     /// The default issuer's name or ID.
+    #[schemars(transform = Hint::Reference("./issuers"))]
     default: String,
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, IntegerList, nullable};
-use conclave_mount::{Context, EngineError, Networks, Response};
+use conclave_mount::{Context, EngineError, Hint, Networks, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
@@ -13,14 +13,17 @@ use crate::{entries, fields, issuers, options, otp, whole_seconds};
 /// The constraints on certificates or one-time passwords. Durations are in seconds.
 #[derive(Deserialize, Serialize, JsonSchema, prost::Message)]
 #[serde(default)]
+#[schemars(transform = Hint::Replaces)]
 pub(crate) struct Role {
     /// `ca` or `otp`.
     #[prost(string, tag = "1")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["ca", "otp"]))]
     pub(crate) key_type: String,
     /// The user if a request names none.
     #[prost(string, tag = "2")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Hint::Essential(4))]
     pub(crate) default_user: String,
     /// Whether `default_user` is an identity template.
     #[prost(bool, tag = "3")]
@@ -29,6 +32,7 @@ pub(crate) struct Role {
     /// Comma-separated users, or `*`. If empty, only `default_user` is allowed.
     #[prost(string, tag = "4")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Hint::Essential(3))]
     pub(crate) allowed_users: String,
     /// Whether `allowed_users` holds identity templates.
     #[prost(bool, tag = "5")]
@@ -49,6 +53,7 @@ pub(crate) struct Role {
     /// Sign user certificates.
     #[prost(bool, tag = "9")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Hint::Essential(2))]
     pub(crate) allow_user_certificates: bool,
     /// Sign host certificates.
     #[prost(bool, tag = "10")]
@@ -101,11 +106,13 @@ pub(crate) struct Role {
     /// The signature algorithm of an RSA CA: `rsa-sha2-256` (the default) or `rsa-sha2-512`.
     #[prost(string, tag = "22")]
     #[serde(deserialize_with = "nullable")]
+    #[schemars(transform = Hint::OneOf(&["rsa-sha2-256", "rsa-sha2-512"]))]
     pub(crate) algorithm_signer: String,
     /// The default lifetime. Defaults to the mount's.
     #[prost(uint64, tag = "23")]
     #[serde(deserialize_with = "seconds")]
     #[schemars(with = "DurationMs")]
+    #[schemars(transform = Hint::Essential(5))]
     pub(crate) ttl: u64,
     /// The longest lifetime. Defaults to the mount's.
     #[prost(uint64, tag = "24")]
@@ -136,6 +143,7 @@ pub(crate) struct Role {
     /// The name or ID of the issuer that signs. Defaults to the mount's default issuer.
     #[prost(string, tag = "30")]
     #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
+    #[schemars(transform = Hint::Reference("./issuers"))]
     pub(crate) issuer_ref: String,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_mount::fields::{DurationMs, StringList};
 use conclave_mount::pattern::{check_comparisons, substitute};
-use conclave_mount::{Context, EngineError, Reply};
+use conclave_mount::{Context, EngineError, Hint, Reply};
 use conclave_x509::{Hash, KeyType, PrivateKey};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,12 +26,15 @@ const KEY_ID_BYTES_MAX: usize = 4096;
 #[derive(Deserialize, JsonSchema)]
 struct ClaimsRequest {
     /// `user` (the default) or `host`.
+    #[schemars(transform = Hint::OneOf(&["user", "host"]))]
     cert_type: Option<String>,
     /// User or host names. If empty, a user certificate is for the role's `default_user`.
+    #[schemars(transform = Hint::Essential(2))]
     valid_principals: Option<StringList>,
     /// The ID that sshd logs. Needs the role's `allow_user_key_ids`.
     key_id: Option<String>,
     /// The certificate's lifetime. Defaults to the role's.
+    #[schemars(transform = Hint::Essential(3))]
     ttl: Option<DurationMs>,
     /// Replaces the role's default critical options.
     #[serde(default, deserialize_with = "options::deserialize")]
@@ -44,6 +47,7 @@ struct ClaimsRequest {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct SignRequest {
     /// The SSH public key to sign.
+    #[schemars(transform = Hint::Essential(1))]
     public_key: String,
     #[serde(flatten)]
     claims: ClaimsRequest,
@@ -52,6 +56,7 @@ pub(crate) struct SignRequest {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct IssueRequest {
     /// `rsa` (the default), `ec` or `ed25519`.
+    #[schemars(transform = Hint::OneOf(&["rsa", "ec", "ed25519"]))]
     key_type: Option<String>,
     /// Defaults to 4096 for RSA and 256 for EC.
     key_bits: Option<u32>,
@@ -62,8 +67,10 @@ pub(crate) struct IssueRequest {
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Signed {
     /// The serial number, in hexadecimal.
+    #[schemars(transform = Hint::Public)]
     serial_number: String,
     /// The certificate.
+    #[schemars(transform = Hint::Public)]
     signed_key: String,
 }
 

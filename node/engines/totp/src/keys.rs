@@ -1,7 +1,7 @@
 //! The `keys` endpoints.
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Response, parse_duration};
+use conclave_mount::{Context, EngineError, Hint, Response, parse_duration};
 use conclave_otp::{Algorithm, Totp, barcode, decode_key};
 use percent_encoding::percent_decode_str;
 use schemars::JsonSchema;
@@ -40,22 +40,28 @@ pub(crate) struct Key {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct KeyRequest {
     /// Generate a key instead of importing one.
+    #[schemars(transform = Hint::Essential(2))]
     generate: Option<bool>,
     /// Return the generated key's URL and QR code. Defaults to true.
     exported: Option<bool>,
     /// Bytes of a generated key. Defaults to 20.
     key_size: Option<usize>,
     /// The base32 key to import.
+    #[schemars(transform = Hint::Secret)]
     key: Option<String>,
     /// The `otpauth://` URL to import. Its parameters override the other fields.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Secret)]
     url: Option<String>,
     /// The organization that issues the key.
+    #[schemars(transform = Hint::Essential(3))]
     issuer: Option<String>,
     /// The account that the key belongs to.
+    #[schemars(transform = Hint::Essential(4))]
     account_name: Option<String>,
     /// How long each code is current. Defaults to 30 seconds.
     period: Option<DurationMs>,
     /// `SHA1` (the default), `SHA256` or `SHA512`.
+    #[schemars(transform = Hint::OneOf(&["SHA1", "SHA256", "SHA512"]))]
     algorithm: Option<String>,
     /// Digits of a code: 6 (the default) or 8.
     digits: Option<u32>,

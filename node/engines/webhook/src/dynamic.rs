@@ -1,7 +1,8 @@
 //! Leased credentials. A lease keeps its role's name and parameters and its username, as JSON.
 
 use conclave_mount::{
-    Context, Credential, EngineError, Issued, JOB_TIME_MAX, Lease, NewLease, Reply, format_time,
+    Context, Credential, EngineError, Hint, Issued, JOB_TIME_MAX, Lease, NewLease, Reply,
+    format_time,
 };
 use conclave_provider::{Map, Seconds, Setting, existing, require, settings};
 use serde_json::{Value, json};
@@ -18,6 +19,7 @@ settings! {
         /// The longest that a lease can last with renewals.
         max_ttl: Seconds = 3,
         /// The policy that generates passwords.
+        #[schemars(transform = Hint::Reference("sys/policies/password"))]
         password_policy: String = 4,
     }
 }

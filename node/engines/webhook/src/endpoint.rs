@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_mount::{Context, EngineError, ErrorCode, Network, TlsOptions};
+use conclave_mount::{Context, EngineError, ErrorCode, Hint, Network, TlsOptions};
 use conclave_provider::{Secret, Setting, existing, require, settings};
 use ring::hmac;
 use serde_json::{Map, Value};
@@ -15,10 +15,12 @@ settings! {
         /// The endpoint's HTTPS URL. Plain HTTP is accepted on loopback.
         url: String = 1,
         /// PEM certificates to trust instead of the system's.
+        #[schemars(transform = Hint::Pem)]
         ca_cert: String = 2,
     }
     secret {
         /// The key that signs requests; at least 32 characters.
+        #[schemars(transform = Hint::Secret)]
         signing_secret: Secret = 3,
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use conclave_mount::{Context, EngineError, Json, Response, Storage, UndoneChanges, format_time};
+use conclave_mount::{
+    Context, EngineError, Hint, Json, Response, Storage, UndoneChanges, format_time,
+};
 use conclave_provider::{
     Map, Rotated, Schedule, Secret, Setting, existing, make_uuid, require, settings,
 };
@@ -19,6 +21,7 @@ settings! {
         /// Strings that are sent with every request.
         parameters: Map = 2,
         /// The policy that generates passwords.
+        #[schemars(transform = Hint::Reference("sys/policies/password"))]
         password_policy: String = 3,
     }
     flatten {

@@ -2,7 +2,7 @@
 
 use conclave_cloud::aws::{Credentials, Identity, Partition, Service, Source};
 use conclave_cloud::{Assertion, Cloud};
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use conclave_provider::rotation::{self, ROOT};
 use conclave_provider::{
     Federation, Proof, RotationPolicy, Schedule, Secret, Session, require, settings, warned,
@@ -14,6 +14,7 @@ settings! {
     /// The settings that the auth method and the secrets engine share.
     pub(crate) struct Access, AccessRequest {
         /// The ID of the mount's access key. Without one, the node's own credentials are used.
+        #[schemars(transform = Hint::Essential(1))]
         access_key: String = 1,
         /// The role to assume with identity tokens.
         role_arn: String = 2,
@@ -28,6 +29,7 @@ settings! {
     }
     secret {
         /// The secret of the mount's access key.
+        #[schemars(transform = Hint::Essential(2), transform = Hint::Secret)]
         secret_key: Secret = 6,
     }
     flatten {

@@ -2,7 +2,7 @@
 
 use conclave_cloud::azure::{Environment, Identity, Source};
 use conclave_cloud::{Assertion, Cloud};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Hint};
 use conclave_provider::rotation::{self, ROOT};
 use conclave_provider::{
     Federation, Proof, RotationPolicy, Schedule, Seconds, Secret, Session, require, settings,
@@ -15,10 +15,15 @@ settings! {
     /// The settings that the auth method and the secrets engine share.
     pub(crate) struct Access, AccessRequest {
         /// The Entra ID tenant.
+        #[schemars(transform = Hint::Essential(1))]
         tenant_id: String = 1,
         /// The ID of the mount's application or managed identity.
+        #[schemars(transform = Hint::Essential(2))]
         client_id: String = 2,
         /// `AzurePublicCloud`, the default, `AzureUSGovernmentCloud` or `AzureChinaCloud`.
+        #[schemars(transform = Hint::OneOf(&[
+            "AzurePublicCloud", "AzureUSGovernmentCloud", "AzureChinaCloud",
+        ]))]
         environment: String = 3,
         /// The lifetime of a rotated client secret. Defaults to six months.
         root_password_ttl: Seconds = 4,
@@ -27,6 +32,7 @@ settings! {
     }
     secret {
         /// The application's secret. Without one, the node's own credentials are used.
+        #[schemars(transform = Hint::Essential(3), transform = Hint::Secret)]
         client_secret: Secret = 5,
     }
     flatten {

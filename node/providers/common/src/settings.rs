@@ -75,6 +75,7 @@ macro_rules! settings {
                 $field: Option<<$type as $crate::Setting>::Input>,
                 $(
                     #[doc = concat!("Deprecated; use `", stringify!($field), "`.")]
+                    #[schemars(transform = conclave_mount::Hint::Deprecated)]
                     $alias: Option<<$type as $crate::Setting>::Input>,
                 )?
             )*

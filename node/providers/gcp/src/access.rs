@@ -2,7 +2,7 @@
 
 use conclave_cloud::gcp::{Identity, Key, PUBLIC_UNIVERSE, Source};
 use conclave_cloud::{Assertion, Cloud};
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use conclave_provider::rotation::{self, ROOT};
 use conclave_provider::{
     Federation, Map, Proof, RotationPolicy, Schedule, Secret, Session, require, settings, warned,
@@ -25,6 +25,9 @@ settings! {
     }
     secret {
         /// A service account's JSON key. Without one, the node's own credentials are used.
+        #[schemars(transform = Hint::Essential(1))]
+        #[schemars(transform = Hint::Secret)]
+        #[schemars(transform = Hint::Multiline)]
         credentials: Secret = 3,
     }
     flatten {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError, TlsOptions};
+use conclave_mount::{Context, EngineError, Hint, TlsOptions};
 use conclave_provider::{Seconds, Secret, Setting, require, settings};
 use rustls::ClientConfig;
 use rustls::version::{TLS12, TLS13};
@@ -13,44 +13,57 @@ settings! {
     /// How to reach a directory and find its users.
     pub(crate) struct Connection, ConnectionRequest {
         /// Comma-separated `ldap://` or `ldaps://` URLs, tried in order.
+        #[schemars(transform = Hint::Essential(1))]
         url: String = 1,
         /// Upgrade `ldap://` connections to TLS.
         starttls: bool = 2,
         /// Accept any server certificate.
         insecure_tls: bool = 3,
         /// The CA certificates to trust instead of the system's, in PEM.
+        #[schemars(transform = Hint::Pem)]
         certificate: Verbatim = 4,
         /// The oldest TLS version. Defaults to `tls12`.
+        #[schemars(transform = Hint::OneOf(&["tls12", "tls13"]))]
         tls_min_version: String = 5,
         /// The newest TLS version. Defaults to `tls13`.
+        #[schemars(transform = Hint::OneOf(&["tls12", "tls13"]))]
         tls_max_version: String = 6,
         /// The time limit for connecting to a server.
         connection_timeout: Seconds = 7,
         /// The time limit for one LDAP operation.
         request_timeout: Seconds = 8,
         /// The account that searches the directory and changes passwords.
+        #[schemars(transform = Hint::Essential(2))]
         binddn: String = 9,
         /// The base DN of user searches.
+        #[schemars(transform = Hint::Essential(4))]
         userdn: String = 10,
         /// The attribute that holds the username.
         userattr: String = 11,
         /// The domain of Active Directory user principal names.
         upndomain: String = 12,
         /// When searches follow aliases: `never`, `searching`, `finding` or `always`.
+        #[schemars(transform = Hint::OneOf(&["never", "searching", "finding", "always"]))]
         dereference_aliases: String = 13,
         /// How passwords are set: `openldap`, `ad` or `racf`.
+        #[schemars(transform = Hint::OneOf(&["openldap", "ad", "racf"]))]
         schema: String = 14,
         /// The password policy that generates passwords.
+        #[schemars(transform = Hint::Reference("sys/policies/password"))]
         password_policy: String = 15,
         /// What the `racf` schema sets: `password` or `phrase`.
+        #[schemars(transform = Hint::OneOf(&["password", "phrase"]))]
         credential_type: String = 16,
     }
     secret {
         /// The password of `binddn`.
+        #[schemars(transform = Hint::Essential(3), transform = Hint::Secret)]
         bindpass: Verbatim = 17,
         /// A client certificate, in PEM.
+        #[schemars(transform = Hint::Pem)]
         client_tls_cert: String = 18,
         /// The client certificate's private key, in PEM.
+        #[schemars(transform = Hint::Secret, transform = Hint::Pem)]
         client_tls_key: Secret = 19,
     }
 }

@@ -4,7 +4,7 @@ mod record;
 
 use conclave_jose::Algorithm;
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use schemars::JsonSchema;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -21,31 +21,41 @@ pub(crate) const ROW: &str = "config";
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ConfigRequest {
     /// The provider's issuer URL, without `/.well-known/openid-configuration`.
+    #[schemars(transform = Hint::Essential(1))]
     oidc_discovery_url: Option<String>,
     /// CA certificates for the provider, in PEM format; the system's by default.
+    #[schemars(transform = Hint::Pem)]
     oidc_discovery_ca_pem: Option<String>,
     /// OAuth client ID, for browser logins.
+    #[schemars(transform = Hint::Essential(2))]
     oidc_client_id: Option<String>,
     /// OAuth client secret, for browser logins. It cannot be read back.
+    #[schemars(transform = Hint::Essential(3), transform = Hint::Secret)]
     oidc_client_secret: Option<String>,
     /// `query` (default) or `form_post`.
+    #[schemars(transform = Hint::OneOf(&["query", "form_post"]))]
     oidc_response_mode: Option<String>,
     /// `code` (default), or `id_token`, which requires the `form_post` mode.
     oidc_response_types: Option<StringList>,
     /// URL of a JSON Web Key Set.
+    #[schemars(transform = Hint::Essential(4))]
     jwks_url: Option<String>,
     /// CA certificates for `jwks_url`, in PEM format; the system's by default.
+    #[schemars(transform = Hint::Pem)]
     jwks_ca_pem: Option<String>,
     /// Several key sets, each an object with `jwks_url` and `jwks_ca_pem`.
     #[serde(default, deserialize_with = "one_or_many")]
     jwks_pairs: Vec<JwksPair>,
     /// Public keys or certificates in PEM format.
+    #[schemars(transform = Hint::Pem)]
     jwt_validation_pubkeys: Option<StringList>,
     /// Allowed signature algorithms; all RSA, ECDSA and EdDSA algorithms by default.
     jwt_supported_algs: Option<StringList>,
     /// The required `iss` claim of a JWT login.
+    #[schemars(transform = Hint::Essential(5))]
     bound_issuer: Option<String>,
     /// The role of a login that names none.
+    #[schemars(transform = Hint::Essential(6), transform = Hint::Reference("./role"))]
     default_role: Option<String>,
     /// Provider-specific handling of groups, selected by the key `provider`.
     provider_config: Option<Map<String, Value>>,

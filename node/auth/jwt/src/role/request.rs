@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_mount::fields::{Boolean, DurationMs, Pairs, StringList, present};
 use conclave_mount::{
-    AliasMetadataBody, DeprecatedTokenFields, EngineError, TokenFieldsBody, parse_duration,
+    AliasMetadataBody, DeprecatedTokenFields, EngineError, Hint, TokenFieldsBody, parse_duration,
 };
 use schemars::JsonSchema;
 use serde::de::Error;
@@ -18,20 +18,26 @@ use crate::claims;
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct RoleRequest {
     /// `oidc` (default) for browser logins, or `jwt`.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["oidc", "jwt"]))]
     role_type: Option<String>,
     /// The `aud` claim must contain one of these. Required for a JWT that has that claim.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Essential(3))]
     bound_audiences: Option<StringList>,
     /// The required `sub` claim.
+    #[schemars(transform = Hint::Essential(4))]
     bound_subject: Option<String>,
     /// Required claims, each with a value or a list of allowed values. A name that starts with `/` is
     /// a JSON pointer.
     #[serde(default, deserialize_with = "present")]
     #[schemars(with = "Option<Map<String, Value>>")]
+    #[schemars(transform = Hint::Essential(5))]
     bound_claims: Option<Value>,
     /// `string` (default), or `glob`, in which `*` matches any characters.
+    #[schemars(transform = Hint::OneOf(&["string", "glob"]))]
     bound_claims_type: Option<String>,
     /// The claim that identifies the user and names the entity alias.
+    #[schemars(transform = Hint::Essential(2))]
     user_claim: Option<String>,
     /// Treat `user_claim` as a JSON pointer.
     user_claim_json_pointer: Option<Boolean>,
@@ -50,6 +56,7 @@ pub(crate) struct RoleRequest {
     not_before_leeway: Option<Seconds>,
     /// The allowed `redirect_uri` values of a browser login.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Essential(6))]
     allowed_redirect_uris: Option<StringList>,
     /// Scopes to request in addition to `openid`.
     #[serde(default, deserialize_with = "present")]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::present;
-use conclave_mount::{Context, EngineError, ErrorCode, Response, Storage, format_time};
+use conclave_mount::{Context, EngineError, ErrorCode, Hint, Response, Storage, format_time};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -98,6 +98,7 @@ pub(super) fn required(name: &str, value: Option<String>) -> Result<String, Engi
 pub(super) struct SecretIdBody {
     /// The secret ID.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Secret)]
     secret_id: Option<String>,
 }
 

@@ -1,7 +1,7 @@
 //! `role/:role/secret-id` and `role/:role/custom-secret-id`: creates and lists secret IDs.
 
 use conclave_mount::fields::present;
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,7 @@ pub(super) async fn generate(cx: Context<'_>, body: OptionsBody) -> Result<Respo
 pub(super) struct CustomBody {
     /// The secret ID.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Secret)]
     secret_id: Option<String>,
     #[serde(flatten)]
     options: OptionsBody,

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList, present};
-use conclave_mount::{AliasMetadataBody, EngineError, Networks, TokenFieldsBody, TokenFieldsView};
+use conclave_mount::{
+    AliasMetadataBody, EngineError, Hint, Networks, TokenFieldsBody, TokenFieldsView,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -27,17 +29,22 @@ pub(super) struct Settings {
     secret_id_bound_cidrs: Option<StringList>,
     /// Deprecated alias of `secret_id_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Deprecated)]
     bound_cidr_list: Option<StringList>,
     /// Number of logins that a new secret ID allows; 0 means unlimited.
+    #[schemars(transform = Hint::Essential(2))]
     secret_id_num_uses: Option<Integer>,
     /// TTL of new secret IDs; 0 means no expiry.
+    #[schemars(transform = Hint::Essential(1))]
     secret_id_ttl: Option<DurationMs>,
     /// Causes a warning: secret IDs are always local to the cluster.
     local_secret_ids: Option<Boolean>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Deprecated)]
     policies: Option<StringList>,
     /// Deprecated alias of `token_period`.
+    #[schemars(transform = Hint::Deprecated)]
     period: Option<DurationMs>,
     #[serde(flatten)]
     token: TokenFieldsBody,

@@ -1,7 +1,7 @@
 //! `users/:user/password`: changes a user's password.
 
 use conclave_mount::fields::present;
-use conclave_mount::{Context, EngineError, Request, Workers};
+use conclave_mount::{Context, EngineError, Hint, Request, Workers};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -25,9 +25,11 @@ pub(super) async fn write(mut cx: Context<'_>, body: PasswordBody) -> Result<(),
 pub(super) struct PasswordBody {
     /// The password.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Secret)]
     pub(super) password: Option<String>,
     /// A bcrypt hash of the password, instead of `password`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Secret)]
     pub(super) password_hash: Option<String>,
 }
 

@@ -1,7 +1,7 @@
 //! `users/:user/policies`: changes a user's token policies.
 
 use conclave_mount::fields::{StringList, present};
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Hint};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -24,8 +24,10 @@ pub(super) async fn write(mut cx: Context<'_>, body: PoliciesBody) -> Result<(),
 pub(super) struct PoliciesBody {
     /// Policies attached to the user's tokens.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::policies())]
     token_policies: Option<StringList>,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Deprecated)]
     policies: Option<StringList>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, StringList, present};
 use conclave_mount::{
-    AliasMetadataBody, Context, EngineError, Response, TokenFieldsBody, TokenFieldsView,
+    AliasMetadataBody, Context, EngineError, Hint, Response, TokenFieldsBody, TokenFieldsView,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -49,9 +49,11 @@ pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 pub(super) struct UserBody {
     /// The password.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Secret)]
     password: Option<String>,
     /// A bcrypt hash of the password, instead of `password`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Secret)]
     password_hash: Option<String>,
     #[serde(flatten)]
     token: TokenFieldsBody,
@@ -59,13 +61,17 @@ pub(super) struct UserBody {
     alias_metadata: AliasMetadataBody,
     /// Deprecated alias of `token_policies`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Deprecated)]
     policies: Option<StringList>,
     /// Deprecated alias of `token_ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     ttl: Option<DurationMs>,
     /// Deprecated alias of `token_max_ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     max_ttl: Option<DurationMs>,
     /// Deprecated alias of `token_bound_cidrs`.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Deprecated)]
     bound_cidrs: Option<StringList>,
 }
 

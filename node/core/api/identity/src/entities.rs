@@ -7,6 +7,7 @@ use conclave_kernel::identity::{
 };
 use conclave_kernel::ids::make_id;
 use conclave_kernel::{Error, Response, errors, policy_store, rows};
+use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, Pairs, StringList};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -132,6 +133,7 @@ pub(crate) struct Body {
     /// Metadata. Policy templates can use it.
     metadata: Option<Pairs>,
     /// Policies added to all of the entity's tokens.
+    #[schemars(transform = Hint::policies())]
     policies: Option<StringList>,
     /// Whether the entity is disabled. Its tokens are then refused.
     disabled: Option<Boolean>,
@@ -161,6 +163,7 @@ impl Body {
 pub(crate) struct Batch {
     /// IDs of the entities to delete.
     #[schemars(required)]
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     entity_ids: Option<StringList>,
 }
 

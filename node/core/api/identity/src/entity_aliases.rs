@@ -9,7 +9,7 @@ use conclave_kernel::ids::make_id;
 use conclave_kernel::login::refresh_groups;
 use conclave_kernel::{Error, Response, policy_store};
 use conclave_mount::fields::Pairs;
-use conclave_mount::login_name;
+use conclave_mount::{Hint, login_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -184,10 +184,13 @@ pub(crate) struct Body {
     /// The entity's name in the auth method.
     name: Option<String>,
     /// Accessor of the auth mount.
+    #[schemars(transform = Hint::Reference("sys/auth"))]
     mount_accessor: Option<String>,
     /// ID of the entity. A new entity is created if omitted.
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     canonical_id: Option<String>,
     /// Deprecated alias of `canonical_id`.
+    #[schemars(transform = Hint::Deprecated)]
     entity_id: Option<String>,
     /// Metadata. Policy templates can use it.
     custom_metadata: Option<Pairs>,

@@ -7,6 +7,7 @@ use conclave_kernel::identity::{
 };
 use conclave_kernel::ids::make_id;
 use conclave_kernel::{Error, Response, policy_store};
+use conclave_mount::Hint;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -132,7 +133,9 @@ pub(crate) struct Body {
     name: Option<String>,
     /// Accessor of the auth mount.
     #[schemars(required)]
+    #[schemars(transform = Hint::Reference("sys/auth"))]
     mount_accessor: Option<String>,
     /// ID of the group. A new external group is created if omitted.
+    #[schemars(transform = Hint::Reference("identity/group/id"))]
     canonical_id: Option<String>,
 }

@@ -6,6 +6,7 @@ use conclave_kernel::identity::membership::{self, Member};
 use conclave_kernel::identity::{GROUP_ALIASES, GROUPS, GroupRecord, validate};
 use conclave_kernel::ids::make_id;
 use conclave_kernel::{Error, Response, policy_store};
+use conclave_mount::Hint;
 use conclave_mount::fields::{Pairs, StringList};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -118,14 +119,18 @@ pub(crate) struct Body {
     name: Option<String>,
     /// `internal`, or `external` if logins determine its members.
     #[serde(rename = "type")]
+    #[schemars(transform = Hint::OneOf(&["internal", "external"]))]
     kind: Option<String>,
     /// Metadata. Policy templates can use it.
     metadata: Option<Pairs>,
     /// Policies added to the tokens of all members.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::policies())]
     policies: Option<StringList>,
     /// IDs of the member entities. Replaces the current list.
+    #[schemars(transform = Hint::Essential(2), transform = Hint::Reference("identity/entity/id"))]
     member_entity_ids: Option<StringList>,
     /// IDs of the member groups. Replaces the current list.
+    #[schemars(transform = Hint::Essential(3), transform = Hint::Reference("identity/group/id"))]
     member_group_ids: Option<StringList>,
 }
 

@@ -10,6 +10,7 @@ use conclave_kernel::identity::{
 };
 use conclave_kernel::login::refresh_groups;
 use conclave_kernel::{Error, Response, errors, policy_store, rows};
+use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, StringList};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -125,9 +126,11 @@ fn remove_alias(tx: &mut Transaction, alias: &AliasRecord) -> Result<(), Error> 
 pub(crate) struct Body {
     /// IDs of the entities to merge into the target.
     #[schemars(required)]
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     from_entity_ids: Option<StringList>,
     /// ID of the target entity.
     #[schemars(required)]
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     to_entity_id: Option<String>,
     /// IDs of the aliases to keep where both entities have one on the same mount.
     conflicting_alias_ids_to_keep: Option<StringList>,

@@ -8,7 +8,7 @@ use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::StringList;
-use conclave_mount::names;
+use conclave_mount::{Hint, names};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -153,14 +153,18 @@ impl<'a> EnforcementView<'a> {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// IDs of the MFA methods, one of which must be satisfied. Required on creation.
+    #[schemars(transform = Hint::Reference("identity/mfa/method"))]
     mfa_method_ids: Option<StringList>,
     /// Accessors of the auth mounts to enforce MFA on.
+    #[schemars(transform = Hint::Reference("sys/auth"))]
     auth_method_accessors: Option<StringList>,
     /// Auth method types to enforce MFA on.
     auth_method_types: Option<StringList>,
     /// IDs of the groups to enforce MFA on.
+    #[schemars(transform = Hint::Reference("identity/group/id"))]
     identity_group_ids: Option<StringList>,
     /// IDs of the entities to enforce MFA on.
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     identity_entity_ids: Option<StringList>,
 }
 

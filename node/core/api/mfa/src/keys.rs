@@ -5,6 +5,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};
+use conclave_mount::Hint;
 use conclave_otp::{Totp, barcode};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -225,5 +226,6 @@ pub(crate) struct Body {
     /// ID of the entity.
     #[serde(default)]
     #[schemars(!default)]
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     entity_id: String,
 }

@@ -7,6 +7,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::ids::make_id;
 use conclave_kernel::namespaces::{NamespaceRecord, display_id};
 use conclave_kernel::{Error, Response};
+use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Integer};
 use conclave_otp::Algorithm;
 use schemars::JsonSchema;
@@ -142,6 +143,7 @@ pub(crate) struct Body {
     /// QR code width in pixels; 0 omits the QR code. Defaults to 200.
     qr_size: Option<Integer>,
     /// SHA1, SHA256 or SHA512.
+    #[schemars(transform = Hint::OneOf(&["SHA1", "SHA256", "SHA512"]))]
     algorithm: Option<String>,
     /// Digits in a code: 6 or 8.
     digits: Option<Integer>,

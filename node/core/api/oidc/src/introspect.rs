@@ -3,6 +3,7 @@
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
 use conclave_kernel::{Error, Response};
+use conclave_mount::Hint;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -61,6 +62,7 @@ fn is_expired(claims: &Map<String, Value>, wall_ms: u64) -> bool {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// The token to verify.
+    #[schemars(transform = Hint::Secret)]
     token: String,
     /// The required audience. Any audience is accepted if omitted.
     #[serde(default)]

@@ -3,6 +3,7 @@
 use conclave_jose::Algorithm;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
+use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Object, StringList};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -151,6 +152,9 @@ fn check_users(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// `RS256`, `RS384`, `RS512`, `ES256`, `ES384`, `ES512` or `EdDSA`.
+    #[schemars(transform = Hint::OneOf(&[
+        "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA",
+    ]))]
     algorithm: Option<String>,
     /// How often the signing key is rotated.
     rotation_period: Option<DurationMs>,

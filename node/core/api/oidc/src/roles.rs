@@ -2,6 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, ids};
+use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Object};
 use prost::Message;
 use schemars::JsonSchema;
@@ -84,8 +85,10 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// Name of the signing key. Required on creation.
+    #[schemars(transform = Hint::Reference("identity/oidc/key"))]
     key: Option<String>,
     /// Additional claims: JSON, optionally base64-encoded, with `{{…}}` placeholders.
+    #[schemars(transform = Hint::Multiline)]
     template: Option<String>,
     /// Audience of the tokens. Generated if omitted.
     client_id: Option<String>,

@@ -9,7 +9,7 @@ use conclave_kernel::policy_store::{DEFAULT_POLICY, ROOT_POLICY};
 use conclave_kernel::tokens::{self, Kind, NewToken, RoleRecord, TokenRecord, tighter};
 use conclave_kernel::{Error, Response, authorization, login};
 use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, Pairs, StringList};
-use conclave_mount::{Login, Networks, check_policy_name, login_name};
+use conclave_mount::{Hint, Login, Networks, check_policy_name, login_name};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
@@ -192,6 +192,7 @@ pub(crate) struct Body {
     /// A custom token value. Requires `sudo`.
     id: Option<String>,
     /// Policies of the new token. Defaults to the caller's.
+    #[schemars(transform = Hint::Essential(2), transform = Hint::policies())]
     policies: Option<StringList>,
     /// Metadata that appears with the token in audit logs.
     meta: Option<Pairs>,
@@ -202,15 +203,19 @@ pub(crate) struct Body {
     /// Whether the token can be renewed.
     renewable: Option<Boolean>,
     /// Initial TTL, such as `1h`.
+    #[schemars(transform = Hint::Essential(3))]
     ttl: Option<DurationMs>,
     /// Deprecated alias of `ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     lease: Option<DurationMs>,
     /// `service` or `batch`.
     #[serde(rename = "type")]
+    #[schemars(transform = Hint::OneOf(&["service", "batch"]))]
     kind: Option<String>,
     /// Hard limit on the token's lifetime, including renewals.
     explicit_max_ttl: Option<DurationMs>,
     /// Display name in audit logs.
+    #[schemars(transform = Hint::Essential(1))]
     display_name: Option<String>,
     /// Number of times the token can be used; 0 means unlimited.
     num_uses: Option<Integer>,

@@ -6,6 +6,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{self, Identity};
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, ErrorCode, Response, errors};
+use conclave_mount::Hint;
 use conclave_mount::fields::{Object, present};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -118,6 +119,7 @@ fn bad_token() -> Error {
 pub(crate) struct LookupBody {
     /// The token. Defaults to the caller's.
     #[serde(default, deserialize_with = "present")]
+    #[schemars(transform = Hint::Secret)]
     token: Option<String>,
 }
 
@@ -126,6 +128,7 @@ pub(crate) struct TokenBody {
     /// The token to act on.
     #[serde(default, deserialize_with = "present")]
     #[schemars(required, !default)]
+    #[schemars(transform = Hint::Secret)]
     token: Option<String>,
 }
 

@@ -9,7 +9,7 @@ use conclave_kernel::tokens::{self, RoleRecord};
 use conclave_kernel::{Error, Response, errors, rows};
 use conclave_mount::fields::{Boolean, DurationMs, Integer, StringList};
 use conclave_mount::pattern::check_comparisons;
-use conclave_mount::{Networks, check_policy_name, names};
+use conclave_mount::{Hint, Networks, check_policy_name, names};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -97,8 +97,10 @@ pub(crate) fn check_entity_alias(role: &RoleRecord, alias: &str) -> Result<(), E
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
     /// Policies that the role's tokens may have.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::policies())]
     allowed_policies: Option<StringList>,
     /// Policies that the role's tokens may not have.
+    #[schemars(transform = Hint::policies())]
     disallowed_policies: Option<StringList>,
     /// Like `allowed_policies`, with `*` wildcards.
     allowed_policies_glob: Option<StringList>,
@@ -111,22 +113,27 @@ pub(crate) struct Body {
     /// Suffix appended to the tokens' creation path, for revocation by prefix.
     path_suffix: Option<String>,
     /// Deprecated alias of `token_explicit_max_ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     explicit_max_ttl: Option<DurationMs>,
     /// Hard limit on the tokens' lifetime, including renewals.
     token_explicit_max_ttl: Option<DurationMs>,
     /// Deprecated alias of `token_period`.
+    #[schemars(transform = Hint::Deprecated)]
     period: Option<DurationMs>,
     /// Make the tokens periodic: each renewal resets the TTL to this value.
+    #[schemars(transform = Hint::Essential(2))]
     token_period: Option<DurationMs>,
     /// Number of times each token can be used; 0 means unlimited.
     token_num_uses: Option<Integer>,
     /// Deprecated alias of `token_bound_cidrs`.
+    #[schemars(transform = Hint::Deprecated)]
     bound_cidrs: Option<StringList>,
     /// CIDR blocks from which the tokens can be used.
     token_bound_cidrs: Option<StringList>,
     /// Do not attach the `default` policy.
     token_no_default_policy: Option<Boolean>,
     /// `service`, `batch`, `default-service` or `default-batch`.
+    #[schemars(transform = Hint::OneOf(&["service", "batch", "default-service", "default-batch"]))]
     token_type: Option<String>,
     /// Entity aliases of `auth/token/` that the role's tokens may be associated with.
     allowed_entity_aliases: Option<StringList>,

@@ -108,6 +108,7 @@ fn describe(route: &Route, operation: Operation, tag: &'static str) -> Described
         public: route.public,
         creates: route.creates,
         fields: fields(route.bodies),
+        bodies: route.bodies,
         response: None,
         tag,
         mounted_at: None,

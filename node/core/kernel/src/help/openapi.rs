@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_mount::{Field, Kind, Page};
+use conclave_mount::{BodyFields, Field, Hint, Kind, Page};
 use serde_json::{Map, Value, json};
 
 use crate::Operation;
@@ -20,6 +20,8 @@ pub(crate) struct Described {
     /// Whether a write can create the resource.
     pub(crate) creates: bool,
     pub(crate) fields: Vec<Field>,
+    /// The types that declare the fields and their hints.
+    pub(crate) bodies: &'static [BodyFields],
     /// The schema of the response's `data`.
     pub(crate) response: Option<Value>,
     /// The OpenAPI tag: `system`, `auth` or `secrets`.
@@ -108,7 +110,7 @@ impl Document {
             };
             let name = schema_name(&id);
             let reference = format!("#/components/schemas/{name}");
-            self.schemas.insert(name, schema(&one.fields));
+            self.schemas.insert(name, schema(&one.fields, one.bodies));
             let required = one.fields.iter().any(|field| field.required);
             object["requestBody"] = json!({
                 "required": required,
@@ -159,11 +161,17 @@ fn head(one: &Described) -> Map<String, Value> {
     entry
 }
 
-fn schema(fields: &[Field]) -> Value {
+fn schema(fields: &[Field], bodies: &[BodyFields]) -> Value {
+    let with_hints = |mut schema: Value, field: Option<&str>| {
+        if let Some(hints) = bodies.iter().find_map(|body| body.hints(field)) {
+            schema[Hint::KEY] = hints.clone();
+        }
+        schema
+    };
     let property = |field: &Field| {
         let mut property = kind(field.kind);
         property["description"] = field.about.into();
-        (field.name.to_owned(), property)
+        (field.name.to_owned(), with_hints(property, Some(field.name)))
     };
     let properties: Map<String, Value> = fields.iter().map(property).collect();
     let mut required: Vec<_> =
@@ -173,7 +181,7 @@ fn schema(fields: &[Field]) -> Value {
     if !required.is_empty() {
         schema["required"] = required.into();
     }
-    schema
+    with_hints(schema, None)
 }
 
 fn kind(kind: Kind) -> Value {
@@ -292,6 +300,7 @@ mod tests {
             public: false,
             creates: true,
             fields: Vec::new(),
+            bodies: &[],
             response: None,
             tag: "system",
             mounted_at: None,

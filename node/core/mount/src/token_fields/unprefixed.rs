@@ -7,22 +7,28 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::fields::{DurationMs, Integer, StringList};
-use crate::{EngineError, TokenFields};
+use crate::{EngineError, Hint, TokenFields};
 
 /// The old names in a role's request. Apply them before [`TokenFieldsBody`](crate::TokenFieldsBody).
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 pub struct DeprecatedTokenFields {
     /// Deprecated: use `token_policies`.
+    #[schemars(transform = Hint::Deprecated)]
     policies: Option<StringList>,
     /// Deprecated: use `token_bound_cidrs`.
+    #[schemars(transform = Hint::Deprecated)]
     bound_cidrs: Option<StringList>,
     /// Deprecated: use `token_ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     ttl: Option<DurationMs>,
     /// Deprecated: use `token_max_ttl`.
+    #[schemars(transform = Hint::Deprecated)]
     max_ttl: Option<DurationMs>,
     /// Deprecated: use `token_period`.
+    #[schemars(transform = Hint::Deprecated)]
     period: Option<DurationMs>,
     /// Deprecated: use `token_num_uses`.
+    #[schemars(transform = Hint::Deprecated)]
     num_uses: Option<Integer>,
 }
 

@@ -1,6 +1,6 @@
 //! An operator's view of ACME accounts.
 
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -35,6 +35,7 @@ pub(super) async fn read(mut cx: Context<'_>) -> Result<Response> {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct StatusRequest {
     /// `valid` or `revoked`.
+    #[schemars(transform = Hint::OneOf(&["valid", "revoked"]))]
     status: String,
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, Json, Validation};
+use conclave_mount::{Context, Hint, Json, Validation};
 
 use super::nonce;
 use crate::catalog::Catalog;
@@ -29,6 +29,9 @@ settings! {
             /// For directories without a role: `sign-verbatim`, `forbid` or `role:NAME`.
             3 default_directory_policy = "sign-verbatim",
             /// External account binding: `always-required`, `new-account-required` or `not-required`.
+            #[schemars(transform = Hint::OneOf(&[
+                "always-required", "new-account-required", "not-required",
+            ]))]
             4 eab_policy = ALWAYS_REQUIRED,
             /// The DNS server for validation, as `ADDRESS:PORT`. Defaults to the system's.
             5 dns_resolver,

@@ -1,6 +1,6 @@
 //! The stored catalog, and the changes that routes make to it.
 
-use conclave_mount::Context;
+use conclave_mount::{Context, Hint};
 use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, PublicKey, extension};
 use prost::Message;
 use zeroize::ZeroizeOnDrop;
@@ -72,9 +72,13 @@ settings! {
     IssuerSettings, IssuerUpdate {
         Text {
             /// A unique name other than `default`.
+            #[schemars(transform = Hint::Essential(1))]
             1 issuer_name,
             /// For a certificate that would outlive the issuer: `err`, `truncate`, `permit`, or
             /// `always_enforce_err`, which also applies to intermediates and ACME.
+            #[schemars(transform = Hint::OneOf(&[
+                "err", "truncate", "permit", "always_enforce_err",
+            ]))]
             2 leaf_not_after_behavior = "err",
             /// The algorithm for CRLs and OCSP, such as `SHA384WithRSAPSS`.
             3 revocation_signature_algorithm,

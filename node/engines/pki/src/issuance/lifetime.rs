@@ -1,7 +1,7 @@
 //! When a certificate expires.
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{MountView, format_duration};
+use conclave_mount::{Hint, MountView, format_duration};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -12,6 +12,7 @@ use crate::role::Role;
 #[derive(Default, Deserialize, JsonSchema)]
 pub(crate) struct Lifetime {
     /// The lifetime, such as `72h`. It is capped at the role's or the mount's maximum.
+    #[schemars(transform = Hint::Essential(4))]
     ttl: Option<DurationMs>,
     /// The expiry time instead of `ttl`, such as `2030-01-31T12:00:00Z`.
     not_after: Option<String>,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, StringList};
 use conclave_x509::{AltNames, AnyOid, Certificate, Csr, Extension, Name, OtherName, oid};
 use schemars::JsonSchema;
@@ -32,10 +33,13 @@ pub(crate) struct Names {
 #[serde(default)]
 pub(crate) struct NameFields {
     /// The subject's common name.
+    #[schemars(transform = Hint::Essential(1))]
     pub(crate) common_name: Option<String>,
     /// More host names and email addresses.
+    #[schemars(transform = Hint::Essential(2))]
     alt_names: StringList,
     /// IP addresses.
+    #[schemars(transform = Hint::Essential(3))]
     ip_sans: StringList,
     /// URIs.
     uri_sans: StringList,

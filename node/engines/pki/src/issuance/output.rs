@@ -2,6 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use conclave_mount::Hint;
 use conclave_mount::fields::Boolean;
 use conclave_x509::{Certificate, PrivateKey, colon_hex, pem};
 use schemars::JsonSchema;
@@ -15,8 +16,10 @@ use crate::fields::{is_set, no_effect};
 #[derive(Default, Deserialize, JsonSchema)]
 pub(crate) struct Output {
     /// `pem`, `der` (in base64), or `pem_bundle` for the key, certificate and chain in one field.
+    #[schemars(transform = Hint::OneOf(&["pem", "der", "pem_bundle"]))]
     format: Option<Format>,
     /// `pkcs8`, or by default PKCS #1 for RSA and SEC 1 for EC keys.
+    #[schemars(transform = Hint::OneOf(&["der", "pkcs8"]))]
     private_key_format: Option<KeyFormat>,
     /// Leave self-signed certificates out of `ca_chain`.
     remove_roots_from_chain: Option<Boolean>,
@@ -50,6 +53,7 @@ pub(crate) struct Issued {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) ca_chain: Vec<String>,
     /// The certificate's serial number.
+    #[schemars(transform = Hint::Public)]
     serial_number: String,
     /// The expiry time in Unix seconds.
     expiration: u64,

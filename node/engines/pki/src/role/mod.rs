@@ -5,7 +5,7 @@ pub(crate) mod usage;
 
 use std::sync::Arc;
 
-use conclave_mount::Context;
+use conclave_mount::{Context, Hint};
 use conclave_x509::{Name, oid};
 
 use crate::error::{Cause, Result, ensure, invalid};
@@ -18,13 +18,16 @@ settings! {
     Role, RoleUpdate {
         Text {
             /// The issuer that signs, unless the path names one.
+            #[schemars(transform = Hint::Essential(4), transform = Hint::Reference("./issuers"))]
             1 issuer_ref = "default",
             /// `rsa`, `ec`, `ed25519`, or `any` for roles that only sign.
+            #[schemars(transform = Hint::OneOf(&["rsa", "ec", "ed25519", "any"]))]
             2 key_type = "rsa",
             /// A fixed expiry time, such as `2030-01-31T12:00:00Z`.
             3 not_after,
             /// `json-csr` takes the subject's serial number from the CSR if the request has none;
             /// `json` never does.
+            #[schemars(transform = Hint::OneOf(&["json-csr", "json"]))]
             4 serial_number_source = "json-csr",
         }
         Integer {
@@ -35,8 +38,10 @@ settings! {
         }
         Seconds {
             /// The default lifetime. Defaults to the mount's.
+            #[schemars(transform = Hint::Essential(5))]
             7 ttl,
             /// The longest lifetime. Defaults to the mount's.
+            #[schemars(transform = Hint::Essential(6))]
             8 max_ttl,
             /// How far the start of validity is backdated; 0 means the default.
             9 not_before_duration = BACKDATING_SECONDS,
@@ -45,10 +50,12 @@ settings! {
             /// Allow every host name and email address.
             10 allow_any_name,
             /// Allow the names in `allowed_domains` themselves.
+            #[schemars(transform = Hint::Essential(3))]
             11 allow_bare_domains,
             /// Let `*` in `allowed_domains` match any text, including dots.
             12 allow_glob_domains,
             /// Allow subdomains of `allowed_domains`, at any depth.
+            #[schemars(transform = Hint::Essential(2))]
             13 allow_subdomains,
             /// Allow IP addresses.
             14 allow_ip_sans = true,
@@ -91,6 +98,7 @@ settings! {
         }
         List {
             /// The domains for `allow_bare_domains`, `allow_subdomains` and `allow_glob_domains`.
+            #[schemars(transform = Hint::Essential(1))]
             32 allowed_domains,
             /// If set, IP addresses must lie in these networks.
             33 allowed_ip_sans_cidr,

@@ -1,6 +1,6 @@
 //! The mount's defaults, URLs and CRL settings.
 
-use conclave_mount::{Context, Endpoint, Json, Reply, get, post};
+use conclave_mount::{Context, Endpoint, Hint, Json, Reply, get, post};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,6 +29,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct IssuersConfig {
     /// The default issuer's name or ID.
+    #[schemars(transform = Hint::Reference("./issuers"))]
     default: Option<String>,
     /// Make each new issuer that has a key the default.
     default_follows_latest_issuer: Option<bool>,

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_mount::{Context, Endpoint, Hint, Reply, post};
 use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,12 +24,14 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 #[derive(Deserialize, JsonSchema, ZeroizeOnDrop)]
 struct BundleRequest {
     /// PEM blocks in any order.
+    #[schemars(transform = Hint::Secret, transform = Hint::Pem)]
     pem_bundle: String,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct SignedRequest {
     /// The certificate in PEM, optionally with its chain.
+    #[schemars(transform = Hint::Pem)]
     certificate: String,
 }
 

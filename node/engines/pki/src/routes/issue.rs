@@ -1,7 +1,7 @@
 //! Leaf certificates.
 
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, Endpoint, NewLease, Reply, post};
+use conclave_mount::{Context, Endpoint, Hint, NewLease, Reply, post};
 use conclave_x509::{PrivateKey, oid};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -35,6 +35,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 #[derive(Deserialize, JsonSchema)]
 struct IssueRequest {
     /// The issuer for `sign-verbatim`, unless the path names an issuer or a role.
+    #[schemars(transform = Hint::Reference("./issuers"))]
     issuer_ref: Option<String>,
     /// Not supported.
     cert_metadata: Option<String>,
@@ -60,6 +61,7 @@ async fn issue(mut cx: Context<'_>, body: IssueRequest) -> Result<Reply<Issued>>
 #[derive(Deserialize, JsonSchema)]
 struct SignRequest {
     /// The CSR in PEM.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Pem)]
     csr: String,
     #[serde(flatten)]
     common: IssueRequest,

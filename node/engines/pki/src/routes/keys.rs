@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_mount::fields::Integer;
-use conclave_mount::{Context, Endpoint, Json, Reply, Response, delete, get, list, post};
+use conclave_mount::{Context, Endpoint, Hint, Json, Reply, Response, delete, get, list, post};
 use conclave_x509::{KeyType, PrivateKey, colon_hex, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,10 +28,12 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 }
 
 #[derive(Deserialize, JsonSchema)]
+#[schemars(transform = Hint::Parameter("exported", &["internal", "exported", "existing"]))]
 pub(super) struct NewKey {
     /// A unique name for a new key.
     key_name: Option<String>,
     /// The type of a new key: `rsa` (the default), `ec` or `ed25519`.
+    #[schemars(transform = Hint::OneOf(&["rsa", "ec", "ed25519"]))]
     key_type: Option<String>,
     /// Its size. Defaults to 2048 for RSA and 256 for EC.
     key_bits: Option<Integer>,
@@ -104,6 +106,7 @@ async fn generate(mut cx: Context<'_>, body: NewKey) -> Result<Json<KeyView>> {
 #[derive(Deserialize, JsonSchema, ZeroizeOnDrop)]
 struct ImportRequest {
     /// One unencrypted private key in PEM.
+    #[schemars(transform = Hint::Secret, transform = Hint::Pem)]
     pem_bundle: String,
     /// A unique name for the key.
     key_name: Option<String>,

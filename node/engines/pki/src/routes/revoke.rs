@@ -1,6 +1,8 @@
 //! Revoking certificates and rotating CRLs.
 
-use conclave_mount::{Context, Credential, Endpoint, Lease, Response, format_time, get, post};
+use conclave_mount::{
+    Context, Credential, Endpoint, Hint, Lease, Response, format_time, get, post,
+};
 use conclave_x509::{Certificate, PrivateKey, Serial, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -28,6 +30,7 @@ struct Target {
     /// The serial number of a stored certificate, in hexadecimal.
     serial_number: Option<String>,
     /// Instead, a certificate in PEM that one of the mount's issuers signed.
+    #[schemars(transform = Hint::Pem)]
     certificate: Option<String>,
 }
 
@@ -59,6 +62,7 @@ async fn revoke(mut cx: Context<'_>, body: Target) -> Result<Response> {
 #[derive(Deserialize, JsonSchema)]
 struct WithKeyRequest {
     /// The certificate's private key in PEM.
+    #[schemars(transform = Hint::Secret, transform = Hint::Pem)]
     private_key: String,
     #[serde(flatten)]
     target: Target,

@@ -1,6 +1,6 @@
 //! Signing other CAs.
 
-use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_mount::{Context, Endpoint, Hint, Reply, post};
 use conclave_x509::{Certificate, KeyType, Template, extension, pem};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,8 +28,10 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 #[derive(Deserialize, JsonSchema)]
 struct IntermediateRequest {
     /// The CSR in PEM.
+    #[schemars(transform = Hint::Essential(1), transform = Hint::Pem)]
     csr: String,
     /// The issuer, unless the path names one.
+    #[schemars(transform = Hint::Reference("./issuers"))]
     issuer_ref: Option<String>,
     /// How many CAs may follow this one in a chain; -1 for as many as the issuer allows.
     max_path_length: Option<i64>,
@@ -106,8 +108,10 @@ fn check_room_for_ca(ca: &Ca) -> Result<()> {
 #[derive(Deserialize, JsonSchema)]
 struct SelfIssuedRequest {
     /// A CA certificate in PEM whose issuer equals its subject.
+    #[schemars(transform = Hint::Pem)]
     certificate: String,
     /// The issuer, unless the path names one.
+    #[schemars(transform = Hint::Reference("./issuers"))]
     issuer_ref: Option<String>,
     /// Require the certificate and the issuer to have the same type of key.
     require_matching_certificate_algorithms: Option<bool>,

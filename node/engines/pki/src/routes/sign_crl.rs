@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_mount::{Context, Endpoint, Reply, post};
+use conclave_mount::{Context, Endpoint, Hint, Reply, post};
 use conclave_x509::{Crl, CrlEntry, CrlTemplate, Extension, Oid, Serial, extension, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -33,6 +33,7 @@ struct CrlRequest<Entries> {
     /// How long the CRL is valid. Defaults to `72h`.
     next_update: Option<String>,
     /// `pem`, or `der` in base64.
+    #[schemars(transform = Hint::OneOf(&["pem", "der"]))]
     format: Option<Format>,
     #[serde(flatten)]
     entries: Entries,
@@ -41,6 +42,7 @@ struct CrlRequest<Entries> {
 #[derive(Deserialize, JsonSchema)]
 struct Existing {
     /// CRLs in PEM.
+    #[schemars(transform = Hint::Pem)]
     crls: conclave_mount::fields::StringList,
 }
 

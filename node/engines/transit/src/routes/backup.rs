@@ -1,6 +1,6 @@
 //! Plaintext backups of single keys.
 
-use conclave_mount::{Context, EngineError, ErrorCode, Reply};
+use conclave_mount::{Context, EngineError, ErrorCode, Hint, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -38,6 +38,7 @@ pub(crate) async fn create(mut cx: Context<'_>) -> Result<Reply<Backup>, EngineE
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct RestoreRequest {
     /// A backup from Conclave or Vault.
+    #[schemars(transform = Hint::Secret)]
     backup: Option<String>,
     /// Replace an existing key of the same name, with all of its versions.
     force: Option<bool>,

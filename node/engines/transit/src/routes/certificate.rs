@@ -1,6 +1,6 @@
 //! Certificate signing requests and certificate chains for signing keys.
 
-use conclave_mount::{Context, EngineError, Reply};
+use conclave_mount::{Context, EngineError, Hint, Reply};
 use conclave_x509::pem;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,7 @@ use crate::key::{KeyRecord, Kind, SignOptions, Version, VersionRecord, material}
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CsrRequest {
     /// A PEM request whose subject and extensions to copy. Defaults to an empty one.
+    #[schemars(transform = Hint::Pem)]
     csr: Option<String>,
     /// The key version. Defaults to the latest.
     version: Option<u64>,
@@ -71,6 +72,7 @@ pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<C
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ChainRequest {
     /// PEM certificates. The first one must contain the version's public key.
+    #[schemars(transform = Hint::Pem)]
     certificate_chain: Option<String>,
     /// The key version. Defaults to the latest.
     version: Option<u64>,

@@ -1,7 +1,7 @@
 //! Encryption, decryption, rewrapping and data keys.
 
 use aws_lc_rs::aead::NONCE_LEN;
-use conclave_mount::{Context, EngineError, Reply};
+use conclave_mount::{Context, EngineError, Hint, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -39,6 +39,7 @@ struct CipherItem {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct EncryptRequest {
     /// The base64 data to encrypt.
+    #[schemars(transform = Hint::Essential(1))]
     plaintext: Option<String>,
     /// The base64 derivation context. Derived keys require it.
     context: Option<String>,
@@ -49,6 +50,7 @@ pub(crate) struct EncryptRequest {
     /// The version to encrypt with. Defaults to the latest.
     key_version: Option<u64>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
+    #[schemars(transform = Hint::OneOf(&["oaep", "pkcs1v15"]))]
     padding_scheme: Option<String>,
     /// Items with `plaintext` and their own `context`, `associated_data`, `key_version`,
     /// `padding_scheme` and `reference`.
@@ -68,6 +70,7 @@ pub(crate) struct EncryptRequest {
 pub(crate) struct Encrypted {
     /// The ciphertext, which starts with `vault:v` and the key version.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = Hint::Public)]
     ciphertext: Option<String>,
     /// The version that encrypted it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -149,6 +152,7 @@ async fn upsert(
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct DecryptRequest {
     /// The ciphertext to decrypt.
+    #[schemars(transform = Hint::Essential(2))]
     ciphertext: Option<String>,
     /// The base64 derivation context. Derived keys require it.
     context: Option<String>,
@@ -157,6 +161,7 @@ pub(crate) struct DecryptRequest {
     /// Only for a key from Vault with convergent scheme 1: other ciphertexts contain their nonce.
     nonce: Option<String>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
+    #[schemars(transform = Hint::OneOf(&["oaep", "pkcs1v15"]))]
     padding_scheme: Option<String>,
     /// Items with `ciphertext` and their own `context`, `associated_data`, `padding_scheme` and
     /// `reference`.
@@ -202,6 +207,7 @@ pub(crate) async fn decrypt(
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct RewrapRequest {
     /// The ciphertext to re-encrypt.
+    #[schemars(transform = Hint::Essential(2))]
     ciphertext: Option<String>,
     /// The base64 derivation context. Derived keys require it.
     context: Option<String>,
@@ -212,8 +218,10 @@ pub(crate) struct RewrapRequest {
     /// The version to encrypt with. Defaults to the latest.
     key_version: Option<u64>,
     /// For RSA keys, the old padding: `oaep` (the default) or `pkcs1v15`.
+    #[schemars(transform = Hint::OneOf(&["oaep", "pkcs1v15"]))]
     decrypt_padding_scheme: Option<String>,
     /// For RSA keys, the new padding: `oaep` (the default) or `pkcs1v15`.
+    #[schemars(transform = Hint::OneOf(&["oaep", "pkcs1v15"]))]
     encrypt_padding_scheme: Option<String>,
     /// Items with `ciphertext` and their own `context`, `associated_data`, `key_version`, padding
     /// schemes and `reference`.
@@ -269,6 +277,7 @@ pub(crate) struct DataKeyRequest {
     /// The version to encrypt with. Defaults to the latest.
     key_version: Option<u64>,
     /// For RSA keys: `oaep` (the default) or `pkcs1v15`.
+    #[schemars(transform = Hint::OneOf(&["oaep", "pkcs1v15"]))]
     padding_scheme: Option<String>,
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::signature::EcdsaKeyPair;
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Hint, Json};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -58,6 +58,7 @@ pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Json<Exported>, EngineE
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WrappedRequest {
     /// The hash function for RSA-OAEP: `SHA256` (the default), `SHA1`, `SHA384` or `SHA512`.
+    #[schemars(transform = Hint::OneOf(&["SHA256", "SHA1", "SHA384", "SHA512"]))]
     hash: Option<String>,
 }
 

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::rsa::KeySize;
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_x509::pem;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,13 +37,16 @@ pub(crate) struct ImportRequest {
     /// wrapped with AES-KWP. A symmetric key is raw bytes; a private key is PKCS #8 DER.
     ciphertext: Option<String>,
     /// The hash function for RSA-OAEP: `SHA256` (the default), `SHA1`, `SHA384` or `SHA512`.
+    #[schemars(transform = Hint::OneOf(&["SHA256", "SHA1", "SHA384", "SHA512"]))]
     hash_function: Option<String>,
     /// A PEM public key to import, if there is no `ciphertext`.
+    #[schemars(transform = Hint::Pem)]
     public_key: Option<String>,
     /// The key type. Defaults to `aes256-gcm96`.
     #[serde(rename = "type")]
     kind: Option<String>,
     /// For `ml-dsa`: `44`, `65` or `87`.
+    #[schemars(transform = Hint::OneOf(&["44", "65", "87"]))]
     parameter_set: Option<String>,
     /// Allow rotation. After a rotation, the key accepts no further imports.
     allow_rotation: Option<bool>,
@@ -106,8 +109,10 @@ pub(crate) struct VersionRequest {
     /// The wrapped key, as for `keys/:name/import`.
     ciphertext: Option<String>,
     /// The hash function for RSA-OAEP: `SHA256` (the default), `SHA1`, `SHA384` or `SHA512`.
+    #[schemars(transform = Hint::OneOf(&["SHA256", "SHA1", "SHA384", "SHA512"]))]
     hash_function: Option<String>,
     /// A PEM public key to import, if there is no `ciphertext`.
+    #[schemars(transform = Hint::Pem)]
     public_key: Option<String>,
     /// A version with only a public key, to add its private key. Defaults to a new version.
     version: Option<u64>,

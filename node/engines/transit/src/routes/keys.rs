@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Json, Reply, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Reply, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -17,8 +17,14 @@ pub(crate) struct CreateRequest {
     /// `aes256-gcm96` (the default), `aes128-gcm96`, `chacha20-poly1305`, `hmac`, `ed25519`,
     /// `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096` or `ml-dsa`.
     #[serde(rename = "type")]
+    #[schemars(transform = Hint::Essential(1))]
+    #[schemars(transform = Hint::OneOf(&[
+        "aes256-gcm96", "aes128-gcm96", "chacha20-poly1305", "hmac", "ed25519", "ecdsa-p256",
+        "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ml-dsa",
+    ]))]
     kind: Option<String>,
     /// For `ml-dsa`: `44`, `65` or `87`.
+    #[schemars(transform = Hint::OneOf(&["44", "65", "87"]))]
     parameter_set: Option<String>,
     /// For `hmac`: the key size, from 32 to 512 bytes.
     key_size: Option<u64>,

@@ -1,7 +1,7 @@
 //! Signatures and HMACs.
 
 use base64::Engine;
-use conclave_mount::{Context, EngineError, Reply};
+use conclave_mount::{Context, EngineError, Hint, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq;
@@ -33,10 +33,12 @@ struct SignItem {
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct SignRequest {
     /// The base64 data.
+    #[schemars(transform = Hint::Essential(1))]
     input: Option<String>,
     /// The base64 derivation context. Derived keys require it.
     context: Option<String>,
     /// To verify: the signature.
+    #[schemars(transform = Hint::Essential(2))]
     signature: Option<String>,
     /// To verify: the HMAC, instead of a signature.
     hmac: Option<String>,
@@ -47,16 +49,22 @@ pub(crate) struct SignRequest {
     key_version: Option<u64>,
     /// For ECDSA, RSA and HMACs: `sha2-256` (the default), `sha2-224`, `sha2-384`, `sha2-512`,
     /// `sha3-224`, `sha3-256`, `sha3-384`, `sha3-512`, `sha1` or `none`.
+    #[schemars(transform = Hint::OneOf(&[
+        "sha2-256", "sha2-224", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384",
+        "sha3-512", "sha1", "none",
+    ]))]
     hash_algorithm: Option<String>,
     /// The former name of `hash_algorithm`.
     algorithm: Option<String>,
     /// For ECDSA and RSA: `input` is already a digest: its bytes in base64, not its hex text.
     prehashed: Option<bool>,
     /// For RSA: `pss` (the default) or `pkcs1v15`.
+    #[schemars(transform = Hint::OneOf(&["pss", "pkcs1v15"]))]
     signature_algorithm: Option<String>,
     /// For RSA-PSS: `auto` (the default), `hash` or a number of bytes.
     salt_length: Option<String>,
     /// `asn1` (the default), or `jws` for the encoding that JSON Web Signatures use.
+    #[schemars(transform = Hint::OneOf(&["asn1", "jws"]))]
     marshaling_algorithm: Option<String>,
     /// Must be empty: signatures with a context string are not supported.
     signature_context: Option<String>,
@@ -70,6 +78,7 @@ pub(crate) struct SignRequest {
 pub(crate) struct Signed {
     /// The signature, which starts with `vault:v` and the key version.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = Hint::Public)]
     signature: Option<String>,
     /// The version that signed.
     key_version: u64,
@@ -146,6 +155,7 @@ pub(crate) async fn verify(
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct HmacRequest {
     /// The base64 data.
+    #[schemars(transform = Hint::Essential(1))]
     input: Option<String>,
     /// Items with `input` and a `reference`. The other fields apply to all items.
     batch_input: Option<Vec<SignItem>>,
@@ -153,6 +163,10 @@ pub(crate) struct HmacRequest {
     key_version: Option<u64>,
     /// `sha2-256` (the default), `sha2-224`, `sha2-384`, `sha2-512`, `sha3-224`, `sha3-256`,
     /// `sha3-384`, `sha3-512` or `sha1`.
+    #[schemars(transform = Hint::OneOf(&[
+        "sha2-256", "sha2-224", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384",
+        "sha3-512", "sha1",
+    ]))]
     algorithm: Option<String>,
 }
 

@@ -1,6 +1,6 @@
 //! Hashes and random bytes, which need no key.
 
-use conclave_mount::{Context, EngineError, Json, Reply};
+use conclave_mount::{Context, EngineError, Hint, Json, Reply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +15,13 @@ pub(crate) struct HashRequest {
     input: Option<String>,
     /// `sha2-256` (the default), `sha2-224`, `sha2-384`, `sha2-512`, `sha3-224`, `sha3-256`,
     /// `sha3-384`, `sha3-512` or `sha1`.
+    #[schemars(transform = Hint::OneOf(&[
+        "sha2-256", "sha2-224", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384",
+        "sha3-512", "sha1",
+    ]))]
     algorithm: Option<String>,
     /// `hex` (the default) or `base64`.
+    #[schemars(transform = Hint::OneOf(&["hex", "base64"]))]
     format: Option<String>,
 }
 
@@ -38,6 +43,7 @@ pub(crate) struct RandomRequest {
     /// The number of bytes. Defaults to 32.
     bytes: Option<usize>,
     /// `base64` (the default) or `hex`.
+    #[schemars(transform = Hint::OneOf(&["base64", "hex"]))]
     format: Option<String>,
     /// Empty, `auto` or `hmacdrbg`. With each, the bytes come from the node's CTR-DRBG.
     drbg: Option<String>,

@@ -1,6 +1,6 @@
 //! `config/client`, `config/identity` and `config/sts`.
 
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{List, MetadataFields, Setting, View, read_row, require, settings};
 
 use super::accounts::Accounts;
@@ -28,10 +28,12 @@ settings! {
 settings! {
     pub(crate) struct IdentityConfig, IdentityRequest {
         /// The alias of IAM logins: `role_id`, `unique_id`, `canonical_arn` or `full_arn`.
+        #[schemars(transform = Hint::OneOf(&["role_id", "unique_id", "canonical_arn", "full_arn"]))]
         iam_alias: String = 1,
         /// The metadata of IAM logins.
         iam_metadata: List = 2,
         /// The alias of EC2 logins: `role_id`, `instance_id` or `image_id`.
+        #[schemars(transform = Hint::OneOf(&["role_id", "instance_id", "image_id"]))]
         ec2_alias: String = 3,
         /// The metadata of EC2 logins.
         ec2_metadata: List = 4,

@@ -1,6 +1,6 @@
 //! Instance identity documents, and the AWS certificates that verify them.
 
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Hint};
 use conclave_provider::{Setting, require, settings};
 use prost::Message;
 use serde::Deserialize;
@@ -28,8 +28,10 @@ pub(crate) struct Document {
 settings! {
     pub(crate) struct Certificate, CertificateRequest {
         /// A region's public certificate from the EC2 documentation, in PEM or base64-encoded PEM.
+        #[schemars(transform = Hint::Pem)]
         aws_public_cert: String = 1,
         /// The login field that it verifies: `pkcs7`, the default, or `identity`.
+        #[schemars(transform = Hint::OneOf(&["pkcs7", "identity"]))]
         r#type | document_type: String = 2,
     }
 }

@@ -1,6 +1,6 @@
 //! Roles, which define who may log in.
 
-use conclave_mount::{Context, EngineError};
+use conclave_mount::{Context, EngineError, Hint};
 use conclave_provider::{
     AliasMetadata, List, Secret, Setting, TokenSettings, make_uuid, require, settings,
 };
@@ -11,8 +11,10 @@ use super::principal::Arn;
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// `iam`, the default, or `ec2`. It cannot be changed.
+        #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["iam", "ec2"]))]
         auth_type: String = 1,
         /// The IAM users and roles that may log in. An ARN may end in `*`.
+        #[schemars(transform = Hint::Essential(2), transform = Hint::ChangedOnly)]
         bound_iam_principal_arn: List = 2,
         /// Bind to unique IDs, so that a recreated principal is refused. Defaults to true.
         resolve_aws_unique_ids: bool = 3,

@@ -7,7 +7,7 @@ use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD as BASE64;
 use conclave_mount::fields::{DurationMs, StringList};
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Hint, Json};
 use conclave_provider::{Seconds, existing, require, role_row};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,7 @@ use super::role::Role;
 #[serde(default)]
 pub(crate) struct TagRequest {
     /// A subset of the role's policies. Defaults to all of them.
+    #[schemars(transform = Hint::policies())]
     policies: Option<StringList>,
     /// The only instance that may use the tag.
     instance_id: String,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_cloud::aws::Identity;
-use conclave_mount::{Context, EngineError, Json, Response, format_duration};
+use conclave_mount::{Context, EngineError, Hint, Json, Response, format_duration};
 use conclave_provider::{List, Seconds, Session, Setting, read_row, require, settings};
 use conclave_template::{Environment, Template, TemplateError};
 use schemars::JsonSchema;
@@ -15,6 +15,7 @@ use crate::keys::RootConfig;
 settings! {
     pub(crate) struct Config, ConfigRequest {
         /// The AWS region. Defaults to the node's `AWS_REGION`, or us-east-1.
+        #[schemars(transform = Hint::Essential(3))]
         region: String = 1,
         /// How often a throttled call is retried; -1 retries for five seconds.
         max_retries: i64 = 2,

@@ -1,7 +1,7 @@
 //! `creds/` and `sts/`.
 
 use conclave_mount::fields::DurationMs;
-use conclave_mount::{Context, EngineError, Reply};
+use conclave_mount::{Context, EngineError, Hint, Reply};
 use conclave_provider::existing;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ pub(crate) struct CredentialsRequest {
 
 #[derive(Clone, Default, Serialize, JsonSchema)]
 pub(crate) struct CredentialsResponse {
+    #[schemars(transform = Hint::Public)]
     pub(crate) access_key: String,
     pub(crate) secret_key: String,
     pub(crate) session_token: Option<String>,

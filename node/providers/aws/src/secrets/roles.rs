@@ -1,17 +1,24 @@
 //! Roles, which define the credentials to issue.
 
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{List, Map, Seconds, Setting, View, read_row, require, settings, warned};
 
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// `iam_user`, `assumed_role`, `federation_token` or `session_token`.
+        #[schemars(transform = Hint::Essential(1))]
+        #[schemars(transform = Hint::OneOf(&[
+            "iam_user", "assumed_role", "federation_token", "session_token",
+        ]))]
         credential_type: String = 1,
         /// The IAM roles that can be assumed.
+        #[schemars(transform = Hint::Essential(2))]
         role_arns: List = 2,
         /// Managed policies to attach to a user, or to limit a session.
+        #[schemars(transform = Hint::Essential(3))]
         policy_arns: List = 3,
         /// A JSON policy to attach to a user, or to limit a session.
+        #[schemars(transform = Hint::Essential(4), transform = Hint::Multiline)]
         policy_document: String = 4,
         /// Groups that a user joins, or whose policies limit a session.
         iam_groups: List = 5,
@@ -34,8 +41,10 @@ settings! {
     }
     secret {
         /// Deprecated; use `role_arns` or `policy_arns`.
+        #[schemars(transform = Hint::Deprecated)]
         arn: String = 14,
         /// Deprecated; use `policy_document`.
+        #[schemars(transform = Hint::Deprecated)]
         policy: String = 15,
     }
     state {

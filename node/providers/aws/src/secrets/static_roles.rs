@@ -1,7 +1,7 @@
 //! Existing IAM users whose access key is rotated periodically.
 
 use conclave_cloud::aws::assume_role;
-use conclave_mount::{Context, EngineError, Json, format_time};
+use conclave_mount::{Context, EngineError, Hint, Json, format_time};
 use conclave_provider::rotation::{self, Key, Rotate};
 use conclave_provider::{
     Rotated, Schedule, Seconds, Secret, Setting, View, existing, require, settings,
@@ -44,6 +44,7 @@ settings! {
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct StaticCredentials {
+    #[schemars(transform = Hint::Public)]
     access_key: String,
     secret_key: String,
     /// When the key is rotated next.

@@ -1,7 +1,7 @@
 //! The auth method's configuration and roles.
 
 use conclave_cloud::Cloud;
-use conclave_mount::{Context, EngineError, Json};
+use conclave_mount::{Context, EngineError, Hint, Json};
 use conclave_provider::{
     AliasMetadata, List, Seconds, Setting, TokenSettings, View, read_row, require, settings,
 };
@@ -11,6 +11,7 @@ use crate::access::{Access, Config, ROW, cloud};
 settings! {
     pub(crate) struct AuthConfig, ConfigRequest {
         /// The audience that tokens must have, such as `https://management.azure.com/`.
+        #[schemars(transform = Hint::Essential(4))]
         resource: String = 1,
         /// How often a throttled call is retried. Defaults to 3.
         max_retries: i64 = 2,
@@ -27,8 +28,10 @@ settings! {
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// The object IDs of the allowed service principals, or `*`.
+        #[schemars(transform = Hint::Essential(1))]
         bound_service_principal_ids: List = 1,
         /// The caller must be in one of these groups; `*` allows any.
+        #[schemars(transform = Hint::Essential(2))]
         bound_group_ids: List = 2,
         /// The allowed subscriptions of the caller's resource.
         bound_subscription_ids: List = 3,

@@ -6,7 +6,7 @@ use std::time::Duration;
 use conclave_cloud::text;
 use conclave_mount::fields::Pairs;
 use conclave_mount::{
-    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Issued, Lease, NewLease, Reply,
+    Context, Credential, EFFECT_LIMIT_MAX, EngineError, Hint, Issued, Lease, NewLease, Reply,
 };
 use conclave_provider::{existing, require};
 use schemars::JsonSchema;
@@ -25,6 +25,7 @@ pub(crate) struct CredentialsRequest {
 
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Credentials {
+    #[schemars(transform = Hint::Public)]
     client_id: String,
     client_secret: String,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]

@@ -7,7 +7,7 @@ pub(crate) mod grant;
 
 pub mod import;
 
-use conclave_mount::{Context, EngineError, Response, Router, delete, get, list, post};
+use conclave_mount::{Context, EngineError, Hint, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, settings};
 use serde_json::json;
@@ -43,6 +43,7 @@ pub fn engine() -> Router {
 settings! {
     pub(crate) struct EngineConfig, ConfigRequest {
         /// The subscription in which a bare `role_id` is looked up.
+        #[schemars(transform = Hint::Essential(1))]
         subscription_id: String = 1,
     }
     flatten {

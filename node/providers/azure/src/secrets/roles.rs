@@ -1,7 +1,7 @@
 //! Roles, which define a service principal's permissions or name an existing application.
 
 use conclave_cloud::{escape, text};
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{
     List, Map, Seconds, Setting, View, existing, read_row, require, settings, warned,
 };
@@ -19,8 +19,10 @@ use crate::client::{Client, filter, resource_path};
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// A JSON list of Azure roles, each with `role_name` or `role_id`, and `scope`.
+        #[schemars(transform = Hint::Essential(1), transform = Hint::Multiline)]
         azure_roles: AzureRoles = 1,
         /// A JSON list of groups, each with `group_name` or `object_id`.
+        #[schemars(transform = Hint::Multiline)]
         azure_groups: Groups = 2,
         /// Add secrets to this existing application instead of creating applications.
         application_object_id: String = 3,
@@ -33,8 +35,10 @@ settings! {
         /// The tags of created applications.
         tags: List = 7,
         /// The initial TTL of a lease.
+        #[schemars(transform = Hint::Essential(2))]
         ttl: Seconds = 8,
         /// The maximum TTL of a lease.
+        #[schemars(transform = Hint::Essential(3))]
         max_ttl: Seconds = 9,
         /// A further limit on a lease and its secret's lifetime.
         explicit_max_ttl: Seconds = 10,

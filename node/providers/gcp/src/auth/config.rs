@@ -1,6 +1,6 @@
 //! The auth method's configuration.
 
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{List, MetadataFields, Setting, View, require, settings};
 
 use crate::access::{Access, Config, KEY_FIELDS, ROW};
@@ -8,10 +8,12 @@ use crate::access::{Access, Config, KEY_FIELDS, ROW};
 settings! {
     pub(crate) struct AuthConfig, ConfigRequest {
         /// The alias of IAM logins: `role_id`, the default, or `unique_id`.
+        #[schemars(transform = Hint::OneOf(&["role_id", "unique_id"]))]
         iam_alias: String = 1,
         /// The metadata of IAM logins.
         iam_metadata: List = 2,
         /// The alias of GCE logins: `role_id`, the default, or `instance_id`.
+        #[schemars(transform = Hint::OneOf(&["role_id", "instance_id"]))]
         gce_alias: String = 3,
         /// The metadata of GCE logins.
         gce_metadata: List = 4,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{
     AliasMetadata, List, Seconds, Setting, TokenSettings, View, existing, make_uuid, read_row,
     require, role_row, settings, warned,
@@ -18,10 +18,13 @@ use crate::access::ROW;
 settings! {
     pub(crate) struct Role, RoleRequest {
         /// `iam` or `gce`. It cannot be changed.
+        #[schemars(transform = Hint::Essential(1), transform = Hint::OneOf(&["iam", "gce"]))]
         r#type: String = 1,
         /// The emails or IDs of the allowed service accounts, or `*`.
+        #[schemars(transform = Hint::Essential(2))]
         bound_service_accounts | service_accounts: List = 2,
         /// The allowed projects of the service account or instance.
+        #[schemars(transform = Hint::Essential(3))]
         bound_projects | project_id: List = 3,
         /// Add the project, its folders and its organization as group aliases.
         add_group_aliases: bool = 4,

@@ -1,6 +1,6 @@
 //! Rolesets, which own a service account, and static accounts, which use an existing one.
 
-use conclave_mount::{Context, EngineError, Json, Response};
+use conclave_mount::{Context, EngineError, Hint, Json, Response};
 use conclave_provider::{
     List, Secret, Setting, View, existing, read_row, require, settings, warned,
 };
@@ -16,12 +16,14 @@ use crate::keys::{self, PublicKey};
 settings! {
     pub(crate) struct Account, AccountRequest {
         /// `access_token`, the default, or `service_account_key`. It cannot be changed.
+        #[schemars(transform = Hint::OneOf(&["access_token", "service_account_key"]))]
         secret_type: String = 1,
         /// The project of a roleset's service account. It cannot be changed.
         project: String = 2,
         /// The existing service account of a static account. It cannot be changed.
         service_account_email: String = 3,
         /// `resource "<name>" { roles = [...] }` blocks in HCL or JSON, optionally in base64.
+        #[schemars(transform = Hint::Multiline)]
         bindings: Bindings = 4,
         /// The OAuth scopes of access tokens.
         token_scopes: List = 5,

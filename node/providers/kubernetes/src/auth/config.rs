@@ -2,7 +2,7 @@
 
 use conclave_jose::VerifyingKey;
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -41,14 +41,18 @@ impl Config {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ConfigRequest {
     /// The API server: a URL, a host, or a host and port.
+    #[schemars(transform = Hint::Essential(1))]
     kubernetes_host: Option<String>,
     /// The API server's CA certificate in PEM. Defaults to the pod's, then to the system's.
+    #[schemars(transform = Hint::Essential(2), transform = Hint::Pem)]
     kubernetes_ca_cert: Option<String>,
     /// The token that calls TokenReview. Defaults to the pod's, then to the one that logs in.
+    #[schemars(transform = Hint::Essential(3), transform = Hint::Secret)]
     token_reviewer_jwt: Option<String>,
     /// Do not use the CA certificate and token of the node's pod.
     disable_local_ca_jwt: Option<bool>,
     /// Public keys or certificates, one of which must have signed the token.
+    #[schemars(transform = Hint::Pem)]
     pem_keys: Option<StringList>,
     /// The required `iss` claim, if `disable_iss_validation` is false.
     issuer: Option<String>,

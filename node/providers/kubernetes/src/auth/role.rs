@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use conclave_mount::fields::StringList;
 use conclave_mount::{
-    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Response, Storage, TokenFields,
-    TokenFieldsBody,
+    AliasMetadataBody, Context, DeprecatedTokenFields, EngineError, Hint, Response, Storage,
+    TokenFields, TokenFieldsBody,
 };
 use prost::Message;
 use schemars::JsonSchema;
@@ -66,14 +66,19 @@ impl Role {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RoleRequest {
     /// Service accounts that may log in. `*` matches any text.
+    #[schemars(transform = Hint::Essential(1))]
     bound_service_account_names: Option<StringList>,
     /// Namespaces whose accounts may log in. `*` matches any text.
+    #[schemars(transform = Hint::Essential(2))]
     bound_service_account_namespaces: Option<StringList>,
     /// A label selector in JSON or YAML that admits further namespaces.
+    #[schemars(transform = Hint::Multiline)]
     bound_service_account_namespace_selector: Option<String>,
     /// An audience that the token must have.
+    #[schemars(transform = Hint::Essential(3))]
     audience: Option<String>,
     /// The entity alias's name: `serviceaccount_uid` (default) or `serviceaccount_name`.
+    #[schemars(transform = Hint::OneOf(&["serviceaccount_uid", "serviceaccount_name"]))]
     alias_name_source: Option<String>,
     #[serde(flatten)]
     alias: AliasMetadataBody,

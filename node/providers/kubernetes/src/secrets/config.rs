@@ -1,6 +1,6 @@
 //! The engine's `config` and `check` endpoints.
 
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -13,8 +13,10 @@ pub(super) struct ConfigRequest {
     /// The API server's URL. Defaults to the cluster in which the node runs.
     kubernetes_host: Option<String>,
     /// The API server's CA certificate in PEM. Defaults to the pod's, then to the system's.
+    #[schemars(transform = Hint::Pem)]
     kubernetes_ca_cert: Option<String>,
     /// The token that creates accounts, roles and tokens. Defaults to the pod's.
+    #[schemars(transform = Hint::Secret)]
     service_account_jwt: Option<String>,
     /// Do not use the CA certificate and token of the node's pod.
     disable_local_ca_jwt: Option<bool>,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_mount::fields::{DurationMs, StringList};
-use conclave_mount::{Context, EngineError, Issued, MountView, NewLease, Reply};
+use conclave_mount::{Context, EngineError, Hint, Issued, MountView, NewLease, Reply};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,7 @@ pub(super) struct CredentialsRequest {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Credentials {
     /// The service account's name.
+    #[schemars(transform = Hint::Public)]
     service_account_name: String,
     /// The service account's namespace.
     service_account_namespace: String,

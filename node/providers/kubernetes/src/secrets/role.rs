@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conclave_mount::fields::{DurationMs, Pairs, StringList};
-use conclave_mount::{Context, EngineError, Response};
+use conclave_mount::{Context, EngineError, Hint, Response};
 use conclave_template::{Environment, Template};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -115,16 +115,22 @@ struct Rule {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct RoleRequest {
     /// Namespaces in which tokens can be issued; `*` allows all.
+    #[schemars(transform = Hint::Essential(1))]
     allowed_kubernetes_namespaces: Option<StringList>,
     /// A label selector in JSON or YAML that allows further namespaces.
+    #[schemars(transform = Hint::Multiline)]
     allowed_kubernetes_namespace_selector: Option<String>,
     /// An existing service account to issue tokens for.
+    #[schemars(transform = Hint::Essential(2))]
     service_account_name: Option<String>,
     /// An existing Kubernetes role to bind each new service account to.
+    #[schemars(transform = Hint::Essential(3))]
     kubernetes_role_name: Option<String>,
     /// The `rules`, in JSON or YAML, of a Kubernetes role to create for each new service account.
+    #[schemars(transform = Hint::Multiline)]
     generated_role_rules: Option<String>,
     /// `Role` (default) or `ClusterRole`.
+    #[schemars(transform = Hint::OneOf(&["Role", "ClusterRole"]))]
     kubernetes_role_type: Option<String>,
     /// A template for the names of created objects.
     name_template: Option<String>,

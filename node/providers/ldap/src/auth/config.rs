@@ -1,6 +1,6 @@
 //! The auth method's configuration.
 
-use conclave_mount::{Context, EngineError, Reply, Storage};
+use conclave_mount::{Context, EngineError, Hint, Reply, Storage};
 use conclave_ports::Ports;
 use conclave_provider::{
     Map, RotationPolicy, Schedule, Secret, Setting, TokenSettings, decode, require, settings,
@@ -23,6 +23,7 @@ settings! {
         /// Name the entity alias after the login name instead of the value of `userattr`.
         username_as_alias: bool = 4,
         /// The base DN of group searches.
+        #[schemars(transform = Hint::Essential(5))]
         groupdn: String = 5,
         /// The filter that finds a user's groups; a template with `UserDN` and `Username`.
         groupfilter: String = 6,

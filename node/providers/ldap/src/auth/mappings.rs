@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_mount::fields::StringList;
-use conclave_mount::{Context, EngineError, Renewal, Response, TokenFields, login_name, path};
+use conclave_mount::{
+    Context, EngineError, Hint, Renewal, Response, TokenFields, login_name, path,
+};
 use prost::Message;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
@@ -32,12 +34,14 @@ pub(crate) struct User {
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct GroupRequest {
     /// The policies of the group's members.
+    #[schemars(transform = Hint::policies())]
     policies: Option<StringList>,
 }
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct UserRequest {
     /// The user's own policies.
+    #[schemars(transform = Hint::policies())]
     policies: Option<StringList>,
     /// Groups to add to those in the directory.
     groups: Option<StringList>,

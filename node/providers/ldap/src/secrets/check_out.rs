@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_mount::fields::{DurationMs, StringList};
-use conclave_mount::{Caller, Context, EngineError, Json, Lease, NewLease, Reply};
+use conclave_mount::{Caller, Context, EngineError, Hint, Json, Lease, NewLease, Reply};
 use conclave_provider::{decode, existing, make_uuid, require};
 use prost::Message;
 use schemars::JsonSchema;
@@ -22,6 +22,7 @@ pub(super) struct CheckOutRequest {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Credentials {
     /// The account's name.
+    #[schemars(transform = Hint::Public)]
     service_account_name: String,
     /// Its password until check-in.
     password: String,

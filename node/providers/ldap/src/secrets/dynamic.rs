@@ -4,7 +4,7 @@
 
 use std::collections::VecDeque;
 
-use conclave_mount::{Context, EngineError, Issued, Lease, NewLease, Reply, format_time};
+use conclave_mount::{Context, EngineError, Hint, Issued, Lease, NewLease, Reply, format_time};
 use conclave_provider::{ISSUE_TIME_MAX, Seconds, Setting, existing, require, settings};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -19,10 +19,13 @@ settings! {
     /// How to create and delete an account.
     pub(crate) struct Role, RoleRequest {
         /// The LDIF template that creates the account, optionally in base64.
+        #[schemars(transform = Hint::Multiline)]
         creation_ldif: String = 1,
         /// The LDIF template that deletes the account, optionally in base64.
+        #[schemars(transform = Hint::Multiline)]
         deletion_ldif: String = 2,
         /// The LDIF template that undoes a failed creation. Defaults to `deletion_ldif`.
+        #[schemars(transform = Hint::Multiline)]
         rollback_ldif: String = 3,
         /// The template for usernames.
         username_template: String = 4,
@@ -36,6 +39,7 @@ settings! {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Credentials {
     /// The account's name.
+    #[schemars(transform = Hint::Public)]
     username: String,
     /// Its password.
     password: String,

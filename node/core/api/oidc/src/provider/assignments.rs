@@ -3,6 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response};
+use conclave_mount::Hint;
 use conclave_mount::fields::{Object, StringList};
 use conclave_policy::IdentityView;
 use prost::Message;
@@ -118,8 +119,10 @@ pub(super) fn admit(
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
     /// IDs of the allowed entities.
+    #[schemars(transform = Hint::Reference("identity/entity/id"))]
     entity_ids: Option<StringList>,
     /// IDs of the allowed groups.
+    #[schemars(transform = Hint::Reference("identity/group/id"))]
     group_ids: Option<StringList>,
 }
 

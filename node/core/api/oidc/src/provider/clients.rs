@@ -6,6 +6,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Response, errors, ids, rows};
+use conclave_mount::Hint;
 use conclave_mount::fields::{DurationMs, Object, StringList};
 use prost::Message;
 use schemars::JsonSchema;
@@ -173,14 +174,17 @@ pub(super) struct Body {
     /// Allowed redirect URIs. They must match exactly.
     redirect_uris: Option<StringList>,
     /// Assignments that determine who can log in; `allow_all` allows everyone.
+    #[schemars(transform = Hint::Reference("identity/oidc/assignment"))]
     assignments: Option<StringList>,
     /// Signing key. Defaults to `default` and cannot be changed.
+    #[schemars(transform = Hint::Reference("identity/oidc/key"))]
     key: Option<String>,
     /// TTL of ID tokens.
     id_token_ttl: Option<DurationMs>,
     /// TTL of access tokens.
     access_token_ttl: Option<DurationMs>,
     /// `confidential`, or `public` for a client without a secret. Cannot be changed.
+    #[schemars(transform = Hint::OneOf(&["confidential", "public"]))]
     client_type: Option<String>,
 }
 

@@ -7,6 +7,7 @@ use conclave_jose::Algorithm;
 use conclave_kernel::call::Call;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, Kernel, Response};
+use conclave_mount::Hint;
 use conclave_mount::fields::StringList;
 use prost::Message;
 use schemars::JsonSchema;
@@ -190,6 +191,7 @@ pub(super) struct Body {
     /// Client IDs that may use the provider; `*` allows all.
     allowed_client_ids: Option<StringList>,
     /// Scopes that clients may request.
+    #[schemars(transform = Hint::Reference("identity/oidc/scope"))]
     scopes_supported: Option<StringList>,
 }
 

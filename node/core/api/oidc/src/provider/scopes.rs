@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use conclave_barrier::Transaction;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::{Error, ErrorCode, Response};
+use conclave_mount::Hint;
 use conclave_mount::fields::Object;
 use conclave_policy::IdentityView;
 use prost::Message;
@@ -139,6 +140,7 @@ const TEMPLATES_BYTES_MAX: usize = 1 << 20;
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct Body {
     /// Claims template: JSON, optionally base64-encoded, with `{{…}}` placeholders.
+    #[schemars(transform = Hint::Multiline)]
     template: Option<String>,
     /// A description.
     description: Option<String>,

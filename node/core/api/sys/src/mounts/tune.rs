@@ -6,6 +6,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::lockout::{DURATION_MS_MAX, THRESHOLD_MAX};
 use conclave_kernel::mounts::{BuiltIn, LockoutSettings, MountRecord};
 use conclave_kernel::{Error, Kernel, Response, cleanup};
+use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, StringList, StringMap};
 use schemars::JsonSchema;
 use serde::de::Error as _;
@@ -23,12 +24,15 @@ pub(crate) struct Tuning {
     /// Default lease TTL, such as `1h`.
     #[serde(default, deserialize_with = "lease_ttl")]
     #[schemars(with = "Option<Value>")]
+    #[schemars(transform = Hint::Essential(2))]
     default_lease_ttl: Option<DurationMs>,
     /// Maximum TTL of the mount's leases and tokens.
     #[serde(default, deserialize_with = "lease_ttl")]
     #[schemars(with = "Option<Value>")]
+    #[schemars(transform = Hint::Essential(3))]
     max_lease_ttl: Option<DurationMs>,
     /// `unauth` lists the mount to unauthenticated callers; `hidden` does not.
+    #[schemars(transform = Hint::OneOf(&["hidden", "unauth"]))]
     listing_visibility: Option<String>,
     /// Request fields that audit logs show unhashed.
     audit_non_hmac_request_keys: Option<StringList>,
@@ -39,6 +43,7 @@ pub(crate) struct Tuning {
     /// Causes a warning: each engine may set the response headers that it needs.
     allowed_response_headers: Option<StringList>,
     /// Token type for logins whose user or role does not specify one.
+    #[schemars(transform = Hint::OneOf(&["default-service", "default-batch", "service", "batch"]))]
     token_type: Option<String>,
     /// User lockout settings.
     user_lockout_config: Option<Object<LockoutBody>>,
@@ -55,6 +60,7 @@ pub(crate) struct Tuning {
     #[serde(flatten)]
     pub(super) plugin: Plugin,
     /// A description.
+    #[schemars(transform = Hint::Essential(1))]
     description: Option<String>,
     /// Options of this mount type, as strings by name.
     options: Option<StringMap>,

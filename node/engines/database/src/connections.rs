@@ -121,17 +121,38 @@ pub(crate) async fn write(
         root_rotation::check_possible(&pool)?;
     }
     if !pool.connection.skips_verification {
-        let verify = async {
-            pool.ping().await.map_err(|failure| {
-                let cause = pool.error(failure).message;
-                EngineError::invalid(format!("error verifying connection: {cause}"))
-            })
-        };
-        cx.once(key, verify).await?;
+        cx.once(key, log_in(&pool)).await?;
     }
     cx.store(&connection_row(name), &pool.connection)?;
     pool.connection.account.plan(&mut cx, &root_rotation::job(name))?;
     Ok(warnings(&pool, &sent)?.into_response())
+}
+
+/// Tests the settings in the body alone, so that a stored password never reaches another address.
+pub(crate) async fn verify(
+    mut cx: Context<'_>,
+    body: WriteRequest,
+) -> Result<Response, EngineError> {
+    let sent: Vec<_> = body.details.changed().map(str::to_owned).collect();
+    let connection = body.apply(Connection::default(), cx.wall_time_ms())?;
+    let pool = Pool::new(&cx, cx.param("name"), connection)?;
+    cx.once((), log_in(&pool)).await?;
+    Ok(warnings(&pool, &sent)?.into_response())
+}
+
+/// Tests a stored connection with a new session, because an open one outlives a changed password.
+pub(crate) async fn ping(mut cx: Context<'_>) -> Result<(), EngineError> {
+    let name = cx.param("name");
+    let connection = Connection::load(&mut cx, name)?;
+    let pool = Pool::new(&cx, name, connection)?;
+    cx.once(pool.connection.encode_to_vec(), log_in(&pool)).await
+}
+
+async fn log_in(pool: &Pool) -> Result<(), EngineError> {
+    pool.ping().await.map_err(|failure| {
+        let cause = pool.error(failure).message;
+        EngineError::invalid(format!("error verifying connection: {cause}"))
+    })
 }
 
 /// `sent` names the plugin settings that the request gave a value.

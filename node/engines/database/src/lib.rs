@@ -49,6 +49,8 @@ pub fn engine() -> Router {
             post("config/:name", "Create or update a connection.", connections::write)
                 .creates("config/:name"),
             delete("config/:name", "Delete a connection.", connections::delete),
+            post("config/:name/verify", "Test settings without saving them.", connections::verify),
+            post("config/:name/ping", "Test a stored connection.", connections::ping),
             post("reset/:name", "Close and reopen a connection's sessions.", connections::reset),
             post("reload/:plugin_name", "Reset every connection of a plugin.", connections::reload),
             post("rotate-root/:name", "Rotate a connection's own password.", root_rotation::rotate),

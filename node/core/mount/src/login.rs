@@ -110,7 +110,9 @@ impl Context<'_> {
 
     /// Stores data with the login's token. Only the renewal hook can read it.
     pub fn keep_with_token(&mut self, private: impl Into<Bytes>) {
-        if let Some(details) = self.backend.host().login_details() {
+        if let Backend::Node(host, _) = &mut self.backend
+            && let Some(details) = host.login_details()
+        {
             details.private = private.into();
         }
     }

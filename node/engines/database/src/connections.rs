@@ -129,10 +129,7 @@ pub(crate) async fn write(
 }
 
 /// Tests the settings in the body alone, so that a stored password never reaches another address.
-pub(crate) async fn verify(
-    mut cx: Context<'_>,
-    body: WriteRequest,
-) -> Result<Response, EngineError> {
+pub(crate) async fn verify(cx: Context<'_>, body: WriteRequest) -> Result<Response, EngineError> {
     let sent: Vec<_> = body.details.changed().map(str::to_owned).collect();
     let connection = body.apply(Connection::default(), cx.wall_time_ms())?;
     let pool = Pool::new(&cx, cx.param("name"), connection)?;

@@ -1,0 +1,133 @@
+// Paths and rights as people think of them, and the policy rules that they need.
+
+import { ignore, list, mapRequests, mounts } from "../lib/api.js";
+import { button, withCode } from "../lib/controls.js";
+import { div, h } from "../lib/dom.js";
+import { OPTIONAL, dropdown, line } from "../lib/inputs.js";
+import { shellQuote, trimSlashes } from "../lib/text.js";
+import { KvStore, isKv } from "./kv-store.js";
+
+/** @import {Rules} from "../lib/hcl.js" */
+/** @import {Input} from "../lib/inputs.js" */
+/** @import {Json} from "../lib/text.js" */
+
+/** @typedef {{rules: Rules, example: import("./snippets.js").Example}} Rights */
+
+const LEVELS = { read: "Read", write: "Read and write", manage: "Read, write and delete" };
+/** @type {Record<string, string[]>} */
+const CAPABILITIES = {
+  read: ["read"],
+  write: ["read", "create", "update", "patch"],
+  manage: ["read", "create", "update", "patch", "delete"],
+};
+
+/** By engine type: the list of names, and the endpoints that use one. @type {Record<string, string[]>} */
+const USES = {
+  database: ["roles", "creds"],
+  aws: ["roles", "creds"],
+  azure: ["roles", "creds"],
+  kubernetes: ["roles", "creds"],
+  pki: ["roles", "issue", "sign"],
+  ssh: ["roles", "sign"],
+  transit: ["keys", "encrypt", "decrypt", "sign", "verify"],
+};
+const SUGGESTED_MOUNTS_MAX = 30;
+
+/** @type {() => Promise<Input<Rights>>} */
+export async function rightsInput() {
+  const engines = (await mounts()).secret;
+  const suggestions = (
+    await mapRequests(Object.entries(engines).slice(0, SUGGESTED_MOUNTS_MAX), suggest)
+  ).flat();
+  const rows = div("stack tight");
+  /** @type {Set<() => Rights[]>} */
+  const readers = new Set();
+  /** @type {() => void} */
+  function add() {
+    const [path, level] = [
+      line("Path", { ...OPTIONAL, placeholder: "secret/shop" }, "", suggestions),
+      dropdown("Rights", LEVELS),
+    ];
+    /** @type {() => Rights[]} */
+    const reader = () => (path.value() ? [translate(engines, path.value(), level.value())] : []);
+    const discard = button(
+      "Remove",
+      () => {
+        readers.delete(reader);
+        row.remove();
+        rows.dispatchEvent(new Event("input", { bubbles: true }));
+      },
+      "quiet",
+    );
+    const row = div("rule", path.element, level.element, discard);
+    row.oninput = () => void (level.element.hidden = locate(engines, path.value())?.isUse ?? false);
+    readers.add(reader);
+    rows.append(row);
+    row.querySelector("input")?.focus();
+  }
+  add();
+  const hint = withCode(
+    "A secret or folder, with everything below it; or an endpoint such as `database/creds/ROLE`.",
+  );
+  return {
+    element: div("stack tight", rows, h("small", {}, hint), div("row", button("Add path", add, "quiet"))),
+    value() {
+      const all = [...readers].flatMap((reader) => reader());
+      if (!all.length) throw new Error("Enter a path to give access to.");
+      return { rules: all.flatMap(({ rules }) => rules), example: all[0].example };
+    },
+  };
+}
+
+/** @type {(mount: [string, Json]) => Promise<string[]>} */
+async function suggest([base, mount]) {
+  const [names, ...endpoints] = USES[mount.type] ?? [];
+  const path = mount.type === "kv" ? new KvStore(base, mount).path("metadata", "") : names && base + names;
+  const keys = (path && (await list(path).catch(ignore(403)))?.keys) || [];
+  return keys
+    .slice(0, 100)
+    .flatMap((key) => (names ? endpoints.map((one) => `${base}${one}/${key}`) : base + key));
+}
+
+/** @type {(engines: Json, typed: string) => {base: string, name: string, isUse: boolean} | undefined} */
+function locate(engines, typed) {
+  const path = trimSlashes(typed.replace(/\/\*$/, ""));
+  const base = Object.keys(engines).find((one) => `${path}/`.startsWith(one));
+  if (!base) return undefined;
+  const name = path.slice(base.length);
+  return { base, name, isUse: USES[engines[base].type]?.includes(name.split("/")[0], 1) };
+}
+
+/** @type {(engines: Json, typed: string, level: string) => Rights} */
+function translate(engines, typed, level) {
+  const found = locate(engines, typed);
+  if (!found)
+    throw new Error(
+      `No secrets engine is enabled at ${typed}. A path starts with its engine, as in secret/shop.`,
+    );
+  const { base, name, isUse } = found;
+  const store = new KvStore(base, engines[base]);
+  const names = !name ? ["*"] : name.endsWith("*") ? [name] : [name, `${name}/*`];
+  /** @type {(prefix: string, capabilities: string[]) => Rules} */
+  const rules = (prefix, capabilities) => names.map((one) => [store.path(prefix, one), capabilities]);
+  const sample = !name || /[/*]$/.test(typed) ? names[names.length - 1].replace(/\*$/, "NAME") : name;
+  const reads = !isUse || (name.startsWith("creds") && engines[base].type !== "kubernetes");
+  const command = `conclave ${isKv(engines[base]) ? "kv get" : reads ? "read" : "path-help"} ${shellQuote(base + sample)}`;
+  const example = {
+    command,
+    path: reads ? store.path("data", sample) : undefined,
+    versioned: store.versioned,
+  };
+  if (isUse)
+    return {
+      example,
+      rules: [[base + (name.includes("/") ? name : `${name}/*`), [reads ? "read" : "update"]]],
+    };
+  if (!store.versioned) return { example, rules: rules("", [...CAPABILITIES[level], "list"]) };
+  const removal =
+    level === "manage" ? ["delete", "undelete"].flatMap((prefix) => rules(prefix, ["update"])) : [];
+  return {
+    example,
+    rules: [...rules("data", CAPABILITIES[level]), ...rules("metadata", ["read", "list"]), ...removal],
+  };
+}

@@ -1,0 +1,120 @@
+// Commands and configuration with which a new user or application logs in and reads a secret.
+
+import { href, namespace } from "../lib/route.js";
+import { shellQuote } from "../lib/text.js";
+import { PERSON_LOGINS } from "./logins.js";
+
+/** @import {Json} from "../lib/text.js" */
+
+/**
+ * @typedef {object} Access
+ * @property {string} type Of the auth method.
+ * @property {string} mount Its path, without `auth/` and slashes.
+ * @property {string} name Of the role or user.
+ * @property {Json} role
+ * @property {Example} example
+ */
+/** A command that uses the access, and the API path of a secret to read. @typedef {{command: string, path?: string, versioned?: boolean}} Example */
+
+/** @type {Example} */
+export const ANY_SECRET = { command: "conclave token lookup", path: "secret/data/NAME", versioned: true };
+
+/** A string in HCL, YAML and Go templates. @type {(value: string) => string} */
+const quote = (value) => JSON.stringify(value);
+
+/** @type {(...all: (string | false | undefined)[]) => string} */
+const lines = (...all) => all.filter(Boolean).join("\n");
+
+/** @type {(...commands: string[]) => string} */
+export const shellSnippet = (...commands) =>
+  lines(
+    `export CONCLAVE_ADDR=${shellQuote(location.origin)}`,
+    namespace() && `export CONCLAVE_NAMESPACE=${shellQuote(namespace())}`,
+    ...commands,
+  );
+
+/** @type {(access: Access) => Record<string, string>} */
+export function loginSnippets(access) {
+  const { type, mount, name, role, example } = access;
+  if (type in PERSON_LOGINS)
+    return {
+      CLI: shellSnippet(
+        `conclave login -method=${type} -path=${shellQuote(mount)} username=${shellQuote(name)}`,
+        example.command,
+      ),
+      Browser: `${location.origin}/ui/${href("home", "", { method: type, mount })}`,
+    };
+  if (role.bound_claims?.repository_id) return { "GitHub Actions": githubJob(access) };
+  if (role.bound_claims?.project_id) return { "GitLab CI": gitlabJob(access) };
+  const settings =
+    type === "approle"
+      ? { role_id_file: "role-id", ...(role.bind_secret_id !== false && { secret_id_file: "secret-id" }) }
+      : { role: name, ...(type === "jwt" && { jwt_file: "token.jwt" }) };
+  return {
+    CLI: shellSnippet(login(access, settings), example.command),
+    Agent: agent(access, settings),
+    ...(type === "approle" && {
+      "CI job": shellSnippet(
+        "# Store ROLE_ID and SECRET_ID as masked variables of the job.",
+        login(access, { role_id_env: "ROLE_ID", secret_id_env: "SECRET_ID" }),
+        example.command,
+      ),
+    }),
+  };
+}
+
+/** @type {(access: Access, settings: Json) => string} */
+function login({ type, mount }, settings) {
+  const pairs = Object.entries(settings).map(([key, value]) => `${key}=${shellQuote(value)}`);
+  return `export CONCLAVE_TOKEN=$(conclave login -token-only -method=${type} -path=${shellQuote(mount)} ${pairs.join(" ")})`;
+}
+
+/** @type {(access: Access, settings: Json) => string} */
+const agent = ({ type, mount, example: { path, versioned } }, settings) =>
+  lines(
+    "# Save as agent.hcl, and run: conclave agent -config=agent.hcl",
+    "vault {",
+    `  address = ${quote(location.origin)}`,
+    namespace() && `  namespace = ${quote(namespace())}`,
+    "}\n",
+    "auto_auth {",
+    `  method "${type}" {`,
+    `    mount_path = ${quote(`auth/${mount}`)}`,
+    "    config = {",
+    ...Object.entries(settings).map(([key, value]) => `      ${key} = ${quote(value)}`),
+    "    }\n  }",
+    !path && '  sink "file" {\n    config = { path = "token" }\n  }',
+    "}",
+    path &&
+      `
+template {
+  destination = "secret.json"
+  perms       = "0600"
+  contents    = ${quote(`{{ (secret ${quote(path)}).Data${versioned ? ".data" : ""} | toJSON }}`)}
+}`,
+  );
+
+/** @type {(access: Access) => string} */
+const githubJob = ({ mount, name, role, example: { path } }) =>
+  lines(
+    `permissions:
+  id-token: write
+steps:
+  - uses: hashicorp/vault-action@v3
+    with:
+      url: ${location.origin}
+      method: jwt
+      path: ${quote(mount)}
+      role: ${quote(name)}
+      jwtGithubAudience: ${quote(role.bound_audiences?.[0] ?? "")}`,
+    namespace() && `      namespace: ${quote(namespace())}`,
+    path ? `      secrets: ${quote(`${path} *`)}` : "      exportToken: true",
+  );
+
+/** @type {(access: Access) => string} */
+const gitlabJob = (access) => `job:
+  id_tokens:
+    ID_TOKEN:
+      aud: ${quote(access.role.bound_audiences?.[0] ?? "")}
+  script: |
+${shellSnippet(login(access, { role: access.name, jwt_env: "ID_TOKEN" }), access.example.command).replace(/^/gm, "    ")}`;

@@ -23,7 +23,11 @@ flow("watch the cluster, download a backup, and save through a leader kill", asy
   assert.equal(await tab.value("key"), "kept");
   await tab.see("Version 1,");
   await tab.follow("Cluster");
-  await tab.see("unhealthy");
+  await tab.see("Unreachable since");
+  assert.doesNotMatch(await tab.page.locator(".node", { hasText: leader }).innerText(), /Unsealed|Lag/);
   await tab.press("Switch theme");
   await tab.audit("cluster-degraded");
+  await tab.follow("Home");
+  await tab.see("is unreachable");
+  await tab.audit("home-degraded");
 });

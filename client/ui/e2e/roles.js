@@ -114,6 +114,13 @@ flow("editing a role keeps its other fields", async (tab) => {
     await tab.open(`${auth ?? "secrets"}/${type}-roles/?tab=${label}&item=a&view=edit`);
     await tab.see(/^Save$/);
     if (await tab.field(title(edited)).isHidden()) await tab.top.getByText("More options").click();
+    for (const entry of await tab
+      .field(title(edited))
+      .locator("..")
+      .getByRole("button")
+      .all()
+      .then((all) => all.reverse()))
+      await entry.click();
     const [response] = await Promise.all([
       tab.page.waitForResponse((one) => one.url().includes(path) && one.request().method() !== "GET"),
       tab.submit({ [title(edited)]: "3600" }, "Save"),

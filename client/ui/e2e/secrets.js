@@ -23,8 +23,8 @@ flow("search, edit, compare, restore, move, share and delete", async (tab) => {
   await api("secret/data/shop/production/database", { data });
   await tab.signIn("secrets/secret/");
   await tab.audit("folder");
-  await tab.follow("Search subfolders");
   await tab.page.keyboard.type("/prod data");
+  await tab.follow("Search subfolders");
   assert.equal(await tab.page.locator("tbody tr").count(), 1);
   await tab.follow("shop/production/database");
   await tab.value("host");
@@ -63,6 +63,9 @@ flow("search, edit, compare, restore, move, share and delete", async (tab) => {
 
   await tab.confirm("Delete");
   await tab.see("Version 3 is deleted");
+  await tab.open("secrets/secret/shop");
+  assert.match(await tab.row("moved").innerText(), /deleted/);
+  await tab.follow("moved");
   await tab.follow("Versions");
   await tab.press("Undelete");
   await tab.see("current");
@@ -106,11 +109,17 @@ flow(
     );
     await tab.signIn("", client_token);
     await tab.press("Menu");
-    assert.deepEqual(await tab.page.locator("aside a").allInnerTexts(), ["Secrets", "Tokens"]);
+    assert.deepEqual(await tab.page.locator("aside a").allInnerTexts(), ["Home", "Secrets", "Tokens"]);
     await tab.audit("phone-home");
     await tab.follow("secret/only/this");
     assert.equal(await tab.value("key"), "value");
-    assert.equal(await tab.page.getByText(/^(Edit|Delete|Move)$/).count(), 0);
+    assert.equal(
+      await tab.page
+        .getByText(/^(Edit|Delete|Move)$/)
+        .filter({ visible: true })
+        .count(),
+      0,
+    );
     await tab.audit("phone-secret");
     await tab.follow("only");
     await tab.submit({ "Secret path": "other" }, "Open");

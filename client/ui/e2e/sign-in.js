@@ -23,7 +23,7 @@ flow("initialize and unseal", async (tab) => {
   await tab.audit("unseal");
   await tab.submit({ "Key share": second }, "Unseal");
   await tab.submit({ Token: token }, "Sign in");
-  await tab.see("cubbyhole/");
+  await tab.see("Browse secrets");
 });
 
 flow("token sign-in, headers and namespaces", async (tab) => {

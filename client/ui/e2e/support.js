@@ -1,6 +1,10 @@
 // What the browser tests share. ops/e2e/tests/console starts the servers and describes them in
 // CONSOLE_TEST. docs/console.md lists the other variables.
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { promisify } from "node:util";
 import { after, test } from "node:test";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
@@ -34,6 +38,18 @@ export async function createUser(name, policy) {
   if (policy) await api(`sys/policies/acl/${name}`, { policy });
   await api(`auth/${name}/users/${name}`, { password: "pw", token_policies: name });
   return api(`auth/${name}/login/${name}`, { password: "pw" });
+}
+
+/** Runs a script without a token, in a new directory with these files. */
+export async function shell(script, files = {}, variables = {}) {
+  const cwd = mkdtempSync(`${tmpdir()}/console-`);
+  for (const [name, content] of Object.entries(files)) writeFileSync(`${cwd}/${name}`, content);
+  const env = { PATH: process.env.PATH, HOME: cwd, ...variables };
+  return (
+    await promisify(execFile)("sh", ["-ec", script], { cwd, env }).finally(() =>
+      rmSync(cwd, { recursive: true }),
+    )
+  ).stdout;
 }
 
 /** A test in a new browser profile. Script errors and policy violations fail it. */
@@ -86,7 +102,7 @@ class Tab {
     await main?.waitForElementState("hidden");
   }
 
-  async signIn(route = "", token = servers.token) {
+  async signIn(route = "secrets", token = servers.token) {
     await this.open(route);
     await this.submit({ Token: token }, "Sign in");
     await this.page.locator("aside").waitFor();
@@ -102,9 +118,45 @@ class Tab {
     return this.top.getByLabel(label, { exact: true }).last();
   }
 
+  /** Types into inputs and chooses from menus. `true` and `false` are for radio buttons and checkboxes. */
+  async fill(values) {
+    for (const [label, value] of Object.entries(values)) {
+      const control = this.field(label);
+      if (typeof value === "boolean") await control.setChecked(value);
+      else if (await control.evaluate((one) => one.matches("select"))) await control.selectOption(value);
+      else await control.fill(value);
+    }
+  }
+
+  /** Without a button, presses Enter in the last field. */
   async submit(values, button) {
-    for (const [label, value] of Object.entries(values)) await this.field(label).fill(value);
-    await this.press(button);
+    await this.fill(values);
+    await (button ? this.press(button) : this.page.keyboard.press("Enter"));
+  }
+
+  async download(button, scope) {
+    const [file] = await Promise.all([this.page.waitForEvent("download"), this.press(button, scope)]);
+    return readFileSync(await file.path(), "utf8");
+  }
+
+  async snippet(label) {
+    await this.press(label);
+    return this.top.locator(".snippet code").textContent();
+  }
+
+  /** The labels of the page's visible actions. */
+  actions() {
+    return this.top.locator("main :is(button, .button, .tabs a)").filter({ visible: true }).allInnerTexts();
+  }
+
+  row(text) {
+    return this.top.getByRole("row").filter({ hasText: text });
+  }
+
+  property(name) {
+    return this.top
+      .locator("dl > div", { has: this.page.locator("dt").getByText(name, { exact: true }) })
+      .last();
   }
 
   press(name, scope = this.top) {
@@ -130,9 +182,7 @@ class Tab {
 
   /** The value of a property, revealed if it is masked. */
   async value(name) {
-    const row = this.top.locator("dl > div", {
-      has: this.page.locator("dt").getByText(name, { exact: true }),
-    });
+    const row = this.property(name);
     await row.waitFor();
     if (await row.getByText("Reveal").count()) await this.press("Reveal", row);
     return row.locator("code").textContent();
@@ -141,8 +191,14 @@ class Tab {
   /** Checks accessibility, and that the page fits the screen's width. */
   async audit(name) {
     await this.top.waitFor();
-    if (process.env.CONSOLE_SCREENSHOTS)
-      await this.page.screenshot({ path: `${process.env.CONSOLE_SCREENSHOTS}/${name}.png` });
+    await this.top.getByText("Loading…").first().waitFor({ state: "detached" });
+    for (const colorScheme of process.env.CONSOLE_SCREENSHOTS ? ["dark", "light"] : []) {
+      await this.page.emulateMedia({ colorScheme });
+      await this.page.screenshot({
+        path: `${process.env.CONSOLE_SCREENSHOTS}/${name}-${colorScheme}.png`,
+        fullPage: true,
+      });
+    }
     if (!(await this.page.evaluate(() => "axe" in window))) await this.page.evaluate(axe.source);
     const { violations } = await this.page.evaluate(() => window.axe.run({ resultTypes: ["violations"] }));
     const serious = violations.filter(({ impact }) => impact === "serious" || impact === "critical");

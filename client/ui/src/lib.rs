@@ -58,29 +58,53 @@ const FILES: &[(&str, &str)] = files![
     "lib/api.js",
     "lib/controls.js",
     "lib/dom.js",
+    "lib/dotenv.js",
+    "lib/hcl.js",
+    "lib/inputs.js",
+    "lib/names.js",
+    "lib/object-editor.js",
     "lib/openapi.js",
+    "lib/permissions.js",
     "lib/route.js",
     "lib/schema-form.js",
+    "lib/schema-view.js",
     "lib/text.js",
     "lib/views.js",
+    "lib/x509.js",
     "pages/approvals.js",
     "pages/authorize.js",
+    "pages/ca-setup.js",
     "pages/certificates.js",
+    "pages/chooser.js",
     "pages/cluster.js",
     "pages/collection.js",
+    "pages/database-presets.js",
+    "pages/database.js",
     "pages/engine.js",
+    "pages/grant.js",
+    "pages/home.js",
+    "pages/identity.js",
     "pages/kv-editor.js",
+    "pages/kv-folder.js",
+    "pages/kv-restore.js",
+    "pages/kv-settings.js",
     "pages/kv-store.js",
     "pages/kv-versions.js",
     "pages/kv.js",
     "pages/leases.js",
+    "pages/logins.js",
     "pages/mounts.js",
+    "pages/namespaces.js",
     "pages/operation.js",
     "pages/policies.js",
+    "pages/policy-templates.js",
+    "pages/rights.js",
+    "pages/roles.js",
     "pages/seal.js",
     "pages/share.js",
     "pages/sidebar.js",
     "pages/sign-in.js",
+    "pages/snippets.js",
     "pages/tokens.js",
 ];
 
@@ -101,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn the_whole_console_is_under_200_kb() {
-        assert!(FILES.iter().map(|(_, content)| content.len()).sum::<usize>() < 200_000);
+    fn the_whole_console_is_under_400_kb() {
+        assert!(FILES.iter().map(|(_, content)| content.len()).sum::<usize>() < 400_000);
     }
 }

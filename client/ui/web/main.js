@@ -1,15 +1,21 @@
 // The console's entry point: chooses a page for the URL and frames it.
 
-import { grantedPaths, prompts, request, session } from "./lib/api.js";
-import { button, confirmed, notice, problem, toasts } from "./lib/controls.js";
+import { grantedPaths, pageCache, prompts, request, session } from "./lib/api.js";
+import { button, confirmed, markSaved, notice, problem, toasts } from "./lib/controls.js";
 import { div, fill, h } from "./lib/dom.js";
+import { permissionsChecked } from "./lib/permissions.js";
 import { currentRoute, go } from "./lib/route.js";
 import { empty, header } from "./lib/views.js";
 import { approvals, awaitApproval } from "./pages/approvals.js";
 import { authorize } from "./pages/authorize.js";
+import { ca } from "./pages/ca-setup.js";
 import { cluster } from "./pages/cluster.js";
+import { grant } from "./pages/grant.js";
+import { home } from "./pages/home.js";
+import { identity } from "./pages/identity.js";
 import { leases } from "./pages/leases.js";
-import { auth, identity, secrets } from "./pages/mounts.js";
+import { auth, secrets } from "./pages/mounts.js";
+import { namespaces } from "./pages/namespaces.js";
 import { explain, policies } from "./pages/policies.js";
 import { initialize, unseal } from "./pages/seal.js";
 import { shared } from "./pages/share.js";
@@ -20,7 +26,21 @@ import { tokens } from "./pages/tokens.js";
 /** @import {Content} from "./lib/dom.js" */
 
 const PAGES = new Map(
-  Object.entries({ secrets, policies, explain, auth, identity, tokens, leases, approvals, cluster }),
+  Object.entries({
+    home,
+    grant,
+    ca,
+    namespaces,
+    secrets,
+    policies,
+    explain,
+    auth,
+    identity,
+    tokens,
+    leases,
+    approvals,
+    cluster,
+  }),
 );
 const root = div("app");
 let renders = 0;
@@ -65,8 +85,10 @@ async function render() {
   for (const dialog of document.querySelectorAll("dialog")) dialog.close();
   // The old page's buttons must not act in the new page's namespace.
   root.querySelector("main")?.setAttribute("inert", "");
-  root.querySelector("[data-unsaved]")?.removeAttribute("data-unsaved");
+  markSaved();
+  pageCache.clear();
   const content = await screen().catch((error) => standalone(failure(error)));
+  await permissionsChecked();
   if (turn !== renders) return;
   fill(root, content);
   const heading = root.querySelector("h1");

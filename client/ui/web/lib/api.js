@@ -18,15 +18,21 @@ import { encodePath, parseExact, randomId } from "./text.js";
 /** @typedef {{token: string, name: string, namespace: string, issued: boolean}} Session */
 
 const RETRIES_MAX = 6;
+const CONCURRENT_REQUESTS_MAX = 6;
+
+// Values of the header X-Conclave-Error.
+export const CAS_MISMATCH = 2;
+const SEALED = 11;
 
 export class ApiError extends Error {
-  /** @param {number} status 0 without a response. @param {Json} body @param {string} method @param {string} path */
-  constructor(status, body, method, path) {
+  /** @param {number} status 0 without a response. @param {Json} body @param {string} method @param {string} path @param {number} code */
+  constructor(status, body, method, path, code) {
     const fallback =
       status === 404 ? `Nothing was found at ${path}.` : `The server returned status ${status}.`;
     const message = body.errors?.join("\n") || body.error_description || fallback;
     super(message.replace(/^1 error occurred:\s*\* /, "").trim());
     this.status = status;
+    this.code = code;
     this.body = body;
     this.method = method;
     this.path = path;
@@ -35,6 +41,9 @@ export class ApiError extends Error {
 
 /** @type {(error: unknown, ...statuses: number[]) => boolean} */
 export const hasStatus = (error, ...statuses) => error instanceof ApiError && statuses.includes(error.status);
+
+/** @type {(error: unknown, code: number) => boolean} */
+export const hasCode = (error, code) => error instanceof ApiError && error.code === code;
 
 /** A `catch` handler that ignores these statuses. @type {(...statuses: number[]) => (error: unknown) => undefined} */
 export const ignore =
@@ -75,8 +84,8 @@ export async function send(method, path, options = {}) {
     };
     const expired = status === 403 && options.token === undefined && !(await isValid(session.get()));
     if (expired && (await prompts.signIn?.())) continue;
-    const error = new ApiError(status, body, method, path);
-    const temporary = [0, 429, 502, 503, 504].includes(status) && !/sealed/.test(error.message);
+    const error = new ApiError(status, body, method, path, Number(response?.headers.get("X-Conclave-Error")));
+    const temporary = [0, 429, 502, 503, 504].includes(status) && error.code !== SEALED;
     if (!repeatable || !temporary || attempt >= RETRIES_MAX) throw error;
     await new Promise((resolve) => setTimeout(resolve, 200 * 2 ** attempt));
   }
@@ -90,6 +99,9 @@ function build(method, path, options) {
   const headers = Object.entries({
     "Content-Type": method === "PATCH" ? "application/merge-patch+json" : "application/json",
     "Idempotency-Key": options.idempotencyKey ?? "",
+    "X-Conclave-Client": "console",
+    // A form that was filled from a stale read would write the old values back.
+    "X-Conclave-Consistency": "linearizable",
     "X-Vault-Namespace": options.namespace ?? "",
     "X-Vault-Request": "true",
     "X-Vault-Token": options.token ?? session.get()?.token ?? "",
@@ -115,7 +127,7 @@ export async function request(method, path, options = {}) {
   const source = (await response.text()) || "{}";
   if (response.headers.get("Content-Type")?.includes("json") === false) return { data: { content: source } };
   const body = options.exact ? parseExact(source) : JSON.parse(source);
-  const isHeld = body.wrap_info && /needs approval/.test(body.warnings);
+  const isHeld = body.wrap_info && (!options.wrap || body.warnings?.length);
   return isHeld ? prompts.approval?.(body.wrap_info) : body;
 }
 
@@ -132,31 +144,91 @@ export const write = (path, body, method = "POST") =>
 /** @type {(path: string) => Promise<Json>} */
 export const remove = (path) => write(path, undefined, "DELETE");
 
-/** @type {(path: string, method?: string) => Promise<{keys: string[], key_info?: Json}>} */
-export async function list(path, method = "LIST") {
-  let response = await request(method, path).catch(ignore(404));
+/** Every page of a list. @type {(path: string, method?: string, query?: Record<string, string>) => Promise<{keys: string[], key_info?: Json}>} */
+export async function list(path, method = "LIST", query = {}) {
+  let response = await request(method, path, { query }).catch(ignore(404));
   const all = { ...response?.data, keys: response?.data?.keys ?? [] };
-  while (/more names follow/.test(response?.warnings)) {
-    response = await request(method, path, { query: { after: all.keys.at(-1) } }).catch(ignore(404));
-    all.keys = all.keys.concat(response?.data?.keys ?? []);
-    if (all.key_info) Object.assign(all.key_info, response?.data?.key_info);
+  // Only a page with a warning can have a successor.
+  while (response?.warnings?.length && all.keys.length) {
+    const after = all.keys.at(-1);
+    response = await request(method, path, { query: { ...query, after } }).catch(ignore(404));
+    const { keys, key_info } = response?.data ?? {};
+    if (!keys?.length || keys.at(-1) === after) break;
+    all.keys = all.keys.concat(keys);
+    if (all.key_info) Object.assign(all.key_info, key_info);
   }
   return all;
 }
 
-/**
- * Returns a test of the token's capabilities on `paths`. If it may not look them up, all tests pass.
- * @type {(...paths: string[]) => Promise<(path: string, capability: string) => boolean>}
- */
-export async function permissions(...paths) {
-  const granted = await lookup("sys/capabilities-self", { paths }).catch(() => undefined);
-  return (path, capability) =>
-    !granted?.[path] || ["root", capability].some((name) => granted[path].includes(name));
+/** Refuses a name that a write would overwrite. @type {(path: string) => Promise<void>} */
+export async function checkUnused(path) {
+  if (await read(path).catch(ignore(400, 403, 404)))
+    throw new Error(`${path} already exists. Choose another name.`);
 }
+
+/** Maps over `items` with a few requests in flight. @type {<T, R>(items: T[], run: (item: T) => Promise<R>) => Promise<R[]>} */
+export async function mapRequests(items, run) {
+  const [results, queue, start] = [Array(items.length), items.entries(), location.hash];
+  const workers = Array.from({ length: CONCURRENT_REQUESTS_MAX }, async () => {
+    for (const [index, item] of queue) {
+      if (location.hash !== start) throw new Error("Stopped, because you left the page.");
+      results[index] = await run(item);
+    }
+  });
+  await Promise.all(workers);
+  return results;
+}
+
+/** The client for a task of several requests, which stays in its namespace if the user leaves the page. */
+export class Task {
+  options = { namespace: namespace() };
+  /** @type {Map<string, Json>} */
+  #responses = new Map();
+
+  /** A write that is skipped if an earlier attempt made it. @param {string} path @param {Json} [body] @returns {Promise<Json>} */
+  async write(path, body) {
+    const sent = JSON.stringify(body);
+    if (!this.wrote(path) || this.#responses.get(path).sent !== sent)
+      this.#responses.set(path, {
+        sent,
+        ...(await request("POST", path, { ...this.options, body, idempotencyKey: randomId() })),
+      });
+    return this.#responses.get(path).data;
+  }
+
+  /** @param {string} path @returns {boolean} */
+  wrote(path) {
+    return this.#responses.has(path);
+  }
+
+  /** @returns {string[]} */
+  get warnings() {
+    return [...this.#responses.values()].flatMap(({ warnings }) => warnings ?? []);
+  }
+}
+
+/** Emptied whenever a page is rendered. @type {Map<string, Promise<Json>>} */
+export const pageCache = new Map();
+
+/** @type {<T>(key: string, load: () => Promise<T>) => Promise<T>} */
+export function perPage(key, load) {
+  const result = pageCache.get(key) ?? load();
+  pageCache.set(key, result);
+  return result;
+}
+
+/** The mounts that the token can see, by path. @type {() => Promise<Record<string, Record<string, Json>>>} */
+export const mounts = () => perPage("mounts", () => read("sys/internal/ui/mounts"));
+
+/** @type {(kind: "secret" | "auth", ...types: string[]) => Promise<string[]>} */
+export const mountsOf = async (kind, ...types) =>
+  Object.entries((await mounts())[kind])
+    .filter(([, { type }]) => types.includes(type))
+    .map(([path]) => path);
 
 /** The paths that the token's policies name; a prefix ends in `*`. @type {() => Promise<string[]>} */
 export async function grantedPaths() {
-  const acl = await read("sys/internal/ui/resultant-acl").catch(ignore(403));
+  const acl = await perPage("acl", () => read("sys/internal/ui/resultant-acl").catch(ignore(403)));
   /** @type {(rules?: Record<string, Json>) => string[]} */
   const allowed = (rules = {}) =>
     Object.keys(rules).filter((path) => !rules[path].capabilities.includes("deny"));

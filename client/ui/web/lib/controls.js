@@ -76,18 +76,18 @@ async function whileBusy(element, action) {
 /**
  * A form that keeps its input when `submit` fails. With a `cancel` link it is an editor, and
  * leaving it with unsaved changes needs confirmation.
- * @type {(label: string, content: Content, submit: () => unknown, options?: {style?: string, cancel?: string}) => HTMLFormElement}
+ * @type {(label: string, content: Content, submit: () => unknown, options?: {style?: string, cancel?: string, beside?: Content}) => HTMLFormElement}
  */
-export function form(label, content, submit, { style = "primary", cancel } = {}) {
+export function form(label, content, submit, { style = "primary", cancel, beside } = {}) {
   const [message, send] = [div("slot"), h("button", { class: style }, label)];
   const element = h(
     "form",
     { class: "stack" },
     content,
     message,
-    div("row", send, cancel && linkButton("Cancel", cancel)),
+    div("row", send, beside, cancel && linkButton("Cancel", cancel)),
   );
-  element.oninput = () => element.toggleAttribute("data-unsaved", Boolean(cancel));
+  element.oninput = () => void element.toggleAttribute("data-unsaved", Boolean(cancel));
   element.onkeydown = (event) => {
     if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) element.requestSubmit();
   };
@@ -98,6 +98,9 @@ export function form(label, content, submit, { style = "primary", cancel } = {})
   };
   return element;
 }
+
+/** Lets the user leave the page without confirmation. @type {() => void} */
+export const markSaved = () => document.querySelector("[data-unsaved]")?.removeAttribute("data-unsaved");
 
 /**
  * Opens a modal dialog, and resolves to what its content passes to `close`.

@@ -51,6 +51,12 @@ const ICONS = {
   person: "M16 8a4 4 0 1 1-8 0 4 4 0 0 1 8 0M4 21c1-8 15-8 16 0",
   token: "M3 6h18v12H3zM7 10h5M7 14h10",
   clock: "M21 12a9 9 0 1 1-18 0 9 9 0 0 1 18 0M12 7v5l3 2",
+  home: "M3 11l9-8 9 8M5 10v10h5v-6h4v6h5V10",
+  search: "M17 10a7 7 0 1 1-14 0 7 7 0 0 1 14 0M15 15l6 6",
+  trash: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13",
+  layers: "M12 3l9 5-9 5-9-5zM3 14l9 5 9-5",
+  certificate: "M17 9A5 5 0 1 1 7 9a5 5 0 0 1 10 0M9 13l-1 8 4-2 4 2-1-8",
+  database: "M4 6c0-4 16-4 16 0S4 10 4 6v12c0 4 16 4 16 0V6M4 12c0 4 16 4 16 0",
   check: "M4 13l5 5L20 7",
   server: "M4 4h16v6H4zM4 14h16v6H4zM7 7h1M7 17h1",
 };

@@ -1,6 +1,7 @@
 // A mount's endpoints, from the server's OpenAPI document.
 
 import { request } from "./api.js";
+import { title } from "./text.js";
 
 /** @import {Json} from "./text.js" */
 /**
@@ -9,6 +10,7 @@ import { request } from "./api.js";
  * @property {string} path Relative to the mount, with parameters such as `{name}`.
  * @property {string} summary
  * @property {Json} schema Of the body, or of the query.
+ * @property {Json} returns The schemas of the response's fields.
  */
 /** A list, and the path of its items. @typedef {{path: string, item: string}} Collection */
 
@@ -16,6 +18,27 @@ export const PARAMETER = /\{([^}]+)\}/g;
 
 /** A path with `*` for each parameter. @type {(path: string) => string} */
 export const shape = (path) => path.replace(PARAMETER, "*");
+
+/** The server's annotations of a field or a body; see `Hint` in conclave-mount. @type {(schema?: Json) => Json} */
+export const hints = (schema) => schema?.["x-conclave-hints"] ?? {};
+
+/** The path that lists the objects that a field names. @type {(base: string, schema?: Json) => string | undefined} */
+export const referenceOf = (base, schema) => hints(schema).reference?.replace(/^\.\//, () => base);
+
+/** References are shown by name, so `member_entity_ids` is "Member entities". @type {(name: string, schema?: Json) => string} */
+export const labelOf = (name, schema) =>
+  title(
+    hints(schema).reference
+      ? name
+          .replace("canonical_id", "owner")
+          .replace("db_name", "connection")
+          .replace(/y_ids$/, "ies")
+          .replace(/_(id|ref|accessor)(?=s?$)/, "")
+      : name,
+  );
+
+/** @type {(operation: Operation) => string} */
+export const capabilityOf = ({ method }) => ({ GET: "read", POST: "write" })[method] ?? method.toLowerCase();
 
 export class Endpoints {
   /** @param {string} base The path of a mount, with its trailing slash. @returns {Promise<Endpoints>} */
@@ -75,5 +98,6 @@ function describe(method, path, operation, document) {
     : { properties: Object.fromEntries(fields) };
   const list = query.find(({ name }) => name === "list");
   const methods = [...(list?.required ? [] : [method]), ...(list ? ["LIST"] : [])];
-  return methods.map((method) => ({ method, path, summary: operation.summary, schema }));
+  const returns = operation.responses[200]?.content?.["application/json"].schema.properties ?? {};
+  return methods.map((method) => ({ method, path, summary: operation.summary, schema, returns }));
 }

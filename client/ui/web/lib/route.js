@@ -9,7 +9,7 @@ import { encodePath } from "./text.js";
 export function currentRoute() {
   const [, page, path, query] = /^#?\/?([^/?]*)\/?([^?]*)(.*)$/.exec(location.hash) ?? [];
   return {
-    page: page || "secrets",
+    page: page || "home",
     path: decodeURIComponent(path),
     query: Object.fromEntries(new URLSearchParams(query)),
   };

@@ -1,113 +1,171 @@
-// Form fields generated from an OpenAPI schema.
+// Form fields generated from an OpenAPI schema and its hints.
 
-import { field, input, select, textarea } from "./controls.js";
+import { field, textarea } from "./controls.js";
 import { div, h } from "./dom.js";
-import { duration, isEmpty, parseField, text, title } from "./text.js";
-import { isSensitive } from "./views.js";
+import { DURATION, OPTIONAL, dropdown, fileText, grid, line, pickOne, picker } from "./inputs.js";
+import { namesAt } from "./names.js";
+import { objectEditor } from "./object-editor.js";
+import { hints, labelOf, referenceOf } from "./openapi.js";
+import { duration, isEmpty, parseField, text } from "./text.js";
 
 /** @import {Json} from "./text.js" */
+/** @typedef {import("./inputs.js").Input<Json>} Input */
+/** @typedef {(label: string, schema: Json, current: Json) => Input} Editor */
 
-/** In a long form these come first, with the required fields. The others are folded away. */
-const COMMON =
-  `type common_name alt_names allowed_domains allow_subdomains plaintext ciphertext input signature csr
-  public_key serial_number plugin_name connection_url url username password allowed_roles db_name creation_statements
-  display_name token_policies policies token_ttl ttl default_ttl max_ttl description default_lease_ttl
-  max_lease_ttl credential_type role_arns policy_arns policy_document access_key secret_key region azure_roles
-  bound_iam_principal_arn bound_service_account_names bound_service_account_namespaces organization binddn bindpass
-  userdn groupdn certificate role_type user_claim bound_audiences allowed_redirect_uris`.split(/\s+/);
 const SHORT_FORM_FIELDS_MAX = 6;
-
-/**
- * Sent only when changed. Repeating them would keep the previous GitHub organization, or bind an
- * AWS role to a principal that has been recreated.
- */
-const NEVER_REPEATED = ["organization_id", "bound_iam_principal_arn"];
 
 /**
  * `value` returns the changed fields. Some endpoints replace the whole object, so unless
  * `changedOnly` is set, it also repeats the `current` values. It omits zeros, which usually mean
- * "not set", unless the endpoint `replaces` an omitted one with its default.
- * @type {(schema: Json, current?: Json, replaces?: boolean) => {element: HTMLElement, value: (changedOnly?: boolean) => Json}}
+ * "not set", unless the endpoint replaces an omitted one with its default.
+ * @type {(base: string, schema: Json, current?: Json) => Promise<{element: HTMLElement, value: (changedOnly?: boolean) => Json}>}
  */
-export function schemaFields(schema, current = {}, replaces = false) {
+export async function schemaFields(base, schema, current = {}) {
   const properties = schema.properties ?? {};
-  const required = new Set(schema.required);
-  // `policies` beside `token_policies` is its deprecated alias.
-  const names = Object.keys(properties).filter((name) => !properties[`token_${name}`] || name === "type");
-  const first = [...required, ...COMMON].filter(
-    (name) => names.includes(name) && !/^Ignored/.test(properties[name].description),
-  );
-  const fields = [...new Set([...first, ...names])].map((name) =>
-    generate(name, properties[name], current[name]),
-  );
-  const folds = fields.length > SHORT_FORM_FIELDS_MAX && first.length > 0;
-  const shown = folds ? new Set(first).size : fields.length;
-  const elements = fields.map(({ element }) => element);
-  const other = textarea();
-  if (schema.additionalProperties)
-    elements.push(field("Other fields", other, "A JSON object with fields that are not listed here."));
-  const more =
-    elements.length > shown &&
-    h("details", {}, h("summary", {}, "More options"), div("fields", elements.slice(shown)));
+  /** @type {(name: string) => number} */
+  const rank = (name) =>
+    schema.required?.includes(name) ? 0 : (hints(properties[name]).essential ?? Infinity);
+  const names = Object.keys(properties)
+    .filter((name) => !hints(properties[name]).deprecated)
+    .sort((a, b) => rank(a) - rank(b) || 0);
+  const inputs = await Promise.all(names.map((name) => editor(base, name, properties[name], current[name])));
+  const initial = inputs.map(({ value }) => text(value()));
+  const essential = names.filter((name) => rank(name) < Infinity).length;
+  const shown = (names.length > SHORT_FORM_FIELDS_MAX && essential) || names.length;
+  const other = schema.additionalProperties && objectInput("Other fields", {}, {});
+  const folded = [...inputs.slice(shown), ...(other ? [other] : [])];
   return {
-    element: div("stack slot", shown > 0 && div("fields", elements.slice(0, shown)), more),
+    element: div(
+      "stack slot",
+      shown > 0 && grid(...inputs.slice(0, shown)),
+      folded.length > 0 && moreOptions(...folded),
+    ),
     value(changedOnly = false) {
-      const pairs = fields.flatMap(({ name, changed, value }) => {
-        if (changed()) return [[name, value()]];
-        if (changedOnly || NEVER_REPEATED.includes(name)) return [];
-        return isEmpty(current[name]) || (current[name] === 0 && !replaces) ? [] : [[name, current[name]]];
+      const pairs = names.flatMap((name, index) => {
+        const value = inputs[index].value();
+        if (text(value) !== initial[index]) return [[name, value]];
+        if (changedOnly || hints(properties[name]).changed_only) return [];
+        return isEmpty(current[name]) || (current[name] === 0 && !hints(schema).replaces)
+          ? []
+          : [[name, current[name]]];
       });
-      return { ...Object.fromEntries(pairs), ...parseField("Other fields", other.value || "{}") };
+      return { ...Object.fromEntries(pairs), ...(other && other.value()) };
     },
   };
 }
 
-/** @type {(name: string, schema: Json, current: Json) => {name: string, element: HTMLElement, changed: () => boolean, value: () => Json}} */
-function generate(name, schema, current) {
-  const { control, hint = "", parse } = editor(name, schema, current);
-  const initial = control.value;
-  const element = field(title(name), control, `${schema.description ?? ""} ${hint}`.trim());
-  return { name, element, changed: () => control.value !== initial, value: () => parse(control.value) };
+/** Inputs that are folded away until one of them is invalid. @type {(...inputs: {element: HTMLElement}[]) => HTMLElement} */
+export function moreOptions(...inputs) {
+  const element = h("details", {}, h("summary", {}, "More options"), grid(...inputs));
+  element.addEventListener("invalid", () => (element.open = true), true);
+  return element;
 }
 
-/** @type {(name: string, schema: Json, current: Json) => {control: HTMLElement & {value: string}, hint?: string, parse: (typed: string) => Json}} */
-function editor(name, { type, format, items }, current) {
-  const value = isEmpty(current) ? "" : text(current);
-  if (type === "boolean") {
-    const control = select({ ...(!value && { "": "Default" }), true: "Yes", false: "No" }, value);
-    return { control, parse: (typed) => typed === "true" };
+/** @type {(base: string, name: string, schema: Json, current: Json) => Promise<Input>} */
+async function editor(base, name, schema, current) {
+  const [label, reference, { type, items, description }] = [
+    labelOf(name, schema),
+    referenceOf(base, schema),
+    schema,
+  ];
+  if (reference) {
+    const names = await namesAt(reference);
+    // The descriptions of these fields are about IDs, which the form does not show.
+    const hint = reference.endsWith("/id") ? undefined : description;
+    return type === "array"
+      ? picker(label, names, [current ?? []].flat(), hint)
+      : pickOne(label, names, current ?? "", hint, false);
   }
-  if (type === "integer" || type === "number") {
-    const attributes =
-      format === "seconds"
-        ? { value: typeof current === "number" ? duration(current) : value, placeholder: "30m, 12h, 7d" }
-        : { value, inputmode: "numeric" };
-    return { control: input(attributes), parse: (typed) => (Number.isNaN(+typed) ? typed.trim() : +typed) };
-  }
-  if (type === "array" && ["string", "integer"].includes(items?.type)) {
-    // SQL statements and PEM blocks span lines.
-    const blocks = /statements|pem|pubkeys/.test(name) || value.includes("\\n");
-    const separator = blocks ? "\n\n" : "\n";
-    return {
-      control: textarea([current ?? []].flat().join(separator)),
-      hint: blocks ? "Separate entries with an empty line." : "One per line.",
-      parse: (typed) =>
-        typed
-          .split(separator)
-          .map((item) => item.trim())
-          .filter(Boolean),
-    };
-  }
-  if (type === "array" || type === "object") {
-    const none = type === "array" ? "[]" : "{}";
-    return {
-      control: textarea(value, { placeholder: none }),
-      hint: "JSON.",
-      parse: (typed) => parseField(title(name), typed || none),
-    };
-  }
+  if (type === "boolean") return booleanInput(label, schema, current);
+  if (type === "integer" || type === "number") return numberInput(label, schema, current);
+  if (type === "array" && ["string", "integer"].includes(items?.type))
+    return listInput(label, schema, current);
+  if (type === "object") return objectInput(label, schema, current);
+  return type === "string" ? stringInput(label, schema, current) : jsonInput(label, schema, current);
+}
+
+/** @type {Editor} */
+function booleanInput(label, { description }, current) {
+  const { element, value } = dropdown(
+    label,
+    { ...(isEmpty(current) && { "": "Default" }), true: "Yes", false: "No" },
+    `${current}`,
+    description,
+  );
+  return { element, value: () => (value() ? value() === "true" : undefined) };
+}
+
+/** @type {Editor} */
+function numberInput(label, { format, description }, current) {
+  const attributes =
+    format === "seconds"
+      ? {
+          ...DURATION,
+          value: typeof current === "number" ? current !== 0 && duration(current) : (current ?? ""),
+          placeholder: "Default, or 30m, 12h, 7d",
+        }
+      : { value: current ?? "", inputmode: "numeric" };
+  const { element, value } = line(label, { ...OPTIONAL, ...attributes }, description);
+  // Emptying a stored number resets it.
   return {
-    control: textarea(value, { class: isSensitive(name) && "masked" }),
-    parse: (typed) => (!type && /^\s*[[{]/.test(typed) ? parseField(title(name), typed) : typed),
+    element,
+    value: () => (!value() && isEmpty(current) ? undefined : Number.isNaN(+value()) ? value() : +value()),
+  };
+}
+
+/** @type {Editor} */
+function stringInput(label, schema, current) {
+  const { secret, pem, multiline, one_of } = hints(schema);
+  const value = isEmpty(current) ? "" : text(current);
+  if (one_of) {
+    const options = Object.fromEntries([value, ...one_of].map((one) => [one, one || "Default"]));
+    return dropdown(label, options, value, schema.description);
+  }
+  if (pem || multiline || value.includes("\n"))
+    return fileText(
+      label,
+      { class: secret && "masked", ...(!pem && { placeholder: "" }) },
+      schema.description,
+      value,
+    );
+  return line(label, { ...OPTIONAL, value, type: secret ? "password" : "text" }, schema.description);
+}
+
+/** @type {Editor} */
+function listInput(label, schema, current) {
+  const entries = [current ?? []].flat().map(String);
+  const { pem, multiline } = hints(schema);
+  const { description = "" } = schema;
+  if (!pem && !multiline) return picker(label, undefined, entries, description);
+  const { element, value } = fileText(
+    label,
+    pem ? {} : { placeholder: "" },
+    `${description} Separate entries with an empty line.`,
+    entries.join("\n\n"),
+  );
+  return {
+    element,
+    value: () =>
+      value()
+        .split("\n\n")
+        .map((entry) => entry.trim())
+        .filter(Boolean),
+  };
+}
+
+/** @type {Editor} */
+function objectInput(label, { description }, current) {
+  return objectEditor(current ?? {}, { label, hint: description });
+}
+
+/** A list of objects, or a field of several types. @type {Editor} */
+function jsonInput(label, { type, description }, current) {
+  const control = textarea(isEmpty(current) ? "" : text(current), { placeholder: type && "A JSON list" });
+  return {
+    element: field(label, control, description),
+    value: () =>
+      type || /^\s*[[{]/.test(control.value)
+        ? parseField(label, control.value || "[]")
+        : control.value.trim(),
   };
 }

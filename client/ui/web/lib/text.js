@@ -70,3 +70,31 @@ export const randomId = () => crypto.getRandomValues(new Uint32Array(4)).join("-
 
 /** @type {(path: string) => string} */
 export const encodePath = (path) => path.split("/").map(encodeURIComponent).join("/");
+
+/** One word for a POSIX shell. @type {(value: string) => string} */
+export const shellQuote = (value) =>
+  /^[\w@%+=:,./-]+$/.test(value) ? value : `'${value.replaceAll("'", "'\\''")}'`;
+
+/** @type {(path: string) => string} */
+export const trimSlashes = (path) => path.replace(/^\/+|\/+$/g, "");
+
+/** "1 lease", "2 leases". @type {(number: number, one: string, many?: string) => string} */
+export const count = (number, one, many = `${one}s`) =>
+  `${number.toLocaleString()} ${number === 1 ? one : many}`;
+
+/** @type {Record<string, number>} */
+const UNIT_SECONDS = { ms: 0.001, s: 1, m: 60, h: 3600, d: 86400 };
+
+/** "1h30m" becomes 5400. @type {(duration: string) => number} */
+export const toSeconds = (duration) =>
+  [...duration.matchAll(/([\d.]+)(ms|[smhd])?/g)].reduce(
+    (sum, [, number, unit = "s"]) => sum + +number * UNIT_SECONDS[unit],
+    0,
+  );
+
+/** `pki/`, or else `pki-2/` and so on. @type {(wanted: string, used: string[]) => string} */
+export function unusedPath(wanted, used) {
+  let path = wanted;
+  for (let number = 2; used.includes(path); number++) path = `${trimSlashes(wanted)}-${number}/`;
+  return path;
+}

@@ -1,8 +1,8 @@
 // Page structure and the display of data.
 
-import { button, input, notice, toast } from "./controls.js";
-import { div, fill, h, icon } from "./dom.js";
-import { href } from "./route.js";
+import { button, dialog, form, input, markSaved, notice, problem, toast, withCode } from "./controls.js";
+import { div, download, fill, h, icon } from "./dom.js";
+import { currentRoute, go, href } from "./route.js";
 import { duration, isEmpty, text, time, title } from "./text.js";
 
 /** @import {Content} from "./dom.js" */
@@ -41,8 +41,9 @@ export const muted = (...content) => h("p", { class: "muted" }, ...content);
 /** @type {(label: string, style?: string) => HTMLElement} */
 export const badge = (label, style = "") => h("span", { class: `badge ${style}` }, label);
 
-/** @type {(heading: string, advice: string) => HTMLElement} */
-export const empty = (heading, advice) => div("card empty", h("h2", {}, heading), muted(advice));
+/** @type {(heading: string, advice: string, action?: Content) => HTMLElement} */
+export const empty = (heading, advice, action) =>
+  div("card empty", h("h2", {}, heading), muted(advice), action);
 
 /** @type {(columns: string[], rows: Content[][]) => HTMLElement} */
 export function table(columns, rows) {
@@ -71,11 +72,12 @@ export const entry = (name, link, symbol) =>
 
 /**
  * A table with a filter. It renders a page of rows at a time, so its length hardly matters.
- * @type {(names: string[], columns: string[], row: (name: string) => Content[], extra?: Content) => HTMLElement}
+ * @type {<T>(items: T[], columns: string[], row: (item: T) => Content[], extra?: Content, searched?: (item: T) => string) => HTMLElement}
  */
-export function filtered(names, columns, row, extra) {
+export function filtered(items, columns, row, extra, searched = String) {
   const filter = input({
     type: "search",
+    value: currentRoute().query.filter,
     placeholder: "Filter (press /)",
     "aria-label": "Filter",
     oninput: () => show(PAGE_ROWS),
@@ -84,7 +86,9 @@ export function filtered(names, columns, row, extra) {
   /** @type {(limit: number) => void} */
   function show(limit) {
     const words = filter.value.toLowerCase().split(" ");
-    const matches = names.filter((name) => words.every((word) => name.toLowerCase().includes(word)));
+    const matches = items.filter((item) =>
+      words.every((word) => searched(item).toLowerCase().includes(word)),
+    );
     const more =
       matches.length > limit &&
       div(
@@ -148,46 +152,93 @@ export const properties = (pairs) =>
 export const secretFields = (data) =>
   properties(Object.entries(data).map(([name, value]) => [name, masked(value)]));
 
-/** Whether a field's name suggests a secret. @type {(name: string) => boolean} */
-export const isSensitive = (name) =>
-  /(pass|password|secret|secret_id|secret_key|private_key(_data)?|tls_key|token|jwt|credentials|pem_bundle)$/.test(
-    name,
-  );
-
-/** Fields of a response that are shown even when all others are masked. */
-const PUBLIC = /(^username|name|accessor|ciphertext|signature|serial_number|_type|policies|_time)$/;
-
-/** The fields that have a value. @type {(data: Json, isSecret?: (name: string) => boolean) => HTMLElement} */
-export function details(data, isSecret = isSensitive) {
-  /** @type {(name: string, value: Json) => Content} */
-  function show(name, value) {
-    if (typeof value === "boolean") return value ? "Yes" : "No";
-    if (typeof value === "number" && /(ttl|period|duration)$/.test(name)) return duration(value);
-    if (typeof value === "number")
-      return value > 1e9 && /(time|expiration|not_before)$/.test(name) ? time(value * 1000) : value;
-    if (isSecret(name)) return masked(value);
-    if (/^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text(value))) return time(value);
-    if (name === "aliases")
-      return value.map((/** @type {Json} */ alias) => div("row", alias.name, badge(alias.mount_path)));
-    const isNames = Array.isArray(value) && value.every((item) => typeof item === "string");
-    const plain = isNames ? value.join("\n") : text(value);
-    return plain.length > 20 ? copyable(plain) : h("code", {}, plain);
-  }
-  const present = Object.entries(data ?? {}).filter(([, value]) => !isEmpty(value));
-  return properties(present.map(([name, value]) => [title(name), show(name, value)]));
+/** @type {(name: string, value: Json, isSecret?: boolean) => Content} */
+export function shownValue(name, value, isSecret = false) {
+  if (value instanceof Node) return value;
+  if (typeof value === "boolean") return value ? "Yes" : "No";
+  if (typeof value === "number" && /(ttl|period|duration)$/.test(name))
+    return value ? duration(value) : "None";
+  if (typeof value === "number")
+    return value > 1e9 && /(time|expiration|not_before)$/.test(name) ? time(value * 1000) : value;
+  if (/^\d{4}-\d\d-\d\dT[\d:.]+Z$/.test(text(value))) return time(value);
+  const isNames = Array.isArray(value) && value.every((item) => typeof item === "string");
+  const plain = isNames ? value.join("\n") : text(value);
+  if (isSecret) return masked(plain);
+  return plain.length > 20 ? copyable(plain) : h("code", {}, plain);
 }
 
-/** The response to an operation. Any field may be a credential. @type {(response: Json) => HTMLElement} */
-export function outcome(response) {
-  const data = response.auth ?? ("request_id" in response || response.data ? response.data : response);
-  const lease =
-    response.lease_id &&
-    h("a", { href: href("leases", response.lease_id) }, `Leased for ${duration(response.lease_duration)}`);
-  return h(
-    "section",
-    { class: "stack", "aria-label": "Result" },
-    notice("good", "Done. ", lease),
-    response.warnings?.map((/** @type {string} */ warning) => notice("warning", warning)),
-    !isEmpty(data) && details(data, (name) => !PUBLIC.test(name)),
+/** The fields that have a value. Those in `secrets` are masked. @type {(data: Json, secrets?: string[]) => HTMLElement} */
+export function details(data, secrets = []) {
+  const present = Object.entries(data ?? {}).filter(([, value]) => value instanceof Node || !isEmpty(value));
+  return properties(
+    present.map(([name, value]) => [title(name), shownValue(name, value, secrets.includes(name))]),
   );
+}
+
+/** @type {(response: {warnings?: string[] | null}) => HTMLElement} */
+export const warnings = (response) =>
+  div(
+    "stack tight slot",
+    response.warnings?.map((warning) => notice("warning", withCode(warning))),
+  );
+
+/** @type {(heading: string, ...actions: Content[]) => HTMLElement} */
+export const subheader = (heading, ...actions) =>
+  h("header", {}, h("h2", {}, heading), div("row", ...actions));
+
+/** A place for content that is still loading. @type {(content: Promise<Content>) => HTMLElement} */
+export function deferred(content) {
+  const element = div("stack slot", muted("Loading…"));
+  content.catch(problem).then((loaded) => fill(element, loaded));
+  return element;
+}
+
+/** A file to copy or download. @type {(name: string, content: string) => HTMLElement} */
+export const file = (name, content) =>
+  div(
+    "value",
+    h("code", {}, name),
+    copyButton(content),
+    button("Download", () => download(name, new Blob([`${content.trim()}\n`])), "quiet"),
+  );
+
+/** Alternative texts to copy, by label. @type {(texts: Record<string, string>) => HTMLElement} */
+export function snippets(texts) {
+  const body = div("snippet");
+  const buttons = Object.keys(texts).map((label) => button(label, () => show(label)));
+  /** @type {(label: string) => void} */
+  function show(label) {
+    for (const one of buttons) one.ariaPressed = `${one.textContent === label}`;
+    fill(body, copyable(texts[label]));
+  }
+  show(Object.keys(texts)[0]);
+  return div("stack tight", div("row", buttons), body);
+}
+
+/** @type {(metadata?: Json) => HTMLElement} */
+export const metadataBadges = (metadata) =>
+  div(
+    "row slot",
+    Object.entries(metadata ?? {}).map(([key, value]) => badge(`${key}: ${value}`, "long")),
+  );
+
+/** Ends a successful change: shows the server's warnings, then opens `link`. @type {(response: {warnings?: string[] | null}, link?: string, message?: string) => Promise<void>} */
+export async function saved(response, link, message = "Saved") {
+  markSaved();
+  if (response.warnings?.length) await dialog(message, () => warnings(response));
+  toast(message);
+  go(link);
+}
+
+/** Ends the confirmation of a deletion. */
+export const RESTORABLE = "This can be undone only if the trash is on.";
+
+/** A form with its result below. It runs at once if a link has `filled` it. @type {(label: string, content: Content, run: () => Promise<Content>, filled?: unknown) => HTMLElement} */
+export function queryForm(label, content, run, filled) {
+  const result = div("stack slot", Boolean(filled) && deferred(run()));
+  const query = form(label, content, async () => {
+    fill(result, muted("Loading…"));
+    fill(result, await run().catch(problem));
+  });
+  return div("stack", card(query), result);
 }

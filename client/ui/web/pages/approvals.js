@@ -2,13 +2,12 @@
 
 import { list, lookup, request, write } from "../lib/api.js";
 import { button, confirmed, dialog, form, toast } from "../lib/controls.js";
+import { personName } from "../lib/names.js";
+import { requires } from "../lib/permissions.js";
 import { go, href } from "../lib/route.js";
 import { badge, copyable, details, empty, entry, header, muted, table } from "../lib/views.js";
 
 /** @import {Json} from "../lib/text.js" */
-
-/** An entity's name, or its login names if that name is generated. @type {(name: string, aliases: string[]) => string} */
-const person = (name, aliases) => (name.startsWith("entity_") && aliases.join(", ")) || name;
 
 /** @type {import("../lib/route.js").Page} */
 export async function approvals({ path: accessor }) {
@@ -19,7 +18,7 @@ export async function approvals({ path: accessor }) {
     return [
       entry(request_path, href("approvals", key)),
       request_operation,
-      person(request_entity.name, request_entity.aliases),
+      personName(request_entity.name, request_entity.aliases),
       approved ? badge("approved", "good") : badge("waiting", "warning"),
     ];
   });
@@ -34,7 +33,7 @@ export async function approvals({ path: accessor }) {
 /** @type {(accessor: string) => Promise<import("../lib/dom.js").Content>} */
 async function review(accessor) {
   const { request_entity, authorizations, ...held } = await lookup("sys/control-group/request", { accessor });
-  const requested_by = person(request_entity.name, request_entity.aliases);
+  const requested_by = personName(request_entity.name, request_entity.aliases);
   const approve = button(
     "Approve",
     async () => {
@@ -51,13 +50,16 @@ async function review(accessor) {
     },
     "primary",
   );
-  const approved_by = authorizations?.map((/** @type {Json} */ one) => person(one.entity_name, one.aliases));
+  const approved_by = authorizations?.map((/** @type {Json} */ one) =>
+    personName(one.entity_name, one.aliases),
+  );
   return [
-    header(held.request_path, [["Approvals", href("approvals")]], !held.approved && approve),
-    details(
-      { requested_by, entity_id: request_entity.id, ...held, approved_by },
-      (name) => name === "request_data",
+    header(
+      held.request_path,
+      [["Approvals", href("approvals")]],
+      !held.approved && requires("update", "sys/control-group/authorize", approve),
     ),
+    details({ requested_by, ...held, approved_by }, ["request_data"]),
   ];
 }
 

@@ -1,8 +1,10 @@
 // The live state of the nodes, this node's traffic, and backups.
 
 import { read, request, send, session } from "../lib/api.js";
-import { button, problem } from "../lib/controls.js";
+import { button, notice, problem } from "../lib/controls.js";
 import { div, download, drawing, fill, h, icon } from "../lib/dom.js";
+import { requires } from "../lib/permissions.js";
+import { time, toSeconds } from "../lib/text.js";
 import { badge, card, header, muted, properties } from "../lib/views.js";
 
 /** @import {Content} from "../lib/dom.js" */
@@ -29,7 +31,11 @@ export async function cluster() {
   }
   await poll();
   return [
-    header("Cluster", [], button("Download backup", backup, "primary")),
+    header(
+      "Cluster",
+      [],
+      requires("read", "sys/storage/raft/snapshot", button("Download backup", backup, "primary")),
+    ),
     nodes,
     h("h2", {}, "Traffic on this node"),
     traffic,
@@ -45,11 +51,14 @@ async function backup() {
   );
 }
 
+/** @type {(node: Json) => boolean} */
+export const isUnreachable = (node) => node.node_status !== "alive";
+
 /** @type {(state: Json) => Content} */
 function members({ healthy, failure_tolerance, servers }) {
   const cards = Object.values(servers).map((node) =>
     div(
-      `card node ${node.healthy ? "" : "down"}`,
+      `card node ${node.healthy && !isUnreachable(node) ? "" : "down"}`,
       h(
         "header",
         {},
@@ -57,22 +66,27 @@ function members({ healthy, failure_tolerance, servers }) {
         badge(node.role, node.role === "leader" ? "info" : ""),
       ),
       muted(node.api_address),
-      properties([
-        ["Health", node.healthy ? badge("healthy", "good") : badge("unhealthy", "bad")],
-        ["Seal", typeof node.sealed === "boolean" ? (node.sealed ? "Sealed" : "Unsealed") : "Unknown"],
-        ["Lag", `${node.lag ?? "?"} entries`],
-        [
-          "Free disk",
-          node.disk_free_bytes ? `${(node.disk_free_bytes / 2 ** 30).toFixed(1)} GiB` : "Unknown",
-        ],
-        ["Version", node.version || "Unknown"],
-      ]),
+      // Its last report says nothing about its state now.
+      isUnreachable(node)
+        ? notice("bad", `Unreachable since ${time(Date.now() - toSeconds(node.last_contact) * 1000)}`)
+        : properties([
+            ["Health", node.healthy ? badge("healthy", "good") : badge("unhealthy", "bad")],
+            ["Seal", typeof node.sealed === "boolean" ? (node.sealed ? "Sealed" : "Unsealed") : "Unknown"],
+            ["Lag", `${node.lag ?? "?"} entries`],
+            [
+              "Free disk",
+              node.disk_free_bytes ? `${(node.disk_free_bytes / 2 ** 30).toFixed(1)} GiB` : "Unknown",
+            ],
+            ["Version", node.version || "Unknown"],
+          ]),
     ),
   );
   return [
     div(
       "row",
-      healthy ? badge("All nodes healthy", "good") : badge("Degraded", "bad"),
+      healthy && !Object.values(servers).some(isUnreachable)
+        ? badge("All nodes healthy", "good")
+        : badge("Degraded", "bad"),
       muted(
         `Can lose ${failure_tolerance} more ${failure_tolerance === 1 ? "voter" : "voters"} and keep serving.`,
       ),

@@ -1,91 +1,111 @@
 // Listing, viewing and editing the named objects of a mount: roles, users, keys and so on.
 
-import { ignore, list, read, remove, write } from "../lib/api.js";
-import { destructive, dialog, field, form, input, linkButton, toast, withCode } from "../lib/controls.js";
+import { checkUnused, read, remove, write } from "../lib/api.js";
+import { destructive, dialog, form, linkButton, markSaved, withCode } from "../lib/controls.js";
 import { div, h } from "../lib/dom.js";
-import { PARAMETER, shape } from "../lib/openapi.js";
+import { grid, line } from "../lib/inputs.js";
+import { nameOf, namesAt } from "../lib/names.js";
+import { PARAMETER, capabilityOf, shape } from "../lib/openapi.js";
+import { requires } from "../lib/permissions.js";
 import { go } from "../lib/route.js";
 import { schemaFields } from "../lib/schema-form.js";
-import { badge, card, details, empty, entry, filtered, outcome, table } from "../lib/views.js";
-import { revokeButton } from "./certificates.js";
+import { outcome, record } from "../lib/schema-view.js";
+import { card, empty, entry, filtered, saved, subheader } from "../lib/views.js";
 import { tasks } from "./operation.js";
 
 /** @import {Content} from "../lib/dom.js" */
-/** @import {Collection} from "../lib/openapi.js" */
+/** @import {Collection, Operation} from "../lib/openapi.js" */
 /** @import {Json} from "../lib/text.js" */
 /** @import {Tab} from "./engine.js" */
 
 /** @type {(objects: Collection, tab: Tab, name: string) => string} */
 const pathOf = (objects, tab, name) => tab.endpoints.base + objects.item.replace(PARAMETER, () => name);
 
+/** The operation that creates an object. One that is listed by ID is created at the list's parent. @type {(objects: Collection, tab: Tab) => Operation | undefined} */
+const creation = ({ path, item }, { endpoints }) =>
+  endpoints.find("POST", /(id|ref)\}$/.test(item) ? path.replace(/\/id$/, "") : item);
+
+/** A transit key is created at its path, and changed at its `config`. @type {(objects: Collection, tab: Tab) => Operation | undefined} */
+const update = ({ item }, { endpoints }) =>
+  endpoints.find("POST", `${item}/config`) ?? endpoints.find("POST", item);
+
 /** @type {(objects: Collection, tab: Tab) => Promise<Content>} */
 export async function collection(objects, tab) {
-  const { endpoints, query, link } = tab;
+  const { design, endpoints, query, link } = tab;
+  if (query.view === "new") return design.create?.[objects.path]?.(tab) ?? edit(objects, tab);
   if (query.view === "edit") return edit(objects, tab);
   if (query.item) return item(objects, tab);
-  const { keys, key_info } = await list(endpoints.base + objects.path);
-  // Objects that are addressed by an ID or a reference are created by other operations.
-  const isNamed = endpoints.find("POST", objects.item) && !/(id|ref)\}$/.test(objects.item);
-  const create = isNamed && linkButton("Create", link({ view: "edit" }), "primary");
-  if (!keys.length)
-    return [
-      div("row end slot", create),
-      empty(
-        "Nothing here yet",
-        isNamed ? "Create the first one." : "See All operations for ways to add one.",
-      ),
-    ];
-  return filtered(
-    keys,
-    ["Name"],
-    (key) => {
-      const alias = Object.entries(key_info?.[key] ?? {}).find(([name]) => name.endsWith("name"))?.[1];
-      return [div("row", entry(key, link({ item: key })), alias && alias !== key && badge(alias))];
-    },
-    create,
-  );
+  const names = await namesAt(endpoints.base + objects.path);
+  const operation = creation(objects, tab);
+  const create =
+    operation &&
+    requires(
+      "write",
+      endpoints.base + shape(operation.path),
+      linkButton("Create", link({ view: "new" }), "primary"),
+    );
+  if (!names)
+    return empty("Not listed", `Your token needs list on ${endpoints.base}${objects.path}.`, create);
+  if (!names.size) return empty("Nothing here yet", "This list is empty.", create);
+  const sorted = [...names].sort(([, a], [, b]) => a.localeCompare(b));
+  return filtered(sorted, ["Name"], ([item, name]) => [entry(name, link({ item }))], create);
 }
 
 /** @type {(objects: Collection, tab: Tab) => Promise<Content>} */
 async function item(objects, tab) {
-  const { endpoints, link } = tab;
-  const name = tab.query.item;
-  const path = pathOf(objects, tab, name);
+  const {
+    design,
+    endpoints,
+    link,
+    query: { item },
+  } = tab;
+  const path = pathOf(objects, tab, item);
   const data = await read(path);
-  const related = endpoints.operations.filter((one) => shape(one.path).startsWith(`${shape(objects.item)}/`));
+  const [name, editing] = [
+    (await namesAt(endpoints.base + objects.path))?.get(item) ?? item,
+    update(objects, tab),
+  ];
+  /** @type {(operation: Operation, action: HTMLElement) => HTMLElement} */
+  const offer = (operation, action) =>
+    requires(capabilityOf(operation), endpoints.base + operation.path.replace(PARAMETER, () => item), action);
+  const uses = tasks(endpoints).filter(
+    ({ names, label }) => names === objects.path && (design.tabs?.some(([one]) => one === label) ?? true),
+  );
+  const fields = {
+    ...endpoints.find("GET", objects.item)?.returns,
+    ...endpoints.find("POST", objects.item)?.schema.properties,
+  };
+  const [deletion, rotation] = [
+    endpoints.find("DELETE", objects.item),
+    endpoints.find("POST", `${objects.item}/rotate`),
+  ];
   return [
-    h(
-      "header",
-      {},
-      h("h2", {}, name),
-      div(
-        "row",
-        tasks(endpoints)
-          .filter((task) => task.names === objects.path)
-          .map(({ label }) => linkButton(label, link({ tab: label, item: name }))),
-        data.revocation_time === 0 && objects.path === "certs" && revokeButton(endpoints.base, name),
-        endpoints.find("DELETE", objects.item) &&
-          destructive("Delete", `${path} is deleted permanently.`, () => remove(path).then(() => go(link()))),
-        endpoints.find("POST", objects.item) &&
-          linkButton("Edit", link({ item: name, view: "edit" }), "primary"),
-      ),
-    ),
-    details(data),
-    related.length > 0 &&
-      table(
-        ["Operation", "Description"],
-        related.map(({ method, path, summary }) => [
-          div(
-            "row",
-            entry(
-              path.split("}/")[1],
-              link({ tab: "All operations", operation: `${method} ${path}`, item: name }),
-            ),
-            badge(method),
+    subheader(
+      name,
+      uses.map(({ label, operation }) => offer(operation, linkButton(label, link({ tab: label, item })))),
+      rotation &&
+        offer(
+          rotation,
+          destructive("Rotate", rotation.summary, async () =>
+            saved(await write(`${path}/rotate`), location.hash, "Rotated"),
           ),
-          withCode(summary),
-        ]),
-      ),
+        ),
+      deletion &&
+        offer(
+          deletion,
+          destructive("Delete", `${name} is deleted.`, () => remove(path).then(() => go(link()))),
+        ),
+      editing &&
+        offer(
+          endpoints.find("PATCH", objects.item) ?? editing,
+          linkButton("Edit", link({ item, view: "edit" }), "primary"),
+        ),
+    ),
+    div(
+      "stack",
+      await (design.records?.[objects.path]?.(data) ?? record(endpoints.base, asWritten(data), fields)),
+    ),
+    div("stack slot", await design.sections?.[objects.path]?.(tab, data)),
   ];
 }
 
@@ -93,37 +113,39 @@ async function item(objects, tab) {
 async function edit(objects, tab) {
   const { endpoints, link } = tab;
   const existing = tab.query.item;
-  // A transit key is created at its path, and changed at its `config`.
-  const suffix = existing && endpoints.find("POST", `${objects.item}/config`) ? "/config" : "";
-  const operation = endpoints.find("POST", objects.item + suffix);
+  const operation = (existing ? update : creation)(objects, tab);
   if (!operation) throw new Error("These objects cannot be edited.");
   const patches = Boolean(existing && endpoints.find("PATCH", objects.item));
   const current = existing ? await read(pathOf(objects, tab, existing)) : {};
-  const schema = structuredClone(operation.schema);
-  if (objects.item.endsWith("{name}")) for (const fixed of ["name", "id"]) delete schema.properties?.[fixed];
-  const replaces = operation.summary.startsWith("Create or replace");
-  const fields = schemaFields(schema, asWritten(current), replaces);
-  const name = input({ required: true, autofocus: true });
+  const [schema, hasId] = [structuredClone(operation.schema), objects.path.endsWith("/id")];
+  if (hasId || objects.item.endsWith("{name}"))
+    for (const fixed of ["name", "id"]) delete schema.properties?.[fixed];
+  const fields = await schemaFields(endpoints.base, schema, asWritten(current));
+  const name = line("Name", { value: current.name, autofocus: true });
+  /** @type {() => Promise<void>} */
+  async function save() {
+    const path = endpoints.base + operation?.path.replace(PARAMETER, () => existing ?? name.value());
+    if (!existing) await checkUnused(hasId ? `${path}/name/${name.value()}` : path);
+    // An external group rejects its own members, and an alias needs all its fields.
+    const changedOnly = patches || current.type === "external";
+    const response = await write(
+      path,
+      { ...fields.value(changedOnly), ...(hasId && { name: name.value() }) },
+      patches ? "PATCH" : "POST",
+    );
+    const item = existing ?? (hasId ? response.data?.id : name.value());
+    markSaved();
+    // Some fields, such as a new TOTP key, are returned only once.
+    const stored = response.data && (await read(pathOf(objects, tab, item)).catch(() => ({})));
+    if (Object.keys(response.data ?? {}).some((key) => !(key in stored)))
+      await dialog("Saved", () => outcome({ data: response.data }));
+    await saved(response, link({ item }));
+  }
   return card(
-    h("h2", {}, existing ?? withCode(operation.summary.replace(/\.$/, ""))),
-    form(
-      "Save",
-      [!existing && div("fields", field("Name", name)), fields.element],
-      async () => {
-        const item = existing ?? name.value.trim();
-        const path = pathOf(objects, tab, item);
-        if (!existing && (await read(path).catch(ignore(400, 403, 404))))
-          throw new Error(`${item} already exists. Choose another name.`);
-        const response = await write(path + suffix, fields.value(patches), patches ? "PATCH" : "POST");
-        // Some fields, such as a new TOTP key, are returned only once.
-        const stored = response.data && (await read(path).catch(() => ({})));
-        if (response.warnings?.length || Object.keys(response.data ?? {}).some((key) => !(key in stored)))
-          await dialog("Saved", () => outcome(response));
-        toast("Saved");
-        go(link({ item }));
-      },
-      { cancel: link({ item: existing }) },
-    ),
+    h("h2", {}, existing ? nameOf(current) || existing : withCode(operation.summary.replace(/\.$/, ""))),
+    form("Save", [(hasId || !existing) && grid(name), fields.element], save, {
+      cancel: link({ item: existing }),
+    }),
   );
 }
 

@@ -1,10 +1,16 @@
 // One interface to KV version 1, KV version 2 and the cubbyhole.
 
-import { ApiError, read, write } from "../lib/api.js";
+import { ApiError, ignore, list, read, write } from "../lib/api.js";
+import { can } from "../lib/permissions.js";
 import { href } from "../lib/route.js";
 
 /** @import {Json} from "../lib/text.js" */
-/** `data` is null if the secret is missing or deleted. @typedef {{data: Json, version: number, created?: string}} Secret */
+/** `data` is null if the secret is missing or deleted. @typedef {{data: Json, version: number, created?: string, metadata?: Json}} Secret */
+
+const SCAN_FOLDERS_MAX = 500;
+
+/** @type {(mount: Json) => boolean} */
+export const isKv = ({ type }) => /(kv|generic|cubbyhole)$/.test(type);
 
 export class KvStore {
   /** @param {string} base The mount's path. @param {Json} mount Its entry in the mount table. */
@@ -47,7 +53,38 @@ export class KvStore {
       data: found?.data ?? null,
       version: found?.metadata?.version ?? 0,
       created: found?.metadata?.created_time,
+      metadata: found?.metadata?.custom_metadata,
     };
+  }
+
+  /** The secret's structure, without reading its values where the token may. @param {string} name @returns {Promise<Json>} */
+  async keys(name) {
+    const path = this.path("subkeys", name);
+    if (this.versioned && (await can(path, "read")))
+      return (await read(path).catch(ignore(404)))?.subkeys ?? {};
+    return (await this.get(name)).data ?? {};
+  }
+
+  /**
+   * Without the `scan` capability, lists folder by folder. Folders that are denied or beyond the limit stay in the result.
+   * @param {string} folder @param {Record<string, string>} [query] @returns {Promise<{keys: string[]}>}
+   */
+  async scan(folder, query) {
+    const path = this.path("metadata", folder);
+    const scanned = await list(path, "SCAN", query).catch(ignore(403, 405));
+    if (scanned) return scanned;
+    const found = new Set((await list(path, "LIST", query)).keys);
+    let folders = 0;
+    for (const name of found) {
+      const below =
+        name.endsWith("/") &&
+        folders++ < SCAN_FOLDERS_MAX &&
+        (await list(path + name, "LIST", query).catch(ignore(403)));
+      if (!below) continue;
+      found.delete(name);
+      for (const child of below.keys) found.add(name + child);
+    }
+    return { keys: [...found].sort() };
   }
 
   /** @param {string} name @param {Json} data @param {number} cas The version to replace. @returns {Promise<Json>} */

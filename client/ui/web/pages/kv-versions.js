@@ -3,9 +3,10 @@
 import { read, remove, write } from "../lib/api.js";
 import { button, confirmed, destructive, dialog } from "../lib/controls.js";
 import { div } from "../lib/dom.js";
+import { requires } from "../lib/permissions.js";
 import { go } from "../lib/route.js";
 import { time } from "../lib/text.js";
-import { badge, entry, masked, muted, table } from "../lib/views.js";
+import { RESTORABLE, badge, entry, masked, muted, table } from "../lib/views.js";
 
 /** @import {Json} from "../lib/text.js" */
 
@@ -50,23 +51,41 @@ export async function versions(store, name) {
           "row",
           live
             ? button("Changes", () => compare(number))
-            : button("Undelete", () => change("undelete", number)),
-          live && !current && button("Restore", () => restore(number)),
-          destructive("Destroy", `The data of version ${number} is removed permanently.`, () =>
-            change("destroy", number),
+            : requires(
+                "update",
+                store.path("undelete", name),
+                button("Undelete", () => change("undelete", number)),
+              ),
+          live &&
+            !current &&
+            requires(
+              "update",
+              store.path("data", name),
+              button("Restore", () => restore(number)),
+            ),
+          requires(
+            "update",
+            store.path("destroy", name),
+            destructive("Destroy", `The data of version ${number} is removed permanently.`, () =>
+              change("destroy", number),
+            ),
           ),
         ),
     ];
   });
   const purge = destructive(
     "Delete all versions",
-    `${name} and its history are removed permanently.`,
+    `${name} and its history are removed. ${RESTORABLE}`,
     async () => {
       await remove(store.path("metadata", name));
       go(store.link(name.replace(/[^/]*$/, "")));
     },
   );
-  return div("stack", table(["Version", "Written", "Author", "Actions"], rows), div("row", purge));
+  return div(
+    "stack",
+    table(["Version", "Written", "Author", "Actions"], rows),
+    div("row", requires("delete", store.path("metadata", name), purge)),
+  );
 }
 
 /** @type {(before: Json, after: Json) => string[]} */
@@ -75,13 +94,13 @@ export const changedKeys = (before, after) =>
     (key) => JSON.stringify(before[key]) !== JSON.stringify(after[key]),
   );
 
-/** @type {(before: Json, after: Json) => HTMLElement} */
-export function difference(before, after) {
+/** @type {(before: Json, after: Json, labels?: string[]) => HTMLElement} */
+export function difference(before, after, labels = ["Before", "After"]) {
   const rows = changedKeys(before, after).map((key) => {
     const [old, now] = [before, after].map((data) => Object.hasOwn(data, key) && masked(data[key]));
     const kind =
       old && now ? badge("changed", "warning") : now ? badge("added", "good") : badge("removed", "bad");
     return [div("row", key, kind), old, now];
   });
-  return rows.length ? table(["Key", "Before", "After"], rows) : muted("No field differs.");
+  return rows.length ? table(["Key", ...labels], rows) : muted("No field differs.");
 }

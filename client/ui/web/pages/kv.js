@@ -1,27 +1,64 @@
 // Browsing folders and viewing a secret.
 
-import { grantedPaths, ignore, list, permissions, remove, write } from "../lib/api.js";
+import { grantedPaths, ignore, list, remove, write } from "../lib/api.js";
 import { button, destructive, dialog, field, form, input, linkButton, notice } from "../lib/controls.js";
-import { go, href } from "../lib/route.js";
+import { div, download } from "../lib/dom.js";
+import { formatEnv } from "../lib/dotenv.js";
+import { line } from "../lib/inputs.js";
+import { can, requires } from "../lib/permissions.js";
+import { currentRoute, go, href } from "../lib/route.js";
 import { time } from "../lib/text.js";
-import { ancestors, card, empty, entry, filtered, header, muted, secretFields, tabs } from "../lib/views.js";
+import {
+  RESTORABLE,
+  ancestors,
+  badge,
+  card,
+  empty,
+  entry,
+  filtered,
+  header,
+  metadataBadges,
+  muted,
+  secretFields,
+  tabs,
+} from "../lib/views.js";
 import { editor } from "./kv-editor.js";
+import { compareFolders, findKey } from "./kv-folder.js";
+import { restoreFolder } from "./kv-restore.js";
+import { secretSettings } from "./kv-settings.js";
 import { versions } from "./kv-versions.js";
 import { share } from "./share.js";
 
+/** @import {Json} from "../lib/text.js" */
 /** @import {Content} from "../lib/dom.js" */
 /** @import {KvStore} from "./kv-store.js" */
 
-const SEARCH_FOLDERS_MAX = 500;
+/** Views by name: label, content, and the capability that it needs on a prefix. @typedef {Record<string, [string, (store: KvStore, name: string) => Promise<Content>, string, string]>} Views */
+
+/** @type {Views} */
+const FOLDER_VIEWS = {
+  keys: ["Find a key", findKey, "list", "metadata"],
+  compare: ["Compare", compareFolders, "list", "metadata"],
+  restore: ["Restore to a time", restoreFolder, "update", "data"],
+};
+/** @type {Views} */
+const SECRET_VIEWS = {
+  versions: ["Versions", versions, "read", "metadata"],
+  settings: ["Metadata and settings", secretSettings, "update", "metadata"],
+};
+
+/** @type {(name: string) => boolean} */
+const isFolder = (name) => !name || name.endsWith("/");
 
 /** @type {(store: KvStore, route: import("../lib/route.js").Route) => Promise<Content>} */
 export async function kv(store, { path, query }) {
   const name = path.slice(store.base.length);
   if (query.view === "new") return [top(store, `${name}New secret`), editor(store, name)];
-  if (!name || name.endsWith("/")) return folder(store, name, query.view === "search");
+  const [label, view] = (isFolder(name) ? FOLDER_VIEWS : SECRET_VIEWS)[query.view] ?? [];
+  if (view)
+    return [top(store, name), await sections(store, name, label), div("stack", await view(store, name))];
+  if (isFolder(name)) return folder(store, name, query.view === "search");
   if (query.view === "edit") return [top(store, name), editor(store, name, await store.get(name))];
-  if (query.view === "versions")
-    return [top(store, name), sections(store, name, "Versions"), await versions(store, name)];
   return secret(store, name, query.version);
 }
 
@@ -37,96 +74,110 @@ function top(store, name, ...actions) {
   );
 }
 
-/** @type {(store: KvStore, name: string, current: string) => HTMLElement} */
-const sections = (store, name, current) =>
-  tabs(
-    [
-      ["Secret", store.link(name)],
-      ["Versions", store.link(name, { view: "versions" })],
-    ],
-    current,
+/** @type {(store: KvStore, name: string, current?: string) => Promise<HTMLElement | false>} */
+async function sections(store, name, current) {
+  const [first, views, target] = isFolder(name)
+    ? ["Folder", FOLDER_VIEWS, `${name}*`]
+    : ["Secret", SECRET_VIEWS, name];
+  const links = await Promise.all(
+    Object.entries(views).map(async ([view, [label, , capability, prefix]]) =>
+      // Version 1 has no history or metadata.
+      (store.versioned || capability === "list") && (await can(store.path(prefix, target), capability))
+        ? [[label, store.link(name, { view })]]
+        : [],
+    ),
   );
+  return links.flat().length > 0 && tabs([[first, store.link(name)], ...links.flat()], current ?? first);
+}
 
 /** @type {(store: KvStore, name: string, recursive: boolean) => Promise<Content>} */
 async function folder(store, name, recursive) {
-  const path = store.path("metadata", name);
-  const [listed, can] = await Promise.all([
-    (recursive ? search(path) : list(path)).catch(ignore(403)),
-    permissions(store.path("move", name), `sys/mounts/${store.base}tune`),
+  /** @type {(query?: Record<string, string>) => Promise<{keys: string[]} | undefined>} */
+  const load = (query) =>
+    (recursive ? store.scan(name, query) : list(store.path("metadata", name), "LIST", query)).catch(
+      ignore(403),
+    );
+  const [listed, undeleted, views] = await Promise.all([
+    load(),
+    store.versioned ? load({ exclude_deleted: "true" }) : undefined,
+    sections(store, name),
   ]);
+  const live = undeleted && new Set(undeleted.keys);
   const names =
     listed?.keys ??
     store
       .named(await grantedPaths())
       .filter((one) => one.startsWith(name) && one !== name)
       .map((one) => one.slice(name.length));
-  const scope = recursive
-    ? linkButton("This folder only", store.link(name))
-    : linkButton("Search subfolders", store.link(name, { view: "search" }));
-  const known = input({ required: true });
+  /** @type {(one: string) => Content[]} */
+  const row = (one) => [
+    div(
+      "row",
+      entry(one, store.link(name + one), isFolder(one) ? "folder" : "key"),
+      !isFolder(one) && live?.has(one) === false && badge("deleted", "bad"),
+    ),
+  ];
+  const view = recursive ? "" : "search";
+  const scope = linkButton(
+    recursive ? "This folder only" : "Search subfolders",
+    store.link(name, { view, filter: currentRoute().query.filter }),
+  );
+  const listing = filtered(names, ["Name"], row, listed && scope);
+  listing.oninput = ({ target }) =>
+    scope.setAttribute(
+      "href",
+      store.link(name, { view, filter: /** @type {HTMLInputElement} */ (target).value }),
+    );
+  const known = line(
+    "Secret path",
+    {},
+    "Your token cannot list this folder, but it can open a secret by name.",
+  );
   return [
     top(
       store,
       name,
       !name &&
-        can(`sys/mounts/${store.base}tune`, "read") &&
-        linkButton("Settings", store.link("", { tab: "Settings" })),
+        requires(
+          "update",
+          `sys/mounts/${store.base}tune`,
+          linkButton("Settings", store.link("", { tab: "Settings" })),
+        ),
       name &&
         store.versioned &&
-        can(store.path("move", name), "update") &&
-        button("Move", () => move(store, name)),
-      linkButton("New secret", store.link(name, { view: "new" }), "primary"),
-    ),
-    !listed &&
-      card(
-        form(
-          "Open",
-          field(
-            "Secret path",
-            known,
-            "Your token cannot list this folder, but it can open a secret by name.",
-          ),
-          () => go(store.link(name + known.value)),
+        requires(
+          "update",
+          store.path("move", name),
+          button("Move", () => move(store, name)),
         ),
+      requires(
+        "create",
+        store.path("data", `${name}*`),
+        linkButton("New secret", store.link(name, { view: "new" }), "primary"),
       ),
+    ),
+    listed ? views : card(form("Open", known.element, () => go(store.link(name + known.value())))),
     names.length
-      ? filtered(
-          names,
-          ["Name"],
-          (one) => [entry(one, store.link(name + one), one.endsWith("/") ? "folder" : "key")],
-          listed && scope,
-        )
-      : listed &&
-        empty("No secrets here yet", "Create one with New secret. A slash in its path makes a folder."),
+      ? listing
+      : listed && empty("No secrets here yet", "A slash in a new secret's path makes a folder."),
   ];
-}
-
-/** Without the `scan` capability, lists folder by folder. Folders beyond the limit stay in the result. @type {(path: string) => Promise<{keys: string[]}>} */
-async function search(path) {
-  const scanned = await list(path, "SCAN").catch(ignore(403, 405));
-  if (scanned) return scanned;
-  const found = new Set((await list(path)).keys);
-  let folders = 0;
-  for (const name of found) {
-    const below =
-      name.endsWith("/") && folders++ < SEARCH_FOLDERS_MAX && (await list(path + name).catch(ignore(403)));
-    if (!below) continue;
-    found.delete(name);
-    for (const child of below.keys) found.add(name + child);
-  }
-  return { keys: [...found].sort() };
 }
 
 /** @type {(store: KvStore, name: string, wanted?: string) => Promise<Content>} */
 async function secret(store, name, wanted) {
-  const [path, metadata, moves] = ["data", "metadata", "move"].map((prefix) => store.path(prefix, name));
-  const [{ data, version, created }, can] = await Promise.all([
-    store.get(name, wanted),
-    permissions(path, metadata, moves),
-  ]);
+  const [path, reading] = [store.path("data", name), store.get(name, wanted)];
+  const [found, views] = await Promise.all([reading.catch(ignore(403)), sections(store, name)]);
+  // The link may be to a folder, without its slash.
+  if (
+    !found?.data &&
+    !found?.version &&
+    (await list(store.path("metadata", `${name}/`)).catch(ignore(403)))?.keys.length
+  )
+    return folder(store, `${name}/`, false);
+  const { data, version, created, metadata } = await reading;
   const consequence = store.versioned
     ? `The latest version of ${name} is deleted. You can undelete it under Versions.`
-    : `${name} is deleted permanently.`;
+    : `${name} is deleted. ${RESTORABLE}`;
   const missing = version
     ? empty(`Version ${version} is deleted`, "Recover it under Versions, or write a new version.")
     : empty("No secret at this path", "It may have been moved or deleted.");
@@ -134,21 +185,53 @@ async function secret(store, name, wanted) {
     top(
       store,
       name,
-      data && button("Share once", () => share(data)),
+      data && [
+        requires(
+          "update",
+          "sys/wrapping/wrap",
+          button("Share once", () => share(data)),
+        ),
+        button("Export .env", () => exportEnv(name, data)),
+      ],
       !wanted && [
-        version > 0 && can(moves, "update") && button("Move", () => move(store, name)),
+        version > 0 &&
+          requires(
+            "update",
+            store.path("move", name),
+            button("Move", () => move(store, name)),
+          ),
         data &&
-          can(path, "delete") &&
-          destructive("Delete", consequence, () => remove(path).then(() => go())),
-        can(path, "update") &&
+          requires(
+            "delete",
+            path,
+            destructive("Delete", consequence, () => remove(path).then(() => go())),
+          ),
+        requires(
+          data || version ? "update" : "create",
+          path,
           linkButton(data ? "Edit" : "Create", store.link(name, { view: "edit" }), "primary"),
+        ),
       ],
     ),
-    version > 0 && can(metadata, "read") && sections(store, name, "Secret"),
+    version > 0 && views,
     wanted && notice("info", `You are viewing version ${wanted}.`),
     data ? secretFields(data) : missing,
+    metadataBadges(metadata),
     data && created && muted(`Version ${version}, written ${time(created)}`),
   ];
+}
+
+/** @type {(name: string, data: Json) => void} */
+function exportEnv(name, data) {
+  const { content, shellOnly } = formatEnv(data);
+  download(`${name.split("/").pop()}.env`, new Blob([content]));
+  if (shellOnly.length)
+    dialog("Exported", () =>
+      notice(
+        "warning",
+        `A shell reads these values correctly, but dotenv libraries may not: ${shellOnly.join(", ")}`,
+      ),
+    );
 }
 
 /** @type {(store: KvStore, name: string) => Promise<unknown>} */

@@ -1,17 +1,29 @@
 // The lists of secrets engines and auth methods, and the choice of a page for a mount.
 
-import { grantedPaths, ignore, permissions, read, write } from "../lib/api.js";
-import { button, dialog, field, form, input } from "../lib/controls.js";
+import { grantedPaths, mounts, read } from "../lib/api.js";
+import { linkButton } from "../lib/controls.js";
 import { h } from "../lib/dom.js";
-import { go, href } from "../lib/route.js";
+import { POLICIES } from "../lib/names.js";
+import { requires } from "../lib/permissions.js";
+import { href } from "../lib/route.js";
+import { trimSlashes } from "../lib/text.js";
 import { badge, empty, entry, filtered, header, table } from "../lib/views.js";
+import { PKI } from "./certificates.js";
+import { chooser } from "./chooser.js";
+import { DATABASE } from "./database.js";
 import { engine } from "./engine.js";
+import { KvStore, isKv } from "./kv-store.js";
 import { kv } from "./kv.js";
-import { KvStore } from "./kv-store.js";
+import { APPLICATION_LOGINS } from "./logins.js";
+import { roleDesign } from "./roles.js";
 
+/** @import {Route} from "../lib/route.js" */
+/** @import {Design} from "./engine.js" */
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
 /** @import {Json} from "../lib/text.js" */
+
+/** @typedef {typeof SECRETS} Section */
 
 const SECRETS = { page: "secrets", heading: "Secrets", noun: "engine", kind: "secret", table: "sys/mounts/" };
 const AUTH = {
@@ -22,103 +34,73 @@ const AUTH = {
   table: "sys/auth/",
 };
 
-/** @type {(mount: Json) => boolean} */
-const isKv = ({ type }) => /(kv|generic|cubbyhole)$/.test(type);
+/** @type {Record<string, Design>} */
+const ENGINE_DESIGNS = { pki: PKI, database: DATABASE };
 
 /** @type {Page} */
 export async function secrets(route) {
-  if (!route.path) return overview(SECRETS);
+  if (!route.path) return overview(SECRETS, route);
   const mount = await read(`sys/internal/ui/mounts/${route.path}`);
   if (isKv(mount) && !route.query.tab) return kv(new KvStore(mount.path, mount), route);
-  return engine(route, {
-    base: mount.path,
-    heading: mount.path,
-    parent: SECRETS.heading,
-    entry: SECRETS.table + mount.path,
-  });
+  return engine(
+    route,
+    { base: mount.path, heading: mount.path, parent: SECRETS.heading, entry: SECRETS.table + mount.path },
+    ENGINE_DESIGNS[mount.type],
+  );
 }
 
 /** @type {Page} */
-export function auth(route) {
-  if (!route.path) return overview(AUTH);
-  return engine(route, {
-    base: `auth/${route.path}`,
-    heading: route.path,
-    parent: AUTH.heading,
-    entry: AUTH.table + route.path,
-  });
+export async function auth(route) {
+  if (!route.path) return overview(AUTH, route);
+  const path = `${trimSlashes(route.path)}/`;
+  const type = (await mounts()).auth[path]?.type;
+  const hasPresets = Object.values(APPLICATION_LOGINS).some((login) => login.type === type);
+  return engine(
+    route,
+    { base: `auth/${path}`, heading: path, parent: AUTH.heading, entry: AUTH.table + path },
+    hasPresets ? roleDesign(type) : {},
+  );
 }
 
-/** @type {Page} */
-export const identity = (route) =>
-  engine(route, {
-    base: "identity/",
-    heading: "Entities and groups",
-    lists: {
-      "entity/name": "Entities",
-      "group/name": "Groups",
-      "entity-alias/id": "Aliases",
-      "mfa/login-enforcement": "MFA",
-      "oidc/client": "OIDC clients",
-      "oidc/provider": "OIDC providers",
-    },
-  });
+/** The secrets and folders that the token's policies name. @type {() => Promise<HTMLElement | false>} */
+export async function grantedSecrets() {
+  const [{ secret }, granted] = await Promise.all([mounts(), grantedPaths()]);
+  const paths = Object.entries(secret)
+    .filter(([, mount]) => isKv(mount))
+    .flatMap(([base, mount]) => new KvStore(base, mount).named(granted).map((name) => base + name));
+  return (
+    paths.length > 0 &&
+    table(
+      ["Granted to you"],
+      paths.map((path) => [entry(path, href("secrets", path), path.endsWith("/") ? "folder" : "key")]),
+    )
+  );
+}
 
-/** @type {(section: typeof SECRETS) => Promise<Content>} */
-async function overview(section) {
-  const [visible, can, granted] = await Promise.all([
-    read("sys/internal/ui/mounts"),
-    permissions(`${section.table}new`),
-    grantedPaths(),
-  ]);
-  const mounts = visible[section.kind];
-  const paths = Object.keys(mounts).filter((path) => !/(system|identity)$/.test(mounts[path].type));
-  const shortcuts = paths
-    .filter((path) => isKv(mounts[path]))
-    .flatMap((path) => new KvStore(path, mounts[path]).named(granted).map((name) => path + name));
-  /** @type {(path: string) => HTMLElement} */
-  const link = (path) => entry(path, href(section.page, path), path.endsWith("/") ? "folder" : "key");
+/** @type {(section: Section, route: Route) => Promise<Content>} */
+async function overview(section, { query }) {
+  if (query.view === "new") return chooser(section, query.type);
+  const all = (await mounts())[section.kind];
+  const paths = Object.keys(all).filter((path) => !/(system|identity)$/.test(all[path].type));
+  const shortcuts = section === SECRETS && (await grantedSecrets());
   return [
     header(
       section.heading,
       [],
-      can(`${section.table}new`, "update") &&
-        button(`Enable ${section.noun}`, () => enable(section), "primary"),
-    ),
-    shortcuts.length > 0 && [
-      table(
-        ["Granted to you"],
-        shortcuts.map((path) => [link(path)]),
+      section === AUTH && requires("write", `${POLICIES}/*`, linkButton("Give access", href("grant"))),
+      requires(
+        section === AUTH ? "sudo" : "update",
+        `${section.table}*`,
+        linkButton(`Enable ${section.noun}`, href(section.page, "", { view: "new" }), "primary"),
       ),
-      h("h2", {}, "Engines"),
-    ],
+    ),
+    shortcuts && [shortcuts, h("h2", {}, "Engines")],
     paths.length
       ? filtered(paths, ["Path", "Type", "Description"], (path) => [
-          link(path),
-          badge(mounts[path].type),
-          mounts[path].description,
+          entry(path, href(section.page, path), "folder"),
+          badge(all[path].type),
+          all[path].description,
         ])
       : empty("Nothing to show", `Your token has access to no ${section.noun} in this namespace.`),
   ];
-}
-
-/** @type {(section: typeof SECRETS) => Promise<unknown>} */
-async function enable(section) {
-  const catalog = await read("sys/plugins/catalog").catch(ignore(403, 404));
-  const [type, path, description] = [input({ required: true }), input(), input()];
-  /** @type {string[] | undefined} */
-  const types = catalog?.[section.kind];
-  const fields = [
-    field("Type", type, types?.join(", "), types),
-    field("Path", path, "Defaults to the type."),
-    field("Description", description),
-  ];
-  return dialog(`Enable ${section.noun}`, () =>
-    form("Enable", fields, async () => {
-      const at = (path.value || type.value).trim().replace(/^\/|\/$/g, "");
-      const options = type.value === "kv" ? { version: "2" } : undefined;
-      await write(section.table + at, { type: type.value.trim(), description: description.value, options });
-      go(href(section.page, `${at}/`));
-    }),
-  );
 }

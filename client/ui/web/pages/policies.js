@@ -1,7 +1,19 @@
 // The policy editor, and explanations of access decisions.
 
-import { hasStatus, ignore, list, lookup, read, remove, session, write } from "../lib/api.js";
 import {
+  CAS_MISMATCH,
+  hasCode,
+  hasStatus,
+  ignore,
+  list,
+  lookup,
+  read,
+  remove,
+  session,
+  write,
+} from "../lib/api.js";
+import {
+  button,
   destructive,
   field,
   form,
@@ -14,15 +26,20 @@ import {
   toast,
 } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
+import { codeField, highlighted, policyText } from "../lib/hcl.js";
+import { picker } from "../lib/inputs.js";
+import { namesAt } from "../lib/names.js";
+import { can, requires } from "../lib/permissions.js";
 import { go, href } from "../lib/route.js";
+import { trimSlashes } from "../lib/text.js";
 import { card, entry, filtered, header, muted } from "../lib/views.js";
+import { POLICY_TEMPLATES } from "./policy-templates.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
 /** @import {Json} from "../lib/text.js" */
 
 const POLICIES = "sys/policies/acl/";
-const EXAMPLE = 'path "secret/data/app/*" {\n  capabilities = ["read"]\n}\n';
 const LINT_DELAY_MS = 300;
 
 /** @type {Page} */
@@ -34,7 +51,11 @@ export async function policies({ path: name, query }) {
         "Policies",
         [],
         linkButton("Check access", href("explain")),
-        linkButton("New policy", href("policies", "", { view: "new" }), "primary"),
+        requires(
+          "write",
+          `${POLICIES}*`,
+          linkButton("New policy", href("policies", "", { view: "new" }), "primary"),
+        ),
       ),
       filtered(names, ["Name"], (one) => [entry(one, href("policies", one), "policy")]),
     ];
@@ -44,20 +65,28 @@ export async function policies({ path: name, query }) {
     remove(POLICIES + name).then(() => go(href("policies"))),
   );
   return [
-    header(name || "New policy", [["Policies", href("policies")]], stored && name !== "default" && deletion),
-    div("split", editor(stored), card(h("h2", {}, "Why is this denied?"), explainer({ policies: name }))),
+    header(
+      name || "New policy",
+      [["Policies", href("policies")]],
+      stored && name !== "default" && requires("delete", POLICIES + name, deletion),
+    ),
+    div(
+      "split",
+      !stored || (await can(POLICIES + name, "update")) ? editor(stored) : card(highlighted(stored.policy)),
+      card(h("h2", {}, "Why is this denied?"), await explainer({ policies: name })),
+    ),
   ];
 }
 
 /** @type {(stored: Json) => HTMLElement} */
 function editor(stored) {
   const name = input({ value: stored?.name, required: true, autofocus: true });
-  const source = textarea(stored?.policy ?? EXAMPLE, { class: "code" });
+  const source = textarea(stored?.policy ?? "", { required: true });
   const [findings, conflict] = [div("stack tight"), div("stack slot")];
   /** @type {() => Promise<void>} */
   async function check() {
     const policy = source.value;
-    const result = await lint(policy);
+    const result = policy.trim() && (await lint(policy));
     if (policy === source.value) fill(findings, result);
   }
   let timer = setTimeout(check);
@@ -68,7 +97,7 @@ function editor(stored) {
   return card(
     form(
       "Save",
-      [!stored && field("Name", name), field("Rules", source), findings, conflict],
+      [!stored && field("Name", name), templates(source), codeField("Rules", source), findings, conflict],
       async () => {
         const path = POLICIES + name.value.trim();
         try {
@@ -79,7 +108,7 @@ function editor(stored) {
             expiration: stored?.expiration,
           });
         } catch (error) {
-          if (!/check-and-set/.test(`${error}`)) throw error;
+          if (!hasCode(error, CAS_MISMATCH)) throw error;
           if (!stored) throw new Error("A policy with this name already exists.", { cause: error });
           stored = await read(path);
           return fill(
@@ -88,7 +117,7 @@ function editor(stored) {
               "warning",
               "Not saved: someone else changed this policy to the text below. Save again to replace it with yours.",
             ),
-            h("code", {}, stored.policy),
+            highlighted(stored.policy),
           );
         }
         toast("Policy saved");
@@ -97,6 +126,18 @@ function editor(stored) {
       { cancel: href("policies") },
     ),
   );
+}
+
+/** @type {(source: HTMLTextAreaElement) => HTMLElement} */
+function templates(source) {
+  const menu = select(Object.keys(POLICY_TEMPLATES));
+  const add = button("Add rules", () => {
+    source.value =
+      `${source.value.trimEnd()}\n\n# ${menu.value}\n${policyText(POLICY_TEMPLATES[menu.value])}`.trimStart();
+    source.dispatchEvent(new Event("input", { bubbles: true }));
+    source.focus();
+  });
+  return div("inline", field("Template", menu), add);
 }
 
 /** @type {(policy: string) => Promise<Content>} */
@@ -117,30 +158,39 @@ async function lint(policy) {
 /** @type {Page} */
 export const explain = async ({ path, query }) => [
   header("Check access"),
-  card(explainer({ path, operation: query.operation })),
+  card(await explainer({ path, operation: query.operation })),
 ];
 
-/** @type {(initial: {path?: string, operation?: string, policies?: string}) => HTMLElement} */
-function explainer(initial) {
+/** @type {(initial: {path?: string, operation?: string, policies?: string}) => Promise<HTMLElement>} */
+async function explainer(initial) {
   const path = input({ value: initial.path, required: true, placeholder: "secret/data/app/db" });
   const operation = select(
     ["read", "list", "create", "update", "patch", "delete", "scan"],
     initial.operation,
   );
-  const [names, accessor, result] = [input({ value: initial.policies }), input(), div("stack slot")];
+  const [names, accessor, result] = [
+    picker(
+      "Policies",
+      await namesAt(trimSlashes(POLICIES)),
+      initial.policies ? [initial.policies] : [],
+      "As they are saved.",
+    ),
+    input(),
+    div("stack slot"),
+  ];
   const fields = div(
     "fields",
     field("API path", path),
     field("Operation", operation),
-    field("Policies", names, "Saved policies, separated by commas."),
+    names.element,
     field("Token accessor", accessor, "Used instead of policies. With neither, your token is checked."),
   );
   /** @type {() => Promise<void>} */
   async function check() {
     const subject = accessor.value
       ? { accessor: accessor.value.trim() }
-      : names.value
-        ? { policies: names.value }
+      : names.value().length
+        ? { policies: names.value() }
         : { token: session.get()?.token };
     const request = lookup("sys/policies/explain", {
       ...subject,

@@ -7,13 +7,20 @@ import { go, href, namespace } from "../lib/route.js";
 
 /** Page, label, icon, and the paths of which a token needs one. */
 const MENU = /** @type {const} */ ([
+  ["home", "Home", "home", []],
   ["secrets", "Secrets", "key", []],
   ["policies", "Policies", "policy", ["sys/policies/"]],
-  ["auth", "Users and logins", "login", ["sys/auth", "auth/userpass/", "auth/ldap/", "auth/approle/"]],
+  [
+    "auth",
+    "Users and logins",
+    "login",
+    ["sys/auth", "auth/userpass/", "auth/ldap/", "auth/approle/", "auth/jwt/", "auth/kubernetes/"],
+  ],
   ["identity", "Entities and groups", "person", ["identity/entity", "identity/group"]],
   ["tokens", "Tokens", "token", []],
   ["leases", "Leases", "clock", ["sys/leases/lookup/"]],
   ["approvals", "Approvals", "check", ["sys/control-group/authorize"]],
+  ["namespaces", "Namespaces", "layers", ["sys/namespaces"]],
   ["cluster", "Cluster", "server", ["sys/storage/", "sys/metrics"]],
 ]);
 
@@ -103,5 +110,5 @@ async function signOut() {
     );
   }
   session.set(null);
-  go(href("secrets"));
+  go(href("home"));
 }

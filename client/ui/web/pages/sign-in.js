@@ -3,7 +3,7 @@
 import { ignore, isValid, read, request, session } from "../lib/api.js";
 import { dialog, field, form, input, select } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
-import { href, namespace } from "../lib/route.js";
+import { currentRoute, href, namespace } from "../lib/route.js";
 import { encodePath, randomId } from "../lib/text.js";
 import { header, muted } from "../lib/views.js";
 
@@ -21,11 +21,12 @@ const OIDC_CHANNEL = "oidc-callback";
 
 /** @type {(done: () => void, initialNamespace?: string) => HTMLElement} */
 export function signInForm(done, initialNamespace = namespace()) {
-  const method = select(METHODS, localStorage.getItem("method") ?? "token");
+  const { query } = currentRoute();
+  const method = select(METHODS, query.method ?? localStorage.getItem("method") ?? "token");
   const token = input({ type: "password", required: true, autofocus: true });
   const username = input({ autocomplete: "username", required: true, autofocus: true });
   const password = input({ type: "password", autocomplete: "current-password", required: true });
-  const [role, mount, space] = [input(), input(), input({ value: initialNamespace })];
+  const [role, mount, space] = [input(), input({ value: query.mount }), input({ value: initialNamespace })];
   const [credentials, mountField] = [div("stack"), field("Mount path", mount)];
   /** @type {() => void} */
   function showFields() {
@@ -50,7 +51,7 @@ export function signInForm(done, initialNamespace = namespace()) {
   showFields();
   const more = h(
     "details",
-    { open: Boolean(initialNamespace) },
+    { open: Boolean(initialNamespace || query.mount) },
     h("summary", {}, "More options"),
     div("stack", field("Namespace", space), mountField),
   );
@@ -63,7 +64,7 @@ export function signInForm(done, initialNamespace = namespace()) {
     if (!(await isValid(signedIn))) throw new Error("This token is invalid or has expired.");
     const self = await read("auth/token/lookup-self", signedIn).catch(ignore(403));
     if (!session.get() && !namespace().startsWith(signedIn.namespace)) {
-      history.replaceState(null, "", href("secrets", "", { ns: signedIn.namespace }));
+      history.replaceState(null, "", href("home", "", { ns: signedIn.namespace }));
     }
     session.set({ ...signedIn, name: self?.display_name ?? "token", issued: method.value !== "token" });
     localStorage.setItem("method", method.value);

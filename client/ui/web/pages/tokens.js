@@ -3,14 +3,21 @@
 import { ignore, list, lookup, read, request, session, write } from "../lib/api.js";
 import { button, destructive, linkButton } from "../lib/controls.js";
 import { div, fill, h } from "../lib/dom.js";
+import { ENTITIES, POLICIES } from "../lib/names.js";
+import { Endpoints } from "../lib/openapi.js";
+import { requires } from "../lib/permissions.js";
 import { go, href } from "../lib/route.js";
+import { schemaFields } from "../lib/schema-form.js";
+import { references } from "../lib/schema-view.js";
 import { time } from "../lib/text.js";
-import { details, entry, filtered, header, muted } from "../lib/views.js";
+import { details, entry, filtered, header, muted, queryForm, warnings } from "../lib/views.js";
 
+/** @import {Content} from "../lib/dom.js" */
 /** @import {Json} from "../lib/text.js" */
 
 /** @type {import("../lib/route.js").Page} */
-export async function tokens({ path: accessor }) {
+export async function tokens({ path: accessor, query }) {
+  if (query.view === "new") return create();
   if (accessor) {
     const token = await lookup("auth/token/lookup-accessor", { accessor });
     return [
@@ -18,12 +25,25 @@ export async function tokens({ path: accessor }) {
         token.display_name,
         [["Tokens", href("tokens")]],
         token.renewable &&
-          button("Renew", () => write("auth/token/renew-accessor", { accessor }).then(() => go())),
-        destructive("Revoke", "The token is revoked, with its child tokens and leases.", () =>
-          write("auth/token/revoke-accessor", { accessor }).then(() => go(href("tokens"))),
+          requires(
+            "update",
+            "auth/token/renew-accessor",
+            button("Renew", () => write("auth/token/renew-accessor", { accessor }).then(() => go())),
+          ),
+        requires(
+          "update",
+          "auth/token/revoke-accessor",
+          destructive("Revoke", "The token is revoked, with its child tokens and leases.", () =>
+            write("auth/token/revoke-accessor", { accessor }).then(() => go(href("tokens"))),
+          ),
         ),
       ),
-      details(token),
+      details({
+        ...token,
+        policies: await references(POLICIES, token.policies),
+        entity_id: undefined,
+        entity: token.entity_id && (await references(ENTITIES, [token.entity_id])),
+      }),
     ];
   }
   const home = { namespace: session.get()?.namespace };
@@ -39,23 +59,40 @@ export async function tokens({ path: accessor }) {
       [],
       self.renewable &&
         button("Renew my token", () => request("POST", "auth/token/renew-self", home).then(() => go())),
-      linkButton(
-        "Create token",
-        href("auth", "token/", { tab: "All operations", operation: "POST create" }),
-        "primary",
+      requires(
+        "update",
+        "auth/token/create",
+        linkButton("Create token", href("tokens", "", { view: "new" }), "primary"),
       ),
     ),
     h("h2", {}, "Your token"),
-    details({
-      token: self.id,
-      policies: self.policies,
-      identity_policies: self.identity_policies,
-      expires: self.expire_time ?? "Never",
-    }),
+    details(
+      {
+        token: self.id,
+        policies: self.policies,
+        identity_policies: self.identity_policies,
+        expires: self.expire_time ?? "Never",
+      },
+      ["token"],
+    ),
     h("h2", {}, "All tokens"),
     all
       ? filtered(all.keys, ["Accessor", "Name", "Policies", "Expires"], (one) => (rows[one] ??= row(one)))
       : muted("Listing tokens needs list and sudo on auth/token/accessors."),
+  ];
+}
+
+/** @type {() => Promise<Content>} */
+async function create() {
+  const [{ schema }] = (await Endpoints.load("auth/token/create")).operations;
+  const fields = await schemaFields("auth/token/", schema);
+  return [
+    header("Create token", [["Tokens", href("tokens")]]),
+    queryForm("Create", fields.element, async () => {
+      const response = await write("auth/token/create", fields.value());
+      const { client_token: token, accessor, policies, lease_duration: ttl } = response.auth;
+      return [warnings(response), details({ token, accessor, policies, ttl }, ["token"])];
+    }),
   ];
 }
 

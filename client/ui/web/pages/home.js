@@ -1,0 +1,162 @@
+// What needs attention, and the common tasks.
+
+import { list, mapRequests, mountsOf, read } from "../lib/api.js";
+import { div, h, icon } from "../lib/dom.js";
+import { POLICIES } from "../lib/names.js";
+import { can, requires } from "../lib/permissions.js";
+import { href, namespace } from "../lib/route.js";
+import { count, time } from "../lib/text.js";
+import { deferred, header, properties } from "../lib/views.js";
+import { isUnreachable } from "./cluster.js";
+import { grantedSecrets } from "./mounts.js";
+
+/** @import {Content} from "../lib/dom.js" */
+/** @import {Page} from "../lib/route.js" */
+/** @import {Json} from "../lib/text.js" */
+
+/** A tone, a sentence and a link. @typedef {[string, string, string]} Finding */
+
+/** Label, the capability and path that it needs, and the check. @type {[string, string, string, (path: string) => Promise<Finding[]>][]} */
+const CHECKS = [
+  ["Cluster", "read", "sys/storage/raft/autopilot/state", health],
+  ["Approvals", "list", "sys/control-group/pending/", waiting],
+  ["Revocations", "sudo", "sys/leases/failing", revocations],
+];
+
+/** @type {Page} */
+export async function home() {
+  const [authorities, [database]] = await Promise.all([
+    mountsOf("secret", "pki"),
+    mountsOf("secret", "database"),
+  ]);
+  const [permitted, tracked] = await Promise.all([
+    Promise.all(
+      CHECKS.map(
+        ([label, capability, path]) => !(label === "Cluster" && namespace()) && can(path, capability),
+      ),
+    ),
+    Promise.all(authorities.map((base) => can(`${base}certs/expiring`, "read"))),
+  ]);
+  const rows = CHECKS.filter((_, index) => permitted[index]).map(([label, , path, check]) =>
+    row(label, check(path)),
+  );
+  if (tracked.includes(true))
+    rows.push(row("Certificates", expiring(authorities.filter((_, index) => tracked[index]))));
+  const issuer = authorities.find((base) => !base.endsWith("-root/"));
+  return [
+    header("Home"),
+    div(
+      "tiles",
+      tile("key", "Browse secrets", "Read, edit and share", href("secrets")),
+      requires(
+        "write",
+        `${POLICIES}/*`,
+        tile("login", "Give access", "To a person or an application", href("grant")),
+      ),
+      requires(
+        "update",
+        issuer ? `${issuer}issue/*` : "sys/mounts/pki",
+        tile(
+          "certificate",
+          "Issue a certificate",
+          issuer ? `From ${issuer}` : "Starts by setting up a CA",
+          issuer ? href("secrets", issuer) : href("ca"),
+        ),
+      ),
+      requires(
+        "write",
+        database ? `${database}config/*` : "sys/mounts/database",
+        tile(
+          "database",
+          "Connect a database",
+          "For short-lived users",
+          database
+            ? href("secrets", database, { tab: "Connections", view: "new" })
+            : href("secrets", "", { view: "new", type: "database" }),
+        ),
+      ),
+    ),
+    rows.length > 0 && [h("h2", {}, "What needs attention"), properties(rows)],
+    await grantedSecrets(),
+  ];
+}
+
+/** @type {(symbol: Parameters<typeof icon>[0], label: string, about: string, link: string) => HTMLElement} */
+const tile = (symbol, label, about, link) =>
+  h("a", { class: "tile", href: link }, icon(symbol), div("", h("b", {}, label), h("small", {}, about)));
+
+/** Each check loads and fails by itself. @type {(label: string, findings: Promise<Finding[]>) => [string, Content]} */
+const row = (label, findings) => [
+  label,
+  deferred(
+    findings.then((all) =>
+      div(
+        "stack tight",
+        all.map(([tone, sentence, link]) => h("a", { class: `finding ${tone}`, href: link }, sentence)),
+      ),
+    ),
+  ),
+];
+
+/** @type {(path: string) => Promise<Finding[]>} */
+async function health(path) {
+  const nodes = Object.values((await read(path)).servers);
+  const failing = nodes.filter((node) => !node.healthy || isUnreachable(node));
+  if (!failing.length)
+    return [["good", `${count(nodes.length, "node is", "nodes are")} healthy`, href("cluster")]];
+  return failing.map((node) => [
+    "bad",
+    `${node.name} is ${isUnreachable(node) ? "unreachable" : node.sealed ? "sealed" : "unhealthy"}`,
+    href("cluster"),
+  ]);
+}
+
+/** @type {(path: string) => Promise<Finding[]>} */
+async function waiting(path) {
+  const { keys, key_info } = await list(path);
+  const open = keys.filter((key) => !key_info[key].approved).length;
+  return [
+    [
+      open ? "warning" : "good",
+      open ? `${count(open, "request awaits", "requests await")} approval` : "No request is waiting",
+      href("approvals"),
+    ],
+  ];
+}
+
+/** @type {(path: string) => Promise<Finding[]>} */
+async function revocations(path) {
+  const { lease_count: open } = await read(path, { query: { limit: "1" } });
+  return [
+    [
+      open ? "bad" : "good",
+      open ? `${count(open, "lease has", "leases have")} ended without being revoked` : "None is failing",
+      href("leases", "", { view: "failing" }),
+    ],
+  ];
+}
+
+/** @type {(bases: string[]) => Promise<Finding[]>} */
+async function expiring(bases) {
+  /** @type {Finding[][]} */
+  const all = await mapRequests(bases, async (base) => {
+    /** @type {{certificates: Json[], next: string}} */
+    const { certificates, next } = await read(`${base}certs/expiring`, { query: { limit: "100" } });
+    const first = certificates.find(({ is_ca }) => is_ca) ?? certificates[0];
+    if (!first) return [];
+    const others =
+      certificates.length > 1
+        ? `, and ${next ? "over " : ""}${certificates.length - 1} more in ${base} within 30 days`
+        : "";
+    return [
+      [
+        first.is_ca ? "bad" : "warning",
+        `${first.common_name} expires ${time(first.not_after)}${others}`,
+        href("secrets", base, { tab: "Certificates", show: "30d" }),
+      ],
+    ];
+  });
+  return all.flat().length
+    ? all.flat()
+    : [["good", "None expires within 30 days", href("secrets", bases[0], { tab: "Certificates" })]];
+}

@@ -1,7 +1,11 @@
 // All browser tests, in one browser. The last file kills a node.
 import "./sign-in.js";
 import "./secrets.js";
+import "./folders.js";
 import "./engines.js";
+import "./certificates.js";
+import "./databases.js";
 import "./roles.js";
 import "./access.js";
+import "./onboarding.js";
 import "./cluster.js";

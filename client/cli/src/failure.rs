@@ -2,7 +2,7 @@
 
 use conclave_sdk::{Error, ErrorCode, Operation};
 
-use crate::{Style, exit};
+use crate::{Style, exit, hint};
 
 /// Why a command did not complete.
 #[derive(Debug, thiserror::Error)]
@@ -13,6 +13,9 @@ pub(crate) enum Failure {
     /// An error from the cluster or the network.
     #[error("{0}")]
     Server(String),
+    /// Nothing is stored at this path. Scripts for Vault search for these words.
+    #[error("No value found at {0}")]
+    NoValue(String),
     /// A failed request to an API path.
     #[error(transparent)]
     Api(Box<ApiFailure>),
@@ -30,6 +33,7 @@ pub(crate) struct ApiFailure {
     pub(crate) action: String,
     pub(crate) operation: Operation,
     pub(crate) url: String,
+    pub(crate) hint: Option<String>,
     #[source]
     pub(crate) error: Error,
 }
@@ -39,16 +43,15 @@ impl Failure {
         Self::Local(message)
     }
 
-    /// A missing value, in the words that scripts for Vault search for.
     pub(crate) fn no_value(path: &str) -> Self {
-        Self::Server(format!("No value found at {path}"))
+        Self::NoValue(path.to_owned())
     }
 
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
             Self::NotSent(_) => exit::SUCCESS,
             Self::Local(_) => exit::LOCAL_ERROR,
-            Self::Server(_) => exit::SERVER_ERROR,
+            Self::Server(_) | Self::NoValue(_) => exit::SERVER_ERROR,
             Self::Api(api) if api.error.is_remote() => exit::SERVER_ERROR,
             Self::Api(_) => exit::LOCAL_ERROR,
         }
@@ -57,7 +60,10 @@ impl Failure {
     /// The text for standard error.
     pub(crate) fn render(&self, style: Style) -> String {
         match (style, self) {
-            (Style::Conclave, failure) => format!("error: {failure}\n"),
+            (Style::Conclave, failure) => match failure.hint() {
+                Some(hint) => format!("error: {failure}\nhint: {hint}\n"),
+                None => format!("error: {failure}\n"),
+            },
             (_, Self::Api(api)) => api.in_vault_format(),
             (_, failure) => format!("{failure}\n"),
         }
@@ -70,12 +76,20 @@ impl Failure {
             _ => None,
         }
     }
+
+    fn hint(&self) -> Option<String> {
+        match self {
+            Self::Api(api) => api.hint.clone(),
+            Self::NoValue(path) => hint::for_kv_path(path),
+            _ => None,
+        }
+    }
 }
 
 impl ApiFailure {
     /// The error format of Vault's CLI, which scripts search for `Code: 403` and the message.
     fn in_vault_format(&self) -> String {
-        let Self { action, operation, url, error } = self;
+        let Self { action, operation, url, error, .. } = self;
         match error {
             Error::Refused { code, message, .. } => {
                 let (method, status) = (method(*operation), code.http_status());
@@ -136,6 +150,7 @@ mod tests {
             action: "reading secret/data/a".into(),
             operation: Operation::Read,
             url: "https://127.0.0.1:8200/v1/secret/data/a".into(),
+            hint: None,
             error,
         }))
     }

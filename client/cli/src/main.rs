@@ -30,6 +30,7 @@ mod style;
 
 mod duration;
 mod exit;
+mod hint;
 mod numbers;
 mod yaml;
 
@@ -71,9 +72,10 @@ fn main() -> ExitCode {
         }
         _ => {}
     }
-    let cli = match Cli::try_parse_from(arguments) {
+    let cli = match Cli::try_parse_from(&arguments) {
         Ok(cli) => cli,
-        Err(error) => {
+        Err(mut error) => {
+            hint::add_subcommand(&mut error, &Cli::command(), &arguments);
             // clap also returns `-help` as an error.
             let code = if error.use_stderr() { exit::LOCAL_ERROR } else { exit::SUCCESS };
             let printed = error.print();

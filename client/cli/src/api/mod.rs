@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::failure::ApiFailure;
 use crate::numbers::Exact;
-use crate::{Failure, Response, Style};
+use crate::{Failure, Response, Style, hint};
 pub(crate) use curl::Curl;
 pub(crate) use deleted_version::DeletedVersion;
 
@@ -25,6 +25,7 @@ pub(crate) struct Api {
     curl: Option<Curl>,
     /// Set by `-output-policy`.
     output_policy: bool,
+    has_token: bool,
 }
 
 impl Api {
@@ -35,8 +36,9 @@ impl Api {
         style: Style,
         curl: Option<Curl>,
         output_policy: bool,
+        has_token: bool,
     ) -> Self {
-        Self { logical: client.logical(), client, base, style, curl, output_policy }
+        Self { logical: client.logical(), client, base, style, curl, output_policy, has_token }
     }
 
     pub(crate) fn with_wrap_ttl(self, wrap_ttl: &str) -> Result<Self, Failure> {
@@ -84,7 +86,9 @@ impl Api {
             _ => self.logical.call_with_text(operation, path, query, body).await,
         };
         result.and_then(Response::new).map_err(|error| {
-            Failure::Api(Box::new(ApiFailure { action: action.to_owned(), operation, url, error }))
+            let (action, hint) =
+                (action.to_owned(), hint::for_request(path, self.has_token, &error));
+            Failure::Api(Box::new(ApiFailure { action, operation, url, hint, error }))
         })
     }
 

@@ -1,7 +1,7 @@
 //! `conclave status`.
 
 use clap::Args;
-use conclave_sdk::{NodeStatus, Paused};
+use conclave_sdk::{Error, NodeStatus, Paused};
 use serde_json::{Value, json};
 
 use crate::{Context, Failure, Format, Output, exit, output, response};
@@ -18,12 +18,18 @@ impl Status {
         let format = context.format()?;
         let address = context.node_address()?;
         // Exit code 2 means sealed here, so every error exits with 1.
+        let client = context.client().await;
+        let operator = client.map_err(|failure| Failure::local(failure.to_string()))?.operator();
         let fetch = async {
-            let operator = context.client().await?.operator();
             Ok((operator.status(Some(&address)).await?, operator.paused(Some(&address)).await?))
         };
-        let (mut status, paused) =
-            fetch.await.map_err(|failure: Failure| Failure::local(failure.to_string()))?;
+        let (mut status, paused) = fetch.await.map_err(|error| match error {
+            Error::Unreachable { message, .. } => Failure::local(format!(
+                "cannot reach the node at {address}: {message}; other nodes may be running, so \
+                 try one with -address"
+            )),
+            other => Failure::local(Failure::from(other).to_string()),
+        })?;
         status.version = context.style.version_of_node(status.version);
         let paused = paused.as_ref();
         let Some(field) = &self.field else { return Ok(render_with(&status, paused, format)) };

@@ -86,11 +86,12 @@ impl Context {
     }
 
     async fn connect(&self, token: Option<String>) -> Result<Api, Failure> {
+        let has_token = token.is_some();
         let config = self.config(token)?;
         let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
         let base = self.node_address()?.trim_end_matches('/').to_owned();
         let client = Client::connect_with(config, self.options()).await?;
-        Ok(Api::new(client, base, self.style, curl, self.global.output_policy))
+        Ok(Api::new(client, base, self.style, curl, self.global.output_policy, has_token))
     }
 
     fn curl(&self, config: &Config) -> Result<Curl, Failure> {

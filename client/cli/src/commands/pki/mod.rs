@@ -40,7 +40,9 @@ impl Pki {
         };
         // As in Vault's CLI, every error exits with 1. For `health-check`, 2 is a result.
         result.map_err(|failure| match failure {
-            Failure::Server(_) | Failure::Api(_) => Failure::local(failure.to_string()),
+            Failure::Server(_) | Failure::NoValue(_) | Failure::Api(_) => {
+                Failure::local(failure.to_string())
+            }
             other => other,
         })
     }

@@ -29,9 +29,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let auth = path.starts_with(AUTH_PREFIX);
     let class = if auth { Class::Auth } else { Class::Secret };
     let Some(engine) = cx.kernel.engines.get(class, kind) else {
-        return Err(Error::invalid(format!(
-            "plugin not found in the catalog: {kind:?}; this build has no such engine"
-        )));
+        return Err(unknown_type(cx, class, kind));
     };
     cx.kernel.require_feature_level(engine.feature_level(), &format!("the type {kind:?}"))?;
     let table = cx.kernel.mounts.at(cx.tx)?;
@@ -70,6 +68,29 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     }
     table.rewrite(cx.tx, |mounts| mounts.push(mount))?;
     Ok(Response { warnings, ..Response::empty() })
+}
+
+/// Vault's clients match on the start of this message.
+fn unknown_type(cx: &Context<'_>, class: Class, kind: &str) -> Error {
+    let engines = &cx.kernel.engines;
+    let mut types = Vec::new();
+    for engine in engines.all().filter(|engine| engine.class() == class) {
+        types.extend(engine.versions().iter().map(|it| format!("{}-v{it}", engine.kind())));
+        types.push(engine.kind().to_owned());
+    }
+    // Without the separator, `kv2` is nearer to `kv-v2` than to `kv`.
+    let typed = kind.to_ascii_lowercase().replace("-v", "");
+    let edits = |name: &&String| strsim::damerau_levenshtein(&typed, &name.replace("-v", ""));
+    let advice = if engines.get(Class::Auth, kind).is_some() {
+        "it is an auth method, not a secrets engine".to_owned()
+    } else if engines.get(Class::Secret, kind).is_some() {
+        "it is a secrets engine, not an auth method".to_owned()
+    } else if let Some(similar) = types.iter().min_by_key(edits).filter(|it| edits(it) <= 1) {
+        format!("did you mean {similar:?}?")
+    } else {
+        format!("this build has {}", types.join(", "))
+    };
+    Error::invalid(format!("plugin not found in the catalog: {kind:?}; {advice}"))
 }
 
 fn check_version(mount: &MountRecord, engine: &dyn Engine) -> Result<(), Error> {

@@ -18,6 +18,7 @@ mod noisy_tenant;
 mod pki;
 mod plot;
 mod provider_login;
+mod regions;
 mod replica;
 mod sdk;
 mod watch;
@@ -93,6 +94,8 @@ enum Command {
     PkiLarge(pki::LargeArguments),
     /// Plot the measured memory use and failover times.
     Plot(plot::Arguments),
+    /// Latency, lag, switchover and promotion with two regions.
+    Regions(regions::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
     Replica(replica::Arguments),
     /// Watch latency beside etcd, the time to the agent's rendered file, and the cost of many watchers.
@@ -147,6 +150,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Pki(arguments)) => pki::run(arguments).await,
         Some(Command::PkiLarge(arguments)) => pki::run_large(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),
+        Some(Command::Regions(arguments)) => regions::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
         Some(Command::Watch(arguments)) => Box::pin(watch::run(arguments)).await,
         None => measure_load(arguments.load).await,

@@ -83,9 +83,8 @@ fn promotion_time(cluster: &mut Regions) -> anyhow::Result<Duration> {
     cluster
         .api("east")
         .wait_for("sys/storage/raft/region/promote", |plan| plan["possible"] == true);
-    command(cluster, "east", &["promote", "-yes", &cluster.shares[0]])?;
     timed(|| {
-        command(cluster, "east", &["promote", "-yes", &cluster.shares[1]])?;
+        command(cluster, "east", &["promote", &cluster.shares[0], &cluster.shares[1]])?;
         Ok(cluster.api("east").retry("POST", SECRET, secret()))
     })
 }

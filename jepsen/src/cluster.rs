@@ -341,6 +341,12 @@ impl Cluster {
     /// Starts a new node with the first node's settings, and returns its index. It joins with the
     /// cluster's join secret.
     pub(crate) fn add(&mut self, name: &str) -> anyhow::Result<usize> {
+        let index = self.prepare_member(name)?;
+        self.restart(index).map(|()| index)
+    }
+
+    /// Like [`add`](Self::add), without starting the node.
+    pub(crate) fn prepare_member(&mut self, name: &str) -> anyhow::Result<usize> {
         let node = self.prepare_outsider(name)?;
         let (own, mut shared) = (node.config()?, self.node(0).config()?);
         let first = json!({
@@ -353,7 +359,6 @@ impl Cluster {
         let index = self.size();
         self.processes.nodes.push(node);
         self.node_ids.push(0);
-        self.restart(index)?;
         Ok(index)
     }
 

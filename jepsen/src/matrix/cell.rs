@@ -115,7 +115,7 @@ impl Cell {
         }
         let faults = Box::pin(self.inject_faults(&mut injector, history));
         Box::pin(self.workload.run(Driver { nodes, history, rate, seed }, faults)).await?;
-        members::wait_equal(&admin, self.nodes).await
+        members::wait_equal(&admin, self.nodes + usize::from(self.nemesis.is_regional())).await
     }
 
     /// Alternates between healthy periods and faults. On a slow machine, it takes longer rather

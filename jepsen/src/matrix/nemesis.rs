@@ -3,6 +3,8 @@
 //! A fault touches only the cell's own processes and files: partitions use proxies, clock jumps a
 //! preloaded library, and full disks the nodes' size limit.
 
+mod regions;
+
 use std::time::Duration;
 
 use anyhow::Context;
@@ -40,6 +42,20 @@ pub(crate) enum Nemesis {
     DiskFull,
     /// Replace the release given by --old with this build, one node at a time
     Upgrade,
+    /// Cut off or kill the leader's region, in a cluster with a tiebreaker
+    RegionLoss,
+    /// Slow and interrupt the link between the voters' region and the replicas'
+    SlowLink,
+    /// Move the voters to the other region, and sometimes kill the leader meanwhile
+    Switchover,
+    /// Lose the voters' region, promote the replicas, and bring the old region back
+    Promotion,
+}
+
+impl Nemesis {
+    pub(super) fn is_regional(self) -> bool {
+        matches!(self, Self::RegionLoss | Self::SlowLink | Self::Switchover | Self::Promotion)
+    }
 }
 
 /// Injects one nemesis's faults into a cluster.
@@ -78,6 +94,9 @@ impl<'a> Injector<'a> {
                     clocks.set(node, 0)?;
                     clocks.restart(cluster, node)?;
                 }
+            }
+            _ if nemesis.is_regional() => {
+                links = Some(Box::pin(regions::install(nemesis, testbed)).await?);
             }
             _ => {
                 cluster.kill_all().await?;
@@ -125,6 +144,9 @@ impl<'a> Injector<'a> {
     }
 
     fn choose(&mut self, round: usize, leader: usize) -> Fault {
+        if self.nemesis.is_regional() {
+            return self.choose_region(round, leader);
+        }
         let count = self.testbed.nodes.len();
         let minority = count / 2;
         let (first, size) = match (self.nemesis, round % 3) {
@@ -158,10 +180,14 @@ impl<'a> Injector<'a> {
             Nemesis::Membership => format!("remove {targets}"),
             Nemesis::DiskFull => format!("fill the disk of {targets}"),
             Nemesis::Upgrade => format!("restart {targets} with the current build"),
+            Nemesis::RegionLoss => format!("lose the region of {targets}"),
+            Nemesis::SlowLink => format!("slow and interrupt the link to {others}"),
+            Nemesis::Switchover => format!("switch over from {targets} to {others}"),
+            Nemesis::Promotion => format!("lose {targets} and promote {others}"),
         }
     }
 
-    async fn inject(&self, fault: &Fault) -> anyhow::Result<()> {
+    async fn inject(&mut self, fault: &Fault) -> anyhow::Result<()> {
         let cluster = &self.testbed.cluster;
         for (index, &node) in fault.targets.iter().enumerate() {
             match self.nemesis {
@@ -174,6 +200,11 @@ impl<'a> Injector<'a> {
                 Nemesis::Clock => self.clocks().set(node, JUMPS_S[(fault.round + index) % 2])?,
                 Nemesis::Membership => self.remove(&node_name(node)).await?,
                 Nemesis::DiskFull => disk_full::set_full(cluster, node, true)?,
+                // These act on all targets at once.
+                Nemesis::RegionLoss => return self.lose_region(fault).await,
+                Nemesis::SlowLink => return self.flap(fault).await,
+                Nemesis::Switchover => return Box::pin(self.switch_over(fault)).await,
+                Nemesis::Promotion => return Box::pin(self.promote(fault)).await,
             }
         }
         if self.nemesis == Nemesis::Clock {
@@ -203,7 +234,15 @@ impl<'a> Injector<'a> {
                 let full = members.iter().any(|member| member.name == target && member.unfit);
                 full.then(|| format!("{target} reports that it cannot lead"))
             }
-            Nemesis::PartitionBridge => failed_request(history, start, &fault.others),
+            Nemesis::PartitionBridge | Nemesis::SlowLink => {
+                failed_request(history, start, &fault.others)
+            }
+            Nemesis::Promotion => {
+                let state = self.testbed.autopilot_state(fault.others[0]).await?;
+                state["servers"][&target]
+                    .is_null()
+                    .then(|| format!("{target} is no longer a member"))
+            }
             _ if fault.targets.contains(&fault.leader) && !fault.others.is_empty() => {
                 let leader =
                     self.testbed.leader().await.filter(|new| fault.others.contains(new))?;
@@ -225,6 +264,10 @@ impl<'a> Injector<'a> {
                 Nemesis::Clock => self.clocks().set(node, 0)?,
                 Nemesis::Membership => cluster.rejoin(node).await?,
                 Nemesis::DiskFull => disk_full::set_full(cluster, node, false)?,
+                Nemesis::RegionLoss
+                | Nemesis::SlowLink
+                | Nemesis::Switchover
+                | Nemesis::Promotion => return self.restore_region(fault).await,
             }
         }
         Ok(())

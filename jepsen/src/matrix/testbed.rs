@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Context;
 use conclave_sdk::NodeStatus;
 use futures::future::join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, is_leader};
 use crate::http::NodeClient;
@@ -17,6 +17,8 @@ pub(super) struct Testbed {
     pub(super) admin: conclave_sdk::Client,
     /// HTTP access to each node with the root token.
     pub(super) nodes: Vec<NodeClient>,
+    /// With regions, not every member votes, and the last one has no entry in `nodes`.
+    pub(super) has_regions: bool,
 }
 
 impl Testbed {
@@ -26,7 +28,12 @@ impl Testbed {
         let cluster = Cluster::start_with(program, &arguments).await?;
         let patch = json!({"storage": {"raft": {"snapshot_entries": SNAPSHOT_ENTRIES}}});
         (0..nodes).try_for_each(|node| cluster.node(node).configure(&patch))?;
-        Ok(Self { admin: cluster.client().await?, nodes: cluster.http_all()?, cluster })
+        Ok(Self {
+            admin: cluster.client().await?,
+            nodes: cluster.http_all()?,
+            cluster,
+            has_regions: false,
+        })
     }
 
     /// The node that claims leadership in the highest term.
@@ -39,6 +46,9 @@ impl Testbed {
 
     /// Waits until every node is an unsealed voter that knows a leader. Returns the leader.
     pub(super) async fn wait_healthy(&self) -> anyhow::Result<usize> {
+        if self.has_regions {
+            return self.wait_healthy_regions().await;
+        }
         let mut members = Vec::new();
         let healthy = poll(RECOVERY_MAX, "a healthy cluster", async || {
             let serves = |status: &&NodeStatus| !status.sealed && status.leader_id != 0;
@@ -48,6 +58,28 @@ impl Testbed {
             self.leader().await.filter(|_| serving.min(voters) == self.nodes.len())
         });
         Box::pin(healthy).await.with_context(|| format!("the members are {members:?}"))
+    }
+
+    /// Waits until autopilot has nothing left to do. Returns the leader.
+    async fn wait_healthy_regions(&self) -> anyhow::Result<usize> {
+        let mut state = Value::Null;
+        let healthy = poll(RECOVERY_MAX, "healthy regions", async || {
+            state = self.autopilot_state(0).await?;
+            let servers = state["servers"].as_object()?;
+            let settled = servers.values().filter(|server| server["role"] != "learner").count();
+            let leader = self.leader().await?;
+            let is_healthy = state["healthy"] == true
+                && state["switchover"].is_null()
+                && settled == self.cluster.size()
+                && state["servers"][node_name(leader)]["sealed"] == false;
+            is_healthy.then_some(leader)
+        });
+        Box::pin(healthy).await.with_context(|| format!("autopilot's state is {state}"))
+    }
+
+    pub(super) async fn autopilot_state(&self, node: usize) -> Option<Value> {
+        let response = self.nodes[node].get("sys/storage/raft/autopilot/state").await.ok()?;
+        response.json().get("data").cloned()
     }
 
     pub(super) fn copy_logs(&self, directory: &Path) -> anyhow::Result<()> {

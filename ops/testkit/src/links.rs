@@ -102,6 +102,12 @@ impl Links {
         self.network.lock().cuts.extend(pairs.flat_map(|(one, two)| [(one, two), (two, one)]));
     }
 
+    /// Heals the cuts between two nodes.
+    pub fn reconnect(&self, one: usize, two: usize) {
+        self.network.lock().cuts.retain(|link| ![(one, two), (two, one)].contains(link));
+        self.network.healed.notify_all();
+    }
+
     /// Heals every cut. Delays stay.
     pub fn heal(&self) {
         self.network.lock().cuts.clear();

@@ -27,6 +27,10 @@ pub(crate) struct Arguments {
 /// Upgrades a cluster under every workload of the fault matrix, and checks each history.
 const UPGRADE_MATRIX: &str = "matrix --nemesis upgrade --nodes 3 --seconds 20 --old";
 
+/// The faults of regions, with linearizable and with local reads.
+const REGION_MATRIX: &str = "matrix --nemesis region-loss,slow-link,switchover,promotion \
+                             --workload register,revocation,bounded-staleness --seconds 20";
+
 /// The server without any optional engine must still compile.
 const MINIMAL_SERVER: &str = "check --locked -p conclave-server --no-default-features";
 
@@ -94,6 +98,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         }
         upgrades(&report, &servers);
         report.program("fault tests", "conclave-jepsen", &[faults]);
+        report.program("faults of regions", "conclave-jepsen", &words(REGION_MATRIX));
         report.program("big state", "conclave-benches", &words(BIG_STATE));
         for (name, selection) in TESTS {
             let mut tests = step::cargo(&["test", "--locked", "--quiet"]);

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use conclave_sdk::Client;
+use conclave_testkit::Links;
 use conclave_testkit::Signal;
 use serde_json::json;
 use tokio::task::JoinHandle;

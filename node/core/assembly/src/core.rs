@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_barrier::{Barrier, NewBarrier};
+use conclave_history::History;
 use conclave_kernel::audit_devices::AuditHead;
 use conclave_kernel::join_tokens::{self, JoinToken};
 use conclave_kernel::kernel::CoreParts;
@@ -33,6 +34,7 @@ pub struct Core {
     revocations: Arc<RevocationRetries>,
     watchers: Arc<Hub>,
     cors: CorsCache,
+    history: Arc<History>,
 }
 
 /// The system API, and the hooks through which the kernel reaches MFA and OIDC.
@@ -41,6 +43,7 @@ fn extensions() -> Extensions {
         conclave_sys_api::routes(),
         txn::routes(),
         watch::routes(),
+        conclave_history::routes(),
         conclave_token_api::routes(),
         conclave_identity_api::routes(),
         conclave_mfa::routes(),
@@ -69,8 +72,10 @@ impl Core {
 
     /// [`Self::open`] with the settings from the node's configuration.
     pub fn open_with(parts: CoreParts, settings: Settings) -> Result<Self, Error> {
+        let pipeline = Pipeline::open(parts, settings, extensions())?;
         Ok(Self {
-            pipeline: Pipeline::open(parts, settings, extensions())?,
+            history: History::new(&pipeline.kernel),
+            pipeline,
             maintenance: Maintenance::default(),
             revocations: Arc::default(),
             watchers: Arc::default(),
@@ -222,6 +227,11 @@ impl Core {
     /// `InvalidRequest` if a log is behind its anchor. The other heads are still committed.
     pub async fn anchor_audit(&self, node: &str, heads: &[AuditHead]) -> Result<(), Error> {
         self.kernel().audit_devices.anchor(node, heads).await
+    }
+
+    /// This node's part of the access history. It records nothing until it is started.
+    pub fn history(&self) -> &Arc<History> {
+        &self.history
     }
 
     /// Creates a join token. `ttl` is at most ten minutes.

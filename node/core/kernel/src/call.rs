@@ -7,11 +7,12 @@ use conclave_barrier::Transaction;
 use conclave_mount::{Computed, MountView};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
-use crate::request::without_caller;
+use crate::observer::{Deferred, Observed};
+use crate::request::{PassCodes, without_caller};
 use crate::request_audit::AuditContext;
-use crate::routing::Location;
+use crate::routing::{Location, Target};
 use crate::tokens::token_id;
-use crate::{Error, ErrorCode, Kernel, Request, errors};
+use crate::{Error, ErrorCode, Kernel, Request, Response, Token, errors};
 
 /// An authorized request.
 pub struct Call<'a> {
@@ -28,6 +29,7 @@ pub struct Call<'a> {
     /// Results of expensive work, shared by all attempts.
     pub computed: &'a Computed,
     pub(crate) audit: &'a AuditContext<'a>,
+    pub(crate) deferred: &'a Deferred,
 }
 
 impl Call<'_> {
@@ -69,6 +71,60 @@ impl Call<'_> {
             tx,
         )?;
         ChildAccess::new(kernel, caller.record.namespace()?, rights.acl, tx)
+    }
+
+    /// Whether the caller could send the same request in the namespace with this full path.
+    pub fn is_allowed_in(&self, kernel: &Kernel, namespace: &str) -> bool {
+        let (sent, path) = (self.request, &*self.location.path);
+        let request = Request {
+            id: sent.id.clone(),
+            path: path.as_str().to_owned(),
+            namespace: namespace.to_owned(),
+            token: sent.token.as_ref().map(|token| Token::new(token.expose().to_owned())),
+            body: sent.body.clone(),
+            query: sent.query.clone(),
+            headers: sent.headers.clone(),
+            forwarded_from: String::new(),
+            idempotency: None,
+            codes: PassCodes::default(),
+            kv_mount: String::new(),
+            ..*sent
+        };
+        authorization::decide(kernel, &request, path, &[], self.now_ms, &mut kernel.transaction())
+            .is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+    }
+
+    /// Shows a handler's response to the kernel's observer.
+    pub(crate) fn observe(
+        &self,
+        kernel: &Kernel,
+        target: &Target,
+        response: &Response,
+        login_private: &[u8],
+        tx: &mut Transaction,
+    ) -> Result<(), Error> {
+        let (Some(observer), None) = (kernel.observer.get(), self.permit.awaited()) else {
+            return Ok(());
+        };
+        let (mount, pattern, path) = match target {
+            Target::System { route, path, .. } => (None, route.pattern, path),
+            Target::Mount { mount, route, path, .. } => {
+                (Some(mount), route.map_or("", |route| route.pattern), path)
+            }
+        };
+        let observed = Observed {
+            request: self.request,
+            namespace: self.location.namespace.id()?,
+            caller: self.permit.caller.as_ref().map(|caller| (&caller.hash, &caller.record)),
+            mount,
+            pattern,
+            path,
+            response,
+            login_private,
+            now_ms: self.now_ms,
+            deferred: self.deferred,
+        };
+        observer.observe(&observed, tx)
     }
 
     /// Whether the request has a valid token that is neither a wrapping token nor limited in uses.

@@ -42,6 +42,7 @@ pub(crate) async fn serve(
     let cx = host.context(&request).with_headers(&call.request.headers);
     let mut response = engine.serve(cx).await;
     let (details, issue) = (host.login, host.issue);
+    follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());
     follow_up.commits_error = host.commits_on_error && response.is_err();
     let keeps_writes = response.is_ok() || follow_up.commits_error;
@@ -77,6 +78,8 @@ pub(crate) struct FollowUp {
     pub(crate) has_written: bool,
     /// Whether this attempt runs as a read.
     pub(crate) is_read: bool,
+    /// What an auth method keeps with the token of its login.
+    pub(crate) login_private: bytes::Bytes,
 }
 
 impl FollowUp {

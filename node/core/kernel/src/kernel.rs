@@ -1,7 +1,7 @@
 //! The state that all requests on an unsealed node share.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use conclave_barrier::{Barrier, NamespaceId, Transaction};
@@ -16,6 +16,7 @@ use crate::ceremony_state::{CeremonyLimiter, Recipients};
 use crate::locks::{JobLocks, MountHolds, PathLocks, ReportSlots};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
+use crate::observer::Observer;
 use crate::operator::Operator;
 use crate::system_route::SystemRoute;
 use crate::tokens::TokenCache;
@@ -56,6 +57,8 @@ pub struct Kernel {
     pub settings: Settings,
     pub(crate) services: Services,
     pub(crate) workload_token: WorkloadTokenSigner,
+    /// Sees every successful request, once it is set.
+    pub observer: OnceLock<Arc<dyn Observer>>,
 
     /// The namespace table and namespace keys.
     pub namespaces: Namespaces,
@@ -104,6 +107,7 @@ impl Kernel {
                 workers: engines.key_workers.clone().unwrap_or_else(|| workers.clone()),
                 cache: RowCache::default(),
             },
+            observer: OnceLock::new(),
             namespaces: Namespaces::default(),
             mounts: MountCache::open(&barrier, settings.clone())?,
             policies: AclCache::default(),

@@ -50,6 +50,7 @@ pub mod spent_codes;
 
 // The state that everything above shares.
 pub mod kernel;
+pub mod observer;
 
 // Stored records and their caches.
 mod acl_cache;

@@ -28,6 +28,7 @@ use crate::control_group::HeldRequest;
 use crate::endpoint::Endpoint;
 use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
+use crate::observer::Deferred;
 use crate::quotas::Quotas;
 use crate::request_audit::AuditContext;
 use crate::{
@@ -64,8 +65,8 @@ async fn attempt<'a>(
     use_count::prepay(kernel, &target, &permit, &tx).await?;
 
     // 4. Run the engine or the system handler.
-    let call =
-        Call { request, location: &location, permit: &permit, now_ms, unique, computed, audit };
+    let (location, permit, deferred) = (&location, &permit, &Deferred::default());
+    let call = Call { request, location, permit, now_ms, unique, computed, audit, deferred };
     let (result, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
 
     // 5. Wrap the response and commit.
@@ -76,6 +77,7 @@ async fn attempt<'a>(
         start.check_commit(&result, &tx)?;
         commit::commit_if_needed(run, &call, &target, result, tx, follow_up).await?
     };
+    deferred.run();
     Ok(outcome.for_caller(&target))
 }
 

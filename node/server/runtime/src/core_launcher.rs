@@ -67,6 +67,7 @@ impl CoreLauncher {
             workers: self.engines.workers(),
         };
         let core = Core::open_with(parts, self.base.config.settings.clone())?;
+        core.history().start();
         self.replica.reissue_certificate_if_ca_changed(running, &core);
         self.autopilot.delay_promotions(running);
         self.base.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));

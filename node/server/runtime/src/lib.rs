@@ -37,6 +37,7 @@ mod announce;
 mod autopilot;
 mod backups;
 mod health;
+mod history;
 mod key_ceremonies;
 mod membership;
 mod peer_unseal;

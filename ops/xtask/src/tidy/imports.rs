@@ -115,6 +115,7 @@ const TABLE: &[(&str, &[&str])] = &[
         ],
     ),
     ("conclave-token-api", &["barrier", "kernel", "mount"]),
+    ("conclave-history", &["barrier", "kernel", "mount"]),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),
     ("conclave-oidc", &["barrier", "jose", "kernel", "mount", "policy"]),
     ("conclave-identity-api", &["barrier", "kernel", "mfa", "mount"]),
@@ -127,6 +128,7 @@ const TABLE: &[(&str, &[&str])] = &[
         &[
             "audit",
             "barrier",
+            "history",
             "identity-api",
             "kernel",
             "mfa",

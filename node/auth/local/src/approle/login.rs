@@ -32,6 +32,8 @@ pub(super) async fn log_in(mut cx: Context<'_>, body: LoginBody) -> Result<Login
         }
         metadata.clone_from(&record.metadata);
         record.spend(cx.storage(), &role, &accessor, request.now_ms)?;
+        // The access history links the token to its secret ID by this accessor.
+        cx.keep_with_token(accessor);
     }
     if !Networks::parse(&role.login_cidrs)?.admit(address) {
         return Err(wrong_address());

@@ -93,6 +93,21 @@ impl<'a> MountHost<'a> {
 }
 
 impl Kernel {
+    /// Runs a route of a mount in `tx`, without authorization or audit. `tx` must be in the mount's
+    /// namespace. The route must issue no token or lease.
+    pub async fn serve_in_mount(
+        &self,
+        tx: &mut Transaction,
+        mount: &MountRecord,
+        request: &Request,
+    ) -> Result<conclave_mount::Response, Error> {
+        if mount.upgrading {
+            return Err(crate::errors::upgrading());
+        }
+        let mut host = MountHost::new(self, tx, mount, request.now_ms);
+        self.engines.of(mount)?.serve(host.context(request)).await
+    }
+
     /// Serves a read of a mount without authorizing or auditing it, for a report that has been
     /// authorized as a whole. `tx` must be in the mount's namespace.
     pub async fn read_mount(

@@ -105,7 +105,7 @@ impl OutgoingRecord {
     }
 
     /// Whether the revocation still has to succeed. False if only a precautionary repeat remains.
-    pub(super) fn is_outstanding(&self) -> bool {
+    pub fn is_outstanding(&self) -> bool {
         !self.again || self.failures > 0
     }
 

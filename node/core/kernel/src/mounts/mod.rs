@@ -24,6 +24,9 @@ pub use record::{GENERIC, MountRecord};
 pub use registry::EngineRegistry;
 pub use storage::MountStorage;
 
+/// The reserved mount of the access history. Writes to it leave the core's caches valid.
+pub const HISTORY_ID: conclave_barrier::MountId = conclave_barrier::MountId(*b"access-history\0\0");
+
 /// The mount table as it is stored, in one row: tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 struct MountTableRecord {

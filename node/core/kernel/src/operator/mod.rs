@@ -96,6 +96,12 @@ pub trait Operator: KeyCeremonies {
         FEATURE_LEVEL
     }
 
+    /// Makes every member commit its pending access history, and returns the names of those that
+    /// did. `None` for a simulated node, which has no peers.
+    fn flush_history(&self) -> BoxFuture<'_, Option<Vec<String>>> {
+        Box::pin(async { None })
+    }
+
     /// Metrics of this node in Prometheus' text format.
     fn metrics(&self) -> String;
 

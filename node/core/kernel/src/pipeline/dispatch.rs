@@ -30,6 +30,9 @@ pub(super) async fn dispatch(
         run.audit.restart_as_write();
         return Err(Interrupt::Retry);
     }
+    if let Ok(response) = &result {
+        call.observe(run.kernel, target, response, &follow_up.login_private, tx)?;
+    }
     let result = result.and_then(|response| call.permit.filter(&call.location.path, response));
     Ok((result.map(|response| call.permit.add_warnings(response)), follow_up))
 }

@@ -106,7 +106,10 @@ impl Runner<'_> {
             false => Ok(Response { data: data.clone(), ..Response::empty() }),
         };
         outer.audit.defer(index, request.clone(), audit.leave_open(), audited);
-        response?;
+        let response = response?;
+        if data.is_some() || !(self.dry_run || request.operation.reads()) {
+            call.observe(kernel, &target, &response, &[], self.tx)?;
+        }
         self.check_size(data.as_ref().map_or(0, Bytes::len))?;
         let data = data.map(|data| secret.engine.data(&data)).transpose();
         let data = data.map_err(|_| Error::internal("the response to a read has no secret"))?;

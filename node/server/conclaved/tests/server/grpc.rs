@@ -76,6 +76,12 @@ pub(crate) async fn committed_index(client: &Client) -> anyhow::Result<u64> {
     Ok(client.operator().status(None).await?.committed_index)
 }
 
+/// The commit index once the pending access history is committed, which a query causes.
+pub(crate) async fn settled_index(client: &Client) -> anyhow::Result<u64> {
+    client.logical().call(Operation::Read, "sys/access/last-use", None).await?;
+    committed_index(client).await
+}
+
 /// The pause between two polls.
 pub(crate) async fn pause() {
     conclave_server::system::ports().clock.sleep(Duration::from_millis(100)).await;

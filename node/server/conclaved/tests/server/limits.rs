@@ -4,7 +4,7 @@ use anyhow::{Context, ensure};
 use conclave_proto::ErrorCode;
 use serde_json::{Value, json};
 
-use crate::grpc::{committed_index, connect, mount_secret, new_cluster};
+use crate::grpc::{committed_index, connect, mount_secret, new_cluster, settled_index};
 
 /// The size limit of one value.
 const VALUE_BYTES: usize = 1 << 20;
@@ -33,7 +33,7 @@ async fn the_largest_value_round_trips_and_a_larger_one_is_not_proposed() -> any
     }
 
     // The SDK's session is open already, so a refused write has no other reason to commit an entry.
-    let before = committed_index(&client).await?;
+    let before = settled_index(&client).await?;
     for (value, beside) in [(VALUE_BYTES + 1, 0), (VALUE_BYTES, SPARE_BYTES + 1), (3 << 20, 0)] {
         let longer = data(value, beside);
         let refused = kv.put("grpc", &longer, None).await.err().context("it is too long")?;

@@ -12,7 +12,9 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use serde_json::json;
 
-use crate::grpc::{committed_index, connect, init, mount_secret, new_cluster, save_backup, unseal};
+use crate::grpc::{
+    committed_index, connect, init, mount_secret, new_cluster, save_backup, settled_index, unseal,
+};
 use crate::nodes::start_tls;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -30,7 +32,7 @@ async fn a_refused_backup_proposes_nothing() -> anyhow::Result<()> {
     client.kv("secret").put("a", &json!({"n": 2}), None).await?;
     let second = save_backup(&client).await?;
 
-    let before = committed_index(&client).await?;
+    let before = settled_index(&client).await?;
     for (what, backup) in [
         ("of another cluster", foreign),
         ("cut", second[..second.len() - 40].to_vec()),

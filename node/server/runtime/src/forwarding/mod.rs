@@ -3,6 +3,7 @@
 //! Reads run locally, and anything that may write runs on the leader. A request waits for an
 //! election, but is never repeated once it may have been executed.
 
+pub(crate) mod history;
 pub(crate) mod wire;
 
 use std::pin::{Pin, pin};
@@ -87,6 +88,12 @@ impl Forwarder {
             Ok(Forwarded::AuditHeads(heads)) => {
                 let node = running.member_name(route.from);
                 core.anchor_audit(&node, &heads).await.map(|()| Response::empty())
+            }
+            Ok(Forwarded::History(batch)) => {
+                let link = history::Link { transport: &self.transport, running, core };
+                let mut serve = Box::pin(link.serve(route.from, batch));
+                let served = self.while_unsealed(core, serve.as_mut()).await;
+                served.unwrap_or_else(|| Err(sealed())).map(|()| Response::empty())
             }
             Err(error) => Err(error),
         };

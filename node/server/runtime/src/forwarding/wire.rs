@@ -62,12 +62,28 @@ pub(crate) fn encrypt_audit_heads(
     Ok((v1::ForwardRequest { from: route.from, sealed }, id))
 }
 
+/// Encrypts a [`Forwarded::History`].
+pub(crate) fn encrypt_history(
+    cipher: &PeerCipher,
+    route: Route,
+    body: Bytes,
+) -> Result<(v1::ForwardRequest, EnvelopeId), Error> {
+    let message = v1::ForwardedRequest { operation: HISTORY_OPERATION, body, ..Default::default() };
+    let (sealed, id) = cipher.encrypt_request(route, &message.encode_to_vec()).map_err(internal)?;
+    Ok((v1::ForwardRequest { from: route.from, sealed }, id))
+}
+
+/// No client's [`Operation`] has this number.
+const HISTORY_OPERATION: u32 = 1000;
+
 /// A message from a member to the leader.
 pub(crate) enum Forwarded {
     /// A client's request.
     Request(Box<Request>),
     /// The latest sequence number and hash of each of the member's audit logs.
     AuditHeads(Vec<AuditHead>),
+    /// A batch of access history. If it is empty, any member is to commit its own.
+    History(Bytes),
 }
 
 /// [`decrypt_forwarded`] for a message that must be a client's request.
@@ -79,7 +95,7 @@ pub(crate) fn decrypt_request(
     let (forwarded, id) = decrypt_forwarded(cipher, route, sealed)?;
     let request = forwarded.and_then(|forwarded| match forwarded {
         Forwarded::Request(request) => Ok(*request),
-        Forwarded::AuditHeads(_) => Err(unreadable()),
+        Forwarded::AuditHeads(_) | Forwarded::History(_) => Err(unreadable()),
     });
     Ok((request, id))
 }
@@ -99,6 +115,7 @@ pub(crate) fn decrypt_forwarded(
         .map_err(|_| unreadable())
         .and_then(|mut message| match message.audit_heads.take() {
             Some(heads) => from_wire_heads(heads).map(Forwarded::AuditHeads),
+            None if message.operation == HISTORY_OPERATION => Ok(Forwarded::History(message.body)),
             None => from_wire(message).map(|request| Forwarded::Request(Box::new(request))),
         });
     Ok((forwarded, id))

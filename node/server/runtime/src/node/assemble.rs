@@ -18,6 +18,7 @@ use crate::data_dir::DataDir;
 use crate::engines::Engines;
 use crate::forwarding::Forwarder;
 use crate::health::HealthCheck;
+use crate::history::HistoryWriter;
 use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
@@ -84,6 +85,7 @@ impl Node {
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
+                history: HistoryWriter::new(&base, &transport),
                 base,
                 metrics,
                 console: plugins.console,

@@ -40,6 +40,7 @@
 //! | `autopilot` | Removes dead members, delays promotions | The members' health |
 //! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
 //! | `health` | Decides whether the node is ready | When it last led or caught up |
+//! | `history` | Sends the access history to the leader, and compacts it there | |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
 //! | `membership` | Admits and removes members | The names being admitted |
 //! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
@@ -83,6 +84,7 @@ use crate::base::Base;
 use crate::config::{Config, Extensions, SpaceLimits};
 use crate::forwarding::Forwarder;
 use crate::health::HealthCheck;
+use crate::history::HistoryWriter;
 use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
@@ -118,6 +120,7 @@ pub struct Node {
     schedules: Arc<BackupScheduler>,
     backups: Arc<Backups>,
     health: Arc<HealthCheck>,
+    history: Arc<HistoryWriter>,
     ceremonies: Arc<Ceremonies>,
     membership: Arc<Membership>,
     peer_unsealer: Arc<PeerUnsealer>,
@@ -193,6 +196,7 @@ impl Node {
         self.initializer.spawn_first_start();
         self.housekeeper.spawn();
         self.health.spawn();
+        self.history.spawn();
         if let Some(scaler) = &self.scaler {
             scaler.spawn();
         }
@@ -220,7 +224,7 @@ impl Node {
     pub async fn close(&self) {
         // Block further phase changes. Wait only briefly for one that is in progress.
         let _transition = self.base.ports.within(CLOSE_WAIT_MAX, self.base.lock_transition()).await;
-        self.auditor.close().await;
+        futures::join!(self.history.close(), self.auditor.close());
         self.replica.close().await;
         if let Some(scaler) = &self.scaler {
             scaler.finish_stop();

@@ -51,6 +51,10 @@ impl Operator for Node {
         self.membership.feature_level()
     }
 
+    fn flush_history(&self) -> BoxFuture<'_, Option<Vec<String>>> {
+        Box::pin(async { Some(self.history.flush_members().await) })
+    }
+
     fn metrics(&self) -> String {
         self.metrics.render()
     }

@@ -1,0 +1,274 @@
+//! Merges a namespace's journal into a new base, and applies the retention and size limits.
+//!
+//! The new base is written beside the old one, and one log entry makes it current. A new leader
+//! deletes whatever an interrupted compaction left behind.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::transaction::{ROWS_MAX, update};
+use conclave_kernel::{Error, ErrorCode, Kernel, errors};
+use futures::lock::Mutex;
+use prost::Message;
+
+use crate::config::{Config, DAY_MS};
+use crate::journal::{self, BASE, Evicted, Head, INBOX, JOURNAL, Segments, yield_now};
+use crate::record::{
+    Access, Actor, Credential, Entry, LastUse, Object, Packer, SEGMENT_BYTES, Segment, Span,
+};
+
+/// A smaller journal is compacted only once a day.
+const JOURNAL_BYTES_MIN: u64 = 1 << 20;
+/// A record's tag and length in its segment.
+const FRAME_BYTES: usize = 4;
+/// The records that are processed without yielding.
+const STEP_RECORDS: usize = 1024;
+
+/// The leader's work on one namespace.
+pub(crate) struct Compaction<'a> {
+    pub(crate) kernel: &'a Kernel,
+    pub(crate) namespace: NamespaceId,
+    /// Held for each commit, so that none conflicts with a batch.
+    pub(crate) commits: &'a Mutex<()>,
+}
+
+impl Compaction<'_> {
+    /// Does what is due. A `thorough` run also drains a small inbox, and looks for leftover rows.
+    pub(crate) async fn run(&self, thorough: bool, now_ms: u64) -> Result<(), Error> {
+        let inbox = self.begin()?.count(&journal::path(&[INBOX]), false);
+        let (inbox, step) = (inbox.map_err(errors::from_barrier)?, ROWS_MAX as u64);
+        for _ in 0..if thorough { inbox.div_ceil(step) } else { inbox / step } {
+            self.commit(drain_inbox).await?;
+        }
+        let mut tx = self.begin()?;
+        let (head, config) = (Head::load(&mut tx)?, Config::load(&mut tx)?);
+        let is_due = is_due(&head, &config, now_ms);
+        if is_due || thorough {
+            self.sweep().await?;
+        }
+        if is_due {
+            let segments = Segments::load(self.kernel, &mut tx, &head.rows()).await?;
+            drop(tx);
+            self.compact(head, segments, config, now_ms).await?;
+            self.sweep().await?;
+        }
+        Ok(())
+    }
+
+    async fn compact(
+        &self,
+        old: Head,
+        segments: Segments,
+        config: Config,
+        now_ms: u64,
+    ) -> Result<(), Error> {
+        let mut table = Table::default();
+        segments.visit(|segment| table.add(segment)).await?;
+        drop(segments);
+        let mut new = Head {
+            generation: u64::from_le_bytes(self.kernel.ports.random()),
+            journal_start: old.journal_end,
+            compacted_ms: now_ms,
+            expired_ms: old.expired_ms.max(now_ms.saturating_sub(config.retention_ms)),
+            ..old
+        };
+        let base = table.pack(new.expired_ms, config.bytes_max, &mut new.evicted).await;
+        new.base_rows = base.len() as u64;
+        new.base_bytes = base.iter().map(|segment| segment.len() as u64).sum();
+        for (row, segment) in new.base().into_iter().zip(base) {
+            self.commit(|tx| tx.put(&row, segment.clone()).map_err(errors::from_barrier)).await?;
+        }
+        self.commit(|tx| {
+            let current = unchanged(tx, &old)?;
+            for row in new.base() {
+                // Another leader may have swept it meanwhile.
+                if tx.revision_of(&row).map_err(errors::from_barrier)? == 0 {
+                    return Err(interrupted());
+                }
+            }
+            let journal_bytes = current.journal_bytes.saturating_sub(old.journal_bytes);
+            Head { journal_end: current.journal_end, journal_bytes, ..new }.store(tx)
+        })
+        .await
+    }
+
+    /// Deletes the segments that are not current.
+    async fn sweep(&self) -> Result<(), Error> {
+        let mut tx = self.begin()?;
+        let head = Head::load(&mut tx)?;
+        let current = BTreeSet::from_iter(head.rows());
+        let mut rows = journal::scan(&tx, BASE, usize::MAX)?;
+        rows.extend(journal::scan(&tx, JOURNAL, usize::MAX)?);
+        rows.retain(|row| !current.contains(row));
+        drop(tx);
+        for rows in rows.chunks(ROWS_MAX) {
+            self.commit(|tx| {
+                unchanged(tx, &head)?;
+                rows.iter().try_for_each(|row| tx.delete(row)).map_err(errors::from_barrier)
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    fn begin(&self) -> Result<Transaction, Error> {
+        let mut tx = self.kernel.transaction();
+        self.kernel.enter(&mut tx, self.namespace).map(|()| tx)
+    }
+
+    async fn commit(
+        &self,
+        change: impl Fn(&mut Transaction) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let _guard = self.commits.lock().await;
+        update(&self.kernel.barrier, |tx, _| {
+            self.kernel.enter(tx, self.namespace)?;
+            change(tx)
+        })
+        .await
+    }
+}
+
+/// The journal may grow in proportion to the base, which bounds how often a record is rewritten.
+fn is_due(head: &Head, config: &Config, now_ms: u64) -> bool {
+    let is_old = now_ms.saturating_sub(head.compacted_ms) >= DAY_MS;
+    head.journal_bytes >= (head.base_bytes / 2).max(JOURNAL_BYTES_MIN.min(config.bytes_max))
+        || head.base_bytes > 2 * config.bytes_max
+        || (is_old && head.base_bytes + head.journal_bytes > 0)
+}
+
+/// The current head, if only batches have changed it since `old`.
+fn unchanged(tx: &mut Transaction, old: &Head) -> Result<Head, Error> {
+    let head = Head::load(tx)?;
+    let is_same = head.generation == old.generation && head.journal_end >= old.journal_end;
+    is_same.then_some(head).ok_or_else(interrupted)
+}
+
+fn interrupted() -> Error {
+    Error::new(ErrorCode::Busy, "a leader change or a restore interrupted the compaction")
+}
+
+/// Moves inbox rows into one journal row. Concatenating protobuf messages merges them.
+fn drain_inbox(tx: &mut Transaction) -> Result<(), Error> {
+    let mut segment = Vec::new();
+    for row in journal::scan(tx, INBOX, ROWS_MAX)? {
+        if segment.len() < 4 * SEGMENT_BYTES {
+            segment.extend_from_slice(&journal::value(tx, &row)?);
+            tx.delete(&row).map_err(errors::from_barrier)?;
+        }
+    }
+    Head::load(tx)?.append(tx, segment.into())
+}
+
+/// The sum of some segments.
+#[derive(Default)]
+struct Table {
+    entries: BTreeMap<(Arc<Actor>, Access), Span>,
+    credentials: Vec<Credential>,
+    last_uses: BTreeMap<Object, u64>,
+}
+
+impl Table {
+    fn add(&mut self, segment: Segment) {
+        for activity in segment.activities {
+            let actor = Arc::new(activity.actor);
+            for Entry { access, span } in activity.entries {
+                self.entries.entry((actor.clone(), access)).or_default().merge(span);
+            }
+        }
+        self.credentials.extend(segment.credentials);
+        self.last_uses.extend(segment.last_uses.into_iter().map(|it| (it.object, it.last_ms)));
+    }
+
+    /// Encodes the newest records that fit. A quarter of the space is reserved for last uses.
+    async fn pack(mut self, expired_ms: u64, bytes_max: u64, evicted: &mut Evicted) -> Vec<Bytes> {
+        let [uses_ms, changes_ms, credentials_ms] = cutoffs(self.sizes().await, bytes_max / 4 * 3);
+        let is_kept = |ms: u64, cutoff_ms: u64| ms >= expired_ms && ms > cutoff_ms;
+        let mut packer = Packer::default();
+        for (index, ((actor, access), span)) in self.entries.into_iter().enumerate() {
+            let is_change = access.action().is_change();
+            if is_kept(span.last_ms, if is_change { changes_ms } else { uses_ms }) {
+                packer.entry(&actor, Entry { access, span });
+            } else if !is_change {
+                let last_ms = self.last_uses.entry(access.object).or_default();
+                *last_ms = span.last_ms.max(*last_ms);
+            }
+            step(index).await;
+        }
+        for (index, credential) in self.credentials.into_iter().enumerate() {
+            if is_kept(credential.created_ms, credentials_ms) {
+                packer.credential(credential);
+            }
+            step(index).await;
+        }
+        let last_uses = self.last_uses.into_iter();
+        let last_uses =
+            Vec::from_iter(last_uses.map(|(object, last_ms)| LastUse { object, last_ms }));
+        let sizes = last_uses.iter().map(|it| (it.last_ms, size(it))).collect();
+        let [last_uses_ms] = cutoffs([sizes], bytes_max / 4);
+        for last_use in last_uses.into_iter().filter(|it| it.last_ms > last_uses_ms) {
+            packer.last_use(last_use);
+        }
+        *evicted = Evicted {
+            uses_ms: evicted.uses_ms.max(uses_ms),
+            changes_ms: evicted.changes_ms.max(changes_ms),
+            credentials_ms: evicted.credentials_ms.max(credentials_ms),
+            last_uses_ms: evicted.last_uses_ms.max(last_uses_ms),
+        };
+        packer.finish()
+    }
+
+    /// The sizes of uses, changes and credentials. An actor lasts as long as its newest entry.
+    async fn sizes(&self) -> [Sizes; 3] {
+        let mut sizes: [Sizes; 3] = Default::default();
+        let mut actors: [Option<(&Arc<Actor>, usize)>; 2] = [None; 2];
+        for (index, ((actor, access), span)) in self.entries.iter().enumerate() {
+            let class = usize::from(access.action().is_change());
+            let sizes = &mut sizes[class];
+            match actors[class].filter(|(last, _)| *last == actor) {
+                Some((_, at)) => sizes[at].0 = sizes[at].0.max(span.last_ms),
+                None => {
+                    actors[class] = Some((actor, sizes.len()));
+                    sizes.push((span.last_ms, size(&**actor)));
+                }
+            }
+            sizes.push((span.last_ms, size(access) + size(span)));
+            step(index).await;
+        }
+        sizes[2] = self.credentials.iter().map(|it| (it.created_ms, size(it))).collect();
+        sizes
+    }
+}
+
+/// The time and size of each record of a class.
+type Sizes = Vec<(u64, u64)>;
+
+fn size(record: &impl Message) -> u64 {
+    (record.encoded_len() + FRAME_BYTES) as u64
+}
+
+/// For each class, the time up to which its records must be removed, or 0. The largest class always
+/// gives way, so a flood of reads cannot remove the record of a new token.
+fn cutoffs<const N: usize>(mut classes: [Sizes; N], bytes_max: u64) -> [u64; N] {
+    let mut totals = classes.each_ref().map(|class| class.iter().map(|it| it.1).sum::<u64>());
+    for class in &mut classes {
+        class.sort_unstable_by(|one, other| other.cmp(one));
+    }
+    let mut cutoffs = [0; N];
+    while totals.iter().sum::<u64>() > bytes_max
+        && let Some(largest) = (0..N).max_by_key(|&class| totals[class])
+        && let Some((ms, bytes)) = classes[largest].pop()
+    {
+        totals[largest] -= bytes;
+        cutoffs[largest] = ms;
+    }
+    cutoffs
+}
+
+async fn step(index: usize) {
+    if index % STEP_RECORDS == STEP_RECORDS - 1 {
+        yield_now().await;
+    }
+}

@@ -1,0 +1,94 @@
+//! `sys/config/access-history`: the cluster's settings.
+
+use conclave_barrier::{MountId, Owner, Path, Transaction};
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Response, rows};
+use conclave_mount::fields::{Boolean, DurationMs, Integer};
+use prost::Message;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+/// The feature level that introduced the history.
+pub(crate) const FEATURE_LEVEL: u32 = 4;
+pub(crate) const FEATURE: &str = "the access history";
+
+pub(crate) const HOUR_MS: u64 = 3_600_000;
+pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// Tags are never reused.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Config {
+    #[prost(bool, tag = "1")]
+    pub(crate) enabled: bool,
+    #[prost(uint64, tag = "2")]
+    pub(crate) retention_ms: u64,
+    /// The size of a namespace's compacted history.
+    #[prost(uint64, tag = "3")]
+    pub(crate) bytes_max: u64,
+    /// When recording was last turned on again, or 0.
+    #[prost(uint64, tag = "4")]
+    pub(crate) resumed_ms: u64,
+}
+
+impl Config {
+    const INITIAL: Self =
+        Self { enabled: true, retention_ms: 90 * DAY_MS, bytes_max: 16 << 20, resumed_ms: 0 };
+
+    pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
+        Ok(rows::read(tx, &row())?.unwrap_or(Self::INITIAL))
+    }
+}
+
+/// A core row, so that the core revision validates a cached copy.
+fn row() -> Path {
+    let segments = vec!["access-history".to_owned()];
+    Path { owner: Owner::Cluster, mount: MountId::CORE, segments, flat: false }
+}
+
+pub(crate) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    let Config { enabled, retention_ms, bytes_max, .. } = Config::load(cx.tx)?;
+    let retention = retention_ms / 1000;
+    Response::json(&json!({"enabled": enabled, "retention": retention, "max_bytes": bytes_max}))
+}
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct ConfigBody {
+    /// Whether nodes record the history. Defaults to true.
+    enabled: Option<Boolean>,
+    /// How long entries are kept, from 1 hour to 10 years. Defaults to 90 days.
+    retention: Option<DurationMs>,
+    /// The size of each namespace's compacted history, from 64 KiB to 256 MiB. Defaults to 16 MiB.
+    max_bytes: Option<Integer>,
+}
+
+pub(crate) fn write(cx: &mut Context<'_>, body: ConfigBody) -> Result<Response, Error> {
+    cx.kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
+    let old = Config::load(cx.tx)?;
+    let enabled = body.enabled.map_or(old.enabled, |Boolean(enabled)| enabled);
+    let new = Config {
+        enabled,
+        retention_ms: body.retention.map_or(old.retention_ms, |DurationMs(ms)| ms),
+        bytes_max: body.max_bytes.map_or(old.bytes_max, |Integer(bytes)| bytes),
+        resumed_ms: if enabled && !old.enabled { cx.call.now_ms } else { old.resumed_ms },
+    };
+    if !(HOUR_MS..=3653 * DAY_MS).contains(&new.retention_ms) {
+        return Err(Error::invalid("'retention' must be between 1 hour and 10 years"));
+    }
+    if !((64 << 10)..=(256 << 20)).contains(&new.bytes_max) {
+        return Err(Error::invalid("'max_bytes' must be between 65536 and 268435456"));
+    }
+    rows::write(cx.tx, &row(), &new)?;
+    Ok(Response::empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let config = Config { enabled: true, retention_ms: 2, bytes_max: 3, resumed_ms: 4 };
+        assert_eq!(hex::encode(config.encode_to_vec()), "0801100218032004");
+    }
+}

@@ -1,0 +1,277 @@
+//! Which times the history covers.
+//!
+//! A node opens a *run* when it unseals, and closes it when it seals or stops. A run that is never
+//! closed has lost whatever it had not sent, so it becomes a gap.
+
+use std::collections::BTreeMap;
+
+use conclave_barrier::{Owner, Path, Transaction};
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, rows};
+use prost::Message;
+use serde::Serialize;
+
+use crate::journal;
+use crate::record::Batch;
+
+/// Beyond this number, gaps are merged.
+const GAPS_MAX: usize = 256;
+
+/// The cluster's runs. Tags are never reused.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Runs {
+    /// The time of the first batch; 0 before it.
+    #[prost(uint64, tag = "1")]
+    pub(crate) since_ms: u64,
+    #[prost(uint64, tag = "2")]
+    epoch: u64,
+    #[prost(btree_map = "string, message", tag = "3")]
+    by_node: BTreeMap<String, Run>,
+}
+
+/// The state of a run after its latest [`Batch`].
+#[derive(Clone, Copy, PartialEq, Message)]
+struct Run {
+    #[prost(fixed64, tag = "1")]
+    id: u64,
+    #[prost(uint64, tag = "2")]
+    sequence: u64,
+    #[prost(uint64, tag = "3")]
+    complete_ms: u64,
+    #[prost(bool, tag = "4")]
+    is_closed: bool,
+}
+
+impl Runs {
+    pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
+        Ok(rows::read(tx, &row("runs"))?.unwrap_or_default())
+    }
+
+    /// Registers a batch. Returns false if it was committed before.
+    pub(crate) fn accept(
+        mut self,
+        tx: &mut Transaction,
+        node: &str,
+        batch: &Batch,
+        now_ms: u64,
+    ) -> Result<bool, Error> {
+        let known = self.by_node.get(node).copied().filter(|run| run.id == batch.run);
+        if known.is_some_and(|run| batch.sequence <= run.sequence) {
+            return Ok(false);
+        }
+        if self.since_ms == 0 {
+            self.since_ms = now_ms;
+        } else if self.epoch != tx.view().epoch() {
+            let runs = std::mem::take(&mut self.by_node);
+            let from_ms = runs.values().map(|run| run.complete_ms).min().unwrap_or(self.since_ms);
+            Gap::new(Reason::Restore, "", from_ms, now_ms).store(tx)?;
+        } else if known.is_none() {
+            self.end(tx, node, now_ms)?;
+        }
+        self.epoch = tx.view().epoch();
+        let complete_ms = batch.complete_ms.max(known.map_or(self.since_ms, |run| run.complete_ms));
+        let Batch { run: id, sequence, is_last: is_closed, .. } = *batch;
+        self.by_node.insert(node.to_owned(), Run { id, sequence, complete_ms, is_closed });
+        rows::write(tx, &row("runs"), &self).map(|()| true)
+    }
+
+    /// Ends the runs of nodes that are no longer members.
+    pub(crate) fn retire(
+        mut self,
+        tx: &mut Transaction,
+        members: &[String],
+        now_ms: u64,
+    ) -> Result<(), Error> {
+        while let Some(node) = self.by_node.keys().find(|node| !members.contains(node)).cloned() {
+            self.end(tx, &node, now_ms)?;
+            rows::write(tx, &row("runs"), &self)?;
+        }
+        Ok(())
+    }
+
+    /// The gaps of the transaction's namespace. Only the nodes in `flushed` have nothing pending.
+    pub(crate) fn gaps(
+        &self,
+        tx: &mut Transaction,
+        flushed: &[String],
+        now_ms: u64,
+    ) -> Result<Vec<Gap>, Error> {
+        let Gaps { mut all } = rows::read(tx, &row("gaps"))?.unwrap_or_default();
+        all.retain(|gap| gap.namespace.is_empty() || gap.namespace == tx.namespace().0);
+        for (node, run) in &self.by_node {
+            if !run.is_closed && !flushed.contains(node) {
+                all.push(Gap::new(Reason::Unreachable, node, run.complete_ms, now_ms));
+            }
+        }
+        Ok(all)
+    }
+
+    fn end(&mut self, tx: &mut Transaction, node: &str, now_ms: u64) -> Result<(), Error> {
+        match self.by_node.remove(node).filter(|run| !run.is_closed) {
+            Some(run) => Gap::new(Reason::Crash, node, run.complete_ms, now_ms).store(tx),
+            None => Ok(()),
+        }
+    }
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct Gaps {
+    #[prost(message, repeated, tag = "1")]
+    all: Vec<Gap>,
+}
+
+/// A time from which records may be missing.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(crate) struct Gap {
+    #[prost(uint64, tag = "1")]
+    from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    to_ms: u64,
+    #[prost(enumeration = "Reason", tag = "3")]
+    reason: i32,
+    #[prost(string, tag = "4")]
+    node: String,
+    /// Empty if all namespaces are affected.
+    #[prost(bytes = "vec", tag = "5")]
+    namespace: Vec<u8>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, prost::Enumeration)]
+#[serde(rename_all = "snake_case")]
+#[repr(i32)]
+pub(crate) enum Reason {
+    Crash = 0,
+    Unreachable = 1,
+    Overflow = 2,
+    SizeLimit = 3,
+    Restore = 4,
+    Sealed = 5,
+    Merged = 6,
+}
+
+impl Gap {
+    pub(crate) fn new(reason: Reason, node: &str, from_ms: u64, to_ms: u64) -> Self {
+        Self { from_ms, to_ms, reason: reason as i32, node: node.to_owned(), namespace: Vec::new() }
+    }
+
+    pub(crate) fn only_in(self, namespace: &[u8]) -> Self {
+        Self { namespace: namespace.to_vec(), ..self }
+    }
+
+    pub(crate) fn store(self, tx: &mut Transaction) -> Result<(), Error> {
+        let mut gaps: Gaps = rows::read(tx, &row("gaps"))?.unwrap_or_default();
+        gaps.push(self);
+        rows::write(tx, &row("gaps"), &gaps)
+    }
+}
+
+impl Gaps {
+    /// At the limit, merges two old gaps: if possible of the new one's namespace, so that one
+    /// namespace's gaps do not spread to the others.
+    fn push(&mut self, new: Gap) {
+        if self.all.len() >= GAPS_MAX {
+            let mut own = (0..self.all.len()).filter(|&at| self.all[at].namespace == new.namespace);
+            let (first, second) = own.next().zip(own.next()).unwrap_or((0, 1));
+            let (other, one) = (self.all.remove(second), &mut self.all[first]);
+            let (from_ms, to_ms) = (one.from_ms.min(other.from_ms), one.to_ms.max(other.to_ms));
+            let namespace = if one.namespace == other.namespace { other.namespace } else { vec![] };
+            *one = Gap { namespace, ..Gap::new(Reason::Merged, "", from_ms, to_ms) };
+        }
+        self.all.push(new);
+    }
+}
+
+fn row(name: &str) -> Path {
+    Path { owner: Owner::Cluster, ..journal::path(&[name]) }
+}
+
+/// The time that a response covers, with its gaps.
+#[derive(Debug, Clone, Serialize)]
+pub struct Window {
+    recording: bool,
+    from: String,
+    to: String,
+    pub(crate) complete: bool,
+    gaps: Vec<GapView>,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize)]
+struct GapView {
+    from: String,
+    to: String,
+    node: String,
+    reason: Reason,
+}
+
+impl Window {
+    /// The window of a history that starts at `start_ms`, for a query from `since_ms` (0: any time).
+    pub(crate) fn new(
+        wall: WallTime,
+        recording: bool,
+        (start_ms, since_ms): (u64, u64),
+        mut gaps: Vec<Gap>,
+    ) -> Self {
+        let from_ms = start_ms.max(since_ms);
+        gaps.retain(|gap| gap.to_ms >= from_ms);
+        gaps.sort();
+        let view = |gap: Gap| GapView {
+            from: wall.format(gap.from_ms.max(from_ms)),
+            to: wall.format(gap.to_ms),
+            reason: gap.reason(),
+            node: gap.node,
+        };
+        Self {
+            recording,
+            from: wall.format(from_ms),
+            to: wall.format(wall.cluster_ms),
+            complete: recording && gaps.is_empty() && (since_ms == 0 || since_ms >= start_ms),
+            gaps: gaps.into_iter().map(view).collect(),
+        }
+    }
+
+    /// Whether nothing is missing from the requested time.
+    pub fn is_complete(&self) -> bool {
+        self.complete
+    }
+
+    /// Adds the gaps of another namespace.
+    pub(crate) fn include(&mut self, other: Self) {
+        self.complete &= other.complete;
+        for gap in other.gaps {
+            if !self.gaps.contains(&gap) {
+                self.gaps.push(gap);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layouts() {
+        let run = Run { id: 1, sequence: 2, complete_ms: 3, is_closed: true };
+        let runs = Runs { since_ms: 4, epoch: 5, by_node: [("n".to_owned(), run)].into() };
+        assert_eq!(
+            hex::encode(runs.encode_to_vec()),
+            "080410051a140a016e120f090100000000000000100218032001"
+        );
+        let gaps = Gaps { all: vec![Gap::new(Reason::Sealed, "n", 1, 2).only_in(&[3])] };
+        assert_eq!(hex::encode(gaps.encode_to_vec()), "0a0c08011002180522016e2a0103");
+    }
+
+    #[test]
+    fn merged_gaps_cover_the_same_times_and_stay_in_their_namespace() {
+        let crash = Gap::new(Reason::Crash, "n", 0, 1);
+        let mut gaps = Gaps { all: vec![crash.clone()] };
+        for ms in 10..1000 {
+            gaps.push(Gap::new(Reason::Overflow, "n", ms, ms).only_in(&[7]));
+        }
+        assert_eq!((gaps.all.len(), &gaps.all[0]), (GAPS_MAX, &crash));
+        assert!(gaps.all[1..].iter().all(|gap| gap.namespace == [7]));
+        for ms in 10..1000 {
+            assert!(gaps.all.iter().any(|gap| (gap.from_ms..=gap.to_ms).contains(&ms)));
+        }
+    }
+}

@@ -1,0 +1,75 @@
+//! Recognizes a secret's value without storing it.
+//!
+//! A version number is not enough: a new version may repeat all or some of the old one's fields.
+//! A fingerprint is 32 bits of a keyed hash of one field's value. A collision reports a changed
+//! field as unchanged, which errs on the safe side.
+
+use std::collections::BTreeMap;
+
+use conclave_barrier::{Barrier, HashPurpose};
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+/// The most fields of one read whose fingerprints are kept.
+pub(crate) const FIELDS_MAX: usize = 1024;
+
+/// Where a response has the secret.
+#[derive(Clone, Copy)]
+pub(crate) enum Format {
+    /// KV version 1.
+    Plain,
+    /// KV version 2.
+    Versioned,
+    /// A static role's credentials, beside its rotation schedule.
+    Rotated,
+}
+
+/// A secret's version, and the fingerprints of its fields by name.
+pub(crate) fn of(barrier: &Barrier, format: Format, data: &[u8]) -> (u64, Vec<(String, u32)>) {
+    let (version, fields) = parse(format, data).unwrap_or_default();
+    let hash = |(name, value): (String, &RawValue)| (name, fingerprint(barrier, value.get()));
+    (version, fields.into_iter().map(hash).collect())
+}
+
+type Fields<'a> = BTreeMap<String, &'a RawValue>;
+
+fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
+    #[derive(Deserialize)]
+    struct Versioned<'a> {
+        #[serde(borrow)]
+        data: Fields<'a>,
+        metadata: Metadata,
+    }
+    #[derive(Deserialize)]
+    struct Metadata {
+        version: u64,
+    }
+    if let Format::Versioned = format {
+        let Versioned { data, metadata } = serde_json::from_slice(data)?;
+        return Ok((metadata.version, data));
+    }
+    let mut fields: Fields<'_> = serde_json::from_slice(data)?;
+    if let Format::Rotated = format {
+        match ["password", "secret_key"].into_iter().find(|name| fields.contains_key(*name)) {
+            Some(secret) => fields.retain(|name, _| name == secret),
+            None => fields.retain(|name, _| {
+                name != "ttl" && name != "username" && !name.contains("rotation")
+            }),
+        }
+    }
+    Ok((0, fields))
+}
+
+/// Ignores how the JSON is escaped, spaced and ordered.
+fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
+    let may_vary = json.starts_with(['{', '[']) || json.contains('\\');
+    let parsed = may_vary.then(|| serde_json::from_str::<Value>(json).ok()).flatten();
+    let canonical = parsed.map(|mut value| {
+        value.sort_all_objects();
+        value.to_string()
+    });
+    let text = canonical.as_deref().unwrap_or(json);
+    let [a, b, c, d, ..] = barrier.keyed_hash(HashPurpose::Fingerprint, text.as_bytes());
+    u32::from_le_bytes([a, b, c, d])
+}

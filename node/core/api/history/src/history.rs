@@ -1,0 +1,335 @@
+//! A node's part of the history: it records and sends batches, and commits them as the leader.
+
+use std::any::Any;
+use std::collections::{BTreeSet, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::cleanup::Round;
+use conclave_kernel::observer::{Observed, Observer};
+use conclave_kernel::transaction::{self, update};
+use conclave_kernel::{Error, ErrorCode, Kernel, errors};
+use futures::lock::Mutex;
+use prost::Message;
+
+use crate::buffer::Buffer;
+use crate::compaction::Compaction;
+use crate::config::{Config, FEATURE, FEATURE_LEVEL};
+use crate::coverage::{Gap, Reason, Runs};
+use crate::journal::{Head, yield_now};
+use crate::record::{Batch, Part, SEGMENT_BYTES};
+use crate::recorder::Recorder;
+
+/// When [`History::flush`] sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Flush {
+    /// If the pending records have waited long enough.
+    IfDue,
+    /// At once.
+    Now,
+    /// At once, and the node will record nothing more.
+    Last,
+}
+
+/// The access history of an unsealed node.
+pub struct History {
+    /// Weak, because the kernel owns its observer.
+    kernel: Weak<Kernel>,
+    /// A core revision, shifted left, and in the lowest bit whether recording is on at it.
+    recording: AtomicU64,
+    buffer: Buffer,
+    outbox: Mutex<Outbox>,
+    schedule: std::sync::Mutex<Schedule>,
+    /// Serializes the leader's commits, which all read the same rows.
+    commits: Mutex<()>,
+    /// Held while a query has a namespace's history in memory.
+    pub(crate) queries: Arc<Mutex<()>>,
+}
+
+/// The batches that the leader has not acknowledged. They are sent again unchanged.
+#[derive(Default)]
+struct Outbox {
+    batches: VecDeque<Bytes>,
+    run: u64,
+    sequence: u64,
+    /// The epoch in which the run was last announced.
+    epoch: u64,
+    /// The time of the last attempt, on the monotonic clock.
+    tried: Option<Duration>,
+}
+
+#[derive(Default)]
+struct Schedule {
+    /// The namespaces that have new rows.
+    grown: BTreeSet<NamespaceId>,
+    /// When all namespaces were last visited, on the monotonic clock.
+    visited: Option<Duration>,
+}
+
+impl History {
+    /// A history that records nothing until [`Self::start`].
+    pub fn new(kernel: &Arc<Kernel>) -> Arc<Self> {
+        Arc::new(Self {
+            kernel: Arc::downgrade(kernel),
+            recording: AtomicU64::default(),
+            buffer: Buffer::default(),
+            outbox: Mutex::default(),
+            schedule: std::sync::Mutex::default(),
+            commits: Mutex::default(),
+            queries: Arc::default(),
+        })
+    }
+
+    /// Starts recording. The caller must then call [`Self::flush`] several times a second.
+    pub fn start(self: &Arc<Self>) {
+        if let Ok(kernel) = self.kernel() {
+            kernel.observer.get_or_init(|| self.clone());
+        }
+    }
+
+    /// Passes the pending records to `send`, which must deliver them to the leader's
+    /// [`Self::append`]. It is safe to cancel.
+    ///
+    /// # Errors
+    /// That of `send`. The next call sends the same batch again.
+    pub async fn flush<F: Future<Output = Result<(), Error>>>(
+        &self,
+        flush: Flush,
+        send: impl Fn(Bytes) -> F,
+    ) -> Result<(), Error> {
+        let kernel = self.kernel()?;
+        let mut outbox = self.outbox.lock().await;
+        let (now, bytes) = (kernel.ports.clock.monotonic(), self.buffer.bytes());
+        metrics::gauge!("conclave_access_history_pending_bytes").set(bytes as f64);
+        let (epoch, stamped_ms, is_recording) = {
+            let tx = kernel.transaction();
+            (tx.view().epoch(), tx.view().stamped_ms(), self.is_recording(&kernel, &tx)?)
+        };
+        let is_last = flush == Flush::Last;
+        let announces = (is_recording && outbox.epoch != epoch) || (is_last && outbox.sequence > 0);
+        let is_early = outbox.tried.is_some_and(|tried| now < tried + interval(bytes));
+        let has_news = announces || bytes > 0;
+        if (flush == Flush::IfDue && is_early) || (!has_news && outbox.batches.is_empty()) {
+            return Ok(());
+        }
+        // An announcement does not delay the first records.
+        if bytes > 0 || !outbox.batches.is_empty() {
+            outbox.tried = Some(now);
+        }
+        outbox.send(&send).await?;
+        if has_news {
+            if outbox.sequence == 0 {
+                outbox.run = u64::from_le_bytes(kernel.ports.random());
+            }
+            outbox.epoch = epoch;
+            outbox.fill(self.buffer.take(), stamped_ms, is_last);
+        }
+        outbox.send(&send).await
+    }
+
+    /// Commits a batch of the member `node`, unless it was committed before. Runs on the leader.
+    ///
+    /// # Errors
+    /// As a write.
+    pub async fn append(&self, node: &str, batch: Bytes) -> Result<(), Error> {
+        let kernel = self.kernel()?;
+        kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
+        let batch = Batch::decode(batch).map_err(|_| malformed())?;
+        let _guard = self.commits.lock().await;
+        update(&kernel.barrier, |tx, now_ms| {
+            if !Runs::load(tx)?.accept(tx, node, &batch, now_ms)? {
+                return Ok(());
+            }
+            for part in &batch.parts {
+                if let Some(reason) = append_part(&kernel, tx, part)? {
+                    let gap = Gap::new(reason, node, part.span.first_ms, part.span.last_ms);
+                    gap.only_in(&part.namespace).store(tx)?;
+                }
+            }
+            Ok(())
+        })
+        .await?;
+        self.schedule().grown.extend(batch.parts.iter().flat_map(namespace_of));
+        Ok(())
+    }
+
+    /// Runs one round of the leader's work: compacts, and ends the runs of nodes that are not among
+    /// `members`.
+    ///
+    /// # Errors
+    /// The first failure, after the other namespaces have had their turn.
+    pub async fn maintain(&self, members: &[String]) -> Result<(), Error> {
+        let kernel = self.kernel()?;
+        let mut probe = kernel.transaction();
+        Runs::load(&mut probe)?.retire(&mut probe, members, 0)?;
+        let (has_left, mut now_ms) = (!probe.is_empty(), probe.view().stamped_ms());
+        let (mut namespaces, thorough) = self.schedule().take(kernel.ports.clock.monotonic());
+        if thorough {
+            namespaces.insert(NamespaceId::ROOT);
+            namespaces.extend(kernel.namespaces.at(&mut probe)?.all().flat_map(|it| it.id()));
+            now_ms = transaction::begin(&kernel.barrier).await?.1;
+        }
+        drop(probe);
+        if has_left {
+            let _guard = self.commits.lock().await;
+            update(&kernel.barrier, |tx, now_ms| Runs::load(tx)?.retire(tx, members, now_ms))
+                .await?;
+        }
+        let mut round = Round::default();
+        for namespace in namespaces {
+            let compaction = Compaction { kernel: &kernel, namespace, commits: &self.commits };
+            match errors::contain_panic(compaction.run(thorough, now_ms)).await {
+                Err(Error { code: ErrorCode::NotFound | ErrorCode::Sealed, .. }) => {}
+                done => round.after(done)?,
+            }
+            yield_now().await;
+        }
+        round.end()
+    }
+
+    /// The kernel's history, if it was started.
+    pub(crate) fn of(kernel: &Kernel) -> Option<&Self> {
+        let observer: &dyn Any = &**kernel.observer.get()?;
+        observer.downcast_ref()
+    }
+
+    /// Commits what the members have pending, and returns the names of those that responded.
+    pub(crate) async fn flush_members(&self, kernel: &Kernel) -> Result<Vec<String>, Error> {
+        const ONLY_NODE: &str = "local";
+        if let Some(names) = kernel.operator.flush_history().await {
+            return Ok(names);
+        }
+        self.flush(Flush::Now, |batch| self.append(ONLY_NODE, batch)).await?;
+        Ok(vec![ONLY_NODE.to_owned()])
+    }
+
+    /// Reads the settings beside `tx`, so that they are no condition of its commit.
+    fn is_recording(&self, kernel: &Kernel, tx: &Transaction) -> Result<bool, Error> {
+        let (revision, cached) =
+            (tx.view().core_revision(), self.recording.load(Ordering::Relaxed));
+        if cached >> 1 == revision {
+            return Ok(cached & 1 == 1);
+        }
+        let is_on = kernel.operator.feature_level() >= FEATURE_LEVEL
+            && Config::load(&mut kernel.barrier.transaction(tx.view().clone()))?.enabled;
+        self.recording.store((revision << 1) | u64::from(is_on), Ordering::Relaxed);
+        Ok(is_on)
+    }
+
+    fn kernel(&self) -> Result<Arc<Kernel>, Error> {
+        self.kernel.upgrade().ok_or_else(|| Error::new(ErrorCode::Sealed, "this node is sealed"))
+    }
+
+    fn schedule(&self) -> MutexGuard<'_, Schedule> {
+        self.schedule.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Observer for History {
+    fn observe(&self, seen: &Observed<'_>, tx: &mut Transaction) -> Result<(), Error> {
+        let kernel = &*self.kernel()?;
+        let recorder = Recorder { kernel, buffer: &self.buffer, seen };
+        if self.is_recording(kernel, tx)? && recorder.record(tx)? {
+            self.schedule().grown.insert(seen.namespace);
+        }
+        Ok(())
+    }
+}
+
+impl Outbox {
+    fn fill(&mut self, parts: Vec<Part>, stamped_ms: u64, is_last: bool) {
+        let complete_ms = parts.iter().map(|part| part.span.last_ms).fold(stamped_ms, u64::max);
+        let mut batch = Batch::default();
+        for part in parts {
+            if batch.parts.len() == PARTS_MAX || batch.encoded_len() >= SEGMENT_BYTES {
+                self.push(std::mem::take(&mut batch));
+            }
+            batch.parts.push(part);
+        }
+        self.push(Batch { complete_ms, is_last, ..batch });
+    }
+
+    fn push(&mut self, batch: Batch) {
+        self.sequence += 1;
+        let batch = Batch { run: self.run, sequence: self.sequence, ..batch };
+        self.batches.push_back(batch.encode_to_vec().into());
+    }
+
+    async fn send<F: Future<Output = Result<(), Error>>>(
+        &mut self,
+        send: &impl Fn(Bytes) -> F,
+    ) -> Result<(), Error> {
+        while let Some(batch) = self.batches.front() {
+            send(batch.clone()).await?;
+            self.batches.pop_front();
+            metrics::counter!("conclave_access_history_batches_total").increment(1);
+        }
+        Ok(())
+    }
+}
+
+impl Schedule {
+    /// The namespaces with new rows, and whether a visit to all namespaces is due.
+    fn take(&mut self, now: Duration) -> (BTreeSet<NamespaceId>, bool) {
+        let is_due = now >= *self.visited.get_or_insert(now) + VISIT_INTERVAL;
+        if is_due {
+            self.visited = Some(now);
+        }
+        (std::mem::take(&mut self.grown), is_due)
+    }
+}
+
+/// Appends a part to its namespace's journal, or returns why it is lost.
+fn append_part(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    part: &Part,
+) -> Result<Option<Reason>, Error> {
+    let namespace = namespace_of(part)?;
+    match kernel.enter(tx, namespace) {
+        Err(Error { code: ErrorCode::NotFound, .. }) => return Ok(None),
+        Err(Error { code: ErrorCode::Sealed, .. }) => return Ok(Some(Reason::Sealed)),
+        entered => entered?,
+    }
+    // A deleted namespace's rows are being erased, so it must get no new ones.
+    if namespace != NamespaceId::ROOT
+        && kernel.namespaces.at(tx)?.by_id(namespace).is_none_or(|it| it.removed)
+    {
+        return Ok(Some(Reason::Sealed));
+    }
+    let (head, bytes_max) = (Head::load(tx)?, Config::load(tx)?.bytes_max);
+    if part.segment.is_empty() || head.journal_bytes > bytes_max.max(BACKLOG_BYTES) {
+        return Ok(Some(Reason::Overflow));
+    }
+    head.append(tx, part.segment.clone()).map(|()| None)
+}
+
+fn namespace_of(part: &Part) -> Result<NamespaceId, Error> {
+    part.namespace.as_slice().try_into().map(NamespaceId).map_err(|_| malformed())
+}
+
+fn malformed() -> Error {
+    Error::invalid("a batch of access history cannot be read; upgrade this node")
+}
+
+/// The time between batches. With hundreds of entries, waiting lets each count more reads. A buffer
+/// that is filling up cannot wait.
+fn interval(pending_bytes: usize) -> Duration {
+    const BUSY: usize = 64 << 10;
+    const FILLING: usize = 8 << 20;
+    match pending_bytes {
+        ..BUSY => Duration::from_secs(1),
+        BUSY..FILLING => Duration::from_secs(10),
+        FILLING.. => Duration::ZERO,
+    }
+}
+
+/// The most namespaces in one batch.
+const PARTS_MAX: usize = 64;
+/// The journal that may await compaction, if the configured size is smaller.
+const BACKLOG_BYTES: u64 = 16 << 20;
+const VISIT_INTERVAL: Duration = Duration::from_mins(10);

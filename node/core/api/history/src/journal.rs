@@ -1,0 +1,200 @@
+//! A namespace's rows, below a reserved mount ID.
+//!
+//! ```text
+//! head                       which segments are current
+//! base/<generation>.<index>  the result of the last compaction
+//! journal/<number>           the batches since then
+//! inbox/<random>             the credentials of one request
+//! ```
+//!
+//! A batch is one row however many secrets it names, which keeps recording cheap. In return, a query
+//! reads all segments. Requests write to the inbox without reading, so they cannot conflict.
+
+use std::task::Poll;
+
+use bytes::Bytes;
+use conclave_barrier::{Owner, Path, Transaction};
+use conclave_kernel::transaction::read_each;
+use conclave_kernel::{Error, Kernel, errors, mounts, rows};
+use prost::Message;
+
+use crate::record::{SEGMENT_BYTES, Segment};
+
+pub(crate) const BASE: &str = "base";
+pub(crate) const JOURNAL: &str = "journal";
+pub(crate) const INBOX: &str = "inbox";
+
+/// Added to a journal row's size, so that many small rows also cause a compaction.
+const ROW_OVERHEAD_BYTES: u64 = 1024;
+
+/// The most inbox rows that a query reads. The leader keeps far fewer.
+const INBOX_ROWS_MAX: usize = 100_000;
+
+/// Tags are never reused.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Head {
+    /// The random ID of the base.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) generation: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) base_rows: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) base_bytes: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) journal_start: u64,
+    #[prost(uint64, tag = "5")]
+    pub(crate) journal_end: u64,
+    #[prost(uint64, tag = "6")]
+    pub(crate) journal_bytes: u64,
+    /// The time of the last compaction, or of the first batch.
+    #[prost(uint64, tag = "7")]
+    pub(crate) compacted_ms: u64,
+    /// Records before this time were removed because of their age.
+    #[prost(uint64, tag = "8")]
+    pub(crate) expired_ms: u64,
+    #[prost(message, required, tag = "9")]
+    pub(crate) evicted: Evicted,
+}
+
+/// For each class of records, the time up to which the size limit has removed them.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Evicted {
+    #[prost(uint64, tag = "1")]
+    pub(crate) uses_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) changes_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) credentials_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub(crate) last_uses_ms: u64,
+}
+
+impl Head {
+    pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
+        Ok(rows::read(tx, &path(&["head"]))?.unwrap_or_default())
+    }
+
+    pub(crate) fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+        rows::write(tx, &path(&["head"]), self)
+    }
+
+    pub(crate) fn append(mut self, tx: &mut Transaction, segment: Bytes) -> Result<(), Error> {
+        if self.journal_end == 0 {
+            self.compacted_ms = tx.view().stamped_ms();
+        }
+        self.journal_bytes += segment.len() as u64 + ROW_OVERHEAD_BYTES;
+        tx.put(&journal_row(self.journal_end), segment).map_err(errors::from_barrier)?;
+        self.journal_end += 1;
+        self.store(tx)
+    }
+
+    pub(crate) fn base(&self) -> Vec<Path> {
+        let row = |index| path(&[BASE, &format!("{:x}.{index}", self.generation)]);
+        (0..self.base_rows).map(row).collect()
+    }
+
+    /// The rows of the base and the journal.
+    pub(crate) fn rows(&self) -> Vec<Path> {
+        let journal = (self.journal_start..self.journal_end).map(journal_row);
+        self.base().into_iter().chain(journal).collect()
+    }
+}
+
+pub(crate) fn path(segments: &[&str]) -> Path {
+    let segments = segments.iter().map(|segment| (*segment).to_owned()).collect();
+    Path { owner: Owner::Namespace, mount: mounts::HISTORY_ID, segments, flat: false }
+}
+
+fn journal_row(number: u64) -> Path {
+    path(&[JOURNAL, &number.to_string()])
+}
+
+/// Up to `limit` rows of a directory. They are no condition of the commit.
+pub(crate) fn scan(tx: &Transaction, directory: &str, limit: usize) -> Result<Vec<Path>, Error> {
+    let page = tx.scan(&path(&[directory]), limit).map_err(errors::from_barrier)?;
+    Ok(page.names.iter().map(|name| path(&[directory, name])).collect())
+}
+
+/// Encoded segments, which take a fraction of the memory of decoded ones.
+pub(crate) struct Segments(Vec<Bytes>);
+
+impl Segments {
+    /// The whole history of the transaction's namespace.
+    pub(crate) async fn all(kernel: &Kernel, tx: &mut Transaction) -> Result<Self, Error> {
+        let inbox = scan(tx, INBOX, INBOX_ROWS_MAX)?;
+        if inbox.len() == INBOX_ROWS_MAX {
+            let message = "the access history is being compacted; try again";
+            return Err(Error::new(conclave_kernel::ErrorCode::Busy, message));
+        }
+        let rows = [Head::load(tx)?.rows(), inbox].concat();
+        Self::load(kernel, tx, &rows).await
+    }
+
+    pub(crate) async fn load(
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        rows: &[Path],
+    ) -> Result<Self, Error> {
+        let mut segments = Vec::new();
+        read_each(&kernel.barrier, tx, rows, |tx, row| {
+            segments.push(value(tx, row)?);
+            Ok(())
+        })
+        .await?;
+        Ok(Self(segments))
+    }
+
+    /// Decodes one segment at a time, and lets other tasks run in between.
+    pub(crate) async fn visit(&self, mut visit: impl FnMut(Segment)) -> Result<(), Error> {
+        let mut bytes = 0;
+        for segment in &self.0 {
+            let corrupt = |_| Error::internal("cannot decode a segment of the access history");
+            visit(Segment::decode(&segment[..]).map_err(corrupt)?);
+            bytes += segment.len();
+            if bytes >= SEGMENT_BYTES {
+                bytes = 0;
+                yield_now().await;
+            }
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn value(tx: &mut Transaction, row: &Path) -> Result<Bytes, Error> {
+    let row = tx.get(row).map_err(errors::from_barrier)?;
+    Ok(row.ok_or_else(|| Error::internal("a segment of the access history is missing"))?.value)
+}
+
+pub(crate) async fn yield_now() {
+    let mut is_first = true;
+    let poll = |context: &mut std::task::Context<'_>| {
+        context.waker().wake_by_ref();
+        if std::mem::take(&mut is_first) { Poll::Pending } else { Poll::Ready(()) }
+    };
+    std::future::poll_fn(poll).await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let head = Head {
+            generation: 10,
+            base_rows: 1,
+            base_bytes: 3,
+            journal_start: 4,
+            journal_end: 5,
+            journal_bytes: 6,
+            compacted_ms: 7,
+            expired_ms: 8,
+            evicted: Evicted { uses_ms: 1, changes_ms: 2, credentials_ms: 3, last_uses_ms: 4 },
+        };
+        assert_eq!(
+            hex::encode(head.encode_to_vec()),
+            "090a0000000000000010011803200428053006380740084a080801100218032004"
+        );
+        assert_eq!(head.rows(), [path(&["base", "a.0"]), path(&["journal", "4"])]);
+    }
+}

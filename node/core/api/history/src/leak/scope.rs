@@ -1,0 +1,60 @@
+//! Access to one namespace's current state.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
+use conclave_mount::Request;
+use serde_json::Value;
+
+use crate::record::Object;
+use crate::snapshot::Mounts;
+
+pub(super) struct Scope<'a> {
+    pub(super) kernel: &'a Kernel,
+    pub(super) namespace: NamespaceId,
+    /// The namespace's path, relative to that of the request.
+    pub(super) prefix: String,
+    pub(super) mounts: Mounts,
+    pub(super) wall: WallTime,
+}
+
+impl Scope<'_> {
+    pub(super) fn begin(&self) -> Result<Transaction, Error> {
+        let mut tx = self.kernel.transaction();
+        self.kernel.enter(&mut tx, self.namespace).map(|()| tx)
+    }
+
+    pub(super) fn path(&self, object: &Object) -> String {
+        format!("{}{}", self.prefix, self.mounts.path(object))
+    }
+
+    /// Sends a POST, or without a body a GET, to an engine. `None` if the path is not found.
+    pub(super) async fn call(
+        &self,
+        tx: &mut Transaction,
+        mount: &MountRecord,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Option<Bytes>, Error> {
+        let view = Arc::new(mount.view(&self.kernel.settings));
+        let request = Request {
+            operation: if body.is_some() { Operation::Write } else { Operation::Read },
+            body: body.map(|body| body.to_string().into()).unwrap_or_default(),
+            ..Request::internal(path, self.wall.cluster_ms, view)
+        };
+        match self.kernel.serve_in_mount(tx, mount, &request).await {
+            Err(Error { code: ErrorCode::NotFound, .. }) => Ok(None),
+            response => Ok(response?.data),
+        }
+    }
+}
+
+/// A field of a response's data; `null` if it has none.
+pub(super) fn field(data: Option<Bytes>, name: &str) -> Value {
+    let data: Value = serde_json::from_slice(&data.unwrap_or_default()).unwrap_or_default();
+    data[name].clone()
+}

@@ -1,0 +1,231 @@
+//! Identifies the leaked token, secret ID or entity, even if it no longer exists.
+
+use std::collections::BTreeSet;
+
+use conclave_barrier::HashPurpose;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::{self, ENTITIES};
+use conclave_kernel::{Error, ids, namespaces, tokens};
+use conclave_mount::fields::Integer;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::scope::{Scope, field};
+use crate::config::{FEATURE, FEATURE_LEVEL};
+use crate::journal::Segments;
+use crate::query;
+use crate::record::{Actor, Credential, Kind, Object, digest};
+use crate::recorder::{object, secret_id_digest};
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct LeakBody {
+    /// The leaked token.
+    token: Option<String>,
+    /// The accessor of the leaked token.
+    accessor: Option<String>,
+    /// The leaked AppRole secret ID.
+    secret_id: Option<String>,
+    /// The accessor of the leaked secret ID.
+    secret_id_accessor: Option<String>,
+    /// The ID or name of the compromised entity.
+    entity: Option<String>,
+    /// The role of a secret ID that is not in the history, such as `auth/approle/role/ci`.
+    role: Option<String>,
+    /// When the leak began: RFC 3339, a date, or a duration ago such as `24h`. Defaults to the start
+    /// of the history.
+    since: Option<String>,
+    /// The most entries of each list in the response. It does not limit the revocation.
+    limit: Option<Integer>,
+}
+
+#[derive(Default)]
+pub(super) struct Subject {
+    pub(super) since_ms: u64,
+    pub(super) limit: usize,
+    /// The leaked credentials themselves. The first record of each is the most complete.
+    pub(super) credentials: Vec<Credential>,
+    /// The entity, and those that were merged into it.
+    pub(super) entity_ids: BTreeSet<String>,
+    /// The entity's name, if it can still log in.
+    pub(super) enabled_entity: Option<String>,
+    /// The stored ID of the request's namespace.
+    pub(super) home: Vec<u8>,
+    /// The request field that names the subject.
+    field: &'static str,
+    accessor: Option<String>,
+    digest: Option<Vec<u8>>,
+    /// A role's path, and the body of a lookup of its secret ID.
+    lookup: Option<(String, Value)>,
+    is_known: bool,
+}
+
+impl Subject {
+    /// Validates the request, and finds the subject in the current state.
+    pub(super) async fn new(cx: &mut Context<'_>, body: LeakBody) -> Result<Self, Error> {
+        let (kernel, namespace) = (cx.kernel, cx.tx.namespace());
+        kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
+        let (field, text) = body.selector()?;
+        let role = given(&body.role).map(|role| role.trim_matches('/').to_owned());
+        if role.is_some() && !field.starts_with("secret_id") {
+            return Err(Error::invalid("'role' applies only to a secret ID"));
+        }
+        let mut subject = Self {
+            since_ms: query::since_ms(cx, body.since.as_deref())?,
+            limit: query::limit(body.limit)?,
+            home: namespaces::stored_id(namespace),
+            field,
+            accessor: field.ends_with("accessor").then(|| text.to_owned()),
+            lookup: role.map(|role| (role, json!({field: text}))),
+            ..Self::default()
+        };
+        // The revocation changes these rows, so they must not be conditions of the request.
+        let (barrier, tx) = (&kernel.barrier, &mut kernel.transaction());
+        kernel.enter(tx, namespace)?;
+        let mut live = Vec::new();
+        match field {
+            "token" => {
+                subject.digest =
+                    Some(digest(&barrier.keyed_hash(HashPurpose::Token, text.as_bytes())));
+                live.extend(tokens::find(barrier, tx, text)?);
+            }
+            "accessor" => live.extend(tokens::find_by_accessor(barrier, tx, text)?),
+            "secret_id" => subject.digest = Some(secret_id_digest(barrier, text)),
+            "entity" => {
+                subject.find_entity(tx, text)?;
+                tokens::visit_all(barrier, tx, cx.call.now_ms, |_, hash, token| {
+                    live.extend(
+                        subject.entity_ids.contains(&token.entity_id).then_some((*hash, token)),
+                    );
+                })
+                .await?;
+            }
+            _ => {}
+        }
+        live.retain(|(_, token)| token.is_of(tx));
+        subject.credentials.extend(live.iter().map(|(hash, it)| Credential::of_token(hash, it)));
+        Ok(subject)
+    }
+
+    fn find_entity(
+        &mut self,
+        tx: &mut conclave_barrier::Transaction,
+        text: &str,
+    ) -> Result<(), Error> {
+        let by_id = if ids::is_uuid(text) { identity::entity(tx, text)? } else { None };
+        let Some(entity) = by_id.map_or_else(|| ENTITIES.by_name(tx, text), |it| Ok(Some(it)))?
+        else {
+            self.entity_ids.insert(text.to_owned());
+            return Ok(());
+        };
+        self.is_known = true;
+        self.enabled_entity = (!entity.disabled).then_some(entity.name);
+        self.entity_ids.extend(entity.merged_ids.into_iter().chain([entity.id]));
+        Ok(())
+    }
+
+    /// Finds the subject in its namespace's history. Fails if it is unknown there too.
+    pub(super) async fn find_in(
+        &mut self,
+        scope: &Scope<'_>,
+        history: &Segments,
+    ) -> Result<(), Error> {
+        let (mut created, mut mentioned) = (Vec::new(), Vec::new());
+        if let Some((role, body)) = self.lookup.take() {
+            mentioned.extend(self.look_up(scope, &role, body).await?);
+        }
+        let visit = history.visit(|segment| {
+            let mut actors = Vec::from_iter(segment.activities.into_iter().map(|it| it.actor));
+            for mut credential in segment.credentials {
+                actors.extend(credential.creator.take().map(|creator| *creator));
+                mentioned
+                    .extend(credential.secret_id.take().map(|it| *it).filter(|it| self.is(it)));
+                created.extend(self.is(&credential).then_some(credential));
+            }
+            for actor in actors.into_iter().filter(|actor| actor.namespace == self.home) {
+                self.is_known |= self.entity_ids.contains(&actor.entity_id);
+                mentioned.extend(token_of(actor).filter(|token| self.is(token)));
+            }
+            mentioned.dedup();
+        });
+        visit.await?;
+        self.credentials.extend(created.into_iter().chain(mentioned));
+        if self.is_known || !self.credentials.is_empty() {
+            return Ok(());
+        }
+        let hint = if self.is_secret_id() { "; for an unused secret ID, add 'role'" } else { "" };
+        let field = self.field;
+        Err(Error::invalid(format!(
+            "'{field}' matches nothing in this namespace or its history{hint}"
+        )))
+    }
+
+    /// Since when the history must be complete for the report to be.
+    pub(super) fn needed_ms(&self) -> u64 {
+        let own = self.credentials.iter().filter(|_| self.entity_ids.is_empty());
+        let created_ms = own.map(|it| it.created_ms).filter(|&ms| ms > 0).min();
+        self.since_ms.max(created_ms.unwrap_or(0))
+    }
+
+    fn is(&self, credential: &Credential) -> bool {
+        let has_kind = match credential.kind() {
+            Kind::Token | Kind::BatchToken => !self.is_secret_id(),
+            Kind::SecretId => self.is_secret_id(),
+            _ => false,
+        };
+        has_kind
+            && (self.accessor.as_ref() == Some(&credential.id)
+                || self.digest.as_ref() == Some(&credential.digest))
+    }
+
+    fn is_secret_id(&self) -> bool {
+        self.field.starts_with("secret_id")
+    }
+
+    async fn look_up(
+        &self,
+        scope: &Scope<'_>,
+        role: &str,
+        body: Value,
+    ) -> Result<Option<Credential>, Error> {
+        let found = scope.mounts.split(role).filter(|(mount, role)| {
+            mount.kind == "approle" && conclave_mount::pattern::matches("role/:name", role)
+        });
+        let (mount, role) = found.ok_or_else(|| {
+            Error::invalid("'role' must be the path of an AppRole, such as auth/approle/role/ci")
+        })?;
+        let path = format!("{role}/{}/lookup", self.field.replace('_', "-"));
+        let data = scope.call(&mut scope.begin()?, mount, &path, Some(body)).await?;
+        let accessor = field(data, "secret_id_accessor");
+        Ok(accessor.as_str().map(|id| Credential::new(Kind::SecretId, id, object(mount, role), 0)))
+    }
+}
+
+impl LeakBody {
+    fn selector(&self) -> Result<(&'static str, &str), Error> {
+        let fields = [
+            ("token", &self.token),
+            ("accessor", &self.accessor),
+            ("secret_id", &self.secret_id),
+            ("secret_id_accessor", &self.secret_id_accessor),
+            ("entity", &self.entity),
+        ];
+        let mut sent = fields.into_iter().filter_map(|(name, value)| Some((name, given(value)?)));
+        sent.next().filter(|_| sent.next().is_none()).ok_or_else(|| {
+            Error::invalid(
+                "specify exactly one of 'token', 'accessor', 'secret_id', 'secret_id_accessor' and \
+                 'entity'",
+            )
+        })
+    }
+}
+
+fn given(value: &Option<String>) -> Option<&str> {
+    value.as_deref().map(str::trim).filter(|text| !text.is_empty())
+}
+
+/// What an actor reveals of a service token whose creation is not in the history.
+fn token_of(actor: Actor) -> Option<Credential> {
+    let token = Credential::new(Kind::Token, &actor.accessor, Object::default(), 0);
+    (!token.id.is_empty()).then_some(Credential { digest: actor.digest, ..token })
+}

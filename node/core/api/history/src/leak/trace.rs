@@ -1,0 +1,164 @@
+//! Follows a leak through the history: from a credential to those that it created, and so on.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_kernel::call::Call;
+use conclave_kernel::{Error, Kernel};
+
+use super::credentials::{self, Found, Status};
+use super::scope::Scope;
+use super::subject::Subject;
+use crate::coverage::Window;
+use crate::journal::{Segments, yield_now};
+use crate::record::{Access, Actor, Credential, Entry, Kind, Span};
+use crate::snapshot::Reader;
+
+pub(super) struct Trace<'a> {
+    pub(super) window: Window,
+    /// The request's namespace, and then the descendants that the leak has reached.
+    pub(super) parts: Vec<Part<'a>>,
+    /// Whether a descendant is sealed, locked or closed to the caller.
+    pub(super) has_skipped: bool,
+    _reader: Reader<'a>,
+}
+
+/// The effects of a leak in one namespace.
+pub(super) struct Part<'a> {
+    pub(super) scope: Scope<'a>,
+    /// In the order of their revocation.
+    pub(super) credentials: Vec<Found>,
+    pub(super) accesses: BTreeMap<Access, Span>,
+}
+
+impl<'a> Trace<'a> {
+    /// A token acts only in its namespace and below, so parents are searched before their children.
+    pub(super) async fn new(
+        kernel: &'a Kernel,
+        call: &Call<'_>,
+        subject: &mut Subject,
+    ) -> Result<Self, Error> {
+        let (reader, home) = (Reader::open(kernel).await?, &call.location.namespace);
+        let table = kernel.namespaces.at(&mut kernel.transaction())?;
+        let mut tracer = Tracer { kernel, reader: &reader, subject, tokens: BTreeSet::new() };
+        let (part, mut window) = tracer.search(home.id()?, "").await?;
+        let (mut parts, mut has_skipped) = (vec![part], false);
+        let descendants = Vec::from_iter(table.below(&home.path).cloned());
+        for namespace in descendants {
+            yield_now().await;
+            if !call.is_allowed_in(kernel, &namespace.path) {
+                (has_skipped, window.complete) = (true, false);
+                continue;
+            }
+            let prefix = namespace.below(&home.path).unwrap_or_default();
+            let (part, below) = tracer.search(namespace.id()?, prefix).await?;
+            window.include(below);
+            if !(part.credentials.is_empty() && part.accesses.is_empty()) {
+                parts.push(part);
+            }
+        }
+        Ok(Self { window, parts, has_skipped, _reader: reader })
+    }
+}
+
+struct Tracer<'a, 'b> {
+    kernel: &'a Kernel,
+    reader: &'b Reader<'a>,
+    subject: &'b mut Subject,
+    /// The digests of the compromised tokens so far.
+    tokens: BTreeSet<Vec<u8>>,
+}
+
+impl<'a> Tracer<'a, '_> {
+    async fn search(
+        &mut self,
+        namespace: conclave_barrier::NamespaceId,
+        prefix: &str,
+    ) -> Result<(Part<'a>, Window), Error> {
+        let (kernel, wall, is_home) = (self.kernel, self.reader.wall, prefix.is_empty());
+        let snapshot = self.reader.load(namespace).await?;
+        let (history, mounts) = (&snapshot.segments, snapshot.mounts.clone());
+        let scope = Scope { kernel, namespace, prefix: prefix.to_owned(), mounts, wall };
+        if is_home {
+            self.subject.find_in(&scope, history).await?;
+        }
+        let mut credentials = self.credentials(history, is_home).await?;
+        for found in &mut credentials {
+            found.status = credentials::status(&scope, &found.record, &self.tokens).await?;
+            yield_now().await;
+        }
+        let (accesses, evicted) = (self.accesses(history).await?, snapshot.head.evicted);
+        let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
+        let window = snapshot.window(self.subject.needed_ms(), evicted_ms);
+        Ok((Part { scope, credentials, accesses }, window))
+    }
+
+    async fn credentials(
+        &mut self,
+        history: &Segments,
+        is_home: bool,
+    ) -> Result<Vec<Found>, Error> {
+        let Subject { since_ms, entity_ids, credentials: own, .. } = &*self.subject;
+        let now_ms = self.reader.wall.cluster_ms;
+        // The other credentials, by the digest of the token or the secret ID that created them.
+        let mut children = BTreeMap::<Vec<u8>, Vec<Credential>>::new();
+        let mut rest = Vec::new();
+        let visit = history.visit(|segment| {
+            for record in segment.credentials {
+                let is_recent = record.created_ms >= *since_ms;
+                let is_entitys = is_home && entity_ids.contains(&record.entity_id);
+                let source = match (&record.creator, &record.secret_id) {
+                    _ if is_entitys && (is_recent || record.expires_ms > now_ms) => None,
+                    _ if !is_recent => continue,
+                    (Some(creator), _) if self.is_compromised(creator) => None,
+                    (_, Some(secret_id)) => Some(secret_id.id.clone().into_bytes()),
+                    (Some(creator), _) => Some(creator.digest.clone()),
+                    (None, None) => continue,
+                };
+                match source {
+                    Some(source) => children.entry(source).or_default().push(record),
+                    None => rest.push(record),
+                }
+            }
+        });
+        visit.await?;
+        let own = if is_home { own.as_slice() } else { &[] };
+        let leaked = BTreeSet::from_iter(own.iter().map(|record| &record.id));
+        rest.extend(own.iter().rev().cloned());
+        let mut all = BTreeMap::new();
+        while let Some(record) = rest.pop() {
+            let source = match record.kind() {
+                Kind::Token | Kind::BatchToken => {
+                    self.tokens.insert(record.digest.clone());
+                    record.digest.as_slice()
+                }
+                _ => record.id.as_bytes(),
+            };
+            rest.extend(children.remove(source).unwrap_or_default());
+            let (key, is_leaked) = ((record.kind, record.id.clone()), leaked.contains(&record.id));
+            let found = Found { record, is_leaked, status: Status::Active, error: String::new() };
+            all.entry(key).or_insert(found);
+        }
+        let mut all = Vec::from_iter(all.into_values());
+        all.sort_by_key(|found| (!found.is_leaked, found.record.kind, found.record.created_ms));
+        Ok(all)
+    }
+
+    async fn accesses(&self, history: &Segments) -> Result<BTreeMap<Access, Span>, Error> {
+        let mut accesses = BTreeMap::<Access, Span>::new();
+        let visit = history.visit(|segment| {
+            let own = segment.activities.into_iter().filter(|it| self.is_compromised(&it.actor));
+            for Entry { access, span } in own.flat_map(|activity| activity.entries) {
+                accesses.entry(access).or_default().merge(span);
+            }
+        });
+        visit.await?;
+        accesses.retain(|_, span| span.last_ms >= self.subject.since_ms);
+        Ok(accesses)
+    }
+
+    fn is_compromised(&self, actor: &Actor) -> bool {
+        let Subject { home, entity_ids, .. } = &*self.subject;
+        self.tokens.contains(&actor.digest)
+            || (actor.namespace == *home && entity_ids.contains(&actor.entity_id))
+    }
+}

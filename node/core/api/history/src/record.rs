@@ -1,0 +1,364 @@
+//! The records of the history, as they are stored and sent between nodes. Tags are never reused.
+//! All times are cluster time.
+
+use conclave_kernel::tokens::TokenRecord;
+use prost::Message;
+use serde::Serialize;
+
+/// A segment is closed at this size, well below that of a log entry.
+pub(crate) const SEGMENT_BYTES: usize = 128 << 10;
+
+const DISPLAY_NAME_CHARACTERS_MAX: usize = 256;
+
+/// The value of one row. A namespace's history is the sum of its segments, in any order.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Segment {
+    #[prost(message, repeated, tag = "1")]
+    pub(crate) activities: Vec<Activity>,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) credentials: Vec<Credential>,
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) last_uses: Vec<LastUse>,
+}
+
+/// The accesses of one token.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Activity {
+    #[prost(message, required, tag = "1")]
+    pub(crate) actor: Actor,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) entries: Vec<Entry>,
+}
+
+/// A token, described so that the history outlives it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(crate) struct Actor {
+    /// The [`digest`] of the token.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) digest: Vec<u8>,
+    #[prost(string, tag = "2")]
+    pub(crate) accessor: String,
+    #[prost(string, tag = "3")]
+    pub(crate) display_name: String,
+    #[prost(string, tag = "4")]
+    pub(crate) entity_id: String,
+    /// The ID of the token's namespace; empty for the root.
+    #[prost(bytes = "vec", tag = "5")]
+    pub(crate) namespace: Vec<u8>,
+}
+
+impl Actor {
+    pub(crate) fn new(hash: &[u8; 32], token: &TokenRecord) -> Self {
+        Self {
+            digest: digest(hash),
+            accessor: token.accessor.clone(),
+            display_name: token.display_name.chars().take(DISPLAY_NAME_CHARACTERS_MAX).collect(),
+            entity_id: token.entity_id.clone(),
+            namespace: token.namespace.clone(),
+        }
+    }
+}
+
+/// Shortens the keyed hash of a token or secret ID.
+pub(crate) fn digest(hash: &[u8; 32]) -> Vec<u8> {
+    hash[..16].to_vec()
+}
+
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Entry {
+    #[prost(message, required, tag = "1")]
+    pub(crate) access: Access,
+    #[prost(message, required, tag = "2")]
+    pub(crate) span: Span,
+}
+
+/// What was done to which object.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(crate) struct Access {
+    #[prost(message, required, tag = "1")]
+    pub(crate) object: Object,
+    #[prost(enumeration = "Action", tag = "2")]
+    pub(crate) action: i32,
+    /// The version that was read; 0 if the secret has none.
+    #[prost(uint64, tag = "3")]
+    pub(crate) version: u64,
+    /// A fingerprint of each field that was read.
+    #[prost(fixed32, repeated, tag = "4")]
+    pub(crate) fingerprints: Vec<u32>,
+}
+
+/// A path in a mount.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub(crate) struct Object {
+    #[prost(string, tag = "1")]
+    pub(crate) path: String,
+    /// The mount's accessor, which a remount does not change.
+    #[prost(string, tag = "2")]
+    pub(crate) mount: String,
+    /// Shown if the mount no longer exists.
+    #[prost(string, tag = "3")]
+    pub(crate) mount_path: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, prost::Enumeration)]
+#[serde(rename_all = "snake_case")]
+#[repr(i32)]
+pub(crate) enum Action {
+    /// A secret's value was returned.
+    Read = 0,
+    /// A role, user, secret ID or key was used.
+    Use = 1,
+    /// Key material was returned.
+    Export = 2,
+    Write = 3,
+    Delete = 4,
+}
+
+impl Action {
+    pub(crate) fn is_change(self) -> bool {
+        matches!(self, Self::Write | Self::Delete)
+    }
+}
+
+/// When and how often something happened.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub(crate) struct Span {
+    #[prost(uint64, tag = "1")]
+    pub(crate) first_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub(crate) last_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub(crate) count: u64,
+}
+
+impl Span {
+    pub(crate) fn at(now_ms: u64) -> Self {
+        Self { first_ms: now_ms, last_ms: now_ms, count: 1 }
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        if self.count == 0 || other.first_ms < self.first_ms {
+            self.first_ms = other.first_ms;
+        }
+        self.last_ms = self.last_ms.max(other.last_ms);
+        self.count = self.count.saturating_add(other.count);
+    }
+}
+
+/// The creation of a credential.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Credential {
+    #[prost(enumeration = "Kind", tag = "1")]
+    pub(crate) kind: i32,
+    /// An accessor, a serial number or a lease ID.
+    #[prost(string, tag = "2")]
+    pub(crate) id: String,
+    /// The [`digest`] of a token or secret ID.
+    #[prost(bytes = "vec", tag = "3")]
+    pub(crate) digest: Vec<u8>,
+    /// The path of the request or, for a secret ID, of its role.
+    #[prost(message, required, tag = "4")]
+    pub(crate) origin: Object,
+    #[prost(uint64, tag = "5")]
+    pub(crate) created_ms: u64,
+    /// The expiry of a batch token or, in wall time, of a certificate.
+    #[prost(uint64, tag = "6")]
+    pub(crate) expires_ms: u64,
+    /// The token that requested it; `None` for a login.
+    #[prost(message, optional, boxed, tag = "7")]
+    pub(crate) creator: Option<Box<Actor>>,
+    /// The secret ID that a login used.
+    #[prost(message, optional, boxed, tag = "8")]
+    pub(crate) secret_id: Option<Box<Credential>>,
+    /// A token's entity.
+    #[prost(string, tag = "9")]
+    pub(crate) entity_id: String,
+    #[prost(bool, tag = "10")]
+    pub(crate) is_orphan: bool,
+    /// The hash of a batch token's parent.
+    #[prost(bytes = "vec", tag = "11")]
+    pub(crate) parent: Vec<u8>,
+    /// The PEM of a certificate that its mount does not store. Revocation needs it.
+    #[prost(string, tag = "12")]
+    pub(crate) certificate: String,
+}
+
+impl Credential {
+    pub(crate) fn new(kind: Kind, id: &str, origin: Object, created_ms: u64) -> Self {
+        Self { kind: kind as i32, id: id.to_owned(), origin, created_ms, ..Self::default() }
+    }
+
+    pub(crate) fn of_token(hash: &[u8; 32], token: &TokenRecord) -> Self {
+        let origin = Object { path: token.path.clone(), ..Object::default() };
+        let service = Self {
+            digest: digest(hash),
+            entity_id: token.entity_id.clone(),
+            is_orphan: token.is_orphan(),
+            ..Self::new(Kind::Token, &token.accessor, origin, token.created_ms)
+        };
+        if !token.is_batch() {
+            return service;
+        }
+        let (id, parent) = (hex::encode(&hash[..8]), token.parent.clone());
+        Self { kind: Kind::BatchToken as i32, id, parent, expires_ms: token.expires_ms, ..service }
+    }
+}
+
+/// The kinds of credentials, in the order of their revocation: first those that can create more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, prost::Enumeration)]
+#[serde(rename_all = "snake_case")]
+#[repr(i32)]
+pub(crate) enum Kind {
+    Token = 0,
+    BatchToken = 1,
+    SecretId = 2,
+    Lease = 3,
+    Certificate = 4,
+    SshCertificate = 5,
+}
+
+/// What remains of an object's entries after they have expired.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct LastUse {
+    #[prost(message, required, tag = "1")]
+    pub(crate) object: Object,
+    #[prost(uint64, tag = "2")]
+    pub(crate) last_ms: u64,
+}
+
+/// Packs records into encoded segments of about [`SEGMENT_BYTES`].
+#[derive(Default)]
+pub(crate) struct Packer {
+    closed: Vec<bytes::Bytes>,
+    open: Segment,
+    open_bytes: usize,
+}
+
+impl Packer {
+    /// Consecutive entries of one actor share its description.
+    pub(crate) fn entry(&mut self, actor: &Actor, entry: Entry) {
+        let mut bytes = entry.encoded_len();
+        match self.open.activities.last_mut().filter(|last| last.actor == *actor) {
+            Some(last) => last.entries.push(entry),
+            None => {
+                bytes += actor.encoded_len();
+                self.open.activities.push(Activity { actor: actor.clone(), entries: vec![entry] });
+            }
+        }
+        self.grow(bytes);
+    }
+
+    pub(crate) fn credential(&mut self, credential: Credential) {
+        let bytes = credential.encoded_len();
+        self.open.credentials.push(credential);
+        self.grow(bytes);
+    }
+
+    pub(crate) fn last_use(&mut self, last_use: LastUse) {
+        let bytes = last_use.encoded_len();
+        self.open.last_uses.push(last_use);
+        self.grow(bytes);
+    }
+
+    pub(crate) fn finish(mut self) -> Vec<bytes::Bytes> {
+        if self.open_bytes > 0 {
+            self.close();
+        }
+        self.closed
+    }
+
+    fn grow(&mut self, bytes: usize) {
+        self.open_bytes += bytes;
+        if self.open_bytes >= SEGMENT_BYTES {
+            self.close();
+        }
+    }
+
+    fn close(&mut self) {
+        self.closed.push(std::mem::take(&mut self.open).encode_to_vec().into());
+        self.open_bytes = 0;
+    }
+}
+
+/// What a node sends to the leader.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Batch {
+    /// Identifies the node's *run*: the time from an unseal until it seals or stops.
+    #[prost(fixed64, tag = "1")]
+    pub(crate) run: u64,
+    /// Counts the run's batches from 1.
+    #[prost(uint64, tag = "2")]
+    pub(crate) sequence: u64,
+    /// With this batch, the node has sent everything before this time; 0 if more follows.
+    #[prost(uint64, tag = "3")]
+    pub(crate) complete_ms: u64,
+    /// Whether the run ends.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_last: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub(crate) parts: Vec<Part>,
+}
+
+/// One namespace's part of a batch.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Part {
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) namespace: Vec<u8>,
+    /// An encoded [`Segment`]. It is empty if the node had to drop the records.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(crate) segment: bytes::Bytes,
+    /// The time that the records cover.
+    #[prost(message, required, tag = "3")]
+    pub(crate) span: Span,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layouts() {
+        let object = Object { path: "p".into(), mount: "m".into(), mount_path: "q".into() };
+        let actor = Actor {
+            digest: vec![1],
+            accessor: "a".into(),
+            display_name: "d".into(),
+            entity_id: "e".into(),
+            namespace: vec![2],
+        };
+        let span = Span { first_ms: 1, last_ms: 2, count: 3 };
+        let access = Access { object, action: 4, version: 5, fingerprints: vec![6] };
+        let activity = Activity { actor, entries: vec![Entry { access, span }] };
+        assert_eq!(
+            hex::encode(activity.encode_to_vec()),
+            "0a0f0a01011201611a01642201652a0102\
+             121f0a150a090a017012016d1a0171100418052204060000001206080110021803"
+        );
+        let credential = Credential {
+            digest: vec![1],
+            expires_ms: 3,
+            creator: Some(Box::default()),
+            secret_id: Some(Box::default()),
+            entity_id: "e".into(),
+            is_orphan: true,
+            parent: vec![4],
+            certificate: "c".into(),
+            ..Credential::new(Kind::Certificate, "i", Object::default(), 2)
+        };
+        let segment = Segment {
+            activities: vec![Activity::default()],
+            credentials: vec![credential],
+            last_uses: vec![LastUse { object: Object::default(), last_ms: 7 }],
+        };
+        assert_eq!(
+            hex::encode(segment.encode_to_vec()),
+            "0a020a00121f08041201691a01012200280230033a00420222004a016550015a01046201631a040a001007"
+        );
+        let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
+        let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
+        assert_eq!(
+            hex::encode(batch.encode_to_vec()),
+            "0901000000000000001002180320012a080a01011201731a00"
+        );
+    }
+}

@@ -1,0 +1,199 @@
+//! The report and the revocation.
+
+use super::*;
+
+fn report(bench: &Bench, subject: Value) -> Value {
+    bench.write(REPORT, &subject).unwrap()
+}
+
+fn revoke(bench: &Bench, subject: Value) -> Value {
+    let report = bench.write(REVOKE, &subject).unwrap();
+    assert_eq!(report["remaining"], 0, "{report:#}");
+    report
+}
+
+#[test]
+fn a_secret_is_exposed_until_its_values_change() {
+    let bench = bench();
+    let token = token(&bench);
+    put(&bench, "gone", json!({"v": "1"}));
+    for name in ["kv/same", "kv/new"] {
+        bench.write(name, &json!({"v": {"a": "é", "b": 1}})).unwrap();
+        bench.get_as(&token, name).unwrap();
+    }
+    for name in ["a", "b", "c", "gone"] {
+        bench.get_as(&token, &format!("secret/data/{name}")).unwrap();
+    }
+    bench.delete("secret/metadata/a").unwrap();
+    put(&bench, "a", json!({"password": "new, but again version 1"}));
+    put(&bench, "b", json!({"user": "other", "password": "b"}));
+    put(&bench, "c", json!({"user": "app", "renamed": "c"}));
+    bench.delete("secret/data/gone").unwrap();
+    bench.write("kv/new", &json!({"v": 2})).unwrap();
+    let same = br#"{"v": { "b": 1, "a": "\u00e9" }}"#;
+    bench.send(&bench.request(Operation::Write, "kv/same", same)).unwrap();
+    let report = report(&bench, json!({"token": token}));
+    assert_eq!(
+        rows(&report["secrets"], "path status keys"),
+        [
+            "kv/same unchanged [v]",
+            "secret/b partly_changed [password]",
+            "secret/c unchanged [renamed,user]"
+        ]
+    );
+    assert_eq!(report["secrets_changed"], 2);
+    assert_eq!(rows(&report["manual"], "path"), ["kv/same", "secret/b", "secret/c", "secret/gone"]);
+}
+
+#[test]
+fn a_leak_is_followed_through_orphans_secret_ids_and_logins_after_a_crash() {
+    let mut bench = bench();
+    let (leaked, bystander) = (token(&bench), token(&bench));
+    let earlier = orphan(&bench, &leaked);
+    bench.wait_ms(3_600_000);
+    let orphan = orphan(&bench, &leaked);
+    let (bad, good) = (secret_id(&bench, &orphan), secret_id(&bench, &bystander));
+    let (login, other) = (log_in(&bench, &bad).unwrap(), log_in(&bench, &good).unwrap());
+    let lease = bench.issue_lease_as(&login, "leasing/keys/600");
+    let accessor = bench.lookup_self(&leaked).unwrap()["accessor"].take();
+    bench.write("auth/token/revoke", &json!({"token": leaked})).unwrap();
+    bench.fail_over();
+    bench.core.history().start();
+    bench.get_as(&login, "secret/data/a").unwrap();
+    bench.get_as(&other, "secret/data/b").unwrap();
+    bench.post_as(&login, "sys/policies/acl/backdoor", &json!({"policy": ALL})).unwrap();
+
+    let found = report(&bench, json!({"token": leaked, "since": "30m"}));
+    assert_eq!(
+        rows(&found["credentials"], "type path status leaked"),
+        [
+            "lease leasing/keys/600 active false",
+            "secret_id auth/approle/role/ci active false",
+            "token auth/approle/login active false",
+            "token auth/token/create ended true",
+            "token auth/token/create-orphan active false",
+        ]
+    );
+    assert_eq!(rows(&found["manual"], "path"), ["secret/a", "sys/policies/acl/backdoor"]);
+    assert_eq!(revoke(&bench, json!({"accessor": accessor, "since": "30m"}))["revoked"], 4);
+    assert!(!bench.is_valid_token(&orphan) && !bench.is_valid_token(&login));
+    assert!(!bench.has_lease(&lease) && log_in(&bench, &bad).is_err());
+    assert!([earlier, bystander, other].iter().all(|token| bench.is_valid_token(token)));
+    log_in(&bench, &good).unwrap();
+    bench.tend();
+    let again = revoke(&bench, json!({"token": leaked, "since": "30m"}));
+    assert_eq!(rows(&again["credentials"], "status"), ["ended"; 5]);
+}
+
+#[test]
+fn certificates_are_revoked_even_if_their_mount_does_not_store_them() {
+    let bench = bench();
+    let (token, mut serials) = (token(&bench), Vec::new());
+    let root = json!({"common_name": "root", "key_type": "ec", "ttl": "100h"});
+    bench.write("pki/root/generate/internal", &root).unwrap();
+    for (no_store, format) in [(false, "pem"), (true, "der"), (true, "pem_bundle")] {
+        let role = json!({"allow_any_name": true, "key_type": "ec", "no_store": no_store});
+        bench.write("pki/roles/web", &role).unwrap();
+        let body = json!({"common_name": "web", "ttl": "1h", "format": format});
+        let issued = parsed(bench.post_as(&token, "pki/issue/web", &body).unwrap().data);
+        serials.push(issued["serial_number"].as_str().unwrap().to_owned());
+    }
+    assert_eq!(revoke(&bench, json!({"token": token}))["revoked"], 4);
+    for serial in serials {
+        assert_ne!(bench.read(&format!("pki/cert/{serial}")).unwrap()["revocation_time"], 0);
+    }
+}
+
+#[test]
+fn a_secret_id_is_found_when_it_is_spent_or_older_than_the_history() {
+    let bench = bench();
+    bench.write(ROLE, &json!({"secret_id_num_uses": 1})).unwrap();
+    bench.write(CONFIG, &json!({"enabled": false})).unwrap();
+    let [by_value, by_accessor, unused] = [(); 3].map(|()| secret_id(&bench, &bench.root_token));
+    bench.write(CONFIG, &json!({"enabled": true})).unwrap();
+    for (field, spent) in [("secret_id", by_value), ("secret_id_accessor", by_accessor)] {
+        let token = log_in(&bench, &spent).unwrap();
+        assert_eq!(revoke(&bench, json!({field: spent[field]}))["revoked"], 1);
+        assert!(!bench.is_valid_token(&token));
+    }
+    revoke(&bench, json!({"secret_id": unused["secret_id"], "role": ROLE}));
+    log_in(&bench, &unused).unwrap_err();
+}
+
+#[test]
+fn an_entity_loses_all_its_tokens_and_what_cannot_be_revoked_is_listed() {
+    let bench = bench();
+    let secret_id = secret_id(&bench, &bench.root_token);
+    let old = log_in(&bench, &secret_id).unwrap();
+    bench.get_as(&old, "secret/data/a").unwrap();
+    bench.wait_ms(3_600_000);
+    let entity = bench.lookup_self(&old).unwrap()["entity_id"].take();
+    bench.write("identity/entity", &json!({"id": entity, "name": "builder"})).unwrap();
+    let (orphan, child) =
+        (orphan(&bench, &old), bench.create_child(&old, &json!({"type": "batch"})));
+    bench.write(ROLE, &json!({"token_type": "batch"})).unwrap();
+    bench.write("transit/keys/k", &json!({"exportable": true})).unwrap();
+    bench.get_as(&log_in(&bench, &secret_id).unwrap(), "transit/export/encryption-key/k").unwrap();
+    let report = revoke(&bench, json!({"entity": "builder", "since": "30m"}));
+    assert!(![old, orphan, child].iter().any(|token| bench.is_valid_token(token)));
+    assert_eq!(
+        rows(&report["credentials"], "type status"),
+        ["batch_token ended", "batch_token irrevocable", "token ended", "token ended"]
+    );
+    assert_eq!(
+        rows(&report["manual"], "path"),
+        ["auth/approle/login", "identity/entity/name/builder", "transit/keys/k"]
+    );
+}
+
+#[test]
+fn an_interrupted_revocation_resumes_on_the_next_leader() {
+    let mut bench = bench();
+    let mut chain = vec![token(&bench)];
+    for index in 0..99 {
+        chain.push(orphan(&bench, &chain[index]));
+    }
+    let subject = json!({"token": chain[0], "limit": 5});
+    assert_eq!(report(&bench, subject.clone())["remaining"], 100);
+    fail_commit(&bench, 1);
+    bench.write(REVOKE, &subject).unwrap_err();
+    stop_failing(&bench);
+    bench.fail_over();
+    bench.core.history().start();
+    assert_eq!(revoke(&bench, subject)["revoked"], 68);
+    assert!(!chain.iter().any(|token| bench.is_valid_token(token)));
+}
+
+#[test]
+fn a_token_that_is_created_during_the_revocation_is_revoked_too() {
+    let bench = bench();
+    let (token, core) = (token(&bench), bench.core.clone());
+    let path = "auth/token/create-orphan";
+    let mut racing = Some(bench.request_as(Some(&token), Operation::Write, path, &json!({})));
+    bench.before_commit(move || {
+        if let Some(request) = racing.take() {
+            finish(core.handle(&request)).unwrap();
+        }
+    });
+    assert_eq!(revoke(&bench, json!({"token": token}))["revoked"], 2);
+}
+
+#[test]
+fn a_caller_needs_sudo_on_each_path_and_cannot_revoke_itself() {
+    let bench = bench();
+    let leaked = token(&bench);
+    let subject = json!({"token": leaked});
+    for caller in [leaked.clone(), bench.create_child(&leaked, &json!({}))] {
+        assert!(
+            bench.post_as(&caller, REVOKE, &subject).unwrap_err().message.contains("own token")
+        );
+    }
+    let policy = r#"path "sys/access/leak/report" { capabilities = ["update", "sudo"] }
+        path "sys/access/leak/revoke" { capabilities = ["update"] }"#;
+    bench.write_policy("responder", policy);
+    let responder = bench.create_token(&json!({"policies": ["responder"]}));
+    bench.post_as(&responder, REPORT, &subject).unwrap();
+    bench.post_as(&responder, REVOKE, &subject).unwrap_err();
+    bench.get_as(&responder, "sys/access/last-use").unwrap_err();
+    assert!(bench.is_valid_token(&leaked));
+}

@@ -1,0 +1,60 @@
+//! The hook through which the access history sees successful requests.
+
+use std::any::Any;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use conclave_barrier::{NamespaceId, Transaction};
+
+use crate::mounts::MountRecord;
+use crate::tokens::TokenRecord;
+use crate::{Error, Request, Response};
+
+/// Sees each successful handler's response, before it is wrapped and committed.
+pub trait Observer: Any + Send + Sync {
+    /// May add rows to `tx` if it already has writes. Other effects belong in [`Observed::defer`],
+    /// because the attempt may still be discarded.
+    fn observe(&self, observed: &Observed<'_>, tx: &mut Transaction) -> Result<(), Error>;
+}
+
+/// One attempt at a request, with its result.
+pub struct Observed<'a> {
+    /// The original request.
+    pub request: &'a Request,
+    /// The namespace of the request.
+    pub namespace: NamespaceId,
+    /// The hash and record of the caller's token; `None` on a public route.
+    pub caller: Option<(&'a [u8; 32], &'a Arc<TokenRecord>)>,
+    /// The engine's mount; `None` for a system route.
+    pub mount: Option<&'a Arc<MountRecord>>,
+    /// The pattern of the route.
+    pub pattern: &'static str,
+    /// The canonical path, relative to `mount`.
+    pub path: &'a str,
+    /// The handler's response.
+    pub response: &'a Response,
+    /// What an auth method keeps with the token of this login.
+    pub login_private: &'a [u8],
+    /// The cluster time.
+    pub now_ms: u64,
+    pub(crate) deferred: &'a Deferred,
+}
+
+impl Observed<'_> {
+    /// Runs `work` if the attempt takes effect.
+    pub fn defer(&self, work: impl FnOnce() + Send + 'static) {
+        self.deferred.0.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(work));
+    }
+}
+
+/// The work that waits for the end of an attempt.
+#[derive(Default)]
+pub(crate) struct Deferred(Mutex<Vec<Box<dyn FnOnce() + Send>>>);
+
+impl Deferred {
+    pub(crate) fn run(&self) {
+        let all = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        for work in all {
+            work();
+        }
+    }
+}

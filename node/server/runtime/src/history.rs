@@ -1,0 +1,112 @@
+//! Commits this node's access history in the background, and compacts the history on the leader.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_core::Core;
+use conclave_core::history::Flush;
+use conclave_raft::Target;
+use futures::future::join_all;
+
+use crate::base::Base;
+use crate::failure_streak::FailureStreak;
+use crate::forwarding::history::{Link, WAIT_MAX};
+use crate::peer::TonicTransport;
+use crate::phase::Phase;
+use crate::running::Running;
+
+pub(crate) struct HistoryWriter {
+    base: Arc<Base>,
+    transport: Arc<TonicTransport>,
+}
+
+impl HistoryWriter {
+    pub(crate) fn new(base: &Arc<Base>, transport: &Arc<TonicTransport>) -> Arc<Self> {
+        Arc::new(Self { base: base.clone(), transport: transport.clone() })
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        self.base.spawn_periodic("access-history", self, POLL, (), |this, ()| {
+            Box::pin(this.run_while_unsealed())
+        });
+    }
+
+    /// Makes every member commit its pending history, and returns the names of those that did.
+    pub(crate) async fn flush_members(&self) -> Vec<String> {
+        let Phase::Unsealed(running, core) = self.base.phase() else { return Vec::new() };
+        let link = self.link(&running, &core);
+        let flushes = running.raft.status().members.into_iter().map(|view| async move {
+            let target = Target { node_id: view.member.node_id, member: view.member };
+            let flushed = self.base.ports.within(WAIT_MAX, link.flush_member(&target)).await;
+            matches!(flushed, Ok(Ok(()))).then_some(target.member.name)
+        });
+        join_all(flushes).await.into_iter().flatten().collect()
+    }
+
+    /// Commits the last batch before a shutdown.
+    pub(crate) async fn close(&self) {
+        if let Phase::Unsealed(running, core) = self.base.phase() {
+            self.flush_last(&core, self.link(&running, &core)).await;
+        }
+    }
+
+    async fn run_while_unsealed(&self) {
+        let Phase::Unsealed(running, core) = self.base.phase() else { return };
+        let link = self.link(&running, &core);
+        tokio::select! {
+            biased;
+            () = self.base.wait_for_phase(|phase| !phase.has_core(&core)) => {}
+            () = self.keep_flushing(link) => {}
+            () = self.keep_compacting(link) => {}
+        }
+        match self.base.phase() {
+            Phase::Sealed(running) => self.flush_last(&core, self.link(&running, &core)).await,
+            Phase::Unsealed(running, new) => {
+                self.flush_last(&core, self.link(&running, &new)).await
+            }
+            _ => {}
+        }
+    }
+
+    async fn keep_flushing(&self, link: Link<'_>) {
+        loop {
+            if let Err(error) = link.flush(Flush::IfDue).await {
+                tracing::debug!(%error, "the access history was not committed");
+            }
+            self.base.ports.clock.sleep(POLL).await;
+        }
+    }
+
+    async fn keep_compacting(&self, Link { running, core, .. }: Link<'_>) {
+        let mut failures = FailureStreak::default();
+        loop {
+            self.base.ports.clock.sleep(failures.delay(COMPACTION_POLL)).await;
+            if running.raft.leads() {
+                let members = running.raft.status().members;
+                let names = Vec::from_iter(members.into_iter().map(|view| view.member.name));
+                let outcome = core.history().maintain(&names).await;
+                failures.report("access history compaction", &outcome);
+            }
+        }
+    }
+
+    /// Retries, because this node may have just transferred leadership. If it fails, the history
+    /// shows a gap.
+    async fn flush_last(&self, core: &Core, link: Link<'_>) {
+        let flushed = async {
+            while core.history().flush(Flush::Last, |batch| link.deliver(batch)).await.is_err() {
+                self.base.ports.clock.sleep(POLL).await;
+            }
+        };
+        let _ = self.base.ports.within(LAST_WAIT_MAX, flushed).await;
+    }
+
+    fn link<'a>(&'a self, running: &'a Running, core: &'a Core) -> Link<'a> {
+        Link { transport: &self.transport, running, core }
+    }
+}
+
+const POLL: Duration = Duration::from_millis(100);
+const COMPACTION_POLL: Duration = Duration::from_secs(1);
+/// Short, because a sealed node's keys stay in memory meanwhile.
+const LAST_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -1,6 +1,8 @@
 //! KV version 2 as applications use it: over persistent HTTPS connections, with a service token
 //! whose policy has 20 rules, and with a file audit device on every node.
 
+mod history;
+
 use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,10 +51,16 @@ pub(crate) struct Arguments {
     /// Skip the writes.
     #[arg(long)]
     only_reads: bool,
+    /// Measure only the CPU time that the access history adds to reads, at `--rate`.
+    #[arg(long, conflicts_with_all = ["openbao", "vault", "baseline", "clients", "json"])]
+    history: bool,
 }
 
 /// Measures reads, then writes.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
+    if arguments.history {
+        return Box::pin(history::run(&arguments)).await;
+    }
     let openbao = OpenBao::start_if(arguments.openbao.as_deref(), 1)?;
     let vault = OpenBao::start_vault_if(arguments.vault.as_deref())?;
     let start_baseline = |program| Cluster::start_audited_build(program, arguments.tuning);

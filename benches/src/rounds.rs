@@ -27,6 +27,10 @@ impl Schedule {
     pub(crate) fn duration(&self) -> Duration {
         self.seconds
     }
+
+    pub(crate) fn turns(&self) -> u8 {
+        self.turns
+    }
 }
 
 fn seconds(argument: &str) -> anyhow::Result<Duration> {

@@ -23,6 +23,8 @@ pub(crate) async fn check(cluster: &Cluster) -> anyhow::Result<()> {
         let response = api.get(&format!("secret/data/{path}"));
         ensure!(response["data"]["data"] == data, "{path} reads back differently by HTTP");
     }
+    // A query commits the pending access history, which would move the index later.
+    api.get("sys/access/last-use?limit=1");
     let before = committed_index().await?;
     let data = json!({"v": "z".repeat(MIB + 1)});
     let status = api.send("PUT", "secret/data/long/http", &json!({"data": data}))?.status;

@@ -109,7 +109,7 @@ fn variables_override_files() {
             r#"listener "tcp" {{}} api_addr = "https://file:1" cluster_addr = "file:2" {RAFT}"#
         );
         let sources = vec![Source::parse("c", &text, Path::new(""))?];
-        Config::read(crate::root_of(sources, "c"), overrides)
+        Config::read(crate::root_of(sources, "c"), overrides).map(|(config, _)| config)
     };
     let config = read(&overrides).expect("it is valid");
     assert_eq!(config.api_addr.to_string(), "https://bao:1");

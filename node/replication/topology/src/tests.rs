@@ -1,0 +1,166 @@
+//! A member is written as its region, its zone (`-` for none) and its role: voter, standby, replica
+//! or tiebreaker. A `!` marks it unhealthy. IDs count from 1, and the first member leads.
+
+use prost::Message;
+
+use super::*;
+
+fn parse(text: &str) -> (Cluster, Record) {
+    let mut record = Record::default();
+    let member = |(id, word): (u64, &str)| {
+        let (region, zone, role) = (word[..1].into(), word[1..2].replace('-', ""), &word[2..3]);
+        if role == "S" {
+            record.add_standby(id);
+        }
+        let health = if word.ends_with('!') { Health::Unhealthy } else { Health::Steady };
+        Member::new(
+            id,
+            Labels { region, zone, tiebreaker: role == "T" },
+            "VT".contains(role),
+            health,
+        )
+    };
+    (Cluster::new((1..).zip(text.split(' ')).map(member).collect(), Some(1), 0), record)
+}
+
+/// Takes one step as the leader does, and returns it.
+fn step(cluster: &mut Cluster, record: &mut Record) -> Option<Step> {
+    cluster.update(record);
+    let step = cluster.next_step(record)?;
+    match &step {
+        Step::Transfer(id) => cluster.leader = Some(*id),
+        Step::SetVoters(ids) => {
+            for member in &mut cluster.members {
+                assert!(member.voter || member.is_healthy() || !ids.contains(&member.id));
+                member.voter = ids.contains(&member.id);
+            }
+        }
+    }
+    assert!(cluster.member(cluster.leader.unwrap()).unwrap().can_lead());
+    Some(step)
+}
+
+/// Takes all steps, and returns the voters.
+fn settle(cluster: &mut Cluster, record: &mut Record) -> Vec<u64> {
+    assert!((0..6).any(|_| step(cluster, record).is_none()), "no end of changes: {cluster:?}");
+    cluster.voters().into_iter().collect()
+}
+
+#[test]
+fn each_zone_has_one_voter_and_standbys_replace_failed_ones() {
+    for (members, voters) in [
+        ("e-V e-V e-V! e-V e-R", &[1, 2, 3, 4][..]),
+        ("eaV eaV ebV ebV ecV", &[1, 3, 5]),
+        ("eaV eaS eaS eaS", &[1, 2, 3]),
+        ("eaV eaS ebV ecV! ecS", &[1, 3, 5]),
+        ("eaV eaS ebV ecV! ecS!", &[1, 2, 3]),
+        ("eaV eaV ebV ecS", &[1, 3, 4]),
+        ("eaV ebV ecV! ecR", &[1, 2, 3]),
+        ("eaV ebV ecV! waS", &[1, 2, 3]),
+        ("eaV ebV ebS waV! wbV t-T", &[1, 2, 4, 5, 6]),
+    ] {
+        let (mut cluster, mut record) = parse(members);
+        assert_eq!(settle(&mut cluster, &mut record), voters, "{members}");
+    }
+}
+
+#[test]
+fn no_failures_move_votes_between_regions_and_recovery_restores_the_zones() {
+    for members in ["eaV eaS ebV ebS waV waS wbV t-T", "eaV eaV eaS waV waS waS e-R w-R"] {
+        let (mut cluster, mut record) = parse(members);
+        let places = |cluster: &Cluster, length: usize| {
+            let words = cluster.members.iter().zip(members.split(' '));
+            Vec::from_iter(words.filter(|(one, _)| one.voter).map(|(_, word)| &word[..length]))
+        };
+        let before = cluster.clone();
+        for (failed, length) in (0..256).flat_map(|failed| [(failed, 1), (0, 2)]) {
+            for (bit, member) in cluster.members.iter_mut().enumerate() {
+                member.health = [Health::Steady, Health::Unhealthy][(failed >> bit) & 1_usize];
+            }
+            settle(&mut cluster, &mut record);
+            assert_eq!(places(&cluster, length), places(&before, length), "{failed:b}");
+        }
+    }
+}
+
+#[test]
+fn leadership_moves_only_to_a_steady_voter_of_the_preferred_region() {
+    let (mut cluster, mut record) = parse("e-V w-T w-R w-V");
+    record.preferred_region = "w".into();
+    assert_eq!(cluster.next_step(&record), Some(Step::Transfer(4)));
+    cluster.members[3].health = Health::Stable;
+    assert_eq!(cluster.next_step(&record), None);
+}
+
+#[test]
+fn a_switchover_adds_a_voter_hands_over_and_replaces_the_rest() {
+    let (mut cluster, mut record) = parse("eaV ebV ecV ecS waR waR wbR wcR");
+    record.preferred_region = "e".into();
+    cluster.start_switchover(&mut record, "w", false).unwrap();
+    assert_eq!(
+        Vec::from_iter(std::iter::from_fn(|| step(&mut cluster, &mut record))),
+        [
+            Step::SetVoters([1, 2, 3, 5].into()),
+            Step::Transfer(5),
+            Step::SetVoters([5, 7, 8].into())
+        ]
+    );
+    assert_eq!((&*record.voter_region, &*record.preferred_region), ("w", "w"));
+    assert!(!record.admits_voter(&cluster.members[0].labels));
+    assert_eq!((record.standbys, record.switchover), (vec![6], None));
+}
+
+#[test]
+fn a_switchover_waits_for_a_failed_member_and_can_be_reversed_at_any_step() {
+    for steps in 0..3 {
+        let (mut cluster, mut record) = parse("e-V e-V e-V w-R w-R w-R");
+        cluster.start_switchover(&mut record, "w", false).unwrap();
+        (0..steps).for_each(|_| drop(step(&mut cluster, &mut record)));
+        cluster.members[5].health = Health::Unhealthy;
+        assert_eq!(step(&mut cluster, &mut record), None);
+        assert_eq!(record.clone().into_epoch(2).switchover, None);
+        cluster.start_switchover(&mut record, "e", false).unwrap();
+        assert_eq!(settle(&mut cluster, &mut record), [1, 2, 3]);
+    }
+}
+
+#[test]
+fn a_switchover_that_weakens_the_cluster_needs_force() {
+    for (members, error, forced) in [
+        ("e-V e-V w-T w-R!", SwitchError::NoMember, &[1, 2, 3][..]),
+        ("e-V e-V e-V w-R w-R!", SwitchError::TooFew { healthy: 1, voters: 3 }, &[4]),
+        ("e-V e-V w-V w-V t-T", SwitchError::LosesRedundancy, &[3, 4, 5]),
+    ] {
+        let (mut cluster, mut record) = parse(members);
+        assert_eq!(cluster.start_switchover(&mut record, "w", false), Err(error));
+        _ = cluster.start_switchover(&mut record, "w", true);
+        assert_eq!(settle(&mut cluster, &mut record), forced);
+    }
+}
+
+#[test]
+fn survival_needs_a_healthy_quorum_with_a_key() {
+    for (members, survives) in [
+        ("e-V e-V w-V w-V t-T", true),
+        ("e-V e-V w-V w-V! t-T", false),
+        ("e-V e-V w-V w-V w-R", false),
+        ("e-V w-T t-T", false),
+    ] {
+        assert_eq!(parse(members).0.survives_loss(|one| one.serves_in("e")), survives, "{members}");
+    }
+}
+
+#[test]
+fn the_stored_format_is_stable() {
+    let record = Record {
+        epoch: 1,
+        labels: [(2, Labels { region: "r".into(), zone: "z".into(), tiebreaker: true })].into(),
+        standbys: vec![3],
+        preferred_region: "p".into(),
+        voter_region: "v".into(),
+        switchover: Some(Switchover { region: "s".into(), voters: vec![4] }),
+    };
+    let golden = b"\x08\x01\x12\x0c\x08\x02\x12\x08\x0a\x01r\x12\x01z\x18\x01\x1a\x01\x03\
+        \x22\x01p\x2a\x01v\x32\x06\x0a\x01s\x12\x01\x04";
+    assert_eq!(record.encode_to_vec(), golden);
+}

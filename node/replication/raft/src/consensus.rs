@@ -5,6 +5,7 @@
 //! detect divergence. A *quorum recovery* turns one surviving node into a new cluster. A *pin* is
 //! the hash of a member's TLS key.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -294,6 +295,28 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Transfers leadership to a live, caught-up, unsealed voter, and waits for the new leader.
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<(), MembershipError>>;
+
+    /// Like `transfer_leadership`, but only to this voter.
+    fn transfer_leadership_to(&self, _node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        let refused = MembershipError::Refused("choosing a leader is not supported".to_owned());
+        Box::pin(std::future::ready(Err(refused)))
+    }
+
+    /// Makes exactly these members the voters, in one joint consensus. The others stay as learners.
+    /// The leader must remain a voter, and each new voter must be live. Fails as `Unavailable` unless
+    /// the membership is still the one at `membership_index`.
+    fn set_voters(
+        &self,
+        _voters: BTreeSet<u64>,
+        _membership_index: u64,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        let refused = MembershipError::Refused("replacing voters is not supported".to_owned());
+        Box::pin(std::future::ready(Err(refused)))
+    }
+
+    /// Declares that this node stays sealed for good. It then starts elections, and hands leadership
+    /// on, sooner than other sealed nodes do.
+    fn set_tiebreaker(&self) {}
 
     /// Sets whether this node is sealed, out of disk space or ready. A node starts as sealed.
     fn set_readiness(&self, readiness: Readiness);

@@ -7,6 +7,10 @@
 //! A sealed leader commits, applies and serves ReadIndex, but accepts no commands. A leader with a
 //! full disk accepts only commands that free space. A low-priority leader transfers leadership as
 //! soon as it finds a healthier voter.
+//!
+//! A *tiebreaker* is always sealed. After the loss of a site it may be the only survivor with the
+//! newest entries, so that no other can win an election. It therefore waits only until the others
+//! have had their turn, and tries to transfer leadership at every heartbeat.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +21,8 @@ use crate::node::Node;
 
 /// Election timeouts without a leader before a low-priority node starts an election.
 const ELECTION_DELAY_ELECTIONS: u32 = 3;
+/// The same for a tiebreaker: the old leader's lease, and then the others' election timeout.
+const TIEBREAKER_DELAY_ELECTIONS: u32 = 2;
 /// Heartbeat intervals between a low-priority leader's attempts to transfer leadership.
 const TRANSFER_RETRY_HEARTBEATS: u32 = 5;
 
@@ -34,7 +40,7 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
             election_at = now + election_delay(&node);
         } else if node.is_leader() {
             election_at = now + election_delay(&node);
-            if now >= transfer_at {
+            if now >= transfer_at || node.flags.tiebreaker() {
                 transfer_leadership(&node).await;
                 transfer_at = clock.monotonic() + heartbeat * TRANSFER_RETRY_HEARTBEATS;
             }
@@ -82,6 +88,9 @@ async fn transfer_leadership<R: AsyncRuntime>(node: &Node<R>) {
 
 /// The time without a leader before the next election. Jitter prevents repeated split votes.
 fn election_delay<R: AsyncRuntime>(node: &Node<R>) -> Duration {
+    if node.flags.tiebreaker() {
+        return node.config.election_timeout_max * TIEBREAKER_DELAY_ELECTIONS + jitter(node) / 4;
+    }
     node.config.election_timeout_max * ELECTION_DELAY_ELECTIONS + jitter(node)
 }
 

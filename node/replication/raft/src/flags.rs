@@ -13,6 +13,8 @@ pub(crate) struct Flags {
     readiness: AtomicU8,
     /// The log's syncs are too slow for a leader.
     slow_disk: AtomicBool,
+    /// This node is never unsealed. Never cleared.
+    tiebreaker: AtomicBool,
     /// The hash of this node's state machine differs from the majority's. Never cleared.
     quarantined: AtomicBool,
     /// A peer reported that this node is no longer a member. Never cleared.
@@ -36,6 +38,7 @@ impl Flags {
             readiness: AtomicU8::new(SEALED),
             slow_disk: AtomicBool::new(false),
             quarantined: AtomicBool::new(false),
+            tiebreaker: AtomicBool::new(false),
             died: AtomicBool::new(false),
             fenced: AtomicBool::new(false),
             rolled_back: AtomicBool::new(false),
@@ -82,6 +85,14 @@ impl Flags {
     /// Sets the slow-disk flag, and returns whether it changed.
     pub(crate) fn set_slow_disk(&self, slow: bool) -> bool {
         self.slow_disk.swap(slow, Ordering::AcqRel) != slow
+    }
+
+    pub(crate) fn tiebreaker(&self) -> bool {
+        self.tiebreaker.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_tiebreaker(&self) {
+        self.tiebreaker.store(true, Ordering::Release);
     }
 
     pub(crate) fn quarantined(&self) -> bool {

@@ -45,7 +45,12 @@ impl<R: AsyncRuntime> Node<R> {
 
     /// Transfers leadership on request, to the fittest unsealed voter.
     pub(crate) async fn transfer(&self) -> ChangeResult<()> {
-        self.transfer_to(Fitness::Unfit).await
+        self.transfer_to(Fitness::Unfit, None).await
+    }
+
+    /// Transfers leadership to one voter, if it is fully fit.
+    pub(crate) async fn transfer_to_member(&self, node_id: u64) -> ChangeResult<()> {
+        self.transfer_to(Fitness::Fit, Some(node_id)).await
     }
 
     /// Transfers leadership only to a voter that is fitter than this node, or fully fit.
@@ -55,12 +60,12 @@ impl<R: AsyncRuntime> Node<R> {
             Fitness::Sealed => Fitness::Unfit,
             Fitness::Unfit | Fitness::Fit => Fitness::Fit,
         };
-        self.transfer_to(better).await
+        self.transfer_to(better, None).await
     }
 
-    async fn transfer_to(&self, minimum: Fitness) -> ChangeResult<()> {
+    async fn transfer_to(&self, minimum: Fitness, only: Option<u64>) -> ChangeResult<()> {
         self.ensure_leader()?;
-        let successor = self.successor(minimum).await?;
+        let successor = self.successor(minimum, only).await?;
         let node_id = self.config.node_id;
         tracing::info!(to = successor.node_id, "transferring leadership");
         let transferring = async {
@@ -74,8 +79,9 @@ impl<R: AsyncRuntime> Node<R> {
     }
 
     /// Polls the live voters, and selects the fittest that is caught up and meets `minimum`.
-    async fn successor(&self, minimum: Fitness) -> ChangeResult<Target> {
-        let (last, candidates) = self.candidates();
+    async fn successor(&self, minimum: Fitness, only: Option<u64>) -> ChangeResult<Target> {
+        let (last, mut candidates) = self.candidates();
+        candidates.retain(|target| only.is_none_or(|id| id == target.node_id));
         let limit = self.config.election_timeout_min;
         let requests = candidates.into_iter().map(|target| async move {
             let request = v1::StatusRequest { from: self.config.node_id, ..Default::default() };

@@ -75,6 +75,7 @@ mod election_priority;
 mod failover;
 mod leader_transfer;
 mod membership;
+mod voters;
 
 // Snapshots and log compaction.
 mod compaction;

@@ -2,6 +2,7 @@
 //!
 //! The *cluster time* is the clock that the leader stamps into log entries.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -299,6 +300,22 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn transfer_leadership(&self) -> BoxFuture<'_, Result<(), MembershipError>> {
         self.transfer().boxed()
+    }
+
+    fn transfer_leadership_to(&self, node_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        self.transfer_to_member(node_id).boxed()
+    }
+
+    fn set_voters(
+        &self,
+        voters: BTreeSet<u64>,
+        membership_index: u64,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        self.replace_voters(voters, membership_index).boxed()
+    }
+
+    fn set_tiebreaker(&self) {
+        self.flags.set_tiebreaker();
     }
 
     fn set_promotion_check(&self, check: PromotionCheck) {

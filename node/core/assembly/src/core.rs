@@ -261,6 +261,20 @@ impl Core {
         update(self.barrier(), |tx, _| cluster_secrets::put(tx, name, bytes)).await
     }
 
+    /// Replaces a secret of the cluster itself atomically. `change` receives the current value, which
+    /// is empty if there is none, and runs again after a conflict.
+    pub async fn update_cluster_secret(
+        &self,
+        name: &str,
+        change: impl Fn(&[u8]) -> Result<Vec<u8>, Error> + Send + Sync,
+    ) -> Result<(), Error> {
+        update(self.barrier(), |tx, _| {
+            let old = cluster_secrets::get(tx, name)?.unwrap_or_default();
+            cluster_secrets::put(tx, name, &Zeroizing::new(change(&old)?))
+        })
+        .await
+    }
+
     /// A secret of the cluster itself, in this node's newest state.
     pub fn cluster_secret(&self, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
         cluster_secrets::get(&mut self.kernel().transaction(), name)

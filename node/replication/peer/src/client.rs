@@ -17,18 +17,19 @@ use conclave_proto::v1::restore_part::Part as RestorePart;
 use conclave_raft::{PeerError, PeerTransport, SnapshotParts, Target};
 use conclave_resolver::Resolver;
 use conclave_tls::{Expect, NodeIdentity, SpkiPin};
+use conclave_topology::Labels;
 use futures::future::{BoxFuture, Either, select};
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
-use crate::MESSAGE_BYTES_MAX;
 use crate::connect::{dial, single_channel};
 use crate::failure::{Failure, ForwardError};
 use crate::reused_stream::{ReplyStream, ReusedStream};
 use crate::route::{Origin, Route};
 use crate::sighting::with_reached;
+use crate::{MESSAGE_BYTES_MAX, labels};
 
 /// Implements [`PeerTransport`] over gRPC, and sends the peer RPCs that are not part of Raft.
 pub struct TonicTransport {
@@ -110,6 +111,24 @@ impl TonicTransport {
             UNSEAL_TIMEOUT,
             |channels| &channels.forward,
             move |mut client| async move { client.peer_unseal(request).await },
+        )
+    }
+
+    /// Requests a member's status, and its labels unless it is too old to have any.
+    pub fn status_with_labels(
+        &self,
+        target: &Target,
+        request: v1::StatusRequest,
+    ) -> BoxFuture<'static, Result<(v1::StatusReply, Option<Labels>), PeerError>> {
+        self.request(
+            target,
+            CONTROL_TIMEOUT,
+            |channels| &channels.control,
+            move |mut client| async move {
+                let response = client.status(request).await?;
+                let labels = labels::get(response.metadata());
+                Ok(response.map(|reply| (reply, labels)))
+            },
         )
     }
 
@@ -403,12 +422,9 @@ impl PeerTransport for TonicTransport {
         target: &Target,
         request: v1::StatusRequest,
     ) -> BoxFuture<'static, Result<v1::StatusReply, PeerError>> {
-        self.request(
-            target,
-            CONTROL_TIMEOUT,
-            |channels| &channels.control,
-            move |mut client| async move { client.status(request).await },
-        )
+        self.status_with_labels(target, request)
+            .map(|result| result.map(|(reply, _)| reply))
+            .boxed()
     }
 }
 

@@ -22,6 +22,7 @@ use conclave_proto::v1::join_client::JoinClient;
 use conclave_proto::v1::join_server::Join;
 use conclave_system::{Address, ApiAddr, NodeName};
 use conclave_tls::{CaCertificate, Expect, NodeIdentity, SpkiPin, request_pin};
+use conclave_topology::Labels;
 use rustls::pki_types::CertificateDer;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
@@ -34,12 +35,13 @@ use crate::proof::{EXPORTER_BYTES, EXPORTER_LABEL, Nonce, Session};
 use crate::seal_challenge::{SEAL_ANSWER_ID, into_reply};
 use crate::service::caller_of;
 use crate::token::TOKEN_ID_BYTES_MAX;
-use crate::{JoinRefusal, PeerHandler};
+use crate::{JoinRefusal, PeerHandler, labels};
 
 /// A join request with a valid proof, from a connection that uses the key in its CSR.
 pub struct VerifiedJoin {
     request: v1::JoinRequest,
     pin: SpkiPin,
+    labels: Labels,
 }
 
 impl VerifiedJoin {
@@ -47,6 +49,12 @@ impl VerifiedJoin {
     #[must_use]
     pub fn request(&self) -> &v1::JoinRequest {
         &self.request
+    }
+
+    /// The joining node's labels.
+    #[must_use]
+    pub fn labels(&self) -> &Labels {
+        &self.labels
     }
 
     /// The pin of the key in the CSR.
@@ -93,6 +101,7 @@ impl Join for JoinService {
         request: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinReply>, Status> {
         let caller = caller_of(&request)?;
+        let labels = labels::get(request.metadata()).unwrap_or_default();
         let request = request.into_inner();
         let session = self.session(&caller);
         let nonce = nonce_of(&request.nonce)?;
@@ -110,7 +119,7 @@ impl Join for JoinService {
             return Err(Status::unauthenticated("the proof is wrong; check the join secret"));
         }
         check_request(&request, caller.pin)?;
-        let join = VerifiedJoin { request, pin: caller.pin };
+        let join = VerifiedJoin { request, pin: caller.pin, labels };
         self.handler.admit(join).await.map(Response::new).map_err(refusal_status)
     }
 }
@@ -296,9 +305,21 @@ pub enum JoinError {
 /// # Errors
 /// The most informative error, if all addresses fail.
 pub async fn join(params: &JoinParams, feature_level: u32) -> Result<v1::JoinReply, JoinError> {
+    join_with_labels(params, feature_level, &Labels::default()).await
+}
+
+/// Like [`join()`], for a node with labels.
+///
+/// # Errors
+/// As [`join()`].
+pub async fn join_with_labels(
+    params: &JoinParams,
+    feature_level: u32,
+    labels: &Labels,
+) -> Result<v1::JoinReply, JoinError> {
     let mut errors = Vec::new();
     for address in &params.addresses {
-        match join_through(params, address, feature_level).await {
+        match join_through(params, address, feature_level, labels).await {
             Ok(reply) => return Ok(reply),
             Err(error) => errors.push(error),
         }
@@ -343,10 +364,11 @@ async fn join_through(
     params: &JoinParams,
     address: &str,
     feature_level: u32,
+    labels: &Labels,
 ) -> Result<v1::JoinReply, JoinError> {
     let mut address = address.to_owned();
     for _hop in 0..=HOPS_MAX {
-        match Attempt::connect(params, &address).await?.run(feature_level).await? {
+        match Attempt::connect(params, &address).await?.run(feature_level, labels).await? {
             Outcome::Joined(reply) => return Ok(*reply),
             Outcome::Redirect(leader) => address = leader,
         }
@@ -379,14 +401,14 @@ impl<'a> Attempt<'a> {
         Ok(Self { params, address, session, client })
     }
 
-    async fn run(mut self, feature_level: u32) -> Result<Outcome, JoinError> {
+    async fn run(mut self, feature_level: u32, labels: &Labels) -> Result<Outcome, JoinError> {
         let nonce: Nonce = self.params.ports.random();
         let challenge = match self.hello(&nonce).await {
             Ok(challenge) => challenge,
             Err(status) => return self.handle_refusal(&status),
         };
         let cluster_nonce = self.verify(&challenge, &nonce)?;
-        match self.prove(&nonce, &cluster_nonce, feature_level).await? {
+        match self.prove(&nonce, &cluster_nonce, feature_level, labels).await? {
             Ok(reply) => self.check_reply(reply).map(|reply| Outcome::Joined(Box::new(reply))),
             Err(status) => self.handle_refusal(&status),
         }
@@ -415,6 +437,7 @@ impl<'a> Attempt<'a> {
         nonce: &Nonce,
         cluster_nonce: &Nonce,
         feature_level: u32,
+        labels: &Labels,
     ) -> Result<Result<v1::JoinReply, Status>, JoinError> {
         let params = self.params;
         let csr = params
@@ -433,6 +456,8 @@ impl<'a> Attempt<'a> {
             non_voter: params.non_voter,
             feature_level,
         };
+        let mut request = Request::new(request);
+        labels::insert(request.metadata_mut(), labels);
         let response = params.ports.within(JOIN_TIMEOUT, self.client.join(request)).await;
         Ok(response.unwrap_or_else(|_| Err(timed_out())).map(Response::into_inner))
     }

@@ -13,6 +13,7 @@ mod deprecated;
 mod failure;
 mod handshakes;
 mod join;
+mod labels;
 mod listener;
 mod probe;
 mod proof;
@@ -32,6 +33,7 @@ use bytes::Bytes;
 use conclave_barrier::SealRecord;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts};
+use conclave_topology::Labels;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tonic::Status;
@@ -39,7 +41,7 @@ use zeroize::Zeroizing;
 
 pub use client::TonicTransport;
 pub use failure::ForwardError;
-pub use join::{JoinError, JoinParams, VerifiedJoin, join, most_informative};
+pub use join::{JoinError, JoinParams, VerifiedJoin, join, join_with_labels, most_informative};
 pub use listener::{PeerServer, PeerServerError};
 pub use probe::{PeerStatus, peer_status, probe};
 pub use recorder::FrameRecorder;
@@ -104,6 +106,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// The node's version and free space, for status responses.
     fn info(&self) -> Option<v1::NodeInfo> {
         None
+    }
+
+    /// The node's labels, for status responses.
+    fn labels(&self) -> Labels {
+        Labels::default()
     }
 
     /// Records an authenticated member's addresses.

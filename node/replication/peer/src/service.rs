@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{Access, Caller, Kind};
 use crate::join::check_addresses;
-use crate::{PeerHandler, Sighting};
+use crate::{PeerHandler, Sighting, labels};
 
 #[derive(Clone)]
 pub(crate) struct PeerService {
@@ -176,7 +176,9 @@ impl Peer for PeerService {
     ) -> Result<Response<v1::StatusReply>, Status> {
         self.check(&request, request.get_ref().from, Kind::Raft)?;
         let reply = self.raft()?.on_status(request.into_inner()).await.map_err(status_of)?;
-        Ok(Response::new(v1::StatusReply { info: self.handler.info(), ..reply }))
+        let mut response = Response::new(v1::StatusReply { info: self.handler.info(), ..reply });
+        labels::insert(response.metadata_mut(), &self.handler.labels());
+        Ok(response)
     }
 
     async fn forward(

@@ -161,6 +161,16 @@ pub trait Service: Send + Sync + 'static {
         (status.leader_id == 0 || !status.has_quorum).then_some("no leader has a quorum")
     }
 
+    /// Whether this node is a tiebreaker, which is healthy although it is sealed.
+    fn is_tiebreaker(&self) -> bool {
+        false
+    }
+
+    /// The members as this node last knew them, while it has no quorum to check a token with.
+    fn last_view(&self) -> Option<serde_json::Value> {
+        None
+    }
+
     /// Initializes a cluster with this node as its first member.
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>>;
 

@@ -15,7 +15,7 @@ pub(crate) fn document(path: &str, dispatcher: &Dispatcher) -> Option<Result<Byt
     match path {
         "sys/health" => Some(health_json(status, dispatcher)),
         "sys/seal-status" => Some(seal_status_json(status, dispatcher)),
-        "sys/leader" => Some(leader_json(status)),
+        "sys/leader" => Some(leader_json(status, dispatcher)),
         "sys/init" => Some(initialized_json(status)),
         _ => None,
     }
@@ -36,13 +36,15 @@ pub(crate) fn health_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Resul
         cluster_name: &status.cluster_name,
         cluster_id: &status.cluster_id,
         removed_from_cluster: status.removed,
+        tiebreaker: dispatcher.service.is_tiebreaker(),
         reason: &status.reason,
         paused: Paused::of(dispatcher.service.pause()),
     })
 }
 
 /// The body of `sys/leader`.
-pub(crate) fn leader_json(status: &NodeStatus) -> Result<Bytes, ApiError> {
+pub(crate) fn leader_json(status: &NodeStatus, dispatcher: &Dispatcher) -> Result<Bytes, ApiError> {
+    let is_redacted = dispatcher.restrictions.redact_addresses;
     to_json(&Leader {
         ha_enabled: true,
         is_self: is_leader(status),
@@ -53,6 +55,7 @@ pub(crate) fn leader_json(status: &NodeStatus) -> Result<Bytes, ApiError> {
         performance_standby_last_remote_wal: 0,
         raft_committed_index: status.committed_index,
         raft_applied_index: status.applied_index,
+        last_view: dispatcher.service.last_view().filter(|_| !is_redacted),
     })
 }
 
@@ -145,6 +148,8 @@ struct Health<'a> {
     cluster_id: &'a str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     removed_from_cluster: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    tiebreaker: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
     reason: &'a str,
     #[serde(flatten)]
@@ -188,4 +193,6 @@ struct Leader<'a> {
     performance_standby_last_remote_wal: u64,
     raft_committed_index: u64,
     raft_applied_index: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_view: Option<serde_json::Value>,
 }

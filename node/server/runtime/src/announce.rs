@@ -20,11 +20,13 @@ use crate::contacts::Contacts;
 use crate::peer::{Sighting, TonicTransport, seal_challenge};
 use crate::phase::Phase;
 use crate::seal_migration::SealMigrator;
+use crate::topology::Topology;
 
 /// Sends and receives announcements. During a seal migration they also carry a *trial*: a test
 /// record that each member must decrypt with the new seals before the leader commits the migration.
 pub(crate) struct Announcer {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     transport: Arc<TonicTransport>,
     contacts: Arc<Contacts>,
     migrator: Arc<SealMigrator>,
@@ -42,12 +44,14 @@ struct TrialProgress {
 impl Announcer {
     pub(crate) fn new(
         base: &Arc<Base>,
+        topology: &Arc<Topology>,
         transport: &Arc<TonicTransport>,
         contacts: &Arc<Contacts>,
         migrator: &Arc<SealMigrator>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
+            topology: topology.clone(),
             transport: transport.clone(),
             contacts: contacts.clone(),
             migrator: migrator.clone(),
@@ -92,7 +96,12 @@ impl Announcer {
         // `phase` keeps the keys and open files alive, so release it before waiting for peers.
         drop(phase);
         self.contacts.update(&peers);
-        let sent = peers.iter().map(|peer| self.announce_to(peer, &request, is_cut_off));
+        // A tiebreaker has no seal, so it takes no part in a trial.
+        let has_seal = |peer: &Target| !self.topology.labels(peer.node_id).tiebreaker;
+        let plain = self.announcement(request.from);
+        let sent = peers.iter().map(|peer| {
+            self.announce_to(peer, if has_seal(peer) { &request } else { &plain }, is_cut_off)
+        });
         let replies = join_all(sent).await;
         if let Some(raft) = raft {
             store_addresses(&raft, &request).await;
@@ -105,7 +114,8 @@ impl Announcer {
             Err(PeerError::Unreachable { .. }) => false,
         };
         let all_replied = replies.iter().all(Result::is_ok);
-        let lagging = peers.into_iter().zip(replies).filter(|(_, reply)| differs(reply));
+        let lagging =
+            peers.into_iter().zip(replies).filter(|(peer, reply)| has_seal(peer) && differs(reply));
         let lagging: Vec<_> = lagging.map(|(peer, _)| peer.member.name).collect();
         if lagging.is_empty() {
             *agreed_rounds = agreed_before.saturating_add(1);

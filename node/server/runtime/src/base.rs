@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
 use crate::config::{Config, Extensions};
+use crate::errors;
 use crate::phase::Phase;
 
 /// The state that all services share. State that only some of them need belongs in a service.
@@ -87,6 +88,9 @@ impl Base {
     /// Changes the phase. The caller holds [`Self::lock_transition`], unless the node is being
     /// opened or closed.
     pub(crate) fn set_phase(&self, phase: Phase) {
+        if let Some(running) = phase.running().filter(|_| self.is_tiebreaker()) {
+            running.raft.set_tiebreaker();
+        }
         *self.phase.write().expect("no code panics while it holds the phase") = phase;
         self.phase_changed.send_replace(());
     }
@@ -115,6 +119,15 @@ impl Base {
             return Err(Error::new(ErrorCode::Unavailable, message));
         }
         Ok(())
+    }
+
+    pub(crate) fn is_tiebreaker(&self) -> bool {
+        self.extensions.labels.tiebreaker
+    }
+
+    /// Fails on a tiebreaker. Call it before a share is accepted or a key is created.
+    pub(crate) fn check_may_hold_keys(&self) -> Result<(), Error> {
+        if self.is_tiebreaker() { Err(errors::tiebreaker()) } else { Ok(()) }
     }
 
     /// Makes the node stop with an error. The first reason is kept.

@@ -55,6 +55,7 @@ impl CoreLauncher {
         running: &Arc<Running>,
         barrier: Arc<Barrier>,
     ) -> Result<(), Error> {
+        self.base.check_may_hold_keys()?;
         let parts = CoreParts {
             barrier,
             engines: self.engines.registry(),

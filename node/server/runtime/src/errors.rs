@@ -30,6 +30,12 @@ pub(crate) fn starting() -> Error {
     )
 }
 
+pub(crate) fn tiebreaker() -> Error {
+    Error::invalid(
+        "this node is a tiebreaker: it votes, but accepts no key and stays sealed; use another node",
+    )
+}
+
 pub(crate) fn halted() -> Error {
     Error::new(
         ErrorCode::DiskFull,

@@ -18,11 +18,13 @@ use std::time::Duration;
 
 use conclave_proto::v1;
 use conclave_raft::{PeerTransport, RaftStatus};
+use serde_json::{Value, json};
 
 use crate::base::Base;
 use crate::contacts::Contacts;
 use crate::peer::TonicTransport;
 use crate::running::Running;
+use crate::topology::Topology;
 
 /// Follows this node's replication, also while it is sealed.
 pub(crate) struct HealthCheck {
@@ -97,6 +99,29 @@ impl HealthCheck {
     ) -> Option<&'static str> {
         let (last_append, now) = (running.raft.last_append(), self.now());
         self.history().check(status, last_append, now, self.election())
+    }
+
+    /// The members in this node's applied state, and which of them it reaches. `None` while it
+    /// shares the state of a quorum, because the member list then needs a token.
+    pub(crate) fn last_view(&self, topology: &Topology) -> Option<Value> {
+        let phase = self.base.phase();
+        if let Some(running) = phase.running() {
+            self.replication_problem(running, &running.raft.status())?;
+        }
+        let (store, reached) = (phase.store()?, self.contacts.reached());
+        let membership = store.state.applied().membership?.membership?;
+        let render = |v1::Member { node_id, name, api_addr, .. }: &v1::Member| {
+            json!({
+                "node_id": node_id,
+                "name": name,
+                "api_addr": api_addr,
+                "region": topology.labels(*node_id).region,
+                "voter": membership.configs.iter().any(|voters| voters.node_ids.contains(node_id)),
+                "reachable": *node_id == store.node_id || reached.contains(node_id),
+                "is_self": *node_id == store.node_id,
+            })
+        };
+        Some(membership.members.iter().map(render).collect())
     }
 
     async fn run_round(&self) {

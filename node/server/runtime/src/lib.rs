@@ -49,6 +49,7 @@ mod forwarding;
 mod readiness;
 mod replica;
 mod seal_migration;
+mod topology;
 
 // The phase, which every service shares.
 mod base;

@@ -15,10 +15,12 @@ use crate::auditor::Auditor;
 use crate::base::Base;
 use crate::peer::{TonicTransport, UnsealContext, UnsealKey, seal_root_key};
 use crate::running::Running;
+use crate::topology::Topology;
 
 /// Requests the root key on a sealed member, and serves such requests on the leader.
 pub(crate) struct PeerUnsealer {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     transport: Arc<TonicTransport>,
     auditor: Arc<Auditor>,
     /// A random ID for this process, by which the leader distinguishes a restart from a retry.
@@ -39,11 +41,13 @@ struct Grant {
 impl PeerUnsealer {
     pub(crate) fn new(
         base: &Arc<Base>,
+        topology: &Arc<Topology>,
         transport: &Arc<TonicTransport>,
         auditor: &Arc<Auditor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
+            topology: topology.clone(),
             transport: transport.clone(),
             auditor: auditor.clone(),
             process_id: base.ports.random(),
@@ -113,6 +117,10 @@ impl PeerUnsealer {
         else {
             return Err(denied("peer unseal is only for members"));
         };
+        if self.topology.record()?.labels.get(&request.from).is_some_and(|labels| labels.tiebreaker)
+        {
+            return Err(denied("a tiebreaker never receives the root key"));
+        }
         if !requester.member.approved && !policy.allow_join_secret_members {
             return Err(denied("peer unseal is only for members that joined with a join token"));
         }

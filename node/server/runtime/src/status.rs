@@ -15,11 +15,13 @@ use crate::join::Joiner;
 use crate::phase::Phase;
 use crate::running::Running;
 use crate::seal_migration::SealMigrator;
+use crate::topology::Topology;
 use crate::unseal::Unsealer;
 
 /// Collects the status from the phase and the services.
 pub(crate) struct StatusReporter {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     unsealer: Arc<Unsealer>,
     joiner: Arc<Joiner>,
     migrator: Arc<SealMigrator>,
@@ -31,12 +33,14 @@ pub(crate) struct StatusReporter {
 impl StatusReporter {
     pub(crate) fn new(
         base: &Arc<Base>,
+        topology: &Arc<Topology>,
         unsealer: &Arc<Unsealer>,
         joiner: &Arc<Joiner>,
         migrator: &Arc<SealMigrator>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
+            topology: topology.clone(),
             unsealer: unsealer.clone(),
             joiner: joiner.clone(),
             migrator: migrator.clone(),
@@ -79,7 +83,10 @@ impl StatusReporter {
         }
         status.sealed = !phase.is_unsealed();
         if status.sealed && status.reason.is_empty() {
-            status.reason = self.unsealer.auto_unseal_failure();
+            status.reason = match self.base.check_may_hold_keys() {
+                Ok(()) => self.unsealer.auto_unseal_failure(),
+                Err(error) => error.message,
+            };
         }
         status
     }
@@ -114,8 +121,9 @@ impl StatusReporter {
         status.removed = was_removed(running.state.applied().membership.as_ref(), running.node_id);
         status.has_quorum = raft.has_quorum;
         status.leads_since = self.observe_leadership(&raft).map(format_time).unwrap_or_default();
-        status.member_api_addrs =
-            raft.members.iter().map(|view| view.member.api_addr.clone()).collect();
+        let members = raft.members.iter().map(|view| &view.member);
+        let serving = members.filter(|member| !self.topology.labels(member.node_id).tiebreaker);
+        status.member_api_addrs = serving.map(|member| member.api_addr.clone()).collect();
         let leader = raft.members.iter().find(|view| Some(view.member.node_id) == raft.leader_id);
         if let Some(leader) = leader {
             status.leader_id = leader.member.node_id;
@@ -123,7 +131,8 @@ impl StatusReporter {
             status.leader_cluster_addr = leader.member.cluster_addr.clone();
         }
         if let Ok(record) = running.seal_record() {
-            status.seal_migration = self.migrator.reports_migration(&record);
+            status.seal_migration =
+                !self.base.is_tiebreaker() && self.migrator.reports_migration(&record);
             describe_seal(record, status);
         }
         self.describe_unseal_attempt(status);

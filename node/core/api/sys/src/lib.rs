@@ -29,6 +29,7 @@ mod plugins;
 mod policies;
 mod quotas;
 mod raft_configuration;
+mod regions;
 mod rekey;
 mod rekey_backup;
 mod rotate;
@@ -80,6 +81,7 @@ pub fn routes() -> Vec<Endpoint> {
         config_routes::routes(),
         wrapping::routes(),
         autopilot::routes(),
+        regions::routes(),
         pause::routes(),
         diagnostics::routes(),
         namespaces::routes(),

@@ -83,6 +83,20 @@ pub trait Operator: KeyCeremonies {
         Box::pin(async { Err(Error::not_found()) })
     }
 
+    /// Starts to move the voters to a region, or cancels the move for `None`. Runs on the leader.
+    fn switch_region(
+        &self,
+        _region: Option<String>,
+        _force: bool,
+    ) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
+    /// Sets the region in which the leader should be; empty for any. Runs on the leader.
+    fn prefer_region(&self, _region: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
     /// The status of each backup schedule, by name.
     ///
     /// # Errors

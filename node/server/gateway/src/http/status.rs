@@ -16,7 +16,9 @@ impl HttpApi {
     pub(super) fn health(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET, Method::HEAD])?;
         let (status, is_ready) = self.dispatcher.health();
-        let code = health_code(&status, is_ready, &head::query(request.uri())?)?;
+        let service = &self.dispatcher.service;
+        let breaks_ties = service.is_tiebreaker() && service.unready_reason(&status).is_none();
+        let code = health_code(&status, is_ready, breaks_ties, &head::query(request.uri())?)?;
         let body = health_json(&status, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
@@ -36,12 +38,17 @@ impl HttpApi {
     /// `sys/leader`.
     pub(super) fn leader(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
-        Ok(json_response(StatusCode::OK, leader_json(&self.dispatcher.status())?))
+        Ok(json_response(StatusCode::OK, leader_json(&self.dispatcher.status(), &self.dispatcher)?))
     }
 }
 
 /// The status code for the node's state, or the query's override for that state.
-fn health_code(status: &NodeStatus, is_ready: bool, query: &Query) -> Result<StatusCode, ApiError> {
+fn health_code(
+    status: &NodeStatus,
+    is_ready: bool,
+    breaks_ties: bool,
+    query: &Query,
+) -> Result<StatusCode, ApiError> {
     let standby_is_ok = ["standbyok", "perfstandbyok"].iter().any(|name| {
         query.get(*name).is_some_and(|value| value.is_empty() || parse_bool(value) == Some(true))
     });
@@ -49,6 +56,9 @@ fn health_code(status: &NodeStatus, is_ready: bool, query: &Query) -> Result<Sta
         ("uninitcode", 501)
     } else if status.removed {
         ("removedcode", 530)
+    } else if breaks_ties {
+        // Vault's code for a disaster recovery secondary, which also serves no client.
+        ("tiebreakercode", 472)
     } else if status.sealed || status.quarantined {
         ("sealedcode", 503)
     } else if !is_ready {

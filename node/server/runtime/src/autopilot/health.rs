@@ -6,6 +6,7 @@ use std::time::Duration;
 use conclave_core::AutopilotConfig;
 use conclave_proto::v1;
 use conclave_raft::{MemberView, RaftStatus};
+use conclave_topology::{Cluster, CommitHistory, Health, Labels, Member};
 
 /// The members as of the latest check.
 #[derive(Default)]
@@ -18,13 +19,24 @@ pub(super) struct ClusterHealth {
     leading: Option<(u64, Duration)>,
     membership_index: u64,
     /// Whether a membership change is under way. The earlier voters then still need a quorum too.
-    is_changing: bool,
+    pub(super) is_changing: bool,
+    commits: CommitHistory,
+}
+
+/// The result of checking one member.
+#[derive(Default)]
+pub(super) struct Check {
+    pub(super) reply: Option<v1::StatusReply>,
+    pub(super) labels: Labels,
+    pub(super) sent_at: Duration,
+    pub(super) round_trip: Duration,
 }
 
 #[derive(Default)]
 pub(super) struct Server {
     pub(super) member: v1::Member,
     pub(super) voter: bool,
+    pub(super) labels: Labels,
     /// The member's latest status response.
     pub(super) report: Option<v1::StatusReply>,
     /// When the member last responded, or else when it was first checked.
@@ -33,18 +45,24 @@ pub(super) struct Server {
     pub(super) failing_since: Option<Duration>,
     /// The number of committed entries that the member has not applied.
     pub(super) lag: Option<u64>,
+    /// For how long the oldest of them has been committed.
+    pub(super) lag_time: Option<Duration>,
+    /// The duration of the latest check, if it succeeded.
+    pub(super) round_trip: Option<Duration>,
+    /// When a check last failed.
+    failed_at: Duration,
     pub(super) healthy: bool,
     /// When `healthy` last changed.
     pub(super) stable_since: Duration,
 }
 
 impl ClusterHealth {
-    /// Records one check. `replies` are in the order of `status.members`.
+    /// Records one check. `checks` are in the order of `status.members`.
     pub(super) fn record(
         &mut self,
         status: &RaftStatus,
         is_settled: bool,
-        replies: Vec<Option<v1::StatusReply>>,
+        checks: Vec<Check>,
         config: &AutopilotConfig,
         now: Duration,
     ) {
@@ -60,12 +78,42 @@ impl ClusterHealth {
         (self.checked_at, self.membership_index) = (now, status.membership_index);
         self.is_changing = !is_settled;
         let mut known = std::mem::take(&mut self.servers);
-        for (MemberView { member, voter }, reply) in status.members.iter().cloned().zip(replies) {
+        for (MemberView { member, voter }, check) in status.members.iter().cloned().zip(checks) {
+            let Check { reply, labels, sent_at, round_trip } = check;
+            let round_trip = reply.is_some().then_some(round_trip);
             let new = || Server { contact_at: now, stable_since: now, ..Server::default() };
             let before = known.remove(&member.node_id).unwrap_or_else(new);
-            let mut server = Server { member, voter, ..before };
+            let mut server = Server { member, voter, labels, round_trip, ..before };
             server.record(reply, status.committed_index, self.feature_level, config, now);
+            server.lag_time = server.applied_index().map(|index| self.commits.lag(index, sent_at));
             self.servers.insert(server.member.node_id, server);
+        }
+    }
+
+    pub(super) fn record_commit(&mut self, index: u64, now: Duration) {
+        self.commits.record(index, now, self.servers.values().filter_map(Server::applied_index));
+    }
+
+    /// The members, for decisions about regions and zones.
+    pub(super) fn cluster(&self, leader: Option<u64>, config: &AutopilotConfig) -> Cluster {
+        let members = self.servers.iter().map(|(id, server)| {
+            Member::new(*id, server.labels.clone(), server.voter, self.grade(server, config))
+        });
+        Cluster::new(members.collect(), leader, config.min_quorum)
+    }
+
+    fn grade(&self, server: &Server, config: &AutopilotConfig) -> Health {
+        // A new leader waits too, or it would hand leadership back to a node that is shutting down.
+        let leading_since = self.leading.map_or(self.checked_at, |(_, since)| since);
+        let quiet_since = leading_since.max(server.stable_since).max(server.failed_at);
+        if !server.healthy {
+            Health::Unhealthy
+        } else if server.failing_since.is_some() || !self.is_stable(server.member.node_id, config) {
+            Health::Healthy
+        } else if self.has_elapsed(quiet_since, STEADY_MS) {
+            Health::Steady
+        } else {
+            Health::Stable
         }
     }
 
@@ -134,6 +182,10 @@ impl Server {
         self.report.as_ref()?.info.as_ref()
     }
 
+    fn applied_index(&self) -> Option<u64> {
+        self.report.as_ref().map(|report| report.applied_index)
+    }
+
     fn is_below(&self, feature_level: u32) -> bool {
         self.report.is_some() && self.info().map_or(0, |info| info.feature_level) < feature_level
     }
@@ -150,11 +202,13 @@ impl Server {
             (self.report, self.contact_at, self.failing_since) = (reply, now, None);
         } else {
             self.failing_since.get_or_insert(now);
+            self.failed_at = now;
         }
         let report = self.report.as_ref();
         self.lag = report.map(|report| committed_index.saturating_sub(report.applied_index));
         let silence = now.saturating_sub(self.contact_at);
-        let healthy = report.is_some_and(|report| !report.sealed && !report.unfit)
+        let healthy = report
+            .is_some_and(|report| (!report.sealed || self.labels.tiebreaker) && !report.unfit)
             && !self.is_below(feature_level)
             && self.lag.is_some_and(|lag| lag <= config.max_trailing_logs)
             && silence <= Duration::from_millis(config.last_contact_threshold_ms);
@@ -163,6 +217,10 @@ impl Server {
         }
     }
 }
+
+/// How long a voter must pass every check before it is made the leader by preference. A flapping
+/// link then causes no elections.
+const STEADY_MS: u64 = 5000;
 
 #[cfg(test)]
 mod tests {
@@ -198,9 +256,10 @@ mod tests {
             members: (1..).zip(members.chars()).map(view).collect(),
             ..RaftStatus::default()
         };
-        let replies = members.to_lowercase().chars().map(reply).collect();
+        let check = |letter| Check { reply: reply(letter), ..Check::default() };
+        let checks = members.to_lowercase().chars().map(check).collect();
         let is_settled = !members.contains('J');
-        health.record(&status, is_settled, replies, &config(), Duration::from_secs(second));
+        health.record(&status, is_settled, checks, &config(), Duration::from_secs(second));
     }
 
     fn after(checks: &[(u64, u64, &str)]) -> ClusterHealth {
@@ -238,6 +297,17 @@ mod tests {
         for (members, stable) in [("Uu", true), ("Us", false), ("Ul", false)] {
             let health = after(&[(0, 1, "Uu"), (5, 1, members), (6, 1, "Uu"), (10, 1, "Uu")]);
             assert_eq!(health.is_stable(2, &config()), stable, "{members}");
+        }
+    }
+
+    #[test]
+    fn a_failed_check_or_an_election_delays_a_preferred_leader() {
+        for (term, members, expected) in
+            [(1, "UUU", Health::Steady), (1, "UUD", Health::Stable), (2, "UUU", Health::Stable)]
+        {
+            let health =
+                after(&[(0, 1, "UUU"), (19, 1, "UUU"), (20, term, members), (24, term, "UUU")]);
+            assert_eq!(health.grade(&health.servers[&3], &config()), expected);
         }
     }
 

@@ -1,9 +1,12 @@
-//! Autopilot: watches the members, delays promotions, and removes dead members.
+//! Autopilot: watches the members, delays promotions, removes dead members, and places the voters
+//! and the leader in regions and zones.
 //!
 //! Every unsealed node checks every member once a second, so any node can report the cluster's
 //! state. Only the leader acts on it. [`health`] makes the decisions, without I/O.
 
 mod health;
+mod placement;
+mod regions;
 mod state;
 
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -21,32 +24,44 @@ use crate::failure_streak::FailureStreak;
 use crate::membership::Membership;
 use crate::phase::Phase;
 use crate::running::Running;
-use health::ClusterHealth;
+use crate::topology::Topology;
+use health::{Check, ClusterHealth};
+use regions::RegionGauges;
 
 /// Owns the health history of the members.
 pub(crate) struct Autopilot {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     space: Arc<Space>,
     membership: Arc<Membership>,
     health: Mutex<ClusterHealth>,
+    gauges: RegionGauges,
 }
 
 impl Autopilot {
     pub(crate) fn new(
         base: &Arc<Base>,
+        topology: &Arc<Topology>,
         space: &Arc<Space>,
         membership: &Arc<Membership>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
+            topology: topology.clone(),
             space: space.clone(),
             membership: membership.clone(),
             health: Mutex::default(),
+            gauges: RegionGauges::default(),
         })
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
         metrics::counter!(REMOVED_SERVERS).absolute(0);
+        metrics::gauge!("conclave_core_tiebreaker")
+            .set(f64::from(u8::from(self.base.is_tiebreaker())));
+        self.base.spawn_periodic("commit times", self, SAMPLE_INTERVAL, (), |this, ()| {
+            Box::pin(async move { this.sample_commit() })
+        });
         let failures = FailureStreak::default();
         self.base.spawn_periodic("autopilot", self, CHECK_INTERVAL, failures, |this, failures| {
             Box::pin(async move { failures.report("autopilot", &this.run_round().await) })
@@ -74,9 +89,18 @@ impl Autopilot {
             }
             self.base.ports.clock.sleep(SETTLE_POLL).await;
         }
-        let status = self.check_members(&running, &self.settings()?).await;
+        let (config, record) = (self.settings()?, self.topology.record()?);
+        let status = self.check_members(&running, &config).await;
         let (level, wall_ms) = (self.membership.feature_level(), self.base.ports.clock.wall_ms());
-        Ok(state::render(&self.health(), status.leader_id, level, wall_ms))
+        let health = self.health();
+        let mut state = state::render(&health, status.leader_id, level, wall_ms);
+        regions::add_to_state(
+            &mut state,
+            &health,
+            &health.cluster(status.leader_id, &config),
+            &record,
+        );
+        Ok(state)
     }
 
     /// This node's version, feature level and free space, for its response to a peer's status
@@ -93,6 +117,7 @@ impl Autopilot {
         let Phase::Unsealed(running, _) = self.base.phase() else {
             *self.health() = ClusterHealth::default();
             metrics::gauge!(HEALTHY).set(0.0);
+            self.gauges.clear();
             return Ok(());
         };
         let level = self.membership.feature_level();
@@ -104,6 +129,8 @@ impl Autopilot {
             return Ok(());
         }
         let config = self.settings()?;
+        // This loads the labels of the members that do not respond.
+        self.topology.record()?;
         let status = self.check_members(&running, &config).await;
         if !status.is_leader || !is_settled_at(&running, status.membership_index) {
             return Ok(());
@@ -123,23 +150,39 @@ impl Autopilot {
             )));
         }
         let level = self.health().lowest_feature_level();
-        self.membership.raise_feature_level(level).await
+        self.membership.raise_feature_level(level).await?;
+        self.place_members(&running, &status, &config).await
+    }
+
+    fn sample_commit(&self) {
+        if let Some(applied) = self.base.phase().running().and_then(|one| one.state.applied_id()) {
+            self.health().record_commit(applied.index, self.base.ports.clock.monotonic());
+        }
     }
 
     /// Records the status of every member. Returns Raft's status from before the check.
     async fn check_members(&self, running: &Running, config: &AutopilotConfig) -> RaftStatus {
         let status = running.raft.status();
         let is_settled = is_settled_at(running, status.membership_index);
-        let checks = status.members.iter().map(|view| self.status_of(running, &view.member));
-        let replies = join_all(checks).await;
+        let checks = status.members.iter().map(|view| self.check(running, &view.member));
+        let checks = join_all(checks).await;
+        self.topology.forget_former_members(&running.raft.status());
         let feature_level = self.membership.feature_level();
         let mut health = self.health();
         health.feature_level = feature_level;
-        health.record(&status, is_settled, replies, config, self.base.ports.clock.monotonic());
+        health.record(&status, is_settled, checks, config, self.base.ports.clock.monotonic());
         metrics::gauge!(HEALTHY).set(f64::from(u8::from(health.is_healthy())));
         let tolerance = health.failure_tolerance() as f64;
         metrics::gauge!("conclave_autopilot_failure_tolerance").set(tolerance);
+        self.gauges.publish(&health, &health.cluster(status.leader_id, config));
         status
+    }
+
+    async fn check(&self, running: &Running, member: &v1::Member) -> Check {
+        let sent_at = self.base.ports.clock.monotonic();
+        let reply = self.status_of(running, member).await;
+        let round_trip = self.base.ports.clock.monotonic().saturating_sub(sent_at);
+        Check { reply, labels: self.topology.labels(member.node_id), sent_at, round_trip }
     }
 
     async fn status_of(&self, running: &Running, member: &v1::Member) -> Option<v1::StatusReply> {
@@ -172,6 +215,8 @@ fn is_settled_at(running: &Running, index: u64) -> bool {
 const HEALTHY: &str = "conclave_autopilot_healthy";
 const REMOVED_SERVERS: &str = "conclave_autopilot_removed_servers_total";
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The resolution of a member's lag in time.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
 const CHECK_TIME_MAX: Duration = Duration::from_secs(1);
 const SETTLE_POLL: Duration = Duration::from_millis(50);
 const SETTLE_POLLS_MAX: usize = 20;

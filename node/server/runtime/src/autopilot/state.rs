@@ -38,6 +38,7 @@ fn render_server(server: &Server, leads: bool, now: Duration, wall_ms: u64) -> V
     let ms_since = |time| now.saturating_sub(time).as_millis() as u64;
     let (role, status, node_type) = match (leads, server.voter, member.voter_wanted) {
         (true, ..) => ("leader", "leader", "voter"),
+        (_, true, _) if server.labels.tiebreaker => ("tiebreaker", "voter", "voter"),
         (_, true, _) => ("voter", "voter", "voter"),
         (_, _, true) => ("learner", "non-voter", "voter"),
         _ => ("replica", "non-voter", "non-voter"),
@@ -58,6 +59,10 @@ fn render_server(server: &Server, leads: bool, now: Duration, wall_ms: u64) -> V
         "role": role,
         "api_address": member.api_addr,
         "lag": server.lag,
+        "lag_ms": server.lag_time.map(|lag| lag.as_millis() as u64),
+        "round_trip_ms": server.round_trip.map(|time| time.as_millis() as u64),
+        "region": server.labels.region,
+        "zone": server.labels.zone,
         "sealed": report.map(|report| report.sealed),
         "disk_unfit": report.map(|report| report.unfit),
         "disk_free_bytes": info.map(|info| info.disk_free_bytes),

@@ -48,6 +48,28 @@ pub(crate) fn set_aside(data_dir: &Path, aside: &Path, parts: &[&str]) -> anyhow
     Ok(())
 }
 
+/// Marks a new tiebreaker's directory, and refuses a member whose role has changed. A tiebreaker
+/// must not start to accept keys because of a mistake in its configuration.
+pub(crate) fn check_role(
+    data_dir: &Path,
+    is_member: bool,
+    is_tiebreaker: bool,
+) -> anyhow::Result<()> {
+    let marker = data_dir.join("node/tiebreaker");
+    if marker.try_exists()? == is_tiebreaker {
+        return Ok(());
+    }
+    anyhow::ensure!(
+        !is_member,
+        "`tiebreaker` cannot change after a node has joined: restore the setting, or {REJOIN_ADVICE}"
+    );
+    if !is_tiebreaker {
+        return Ok(fs::remove_file(&marker)?);
+    }
+    make_private_dir(&data_dir.join("node"))?;
+    write_private(&marker, b"")
+}
+
 /// Refuses a directory that has lost its identity or key. A member that started as a new node would
 /// forget its votes and acknowledged entries.
 pub(super) fn check_complete(disk: &dyn Disk, identities: &IdentityStore) -> anyhow::Result<()> {

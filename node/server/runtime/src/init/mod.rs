@@ -75,6 +75,7 @@ impl Initializer {
     }
 
     async fn create_cluster(&self, request: InitRequest) -> Result<InitResponse, Error> {
+        self.base.check_may_hold_keys()?;
         let ports = &self.base.ports;
         self.base.wait_for_handshake().await;
         // Limit the wait: if the client timed out, nobody would receive the new keys.

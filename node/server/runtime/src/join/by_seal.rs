@@ -87,6 +87,11 @@ impl Joiner {
         addresses: Vec<String>,
         non_voter: bool,
     ) -> Result<(), Error> {
+        if self.base.is_tiebreaker() {
+            return Err(Error::invalid(
+                "a tiebreaker joins only with a join token or the join secret",
+            ));
+        }
         let record = self.first_seal_record(&addresses).await?;
         self.set_pending(PendingJoin { record, addresses, non_voter });
         Ok(())

@@ -9,7 +9,7 @@ mod targets;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conclave_core::{Error, ErrorCode};
+use conclave_core::{Error, ErrorCode, FEATURE_LEVEL};
 use conclave_gateway::JoinRequest;
 use conclave_proto::v1;
 use conclave_store::identity::Identity;
@@ -22,7 +22,7 @@ use crate::auditor::Auditor;
 use crate::base::{Base, Transition};
 use crate::data_dir::layout::TOKEN_FILE;
 use crate::errors::internal;
-use crate::peer::{JoinError, JoinParams, JoinToken, PeerStatus, join, peer_status};
+use crate::peer::{JoinError, JoinParams, JoinToken, PeerStatus, join_with_labels, peer_status};
 use crate::phase::Phase;
 use crate::replica::Replica;
 use crate::unseal::Unsealer;
@@ -257,7 +257,7 @@ impl Joiner {
             api_addr: self.base.config.api_addr.to_string(),
             non_voter,
         };
-        join(&params).await
+        join_with_labels(&params, FEATURE_LEVEL, &self.base.extensions.labels).await
     }
 
     /// Stores the certificate and identity from the leader's reply, and starts Raft.

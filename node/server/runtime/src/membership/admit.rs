@@ -11,6 +11,7 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::Membership;
+use super::role::Role;
 use crate::audit::fields;
 use crate::cluster_ca;
 use crate::errors::from_membership;
@@ -99,6 +100,7 @@ impl Membership {
             return Err(Error::invalid("this node is older than the cluster; upgrade it to join"));
         }
         let replaced = self.dead_member_named(running, &request.name).await?;
+        let role = self.role_of(running, join, replaced)?;
         let token_id = &request.token_id;
         if !token_id.is_empty() && token_id != SEAL_ANSWER_ID {
             core.consume_join_token(token_id).await?;
@@ -111,7 +113,7 @@ impl Membership {
             let certificates = sign(core, join, node_id, running.cluster_id);
             signed =
                 Some(certificates.map_err(|error| MembershipError::Refused(error.to_string()))?);
-            let member = member(join, node_id);
+            let member = member(join, node_id, role);
             Ok(AddMember { voter: member.voter_wanted, member })
         };
         let member = running.raft.admit_member(Box::new(new_member)).await;
@@ -119,6 +121,8 @@ impl Membership {
         let (certificate, ca_certificate) =
             signed.ok_or_else(|| Error::internal("a member was admitted without a certificate"))?;
         let (node_id, voter) = (member.node_id, member.voter_wanted);
+        self.topology.on_report(node_id, join.labels().clone());
+        self.store_role(node_id, join.labels(), role).await?;
         tracing::info!(name = member.name, node_id, voter, "a node has joined");
         let status = running.raft.status();
         let others = status.members.into_iter().map(|view| view.member);
@@ -185,7 +189,7 @@ impl Drop for NameReservation<'_> {
     }
 }
 
-fn member(join: &VerifiedJoin, node_id: u64) -> v1::Member {
+fn member(join: &VerifiedJoin, node_id: u64, role: Role) -> v1::Member {
     let request = join.request();
     v1::Member {
         node_id,
@@ -193,8 +197,8 @@ fn member(join: &VerifiedJoin, node_id: u64) -> v1::Member {
         cluster_addr: request.cluster_addr.clone(),
         api_addr: request.api_addr.clone(),
         spki_pin: join.pin().as_bytes().to_vec().into(),
-        voter_wanted: !request.non_voter,
-        approved: !request.token_id.is_empty(),
+        voter_wanted: role == Role::Voter,
+        approved: !request.token_id.is_empty() && !join.labels().tiebreaker,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod admit;
 pub(crate) mod feature_level;
+mod role;
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use conclave_core::{Error, Member, MemberHealth, MemberList};
 use conclave_proto::v1;
-use conclave_raft::{PeerTransport, Target};
+use conclave_raft::Target;
 use conclave_store::identity::IdentityStore;
 use zeroize::Zeroizing;
 
@@ -18,10 +19,12 @@ use crate::base::Base;
 use crate::errors::from_membership;
 use crate::peer::TonicTransport;
 use crate::running::Running;
+use crate::topology::Topology;
 
 /// Changes the membership on the leader. [`crate::join`] runs on the joining node.
 pub(crate) struct Membership {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     identities: IdentityStore,
     transport: Arc<TonicTransport>,
     auditor: Arc<Auditor>,
@@ -33,6 +36,7 @@ pub(crate) struct Membership {
 impl Membership {
     pub(crate) fn new(
         base: &Arc<Base>,
+        topology: &Arc<Topology>,
         identities: &IdentityStore,
         transport: &Arc<TonicTransport>,
         auditor: &Arc<Auditor>,
@@ -40,6 +44,7 @@ impl Membership {
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
+            topology: topology.clone(),
             identities: identities.clone(),
             transport: transport.clone(),
             auditor: auditor.clone(),
@@ -102,7 +107,13 @@ impl Membership {
 
     pub(crate) async fn demote(&self, server_id: String) -> Result<(), Error> {
         let (running, node_id) = self.resolve(&server_id)?;
+        self.retire_standbys(&[node_id]).await?;
         running.raft.demote_member(node_id).await.map_err(from_membership)
+    }
+
+    /// Keeps autopilot from promoting these members.
+    pub(crate) async fn retire_standbys(&self, node_ids: &[u64]) -> Result<(), Error> {
+        self.topology.update(|record| record.standbys.retain(|id| !node_ids.contains(id))).await
     }
 
     /// Requests another member's status. `None` if it does not respond within `limit`.
@@ -114,8 +125,10 @@ impl Membership {
     ) -> Option<v1::StatusReply> {
         let target = Target { node_id: member.node_id, member: member.clone() };
         let request = v1::StatusRequest { from: running.node_id, ..Default::default() };
-        let reply = PeerTransport::status(self.transport.as_ref(), &target, request);
-        self.base.ports.within(limit, reply).await.ok()?.ok()
+        let reply = self.transport.status_with_labels(&target, request);
+        let (reply, labels) = self.base.ports.within(limit, reply).await.ok()?.ok()?;
+        self.topology.on_report(member.node_id, labels.unwrap_or_default());
+        Some(reply)
     }
 
     async fn health_of(&self, running: &Running, member: &v1::Member) -> Option<MemberHealth> {

@@ -33,6 +33,7 @@ use crate::replica::Replica;
 use crate::scaling::{Scaler, StatefulSets};
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
+use crate::topology::Topology;
 use crate::unseal::Unsealer;
 use crate::workers::Scheduler;
 
@@ -55,19 +56,21 @@ impl Node {
         let engines = Engines::start(plugins, network.clone())?;
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
 
+        let topology = Topology::new(&base);
         let migrator = SealMigrator::new(&base, &seals);
         let replica = Replica::new(&base, &directory, &transport);
         let readiness = ReadinessReporter::new(&base, space);
         let forwarder = Forwarder::new(&base, scheduler, &transport);
         let auditor = Auditor::new(&base, &transport);
-        let peers = PeerUnsealer::new(&base, &transport, &auditor);
-        let membership = Membership::new(&base, identities, &transport, &auditor, secret.clone());
+        let peers = PeerUnsealer::new(&base, &topology, &transport, &auditor);
+        let membership =
+            Membership::new(&base, &topology, identities, &transport, &auditor, secret.clone());
         let ceremonies = Ceremonies::new(&base, &seals, &migrator);
         let backups = Backups::new(&base, disk, &transport, &seals, &migrator, spool);
         let schedules = BackupScheduler::new(&base, &backups, network, plugins.s3_store);
-        let autopilot = Autopilot::new(&base, space, &membership);
+        let autopilot = Autopilot::new(&base, &topology, space, &membership);
         let contacts = Contacts::new(&config.storage.path, &transport);
-        let announcer = Announcer::new(&base, &transport, &contacts, &migrator);
+        let announcer = Announcer::new(&base, &topology, &transport, &contacts, &migrator);
         let health = HealthCheck::new(&base, &transport, &contacts);
         let sets = StatefulSets::from_environment(ports)?;
         let scaler = sets.map(|sets| Scaler::new(&base, &membership, &health, sets));
@@ -81,7 +84,7 @@ impl Node {
             let joiner = Joiner::new(&base, &replica, &unsealer, &auditor, secret);
             let initializer =
                 Initializer::new(&base, &seals, &replica, &unsealer, &joiner, &auditor, &forwarder);
-            let status = StatusReporter::new(&base, &unsealer, &joiner, &migrator);
+            let status = StatusReporter::new(&base, &topology, &unsealer, &joiner, &migrator);
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
@@ -107,6 +110,7 @@ impl Node {
                 forwarder,
                 replica,
                 migrator,
+                topology,
             }
         }))
     }

@@ -67,6 +67,14 @@ impl Service for Node {
         }
     }
 
+    fn is_tiebreaker(&self) -> bool {
+        self.base.is_tiebreaker()
+    }
+
+    fn last_view(&self) -> Option<serde_json::Value> {
+        self.health.last_view(&self.topology)
+    }
+
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
         if !self.base.config.initialize.is_empty() && !self.status.report().initialized {
             let message = "this cluster initializes itself from its `initialize` blocks";
@@ -170,6 +178,7 @@ impl Node {
         let logged = if migrate { json!({"migrate": true}) } else { json!({"reset": reset}) };
         let audit = self.auditor.begin("sys/unseal", logged).await?;
         let submitted = async {
+            self.base.check_may_hold_keys()?;
             self.unsealer.wait_for_seal_record().await;
             let transition = self.base.lock_transition().await;
             if matches!(self.base.phase(), Phase::Uninitialized) {

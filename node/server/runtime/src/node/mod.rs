@@ -37,7 +37,7 @@
 //! | `unseal` | Unseals and seals | Submitted shares; a retained root key; auto-unseal status |
 //! | `core_launcher` | Starts the core | Engines and worker threads |
 //! | `announce` | Exchanges addresses; checks that members can use new seals | |
-//! | `autopilot` | Removes dead members, delays promotions | The members' health |
+//! | `autopilot` | Removes dead members, places voters and the leader | The members' health |
 //! | `backups` | Saves, restores and schedules | Temporary files; concurrency limits |
 //! | `health` | Decides whether the node is ready | When it last led or caught up |
 //! | `history` | Sends the access history to the leader, and compacts it there | |
@@ -50,6 +50,7 @@
 //! | `readiness` | Gives up leadership when out of space | The last report to Raft |
 //! | `replica` | Opens the store; starts and stops Raft | The data directory |
 //! | `seal_migration` | Re-wraps the root key for new seals | Operator approval; the new seal keys |
+//! | `topology` | Stores regions, zones and standbys | The members' labels |
 //!
 //! The core calls back into the node through [`conclave_core::Operator`], so an unsealed node keeps
 //! itself alive. Periodic tasks hold their service weakly, and end once it is dropped.
@@ -98,6 +99,7 @@ use crate::scaling::Scaler;
 use crate::seal_migration::SealMigrator;
 use crate::status::StatusReporter;
 use crate::tls::NodeIdentity;
+use crate::topology::Topology;
 use crate::unseal::Unsealer;
 
 #[doc(hidden)]
@@ -128,6 +130,7 @@ pub struct Node {
     forwarder: Arc<Forwarder>,
     replica: Arc<Replica>,
     migrator: Arc<SealMigrator>,
+    topology: Arc<Topology>,
 }
 
 impl Node {

@@ -43,6 +43,21 @@ impl Operator for Node {
         Box::pin(self.autopilot.state())
     }
 
+    fn switch_region(
+        &self,
+        region: Option<String>,
+        force: bool,
+    ) -> BoxFuture<'_, Result<(), Error>> {
+        match region {
+            Some(region) => Box::pin(self.autopilot.start_switchover(region, force)),
+            None => Box::pin(self.autopilot.cancel_switchover()),
+        }
+    }
+
+    fn prefer_region(&self, region: String) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(self.autopilot.prefer_region(region))
+    }
+
     fn backup_statuses(&self) -> Result<Map<String, Value>, Error> {
         self.schedules.statuses()
     }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use conclave_barrier::SealRecord;
 use conclave_proto::v1;
 use conclave_raft::{Raft, SnapshotParts};
+use conclave_topology::Labels;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use tonic::Status;
@@ -67,6 +68,10 @@ impl PeerHandler for Node {
 
     fn info(&self) -> Option<v1::NodeInfo> {
         Some(self.autopilot.node_info())
+    }
+
+    fn labels(&self) -> Labels {
+        self.topology.own().clone()
     }
 
     fn announce(&self, request: v1::AnnounceRequest) -> v1::AnnounceReply {

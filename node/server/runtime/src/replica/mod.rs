@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::base::{Base, Transition};
 use crate::cluster_ca;
-use crate::data_dir::{DataDir, MemberStore, OnDamage, Space, StoreParts, damage_marker};
+use crate::data_dir::{DataDir, MemberStore, OnDamage, Space, StoreParts, damage_marker, layout};
 use crate::errors::{from_identity, internal};
 use crate::files::write_private;
 use crate::peer::TonicTransport;
@@ -77,6 +77,7 @@ impl Replica {
             self.enter_quarantine(Quarantine { cluster_id, node_id, reason, message });
             return Ok(());
         }
+        self.check_role()?;
         let store = self.open_store(identity)?;
         store.check_certificate(self.tls()).inspect_err(|_| store.close())?;
         self.base.set_phase(Phase::Starting(store));
@@ -133,6 +134,7 @@ impl Replica {
         _: &Transition<'_>,
         identity: Identity,
     ) -> Result<Arc<Running>, Error> {
+        self.check_role().map_err(internal)?;
         self.directory.identities.save(&identity).map_err(from_identity)?;
         let started = async { Running::start(self.open_store(identity)?).await };
         let running = started.await.map_err(|error| {
@@ -219,6 +221,11 @@ impl Replica {
             }
             Phase::Sealed(running) | Phase::Unsealed(running, _) => running.stop().await,
         }
+    }
+
+    fn check_role(&self) -> anyhow::Result<()> {
+        let data_dir = &self.base.config.storage.path;
+        layout::check_role(data_dir, self.identity().is_some(), self.base.is_tiebreaker())
     }
 
     /// The callback for a corrupt state machine. It marks the state for a rebuild at the next

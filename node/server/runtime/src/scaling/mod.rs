@@ -103,6 +103,10 @@ impl Scaler {
         // Demotions come first. The leader's own is the last, because it transfers leadership.
         members.sort_by_key(|view| (!votes(view), view.member.node_id == running.node_id));
         let mut outcome = Ok(());
+        if !members.is_empty() && self.base.phase().is_unsealed() {
+            let surplus = Vec::from_iter(members.iter().map(|view| view.member.node_id));
+            outcome = self.membership.retire_standbys(&surplus).await;
+        }
         for view in &members {
             match self.retire(&running, view).await {
                 Ok(()) => {}

@@ -90,6 +90,7 @@ impl Unsealer {
     /// A node that an operator sealed stays sealed until an operator unseals it. If the cluster has
     /// neither shares nor a static key to submit, it stays sealed only until it restarts.
     fn awaits_auto_unseal(&self) -> Option<(Arc<Running>, SealRecord)> {
+        self.base.check_may_hold_keys().ok()?;
         let Phase::Sealed(running) = self.base.phase() else { return None };
         let record = running.seal_record().ok()?;
         let has_manual_key = share_recipient(&record).is_some() || has_static_key(&record);

@@ -1,0 +1,62 @@
+//! `sys/storage/raft/region/{switch,prefer}`. Autopilot does the work, and its state shows the result.
+
+use conclave_kernel::endpoint::{Context, Endpoint, delete, post};
+use conclave_kernel::{Error, Response};
+use conclave_mount::fields::Boolean;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        post(SWITCH, "Start moving the voters to another region.", switch).cluster_action().sudo(),
+        delete(SWITCH, "Stop a switchover where it is.", cancel).cluster_action().sudo(),
+        post(PREFER, "Keep the leader in a region.", prefer).cluster_action().sudo(),
+        delete(PREFER, "Let the leader be in any region.", prefer_none).cluster_action().sudo(),
+    ]
+}
+
+async fn switch(cx: &mut Context<'_>, body: SwitchBody) -> Result<Response, Error> {
+    let force = body.force.is_some_and(|flag| flag.0);
+    cx.kernel.operator.switch_region(Some(required(body.region)?), force).await?;
+    Ok(Response::empty())
+}
+
+async fn cancel(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.kernel.operator.switch_region(None, false).await?;
+    Ok(Response::empty())
+}
+
+async fn prefer(cx: &mut Context<'_>, body: PreferBody) -> Result<Response, Error> {
+    cx.kernel.operator.prefer_region(required(body.region)?).await?;
+    Ok(Response::empty())
+}
+
+async fn prefer_none(cx: &mut Context<'_>) -> Result<Response, Error> {
+    cx.kernel.operator.prefer_region(String::new()).await?;
+    Ok(Response::empty())
+}
+
+fn required(region: String) -> Result<String, Error> {
+    if region.is_empty() { Err(Error::invalid("'region' is required")) } else { Ok(region) }
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct SwitchBody {
+    /// Region whose members become the voters.
+    #[serde(default)]
+    #[schemars(!default)]
+    region: String,
+    /// Whether to proceed if the cluster would tolerate fewer failures afterwards.
+    force: Option<Boolean>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct PreferBody {
+    /// Region in which the leader should be.
+    #[serde(default)]
+    #[schemars(!default)]
+    region: String,
+}
+
+const SWITCH: &str = "sys/storage/raft/region/switch";
+const PREFER: &str = "sys/storage/raft/region/prefer";

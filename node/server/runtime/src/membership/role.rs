@@ -1,0 +1,85 @@
+//! The role of a joining node, from its request, its labels and the cluster's topology.
+
+use conclave_core::Error;
+use conclave_topology::Labels;
+
+use super::Membership;
+use crate::peer::{SEAL_ANSWER_ID, VerifiedJoin};
+use crate::running::Running;
+use crate::topology::FEATURE_LEVEL;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Role {
+    Voter,
+    Standby,
+    Replica,
+}
+
+impl Membership {
+    /// `replaced` is the dead member whose name the node has.
+    pub(super) fn role_of(
+        &self,
+        running: &Running,
+        join: &VerifiedJoin,
+        replaced: Option<u64>,
+    ) -> Result<Role, Error> {
+        let (request, labels, record) = (join.request(), join.labels(), self.topology.record()?);
+        if labels.tiebreaker {
+            self.check_tiebreaker(join)?;
+        }
+        let members = running.raft.status().members.into_iter().map(|view| view.member);
+        let voters = Vec::from_iter(members.filter(|one| one.voter_wanted).map(|one| one.node_id));
+        // After a switchover, the configuration of the new voters still describes replicas.
+        let inherits_vote = !record.voter_region.is_empty()
+            && replaced.is_some_and(|id| voters.contains(&id) || record.standbys.contains(&id));
+        if request.non_voter && !inherits_vote {
+            return Ok(Role::Replica);
+        }
+        if !record.admits_voter(labels) {
+            tracing::warn!(
+                name = request.name,
+                "a node outside the voters' region joins as a replica"
+            );
+            return Ok(Role::Replica);
+        }
+        let has_zone =
+            |id: &u64| Some(*id) != replaced && self.topology.labels(*id).shares_zone(labels);
+        let is_spare = self.feature_level() >= FEATURE_LEVEL && voters.iter().any(has_zone);
+        Ok(if is_spare { Role::Standby } else { Role::Voter })
+    }
+
+    /// Stores a new member's labels and role. During an upgrade, autopilot stores the labels later.
+    pub(super) async fn store_role(
+        &self,
+        node_id: u64,
+        labels: &Labels,
+        role: Role,
+    ) -> Result<(), Error> {
+        if self.feature_level() < FEATURE_LEVEL {
+            return Ok(());
+        }
+        let stored = self.topology.update(|record| {
+            record.set_labels(node_id, labels);
+            if role == Role::Standby {
+                record.add_standby(node_id);
+            }
+        });
+        stored.await
+    }
+
+    /// Refuses a tiebreaker whose credential would get its site the root key.
+    fn check_tiebreaker(&self, join: &VerifiedJoin) -> Result<(), Error> {
+        self.base.core()?.require_feature_level(FEATURE_LEVEL, "a tiebreaker")?;
+        let (request, policy) = (join.request(), self.base.config.peer_unseal);
+        if request.non_voter {
+            return Err(Error::invalid("a tiebreaker cannot join as a non-voter"));
+        }
+        let secret_unseals = policy.allow && policy.allow_join_secret_members;
+        if request.token_id == SEAL_ANSWER_ID || (request.token_id.is_empty() && secret_unseals) {
+            return Err(Error::invalid(
+                "this credential gives access to the root key; join a tiebreaker with a join token",
+            ));
+        }
+        Ok(())
+    }
+}

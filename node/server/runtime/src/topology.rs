@@ -1,0 +1,104 @@
+//! The members' labels, and the stored record of the topology. [`crate::autopilot`] acts on them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use conclave_core::Error;
+use conclave_raft::RaftStatus;
+use conclave_topology::{Labels, Record};
+use prost::Message;
+
+use crate::base::Base;
+use crate::errors::internal;
+
+pub(crate) struct Topology {
+    base: Arc<Base>,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// The labels in each member's latest status response.
+    reported: BTreeMap<u64, Labels>,
+    /// The record as it was last read.
+    record: Option<Record>,
+}
+
+impl Topology {
+    pub(crate) fn new(base: &Arc<Base>) -> Arc<Self> {
+        Arc::new(Self { base: base.clone(), known: Mutex::default() })
+    }
+
+    pub(crate) fn own(&self) -> &Labels {
+        &self.base.extensions.labels
+    }
+
+    /// A member's latest known labels. A tiebreaker stays one, whatever it reports later.
+    pub(crate) fn labels(&self, node_id: u64) -> Labels {
+        if self.base.phase().store().is_some_and(|store| store.node_id == node_id) {
+            return self.own().clone();
+        }
+        let known = self.known();
+        let stored = known.record.as_ref().and_then(|record| record.labels.get(&node_id));
+        let mut labels = known.reported.get(&node_id).or(stored).cloned().unwrap_or_default();
+        labels.tiebreaker |= stored.is_some_and(|stored| stored.tiebreaker);
+        labels
+    }
+
+    pub(crate) fn on_report(&self, node_id: u64, labels: Labels) {
+        self.known().reported.insert(node_id, labels);
+    }
+
+    pub(crate) fn forget_former_members(&self, status: &RaftStatus) {
+        let is_member = |id: u64| status.members.iter().any(|view| view.member.node_id == id);
+        self.known().reported.retain(|id, _| is_member(*id));
+    }
+
+    /// Reads the record from this node's state. The node must be unsealed.
+    pub(crate) fn record(&self) -> Result<Record, Error> {
+        self.decode(&self.base.core()?.cluster_secret(RECORD)?.unwrap_or_default())
+    }
+
+    /// Changes the record on the leader. Writes nothing if it stays the same.
+    pub(crate) async fn update(
+        &self,
+        change: impl Fn(&mut Record) + Send + Sync,
+    ) -> Result<(), Error> {
+        let changed = |stored: &[u8]| -> Result<Vec<u8>, Error> {
+            let mut record = self.decode(stored)?;
+            change(&mut record);
+            Ok(if stored.is_empty() && record.is_empty() {
+                Vec::new()
+            } else {
+                record.encode_to_vec()
+            })
+        };
+        let core = self.base.core()?;
+        let stored = core.cluster_secret(RECORD)?.unwrap_or_default();
+        if changed(&stored)? == *stored {
+            return Ok(());
+        }
+        core.require_feature_level(FEATURE_LEVEL, "using regions and zones")?;
+        core.update_cluster_secret(RECORD, changed).await?;
+        self.record().map(drop)
+    }
+
+    /// A restore keeps the members, but brings the backup's record. The record from before the
+    /// restore takes its place, until the leader has stored that in the new epoch.
+    fn decode(&self, stored: &[u8]) -> Result<Record, Error> {
+        let epoch = self.base.phase().serving()?.0.state.applied().epoch.max(1);
+        let stored = Record::decode(stored).map_err(internal)?;
+        let mut known = self.known();
+        let earlier = known.record.take().filter(|_| stored.epoch != epoch);
+        Ok(known.record.insert(earlier.unwrap_or(stored).into_epoch(epoch)).clone())
+    }
+
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.known.lock().expect("no code panics while it holds this")
+    }
+}
+
+/// The feature level that introduced the record.
+pub(crate) const FEATURE_LEVEL: u32 = 4;
+/// The record's name among the cluster's internal secrets.
+const RECORD: &str = "topology";

@@ -6,6 +6,7 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use crate::api::Api;
 use crate::{Context, Failure, Output, Style, output};
 
 #[derive(Debug, Subcommand)]
@@ -84,6 +85,29 @@ impl SetConfig {
     }
 }
 
+pub(super) async fn read_state(api: &Api) -> Result<Value, Failure> {
+    Ok(api.read(STATE, &BTreeMap::new()).await?.ok_or_else(|| Failure::no_value(STATE))?.data)
+}
+
+/// The lag in time of a member, region or zone.
+pub(super) fn lag(entry: &Value) -> String {
+    match entry["lag_ms"].as_u64() {
+        None => "-".to_owned(),
+        Some(ms @ ..10_000) => format!("{ms}ms"),
+        Some(ms) => format!("{}s", ms / 1000),
+    }
+}
+
+/// A region or zone, for a table.
+pub(super) fn label(name: &Value) -> String {
+    name.as_str().filter(|name| !name.is_empty()).unwrap_or("-").to_owned()
+}
+
+/// A list of members, separated by commas.
+pub(super) fn names(list: &Value) -> String {
+    Vec::from_iter(list.as_array().into_iter().flatten().map(output::plain)).join(", ")
+}
+
 fn state_table(state: &Value) -> String {
     let fields = ["name", "role", "healthy", "sealed", "last_contact", "lag", "version"];
     let titles = fields.map(|field| capitalize(field, " "));
@@ -123,6 +147,13 @@ fn with_go_names(object: &Value) -> Value {
             let entry = |server: &Value| (output::plain(&server["id"]), with_go_names(server));
             ("Servers".to_owned(), servers(object).map(entry).collect())
         }
+        "regions" | "redundancy_zones" => {
+            let groups = value.as_object().into_iter().flatten();
+            (
+                capitalize(name, ""),
+                groups.map(|(key, one)| (key.clone(), with_go_names(one))).collect(),
+            )
+        }
         _ => (capitalize(name, ""), value.clone()),
     };
     object.as_object().into_iter().flatten().map(rename).collect()
@@ -145,7 +176,7 @@ fn capitalize(name: &str, separator: &str) -> String {
     name.split('_').map(word).collect::<Vec<_>>().join(separator)
 }
 
-pub(super) const STATE: &str = "sys/storage/raft/autopilot/state";
+const STATE: &str = "sys/storage/raft/autopilot/state";
 const CONFIGURATION: &str = "sys/storage/raft/autopilot/configuration";
 const SUMMARY: &[&str] = &["healthy", "failure_tolerance", "leader"];
 const SERVER: &[&str] = &[

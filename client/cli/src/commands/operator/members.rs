@@ -1,12 +1,11 @@
 //! `conclave operator members`.
 
-use std::collections::BTreeMap;
-
 use clap::{Args, Subcommand};
 use conclave_sdk::{MemberStatus, Membership};
 use serde_json::{Value, json};
 
-use super::{autopilot, join_token, member};
+use super::autopilot::{label, lag};
+use super::{autopilot, join_token, last_view, member};
 use crate::{Context, Failure, Format, Output, output};
 
 #[derive(Debug, Args)]
@@ -48,18 +47,18 @@ impl Members {
 impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let membership = context.client().await?.operator().membership().await?;
-        let mut state = Value::Null;
-        if membership.members.iter().any(|member| !member.voter) {
-            // A token that may not read this can still list the members.
-            let response = context.api().await?.read(autopilot::STATE, &BTreeMap::new()).await;
-            state = response.ok().flatten().map_or(state, |response| response.data);
-        }
+        let operator = context.client().await?.operator();
+        let membership = match operator.membership().await {
+            Ok(membership) => membership,
+            Err(error) => return last_view::show(context, format, error).await,
+        };
+        // A token that may not read this can still list the members.
+        let state = autopilot::read_state(&context.plain_api().await?).await.unwrap_or_default();
         Ok(render(&membership, &state, format))
     }
 }
 
-/// `state` is autopilot's, which distinguishes a replica from a learner that awaits promotion.
+/// `state` is autopilot's, which has the members' labels, lag and exact roles.
 fn render(membership: &Membership, state: &Value, format: Format) -> Output {
     match format {
         Format::Table => Output::new(table(membership, state)),
@@ -77,9 +76,17 @@ fn render(membership: &Membership, state: &Value, format: Format) -> Output {
 }
 
 fn table(membership: &Membership, state: &Value) -> String {
-    let header =
-        ["ID", "Name", "Role", "Health", "Applied", "State", "API Address", "Cluster Address"];
-    let rows: Vec<_> = membership.members.iter().map(|member| row(member, state)).collect();
+    let mut header =
+        vec!["ID", "Name", "Role", "Health", "Applied", "State", "API Address", "Cluster Address"];
+    let mut rows: Vec<_> = membership.members.iter().map(|member| row(member, state)).collect();
+    let has_any = |field: &str| state[field].as_object().is_some_and(|groups| !groups.is_empty());
+    if has_any("regions") || has_any("redundancy_zones") {
+        header.extend(["Region", "Zone", "Lag"]);
+        for (row, member) in rows.iter_mut().zip(&membership.members) {
+            let server = &state["servers"][&member.name];
+            row.extend([label(&server["region"]), label(&server["zone"]), lag(server)]);
+        }
+    }
     let members = output::table(&header, &rows);
     format!("{members}\nEpoch {}, backup key {}\n", membership.epoch, membership.backup_key)
 }
@@ -90,7 +97,7 @@ fn row(member: &MemberStatus, state: &Value) -> Vec<String> {
         member.node_id.to_string(),
         member.name.clone(),
         role(member, state).to_owned(),
-        health(member).to_owned(),
+        health(member, state).to_owned(),
         if_reachable(member.applied_index.to_string()),
         if_reachable(short_hash(member)),
         member.api_addr.clone(),
@@ -101,15 +108,18 @@ fn row(member: &MemberStatus, state: &Value) -> Vec<String> {
 fn role(member: &MemberStatus, state: &Value) -> &'static str {
     match state["servers"][&member.name]["role"].as_str() {
         _ if member.leader => "leader",
+        Some("tiebreaker") => "tiebreaker",
         _ if member.voter => "voter",
+        Some("standby") => "standby",
         Some("replica") => "replica",
         Some("learner") => "learner",
         _ => "non-voter",
     }
 }
 
-fn health(member: &MemberStatus) -> &'static str {
-    match (member.reachable, member.sealed, member.unfit) {
+fn health(member: &MemberStatus, state: &Value) -> &'static str {
+    let sealed = member.sealed && role(member, state) != "tiebreaker";
+    match (member.reachable, sealed, member.unfit) {
         (false, _, _) => "no answer",
         (true, true, true) => "sealed, disk",
         (true, true, false) => "sealed",
@@ -125,6 +135,7 @@ fn short_hash(member: &MemberStatus) -> String {
 }
 
 fn document(member: &MemberStatus, state: &Value) -> Value {
+    let server = &state["servers"][&member.name];
     json!({
         "node_id": member.node_id,
         "name": member.name,
@@ -138,6 +149,9 @@ fn document(member: &MemberStatus, state: &Value) -> Value {
         "unfit": member.unfit,
         "applied_index": member.applied_index,
         "state_hash": hex::encode(&member.state_hash),
+        "region": server["region"],
+        "zone": server["zone"],
+        "lag_ms": server["lag_ms"],
     })
 }
 

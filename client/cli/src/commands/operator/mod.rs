@@ -6,12 +6,14 @@ mod generate_root;
 mod init;
 mod join_token;
 mod key_status;
+mod last_view;
 mod member;
 mod members;
 mod pause;
 mod peers;
 mod pgp;
 mod raft;
+mod region;
 mod rekey;
 mod restore_report;
 mod rotate;
@@ -55,6 +57,12 @@ pub(crate) enum Operator {
     KeyStatus(key_status::KeyStatus),
     /// List or change cluster members
     Members(members::Members),
+    /// Show the cluster's regions, or move the leader or the voters to one
+    #[command(after_help = "Examples:
+  conclave operator region status
+  conclave operator region switch west")]
+    #[command(subcommand)]
+    Region(region::Region),
     /// Create a single-use token that lets a node join the cluster
     JoinToken(join_token::JoinToken),
     /// Transfer leadership to another node
@@ -90,6 +98,7 @@ impl Operator {
             Self::Rotate(rotate) => rotate.run(context).await,
             Self::KeyStatus(key_status) => key_status.run(context).await,
             Self::Members(members) => members.run(context).await,
+            Self::Region(region) => region.run(context).await,
             Self::JoinToken(join_token) => join_token.run(context).await,
             Self::StepDown(step_down) => step_down.run(context).await,
             Self::Pause(pause) => pause.run(context).await,

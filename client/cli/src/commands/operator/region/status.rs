@@ -1,0 +1,53 @@
+//! `conclave operator region status`.
+
+use serde_json::Value;
+
+use crate::commands::operator::autopilot::{lag, names, read_state};
+use crate::{Context, Failure, Output, output};
+
+pub(super) async fn run(context: &Context) -> Result<Output, Failure> {
+    let (format, state) = (context.format()?, read_state(&context.api().await?).await?);
+    if format.is_table() {
+        return Ok(Output::new(render(&state)));
+    }
+    let fields = FIELDS.into_iter().map(|field| (field, state[field].clone()));
+    Ok(Output::document(format, &fields.collect()))
+}
+
+fn render(state: &Value) -> String {
+    let tables = [table("Region", &state["regions"]), table("Zone", &state["redundancy_zones"])];
+    let tables = Vec::from_iter(tables.into_iter().flatten());
+    if tables.is_empty() {
+        return "No member has a `region` or `zone` in its `storage` block.\n".to_owned();
+    }
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let summary = [
+        ("Leader", text(&state["leader"])),
+        ("Preferred Region", text(&state["preferred_region"])),
+        ("Voter Region", text(&state["voter_region"])),
+        ("Switching To", text(&state["switchover"]["region"])),
+        ("Waiting For", names(&state["switchover"]["waiting_for"])),
+    ];
+    let summary = summary.into_iter().filter(|(_, value)| !value.is_empty());
+    let summary = Vec::from_iter(summary.map(|(key, value)| vec![key.to_owned(), value]));
+    format!("{}\n{}", tables.join("\n"), output::columns(&summary))
+}
+
+fn table(title: &str, groups: &Value) -> Option<String> {
+    let count = |list: &Value| list.as_array().map_or(0, Vec::len);
+    let row = |(name, group): (&String, &Value)| {
+        vec![
+            name.clone(),
+            format!("{} of {}", group["healthy_servers"], count(&group["servers"])),
+            count(&group["voters"]).to_string(),
+            lag(group),
+            if group["survives_loss"] == true { "keeps quorum" } else { "loses quorum" }.to_owned(),
+        ]
+    };
+    let rows = Vec::from_iter(groups.as_object()?.iter().map(row));
+    (!rows.is_empty())
+        .then(|| output::table(&[title, "Healthy", "Voters", "Lag", "If Lost"], &rows))
+}
+
+const FIELDS: [&str; 6] =
+    ["leader", "regions", "redundancy_zones", "preferred_region", "voter_region", "switchover"];

@@ -1,3 +1,8 @@
 //! Clusters in several regions and zones, with links that can be delayed and cut.
 
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod switchover;
+mod tiebreaker;
+mod writer;
+mod zones;

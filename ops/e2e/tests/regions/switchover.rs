@@ -1,0 +1,112 @@
+//! Planned switchover, and the lag of a region.
+
+use std::time::Duration;
+
+use conclave_testkit::{Regions, RegionsBuilder, run, wait_until};
+use serde_json::{Value, json};
+
+use crate::writer::Writer;
+
+fn two_regions() -> RegionsBuilder {
+    Regions::builder().voters("east", 3).replicas("west", 3)
+}
+
+fn wait_for_voters_in(cluster: &Regions, region: &str) {
+    let state = cluster.wait_for_state(region, |state| {
+        state["switchover"].is_null() && state["voter_region"] == region
+    });
+    assert_eq!(state["voters"], state["regions"][region]["servers"]);
+    assert_eq!(state["non_voters"].as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
+    let mut cluster = two_regions().round_trip(Duration::from_millis(20)).start();
+    let writer = Writer::start(cluster.api("west-2"), "crash");
+    for (body, cause) in [(json!({}), "is required"), (json!({"region": "north"}), "no healthy")] {
+        cluster
+            .api("")
+            .until("POST", SWITCH, body, |it| it.status == 400 && it.text().contains(cause));
+    }
+    // A slow member misses a check on a loaded machine, and the switchover is then refused.
+    let mut switch = cluster.cli("east", &["operator", "region", "switch", "west"]);
+    wait_until("the switchover", || switch.output().unwrap().status.success());
+    wait_for_voters_in(&cluster, "west");
+
+    // Nodes that lose their disks keep their new roles, whatever their configuration specifies.
+    let old =
+        cluster.api("west").retry("GET", MEMBERS, Value::Null)["data"]["config"]["index"].as_u64();
+    for name in ["east-3", "west-3"] {
+        cluster.kill(name);
+        let data = cluster.nodes[cluster.indexes(name)[0]].directory().join("data");
+        std::fs::remove_dir_all(data).unwrap();
+        cluster.restart(name);
+    }
+    for (name, voter) in [("east-3", false), ("west-3", true)] {
+        cluster.api("west").wait_for(MEMBERS, |response| {
+            let mut all = response["data"]["config"]["servers"].as_array().into_iter().flatten();
+            all.any(|it| {
+                it["node_id"] == name && it["raft_id"].as_u64() > old && it["voter"] == voter
+            })
+        });
+    }
+    cluster.wait_for_state("west", |state| state["servers"]["east-3"]["role"] == "replica");
+
+    cluster.api("west").retry("POST", SWITCH, json!({"region": "east"}));
+    cluster.wait_for_state("west", |state| state["regions"]["east"]["voters"] != json!([]));
+    cluster.kill("");
+    cluster.restart("");
+    wait_for_voters_in(&cluster, "east");
+    writer.verify(&cluster.api("east"));
+}
+
+#[test]
+fn a_region_that_is_cut_off_shows_its_lag_and_its_last_view() {
+    let mut cluster = Regions::builder().voters("east", 1).replicas("west", 1).start();
+    let (east, members) = (cluster.api("east"), ["operator", "members"]);
+    cluster.api("west").wait_for("sys/leader", |leader| leader["last_view"].is_null());
+    cluster.isolate("west");
+    east.retry("POST", "secret/data/app", json!({"data": {"a": "b"}}));
+    let state = cluster
+        .wait_for_state("east", |state| state["regions"]["west"]["lag_ms"].as_u64() > Some(1000));
+    assert_eq!(state["regions"]["east"]["survives_loss"], false);
+    assert_eq!(state["regions"]["west"]["survives_loss"], true);
+    let gauge = r#"conclave_region_lag_seconds{member_region="west"} "#;
+    wait_until("the gauge", || {
+        east.metrics().lines().find_map(|line| line.strip_prefix(gauge)?.parse().ok())
+            > Some(1.0_f64)
+    });
+    east.expect(400, "POST", SWITCH, json!({"region": "west", "force": true}));
+
+    // A node that restarts without a quorum is still sealed.
+    for _ in ["unsealed", "starting"] {
+        wait_until("the last view", || {
+            let output =
+                cluster.cli("west", &members).env("VAULT_MAX_RETRIES", "0").output().unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
+            assert_eq!(output.status.code(), Some(2), "{text}");
+            text.contains("last view of west-1") && text.contains("Voters reachable: 0 of 1")
+        });
+        cluster.restart("west");
+    }
+    cluster.links.heal();
+    cluster.wait_for_state("east", |state| state["regions"]["west"]["lag_ms"] == 0);
+    let table = run(&mut cluster.cli("east", &members));
+    assert!(table.contains("Lag") && table.contains(" west "), "{table}");
+    let table = run(&mut cluster.cli("east", &["operator", "region", "status"]));
+    assert!(table.lines().any(|line| line.starts_with("east") && line.ends_with("loses quorum")));
+}
+
+#[test]
+#[ignore = "measures the pauses in docs/regions.md"]
+fn measure_switchovers() {
+    let cluster = two_regions().round_trip(Duration::from_millis(80)).start();
+    for (region, prefix) in [("west", "first"), ("east", "second"), ("west", "third")] {
+        let writer = Writer::start(cluster.api("west-2"), prefix);
+        println!("{}", run(&mut cluster.cli("", &["operator", "region", "switch", region])));
+        writer.verify(&cluster.api(region));
+    }
+}
+
+const SWITCH: &str = "sys/storage/raft/region/switch";
+const MEMBERS: &str = "sys/storage/raft/configuration";

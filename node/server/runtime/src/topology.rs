@@ -66,12 +66,9 @@ impl Topology {
     ) -> Result<(), Error> {
         let changed = |stored: &[u8]| -> Result<Vec<u8>, Error> {
             let mut record = self.decode(stored)?;
+            let was_unused = stored.is_empty() && record.is_empty();
             change(&mut record);
-            Ok(if stored.is_empty() && record.is_empty() {
-                Vec::new()
-            } else {
-                record.encode_to_vec()
-            })
+            Ok(if was_unused && record.is_empty() { Vec::new() } else { record.encode_to_vec() })
         };
         let core = self.base.core()?;
         let stored = core.cluster_secret(RECORD)?.unwrap_or_default();

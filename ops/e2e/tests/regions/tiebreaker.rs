@@ -71,7 +71,7 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
         cluster.restart(name);
     }
     wait_until("the new seal", || cluster.nodes.iter().any(|node| node.log().contains(MIGRATED)));
-    east.retry("POST", "sys/rotate/root", json!({}));
+    wait_until("the rekey", || rekey(&cluster));
     cluster.wait_for_state("east", |state| state["healthy"] == true);
 
     let demoted = json!({"seal": null, "storage": {"raft": {"tiebreaker": false}}});
@@ -99,6 +99,19 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
     cluster.nodes[2].configure(&patch).unwrap();
     cluster.restart("third");
     cluster.nodes[2].wait_for_log("join a tiebreaker with a join token");
+}
+
+/// Replaces the root key and the recovery shares. An election ends the attempt.
+fn rekey(cluster: &Regions) -> bool {
+    let send = |method, step, body| {
+        cluster.api("east").request(method, &format!("sys/rotate/recovery/{step}"), body).1
+    };
+    send("DELETE", "init", Value::Null);
+    let started = send("POST", "init", json!({"secret_shares": 1, "secret_threshold": 1}));
+    for key in &cluster.shares[..2] {
+        send("POST", "update", json!({"key": key, "nonce": started["data"]["nonce"]}));
+    }
+    cluster.api("third").get("sys/seal-status")["n"] == 1
 }
 
 #[test]

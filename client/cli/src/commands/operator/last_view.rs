@@ -1,37 +1,35 @@
 //! What `conclave operator members` shows without a quorum: one node's last view of the members.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use conclave_sdk::{Error, ErrorCode};
 use serde_json::{Value, json};
 
 use super::autopilot::label;
-use crate::{Context, Failure, Format, Output, exit, output};
+use crate::commands::monitor::sleep;
+use crate::{Context, Format, Output, exit, output};
 
-/// Shows the view if `error` is for lack of a quorum. The exit code stays that of the error, so that
-/// no script takes the view for the current membership.
-pub(super) async fn show(
-    context: &Context,
-    format: Format,
-    error: Error,
-) -> Result<Output, Failure> {
-    if error.code() == Some(ErrorCode::PermissionDenied) {
-        return Err(error.into());
+/// Completes once the node has no quorum, so that the command need not use up its retries.
+pub(super) async fn wait(context: &Context, format: Format) -> Output {
+    loop {
+        sleep(INTERVAL).await;
+        if let Some(view) = read(context, format).await {
+            return view;
+        }
     }
-    let reading = async {
-        let api = context.plain_api().await?.with_client(context.http_client().await?);
-        api.read("sys/leader", &BTreeMap::new()).await
-    };
-    let leader = reading.await.ok().flatten();
-    let Some(members) = leader.as_ref().and_then(|leader| leader.data["last_view"].as_array())
-    else {
-        return Err(error.into());
-    };
+}
+
+/// The view of the first configured node, if that has no quorum. The exit code is that of an error,
+/// so that no script takes the view for the current membership.
+pub(super) async fn read(context: &Context, format: Format) -> Option<Output> {
+    let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
+    let leader = api.read("sys/leader", &BTreeMap::new()).await.ok()??;
+    let members = leader.data["last_view"].as_array()?;
     let output = match format {
         Format::Table => Output::new(table(members)),
         format => Output::document(format, &json!({"stale": true, "members": members})),
     };
-    Ok(output.with_notes(&format!("error: {error}\n")).with_code(exit::SERVER_ERROR))
+    Some(output.with_code(exit::SERVER_ERROR))
 }
 
 fn table(members: &[Value]) -> String {
@@ -58,3 +56,6 @@ fn table(members: &[Value]) -> String {
         voters.len() / 2 + 1,
     )
 }
+
+/// Long enough for an election, or for the request to reach another node.
+const INTERVAL: Duration = Duration::from_secs(4);

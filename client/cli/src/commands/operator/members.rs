@@ -1,7 +1,7 @@
 //! `conclave operator members`.
 
 use clap::{Args, Subcommand};
-use conclave_sdk::{MemberStatus, Membership};
+use conclave_sdk::{ErrorCode, MemberStatus, Membership};
 use serde_json::{Value, json};
 
 use super::autopilot::{label, lag};
@@ -48,9 +48,18 @@ impl List {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let operator = context.client().await?.operator();
-        let membership = match operator.membership().await {
+        let listed = tokio::select! {
+            listed = operator.membership() => listed,
+            view = last_view::wait(context, format) => return Ok(view),
+        };
+        let membership = match listed {
             Ok(membership) => membership,
-            Err(error) => return last_view::show(context, format, error).await,
+            Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => {
+                return Err(error.into());
+            }
+            Err(error) => {
+                return last_view::read(context, format).await.ok_or_else(|| error.into());
+            }
         };
         // A token that may not read this can still list the members.
         let state = autopilot::read_state(&context.plain_api().await?).await.unwrap_or_default();

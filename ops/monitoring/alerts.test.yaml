@@ -41,6 +41,28 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveNoFailureTolerance"}', value: 1 }
           - { labels: '{alertname="ConclaveSealed"}', value: 1 }
+  # A tiebreaker is always sealed. After 10 minutes, the west is cut off.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_core_sealed{job="conclave", instance="t"}', values: 1x30 }
+      - { series: 'conclave_core_tiebreaker{job="conclave", instance="t"}', values: 1x30 }
+      - { series: 'conclave_raft_leader{job="conclave", instance="e"}', values: 1x30 }
+      - series: conclave_region_lag_seconds{job="conclave", instance="e", member_region="west"}
+        values: 0x10 0+60x20
+      - series: conclave_region_healthy_members{job="conclave", instance="e", member_region="west"}
+        values: 2x10 0x20
+      - series: conclave_region_healthy_members{job="conclave", instance="w", member_region="west"}
+        values: 2x30
+      - series: conclave_region_survives_loss{job="conclave", instance="e", member_region="east"}
+        values: 1x10 0x20
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 10m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{alertname="ConclaveRegionDown"}', value: 1 }
+          - { labels: '{alertname="ConclaveRegionLagging"}', value: 1 }
+          - { labels: '{alertname="ConclaveSiteRedundancyLost"}', value: 1 }
   # A pause raises one alert for the cluster.
   - interval: 1m
     input_series:

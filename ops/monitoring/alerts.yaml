@@ -9,7 +9,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped."
       - alert: ConclaveSealed
-        expr: conclave_core_sealed == 1
+        expr: conclave_core_sealed == 1 unless conclave_core_tiebreaker == 1
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -53,6 +53,28 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} loses its quorum if another voter fails."
+      - alert: ConclaveRegionLagging
+        expr: max by (job, member_region) (conclave_region_lag_seconds) > 5
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "The region {{ $labels.member_region }} of {{ $labels.job }} is more than 5 seconds behind."
+      # A region that is cut off finds itself healthy, so two rules use only the leader's view.
+      - alert: ConclaveRegionDown
+        expr: >-
+          max by (job, member_region) (conclave_region_healthy_members and on (job, instance) conclave_raft_leader == 1) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The region {{ $labels.member_region }} of {{ $labels.job }} has no healthy member."
+      - alert: ConclaveSiteRedundancyLost
+        expr: >-
+          min by (job) (conclave_region_survives_loss and on (job, instance) conclave_raft_leader == 1) == 0
+          and on (job) conclave_core_tiebreaker == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has a tiebreaker, but would not survive the loss of every site."
       - alert: ConclaveFrequentElections
         expr: delta((max by (job) (conclave_raft_term))[15m:1m]) > 5
         labels: { severity: warning }

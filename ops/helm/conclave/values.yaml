@@ -11,6 +11,15 @@ voters: 3
 # Nodes that serve reads and never vote.
 readReplicas: 0
 
+# The labels of docs/regions.md. Unless set here, they come from the pod's topology.kubernetes.io labels, if it has any.
+topology:
+  # The region of all nodes.
+  region: ""
+  # Runs the read replicas in another region. Both values then also select Kubernetes nodes by their region label.
+  replicaRegion: ""
+  # Makes each Kubernetes zone a redundancy zone. Beyond three `voters`, only one in each zone then votes.
+  redundancyZones: false
+
 seal:
   # A Secret whose entry `key` holds 32 random bytes, raw or in hex or base64. Generated if empty.
   existingSecret: ""

@@ -40,8 +40,14 @@ fn a_node_exports_every_metric_that_they_use() {
         let name = expected.take(&*format!("conclave_{event}_total")).unwrap();
         run(Command::new("grep").args(["-rqF", &format!("!(\"{name}\"")]).arg(repository("node")));
     }
-    // These need an automatic seal and a PKI mount.
-    for name in ["conclave_seal_healthy", "conclave_pki_issuers_expiring"] {
+    // These need an automatic seal, a PKI mount and a region.
+    for name in [
+        "conclave_seal_healthy",
+        "conclave_pki_issuers_expiring",
+        "conclave_region_lag_seconds",
+        "conclave_region_healthy_members",
+        "conclave_region_survives_loss",
+    ] {
         assert!(expected.remove(name));
         run(Command::new("grep").args(["-rqF", &format!("\"{name}\"")]).arg(repository("node")));
     }

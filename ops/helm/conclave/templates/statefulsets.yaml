@@ -1,5 +1,6 @@
 {{- $name := include "conclave.name" . }}
 {{- $server := .Values.server }}
+{{- $topology := .Values.topology | default dict }}
 {{- $resources := deepCopy ($server.resources | default dict) }}
 {{- /* A default limit in values.yaml would be invalid beside a larger request. */}}
 {{- if eq (dig "requests" "memory" "" $resources | toString) "256Mi" }}
@@ -11,6 +12,11 @@
 {{- range $role, $count := dict "voter" .Values.voters "replica" .Values.readReplicas }}
 {{- $isVoter := eq $role "voter" }}
 {{- $labels := set (include "conclave.serverLabels" $ | fromYaml) "conclave/role" $role }}
+{{- $region := ternary "" $topology.replicaRegion $isVoter | default $topology.region }}
+{{- $nodeSelector := deepCopy ($server.nodeSelector | default dict) }}
+{{- if $topology.replicaRegion }}
+{{- $_ := set $nodeSelector "topology.kubernetes.io/region" (required "topology.replicaRegion needs topology.region" $region | toString) }}
+{{- end }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -36,7 +42,7 @@ spec:
       terminationGracePeriodSeconds: 330
       securityContext: {{ include "conclave.podSecurityContext" $ }}
       imagePullSecrets: {{ toJson $.Values.image.pullSecrets }}
-      nodeSelector: {{ toJson $server.nodeSelector }}
+      nodeSelector: {{ toJson $nodeSelector }}
       tolerations: {{ toJson $server.tolerations }}
       priorityClassName: {{ quote $server.priorityClassName }}
       topologySpreadConstraints:
@@ -64,6 +70,16 @@ spec:
               value: https://$(CONCLAVE_RAFT_NODE_ID).{{ include "conclave.domain" $ }}:8201
             - name: CONCLAVE_RAFT_RETRY_JOIN_AS_NON_VOTER
               value: {{ not $isVoter | quote }}
+            - name: CONCLAVE_RAFT_REGION
+              {{- if $region }}
+              value: {{ quote $region }}
+              {{- else }}
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/region']" } }
+              {{- end }}
+            {{- if $topology.redundancyZones }}
+            - name: CONCLAVE_RAFT_ZONE
+              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            {{- end }}
             - { name: CONCLAVE_STATEFUL_SETS, value: "{{ $name }},{{ $name }}-replica" }
             # For `kubectl exec`.
             - { name: CONCLAVE_ADDR, value: $(CONCLAVE_API_ADDR) }

@@ -45,6 +45,10 @@ impl Release {
         let admin_token = text(&login["auth"]["client_token"]).to_owned();
         let admin = api.with_token(&admin_token);
         wait_for_members(&admin, 3, 1);
+        admin.wait_for("sys/storage/raft/autopilot/state", |state| {
+            let region = |name| &state["data"]["servers"][name]["region"];
+            NODES.map(region) == ["east", "east", "east", "west"]
+        });
         let tokens = admin.ok("LIST", "auth/token/accessors", Value::Null);
         assert_eq!(tokens["data"]["keys"], json!([login["auth"]["accessor"]]), "no root token");
         Self { admin, admin_token, pods: objects, processes, kubelet, kube }
@@ -96,6 +100,7 @@ fn install_and_upgrade(kube: &ApiServer) {
     };
     let values = [
         "--set=readReplicas=1,injector.replicas=1,serviceMonitor.enabled=true",
+        "--set=topology.region=east,topology.replicaRegion=west,topology.redundancyZones=true",
         "--set=secretsEngine.namespaces={shop}",
         // A loaded test machine must not cause elections.
         "--set-literal=server.extraConfig=raft {

@@ -144,7 +144,8 @@ impl Pod<'_> {
             return "127.0.0.1";
         };
         let keys = path.trim_end_matches("']").split("['");
-        text(keys.fold(&self.object["metadata"], |object, key| &object[key]))
+        // A missing label is empty.
+        keys.fold(&self.object["metadata"], |object, key| &object[key]).as_str().unwrap_or_default()
     }
 
     fn rewrite(&self, original: &str) -> String {

@@ -13,6 +13,7 @@ use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::leases::{self, RevocationRetries};
 use conclave_kernel::pipeline::{self, Admitted, Extensions, Pipeline};
 use conclave_kernel::quotas::RateLimitStatus;
+use conclave_kernel::request::LocalRead;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::watch::{self, Hub, WatchStream};
 use conclave_kernel::{
@@ -113,6 +114,34 @@ impl Core {
     /// A write may have been executed only after `OutcomeUnknown` or `Internal`.
     pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
         self.pipeline.handle(request).await
+    }
+
+    /// Serves a request from this node's state, if [`Self::may_read_stale`] or
+    /// [`Self::may_log_in_locally`] allows it.
+    ///
+    /// # Errors
+    /// See [`Pipeline::handle_locally`].
+    pub async fn handle_locally(
+        &self,
+        request: &Request,
+        local: LocalRead,
+    ) -> Result<Response, Error> {
+        self.pipeline.handle_locally(request, local).await
+    }
+
+    /// Audits a request that the node refuses to run, and returns the error for the client.
+    pub async fn refuse(&self, request: &Request, error: Error) -> Error {
+        self.pipeline.refuse(request, error).await
+    }
+
+    /// Whether a request is a read that a node may serve from stale state.
+    pub fn may_read_stale(&self, request: &Request) -> bool {
+        placement::may_read_stale(self.kernel(), request)
+    }
+
+    /// Whether a request is a login that may succeed without a write.
+    pub fn may_log_in_locally(&self, request: &Request) -> bool {
+        placement::may_log_in_locally(self.kernel(), request)
     }
 
     /// Authorizes and audits a request to a streaming route, which the node then serves.

@@ -31,7 +31,7 @@ pub use conclave_kernel::pgp::PgpKey;
 pub use conclave_kernel::pipeline::Admitted;
 pub use conclave_kernel::quotas::RateLimitStatus;
 pub use conclave_kernel::request::{
-    Idempotency, IdempotencyKey, PassCodes, ReadLevel, RequestNumber, Wrap, WrapFormat,
+    Idempotency, IdempotencyKey, LocalRead, PassCodes, ReadLevel, RequestNumber, Wrap, WrapFormat,
 };
 pub use conclave_kernel::routing::check_name as check_namespace;
 pub use conclave_kernel::settings::UserLockout;

@@ -7,7 +7,10 @@ use crate::object::Object;
 
 /// Caches the shared fields per device, because hashing them is most of the cost of a line.
 #[derive(Default)]
-pub struct FieldCache(Mutex<Vec<Fields>>);
+pub struct FieldCache {
+    devices: Mutex<Vec<Fields>>,
+    pub(crate) state_age_ms: u64,
+}
 
 struct Fields {
     device: String,
@@ -16,6 +19,12 @@ struct Fields {
 }
 
 impl FieldCache {
+    /// Adds `state_age_ms` to both lines: the age of the possibly stale state that served the
+    /// request. Zero omits the field.
+    pub fn set_state_age_ms(&mut self, age_ms: u64) {
+        self.state_age_ms = age_ms;
+    }
+
     /// Appends the device's cached fields, calling `write` on first use. Returns their hash.
     pub(crate) fn write_cached(
         &self,
@@ -23,7 +32,7 @@ impl FieldCache {
         line: &mut Object<'_>,
         write: impl FnOnce(&mut Object<'_>),
     ) -> Hashing {
-        let mut cache = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(cached) = cache.iter().find(|cached| cached.device == device) {
             line.buffer().extend_from_slice(&cached.text);
             return cached.hashing.clone();

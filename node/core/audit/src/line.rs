@@ -108,6 +108,7 @@ impl Line<'_> {
         line.string("error", &self.message(record.error));
         line.string("alarm", record.alarm);
         line.string("forwarded_from", record.forwarded_from);
+        line.number("state_age_ms", record.told.map_or(0, |shared| shared.state_age_ms));
         line.flag("brief", self.detail == Detail::Brief);
         (out, hashing)
     }

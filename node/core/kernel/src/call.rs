@@ -181,9 +181,13 @@ impl Progress {
         self.under_way.store(false, Ordering::Relaxed);
     }
 
+    pub(crate) fn has_begun(&self) -> bool {
+        self.under_way.load(Ordering::Relaxed)
+    }
+
     /// The error to return if the request times out now.
     pub(crate) fn out_of_time(&self) -> Error {
-        if self.under_way.load(Ordering::Relaxed) {
+        if self.has_begun() {
             return errors::outcome_unknown();
         }
         Error::new(

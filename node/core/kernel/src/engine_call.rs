@@ -30,6 +30,7 @@ pub(crate) async fn serve(
     if !engine.is_storage_only()
         && target.writes_rows(call.request.operation)
         && kernel.barrier.ledger().follows()
+        && call.audit.local().is_none()
     {
         return Err(errors::from_ledger(LedgerError::NotLeader));
     }

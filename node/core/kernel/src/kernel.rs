@@ -1,7 +1,8 @@
 //! The state that all requests on an unsealed node share.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use conclave_barrier::{Barrier, NamespaceId, Transaction};
@@ -75,6 +76,8 @@ pub struct Kernel {
     pub report_slots: ReportSlots,
     pub(crate) mount_holds: MountHolds,
     pub(crate) jobs: JobLocks,
+    /// Encoded lockout buckets with the logins that failed while this node was cut off.
+    pub(crate) local_lockouts: Mutex<BTreeMap<u16, Vec<u8>>>,
     /// Rate-limits unauthenticated root token generation and rekey requests.
     pub ceremony_limiter: CeremonyLimiter,
     /// The PGP keys of the key ceremonies in progress.
@@ -117,6 +120,7 @@ impl Kernel {
             report_slots: ReportSlots::default(),
             mount_holds: MountHolds::default(),
             jobs: JobLocks::default(),
+            local_lockouts: Mutex::default(),
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),
             events_epoch: AtomicU64::default(),

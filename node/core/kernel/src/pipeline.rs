@@ -3,13 +3,14 @@
 //! `Pipeline::handle` applies the time limit and audits the response, `retry` repeats an attempt
 //! whose commit conflicted, and `attempt` runs the stages once.
 //!
-//! Authorization is always linearizable, so one read barrier serves every read level. A write that
-//! ends without a log entry, such as a denial, is also evaluated behind that barrier.
+//! One read barrier serves both authorization and the handler. A write that ends without a log
+//! entry, such as a denial, is also evaluated behind that barrier. Only `local` runs without one.
 
 mod commit;
 mod dispatch;
 mod issue;
 mod limits;
+mod local;
 mod retry;
 mod speculation;
 mod stream;
@@ -30,6 +31,7 @@ use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
 use crate::observer::Deferred;
 use crate::quotas::Quotas;
+use crate::request::LocalRead;
 use crate::request_audit::AuditContext;
 use crate::{
     Error, Kernel, Request, Response, Settings, authorization, errors, help, idempotency,
@@ -131,13 +133,37 @@ impl Pipeline {
 
     /// Serves a request within its time limit, and audits the response.
     pub async fn handle(&self, request: &Request) -> Result<Response, Error> {
-        self.handle_with(request, &[]).await
+        self.handle_with(request, &[], None).await
     }
 
-    async fn handle_with(&self, request: &Request, approved: &[Factor]) -> Result<Response, Error> {
+    /// Serves a read or a login from this node's state. Nothing is written.
+    ///
+    /// # Errors
+    /// `NoLeader` if the request needs a write. The caller must then run it again, as it must after
+    /// any error unless [`LocalRead::is_final`], because those errors are not audited.
+    pub async fn handle_locally(
+        &self,
+        request: &Request,
+        local: LocalRead,
+    ) -> Result<Response, Error> {
+        self.handle_with(request, &[], Some(local)).await
+    }
+
+    /// Audits a request that the node refuses to run, and returns the error for the client.
+    pub async fn refuse(&self, request: &Request, error: Error) -> Error {
+        AuditContext::new(&self.kernel, request).refuse(error).await
+    }
+
+    async fn handle_with(
+        &self,
+        request: &Request,
+        approved: &[Factor],
+        local: Option<LocalRead>,
+    ) -> Result<Response, Error> {
         let kernel = &*self.kernel;
         self.quotas.charge_role(kernel, request)?;
-        let (progress, audit) = (Progress::default(), AuditContext::new(kernel, request));
+        let (progress, audit) =
+            (Progress::default(), AuditContext::new(kernel, request).with_local(local));
         let serve = Box::pin(self.serve(request, approved, &progress, &audit));
         let serve = errors::contain_panic(serve);
         let result = kernel.ports.within(idempotency::time_limit(request), serve).await;
@@ -171,7 +197,14 @@ impl Pipeline {
             progress,
             audit,
         };
+        if let Some(local) = audit.local() {
+            return Ok(Box::pin(local::attempt(&run, local)).await?.response);
+        }
         let Outcome { mut response, pending_lease, released } = retry::until_done(&run).await?;
+        if progress.has_begun() {
+            // A job or handler has committed entries of its own, which the client must read too.
+            response.revision = kernel.barrier.ledger().view().revision();
+        }
         // The rest may be slow, so it runs without the write lock.
         if let Some(held) = released {
             progress.begin();
@@ -189,6 +222,6 @@ impl Pipeline {
         held: &'a HeldRequest,
         unwrap: &'a Request,
     ) -> BoxFuture<'a, Result<Response, Error>> {
-        Box::pin(async move { self.handle_with(&held.request(unwrap)?, &held.factors).await })
+        Box::pin(async move { self.handle_with(&held.request(unwrap)?, &held.factors, None).await })
     }
 }

@@ -34,6 +34,27 @@ pub fn reads_anywhere(kernel: &Kernel, request: &Request) -> bool {
         && target.map_or(true, |target| target.reads_anywhere())
 }
 
+/// Whether a request is a read that a node may serve from stale state.
+pub fn may_read_stale(kernel: &Kernel, request: &Request) -> bool {
+    let Request { namespace, path, operation, .. } = request;
+    let Ok((_, target)) = routing::cached_target(kernel, namespace, path, *operation) else {
+        return false;
+    };
+    request.wrap.is_none()
+        && !help::is_requested(request)
+        && target.map_or(operation.reads(), |target| target.may_read_stale(*operation))
+}
+
+/// Whether a request is a login that may succeed without a write. One with MFA codes cannot,
+/// because both a correct and a wrong code must be recorded.
+pub fn may_log_in_locally(kernel: &Kernel, request: &Request) -> bool {
+    let Request { namespace, path, operation, .. } = request;
+    let target = routing::cached_target(kernel, namespace, path, *operation);
+    request.wrap.is_none()
+        && request.codes.is_empty()
+        && matches!(target, Ok((_, Ok(target))) if target.is_login())
+}
+
 /// Whether only the node that received a request can serve it.
 pub fn is_for_this_node(kernel: &Kernel, request: &Request) -> bool {
     let Request { namespace, path, operation, .. } = request;

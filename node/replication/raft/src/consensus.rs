@@ -225,6 +225,10 @@ pub trait Consensus: Send + Sync + 'static {
     /// Waits until this node has applied the entry at `index`.
     fn wait_applied(&self, index: u64) -> BoxFuture<'_, ()>;
 
+    /// Sends the commit index to the followers without the usual delay, because one of them waits
+    /// to apply the entry at `index`.
+    fn announce_commit(&self, _index: u64) {}
+
     /// The applied index and cluster time at which to start a write, without a network round trip.
     /// `None` unless this node is the leader and a quorum responded recently.
     ///

@@ -206,6 +206,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
         Box::pin(self.applied.reached(index))
     }
 
+    fn announce_commit(&self, index: u64) {
+        self.leadership.commit_notices.read_index.raise(index);
+    }
+
     fn read_barrier(&self) -> BoxFuture<'_, Result<v1::ReadPoint, ReadError>> {
         self.read_point().boxed()
     }

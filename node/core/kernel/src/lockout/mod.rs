@@ -8,7 +8,7 @@
 //!
 //! Lengths are 64-bit big-endian. The table has a fixed size, so failures cannot grow it. Unknown
 //! names are counted too, so a count does not reveal whether a user exists. Counts are replicated
-//! and survive a leader change.
+//! and survive a leader change. A node that serves logins while it is cut off counts in its memory.
 //!
 //! **Folding.** Names are trimmed and case-folded. Two users of a case-sensitive method may share a
 //! count, but no user has two counts, which would double an attacker's guesses.
@@ -26,7 +26,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 
 use conclave_barrier::{Barrier, HashPurpose, Transaction};
 use conclave_policy::fold::fold_name;
@@ -34,7 +34,7 @@ use prost::Message;
 
 use crate::mounts::{LockoutSettings, MountRecord};
 use crate::transaction::update;
-use crate::{Error, Kernel, Settings, errors, rows};
+use crate::{Error, ErrorCode, Kernel, Settings, errors, rows};
 
 /// The number of hash buckets, a power of two. It decides a name's row, so it must never change.
 const BUCKETS: u16 = 1024;
@@ -111,6 +111,31 @@ impl LoginName {
             if bucket.count(self, now_ms) { store(tx, self.bucket, &bucket) } else { Ok(()) }
         })
         .await
+    }
+
+    /// Counts a failed login in this node's memory, or resets that count after a successful one.
+    /// Returns whether the name was locked out. One lock covers the check and the count, so
+    /// concurrent guesses cannot bypass the threshold.
+    pub(crate) fn record_locally(
+        &self,
+        kernel: &Kernel,
+        verdict: Result<(), ErrorCode>,
+        now_ms: u64,
+    ) -> bool {
+        let mut buckets = kernel.local_lockouts.lock().unwrap_or_else(PoisonError::into_inner);
+        let encoded = buckets.entry(self.bucket).or_default();
+        let mut bucket = BucketRecord::decode(encoded.as_slice()).unwrap_or_default();
+        if bucket.is_locked_out(self, now_ms) {
+            return true;
+        }
+        let has_changed = match verdict {
+            Ok(()) => bucket.forget(self, now_ms),
+            Err(code) => code == ErrorCode::PermissionDenied && bucket.count(self, now_ms),
+        };
+        if has_changed {
+            *encoded = bucket.encode_to_vec();
+        }
+        false
     }
 
     /// Locks the name out as if its last failed login was at `failed_ms`. It is for imports.

@@ -54,11 +54,18 @@ pub(crate) async fn conclude(
     tx: &mut Transaction,
 ) -> Result<Response, Error> {
     let LoginAttempt { kernel, call, mount } = attempt;
-    let login_name = name.and_then(|name| LoginName::new(kernel, mount, name));
-    let locked_out = match &login_name {
+    let mut login_name = name.and_then(|name| LoginName::new(kernel, mount, name));
+    let mut locked_out = match &login_name {
         Some(login_name) => is_locked_out(kernel, login_name, call.now_ms, tx)?,
         None => false,
     };
+    // Without a leader, the failure count changes only in this node's memory.
+    if let Some(login_name) = login_name.take_if(|_| call.audit.local().is_some())
+        && !locked_out
+    {
+        let verdict = engine_response.as_ref().map(drop).map_err(|error| error.code);
+        locked_out = login_name.record_locally(kernel, verdict, call.now_ms);
+    }
     match engine_response {
         Ok(mut engine_response) => match engine_response.login.take() {
             None => Ok(engine_response.into()),

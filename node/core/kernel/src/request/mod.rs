@@ -1,5 +1,6 @@
 //! Requests and responses, independent of HTTP and gRPC.
 
+mod local;
 mod pass_codes;
 mod wrap;
 
@@ -16,6 +17,7 @@ use zeroize::Zeroizing;
 
 use crate::{Error, Operation};
 
+pub use local::LocalRead;
 pub use pass_codes::PassCodes;
 pub(crate) use wrap::WrapInfo;
 pub use wrap::{Wrap, WrapFormat};
@@ -48,7 +50,7 @@ impl Token {
     }
 }
 
-/// The consistency level of a read. Authorization is always linearizable.
+/// The consistency level of a read. Only a node with local reads goes below linearizable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadLevel {
     /// Sees every write that was acknowledged before the request.

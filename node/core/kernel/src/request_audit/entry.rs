@@ -15,7 +15,7 @@ use crate::authorization::Permit;
 use crate::identity::Identity;
 use crate::mounts::{BuiltIn, MountRecord};
 use crate::namespaces::{self, NamespaceRecord};
-use crate::request::WrapInfo;
+use crate::request::{LocalRead, WrapInfo};
 use crate::routing::{Location, Target};
 use crate::tokens::{Caller, TokenRecord};
 use crate::{Error, Request, Response};
@@ -93,6 +93,12 @@ impl Entry {
     pub(crate) fn by(self, caller: Option<Caller>) -> Self {
         let token_hash = caller.as_ref().map(|caller| caller.sent_hash);
         Self { caller: caller.map(|caller| caller.record), token_hash, ..self }
+    }
+
+    /// Records the age of the state, if it may be stale.
+    pub(crate) fn aged(mut self, local: Option<LocalRead>) -> Self {
+        self.field_cache.set_state_age_ms(local.and_then(|local| local.age_ms).unwrap_or(0));
+        self
     }
 
     fn new(request: &Request, location: &Location<'_>, target: Option<&Target>) -> Self {

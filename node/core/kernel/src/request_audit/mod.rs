@@ -14,6 +14,7 @@ use conclave_ports::Ports;
 
 use crate::audit_devices::OpenDevices;
 use crate::authorization::{self, Permit};
+use crate::request::LocalRead;
 use crate::routing::{self, Location, Target};
 use crate::tokens::{self, Caller};
 use crate::{Error, ErrorCode, Kernel, Operation, Request, Response, errors};
@@ -25,6 +26,8 @@ pub(crate) use rate_limited::log_rate_limited;
 pub(crate) struct AuditContext<'a> {
     kernel: &'a Kernel,
     request: &'a Request,
+    /// Set if the request is served without a read barrier.
+    local: Option<LocalRead>,
     state: Mutex<State>,
     /// Whether a read-only route turned out to write.
     is_write: AtomicBool,
@@ -63,16 +66,30 @@ impl<'a> AuditContext<'a> {
         Self {
             kernel,
             request,
+            local: None,
             state: Mutex::default(),
             is_write: AtomicBool::new(false),
             nested: Mutex::default(),
         }
     }
 
+    pub(crate) fn with_local(self, local: Option<LocalRead>) -> Self {
+        Self { local, ..self }
+    }
+
+    pub(crate) fn local(&self) -> Option<LocalRead> {
+        self.local
+    }
+
     /// Treats the request as a write from the next attempt on: only the leader serves it, and it is
     /// logged before it is executed.
     pub(crate) fn restart_as_write(&self) {
         self.is_write.store(true, Ordering::Relaxed);
+        self.discard();
+    }
+
+    /// Drops a request record that is not written yet.
+    fn discard(&self) {
         if let State::Logged(logged) = self.state() {
             logged.take_held().discard();
         }
@@ -108,7 +125,7 @@ impl<'a> AuditContext<'a> {
         if matches!(self.state(), State::Logged(before) if Arc::ptr_eq(&before.enabled, &enabled)) {
             return Ok(());
         }
-        let mut entry = Entry::permitted(self.request, location, target, permit);
+        let mut entry = Entry::permitted(self.request, location, target, permit).aged(self.local);
         // A public system route can use a token that authorization did not check.
         if permit.caller.is_none() && matches!(target, Target::System { .. }) {
             // A separate transaction, so that this lookup is not a condition of the commit.
@@ -136,6 +153,9 @@ impl<'a> AuditContext<'a> {
     /// Whether the request can have side effects.
     fn writes(&self, target: &Target, permit: &Permit) -> bool {
         let Request { operation, wrap, .. } = self.request;
+        if self.local.is_some() {
+            return target.is_login();
+        }
         !target.only_reads_rows(*operation)
             || wrap.is_some()
             || permit.charged().is_some()
@@ -150,6 +170,13 @@ impl<'a> AuditContext<'a> {
         &self,
         response: Result<Response, Error>,
     ) -> Result<Response, Error> {
+        if let (Some(local), Err(error)) = (self.local, &response)
+            && (!local.is_final || error.code == ErrorCode::NoLeader)
+        {
+            // The node runs the request again, and that run is audited.
+            self.discard();
+            return response;
+        }
         if matches!(self.state(), State::Unlogged) {
             self.log_refused(&response).await?;
         }
@@ -229,7 +256,8 @@ impl<'a> AuditContext<'a> {
             ),
             _ => operation.name(),
         };
-        let entry = Entry::refused(self.request, &location, target, operation, caller, denied);
+        let entry = Entry::refused(self.request, &location, target, operation, caller, denied)
+            .aged(self.local);
         self.log(enabled, entry, AuditedResponse::new(response).refusal()).await
     }
 

@@ -93,6 +93,20 @@ impl Target {
         }
     }
 
+    /// Whether it only reads, and so may be served from stale state. A stream may not.
+    pub(crate) fn may_read_stale(&self, operation: Operation) -> bool {
+        match self {
+            Self::System { route, .. } => matches!(route.effect, Effect::Read | Effect::NodeRead),
+            Self::Mount { .. } => self.access(operation) == Access::Read,
+        }
+    }
+
+    /// Whether it is the login route of an auth method.
+    pub(crate) fn is_login(&self) -> bool {
+        matches!(self, Self::Mount { mount, route: Some(route), .. }
+            if mount.is_auth() && route.public && route.pattern.starts_with("login"))
+    }
+
     /// Whether it is served only in the root namespace.
     pub(crate) fn is_root_only(&self) -> bool {
         matches!(self, Self::System { route, .. } if route.is_root_only())

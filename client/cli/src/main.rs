@@ -91,10 +91,18 @@ fn execute(cli: Cli, environment: Environment, style: Style) -> Result<Output, F
         .enable_all()
         .build()
         .map_err(|error| Failure::local(format!("cannot start the async runtime: {error}")))?;
-    runtime
-        .block_on(commands::run(cli.command, &context))
-        .or_else(|failure| show_held(failure, &context))
+    let command = Box::pin(commands::run(cli.command, &context));
+    let (result, age) = runtime.block_on(conclave_sdk::with_state_age(command));
+    context.save_last_write();
+    if let Some(age_s) = age.map(|age| age.as_secs()).filter(|age_s| *age_s >= WARNING_AGE_S) {
+        let warning = format!("WARNING! A replica served this from state that is {age_s}s old.\n");
+        let _ = std::io::stderr().write_all(warning.as_bytes());
+    }
+    result.or_else(|failure| show_held(failure, &context))
 }
+
+/// A replica that is connected to the leader stays well below this age.
+const WARNING_AGE_S: u64 = 5;
 
 /// Adds the wrapping token to the failure of a request that awaits approval. A table goes to
 /// standard error, so that no script takes it for the secret.

@@ -17,6 +17,7 @@ use tower_service::Service;
 use crate::address::Address;
 use crate::config::Config;
 use crate::connect::{Budget, Connector, Kind, NotSent};
+use crate::consistency::observe_age;
 use crate::error::{ERROR_DATA_BYTES_MAX, Error};
 use crate::options::ConnectOptions;
 use crate::rest::Rest;
@@ -114,7 +115,10 @@ impl Channel {
             Err(error) => Err(error),
         };
         let failure = match sent {
-            Ok(response) if is_grpc(&response) => return Ok(response),
+            Ok(response) if is_grpc(&response) => {
+                observe_age(response.headers());
+                return Ok(response);
+            }
             // A gRPC proxy may return this after it has forwarded the call.
             Ok(response) if matches!(response.status().as_u16(), 500 | 502..=504 | 520..) => {
                 let status = response.status();

@@ -1,5 +1,7 @@
 //! The client, and the retry loop that every call goes through.
 
+mod read_level;
+
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
@@ -15,15 +17,16 @@ use tonic::{Request, Response, Status};
 use crate::address::Address;
 use crate::channel::Channel;
 use crate::cluster::{Cluster, Route};
-use crate::config::{Config, ReadPreference, RetryLimits, Timeouts, Token};
+use crate::config::{Config, ReadLevel, ReadPreference, RetryLimits, Timeouts, Token};
 use crate::connect::{Kind, NotSent};
+use crate::consistency::LastWrite;
 use crate::error::Error;
 use crate::header::Header;
 use crate::kv::Kv;
 use crate::logical::Logical;
 use crate::operator::Operator;
 use crate::options::ConnectOptions;
-use crate::retry::{Failure, Progress, Replay, SESSION_LIMIT, Verdict, xorshift};
+use crate::retry::{CUT_OFF, Failure, Progress, Replay, SESSION_LIMIT, Verdict, xorshift};
 use crate::runtime;
 use crate::session::{Next, Sessions, Ticket};
 
@@ -58,6 +61,8 @@ pub(crate) struct Shared {
     timeouts: Timeouts,
     retry: RetryLimits,
     read_preference: ReadPreference,
+    read_level: ReadLevel,
+    pub(crate) last_write: LastWrite,
     /// Whether to use sessions once the client has a token.
     request_ids: bool,
     sessions: Option<Sessions>,
@@ -83,13 +88,14 @@ impl Client {
     }
 
     /// Like [`Self::connect`], with a proxy or other transport settings.
-    pub async fn connect_with(config: Config, options: ConnectOptions) -> Result<Self, Error> {
+    pub async fn connect_with(config: Config, mut options: ConnectOptions) -> Result<Self, Error> {
         let identity = Identity::new(config.token.as_ref(), &config.namespace, &config.headers)?;
         let cluster = Arc::new(Cluster::new(&config, options.clone())?);
         if config.discover {
             cluster.refresh().await;
             cluster.start_discovery();
         }
+        cluster.start_measuring().await;
         let sessions = (config.request_ids && config.token.is_some()).then(Sessions::new);
         let shared = Shared {
             cluster,
@@ -97,6 +103,8 @@ impl Client {
             timeouts: config.timeouts,
             retry: config.retry,
             read_preference: config.read_preference,
+            read_level: options.read_level,
+            last_write: options.last_write.get_or_insert_default().clone(),
             request_ids: config.request_ids,
             sessions,
             seed: AtomicU64::new(runtime::make_seed()),
@@ -143,7 +151,7 @@ impl Client {
         let (mut config, options) = (*self.shared.settings).clone();
         config.namespace = self.namespace().to_owned();
         change(&mut config);
-        Self::connect_with(config, options).await
+        Self::connect_with(config, options.with_read_level(self.read_level())).await
     }
 
     /// Returns a changed copy that shares the connections but not the session.
@@ -152,6 +160,7 @@ impl Client {
             cluster: self.shared.cluster.clone(),
             settings: self.shared.settings.clone(),
             identity: self.shared.identity.clone(),
+            last_write: self.shared.last_write.clone(),
             sessions: None,
             seed: AtomicU64::new(self.random()),
             ..*self.shared
@@ -215,21 +224,20 @@ impl Client {
         &self.shared.identity.headers
     }
 
-    pub(crate) fn read_route(&self) -> Route {
-        match self.shared.read_preference {
-            ReadPreference::Leader => Route::Leader,
-            ReadPreference::Any => Route::Any,
-        }
-    }
-
     /// Wraps a message in a gRPC request with the token, namespace, headers and timeout.
     pub(crate) fn request<M>(&self, message: M) -> Request<M> {
+        self.request_at(self.read_level(), message)
+    }
+
+    /// Like [`Self::request`], with another read level.
+    pub(crate) fn request_at<M>(&self, level: ReadLevel, message: M) -> Request<M> {
         let Shared { identity, timeouts, .. } = &*self.shared;
         let mut request = Request::new(message);
         request.set_timeout(timeouts.attempt);
         for header in &identity.headers {
             header.add_to(request.metadata_mut());
         }
+        self.add_read_level(level, request.metadata_mut());
         if let Some((name, token)) = &identity.token {
             request.metadata_mut().insert(*name, token.clone());
         }
@@ -279,22 +287,30 @@ impl Client {
     }
 
     /// Sends a write. It carries a request ID if the client uses them, the token may open a
-    /// session, and the path supports them.
-    pub(crate) async fn send_write<T, F, A>(&self, attempt: F) -> Result<T, Error>
+    /// session, and the path supports them. Later reads see the `revision` of its response.
+    pub(crate) async fn send_write<T, F, A>(
+        &self,
+        revision: fn(&T) -> u64,
+        attempt: F,
+    ) -> Result<T, Error>
     where
         F: Fn(Channel, Option<RequestTag>) -> A,
         A: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut progress = self.progress(&Route::Leader, Replay::Tagged);
+        let (route, before) = (self.write_route(), self.shared.last_write.revision());
+        let record = |response: &T| self.shared.last_write.record(before, revision(response));
+        let mut progress = self.progress(&route, Replay::Tagged);
         while let Some(sessions) = &self.shared.sessions {
             let ticket = match self.ticket(sessions, &progress).await {
                 // Falling back is safe: once an attempt may have run, no new session is opened.
                 Err(error) if error.code() == Some(ErrorCode::PermissionDenied) => break,
                 Err(error) if error.data() == Some(SESSION_LIMIT) => break,
+                // The request may need no write, such as a transit operation.
+                Err(error) if error.data() == Some(CUT_OFF) => break,
                 ticket => ticket?,
             };
             let tagged = |channel| attempt(channel, Some(ticket.tag()));
-            match self.run_attempts(&Route::Leader, &mut progress, tagged).await {
+            match self.run_attempts(&route, &mut progress, tagged).await.inspect(record) {
                 Ok(response) => return Ok(response),
                 Err(CallError::SessionUnknown) => sessions.forget(&ticket),
                 Err(CallError::Failed(error)) if error.data() == Some(ErrorCode::ID_NOT_KEPT) => {
@@ -313,10 +329,11 @@ impl Client {
                 }
             }
         }
-        progress = self.progress(&Route::Leader, Replay::Once).within(&progress);
+        progress = self.progress(&route, Replay::Once).within(&progress);
         let untagged = |channel| attempt(channel, None);
-        self.run_attempts(&Route::Leader, &mut progress, untagged)
+        self.run_attempts(&route, &mut progress, untagged)
             .await
+            .inspect(record)
             .map_err(CallError::without_session)
     }
 
@@ -348,10 +365,10 @@ impl Client {
         A: Future<Output = Result<Response<T>, Status>>,
     {
         let cluster = &self.shared.cluster;
-        let mut connect_timeouts = 0;
+        let (mut connect_timeouts, mut tried) = (0, Vec::new());
         loop {
             let now = runtime::now();
-            let choice = cluster.choose(route, now).map_err(CallError::Failed)?;
+            let choice = cluster.choose(route, &tried, now).map_err(CallError::Failed)?;
             let limit = self.shared.timeouts.attempt.min(progress.time_left(now));
             // A connection must time out before its attempt, to prove that nothing was sent.
             let budget_max = limit - limit / 10;
@@ -376,6 +393,9 @@ impl Client {
             };
             let (began, mut now) = (now, runtime::now());
             cluster.failed(&choice.address, &failure, now);
+            if !tried.contains(&choice.address) {
+                tried.push(choice.address);
+            }
             if matches!(failure, Failure::NotSent { .. }) && now - began >= budget {
                 connect_timeouts += 1;
                 if budget == budget_max {
@@ -461,12 +481,14 @@ impl Client {
         let ttl_ms = ttl.as_millis() as u64;
         let requested_at = runtime::now();
         // If a response is lost, the retry opens a second session and the first one expires.
-        let mut attempts = self.progress(&Route::Leader, Replay::Free).within(progress);
+        let route = self.write_route();
+        let mut attempts = self.progress(&route, Replay::Free).within(progress);
+        attempts.stops_if_cut_off = self.read_level() != ReadLevel::Linearizable;
         let open = |channel| {
             let request = self.request(SessionOpenRequest { ttl_ms });
             async move { SessionClient::new(channel).open(request).await }
         };
-        let opened = self.run_attempts(&Route::Leader, &mut attempts, open).await;
+        let opened = self.run_attempts(&route, &mut attempts, open).await;
         let opened = opened.map_err(CallError::without_session)?;
         Ok(sessions.install(opened, requested_at))
     }

@@ -1,5 +1,7 @@
 //! Discovers the cluster's members and leader, and selects the node for each attempt.
 
+mod nearest;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
@@ -15,13 +17,14 @@ use crate::error::Error;
 use crate::options::ConnectOptions;
 use crate::retry::Failure;
 use crate::runtime;
+use nearest::Distance;
 
 /// The nodes that may serve a call.
 #[derive(Debug, Clone)]
 pub(crate) enum Route {
     /// The leader if it is known, otherwise any node.
     Leader,
-    /// All nodes, round-robin.
+    /// The nearest healthy nodes, round-robin.
     Any,
     /// Only this node.
     Node(Address),
@@ -58,6 +61,7 @@ struct Node {
     configured: bool,
     /// After a failure, other nodes are preferred until this time.
     suspect_until: Option<Instant>,
+    distance: Distance,
 }
 
 impl Cluster {
@@ -97,8 +101,13 @@ impl Cluster {
         (state.nodes.keys().cloned().collect(), state.leader.clone())
     }
 
-    /// Selects the node for the next attempt.
-    pub(crate) fn choose(&self, route: &Route, now: Instant) -> Result<Choice, Error> {
+    /// Selects the node for the next attempt. The nodes in `tried` have already failed this call.
+    pub(crate) fn choose(
+        &self,
+        route: &Route,
+        tried: &[Address],
+        now: Instant,
+    ) -> Result<Choice, Error> {
         if let Route::Node(address) = route {
             return self.explicit(address);
         }
@@ -107,7 +116,7 @@ impl Cluster {
             Route::Leader => state.leader.clone().filter(|leader| state.is_healthy(leader, now)),
             Route::Any | Route::Node(_) => None,
         };
-        let address = leader.unwrap_or_else(|| state.next_round_robin(now));
+        let address = leader.unwrap_or_else(|| state.next_round_robin(tried, now));
         let node = state.nodes.get_mut(&address).expect("it was just chosen among them");
         Ok(Choice { channel: node.channel(), address })
     }
@@ -142,6 +151,7 @@ impl Cluster {
     fn suspect(&self, address: &Address, now: Instant) {
         if let Some(node) = self.lock().nodes.get_mut(address) {
             node.suspect_until = Some(now + SUSPECT_FOR);
+            node.distance = Distance::Unknown;
         }
     }
 
@@ -233,7 +243,13 @@ impl Cluster {
     fn node(&self, address: &Address, configured: bool) -> Result<Node, Error> {
         let channels = (0..self.connections_per_node).map(|_| self.dialer.channel(address));
         let channels = channels.collect::<Result<_, _>>()?;
-        Ok(Node { channels, cursor: 0, configured, suspect_until: None })
+        Ok(Node {
+            channels,
+            cursor: 0,
+            configured,
+            suspect_until: None,
+            distance: Distance::Unknown,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -269,11 +285,13 @@ impl State {
         node.is_some_and(|node| node.suspect_until.is_none_or(|until| until <= now))
     }
 
-    /// The next healthy node in round-robin order, or else the one whose suspicion ends first.
-    fn next_round_robin(&mut self, now: Instant) -> Address {
+    /// The next of the nearest nodes, or of all healthy ones, or the one whose suspicion ends first.
+    fn next_round_robin(&mut self, tried: &[Address], now: Instant) -> Address {
         self.cursor = self.cursor.wrapping_add(1);
-        let healthy: Vec<&Address> =
-            self.nodes.keys().filter(|n| self.is_healthy(n, now)).collect();
+        let mut healthy = self.nearest(tried, now);
+        if healthy.is_empty() {
+            healthy = self.nodes.keys().filter(|n| self.is_healthy(n, now)).collect();
+        }
         if !healthy.is_empty() {
             return healthy[self.cursor % healthy.len()].clone();
         }

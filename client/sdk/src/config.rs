@@ -199,18 +199,21 @@ impl Default for RetryLimits {
 pub enum ReadPreference {
     /// The leader, if known.
     Leader,
-    /// All nodes, round-robin.
+    /// The nearest healthy nodes, round-robin.
     #[default]
     Any,
 }
 
-/// The consistency level of a read. Tokens and policies are always checked linearizably.
+/// The consistency level of a read. It also applies to the token and policies that authorize it.
+///
+/// Only a node with a `local_reads` block goes below `Linearizable`, and only within the limits of
+/// that block. A client reads its own writes at every level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum ReadLevel {
     /// Sees every write that was acknowledged before the request.
     #[default]
     Linearizable,
-    /// Sees at least this revision.
+    /// Like `Stale`, but sees at least this revision.
     AtRevision(u64),
     /// Returns the node's local state, which may be out of date.
     Stale,

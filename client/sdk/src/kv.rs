@@ -5,7 +5,9 @@ use std::fmt;
 use bytes::Bytes;
 use conclave_proto::ErrorCode;
 use conclave_proto::v1::kv_client::KvClient;
-use conclave_proto::v1::{KvDeleteRequest, KvGetRequest, KvListRequest, KvPutRequest};
+use conclave_proto::v1::{
+    KvDeleteRequest, KvDeleteResponse, KvGetRequest, KvListRequest, KvPutRequest, KvPutResponse,
+};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -89,7 +91,7 @@ impl fmt::Debug for Secret {
 
 impl Kv {
     pub(crate) fn new(client: Client, mount: String) -> Self {
-        Self { client, mount, read_level: ReadLevel::default() }
+        Self { read_level: client.read_level(), client, mount }
     }
 
     /// Sets the consistency level of reads.
@@ -111,11 +113,14 @@ impl Kv {
         let message = KvPutRequest { mount, path, data, cas, request_id: None };
         let written = self
             .client
-            .send_write(|channel, request_id| {
-                let message = KvPutRequest { request_id, ..message.clone() };
-                let request = self.client.request(message);
-                async move { KvClient::new(channel).put(request).await }
-            })
+            .send_write(
+                |put: &KvPutResponse| put.revision,
+                |channel, request_id| {
+                    let message = KvPutRequest { request_id, ..message.clone() };
+                    let request = self.client.request(message);
+                    async move { KvClient::new(channel).put(request).await }
+                },
+            )
             .await?;
         Ok(PutResult {
             version: written.version,
@@ -136,7 +141,7 @@ impl Kv {
         let read = self
             .client
             .send_read(|channel| {
-                let request = self.client.request(message.clone());
+                let request = self.client.request_at(self.read_level, message.clone());
                 async move { KvClient::new(channel).get(request).await }
             })
             .await;
@@ -198,7 +203,7 @@ impl Kv {
         let read = self
             .client
             .send_read(|channel| {
-                let request = self.client.request(message.clone());
+                let request = self.client.request_at(self.read_level, message.clone());
                 let mut kv = KvClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
                 async move { kv.list(request).await }
             })
@@ -217,11 +222,14 @@ impl Kv {
         };
         let deleted = self
             .client
-            .send_write(|channel, request_id| {
-                let message = KvDeleteRequest { request_id, ..message.clone() };
-                let request = self.client.request(message);
-                async move { KvClient::new(channel).delete(request).await }
-            })
+            .send_write(
+                |deleted: &KvDeleteResponse| deleted.revision,
+                |channel, request_id| {
+                    let message = KvDeleteRequest { request_id, ..message.clone() };
+                    let request = self.client.request(message);
+                    async move { KvClient::new(channel).delete(request).await }
+                },
+            )
             .await?;
         Ok(deleted.revision)
     }
@@ -245,8 +253,10 @@ impl Kv {
         F: FnMut(Option<Value>) -> Value,
     {
         let mut lost = None;
+        // A stale version would only fail the check-and-set.
+        let current = self.clone().with_read_level(ReadLevel::Linearizable);
         for _ in 0..UPDATE_ATTEMPTS_MAX {
-            let old = self.get(path, None).await?;
+            let old = current.get(path, None).await?;
             let version = old.as_ref().map_or(0, |old| old.version);
             let old = old.filter(Secret::is_live).map(|old| old.value()).transpose()?;
             match self.put(path, change(old), Some(version)).await {

@@ -17,6 +17,7 @@ mod client;
 mod cluster;
 mod config;
 mod connect;
+mod consistency;
 mod database;
 mod duration;
 mod environment;
@@ -56,6 +57,7 @@ pub use config::{
     CertificateAuthority, ClientCertificate, Config, ReadLevel, ReadPreference, RetryLimits,
     Timeouts, Token,
 };
+pub use consistency::{LastWrite, with_state_age};
 pub use database::{Database, DatabaseCredentials};
 pub use duration::parse_duration;
 pub use error::{Error, ErrorData};

@@ -119,7 +119,7 @@ pub struct Logical {
 
 impl Logical {
     pub(crate) fn new(client: Client) -> Self {
-        let (read_level, wrap_ttl, pass_codes) = (ReadLevel::default(), None, Vec::new());
+        let (read_level, wrap_ttl, pass_codes) = (client.read_level(), None, Vec::new());
         Self { client, read_level, wrap_ttl, pass_codes }
     }
 
@@ -154,7 +154,7 @@ impl Logical {
     }
 
     fn request(&self, message: LogicalRequest) -> tonic::Request<LogicalRequest> {
-        let mut request = self.client.request(message);
+        let mut request = self.client.request_at(self.read_level, message);
         let data_bytes_max = MetadataValue::<Ascii>::from(ERROR_DATA_BYTES_MAX);
         request.metadata_mut().insert(ErrorCode::DATA_BYTES_MAX_KEY, data_bytes_max);
         if let Some(ttl) = &self.wrap_ttl {
@@ -237,7 +237,9 @@ impl Logical {
         let sent = match replay {
             Replay::Free => client.send_read(untagged).await,
             Replay::Once => client.send_read_once(untagged, || issues_nothing(client, path)).await,
-            Replay::Tagged => client.send_write(&attempt).await,
+            Replay::Tagged => {
+                client.send_write(|it: &v1::LogicalResponse| it.revision, &attempt).await
+            }
         };
         let reply = sent?;
         if self.is_held(path, &reply) {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use conclave_egress::{Proxy, ProxyRules};
 
-use crate::{Address, Error};
+use crate::{Address, Error, LastWrite, ReadLevel};
 
 /// Transport settings for [`Client::connect_with`](crate::Client::connect_with).
 ///
@@ -19,6 +19,8 @@ pub struct ConnectOptions {
     proxy: ProxySetting,
     pub(crate) http1_only: bool,
     pub(crate) closes_connections: bool,
+    pub(crate) read_level: ReadLevel,
+    pub(crate) last_write: Option<LastWrite>,
     #[cfg(test)]
     pub(crate) resolver: Option<conclave_resolver::Resolver>,
 }
@@ -52,6 +54,17 @@ impl ConnectOptions {
     /// Opens a connection for each request. This implies [`Self::with_http1_only`].
     pub fn without_keep_alive(self) -> Self {
         Self { http1_only: true, closes_connections: true, ..self }
+    }
+
+    /// Sets the client's read level; see [`Client::with_read_level`](crate::Client::with_read_level).
+    pub fn with_read_level(self, read_level: ReadLevel) -> Self {
+        Self { read_level, ..self }
+    }
+
+    /// Makes the client track its writes in `last_write`. Clients of one cluster that share it read
+    /// each other's writes.
+    pub fn with_last_write(self, last_write: LastWrite) -> Self {
+        Self { last_write: Some(last_write), ..self }
     }
 
     pub(crate) fn proxy_for(&self, address: &Address) -> Result<Option<Proxy>, Error> {

@@ -147,6 +147,8 @@ pub(crate) struct Progress {
     deadline: Instant,
     attempts: u32,
     may_have_run: bool,
+    /// Whether the call ends when a node reports that it is cut off from the leader.
+    pub(crate) stops_if_cut_off: bool,
     sealed_in_a_row: usize,
     rejected_in_a_row: usize,
     internal_errors: u32,
@@ -164,6 +166,7 @@ impl Progress {
             deadline,
             attempts: 0,
             may_have_run: false,
+            stops_if_cut_off: false,
             sealed_in_a_row: 0,
             rejected_in_a_row: 0,
             internal_errors: 0,
@@ -243,6 +246,9 @@ impl Progress {
         if self.replay == Replay::Free && data.is_some_and(|data| data.as_bytes() == SESSION_LIMIT)
         {
             return if self.attempts >= SESSION_ATTEMPTS_MAX { refused() } else { None };
+        }
+        if self.stops_if_cut_off && data.is_some_and(|data| data.as_bytes() == CUT_OFF) {
+            return refused();
         }
         match code.retry() {
             Retry::Never => refused(),
@@ -356,6 +362,9 @@ const SEALED_ROUNDS_MAX: usize = 2;
 const INTERNAL_ERRORS_MAX: u32 = 5;
 /// The error data with which a node refuses to open another session for a token.
 pub(crate) const SESSION_LIMIT: &[u8] = br#"{"session_limit":true}"#;
+
+/// The error data of a node with local reads that is cut off from the leader.
+pub(crate) const CUT_OFF: &[u8] = br#"{"cut_off":true}"#;
 
 /// After this many refusals, a write is sent without a request ID.
 const SESSION_ATTEMPTS_MAX: u32 = 3;

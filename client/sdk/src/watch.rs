@@ -117,6 +117,10 @@ impl Watch {
             match self.lines.as_mut().expect("connected above").next().await {
                 Ok(batch) => {
                     (self.after, self.epoch) = (Some(batch.revision), Some(batch.epoch));
+                    // The caller now reads what has changed, perhaps from a replica that is behind.
+                    if !is_established || batch.resync || !batch.events.is_empty() {
+                        self.client.shared.last_write.raise(batch.revision);
+                    }
                     if is_established {
                         self.failures = 0;
                     }

@@ -350,11 +350,13 @@ pub(super) fn key(request: &Request) -> Key {
     hex::encode(hash.finish())
 }
 
-const UNKEYED_HEADERS: [&str; 8] = [
+const UNKEYED_HEADERS: [&str; 10] = [
     "idempotency-key",
     "traceparent",
     "tracestate",
     "user-agent",
+    "x-conclave-consistency",
+    "x-conclave-last-write",
     "x-conclave-revision",
     "x-correlation-id",
     "x-request-id",

@@ -60,7 +60,7 @@ impl Settings {
             };
             let parsed = block.parsed("use_auto_auth_token", "true, false or \"force\"", parse)?;
             token_use = parsed.unwrap_or(token_use);
-            // Every read is linearizable, which satisfies each of these choices.
+            // The client always reads its own writes, which satisfies each of these choices.
             block.choice("enforce_consistency", &[("always", ()), ("never", ())])?;
             block.choice("when_inconsistent", &[("fail", ()), ("retry", ()), ("forward", ())])?;
         }

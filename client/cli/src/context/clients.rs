@@ -1,6 +1,6 @@
 //! Creates the clients that commands use, and decides which responses are wrapped.
 
-use conclave_sdk::{Client, Config, ConnectOptions};
+use conclave_sdk::{Client, Config, ConnectOptions, LastWrite};
 
 use super::Context;
 use crate::api::Curl;
@@ -10,7 +10,7 @@ impl Context {
     /// An SDK client, for commands that use its typed calls instead of an API path.
     pub(crate) async fn client(&self) -> Result<Client, Failure> {
         self.refuse_printing()?;
-        Ok(Client::connect_with(self.config(self.token()?)?, self.options()).await?)
+        Ok(Client::connect_with(self.config(self.token()?)?, self.options()?).await?)
     }
 
     /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
@@ -18,7 +18,7 @@ impl Context {
         self.refuse_printing()?;
         let addresses = vec![self.node_address()?];
         let config = Config { addresses, namespace: String::new(), ..self.config(self.token()?)? };
-        Ok(Client::connect_with(config, self.options().with_http1_only()).await?)
+        Ok(Client::connect_with(config, self.options()?.with_http1_only()).await?)
     }
 
     /// The agent's connection: flags, then variables, then `configured`. It ignores `AGENT_ADDR`,
@@ -30,7 +30,7 @@ impl Context {
         self.refuse_printing()?;
         let environment = self.environment.with_defaults(configured, "AGENT_ADDR");
         let config = Self::new(self.global.clone(), environment, self.style).config(None)?;
-        Ok((config, self.options()))
+        Ok((config, self.options()?.with_last_write(LastWrite::default())))
     }
 
     /// An API client whose responses are not wrapped. It rejects `-wrap-ttl`, but ignores the
@@ -90,7 +90,7 @@ impl Context {
         let config = self.config(token)?;
         let curl = self.global.output_curl_string.then(|| self.curl(&config)).transpose()?;
         let base = self.node_address()?.trim_end_matches('/').to_owned();
-        let client = Client::connect_with(config, self.options()).await?;
+        let client = Client::connect_with(config, self.options()?).await?;
         Ok(Api::new(client, base, self.style, curl, self.global.output_policy, has_token))
     }
 

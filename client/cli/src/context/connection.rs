@@ -79,11 +79,13 @@ impl Context {
         Ok(config)
     }
 
-    pub(super) fn options(&self) -> ConnectOptions {
-        match self.environment.get("PROXY_ADDR").or(self.environment.get("HTTP_PROXY")) {
-            Some(url) => ConnectOptions::default().with_proxy(url),
-            None => ConnectOptions::default().with_proxy_from_environment(),
-        }
+    pub(super) fn options(&self) -> Result<ConnectOptions, Failure> {
+        let options =
+            match self.environment.get("PROXY_ADDR").or(self.environment.get("HTTP_PROXY")) {
+                Some(url) => ConnectOptions::default().with_proxy(url),
+                None => ConnectOptions::default().with_proxy_from_environment(),
+            };
+        Ok(options.with_read_level(self.read_level()?).with_last_write(self.last_write()))
     }
 
     /// The names and values of `-header`. A name may repeat.

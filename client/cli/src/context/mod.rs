@@ -5,6 +5,7 @@
 
 mod clients;
 mod connection;
+mod consistency;
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -18,12 +19,19 @@ pub(crate) struct Context {
     environment: Environment,
     /// Replaces the SDK's timeouts, unless the environment sets one.
     default_timeout: OnceLock<Duration>,
+    saved_write: OnceLock<consistency::SavedWrite>,
     pub(crate) style: Style,
 }
 
 impl Context {
     pub(crate) fn new(global: Global, environment: Environment, style: Style) -> Self {
-        Self { global, environment, default_timeout: OnceLock::new(), style }
+        Self {
+            global,
+            environment,
+            default_timeout: OnceLock::new(),
+            saved_write: OnceLock::new(),
+            style,
+        }
     }
 
     pub(crate) fn environment(&self) -> &Environment {

@@ -36,6 +36,7 @@ use tonic::metadata::MetadataMap;
 use tower_service::Service;
 
 use crate::connect::{Connector, NotSent, describe};
+use crate::consistency::{CONSISTENCY, observe_age};
 
 /// A pool of HTTP/1.1 connections to one node.
 #[derive(Clone)]
@@ -101,7 +102,8 @@ impl Rest {
         let mut request = Request::new(body);
         *request.uri_mut() = uri.parse().map_err(|_| invalid("the path is too long"))?;
         (*request.method_mut(), *request.headers_mut()) = (method, headers);
-        client.request(request).await.map_err(|error| match NotSent::find(&error) {
+        let response = client.request(request).await.inspect(|it| observe_age(it.headers()));
+        response.map_err(|error| match NotSent::find(&error) {
             Some(failure) if error.is_connect() => failure.into(),
             Some(NotSent { kind, message }) => {
                 NotSent { kind, message: format!("{address}: {message}") }.into()
@@ -133,6 +135,8 @@ impl Call {
             token.set_sensitive(true);
             headers.entry("x-vault-token").or_insert(token);
         }
+        // This is the default of gRPC. Over HTTP, the default is up to the node.
+        headers.entry(CONSISTENCY).or_insert(HeaderValue::from_static("linearizable"));
         headers.entry(USER_AGENT).or_insert(HeaderValue::from_static(CLIENT));
         headers.insert("x-conclave-client", HeaderValue::from_static(CLIENT));
         headers.insert("x-vault-request", HeaderValue::from_static("true"));
@@ -163,7 +167,7 @@ impl Call {
         self.with_header("idempotency-key", &key)
     }
 
-    /// HTTP has no stale reads; a linearizable read satisfies that level too.
+    /// The metadata already specifies whether the read may be stale.
     fn with_read_level(self, level: Option<ReadLevel>) -> Result<Self, Status> {
         match level.and_then(|level| level.kind) {
             Some(read_level::Kind::AtRevision(revision)) => {

@@ -16,8 +16,8 @@ use crate::backup::{self, UploadLimits};
 use crate::config::{JsonLimits, Limits, TIME_LIMIT_GRACE};
 use crate::error::ApiError;
 use crate::{
-    GatewayConfig, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Restrictions,
-    Service, SnapshotBytes,
+    Consistency, GatewayConfig, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus,
+    Restrictions, Service, SnapshotBytes,
 };
 
 /// Dispatches the requests of both protocols.
@@ -78,25 +78,26 @@ impl Dispatcher {
 
     /// Serves a request. A read is cancelled with its caller. A request that may write, including a
     /// wrapped read, runs to completion.
+    ///
+    /// `of_connection` is for a connection that signals its hangup instead of dropping the call.
     pub(crate) async fn call(
         &self,
         request: Request,
-        permit: Arc<Permit>,
-    ) -> Result<Response, ApiError> {
-        self.call_with_hangup(request, permit, None).await
-    }
-
-    /// [`call`](Self::call) for a connection that signals its hangup instead of dropping the call.
-    pub(crate) async fn call_with_hangup(
-        &self,
-        request: Request,
+        consistency: Consistency,
         permit: Arc<Permit>,
         of_connection: Option<Hangup>,
     ) -> Result<Response, ApiError> {
         self.restrictions.check_path(&request.path)?;
         match request.operation {
             Operation::Read | Operation::List | Operation::Scan if request.wrap.is_none() => {
-                let call = self.service.call(request);
+                let call = match self.service.reads_locally() {
+                    false => self.service.call(request),
+                    // A denial is audited once the leader has confirmed it. A client must not evade
+                    // that by disconnecting.
+                    true => Box::pin(self.begin(permit.clone(), |service| {
+                        serve(service, request, Hangup::default(), consistency)
+                    })),
+                };
                 let outcome = self.ports.within(self.time_limit + TIME_LIMIT_GRACE, call).await;
                 drop(permit);
                 match outcome {
@@ -107,10 +108,7 @@ impl Dispatcher {
             _ => {
                 let (_waiting, own) = Hangup::pair();
                 let hangup = of_connection.unwrap_or(own);
-                self.detached(permit, |service| {
-                    Box::pin(async move { service.call_detached(request, hangup).await })
-                })
-                .await
+                self.detached(permit, |service| serve(service, request, hangup, consistency)).await
             }
         }
     }
@@ -217,6 +215,15 @@ impl Dispatcher {
         };
         SpawnOnDrop { work: Some(Box::pin(work)), spawn: Arc::clone(&self.ports.spawn) }
     }
+}
+
+fn serve(
+    service: Arc<dyn Service>,
+    request: Request,
+    hangup: Hangup,
+    consistency: Consistency,
+) -> BoxFuture<'static, Outcome<Response>> {
+    Box::pin(async move { service.call_with_consistency(request, hangup, consistency).await })
 }
 
 /// A future that is spawned if it is dropped before it completes. A request therefore costs a task

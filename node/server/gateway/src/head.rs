@@ -245,7 +245,7 @@ pub(crate) fn is_media_type(headers: &HeaderMap, media_type: &str) -> Result<boo
 }
 
 /// A header's value. A repeated header is rejected, because parsers disagree on which wins.
-fn single<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h str>, ApiError> {
+pub(crate) fn single<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h str>, ApiError> {
     let mut values = headers.get_all(name).iter();
     let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {

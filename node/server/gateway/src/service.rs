@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use zeroize::Zeroizing;
 
-use crate::Hangup;
+use crate::{Consistency, Hangup};
 
 /// A node's view of itself and its cluster, reported by `seal-status`, `health` and `leader`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -131,6 +131,22 @@ pub trait Service: Send + Sync + 'static {
         _hangup: Hangup,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         self.call(request)
+    }
+
+    /// Whether this node is configured to serve reads from its own state. Every request then goes
+    /// to [`call_with_consistency`](Self::call_with_consistency).
+    fn reads_locally(&self) -> bool {
+        false
+    }
+
+    /// [`call_detached`](Self::call_detached) for a client that may accept stale state.
+    fn call_with_consistency(
+        &self,
+        request: Request,
+        hangup: Hangup,
+        _consistency: Consistency,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        self.call_detached(request, hangup)
     }
 
     /// The leader's URL, if `request` would be forwarded.

@@ -46,6 +46,7 @@ mod peer_unseal;
 mod auditor;
 mod contacts;
 mod forwarding;
+mod local_reads;
 mod readiness;
 mod replica;
 mod seal_migration;

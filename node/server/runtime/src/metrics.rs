@@ -65,6 +65,8 @@ fn describe() {
 }
 
 const GAUGES: &[Description] = &[
+    ("conclave_local_state_age_seconds", Unit::Seconds, "Age of the state; -1 if it is unknown"),
+    ("conclave_local_reads_cut_off", Unit::Count, "1 while the outage allowance applies"),
     ("conclave_disk_free_bytes", Unit::Bytes, "Space available to the data directory"),
     ("conclave_clock_skew_seconds", Unit::Seconds, "Wall clock of this node minus cluster time"),
     ("conclave_disk_full", Unit::Count, "1 if the available space is below the reserve"),
@@ -109,6 +111,7 @@ const COUNTERS: &[Description] = &[
     ("conclave_backup_failures_total", Unit::Count, "Scheduled backups that failed on this node"),
     ("conclave_snapshots_total", Unit::Count, "Local snapshots created"),
     ("conclave_raft_read_barrier_rounds_total", Unit::Count, "Read barrier rounds"),
+    ("conclave_local_reads_total", Unit::Count, "Requests that allowed a local read, by outcome"),
     ("conclave_reads_handed_on_total", Unit::Count, "Reads forwarded to the leader"),
     ("conclave_access_history_batches_total", Unit::Count, "Batches of access history committed"),
     ("conclave_access_history_dropped_total", Unit::Count, "Records lost to a full buffer"),

@@ -25,6 +25,7 @@ audit "socket" { options { address = "a:1" } }
 backup "a" { interval = "1h" storage_type = "aws-s3" aws_s3_bucket = "b" }
 initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }
 acme {}
+local_reads { max_staleness = "2s" }
 peer_unseal {}
 raft {}
 telemetry {}

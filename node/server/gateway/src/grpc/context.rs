@@ -19,6 +19,7 @@ use tonic::Status;
 use super::{CallState, Handlers};
 use crate::admission::Permit;
 use crate::client::{self, Certificates};
+use crate::consistency::{Consistency, StateAge};
 use crate::error::ApiError;
 use crate::{head, json, rate_limit};
 
@@ -29,6 +30,7 @@ pub(super) struct Context {
     client: Option<IpAddr>,
     headers: HeaderMap,
     certificates: Option<Certificates>,
+    age: Option<StateAge>,
     wrap: Option<Wrap>,
     codes: PassCodes,
     time_limit: Option<Duration>,
@@ -108,6 +110,7 @@ pub(super) fn split<T>(request: tonic::Request<T>) -> Result<(Context, T), Statu
         quota_status: state.quota_status,
         permit: state.permit,
         certificates: extensions.remove(),
+        age: extensions.remove(),
         headers,
     };
     Ok((context, message))
@@ -120,9 +123,14 @@ impl Handlers {
         context: Context,
         call: CoreCall,
     ) -> Result<CoreReply, ApiError> {
+        let level = call.read_level.and_then(|level| level.kind);
+        let level = level.map_or_else(ReadLevel::default, read_level);
+        let allows_stale = level != ReadLevel::Linearizable;
+        let consistency =
+            Consistency::parse(&context.headers, level, allows_stale, context.age.as_ref())?;
         let (request, permit) = self.request(context, call)?;
         let id = request.id.clone();
-        let response = self.dispatcher.call(request, permit).await?;
+        let response = self.dispatcher.call(request, consistency, permit, None).await?;
         Ok(CoreReply { id, response })
     }
 

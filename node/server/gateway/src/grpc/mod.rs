@@ -32,6 +32,7 @@ use tonic::{Code, Status};
 use tower_service::Service as _;
 
 use crate::admission::{Admission, Permit, too_large};
+use crate::consistency::StateAge;
 use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
 use crate::gateway::Peer;
@@ -52,6 +53,7 @@ pub(crate) struct GrpcApi {
     admission: Arc<Admission>,
     ports: Ports,
     telemetry: Telemetry,
+    reads_locally: bool,
 }
 
 /// Implements all services of `client.proto`.
@@ -72,6 +74,7 @@ struct CallState {
 impl GrpcApi {
     pub(crate) fn new(dispatcher: Dispatcher, admission: Arc<Admission>, ports: Ports) -> Self {
         let standard = standard::Services::new(dispatcher.clone(), ports.clone());
+        let reads_locally = dispatcher.service.reads_locally();
         let handlers = Handlers { dispatcher };
         let limit = BACKUP_PART_BYTES_MAX;
         Self {
@@ -86,18 +89,25 @@ impl GrpcApi {
             admission,
             ports,
             telemetry: Telemetry::default(),
+            reads_locally,
         }
     }
 
     /// Serves one request.
-    pub(crate) async fn serve(&self, request: Request<RequestBody>, peer: Peer) -> Response<Body> {
+    pub(crate) async fn serve(
+        &self,
+        mut request: Request<RequestBody>,
+        peer: Peer,
+    ) -> Response<Body> {
         let start = self.ports.clock.monotonic();
         let (method, route) = call_labels(request.uri().path());
         let quota_status = Arc::default();
+        let age = StateAge::attach(&mut request, self.reads_locally);
         let mut response = match self.route(request, peer, &quota_status).await {
             Ok(response) => response,
             Err(error) => self.error_response(error),
         };
+        age.add_header(response.headers_mut());
         if let Some(quota_status) = quota_status.get() {
             rate_limit::add_headers(quota_status, response.headers_mut());
         }

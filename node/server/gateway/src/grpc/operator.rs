@@ -79,7 +79,16 @@ impl Operator for Handlers {
         &self,
         _request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
-        Ok(Response::new(status_message(self.dispatcher.status())))
+        let mut response = Response::new(status_message(self.dispatcher.status()));
+        // Clients choose the nearest node among those that serve reads.
+        let reads = match self.dispatcher.health() {
+            (status, _) if self.dispatcher.service.reads_locally() && !status.sealed => "local",
+            (_, true) => "linearizable",
+            (_, false) => "none",
+        };
+        let reads = tonic::metadata::MetadataValue::from_static(reads);
+        response.metadata_mut().insert("x-conclave-reads", reads);
+        Ok(response)
     }
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {

@@ -8,12 +8,11 @@ use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode};
 
 use super::envelope::{self, Shape};
 use super::{HttpApi, HttpResult, ceremony, json_response, raw, sdk};
-use crate::Hangup;
 use crate::error::ApiError;
 use crate::gateway::Peer;
 use crate::request_body::RequestBody;
 use crate::routes::{OidcEndpoint, is_key_ceremony};
-use crate::{client, head};
+use crate::{Consistency, Hangup, client, head};
 
 impl HttpApi {
     pub(super) async fn logical(
@@ -76,6 +75,8 @@ impl HttpApi {
         let token = head::token(headers)?;
         let namespace = head::namespace(headers)?.to_owned();
         let read_level = head::read_level(headers)?;
+        let consistency =
+            Consistency::parse(headers, read_level, true, request.extensions().get())?;
         let idempotency = match sdk::request_number(headers) {
             None => head::idempotency(headers, operation)?,
             number => number,
@@ -115,15 +116,17 @@ impl HttpApi {
             kv_mount,
             time_limit: self.dispatcher.time_limit,
         };
-        if let Some(uri) = redirect_uri
-            && let Some(leader) = self.dispatcher.service.leader_for(&request)
-        {
-            let target = uri.path_and_query().map_or("/", |target| target.as_str());
-            return Err(ApiError::redirect([leader.trim_end_matches('/'), target].concat()));
-        }
-        let mut reply = self.dispatcher.call_with_hangup(request, permit, hangup).await?;
+        redirect_uri.map_or(Ok(()), |uri| self.redirect_to_leader(&request, &uri))?;
+        let mut reply = self.dispatcher.call(request, consistency, permit, hangup).await?;
         reply.warnings.extend(warning);
         Ok(reply)
+    }
+
+    /// Fails with a redirect if `request` would be forwarded.
+    fn redirect_to_leader(&self, request: &core::Request, uri: &http::Uri) -> Result<(), ApiError> {
+        let Some(leader) = self.dispatcher.service.leader_for(request) else { return Ok(()) };
+        let target = uri.path_and_query().map_or("/", |target| target.as_str());
+        Err(ApiError::redirect([leader.trim_end_matches('/'), target].concat()))
     }
 }
 

@@ -30,6 +30,7 @@ use cors::Origin;
 use envelope::Shape;
 
 use crate::admission::{Admission, Permit};
+use crate::consistency::StateAge;
 use crate::dispatcher::Dispatcher;
 use crate::error::ApiError;
 use crate::gateway::{Peer, ResponseBody, full_body};
@@ -69,7 +70,7 @@ impl HttpApi {
     /// Serves one request.
     pub(crate) async fn serve(
         &self,
-        request: Request<RequestBody>,
+        mut request: Request<RequestBody>,
         peer: Peer,
     ) -> Response<ResponseBody> {
         let start = self.ports.clock.monotonic();
@@ -77,6 +78,7 @@ impl HttpApi {
         let (mut route, mut quota_status) = ("none", None);
         let origin = Origin::of(&*self.dispatcher.service, request.headers());
         let is_sdk = sdk::is_client(request.headers());
+        let age = StateAge::attach(&mut request, self.dispatcher.service.reads_locally());
         let result = self.route(request, peer, &origin, &mut route, &mut quota_status).await;
         let code = result.as_ref().err().filter(|_| is_sdk).map(|error| error.code as u32);
         let mut response = match result {
@@ -84,6 +86,7 @@ impl HttpApi {
             Err(error) => self.error_response(error, peer),
         };
         origin.add_headers(response.headers_mut());
+        age.add_header(response.headers_mut());
         if let Some(code) = code {
             response.headers_mut().insert(sdk::ERROR_CODE, code.into());
         }

@@ -4,6 +4,7 @@
 //! election, but is never repeated once it may have been executed.
 
 pub(crate) mod history;
+mod local;
 pub(crate) mod wire;
 
 use std::pin::{Pin, pin};
@@ -20,6 +21,7 @@ use tonic::Status;
 
 use crate::base::Base;
 use crate::errors::{no_leader, outcome_unknown, sealed};
+use crate::local_reads::LocalReads;
 use crate::peer::{ForwardError, TonicTransport};
 use crate::phase::Phase;
 use crate::running::Running;
@@ -34,6 +36,7 @@ pub(crate) struct Forwarder {
     base: Arc<Base>,
     scheduler: Scheduler,
     transport: Arc<TonicTransport>,
+    local_reads: Option<Arc<LocalReads>>,
 }
 
 impl Forwarder {
@@ -41,8 +44,9 @@ impl Forwarder {
         base: &Arc<Base>,
         scheduler: Scheduler,
         transport: &Arc<TonicTransport>,
+        local_reads: Option<Arc<LocalReads>>,
     ) -> Arc<Self> {
-        Arc::new(Self { base: base.clone(), scheduler, transport: transport.clone() })
+        Arc::new(Self { base: base.clone(), scheduler, transport: transport.clone(), local_reads })
     }
 
     pub(crate) fn dispatch(
@@ -83,6 +87,11 @@ impl Forwarder {
                 let (request, hangup) = (Arc::from(request), Hangup::default());
                 let served = self.scheduler.handle(core, &request, &hangup);
                 let result = self.while_unsealed(core, pin!(served)).await;
+                if let Some(Ok(response)) = &result
+                    && request.headers.contains_key(AWAITS_COMMIT)
+                {
+                    running.raft.announce_commit(response.revision);
+                }
                 result.unwrap_or_else(|| Err(outcome_unknown()))
             }
             Ok(Forwarded::AuditHeads(heads)) => {
@@ -196,9 +205,15 @@ impl Forwarder {
         let route = Route { from: running.node_id, to: leader.node_id };
         let (message, id) = encrypt_request(cipher, route, request)?;
         match self.transport.forward(leader, message, request.time_limit).await {
-            Ok(reply) => decrypt_reply(cipher, route.back(), id, &reply)
-                .and_then(|response| check_wrapping(request, response))
-                .map_err(|error| hint_at_upgrade(error, || core.feature_level())),
+            Ok(reply) => {
+                let response = decrypt_reply(cipher, route.back(), id, &reply)
+                    .and_then(|response| check_wrapping(request, response))
+                    .map_err(|error| hint_at_upgrade(error, || core.feature_level()))?;
+                if let Some(local) = &self.local_reads {
+                    local.await_own_write(running, request, response.revision).await;
+                }
+                Ok(response)
+            }
             Err(error @ (ForwardError::NotSent { .. } | ForwardError::Refused { .. })) => {
                 tracing::debug!(%error, "a request was not forwarded");
                 Err(no_leader())
@@ -290,6 +305,8 @@ fn warn_of_lost_shares(path: &str, error: Error) -> Error {
     )
 }
 
+/// A pseudo-header: the forwarding node responds only once it has applied the request's entry.
+const AWAITS_COMMIT: &str = ":awaits-commit";
 const REKEY_SHARE_PATHS: [&str; 4] = [
     "sys/rekey/update",
     "sys/rekey-recovery-key/update",

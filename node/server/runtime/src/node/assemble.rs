@@ -23,6 +23,7 @@ use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
 use crate::key_ceremonies::Ceremonies;
+use crate::local_reads::LocalReads;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, read_join_secret};
@@ -60,7 +61,8 @@ impl Node {
         let migrator = SealMigrator::new(&base, &seals);
         let replica = Replica::new(&base, &directory, &transport);
         let readiness = ReadinessReporter::new(&base, space);
-        let forwarder = Forwarder::new(&base, scheduler, &transport);
+        let local_reads = LocalReads::new(&base, &transport);
+        let forwarder = Forwarder::new(&base, scheduler, &transport, local_reads.clone());
         let auditor = Auditor::new(&base, &transport);
         let peers = PeerUnsealer::new(&base, &topology, &transport, &auditor);
         let membership =
@@ -108,6 +110,7 @@ impl Node {
                 peer_unsealer: peers,
                 auditor,
                 forwarder,
+                local_reads,
                 replica,
                 migrator,
                 topology,

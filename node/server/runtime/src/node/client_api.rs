@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use conclave_core::{Access, Error, Pause, RateLimitStatus, Request, Response, Token, WatchStream};
 use conclave_gateway::{
-    Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
+    Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -29,6 +29,24 @@ impl Service for Node {
         match self.base.check_not_initializing() {
             Ok(()) => self.forwarder.dispatch(request, hangup),
             Err(error) => Box::pin(async { Err(error) }),
+        }
+    }
+
+    fn reads_locally(&self) -> bool {
+        self.local_reads.is_some()
+    }
+
+    fn call_with_consistency(
+        &self,
+        request: Request,
+        hangup: Hangup,
+        consistency: Consistency,
+    ) -> BoxFuture<'_, Result<Response, Error>> {
+        match &self.local_reads {
+            Some(local) if self.base.check_not_initializing().is_ok() => {
+                Box::pin(self.forwarder.dispatch_with(local, request, hangup, consistency))
+            }
+            _ => self.call_detached(request, hangup),
         }
     }
 
@@ -62,6 +80,7 @@ impl Service for Node {
 
     fn unready_reason(&self, _: &NodeStatus) -> Option<&'static str> {
         match self.base.phase().running() {
+            Some(running) if self.local_reads.iter().any(|it| it.bridges_outage(running)) => None,
             Some(running) => self.health.unready_reason(running),
             None => Some("Raft is not running on this node"),
         }

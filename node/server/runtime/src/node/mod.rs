@@ -47,6 +47,7 @@
 //! | `auditor` | Audits init, unseal and join; commits log hashes | The audit devices |
 //! | `contacts` | Tracks which members are reachable, and where | The saved addresses |
 //! | `forwarding` | Runs requests here or on the leader | The request scheduler |
+//! | `local_reads` | Decides whether a read may use stale state | The state's age; unapplied writes |
 //! | `readiness` | Gives up leadership when out of space | The last report to Raft |
 //! | `replica` | Opens the store; starts and stops Raft | The data directory |
 //! | `seal_migration` | Re-wraps the root key for new seals | Operator approval; the new seal keys |
@@ -90,6 +91,7 @@ use crate::housekeeping::Housekeeper;
 use crate::init::Initializer;
 use crate::join::Joiner;
 use crate::key_ceremonies::Ceremonies;
+use crate::local_reads::LocalReads;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
@@ -128,6 +130,7 @@ pub struct Node {
     peer_unsealer: Arc<PeerUnsealer>,
     auditor: Arc<Auditor>,
     forwarder: Arc<Forwarder>,
+    local_reads: Option<Arc<LocalReads>>,
     replica: Arc<Replica>,
     migrator: Arc<SealMigrator>,
     topology: Arc<Topology>,
@@ -200,6 +203,7 @@ impl Node {
         self.housekeeper.spawn();
         self.health.spawn();
         self.history.spawn();
+        self.local_reads.iter().for_each(LocalReads::spawn);
         if let Some(scaler) = &self.scaler {
             scaler.spawn();
         }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use conclave_core::{Core, Error, ErrorCode, Request, Response, check_namespace};
+use conclave_core::{Core, Error, ErrorCode, LocalRead, Request, Response, check_namespace};
 use conclave_gateway::Hangup;
 use conclave_ports::Clock;
 use futures::future::BoxFuture;
@@ -74,12 +74,28 @@ impl Scheduler {
         request: &Arc<Request>,
         hangup: &Hangup,
     ) -> Result<Response, Error> {
+        self.handle_with(core, request, hangup, None).await
+    }
+
+    /// Like [`Self::handle`]. With `local`, it runs [`Core::handle_locally`] instead.
+    pub(crate) async fn handle_with(
+        &self,
+        core: &Arc<Core>,
+        request: &Arc<Request>,
+        hangup: &Hangup,
+        local: Option<LocalRead>,
+    ) -> Result<Response, Error> {
         let mut namespace = check_namespace(&request.namespace).unwrap_or_default();
         namespace += &request.path[..core.namespace_bytes(&request.namespace, &request.path)];
         let is_offloaded = (request.body.len() > INLINE_BODY_BYTES_MAX).into();
         let requester = Arc::new(Requester { namespace, hangup: hangup.clone(), is_offloaded });
         let (core, owned, namespace) = (core.clone(), request.clone(), &requester.namespace);
-        let work = async move { core.handle(&owned).await };
+        let work = async move {
+            match local {
+                Some(local) => core.handle_locally(&owned, local).await,
+                None => core.handle(&owned).await,
+            }
+        };
         let work = Box::pin(REQUESTER.scope(requester.clone(), work));
         if namespace.is_empty() {
             return self.root.run(group_of(&request.path), &requester, work).await;

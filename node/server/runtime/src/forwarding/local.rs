@@ -1,0 +1,107 @@
+//! Routes the requests of a node with local reads.
+
+use std::pin::pin;
+use std::sync::Arc;
+
+use conclave_core::{Access, Core, Error, ErrorCode, Request, Response};
+use conclave_gateway::{Consistency, Hangup};
+
+use super::{AWAITS_COMMIT, Forwarder};
+use crate::errors::sealed;
+use crate::local_reads::{Admission, LocalReads, refusal};
+use crate::running::Running;
+
+/// How a request continues after its local attempts.
+enum Next {
+    Respond(Result<Response, Error>),
+    /// Behind a read barrier, or on the leader.
+    Linearize(Access),
+}
+
+impl Forwarder {
+    /// Serves a request from this node's state if both the client and the operator allow it.
+    pub(crate) async fn dispatch_with(
+        &self,
+        local: &LocalReads,
+        mut request: Request,
+        hangup: Hangup,
+        consistency: Consistency,
+    ) -> Result<Response, Error> {
+        request.headers.insert(AWAITS_COMMIT.to_owned(), vec![String::new()]);
+        let (phase, request) = (self.base.phase(), Arc::new(request));
+        let (running, core) = phase.serving()?;
+        // While there is a leader, it serves logins, so that it counts every failure.
+        let is_local = consistency.allows_stale
+            && (core.may_read_stale(&request)
+                || local.is_cut_off(running) && core.may_log_in_locally(&request));
+        let next = if is_local {
+            let served = self.serve_locally(local, running, core, &request, &hangup, &consistency);
+            self.while_unsealed(core, pin!(served)).await.ok_or_else(sealed)?
+        } else {
+            Next::Linearize(core.access(&request))
+        };
+        match next {
+            Next::Respond(result) => result,
+            // Forwarding over a dead link would leave the outcome of a write unknown.
+            Next::Linearize(_) if local.is_cut_off(running) && !core.is_for_this_node(&request) => {
+                let error = refusal("this request needs the leader, so nothing was executed");
+                Err(Box::pin(core.refuse(&request, error)).await)
+            }
+            Next::Linearize(Access::Read) => {
+                Box::pin(self.dispatch_read(phase, request, hangup)).await
+            }
+            Next::Linearize(Access::Write) => {
+                drop(phase);
+                Box::pin(self.dispatch_write(request, hangup)).await
+            }
+        }
+    }
+
+    /// Makes up to two attempts. The second follows an error, on state that the leader has confirmed,
+    /// so a token, policy or secret that was just created elsewhere works at once.
+    async fn serve_locally(
+        &self,
+        local: &LocalReads,
+        running: &Running,
+        core: &Arc<Core>,
+        request: &Arc<Request>,
+        hangup: &Hangup,
+        consistency: &Consistency,
+    ) -> Next {
+        for has_failed in [false, true] {
+            let read =
+                match local.admit(running, request, consistency.revision_min, has_failed).await {
+                    Admission::Serve(read) => read,
+                    Admission::Linearize => break,
+                    Admission::Refuse(reason) => {
+                        count("refused");
+                        return Next::Respond(Err(
+                            Box::pin(core.refuse(request, refusal(reason))).await
+                        ));
+                    }
+                };
+            match self.scheduler.handle_with(core, request, hangup, Some(read)).await {
+                Err(error) if error.code == ErrorCode::NoLeader => {
+                    let stays = core.is_for_this_node(request);
+                    return Next::Linearize(if stays { Access::Read } else { Access::Write });
+                }
+                Err(_) if !read.is_final => {}
+                result => {
+                    if let Some(age_ms) = read.age_ms {
+                        consistency.report_age_ms(age_ms);
+                        count(if read.is_final { "outage" } else { "local" });
+                    } else {
+                        count("confirmed");
+                    }
+                    return Next::Respond(result);
+                }
+            }
+        }
+        count("behind");
+        Next::Linearize(core.access(request))
+    }
+}
+
+fn count(outcome: &'static str) {
+    metrics::counter!("conclave_local_reads_total", "outcome" => outcome).increment(1);
+}

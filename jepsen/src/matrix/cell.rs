@@ -108,6 +108,12 @@ impl Cell {
         let is_restart_only = self.nemesis == Nemesis::Upgrade
             && !self.workload.runs_at_feature_level_0()
             && !testbed.reports_feature_level().await?;
+        // Installing the nemesis restarts the nodes.
+        for node in 0..self.nodes {
+            if let Some(patch) = self.workload.configuration(node) {
+                testbed.cluster.node(node).configure(&patch)?;
+            }
+        }
         let mut injector = Injector::install(self.nemesis, testbed, random).await?;
         if is_restart_only {
             injector.upgrade_all().await?;

@@ -1,5 +1,6 @@
 //! Decides whether a history is valid, and whether it proves anything.
 
+mod staleness;
 mod watch;
 
 use std::path::{Path, PathBuf};
@@ -16,13 +17,16 @@ use super::workload::Workload;
 pub(super) fn history(workload: Workload, path: &Path) -> anyhow::Result<()> {
     let events = history::read(path)?;
     let model = match workload {
-        Workload::Register | Workload::Transactions | Workload::Watch => "kv",
+        Workload::Register | Workload::Transactions | Workload::Watch => Some("kv"),
         Workload::Revocation | Workload::SingleUse | Workload::Leases | Workload::Certificates => {
-            "credential"
+            Some("credential")
         }
-        Workload::Transit => "transit",
+        Workload::Transit => Some("transit"),
+        Workload::BoundedStaleness => None,
     };
-    run(Command::new(porcupine()?).arg(model).arg(path))?;
+    if let Some(model) = model {
+        run(Command::new(porcupine()?).arg(model).arg(path))?;
+    }
     for Event { f, time, error, .. } in &events {
         if let Some(error) = error.as_ref().filter(|error| error.starts_with(UNEXPECTED)) {
             bail!("{f} at time {time}: {error}");
@@ -31,6 +35,7 @@ pub(super) fn history(workload: Workload, path: &Path) -> anyhow::Result<()> {
     match workload {
         Workload::Watch => watch::check(&events),
         Workload::Leases => no_users_remain(&events),
+        Workload::BoundedStaleness => staleness::check(&events),
         _ => Ok(()),
     }
 }
@@ -39,6 +44,10 @@ pub(super) fn history(workload: Workload, path: &Path) -> anyhow::Result<()> {
 pub(super) fn void_reason(workload: Workload, events: &[Event]) -> Option<String> {
     if !events.iter().any(|event| event.f == FAULT_EFFECT) {
         return Some("no fault had an observed effect".into());
+    }
+    let is_local = |read: &Event| read.value["age_ms"].is_u64();
+    if workload == Workload::BoundedStaleness && !successes(events, "read").any(is_local) {
+        return Some("no read was local".into());
     }
     missing_operation(workload, events).map(|f| format!("no {f} succeeded"))
 }

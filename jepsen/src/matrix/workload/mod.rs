@@ -5,6 +5,7 @@ mod credentials;
 mod driver;
 mod kv;
 mod leases;
+mod staleness;
 mod tokens;
 mod transit;
 mod watch;
@@ -17,6 +18,7 @@ use credentials::Credentials;
 pub(super) use driver::Driver;
 use kv::Kv;
 use leases::Leases;
+use staleness::Staleness;
 use tokens::{SingleUse, TokenTrees};
 use transit::Transit;
 use watch::Watch;
@@ -40,6 +42,8 @@ pub(crate) enum Workload {
     Transit,
     /// Revoke certificates while reading their status and the CRL
     Certificates,
+    /// Read KV secrets from each node's own state, within a staleness bound
+    BoundedStaleness,
 }
 
 impl Workload {
@@ -58,13 +62,20 @@ impl Workload {
             Self::Leases => driver.run(Credentials::new(Leases::start().await?), faults).await,
             Self::Transit => driver.run(Transit::default(), faults).await,
             Self::Certificates => driver.run(Credentials::new(Certificates), faults).await,
+            Self::BoundedStaleness => driver.run(Staleness::default(), faults).await,
         }
+    }
+
+    /// What the workload adds to the configuration of the node at an index.
+    pub(super) fn configuration(self, node: usize) -> Option<serde_json::Value> {
+        (self == Self::BoundedStaleness).then(|| staleness::configuration(node))
     }
 
     /// The operations that must all succeed for a run to count.
     pub(super) fn operations(self) -> &'static [&'static str] {
         match self {
             Self::Register | Self::Transactions => &["read", "write", "cas"],
+            Self::BoundedStaleness => &["read", "write"],
             Self::Watch => &["write", "poll"],
             Self::Revocation | Self::Leases | Self::Certificates => &["issue", "check", "revoke"],
             Self::SingleUse => &["issue", "check", "use"],

@@ -121,6 +121,8 @@ pub struct Config {
 pub struct Extensions {
     /// The node's region and zone, and whether it is a tiebreaker.
     pub labels: Labels,
+    /// Set if this node may serve reads from stale state.
+    pub local_reads: Option<LocalReads>,
 }
 
 /// The members to which an unsealed leader sends the root key.
@@ -216,7 +218,8 @@ impl Config {
         if labels.tiebreaker {
             labels::check_tiebreaker(&root, &config)?;
         }
-        let extensions = Extensions { labels };
+        let local_reads = local_reads::read(&mut root, &mut warnings)?;
+        let extensions = Extensions { labels, local_reads };
         warn_about_variables(overrides, &config, &mut warnings);
         read_telemetry(&mut root, &mut warnings)?;
         root.finish(&mut warnings)?;

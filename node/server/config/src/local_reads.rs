@@ -38,3 +38,22 @@ pub(crate) fn read(
 /// A shorter bound would keep the leader busy with confirmations.
 const STALENESS_MIN: Duration = Duration::from_millis(100);
 const STALENESS_EXPECTED: &str = "a duration of at least \"100ms\"";
+
+#[cfg(test)]
+mod tests {
+    use crate::Config;
+
+    #[test]
+    fn an_invalid_limit_is_named() {
+        for (block, key) in [
+            ("", "max_staleness"),
+            (r#"max_staleness = "5ms""#, "max_staleness"),
+            (r#"max_staleness = "2s" outage_allowance = "1s""#, "outage_allowance"),
+        ] {
+            let text =
+                format!("listener \"tcp\" {{}}\nstorage \"inmem\" {{}}\nlocal_reads {{ {block} }}");
+            let error = Config::parse(&text, "/".as_ref()).unwrap_err().to_string();
+            assert!(error.contains(&format!("local_reads.{key}")), "{error}");
+        }
+    }
+}

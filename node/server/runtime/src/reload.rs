@@ -75,6 +75,9 @@ impl Reloader<'_> {
             if extensions.labels != self.node.extensions().labels && !changed.contains(&"storage") {
                 changed.push("storage");
             }
+            if extensions.local_reads != self.node.extensions().local_reads {
+                changed.push("local_reads");
+            }
             let changed = changed.join("`, `");
             if !changed.is_empty() {
                 outcome.warnings.push(format!("restart the node to apply changes to `{changed}`"));

@@ -44,7 +44,7 @@ impl Forwarder {
             Next::Respond(result) => result,
             // Forwarding over a dead link would leave the outcome of a write unknown.
             Next::Linearize(_) if local.is_cut_off(running) && !core.is_for_this_node(&request) => {
-                let error = refusal("this request needs the leader, so nothing was executed");
+                let error = refusal("cannot serve this request alone");
                 Err(Box::pin(core.refuse(&request, error)).await)
             }
             Next::Linearize(Access::Read) => {

@@ -213,7 +213,9 @@ impl LocalReads {
 
 /// The error of a node that is cut off. Clients recognize its data.
 pub(crate) fn refusal(reason: &str) -> Error {
-    let message = format!("this node is cut off from the leader, and {reason}; use another node");
+    let message = format!(
+        "this node is cut off from the leader, and {reason}; nothing was executed: use another node"
+    );
     let data = Some(Bytes::from_static(br#"{"cut_off":true}"#));
     Error { data, ..Error::new(ErrorCode::Unavailable, message) }
 }

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
+mod local_reads;
 mod switchover;
 mod tiebreaker;
 mod writer;

@@ -81,10 +81,7 @@ impl Forwarder {
                     }
                 };
             match self.scheduler.handle_with(core, request, hangup, Some(read)).await {
-                Err(error) if error.code == ErrorCode::NoLeader => {
-                    let stays = core.is_for_this_node(request);
-                    return Next::Linearize(if stays { Access::Read } else { Access::Write });
-                }
+                Err(error) if error.code == ErrorCode::NoLeader => return to_leader(core, request),
                 Err(_) if !read.is_final => {}
                 result => {
                     if let Some(age_ms) = read.age_ms {
@@ -98,8 +95,13 @@ impl Forwarder {
             }
         }
         count("behind");
-        Next::Linearize(core.access(request))
+        to_leader(core, request)
     }
+}
+
+/// Skips this node's read barrier, which would only add a round trip or time out.
+fn to_leader(core: &Core, request: &Request) -> Next {
+    Next::Linearize(if core.is_for_this_node(request) { Access::Read } else { Access::Write })
 }
 
 fn count(outcome: &'static str) {

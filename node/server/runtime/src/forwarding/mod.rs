@@ -209,7 +209,9 @@ impl Forwarder {
                 let response = decrypt_reply(cipher, route.back(), id, &reply)
                     .and_then(|response| check_wrapping(request, response))
                     .map_err(|error| hint_at_upgrade(error, || core.feature_level()))?;
-                if let Some(local) = &self.local_reads {
+                if let Some(local) = &self.local_reads
+                    && !core.reads_anywhere(request)
+                {
                     local.await_own_write(running, request, response.revision).await;
                 }
                 Ok(response)

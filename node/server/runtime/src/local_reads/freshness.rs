@@ -58,7 +58,7 @@ pub(super) struct Demand {
 #[derive(Debug)]
 pub(crate) enum Admission {
     Serve(LocalRead),
-    /// Serve it as a node without local reads does.
+    /// Leave it to the leader.
     Linearize,
     /// Refuse it for this reason. The node is cut off.
     Refuse(&'static str),

@@ -141,6 +141,7 @@ impl LocalReads {
         // The phase holds the keys, so it is not kept while waiting.
         let Some(running) = self.base.phase().running().cloned() else { return false };
         if self.freshness(&running).is_none() {
+            *self.own_writes() = OwnWrites::default();
             self.tracked.send_modify(|tracked| {
                 tracked.running = Arc::downgrade(&running);
                 tracked.freshness.reset();

@@ -1,5 +1,6 @@
 //! The command tree, with one file or directory for each command.
 
+mod access;
 mod agent;
 mod audit;
 mod auth;
@@ -23,6 +24,7 @@ mod pki;
 mod policy;
 mod print;
 mod read;
+mod review;
 mod run;
 mod secrets;
 pub(crate) mod server;
@@ -118,6 +120,10 @@ pub(crate) enum Command {
     #[command(after_help = "Example:\n  conclave policy write dev dev.hcl")]
     #[command(subcommand)]
     Policy(policy::Policy),
+    /// Review who can access secrets and who did
+    #[command(after_help = "Example:\n  conclave access who-can secret/app")]
+    #[command(subcommand)]
+    Access(access::Access),
     /// Check PKI mounts, and issue and verify intermediate CAs
     #[command(after_help = "Examples:
   conclave pki health-check pki
@@ -218,6 +224,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Pki(pki) => Box::pin(pki.run(context)).await,
         Command::Transit(transit) => transit.run(context).await,
         Command::Policy(policy) => policy.run(context).await,
+        Command::Access(access) => access.run(context).await,
         Command::Secrets(secrets) => secrets.run(context).await,
         Command::Auth(auth) => auth.run(context).await,
         Command::Namespace(namespace) => namespace.run(context).await,

@@ -42,6 +42,7 @@ pub struct Core {
 fn extensions() -> Extensions {
     let tables = [
         conclave_sys_api::routes(),
+        conclave_access::routes(),
         txn::routes(),
         watch::routes(),
         conclave_history::routes(),

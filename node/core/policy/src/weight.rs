@@ -7,6 +7,7 @@ use serde_json::Value;
 use crate::acl::{Acl, Source};
 use crate::grant::Grant;
 use crate::identity::IdentityView;
+use crate::review::RuleView;
 
 impl Acl {
     /// The approximate size in bytes.
@@ -19,6 +20,13 @@ impl Acl {
         });
         let unrendered = self.unrendered.iter().map(|unrendered| rule(&unrendered.template));
         RULE_BYTES + merged.chain(unrendered).sum::<usize>()
+    }
+}
+
+impl RuleView<'_> {
+    /// The rule's approximate size in bytes.
+    pub fn weight(&self) -> usize {
+        RULE_BYTES + 2 * self.path.len() + of_strings(&self.selectors) + self.grant.weight()
     }
 }
 

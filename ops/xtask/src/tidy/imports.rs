@@ -116,6 +116,10 @@ const TABLE: &[(&str, &[&str])] = &[
     ),
     ("conclave-token-api", &["barrier", "kernel", "mount"]),
     ("conclave-history", &["barrier", "kernel", "mount"]),
+    (
+        "conclave-access",
+        &["barrier", "history", "kernel", "mount", "policy", "sys-api", "token-api"],
+    ),
     ("conclave-mfa", &["barrier", "kernel", "mount", "otp"]),
     ("conclave-oidc", &["barrier", "jose", "kernel", "mount", "policy"]),
     ("conclave-identity-api", &["barrier", "kernel", "mfa", "mount"]),
@@ -126,6 +130,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-core",
         &[
+            "access",
             "audit",
             "barrier",
             "history",

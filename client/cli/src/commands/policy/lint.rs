@@ -14,13 +14,23 @@ pub(crate) struct Lint {
     /// Policy file, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Do not check the paths against the server's mounts
+    #[arg(long)]
+    offline: bool,
 }
 
 impl Lint {
-    pub(crate) fn run(&self, context: &Context) -> Result<Output, Failure> {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
-        let findings = check(&read_text(&self.file)?);
-        Ok(render(&self.file.display().to_string(), &findings, format))
+        let text = read_text(&self.file)?;
+        let (mut findings, mut note) = (check(&text), "");
+        if findings.is_empty() && !self.offline {
+            match super::mounts::check(context, &text).await {
+                Some(found) => findings = found,
+                None => note = NOT_CHECKED,
+            }
+        }
+        Ok(render(&self.file.display().to_string(), &findings, format).with_notes(note))
     }
 }
 
@@ -42,6 +52,9 @@ fn render(file: &str, findings: &[Finding], format: Format) -> Output {
     let line = |Finding { position, message }: &Finding| format!("{file}:{position}: {message}\n");
     Output::new(findings.iter().map(line).collect()).with_code(code)
 }
+
+const NOT_CHECKED: &str = "Paths were not checked for the data/ of KV version 2. That needs a \
+                           server, and a token that may use sys/policies/lint.\n";
 
 #[cfg(test)]
 mod tests {

@@ -7,6 +7,7 @@ mod fmt;
 mod layout;
 mod lint;
 mod list;
+mod mounts;
 mod read;
 mod rules;
 mod write;
@@ -44,7 +45,7 @@ impl Policy {
             Self::Write(write) => write.run(context).await,
             Self::Delete(delete) => delete.run(context).await,
             Self::Fmt(fmt) => fmt.run(context),
-            Self::Lint(lint) => lint.run(context),
+            Self::Lint(lint) => lint.run(context).await,
             Self::Explain(explain) => explain.run(context).await,
         }
     }

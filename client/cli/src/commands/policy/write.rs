@@ -3,10 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::arguments::{clean_name, read_text};
-use crate::{Context, Failure, Output};
+use super::mounts;
+use super::rules::Finding;
+use crate::commands::review::{self, items, joined, subject_rows};
+use crate::{Context, Failure, Output, Style, output};
 
 #[derive(Debug, Args)]
 pub(crate) struct Write {
@@ -16,16 +19,53 @@ pub(crate) struct Write {
     /// Policy file, or - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Show who would gain and lose access, and write nothing
+    #[arg(long)]
+    dry_run: bool,
 }
 
 impl Write {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.message_format()?;
-        let name = clean_name(&self.name)?;
-        let body = json!({ "policy": read_text(&self.file)? });
-        let path = format!("sys/policies/acl/{name}");
-        let response = context.api().await?.write("uploading policy", &path, &body).await?;
-        let done = Output::message(format, &format!("Success! Uploaded policy: {name}"));
-        Ok(done.with_notes(&response.warning_text()))
+        let (name, text) = (clean_name(&self.name)?, read_text(&self.file)?);
+        let mut done = if self.dry_run {
+            let body = json!({"name": name, "policy": text});
+            review::run(context, "dry-run", body, "subjects", changes).await?
+        } else {
+            upload(context, &name, &text).await?
+        };
+        // Scripts for Vault's CLI expect one request and no further output.
+        if context.style == Style::Conclave {
+            for Finding { position, message } in
+                mounts::check(context, &text).await.unwrap_or_default()
+            {
+                done = done.with_notes(&format!(
+                    "WARNING! {}:{position}: {message}\n",
+                    self.file.display()
+                ));
+            }
+        }
+        Ok(done)
     }
+}
+
+async fn upload(context: &Context, name: &str, text: &str) -> Result<Output, Failure> {
+    let format = context.message_format()?;
+    let (path, body) = (format!("sys/policies/acl/{name}"), json!({"policy": text}));
+    let response = context.api().await?.write("uploading policy", &path, &body).await?;
+    let done = Output::message(format, &format!("Success! Uploaded policy: {name}"));
+    Ok(done.with_notes(&response.warning_text()))
+}
+
+fn changes(data: &Value) -> String {
+    let rows = subject_rows(data, "changes", |change| {
+        let lists =
+            ["gains", "loses", "conditions_change"].map(|field| joined(&change[field], ","));
+        std::iter::once(output::plain(&change["path"])).chain(lists).collect()
+    });
+    let header = ["Kind", "Name", "Path", "Gains", "Loses", "Conditions Change"];
+    let mut text = review::table_or("Nobody would gain or lose access.", &header, &rows);
+    if items(&data["subjects"]).any(|subject| subject["truncated"] == true) {
+        text += "\nSome subjects have more changes than can be listed.\n";
+    }
+    text + "\nDry run: the policy was not written.\n"
 }

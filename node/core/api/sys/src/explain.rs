@@ -87,7 +87,8 @@ fn capability(name: &str) -> Result<Capability, Error> {
     }
 }
 
-fn operation_of(capability: Capability) -> Operation {
+/// The operation of the requests that need a capability.
+pub fn operation_of(capability: Capability) -> Operation {
     match capability {
         Capability::Patch => Operation::Patch,
         Capability::Delete => Operation::Delete,

@@ -14,6 +14,7 @@ mod ha_status;
 mod join_token;
 mod key_routes;
 mod key_shares;
+mod kv_lint;
 mod lease_quotas;
 mod leases;
 mod limit_routes;
@@ -45,7 +46,9 @@ use conclave_kernel::{Error, Response, errors, help};
 
 pub use autopilot::{AutopilotConfig, autopilot_config};
 pub use cors::{CorsCache, CorsRules, ORIGINS_MAX, STANDARD_HEADERS};
+pub use explain::operation_of;
 pub use namespaces::import;
+pub use policies::parse_policy;
 pub use rotate::rotate_if_due;
 pub use version_history::{VERSION, record_first_version, record_version};
 

@@ -127,7 +127,7 @@ fn change(
     Ok(Response::empty())
 }
 
-pub(crate) fn lint(_: &mut Context<'_>, body: LintBody) -> Result<Response, Error> {
+pub(crate) fn lint(cx: &mut Context<'_>, body: LintBody) -> Result<Response, Error> {
     let LintBody { policy, rules } = body;
     let text = text(policy.as_ref().or(rules.as_ref()))?;
     let policy =
@@ -143,6 +143,7 @@ pub(crate) fn lint(_: &mut Context<'_>, body: LintBody) -> Result<Response, Erro
                 "message": warning.kind.to_string(),
             })
         })
+        .chain(crate::kv_lint::warnings(cx, &policy)?)
         .collect();
     Response::json(&json!({"doubts": warnings}))
 }
@@ -158,17 +159,30 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 /// The policy name in the path, unless it is invalid or immutable.
 fn mutable_name(cx: &Context<'_>, verb: &str) -> Result<String, Error> {
-    let name = cx.name().to_owned();
-    if [ROOT_POLICY, WRAPPING_POLICY].contains(&name.as_str()) {
+    check_mutable(cx.name(), verb).map(|()| cx.name().to_owned())
+}
+
+/// Validates a policy as a write does, and returns its decoded text and its rules.
+pub fn parse_policy(name: &str, sent: &str) -> Result<(String, Policy), Error> {
+    conclave_mount::path::check(name)
+        .map_err(|rule| Error::invalid(format!("'name' is invalid: {rule}")))?;
+    check_mutable(name, "update")?;
+    let text = text(Some(&sent.to_owned()))?;
+    let parsed = Policy::parse(name, &text).map_err(|error| Error::invalid(error.to_string()))?;
+    Ok((text, parsed))
+}
+
+fn check_mutable(name: &str, verb: &str) -> Result<(), Error> {
+    if [ROOT_POLICY, WRAPPING_POLICY].contains(&name) {
         return Err(Error::invalid(format!("cannot {verb} {name:?} policy")));
     }
-    if !policy_store::is_name(&name) {
+    if !policy_store::is_name(name) {
         return Err(Error::invalid(format!(
             "the policy name is too long (the limit is {NAME_BYTES_MAX} bytes) or has too many \
              slashes"
         )));
     }
-    Ok(name)
+    Ok(())
 }
 
 fn text(text: Option<&String>) -> Result<String, Error> {

@@ -42,6 +42,17 @@ pub(crate) fn of(token: &TokenRecord) -> Result<Vec<AncestorRecord>, Error> {
     Ok(record.map_err(|_| Error::internal("a token's ancestors are corrupt"))?.ancestors)
 }
 
+/// The tokens whose restrictions a token inherits, with only their namespace, policies and entity.
+pub fn creators(token: &TokenRecord) -> Result<Vec<TokenRecord>, Error> {
+    let creator = |AncestorRecord { namespace, policies, entity_id, .. }| TokenRecord {
+        namespace,
+        policies,
+        entity_id,
+        ..TokenRecord::default()
+    };
+    Ok(of(token)?.into_iter().map(creator).collect())
+}
+
 /// Encodes a new token's ancestors for [`TokenRecord::login_private`].
 pub(crate) fn encode(ancestors: Vec<AncestorRecord>) -> Result<Bytes, Error> {
     if ancestors.len() > super::ANCESTORS_MAX {

@@ -28,6 +28,7 @@ mod wrapping_jwt;
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use crate::deprecated::visit;
+pub use ancestors::creators;
 pub(crate) use authenticate::{
     Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id,
 };

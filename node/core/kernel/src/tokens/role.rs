@@ -81,7 +81,7 @@ impl RoleRecord {
     }
 
     /// Whether the role can grant the policy to a new token.
-    pub(crate) fn grants(&self, policy: &str) -> bool {
+    pub fn grants(&self, policy: &str) -> bool {
         let is_withheld = self.no_default_policy && policy == DEFAULT_POLICY;
         self.allows(policy) && !self.disallows(policy) && !is_withheld
     }

@@ -1,0 +1,202 @@
+//! Finds the groups, entities and tokens that have one of some policies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_kernel::identity::membership::{self, Member};
+use conclave_kernel::identity::{self, ENTITIES, EntityRecord};
+use conclave_kernel::policy_store::DEFAULT_POLICY;
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, rows};
+use conclave_policy::{IdentityView, weight};
+
+use crate::groups::Groups;
+use crate::reader::{Reader, Records};
+use crate::subject::{Kind, Subject, assignable};
+
+/// The groups of a namespace, and the memberships that matter to a review.
+pub(crate) struct Directory {
+    pub(crate) groups: Groups,
+    /// Direct groups, by entity ID.
+    memberships: BTreeMap<String, Vec<usize>>,
+}
+
+impl Directory {
+    /// Loads the members of the groups that pass on one of `policies`.
+    pub(crate) async fn load(
+        reader: &mut Reader<'_>,
+        policies: &BTreeSet<String>,
+    ) -> Result<Self, Error> {
+        let groups = Groups::load(reader).await?;
+        let mut memberships: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+        for (index, group) in groups.records.iter().enumerate() {
+            reader.step().await?;
+            if !groups.policies(&[index]).any(|policy| policies.contains(policy)) {
+                continue;
+            }
+            let members = membership::members(&mut reader.tx, group, Member::Entity)?;
+            reader.charge(weight::of_strings(&members))?;
+            members.into_iter().for_each(|id| memberships.entry(id).or_default().push(index));
+        }
+        Ok(Self { groups, memberships })
+    }
+
+    /// Loads all memberships of one entity.
+    pub(crate) fn include(
+        &mut self,
+        reader: &mut Reader<'_>,
+        entity_id: &str,
+    ) -> Result<(), Error> {
+        if let Some(entity) = identity::entity(&mut reader.tx, entity_id)? {
+            let direct = membership::direct(&mut reader.tx, &entity.id)?;
+            let direct = direct.iter().filter_map(|group| self.groups.find(&group.id)).collect();
+            self.memberships.insert(entity.id, direct);
+        }
+        Ok(())
+    }
+
+    /// A member of the group that has no other policy but `default`.
+    pub(crate) fn group(&self, index: usize) -> Subject {
+        let group = &self.groups.records[index];
+        let policies = [&group.policies[..], &[DEFAULT_POLICY.to_owned()]].concat();
+        let subject = Subject::new(Kind::Group, group.name.clone(), group.id.clone(), policies);
+        self.with_groups(subject, vec![index])
+    }
+
+    /// A token of the entity that has only `default` itself. `None` if the entity is disabled.
+    pub(crate) fn entity(&self, entity: EntityRecord) -> Option<Subject> {
+        let subject = Subject::new(
+            Kind::Entity,
+            entity.name.clone(),
+            entity.id.clone(),
+            vec![DEFAULT_POLICY.into()],
+        );
+        self.with_entity(subject, entity)
+    }
+
+    /// `None` if the token's entity is disabled or deleted.
+    pub(crate) fn token(
+        &self,
+        reader: &mut Reader<'_>,
+        token: TokenRecord,
+    ) -> Result<Option<Subject>, Error> {
+        let (inheriting, is_root) =
+            (token.inherits().then(|| Box::new(token.clone())), token.is_root());
+        let mut subject =
+            Subject::new(Kind::Token, token.display_name, token.accessor, token.policies);
+        (subject.inheriting, subject.bound_cidrs) = (inheriting, token.bound_cidrs);
+        if token.entity_id.is_empty() {
+            return Ok(Some(subject));
+        }
+        Ok(match identity::entity(&mut reader.tx, &token.entity_id)? {
+            Some(entity) if is_root => (!entity.disabled).then_some(subject),
+            entity => entity.and_then(|entity| self.with_entity(subject, entity)),
+        })
+    }
+
+    fn with_entity(&self, mut subject: Subject, entity: EntityRecord) -> Option<Subject> {
+        let EntityRecord { id, name, metadata, policies, disabled: false, .. } = entity else {
+            return None;
+        };
+        let groups = self.memberships.get(&id).cloned().unwrap_or_default();
+        let policies = assignable(policies);
+        subject.policies.extend(policies.iter().cloned());
+        subject.direct_policies.extend(policies);
+        subject.entity = Some(IdentityView { id, name, metadata, ..IdentityView::default() });
+        Some(self.with_groups(subject, groups))
+    }
+
+    fn with_groups(&self, mut subject: Subject, groups: Vec<usize>) -> Subject {
+        subject.policies.extend(self.groups.policies(&groups).cloned());
+        subject.groups = groups;
+        subject
+    }
+}
+
+/// A scan for the subjects that have one of some policies, or inherit its restrictions.
+pub(crate) struct Holders<'d> {
+    directory: &'d Directory,
+    policies: BTreeSet<String>,
+    roles: Vec<Subject>,
+    groups: std::ops::Range<usize>,
+    entities: Records,
+    tokens: Records,
+    /// The entities found so far, also under their IDs from before a merge.
+    entity_ids: BTreeSet<String>,
+}
+
+impl<'d> Holders<'d> {
+    pub(crate) fn new(
+        directory: &'d Directory,
+        policies: BTreeSet<String>,
+        mut roles: Vec<Subject>,
+    ) -> Self {
+        roles.retain(|role| !role.policies.is_disjoint(&policies));
+        Self {
+            directory,
+            policies,
+            roles,
+            groups: 0..directory.groups.records.len(),
+            entities: Records::of(ENTITIES.directory()),
+            tokens: Records::of(rows::tokens()),
+            entity_ids: BTreeSet::new(),
+        }
+    }
+
+    pub(crate) async fn next(&mut self, reader: &mut Reader<'_>) -> Result<Option<Subject>, Error> {
+        if let Some(role) = self.roles.pop() {
+            return Ok(Some(role));
+        }
+        for index in &mut self.groups {
+            reader.step().await?;
+            let group = self.directory.group(index);
+            if !group.policies.is_disjoint(&self.policies) {
+                return Ok(Some(group));
+            }
+        }
+        match self.next_entity(reader).await? {
+            None => self.next_token(reader).await,
+            entity => Ok(entity),
+        }
+    }
+
+    async fn next_entity(&mut self, reader: &mut Reader<'_>) -> Result<Option<Subject>, Error> {
+        while let Some(mut record) = self.entities.next::<EntityRecord>(reader).await? {
+            let mut ids = std::mem::take(&mut record.merged_ids);
+            if let Some(entity) = self.directory.entity(record)
+                && !entity.policies.is_disjoint(&self.policies)
+            {
+                ids.push(entity.id.clone());
+                reader.charge(weight::of_strings(&ids))?;
+                self.entity_ids.extend(ids);
+                return Ok(Some(entity));
+            }
+        }
+        Ok(None)
+    }
+
+    async fn next_token(&mut self, reader: &mut Reader<'_>) -> Result<Option<Subject>, Error> {
+        while let Some(token) = self.tokens.next::<TokenRecord>(reader).await? {
+            if token.is_of(&reader.tx)
+                && self.concerns(&token)?
+                && is_live(reader, &token)?
+                && let Some(token) = self.directory.token(reader, token)?
+            {
+                return Ok(Some(token));
+            }
+        }
+        Ok(None)
+    }
+
+    fn concerns(&self, token: &TokenRecord) -> Result<bool, Error> {
+        let holds = |token: &TokenRecord| {
+            self.entity_ids.contains(&token.entity_id)
+                || token.policies.iter().any(|policy| self.policies.contains(policy))
+        };
+        Ok(holds(token) || tokens::creators(token)?.iter().any(holds))
+    }
+}
+
+/// Whether a record is a token that can be used now.
+pub(crate) fn is_live(reader: &mut Reader<'_>, token: &TokenRecord) -> Result<bool, Error> {
+    Ok(token.has_accessor() && tokens::is_valid(&mut reader.tx, token, reader.now_ms)?)
+}

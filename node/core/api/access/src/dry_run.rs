@@ -1,0 +1,247 @@
+//! `sys/access/dry-run`: who would gain or lose what if a policy were written.
+//!
+//! One rule decides each path. Access therefore changes only where a changed rule decides, before
+//! or after the write, and it suffices to compare examples of that rule's overlap with each other rule.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Response, policy_store};
+use conclave_mount::fields::Integer;
+use conclave_policy::{Acl, Capability, Policy, Position, RuleView, Source};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::directory::{Directory, Holders};
+use crate::evaluator::{Evaluator, layers, withheld};
+use crate::groups::Groups;
+use crate::page::Page;
+use crate::pattern::{self, Area};
+use crate::reader::Reader;
+use crate::subject::{KINDS, Subject};
+use crate::{probe, roles};
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// The name of the policy, which need not exist.
+    name: String,
+    /// The new policy in HCL or JSON, optionally base64-encoded.
+    policy: String,
+    /// The `next` value of the previous page.
+    after: Option<String>,
+    /// The page size, up to 10,000. Defaults to 1,000.
+    limit: Option<Integer>,
+}
+
+pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let mut page = Page::new(&KINDS, body.after, body.limit)?;
+    let (name, home) = (body.name.to_lowercase(), cx.call.location.namespace.clone());
+    let reader = &mut Reader::for_request(cx).await;
+    let (text, new) = conclave_sys_api::parse_policy(&name, &body.policy)?;
+    page.warnings.extend(caveats(reader, &name)?);
+
+    let old = policy_store::load_parsed(&mut reader.tx, &name)?;
+    let (removed, added) =
+        (rules_not_in(old.as_ref(), Some(&new)), rules_not_in(Some(&new), old.as_ref()));
+    let area = Area::new(removed.values().chain(added.values()).cloned());
+    let names = policy_store::names(&mut reader.tx)?;
+    let before = Evaluator::load(reader, home.clone(), names, &area).await?;
+    let after = before.with_draft(reader, &name, text, new, &area)?;
+    let directory = Directory::load(reader, &(&before.relevant() | &after.relevant())).await?;
+    let roles = roles::load(reader, Some(&name)).await?;
+
+    let mut holders = Holders::new(&directory, BTreeSet::from([name.clone()]), roles);
+    let mut comparison = Comparison { name, before, after, removed, added, known: BTreeMap::new() };
+    while let Some(mut subject) = holders.next(reader).await? {
+        let changes = comparison.of(reader, &directory.groups, &mut subject).await?;
+        if changes.is_empty() {
+            continue;
+        }
+        page.add(subject.kind.name(), &[&subject.name, &subject.id], || {
+            let mut row = subject.view(&home.path);
+            row["changes"] = json!(Vec::from_iter(changes.iter().take(CHANGES_MAX)));
+            row["truncated"] = (changes.len() > CHANGES_MAX).into();
+            row
+        })?;
+    }
+    page.into_response("subjects", json!({"name": comparison.name}))
+}
+
+/// The effects of a write that its text does not show.
+fn caveats(reader: &mut Reader<'_>, name: &str) -> Result<Vec<String>, Error> {
+    let Some(old) = policy_store::load(&mut reader.tx, name, reader.now_ms)? else {
+        return Ok(Vec::new());
+    };
+    let caveats = [
+        (
+            old.expires_ms > 0,
+            "the stored policy expires; a write without an expiration makes it permanent",
+        ),
+        (
+            old.version > 0 && !old.covers_later_namespaces,
+            "a write also applies the policy to child namespaces that were created after it",
+        ),
+    ];
+    Ok(caveats.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.into()).collect())
+}
+
+/// The reach of the rules of `policy` whose path has other rules in `other`.
+fn rules_not_in(policy: Option<&Policy>, other: Option<&Policy>) -> BTreeMap<Position, String> {
+    fn by_path(policy: Option<&Policy>) -> BTreeMap<String, Vec<RuleView<'_>>> {
+        let mut rules: BTreeMap<String, Vec<_>> = BTreeMap::new();
+        policy
+            .into_iter()
+            .flat_map(Policy::rules)
+            .for_each(|rule| rules.entry(rule.path.clone()).or_default().push(rule));
+        rules
+    }
+    let (mut rules, others) = (by_path(policy), by_path(other));
+    rules.retain(|path, rules| {
+        let others =
+            others.get(path).into_iter().flatten().map(|rule| (rule.grant, rule.expires_ms));
+        others.ne(rules.iter().map(|rule| (rule.grant, rule.expires_ms)))
+    });
+    rules.values().flatten().map(|rule| (rule.position, pattern::reach(rule))).collect()
+}
+
+/// The difference on the paths of one pattern, where no other rule takes precedence.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct Change {
+    path: String,
+    gains: Vec<&'static str>,
+    loses: Vec<&'static str>,
+    /// The capabilities that stay, with other conditions.
+    conditions_change: Vec<&'static str>,
+}
+
+struct Comparison {
+    name: String,
+    before: Evaluator,
+    after: Evaluator,
+    removed: BTreeMap<Position, String>,
+    added: BTreeMap<Position, String>,
+    /// Recent results, by the IDs of both ACLs.
+    known: BTreeMap<(u64, u64), Arc<[Change]>>,
+}
+
+impl Comparison {
+    async fn of(
+        &mut self,
+        reader: &mut Reader<'_>,
+        groups: &Groups,
+        subject: &mut Subject,
+    ) -> Result<BTreeSet<Change>, Error> {
+        let (home, mut changes) = (self.before.home.clone(), BTreeSet::new());
+        for caller in [self.before.callers(subject, &[]), self.after.callers(subject, &[])].concat()
+        {
+            reader.step().await?;
+            let before = self.before.acl(reader, groups, subject, &caller, &home)?;
+            let after = self.after.acl(reader, groups, subject, &caller, &home)?;
+            let found = match self.known.get(&(before.id, after.id)) {
+                Some(known) => known.clone(),
+                None => self.compare(reader, &before.acl, &after.acl).await?.into(),
+            };
+            changes.extend(found.iter().cloned());
+            if self.known.len() >= KNOWN_MAX {
+                self.known.clear();
+            }
+            self.known.insert((before.id, after.id), found);
+            if changes.len() > CHANGES_MAX {
+                break;
+            }
+        }
+        Ok(changes)
+    }
+
+    async fn compare(
+        &self,
+        reader: &mut Reader<'_>,
+        before: &Acl,
+        after: &Acl,
+    ) -> Result<Vec<Change>, Error> {
+        let (changed, all) = self.patterns(before, after);
+        // Without `+`, no rule tells the depths of a path apart.
+        let depth = if all.iter().any(|one| one.contains('+')) { pattern::DEPTH_MAX } else { 1 };
+        let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
+        for own in &changed {
+            let mut parts = vec![own.clone()];
+            parts.extend(
+                all.iter()
+                    .filter(|other| *other != own)
+                    .flat_map(|other| pattern::overlaps(own, other)),
+            );
+            for part in parts {
+                reader.step().await?;
+                for path in pattern::examples(&part, depth) {
+                    // Report each combination of deciding rules once.
+                    if let Some(change) = difference(before, after, &path)
+                        && seen.insert((
+                            deciding(before, &path),
+                            deciding(after, &path),
+                            change.clone(),
+                        ))
+                    {
+                        let path = narrowed(&part, [before, after], &path);
+                        changes.push(Change { path, ..change });
+                    }
+                }
+                if changes.len() > CHANGES_MAX {
+                    return Ok(changes);
+                }
+            }
+        }
+        Ok(changes)
+    }
+
+    /// The patterns of the changed rules, and of all rules, as they are rendered for one caller.
+    fn patterns(&self, before: &Acl, after: &Acl) -> (BTreeSet<String>, BTreeSet<String>) {
+        let (mut changed, mut all) = (&withheld(before) ^ &withheld(after), BTreeSet::new());
+        for (acl, positions) in [(before, &self.removed), (after, &self.added)] {
+            let is_changed = |source: &Source| {
+                *source.policy == *self.name && positions.contains_key(&source.position)
+            };
+            for rule in layers(acl).flat_map(Acl::rules) {
+                changed.extend(rule.sources.iter().any(is_changed).then(|| rule.pattern.text()));
+                all.insert(rule.pattern.text());
+            }
+        }
+        (changed, all)
+    }
+}
+
+fn difference(before: &Acl, after: &Acl, path: &str) -> Option<Change> {
+    let mut change = Change::default();
+    for capability in probe::grantable() {
+        let list = match [before, after].map(|acl| probe::on_example(acl, path, capability)) {
+            [None, Some(_)] => &mut change.gains,
+            [Some(_), None] => &mut change.loses,
+            [Some(old), Some(new)] if old.constraints != new.constraints => {
+                &mut change.conditions_change
+            }
+            _ => continue,
+        };
+        list.push(capability.name());
+    }
+    (change != Change::default()).then_some(change)
+}
+
+/// The patterns of the rules that decide `path`, in the ACL and in those that restrict it.
+fn deciding(acl: &Acl, path: &str) -> Vec<String> {
+    // With `list`, a path that ends in a slash is also looked up without it.
+    layers(acl)
+        .filter_map(|acl| acl.deciding_rule(path, Capability::List))
+        .map(|rule| rule.pattern.text())
+        .collect()
+}
+
+/// The part of `pattern` that has the same deciding rules as its example `path`.
+fn narrowed(pattern: &str, acls: [&Acl; 2], path: &str) -> String {
+    let rules = acls.into_iter().flat_map(|acl| deciding(acl, path));
+    rules.fold(pattern.to_owned(), |part, rule| pattern::intersect(&part, &rule).unwrap_or(part))
+}
+
+/// The most changes that are listed for one subject.
+const CHANGES_MAX: usize = 500;
+const KNOWN_MAX: usize = 32;

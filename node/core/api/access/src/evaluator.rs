@@ -1,0 +1,313 @@
+//! Compiles the ACLs of many subjects.
+//!
+//! Each policy is parsed once and reduced to the rules that can affect the reviewed paths. Most
+//! subjects then have the same few rules, and share one ACL. The node's own cache is not used, so a
+//! review does not evict the ACLs of requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conclave_kernel::namespaces::NamespaceRecord;
+use conclave_kernel::policy_store::{self, PolicyRecord, PolicyRevision, ROOT_POLICY};
+use conclave_kernel::tokens::TokenRecord;
+use conclave_kernel::{Error, authorization, rows, transaction};
+use conclave_policy::{Acl, IdentityView, Policy, Position, Source, weight};
+
+use crate::groups::Groups;
+use crate::pattern::Area;
+use crate::reader::Reader;
+use crate::subject::{Kind, Subject};
+use crate::template::{self, Assumed};
+
+/// The reduced policies of one namespace.
+#[derive(Clone)]
+pub(crate) struct Evaluator {
+    pub(crate) home: Arc<NamespaceRecord>,
+    policies: BTreeMap<String, Arc<Reduced>>,
+    /// The name and text of a policy that is evaluated as if it were stored.
+    draft: Option<(String, String)>,
+    acls: BTreeMap<Vec<String>, Compiled>,
+    acl_bytes: usize,
+    compilations: u64,
+}
+
+struct Reduced {
+    policy: Arc<Policy>,
+    revision: PolicyRevision,
+    grants: bool,
+    selectors: BTreeSet<String>,
+    /// The paths of the templated rules that grant something.
+    templates: Vec<String>,
+    expiry_ms: BTreeMap<Position, u64>,
+}
+
+/// One caller that a subject stands for. Only groups and roles stand for several.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    pub(crate) policies: Arc<[String]>,
+    pub(crate) assumed: Assumed,
+}
+
+#[derive(Clone)]
+pub(crate) struct Compiled {
+    pub(crate) acl: Arc<Acl>,
+    /// Equal only for the same ACL of one evaluator.
+    pub(crate) id: u64,
+}
+
+impl Evaluator {
+    /// Loads the named policies of `home`, which the reader must be in.
+    pub(crate) async fn load(
+        reader: &mut Reader<'_>,
+        home: Arc<NamespaceRecord>,
+        names: Vec<String>,
+        area: &Area,
+    ) -> Result<Self, Error> {
+        let (policies, acls) = (BTreeMap::new(), BTreeMap::new());
+        let mut evaluator =
+            Self { home, policies, draft: None, acls, acl_bytes: 0, compilations: 0 };
+        for name in names {
+            reader.step().await?;
+            if let Some(policy) = policy_store::load_parsed(&mut reader.tx, &name)? {
+                evaluator.insert(reader, name, policy, area)?;
+            }
+        }
+        Ok(evaluator)
+    }
+
+    /// The evaluator after a policy write. `parsed` must match `text`.
+    pub(crate) fn with_draft(
+        &self,
+        reader: &mut Reader<'_>,
+        name: &str,
+        text: String,
+        parsed: Policy,
+        area: &Area,
+    ) -> Result<Self, Error> {
+        let mut after =
+            Self { draft: Some((name.into(), text)), acls: BTreeMap::new(), ..self.clone() };
+        after.policies.remove(name);
+        after.insert(reader, name.into(), parsed, area)?;
+        Ok(after)
+    }
+
+    fn insert(
+        &mut self,
+        reader: &mut Reader<'_>,
+        name: String,
+        mut policy: Policy,
+        area: &Area,
+    ) -> Result<(), Error> {
+        policy.retain(|rule| area.is_affected_by(rule));
+        let is_root = name == ROOT_POLICY;
+        if policy.rules().next().is_none() && !is_root {
+            return Ok(());
+        }
+        let policy = Arc::new(policy);
+        let mut reduced = Reduced {
+            policy: policy.clone(),
+            revision: PolicyRevision::of(&mut reader.tx, &name)?,
+            grants: is_root,
+            selectors: BTreeSet::new(),
+            templates: Vec::new(),
+            expiry_ms: BTreeMap::new(),
+        };
+        for rule in policy.rules() {
+            reader.charge(rule.weight())?;
+            let grants = rule.grant.capabilities.grants_any();
+            reduced.grants |= grants;
+            reduced.selectors.extend(rule.selectors.iter().copied().map(String::from));
+            reduced.expiry_ms.extend(rule.expires_ms.map(|ms| (rule.position, ms)));
+            reduced.templates.extend((grants && !rule.selectors.is_empty()).then_some(rule.path));
+        }
+        self.policies.insert(name, Arc::new(reduced));
+        Ok(())
+    }
+
+    /// The policies that have a rule in the area.
+    pub(crate) fn relevant(&self) -> BTreeSet<String> {
+        self.policies.keys().cloned().collect()
+    }
+
+    /// The policies that grant something in the area.
+    pub(crate) fn granting(&self) -> BTreeSet<String> {
+        self.policies
+            .iter()
+            .filter(|(_, policy)| policy.grants)
+            .map(|(name, _)| name.clone())
+            .collect()
+    }
+
+    pub(crate) fn expiry_ms(&self, source: &Source) -> Option<u64> {
+        self.policies.get(&*source.policy)?.expiry_ms.get(&source.position).copied()
+    }
+
+    /// The path of a namespace, relative to that of the policies.
+    pub(crate) fn base<'n>(&self, namespace: &'n NamespaceRecord) -> &'n str {
+        namespace.below(&self.home.path).unwrap_or_default()
+    }
+
+    /// The callers that a subject stands for, those without assumptions first. Templates are solved
+    /// for `paths`. Without paths, membership is assumed in each group that a template names.
+    pub(crate) fn callers(&self, subject: &Subject, paths: &[String]) -> Vec<Caller> {
+        let names = subject.policies.iter().cloned();
+        let sets: Vec<Arc<[String]>> = match subject.kind {
+            Kind::TokenRole => names
+                .filter(|name| self.policies.contains_key(name))
+                .map(|name| Arc::from([name]))
+                .collect(),
+            _ => vec![names.collect()],
+        };
+        let mut callers = Vec::new();
+        for policies in sets {
+            let mut all = BTreeSet::from([Assumed::new()]);
+            for (_, reduced) in self.among(&policies).filter(|_| subject.is_collective()) {
+                for text in &reduced.templates {
+                    all.extend(paths.iter().filter_map(|path| template::solve(text, path)));
+                }
+                let of_groups = reduced
+                    .selectors
+                    .iter()
+                    .filter(|one| paths.is_empty() && template::group_of(one).is_some());
+                all.extend(of_groups.map(|one| Assumed::from([(one.clone(), "*".to_owned())])));
+            }
+            callers.extend(
+                all.into_iter().map(|assumed| Caller { policies: policies.clone(), assumed }),
+            );
+        }
+        callers.sort_by_key(|caller| caller.assumed.len());
+        callers
+    }
+
+    /// A caller's ACL in `namespace`, which is that of the policies or a descendant.
+    pub(crate) fn acl(
+        &mut self,
+        reader: &mut Reader<'_>,
+        groups: &Groups,
+        subject: &mut Subject,
+        caller: &Caller,
+        namespace: &NamespaceRecord,
+    ) -> Result<Compiled, Error> {
+        if let Some(token) = &subject.inheriting {
+            let mut key = vec![
+                rows::encode(&token.login_private),
+                namespace.path.clone(),
+                token.entity_id.clone(),
+            ];
+            key.extend_from_slice(&token.policies);
+            return self.cached(key, |this| this.compile_inheriting(reader, token, namespace));
+        }
+        let selectors: Vec<&String> =
+            self.among(&caller.policies).flat_map(|(_, one)| &one.selectors).collect();
+        if selectors.iter().any(|selector| template::needs_resolving(selector)) {
+            subject.resolve(&mut reader.tx)?;
+        }
+        let assumes = subject.is_collective() && !selectors.is_empty();
+        let assumed = assumes.then(|| assume(groups, subject, &selectors, &caller.assumed));
+        let view = assumed.as_ref().or(subject.entity.as_ref());
+
+        // The empty strings separate the parts, and these keys from those of inheriting tokens.
+        let mut key = vec![String::new(), namespace.path.clone()];
+        key.extend(self.among(&caller.policies).map(|(name, _)| name.clone()));
+        key.push(String::new());
+        key.extend(
+            selectors
+                .iter()
+                .map(|one| view.and_then(|view| view.value(one)).unwrap_or_default().to_owned()),
+        );
+        self.cached(key, |this| Ok(this.compile(caller, view, namespace, reader.now_ms)))
+    }
+
+    fn compile(
+        &self,
+        caller: &Caller,
+        view: Option<&IdentityView>,
+        namespace: &NamespaceRecord,
+        now_ms: u64,
+    ) -> Arc<Acl> {
+        let base = self.base(namespace);
+        let policies = self.among(&caller.policies).map(|(_, reduced)| {
+            match base.is_empty() || reduced.revision.reaches(namespace.made_after) {
+                true => reduced.policy.clone(),
+                false => Arc::new(Policy::clone(&reduced.policy).without_capabilities()),
+            }
+        });
+        Arc::new(Acl::compile(&policies.collect::<Vec<_>>(), view, now_ms).for_namespace(base))
+    }
+
+    /// The token's creators may belong to other entities and namespaces, so the kernel compiles it.
+    fn compile_inheriting(
+        &self,
+        reader: &mut Reader<'_>,
+        token: &TokenRecord,
+        namespace: &NamespaceRecord,
+    ) -> Result<Arc<Acl>, Error> {
+        let mut tx = transaction::aside(&reader.kernel.barrier, &mut reader.tx);
+        if let Some((name, text)) = self.draft.clone() {
+            rows::write(
+                &mut tx,
+                &rows::policy(&name),
+                &PolicyRecord { text, ..PolicyRecord::default() },
+            )?;
+        }
+        authorization::uncached_token_acl(reader.kernel, token, namespace, reader.now_ms, &mut tx)
+    }
+
+    fn cached(
+        &mut self,
+        key: Vec<String>,
+        compile: impl FnOnce(&Self) -> Result<Arc<Acl>, Error>,
+    ) -> Result<Compiled, Error> {
+        if let Some(compiled) = self.acls.get(&key) {
+            return Ok(compiled.clone());
+        }
+        if self.acl_bytes > ACL_BYTES_MAX {
+            (self.acls, self.acl_bytes) = (BTreeMap::new(), 0);
+        }
+        self.compilations += 1;
+        let compiled = Compiled { acl: compile(self)?, id: self.compilations };
+        self.acl_bytes +=
+            layers(&compiled.acl).map(Acl::weight).sum::<usize>() + weight::of_strings(&key);
+        self.acls.insert(key, compiled.clone());
+        Ok(compiled)
+    }
+
+    fn among<'a>(
+        &'a self,
+        names: &'a [String],
+    ) -> impl Iterator<Item = (&'a String, &'a Arc<Reduced>)> {
+        names.iter().filter_map(|name| self.policies.get_key_value(name))
+    }
+}
+
+/// An ACL, and those whose restrictions it inherits.
+pub(crate) fn layers(acl: &Acl) -> impl Iterator<Item = &Acl> {
+    std::iter::once(acl).chain(acl.ancestors().iter().map(conclave_policy::Ancestor::acl))
+}
+
+/// The patterns that are denied because a template could not be rendered.
+pub(crate) fn withheld(acl: &Acl) -> BTreeSet<String> {
+    layers(acl).flat_map(Acl::withheld_prefixes).map(|prefix| [prefix, "*"].concat()).collect()
+}
+
+/// An identity with the assumed values, and placeholders for the rest. Groups keep their real values.
+fn assume(
+    groups: &Groups,
+    subject: &Subject,
+    selectors: &[&String],
+    assumed: &Assumed,
+) -> IdentityView {
+    let named = assumed.keys().filter_map(|selector| groups.find(template::group_of(selector)?));
+    let direct: Vec<_> = named.chain(subject.groups.iter().copied()).collect();
+    let mut view = IdentityView { groups: groups.views(&direct), ..IdentityView::default() };
+    for &selector in selectors {
+        if let Some(field) = template::field(&mut view, selector) {
+            *field =
+                assumed.get(selector).cloned().unwrap_or_else(|| template::placeholder(selector));
+        }
+    }
+    view
+}
+
+/// Reaching this size clears the compiled ACLs.
+const ACL_BYTES_MAX: usize = 8 << 20;

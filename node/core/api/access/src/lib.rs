@@ -1,0 +1,59 @@
+//! Access reviews: who can use a path, what a subject can do, what a policy change would do, and
+//! the hygiene report.
+//!
+//! A *subject* is an entity, a group, an auth role or a token. A review scans the subjects of a
+//! namespace, and keeps no index.
+//!
+//! - `conclave-policy` makes every decision. This crate only selects the rules and paths to
+//!   evaluate, and may select too many but never too few.
+//! - A response covers only namespaces in which the caller may send the same request.
+//! - Work runs in short slices on worker threads, within a memory budget (`reader.rs`).
+//!
+//! Engines are read through their routes, so the crate knows none of their records.
+
+// Handlers.
+mod dry_run;
+mod what_can;
+mod who_can;
+
+// Decisions.
+mod escalation;
+mod evaluator;
+mod grant;
+mod probe;
+
+// Subjects.
+mod directory;
+mod groups;
+mod roles;
+mod subject;
+
+// Building blocks.
+mod page;
+mod pattern;
+mod reader;
+mod template;
+
+use conclave_kernel::endpoint::{Endpoint, post};
+
+/// The routes of access reviews. They use POST, which keeps secrets' paths out of URLs.
+pub fn routes() -> Vec<Endpoint> {
+    let routes = [
+        post(
+            who_can::ROUTE,
+            "List who can use a path, or could gain access to it.",
+            who_can::serve,
+        ),
+        post(
+            "sys/access/what-can",
+            "List what an entity, group, role or token can do.",
+            what_can::serve,
+        ),
+        post(
+            "sys/access/dry-run",
+            "List who would gain or lose access if a policy were written.",
+            dry_run::serve,
+        ),
+    ];
+    routes.map(Endpoint::read_only).into()
+}

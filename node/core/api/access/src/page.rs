@@ -1,0 +1,118 @@
+//! One sorted page of a report whose rows are found in any order.
+
+use std::collections::BTreeMap;
+
+use conclave_kernel::{Error, Response};
+use conclave_mount::fields::{Integer, StringList};
+use serde::Serialize;
+use serde_json::value::{RawValue, to_raw_value};
+
+/// Keeps the first rows after a cursor, and counts all rows by kind.
+pub(crate) struct Page {
+    after: String,
+    limit: usize,
+    rows: BTreeMap<String, Box<RawValue>>,
+    bytes: usize,
+    /// The smallest key that did not fit.
+    end: Option<String>,
+    /// Has an entry for each requested kind.
+    pub(crate) counts: BTreeMap<&'static str, u64>,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Page {
+    pub(crate) fn new(
+        kinds: &[&'static str],
+        after: Option<String>,
+        limit: Option<Integer>,
+    ) -> Result<Self, Error> {
+        let limit = match limit {
+            None | Some(Integer(0)) => ROWS_DEFAULT,
+            Some(Integer(limit @ ..=ROWS_MAX)) => limit as usize,
+            Some(_) => return Err(Error::invalid(format!("'limit' must be at most {ROWS_MAX}"))),
+        };
+        let (after, counts) =
+            (after.unwrap_or_default(), kinds.iter().map(|kind| (*kind, 0)).collect());
+        Ok(Self {
+            after,
+            limit,
+            rows: BTreeMap::new(),
+            bytes: 0,
+            end: None,
+            counts,
+            warnings: Vec::new(),
+        })
+    }
+
+    pub(crate) fn wants(&self, kind: &str) -> bool {
+        self.counts.contains_key(kind)
+    }
+
+    /// Counts a row, and builds it if it may be on this page. `key` must be unique in its kind.
+    pub(crate) fn add<T: Serialize>(
+        &mut self,
+        kind: &str,
+        key: &[&str],
+        row: impl FnOnce() -> T,
+    ) -> Result<(), Error> {
+        let Some(count) = self.counts.get_mut(kind) else { return Ok(()) };
+        *count += 1;
+        let key = [kind, &key.join("\t")].join("\t");
+        if key <= self.after || self.end.as_ref().is_some_and(|end| key >= *end) {
+            return Ok(());
+        }
+        let row =
+            to_raw_value(&row()).map_err(|_| Error::internal("a row cannot be written as JSON"))?;
+        self.bytes += row.get().len();
+        self.rows.insert(key, row);
+        while (self.rows.len() > self.limit || (self.bytes > BYTES_MAX && self.rows.len() > 1))
+            && let Some((key, row)) = self.rows.pop_last()
+        {
+            self.bytes -= row.get().len();
+            self.end = Some(key);
+        }
+        Ok(())
+    }
+
+    /// The response with the rows in `field`, beside the fields of `summary`.
+    pub(crate) fn into_response(
+        self,
+        field: &str,
+        summary: impl Serialize,
+    ) -> Result<Response, Error> {
+        #[derive(Serialize)]
+        struct View<'a, T> {
+            #[serde(flatten)]
+            summary: T,
+            counts: &'a BTreeMap<&'static str, u64>,
+            #[serde(flatten)]
+            rows: BTreeMap<&'a str, Vec<&'a RawValue>>,
+            next: &'a str,
+        }
+        let next = self.end.as_ref().and(self.rows.keys().next_back()).map_or("", String::as_str);
+        let rows = BTreeMap::from([(field, self.rows.values().map(Box::as_ref).collect())]);
+        let response = Response::json(&View { summary, counts: &self.counts, rows, next })?;
+        Ok(Response { warnings: self.warnings, ..response })
+    }
+}
+
+/// The values that a request's `field` selects from `all`. An empty field selects all.
+pub(crate) fn select(
+    field: &str,
+    given: Option<StringList>,
+    all: &[&'static str],
+) -> Result<Vec<&'static str>, Error> {
+    let StringList(given) = given.unwrap_or_default();
+    if given.iter().any(|name| !all.contains(&name.as_str())) {
+        return Err(Error::invalid(format!("'{field}' may contain only {}", all.join(", "))));
+    }
+    Ok(all
+        .iter()
+        .copied()
+        .filter(|one| given.is_empty() || given.iter().any(|name| name == one))
+        .collect())
+}
+
+const ROWS_DEFAULT: usize = 1000;
+const ROWS_MAX: u64 = 10_000;
+const BYTES_MAX: usize = 3 << 20;

@@ -1,0 +1,194 @@
+//! Reads a whole namespace without stalling or exhausting the node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_barrier::{Path, ScanCursor, Transaction};
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::transaction::{READ_BATCH, aside};
+use conclave_kernel::{Error, ErrorCode, Kernel, Operation, errors};
+use conclave_mount::{Page, Request};
+use prost::Message;
+use serde_json::Value;
+
+/// One report's access to storage, with its budgets of time and memory.
+pub(crate) struct Reader<'k> {
+    pub(crate) kernel: &'k Kernel,
+    /// It is never committed, and is replaced regularly so that its read set stays small.
+    pub(crate) tx: Transaction,
+    pub(crate) now_ms: u64,
+    /// Whether it moves on to newer states. A long scan on one view would outlive that view.
+    pub(crate) follows_writes: bool,
+    slice_start: Duration,
+    bytes: usize,
+    _slot: Box<dyn Send + Sync + 'k>,
+}
+
+impl<'k> Reader<'k> {
+    /// Waits for the namespace's report slot, and moves the request to a worker thread.
+    pub(crate) async fn for_request(cx: &mut Context<'k>) -> Self {
+        let (kernel, call) = (cx.kernel, cx.call);
+        let slot = kernel.report_slots.acquire(&call.location.namespace.path).await;
+        if kernel.workers.offload() {
+            conclave_ports::yield_once().await;
+        }
+        Self {
+            _slot: Box::new(slot),
+            ..Self::new(kernel, aside(&kernel.barrier, cx.tx), call.now_ms)
+        }
+    }
+
+    pub(crate) fn new(kernel: &'k Kernel, tx: Transaction, now_ms: u64) -> Self {
+        let slice_start = kernel.ports.clock.monotonic();
+        Self {
+            kernel,
+            tx,
+            now_ms,
+            follows_writes: false,
+            slice_start,
+            bytes: 0,
+            _slot: Box::new(()),
+        }
+    }
+
+    /// Yields to other requests if the time slice is used up. Every unbounded loop calls it.
+    pub(crate) async fn step(&mut self) -> Result<(), Error> {
+        let kernel = self.kernel;
+        if kernel.ports.clock.monotonic() < self.slice_start + SLICE {
+            return Ok(());
+        }
+        conclave_ports::yield_once().await;
+        self.slice_start = kernel.ports.clock.monotonic();
+        if self.follows_writes {
+            let namespace = std::mem::replace(&mut self.tx, kernel.transaction()).namespace();
+            return kernel.enter(&mut self.tx, namespace);
+        }
+        self.tx = aside(&kernel.barrier, &mut self.tx);
+        Ok(())
+    }
+
+    /// Accounts for memory that the report keeps.
+    pub(crate) fn charge(&mut self, bytes: usize) -> Result<(), Error> {
+        self.bytes += bytes;
+        if self.bytes <= BYTES_MAX {
+            return Ok(());
+        }
+        let message = format!(
+            "the report needs more than {} MiB for rules, groups and roles; split the namespace",
+            BYTES_MAX >> 20
+        );
+        Err(Error::new(ErrorCode::TooLarge, message))
+    }
+
+    /// The data of a GET to a mount; `null` if there is none.
+    pub(crate) async fn get(
+        &mut self,
+        mount: &MountRecord,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Value, Error> {
+        let query = query.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+        let request = Request { query, ..self.request(mount, Operation::Read, path) };
+        Ok(self.send(mount, &request).await?.0)
+    }
+
+    fn request(&self, mount: &MountRecord, operation: Operation, path: &str) -> Request {
+        let mut view = mount.view(&self.kernel.settings);
+        // The filter would hide every name from a request without a caller.
+        view.options.remove("list_filter");
+        Request { operation, ..Request::internal(path, self.now_ms, Arc::new(view)) }
+    }
+
+    /// Returns the response's data, and whether its list continues.
+    async fn send(
+        &mut self,
+        mount: &MountRecord,
+        request: &Request,
+    ) -> Result<(Value, bool), Error> {
+        self.step().await?;
+        match self.kernel.read_mount(&mut self.tx, mount, request).await {
+            Ok(response) => {
+                let data = serde_json::from_slice(response.data.as_deref().unwrap_or(b"null"));
+                Ok((
+                    data.map_err(|_| Error::internal("an engine's response is not JSON"))?,
+                    response.has_more,
+                ))
+            }
+            Err(error) if error.code == ErrorCode::NotFound => Ok((Value::Null, false)),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// The records of one of the core's directories, in any order.
+pub(crate) struct Records {
+    directory: Path,
+    cursor: Option<ScanCursor>,
+    has_more: bool,
+    page: Vec<Bytes>,
+}
+
+impl Records {
+    pub(crate) fn of(directory: Path) -> Self {
+        Self { directory, cursor: None, has_more: true, page: Vec::new() }
+    }
+
+    pub(crate) async fn next<T: Message + Default>(
+        &mut self,
+        reader: &mut Reader<'_>,
+    ) -> Result<Option<T>, Error> {
+        reader.step().await?;
+        while self.page.is_empty() && self.has_more {
+            let page = reader.tx.scan_values(&self.directory, self.cursor.as_ref(), READ_BATCH);
+            (self.page, self.cursor) = page.map_err(errors::from_barrier)?;
+            self.has_more = self.cursor.is_some();
+        }
+        let record = self.page.pop().map(T::decode).transpose();
+        record.map_err(|error| Error::internal(format!("cannot decode a record: {error}")))
+    }
+}
+
+/// The keys of a mount's LIST or SCAN, across all pages.
+pub(crate) struct Keys<'m> {
+    mount: &'m MountRecord,
+    request: Request,
+    has_more: bool,
+    page: Vec<String>,
+}
+
+impl<'m> Keys<'m> {
+    pub(crate) fn of(
+        reader: &Reader<'_>,
+        mount: &'m MountRecord,
+        operation: Operation,
+        path: &str,
+    ) -> Self {
+        let page = Page::default().at_most(PAGE_KEYS);
+        let request = Request { page, ..reader.request(mount, operation, path) };
+        Self { mount, request, has_more: true, page: Vec::new() }
+    }
+
+    pub(crate) async fn next(&mut self, reader: &mut Reader<'_>) -> Result<Option<String>, Error> {
+        if self.page.is_empty() && self.has_more {
+            let (data, has_more) = reader.send(self.mount, &self.request).await?;
+            (self.page, self.has_more) = (strings(&data["keys"]), has_more);
+            self.request.page.after = self.page.last().cloned();
+        }
+        Ok(self.page.pop())
+    }
+}
+
+/// The items of a JSON list, or of a comma-separated string.
+pub(crate) fn strings(value: &Value) -> Vec<String> {
+    match value {
+        Value::Array(items) => items.iter().filter_map(Value::as_str).map(String::from).collect(),
+        Value::String(text) => text.split_terminator(',').map(String::from).collect(),
+        _ => Vec::new(),
+    }
+}
+
+const SLICE: Duration = Duration::from_millis(2);
+const BYTES_MAX: usize = 128 << 20;
+const PAGE_KEYS: usize = 1000;

@@ -1,0 +1,80 @@
+//! Identities for subjects that have none. A role's templated rule applies to whoever logs in, so a
+//! review assumes the identity values with which the rule would match.
+
+use std::collections::BTreeMap;
+
+use conclave_policy::IdentityView;
+
+/// Assumed identity values, by selector.
+pub(crate) type Assumed = BTreeMap<String, String>;
+
+/// The values that would make `template` match `path`. It is a guess that the evaluator checks.
+pub(crate) fn solve(template: &str, path: &str) -> Option<Assumed> {
+    let mut pieces = template.trim_end_matches('*').split("{{");
+    let (mut shape, mut selectors) = (pieces.next()?.to_owned(), Vec::new());
+    for piece in pieces {
+        let (selector, text) = piece.split_once("}}")?;
+        selectors.push(selector.trim().to_owned());
+        shape.extend([VALUE, text]);
+    }
+    let (mut segments, mut values) = (path.split('/'), Vec::new());
+    for part in shape.split('/') {
+        let mut rest = segments.next()?;
+        let mut texts = part.split(VALUE);
+        if part != "+" {
+            rest = rest.strip_prefix(texts.next()?)?;
+            let texts: Vec<_> = texts.collect();
+            for (index, text) in texts.iter().enumerate() {
+                let first = rest.chars().next()?.len_utf8();
+                let is_last = index + 1 == texts.len();
+                let end = first
+                    + if is_last { rest[first..].rfind(text) } else { rest[first..].find(text) }?;
+                values.push(rest[..end].to_owned());
+                rest = &rest[end + text.len()..];
+            }
+        }
+    }
+    Some(selectors.into_iter().zip(values).collect())
+}
+
+/// A value that shows in a rendered path which selector it stands for.
+pub(crate) fn placeholder(selector: &str) -> String {
+    format!("<{}>", selector.replace(['/', '*', '+'], "_"))
+}
+
+/// The field that an entity's or alias's selector reads, created if necessary.
+pub(crate) fn field<'v>(view: &'v mut IdentityView, selector: &str) -> Option<&'v mut String> {
+    let selector = selector.strip_prefix("identity.entity.")?;
+    match selector.split_once('.').unwrap_or((selector, "")) {
+        ("id", "") => Some(&mut view.id),
+        ("name", "") => Some(&mut view.name),
+        ("metadata", key) => Some(view.metadata.entry(key.into()).or_default()),
+        ("aliases", rest) => {
+            let (accessor, rest) = rest.split_once('.')?;
+            let alias = view.aliases.entry(accessor.into()).or_default();
+            match rest.split_once('.').unwrap_or((rest, "")) {
+                ("id", "") => Some(&mut alias.id),
+                ("name", "") => Some(&mut alias.name),
+                ("metadata", key) => Some(alias.metadata.entry(key.into()).or_default()),
+                ("custom_metadata", key) => {
+                    Some(alias.custom_metadata.entry(key.into()).or_default())
+                }
+                _ => None,
+            }
+        }
+        _ => None,
+    }
+}
+
+/// The ID or name of the group that a selector reads.
+pub(crate) fn group_of(selector: &str) -> Option<&str> {
+    selector.strip_prefix("identity.groups.")?.split('.').nth(1)
+}
+
+/// Whether a selector reads more than the entity's own record.
+pub(crate) fn needs_resolving(selector: &str) -> bool {
+    selector.starts_with("identity.entity.aliases.") || group_of(selector).is_some()
+}
+
+/// Marks a value's position. No path contains it.
+const VALUE: &str = "\0";

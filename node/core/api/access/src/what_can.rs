@@ -1,0 +1,168 @@
+//! `sys/access/what-can`: everything that one subject can do.
+
+use std::collections::BTreeSet;
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::identity::{self, ENTITIES, name_key};
+use conclave_kernel::{Error, Response};
+use conclave_mount::fields::Integer;
+use conclave_policy::{Acl, Capability, MergedRule};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use crate::directory::Directory;
+use crate::escalation::{AdminPaths, Escalations};
+use crate::evaluator::{Caller, Evaluator};
+use crate::grant::Grant;
+use crate::page::Page;
+use crate::pattern::{self, Area};
+use crate::reader::Reader;
+use crate::subject::{Kind, Subject};
+use crate::{probe, roles};
+
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// An entity's name or ID.
+    entity: Option<String>,
+    /// A group's name or ID.
+    group: Option<String>,
+    /// The path of a role or user, such as `auth/approle/role/web`.
+    role: Option<String>,
+    /// A token's accessor.
+    accessor: Option<String>,
+    /// The `next` value of the previous page.
+    after: Option<String>,
+    /// The page size, up to 10,000. Defaults to 1,000.
+    limit: Option<Integer>,
+}
+
+pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let mut page = Page::new(&[GRANT], body.after.clone(), body.limit)?;
+    let reader = &mut Reader::for_request(cx).await;
+    let home = cx.call.location.namespace.clone();
+    let mut directory = Directory::load(reader, &BTreeSet::new()).await?;
+    let roles = roles::load(reader, None).await?;
+    let mut subject = find(cx, reader, &mut directory, &roles, &body)?;
+    let mut admin = AdminPaths::load(reader, home.clone())?;
+    for role in &roles {
+        reader.step().await?;
+        if role.assigns_entities || !role.policies.is_subset(&subject.policies) {
+            admin.add_role(reader, role)?;
+        }
+    }
+    if subject.kind == Kind::Entity {
+        page.warnings.push(
+            "an entity's tokens also have the policies of the role or user that it logs in with"
+                .into(),
+        );
+    }
+
+    let names = subject.policies.iter().cloned().collect();
+    let mut evaluator = Evaluator::load(reader, home.clone(), names, &Area::everything()).await?;
+    let (groups, wall) = (&directory.groups, cx.kernel.wall_time(reader.now_ms));
+    let (mut escalations, mut seen) = (Escalations::new(), BTreeSet::new());
+    for caller in evaluator.callers(&subject, &[]) {
+        let acl = evaluator.acl(reader, groups, &mut subject, &caller, &home)?.acl;
+        // Each policy of a token role is listed by itself.
+        let policy = caller.policies.first().cloned().unwrap_or_default();
+        for pattern in patterns(reader, &acl).await? {
+            reader.step().await?;
+            if !seen.insert((pattern.clone(), policy.clone())) {
+                continue;
+            }
+            for grant in grants(&acl, &pattern, &caller) {
+                let key = [pattern.as_str(), &policy, grant.capabilities[0].name()];
+                page.add(GRANT, &key, || grant.view(&subject, &evaluator, groups, wall))?;
+            }
+        }
+        admin.find(reader, &mut subject, &caller, &acl, "", &mut escalations).await?;
+    }
+    let escalations: Value = escalations
+        .iter()
+        .map(|(method, grant)| method.view(grant.view(&subject, &evaluator, groups, wall)))
+        .collect();
+    let summary = json!({"subject": subject.view(&home.path), "policies": subject.policies, "escalations": escalations});
+    page.into_response("grants", summary)
+}
+
+fn find(
+    cx: &mut Context<'_>,
+    reader: &mut Reader<'_>,
+    directory: &mut Directory,
+    roles: &[Subject],
+    body: &Body,
+) -> Result<Subject, Error> {
+    let missing =
+        |field: &str| Error::invalid(format!("'{field}' was not found in this namespace"));
+    let disabled = || Error::invalid("the entity is disabled or deleted, so it has no access");
+    let fields = [&body.entity, &body.group, &body.role, &body.accessor];
+    match fields.map(|field| field.as_deref().filter(|text| !text.is_empty())) {
+        [Some(name), None, None, None] => {
+            let by_id = identity::entity(&mut reader.tx, name)?;
+            let entity = by_id
+                .or(ENTITIES.find(&mut reader.tx, &name_key(name))?)
+                .ok_or_else(|| missing("entity"))?;
+            directory.include(reader, &entity.id)?;
+            directory.entity(entity).ok_or_else(disabled)
+        }
+        [None, Some(name), None, None] => {
+            Ok(directory.group(directory.groups.find(name).ok_or_else(|| missing("group"))?))
+        }
+        [None, None, Some(path), None] => {
+            let path = path.trim_matches('/');
+            let any_case =
+                || roles.iter().find(|role| role.id.to_lowercase() == path.to_lowercase());
+            let role = roles.iter().find(|role| role.id == path).or_else(any_case);
+            role.cloned().ok_or_else(|| {
+                Error::invalid("'role' was not found; give its path, such as auth/approle/role/web")
+            })
+        }
+        [None, None, None, Some(accessor)] => {
+            let (_, token) = conclave_token_api::find_accessor(cx, accessor)?;
+            directory.include(reader, &token.entity_id)?;
+            directory.token(reader, token)?.ok_or_else(disabled)
+        }
+        _ => Err(Error::invalid("specify one of 'entity', 'group', 'role' and 'accessor'")),
+    }
+}
+
+/// The patterns of the ACL's rules, and the parts of them in which something else restricts access.
+async fn patterns(reader: &mut Reader<'_>, acl: &Acl) -> Result<BTreeSet<String>, Error> {
+    let mut restrictions = crate::evaluator::withheld(acl);
+    for ancestor in acl.ancestors() {
+        restrictions.extend(ancestor.acl().rules().iter().map(|rule| rule.pattern.text()));
+    }
+    let mut patterns = BTreeSet::from_iter(acl.is_root().then(|| "*".to_owned()));
+    for rule in acl.rules() {
+        reader.step().await?;
+        let own = rule.pattern.text();
+        let parts: Vec<_> =
+            restrictions.iter().filter_map(|other| pattern::intersect(&own, other)).collect();
+        reader.charge(conclave_policy::weight::of_strings(&parts))?;
+        patterns.extend(parts);
+        patterns.insert(own);
+    }
+    Ok(patterns)
+}
+
+/// What the ACL allows on a pattern's paths, where no other pattern takes precedence.
+fn grants(acl: &Acl, pattern: &str, caller: &Caller) -> Vec<Grant> {
+    let examples = pattern::examples(pattern, pattern::DEPTH_MAX);
+    let is_own = |rule: &MergedRule| rule.pattern.text() == pattern;
+    let own =
+        examples.iter().find(|path| acl.deciding_rule(path, Capability::Read).is_some_and(is_own));
+    let path = own.unwrap_or(&examples[0]);
+    let mut grants = Vec::new();
+    for capability in probe::grantable() {
+        if let Some(permission) = probe::on_example(acl, path, capability) {
+            Grant::new(pattern.into(), capability, permission, caller).add_to(&mut grants);
+        }
+    }
+    if grants.is_empty() {
+        grants.push(Grant::denial(pattern.into(), acl.deciding_rule(path, Capability::Read)));
+    }
+    grants
+}
+
+const GRANT: &str = "grant";

@@ -1,0 +1,85 @@
+//! Who could grant access to themselves.
+
+use conclave_core::testing::client_token;
+use serde_json::json;
+
+use crate::{bench, column, readers, review, role, rule, subject};
+
+#[test]
+fn only_writes_that_lead_to_access_are_escalations() {
+    let bench = bench();
+    role(&bench, "web", "reader");
+    role(&bench, "idle", "");
+    for (name, allowed) in [("readers", "read*"), ("others", "other*")] {
+        bench
+            .write(&format!("auth/token/roles/{name}"), &json!({"allowed_policies_glob": allowed}))
+            .unwrap();
+    }
+    bench.create("identity/entity", &json!({"name": "ada", "policies": "own"}));
+    for (path, capabilities, expected) in [
+        ("sys/policies/acl/own", "update", "write_policy"),
+        ("sys/policy/def*", "update", "write_policy"),
+        ("sys/policies/acl/other", "update", ""),
+        ("sys/policies/acl/*", "read list", ""),
+        ("auth/token/create", "update", ""),
+        ("auth/token/create", "update sudo", "create_token"),
+        ("auth/token/create/readers", "update", "assume_role"),
+        ("auth/token/create/others", "update", ""),
+        ("auth/approle/role/+/secret-id", "update", "assume_role"),
+        ("auth/approle/role/WEB/secret-id", "update", "assume_role"),
+        ("auth/approle/role/idle/secret-id", "update", ""),
+        ("auth/+/users/team-*", "create", "write_role"),
+        ("identity/entity/id/{{identity.entity.id}}", "update", "write_entity"),
+        ("identity/entity/name/bob", "update", ""),
+        ("identity/group/name/Any", "update", "write_group"),
+        ("sys/auth/*", "update sudo", "configure_auth"),
+        ("sys/remount", "update sudo", "move_mount"),
+    ] {
+        bench.write_policy("own", &rule(path, capabilities));
+        let ada = subject(&readers(&bench, "secret/app"), "ada");
+        assert_eq!(
+            column(&ada["escalations"], "method").concat(),
+            expected,
+            "{path} {capabilities}"
+        );
+    }
+}
+
+#[test]
+fn escalation_follows_a_chain_of_roles_until_a_rule_denies_it() {
+    let bench = bench();
+    role(&bench, "b", "reader");
+    for (name, next) in [("c", "b"), ("a", "c"), ("d", "a")] {
+        bench.write_policy(name, &rule(&format!("auth/approle/role/{next}/secret-id"), "update"));
+        role(&bench, name, name);
+    }
+    let last = || subject(&readers(&bench, "secret/app"), "auth/approle/role/d");
+    assert_eq!(column(&last()["escalations"], "path"), ["auth/approle/role/a/secret-id"]);
+    let reverse = review(&bench, "what-can", &json!({"role": "auth/approle/role/D"}));
+    assert_eq!(reverse["escalations"], last()["escalations"]);
+
+    bench.write_policy("stop", &rule("auth/approle/role/b/secret-id", "deny"));
+    role(&bench, "c", "c,stop");
+    assert!(last().is_null());
+}
+
+#[test]
+fn deleting_a_deny_policy_is_an_escalation_that_works() {
+    let bench = bench();
+    bench.write_policy(
+        "fence",
+        &[rule("secret/data/app", "deny"), rule("sys/policies/acl/*", "delete")].concat(),
+    );
+    let [fenced, other] = ["reader,fence", "fence"]
+        .map(|policies| bench.log_in("ada", &json!({"policies": policies})));
+    let report = readers(&bench, "secret/app");
+    assert!(subject(&report, other["accessor"].as_str().unwrap()).is_null());
+    let found = subject(&report, fenced["accessor"].as_str().unwrap());
+    assert_eq!(column(&found["escalations"], "method"), ["delete_policy"]);
+
+    let path = column(&found["escalations"], "path")[0];
+    bench
+        .send_as(&client_token(&fenced), conclave_kernel::Operation::Delete, path, &json!({}))
+        .unwrap();
+    assert!(bench.can_read(&fenced, "app"));
+}

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_access::HygieneGauges;
 use conclave_barrier::{Barrier, NewBarrier};
 use conclave_history::History;
 use conclave_kernel::audit_devices::AuditHead;
@@ -223,6 +224,11 @@ impl Core {
     /// Runs one round of the leader's lease expiry and revocation. Returns whether more work is due.
     pub async fn tend_leases(self: &Arc<Self>) -> Result<bool, Error> {
         errors::contain_panic(leases::expire(self.kernel(), &self.revocations)).await
+    }
+
+    /// Counts the hygiene findings of all namespaces, and publishes them as metrics.
+    pub async fn refresh_hygiene(&self, gauges: &mut HygieneGauges) -> Result<(), Error> {
+        errors::contain_panic(Box::pin(gauges.refresh(self.kernel()))).await
     }
 
     /// Drops the keys of namespaces that were sealed or deleted through other nodes.

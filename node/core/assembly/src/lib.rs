@@ -12,6 +12,7 @@ mod maintenance;
 
 pub use self::core::Core;
 pub use ceremony_audit::{Ceremony, CeremonyTrail};
+pub use conclave_access::HygieneGauges;
 pub use conclave_audit as audit;
 pub use conclave_history as history;
 pub use conclave_kernel::audit_devices::{AuditHead, AuditSinks, NoAuditSinks, WantedDevice};

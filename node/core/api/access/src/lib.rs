@@ -13,6 +13,7 @@
 
 // Handlers.
 mod dry_run;
+mod hygiene;
 mod what_can;
 mod who_can;
 
@@ -36,6 +37,8 @@ mod template;
 
 use conclave_kernel::endpoint::{Endpoint, post};
 
+pub use hygiene::HygieneGauges;
+
 /// The routes of access reviews. They use POST, which keeps secrets' paths out of URLs.
 pub fn routes() -> Vec<Endpoint> {
     let routes = [
@@ -53,6 +56,11 @@ pub fn routes() -> Vec<Endpoint> {
             "sys/access/dry-run",
             "List who would gain or lose access if a policy were written.",
             dry_run::serve,
+        ),
+        post(
+            "sys/access/hygiene",
+            "Report what is unused, too old or about to expire.",
+            hygiene::serve,
         ),
     ];
     routes.map(Endpoint::read_only).into()

@@ -1,6 +1,7 @@
 //! Background work that reacts to Raft, the disk and the keyring, and maintains the core.
 
 mod halt;
+mod hygiene;
 mod leases;
 
 use std::sync::{Arc, Mutex};
@@ -82,6 +83,7 @@ impl Housekeeper {
             })
         });
         leases::spawn(&self.base);
+        hygiene::spawn(&self.base);
     }
 
     async fn run_round(self: &Arc<Self>, maintenance: &mut FailureStreak) {

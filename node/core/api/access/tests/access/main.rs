@@ -4,6 +4,7 @@
 
 mod agreement;
 mod escalation;
+mod hygiene;
 mod reviews;
 
 use std::sync::Arc;

@@ -48,6 +48,7 @@ pub(crate) fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
         mount.options.insert("version".into(), version.into());
     }
     check_version(&mount, &**engine)?;
+    super::tune::check_max_age(&mount, &mount.options)?;
     body.plugin.check()?;
     let external_entropy_access = matches!(body.external_entropy_access, Some(Boolean(true)));
     let mut warnings = no_effect([

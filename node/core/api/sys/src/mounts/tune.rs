@@ -210,12 +210,18 @@ pub(super) fn unused_options(
     mount: &MountRecord,
     options: &BTreeMap<String, String>,
 ) -> Vec<String> {
+    let has_versions = options
+        .get("version")
+        .or(mount.options.get("version"))
+        .is_some_and(|version| version == "2");
     let is_unused = |(name, value): (&String, &String)| {
-        !value.is_empty() && !["version", "list_filter"].contains(&name.as_str())
+        let is_read = ["version", "list_filter"].contains(&name.as_str())
+            || (has_versions && name == "max_age");
+        !value.is_empty() && !is_read
     };
     let has_unused = mount.kind == "kv" && options.iter().any(is_unused);
-    let warning =
-        "KV reads only the options \"version\" and \"list_filter\"; the others have no effect";
+    let warning = "KV reads only the options \"version\", \"list_filter\" and, in version 2, \
+                   \"max_age\"; the others have no effect";
     Vec::from_iter(has_unused.then(|| warning.to_owned()))
 }
 
@@ -300,6 +306,18 @@ fn check_token_type(mount: &MountRecord, kind: String) -> Result<String, Error> 
     }
 }
 
+/// Validates a KV mount's `max_age`, which the hygiene report reads.
+pub(super) fn check_max_age(
+    mount: &MountRecord,
+    options: &BTreeMap<String, String>,
+) -> Result<(), Error> {
+    let max_age = options.get("max_age").filter(|text| mount.kind == "kv" && !text.is_empty());
+    if max_age.is_some_and(|text| conclave_mount::parse_duration(text).is_none()) {
+        return Err(Error::invalid("the option 'max_age' must be a duration such as 90d"));
+    }
+    Ok(())
+}
+
 /// An empty value removes an option. The version can only be upgraded.
 fn set_options(
     kernel: &Kernel,
@@ -318,6 +336,7 @@ fn set_options(
             "a {kind} mount can only be upgraded from version {oldest} to {newest}"
         )));
     }
+    check_max_age(mount, &options)?;
     mount.options.extend(options);
     mount.options.retain(|_, value| !value.is_empty());
     Ok(())

@@ -1,0 +1,73 @@
+//! The hygiene report as metrics. They have no names or paths, only totals of the cluster.
+
+use conclave_barrier::NamespaceId;
+use conclave_kernel::{Error, Kernel, transaction};
+use conclave_mount::fields::Integer;
+use metrics::{Gauge, describe_gauge, gauge};
+
+use super::{Body, Report};
+use crate::reader::Reader;
+
+/// The published counts of findings. Dropping it sets them to zero, so that a former leader does
+/// not report stale ones.
+#[derive(Default)]
+pub struct HygieneGauges {
+    published: Vec<Gauge>,
+}
+
+impl HygieneGauges {
+    /// Runs the report with its default thresholds in every namespace, and publishes the totals.
+    ///
+    /// # Errors
+    /// The tokens or the list of namespaces cannot be read.
+    pub async fn refresh(&mut self, kernel: &Kernel) -> Result<(), Error> {
+        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+        let mut namespaces = vec![NamespaceId::ROOT];
+        for namespace in kernel.namespaces.at(&mut tx)?.all() {
+            namespaces.push(namespace.id()?);
+        }
+        drop(tx);
+        let body = Body { limit: Some(Integer(1)), ..Body::default() };
+        let mut report = Report::new(body, kernel.wall_time(now_ms))?;
+        let mut held =
+            report.check_tokens(&mut reader(kernel, NamespaceId::ROOT, now_ms)?, None).await?;
+        let mut skipped = 0_u32;
+        for namespace in namespaces {
+            let held = held.remove(&namespace).unwrap_or_default();
+            let check = async {
+                report.check_namespace(&mut reader(kernel, namespace, now_ms)?, held).await
+            };
+            // A sealed or oversized namespace must not hide the findings of the others.
+            skipped += u32::from(Box::pin(check).await.is_err());
+            conclave_ports::yield_once().await;
+        }
+        self.publish(&report, skipped);
+        Ok(())
+    }
+
+    fn publish(&mut self, report: &Report, skipped: u32) {
+        describe_gauge!("conclave_hygiene_findings", "Findings of the hygiene report");
+        describe_gauge!(
+            "conclave_hygiene_skipped_namespaces",
+            "Namespaces that the hygiene report could not read"
+        );
+        let mut values = vec![(gauge!("conclave_hygiene_skipped_namespaces"), f64::from(skipped))];
+        for (&kind, &count) in &report.page.counts {
+            values.push((gauge!("conclave_hygiene_findings", "kind" => kind), count as f64));
+        }
+        values.iter().for_each(|(gauge, value)| gauge.set(*value));
+        self.published = values.into_iter().map(|(gauge, _)| gauge).collect();
+    }
+}
+
+impl Drop for HygieneGauges {
+    fn drop(&mut self) {
+        self.published.iter().for_each(|gauge| gauge.set(0));
+    }
+}
+
+fn reader(kernel: &Kernel, namespace: NamespaceId, now_ms: u64) -> Result<Reader<'_>, Error> {
+    let mut reader = Reader::new(kernel, kernel.transaction(), now_ms);
+    reader.follows_writes = true;
+    kernel.enter(&mut reader.tx, namespace).map(|()| reader)
+}

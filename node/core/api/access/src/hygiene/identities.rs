@@ -1,0 +1,94 @@
+//! The findings about tokens and policies.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_barrier::NamespaceId;
+use conclave_kernel::identity::{ENTITIES, EntityRecord, GROUPS, GroupRecord};
+use conclave_kernel::policy_store::{self, DEFAULT_POLICY, ROOT_POLICY};
+use conclave_kernel::tokens::{self, TokenRecord};
+use conclave_kernel::{Error, rows};
+use conclave_policy::weight;
+
+use super::{NON_EXPIRING_TOKEN, ROOT_TOKEN, Report, UNUSED_POLICY};
+use crate::directory::is_live;
+use crate::reader::{Reader, Records};
+use crate::roles;
+use crate::subject::assignable;
+
+impl Report {
+    /// Checks the live tokens of one namespace, or of all. Returns the policies that apply to them.
+    pub(super) async fn check_tokens(
+        &mut self,
+        reader: &mut Reader<'_>,
+        only: Option<NamespaceId>,
+    ) -> Result<BTreeMap<NamespaceId, BTreeSet<String>>, Error> {
+        let mut held: BTreeMap<NamespaceId, BTreeSet<String>> = BTreeMap::new();
+        if ![ROOT_TOKEN, NON_EXPIRING_TOKEN, UNUSED_POLICY].iter().any(|kind| self.page.wants(kind))
+        {
+            return Ok(held);
+        }
+        let mut records = Records::of(rows::tokens());
+        while let Some(token) = records.next::<TokenRecord>(reader).await? {
+            let namespace = token.namespace()?;
+            if only.is_some_and(|only| only != namespace) || !is_live(reader, &token)? {
+                continue;
+            }
+            self.check_token(&token)?;
+            for token in tokens::creators(&token)?.into_iter().chain([token]) {
+                let (known, mut policies) =
+                    (held.entry(token.namespace()?).or_default(), token.policies);
+                policies.retain(|policy| !known.contains(policy));
+                reader.charge(weight::of_strings(&policies))?;
+                known.extend(policies);
+            }
+        }
+        Ok(held)
+    }
+
+    fn check_token(&mut self, token: &TokenRecord) -> Result<(), Error> {
+        let is_renewed_forever =
+            token.period_ms > 0 && token.explicit_max_ttl_ms == 0 && token.renewable;
+        let lifetime = match token.expires_ms {
+            0 => "never expires".to_owned(),
+            _ if is_renewed_forever => "is periodic and can be renewed forever".to_owned(),
+            ms if token.is_root() => format!("expires at {}", self.wall.format(ms)),
+            _ => return Ok(()),
+        };
+        let kind = if token.is_root() { ROOT_TOKEN } else { NON_EXPIRING_TOKEN };
+        self.add(
+            kind,
+            &token.accessor,
+            Some(self.wall.format(token.created_ms)),
+            &format!("{} {lifetime}", token.display_name),
+        )
+    }
+
+    pub(super) async fn check_policies(
+        &mut self,
+        reader: &mut Reader<'_>,
+        held: BTreeSet<String>,
+    ) -> Result<(), Error> {
+        let mut unused = &BTreeSet::from_iter(policy_store::names(&mut reader.tx)?) - &held;
+        let mut mark = |names: Vec<String>| names.iter().for_each(|name| _ = unused.remove(name));
+        mark(vec![ROOT_POLICY.into(), DEFAULT_POLICY.into()]);
+        for role in roles::load(reader, None).await? {
+            mark(role.direct_policies);
+        }
+        let (mut entities, mut groups) =
+            (Records::of(ENTITIES.directory()), Records::of(GROUPS.directory()));
+        while let Some(entity) = entities.next::<EntityRecord>(reader).await? {
+            mark(assignable(entity.policies));
+        }
+        while let Some(group) = groups.next::<GroupRecord>(reader).await? {
+            mark(assignable(group.policies));
+        }
+        for name in unused {
+            reader.step().await?;
+            if let Some(policy) = policy_store::load(&mut reader.tx, &name, reader.now_ms)? {
+                let time = (policy.modified_ms > 0).then(|| self.wall.format(policy.modified_ms));
+                self.add(UNUSED_POLICY, &name, time, "no entity, group, role or token has it")?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,153 @@
+//! `sys/access/hygiene`: what is unused, too old, too powerful or about to expire.
+
+mod gauges;
+mod identities;
+mod mounts;
+
+use std::collections::BTreeSet;
+
+use conclave_history::LastUses;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::wall_time::WallTime;
+use conclave_kernel::{Error, Response};
+use conclave_mount::fields::{DurationMs, Integer, StringList};
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+use crate::page::{Page, select};
+use crate::reader::Reader;
+
+pub use gauges::HygieneGauges;
+
+#[derive(Default, Deserialize, JsonSchema)]
+pub(crate) struct Body {
+    /// Report the secrets and roles that were not used for this long. Defaults to `90d`.
+    unused_for: Option<DurationMs>,
+    /// Report the certificates that expire within this time. Defaults to `30d`.
+    expiring_within: Option<DurationMs>,
+    /// The kinds of finding to report, such as `unread_secret`. Defaults to all.
+    kinds: Option<StringList>,
+    /// The `next` value of the previous page.
+    after: Option<String>,
+    /// The page size, up to 10,000. Defaults to 1,000.
+    limit: Option<Integer>,
+}
+
+pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    let mut report = Report::new(body, cx.kernel.wall_time(cx.call.now_ms))?;
+    let reader = &mut Reader::for_request(cx).await;
+    reader.follows_writes = true;
+    let namespace = reader.tx.namespace();
+    let held = report.check_tokens(reader, Some(namespace)).await?.remove(&namespace);
+    Box::pin(report.check_namespace(reader, held.unwrap_or_default())).await?;
+    let window = report.uses.as_ref().map(LastUses::window);
+    report.page.into_response("findings", json!({"window": window}))
+}
+
+struct Report {
+    page: Page,
+    wall: WallTime,
+    /// A use before this cluster time does not count.
+    cutoff_ms: u64,
+    expiring_within_ms: u64,
+    /// Of the current namespace; `None` if they are not needed or not recorded.
+    uses: Option<LastUses>,
+}
+
+impl Report {
+    fn new(body: Body, wall: WallTime) -> Result<Self, Error> {
+        let or_days = |given: Option<DurationMs>, days: u64| {
+            given.map(|DurationMs(ms)| ms).filter(|ms| *ms > 0).unwrap_or(days * DAY_MS)
+        };
+        Ok(Self {
+            page: Page::new(&select("kinds", body.kinds, &KINDS)?, body.after, body.limit)?,
+            wall,
+            cutoff_ms: wall.cluster_ms.saturating_sub(or_days(body.unused_for, 90)),
+            expiring_within_ms: or_days(body.expiring_within, 30),
+            uses: None,
+        })
+    }
+
+    /// Checks all but the tokens of the reader's namespace. `held` has the policies of its tokens.
+    async fn check_namespace(
+        &mut self,
+        reader: &mut Reader<'_>,
+        held: BTreeSet<String>,
+    ) -> Result<(), Error> {
+        if self.page.wants(UNREAD_SECRET) || self.page.wants(UNUSED_ROLE) {
+            let (kernel, namespace) = (reader.kernel, reader.tx.namespace());
+            self.set_uses(LastUses::load(kernel, namespace).await?);
+        }
+        let table = reader.kernel.mounts.at(&mut reader.tx)?;
+        for mount in Vec::from_iter(table.mounts()) {
+            self.check_mount(reader, mount).await?;
+        }
+        self.check_token_roles(reader, table.of_tokens())?;
+        if self.page.wants(UNUSED_POLICY) {
+            self.check_policies(reader, held).await?;
+        }
+        Ok(())
+    }
+
+    fn set_uses(&mut self, uses: LastUses) {
+        match uses.since_ms() {
+            None => self.warn(
+                "the access history is off, so unread secrets and unused roles are not reported"
+                    .into(),
+            ),
+            Some(since_ms) if since_ms > self.cutoff_ms => {
+                self.warn(format!(
+                    "the access history starts at {}; earlier use is unknown",
+                    self.wall.format(since_ms)
+                ));
+            }
+            Some(_) if !uses.window().is_complete() => self.warn(
+                "the access history has gaps, in which use is unknown; 'window' lists them".into(),
+            ),
+            Some(_) => {}
+        }
+        self.uses = Some(uses).filter(|uses| uses.since_ms().is_some());
+    }
+
+    /// Adds a finding with the time that it refers to.
+    fn add(
+        &mut self,
+        kind: &str,
+        name: &str,
+        time: Option<String>,
+        detail: &str,
+    ) -> Result<(), Error> {
+        self.page.add(
+            kind,
+            &[name],
+            || json!({"kind": kind, "name": name, "time": time, "detail": detail}),
+        )
+    }
+
+    fn warn(&mut self, warning: String) {
+        if self.page.warnings.len() < WARNINGS_MAX {
+            self.page.warnings.push(warning);
+        }
+    }
+}
+
+const UNREAD_SECRET: &str = "unread_secret";
+const OLD_SECRET: &str = "old_secret";
+const UNUSED_ROLE: &str = "unused_role";
+const UNUSED_POLICY: &str = "unused_policy";
+const ROOT_TOKEN: &str = "root_token";
+const NON_EXPIRING_TOKEN: &str = "non_expiring_token";
+const EXPIRING_CERTIFICATE: &str = "expiring_certificate";
+const KINDS: [&str; 7] = [
+    UNREAD_SECRET,
+    OLD_SECRET,
+    UNUSED_ROLE,
+    UNUSED_POLICY,
+    ROOT_TOKEN,
+    NON_EXPIRING_TOKEN,
+    EXPIRING_CERTIFICATE,
+];
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+const WARNINGS_MAX: usize = 100;

@@ -1,0 +1,188 @@
+//! The findings about a mount's secrets, roles and certificates.
+
+use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::{Error, Operation, errors, rows};
+use conclave_mount::parse_duration;
+use serde_json::Value;
+
+use super::{EXPIRING_CERTIFICATE, OLD_SECRET, Report, UNREAD_SECRET, UNUSED_ROLE};
+use crate::reader::{Keys, Reader};
+use crate::roles::serves;
+
+impl Report {
+    pub(super) async fn check_mount(
+        &mut self,
+        reader: &mut Reader<'_>,
+        mount: &MountRecord,
+    ) -> Result<(), Error> {
+        if mount.upgrading {
+            self.warn(format!("{} is being upgraded and was not checked", mount.path));
+        } else if mount.kind == "kv" {
+            self.check_secrets(reader, mount).await?;
+        } else if !mount.is_built_in() {
+            self.check_roles(reader, mount).await?;
+            self.check_certificates(reader, mount).await?;
+        }
+        Ok(())
+    }
+
+    async fn check_secrets(
+        &mut self,
+        reader: &mut Reader<'_>,
+        mount: &MountRecord,
+    ) -> Result<(), Error> {
+        if !self.page.wants(UNREAD_SECRET) && !self.page.wants(OLD_SECRET) {
+            return Ok(());
+        }
+        let has_versions =
+            reader.kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);
+        let mut names =
+            Keys::of(reader, mount, Operation::Scan, if has_versions { "metadata/" } else { "" });
+        while let Some(name) = names.next(reader).await? {
+            if has_versions {
+                let metadata = reader.get(mount, &format!("metadata/{name}"), &[]).await?;
+                let Some(written_ms) = written_ms(&metadata, reader.now_ms) else { continue };
+                self.check_age(mount, &name, &metadata, written_ms)?;
+            }
+            self.check_use(UNREAD_SECRET, mount, &name)?;
+        }
+        Ok(())
+    }
+
+    fn check_age(
+        &mut self,
+        mount: &MountRecord,
+        name: &str,
+        metadata: &Value,
+        written_ms: u64,
+    ) -> Result<(), Error> {
+        let of_mount = mount.options.get(MAX_AGE).map(String::as_str);
+        let Some(max_age) = metadata["custom_metadata"][MAX_AGE].as_str().or(of_mount) else {
+            return Ok(());
+        };
+        let detail = match parse_duration(max_age) {
+            None => "its max_age is not a duration such as 90d".to_owned(),
+            Some(max_ms)
+                if max_ms == 0 || self.wall.cluster_ms.saturating_sub(written_ms) <= max_ms =>
+            {
+                return Ok(());
+            }
+            Some(_) => format!("last written more than {max_age} ago"),
+        };
+        self.add(
+            OLD_SECRET,
+            &format!("{}{name}", mount.path),
+            Some(self.wall.format(written_ms)),
+            &detail,
+        )
+    }
+
+    async fn check_roles(
+        &mut self,
+        reader: &mut Reader<'_>,
+        mount: &MountRecord,
+    ) -> Result<(), Error> {
+        let directories = if mount.is_auth() { &LOGIN_ROLES[..] } else { &ENGINE_ROLES[..] };
+        let mut open: Vec<String> = directories.iter().copied().map(String::from).collect();
+        open.retain(|path| {
+            self.page.wants(UNUSED_ROLE) && serves(reader, mount, Operation::List, path)
+        });
+        while let Some(directory) = open.pop() {
+            let mut names = Keys::of(reader, mount, Operation::List, &directory);
+            while let Some(name) = names.next(reader).await? {
+                let path = format!("{directory}{name}");
+                match path.ends_with('/') {
+                    true => open.push(path),
+                    false => self.check_use(UNUSED_ROLE, mount, &path)?,
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_token_roles(
+        &mut self,
+        reader: &mut Reader<'_>,
+        mount: &MountRecord,
+    ) -> Result<(), Error> {
+        let page =
+            reader.tx.list(&rows::token_roles(), None, usize::MAX).map_err(errors::from_barrier)?;
+        page.names
+            .iter()
+            .try_for_each(|name| self.check_use(UNUSED_ROLE, mount, &format!("roles/{name}")))
+    }
+
+    fn check_use(&mut self, kind: &str, mount: &MountRecord, path: &str) -> Result<(), Error> {
+        let Some(uses) = &self.uses else { return Ok(()) };
+        let (time, detail) = match uses.get(&mount.accessor, path) {
+            Some(last_ms) if last_ms >= self.cutoff_ms => return Ok(()),
+            Some(last_ms) => (Some(self.wall.format(last_ms)), "not used since then"),
+            None => (None, "no recorded use"),
+        };
+        self.add(kind, &format!("{}{path}", mount.path), time, detail)
+    }
+
+    async fn check_certificates(
+        &mut self,
+        reader: &mut Reader<'_>,
+        mount: &MountRecord,
+    ) -> Result<(), Error> {
+        if !self.page.wants(EXPIRING_CERTIFICATE) || mount.kind != "pki" {
+            return Ok(());
+        }
+        let (within, mut after) =
+            (self.expiring_within_ms.div_ceil(1000).to_string(), String::new());
+        loop {
+            let query = [("within", within.as_str()), ("after", after.as_str()), ("limit", "256")];
+            let page = reader.get(mount, "certs/expiring", &query).await?;
+            for certificate in page["certificates"].as_array().into_iter().flatten() {
+                let [serial, subject, not_after] = ["serial_number", "common_name", "not_after"]
+                    .map(|key| text(&certificate[key]));
+                let subject =
+                    if subject.is_empty() { text(&certificate["dns_names"][0]) } else { subject };
+                let detail =
+                    [if certificate["is_ca"] == true { "CA " } else { "" }, subject].concat();
+                self.add(
+                    EXPIRING_CERTIFICATE,
+                    &format!("{}cert/{serial}", mount.path),
+                    Some(not_after.into()),
+                    &detail,
+                )?;
+            }
+            after = text(&page["next"]).into();
+            if after.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+}
+
+/// When a secret's current version was written; `None` if it is deleted or destroyed.
+fn written_ms(metadata: &Value, now_ms: u64) -> Option<u64> {
+    let version = &metadata["versions"][metadata["current_version"].to_string()];
+    let ms = |key: &str| {
+        Some(text(&version[key]).parse::<jiff::Timestamp>().ok()?.as_millisecond().cast_unsigned())
+    };
+    let is_live = version["destroyed"] != true && ms("deletion_time").is_none_or(|ms| ms > now_ms);
+    ms("created_time").filter(|_| is_live)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+/// The mount option, and the key of a secret's custom metadata that overrides it.
+const MAX_AGE: &str = "max_age";
+
+/// The directories of the roles whose use the access history records.
+const LOGIN_ROLES: [&str; 3] = ["role/", "users/", "certs/"];
+const ENGINE_ROLES: [&str; 8] = [
+    "roles/",
+    "role/",
+    "static-roles/",
+    "static-role/",
+    "library/",
+    "roleset/",
+    "static-account/",
+    "impersonated-account/",
+];

@@ -1,0 +1,113 @@
+//! The hygiene report and its metrics.
+
+use conclave_core::HygieneGauges;
+use conclave_core::testing::{Bench, assert_invalid};
+use conclave_kernel::testing::finish;
+use metrics_exporter_prometheus::PrometheusBuilder;
+use serde_json::json;
+
+use crate::{bench, column, review, role, rule};
+
+const DAY_S: u64 = 24 * 60 * 60;
+
+fn findings(bench: &Bench, kind: &str) -> Vec<String> {
+    let report = review(bench, "hygiene", &json!({"kinds": kind, "unused_for": "7d"}));
+    column(&report["findings"], "name").into_iter().map(String::from).collect()
+}
+
+#[test]
+fn secrets_and_roles_are_unused_until_the_history_records_a_use() {
+    let bench = bench();
+    let response = bench.post("sys/access/hygiene", &json!({})).unwrap();
+    assert!(response.warnings[0].contains("history is off"));
+    assert!(findings(&bench, "unread_secret").is_empty());
+
+    bench.core.history().start();
+    bench
+        .write("sys/mounts/old", &json!({"type": "kv", "options": {"list_filter": "true"}}))
+        .unwrap();
+    for path in ["old/a/b", "secret/data/deleted", "auth/token/roles/ci"] {
+        bench.write(path, &json!({"data": {}})).unwrap();
+    }
+    bench.delete("secret/data/deleted").unwrap();
+    let password = json!({"password": "secret"});
+    bench.write("auth/userpass/users/ada", &password).unwrap();
+    let unused = || findings(&bench, "unread_secret,unused_role");
+    let all = ["old/a/b", "secret/app", "auth/token/roles/ci", "auth/userpass/users/ada"];
+    assert_eq!(unused(), all);
+
+    bench.read("old/a/b").unwrap();
+    bench.read("secret/data/app").unwrap();
+    bench.post("auth/userpass/login/Ada", &password).unwrap();
+    bench.post("auth/token/create/ci", &json!({"policies": "reader"})).unwrap();
+    assert_eq!(unused(), [""; 0]);
+    bench.advance_clock_s(8 * DAY_S);
+    assert_eq!(unused(), all);
+}
+
+#[test]
+fn a_secrets_maximum_age_overrides_that_of_its_mount() {
+    let bench = bench();
+    let options = |max_age| json!({"type": "kv", "options": {"max_age": max_age}});
+    assert_invalid(bench.write("sys/mounts/secret/tune", &options("soon")));
+    bench.write("sys/mounts/secret/tune", &options("30d")).unwrap();
+    assert!(
+        bench.post("sys/mounts/old", &options("30d")).unwrap().warnings[0].contains("no effect")
+    );
+    for (name, max_age) in [("exempt", "0"), ("short", "1d"), ("typo", "1 day")] {
+        bench.write(&format!("secret/data/{name}"), &json!({"data": {}})).unwrap();
+        bench
+            .write(
+                &format!("secret/metadata/{name}"),
+                &json!({"custom_metadata": {"max_age": max_age}}),
+            )
+            .unwrap();
+    }
+    bench.advance_clock_s(2 * DAY_S);
+    assert_eq!(findings(&bench, "old_secret"), ["secret/short", "secret/typo"]);
+    bench.advance_clock_s(30 * DAY_S);
+    bench.write("secret/data/short", &json!({"data": {}})).unwrap();
+    bench.write("secret/metadata/app", &json!({"max_versions": 3})).unwrap();
+    assert_eq!(findings(&bench, "old_secret"), ["secret/app", "secret/typo"]);
+}
+
+#[test]
+fn a_policy_is_unused_when_nothing_has_it() {
+    let bench = bench();
+    for name in ["entity", "group", "role", "token"] {
+        bench.write_policy(name, &rule("a", "read"));
+    }
+    bench.create("identity/entity", &json!({"policies": "Entity"}));
+    bench.create("identity/group", &json!({"policies": "group"}));
+    role(&bench, "web", "role");
+    bench.create_token(&json!({"policies": "token", "ttl": "1h"}));
+    assert_eq!(findings(&bench, "unused_policy"), ["reader"]);
+    bench.advance_clock_s(DAY_S);
+    assert_eq!(findings(&bench, "unused_policy"), ["reader", "token"]);
+}
+
+#[test]
+fn a_report_covers_its_namespace_and_the_metrics_cover_all() {
+    let bench = bench();
+    bench.write("sys/namespaces/team", &json!({})).unwrap();
+    bench.write("team/sys/policies/acl/reader", &json!({"policy": rule("a", "read")})).unwrap();
+    bench.post("team/auth/token/create", &json!({"policies": "default", "period": "1h"})).unwrap();
+    bench.create_token(&json!({"policies": "reader", "period": "1h", "explicit_max_ttl": "2h"}));
+    assert_eq!(column(&review(&bench, "hygiene", &json!({}))["findings"], "kind"), ["root_token"]);
+    let team = bench.write("team/sys/access/hygiene", &json!({})).unwrap();
+    assert_eq!(column(&team["findings"], "kind"), ["non_expiring_token", "unused_policy"]);
+
+    let (recorder, mut gauges) =
+        (PrometheusBuilder::new().build_recorder(), HygieneGauges::default());
+    metrics::with_local_recorder(&recorder, || finish(bench.core.refresh_hygiene(&mut gauges)))
+        .unwrap();
+    let has = |kind: &str, count: u32| {
+        recorder
+            .handle()
+            .render()
+            .contains(&format!("conclave_hygiene_findings{{kind=\"{kind}\"}} {count}\n"))
+    };
+    assert!(has("root_token", 1) && has("non_expiring_token", 1) && has("unused_policy", 1));
+    drop(gauges);
+    assert!(has("root_token", 0));
+}

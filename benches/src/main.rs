@@ -22,6 +22,7 @@ mod regions;
 mod replica;
 mod sdk;
 mod watch;
+mod who_can;
 
 mod cluster;
 mod etcd;
@@ -100,6 +101,8 @@ enum Command {
     Replica(replica::Arguments),
     /// Watch latency beside etcd, the time to the agent's rendered file, and the cost of many watchers.
     Watch(watch::Arguments),
+    /// Access reviews of 20,000 entities and 2,000 policies.
+    WhoCan(who_can::Arguments),
 }
 
 #[derive(clap::Args)]
@@ -153,6 +156,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Regions(arguments)) => regions::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
         Some(Command::Watch(arguments)) => Box::pin(watch::run(arguments)).await,
+        Some(Command::WhoCan(arguments)) => who_can::run(arguments).await,
         None => measure_load(arguments.load).await,
     }
 }

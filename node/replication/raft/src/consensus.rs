@@ -46,6 +46,7 @@ pub struct RaftConfig {
 }
 
 /// The storage, network and environment that a node runs on.
+#[derive(Clone)]
 pub struct RaftParts {
     /// The Raft log. The caller runs its writer, and closes it after [`Consensus::shutdown`].
     pub log: Log,
@@ -327,6 +328,12 @@ pub trait Consensus: Send + Sync + 'static {
 
     /// Stops Raft and the background tasks. The caller must then drain and close the log.
     fn shutdown(&self) -> BoxFuture<'_, ()>;
+
+    /// Whether the state machine may still be written. After [`Self::shutdown`], Raft can start again
+    /// on the same storage once this is false.
+    fn is_applying(&self) -> bool {
+        false
+    }
 
     /// Starts building a snapshot in the background.
     fn trigger_snapshot(&self) -> BoxFuture<'_, ()>;

@@ -16,6 +16,9 @@
 //! A joining node receives the recovery's log ID with its node ID. It must reject the old cluster
 //! from the start: that cluster may have admitted it too, in a response that was lost, and entries
 //! applied from there would stay in its state.
+//!
+//! So does each survivor of a forced promotion. Until the new leader's entries arrive, its log still
+//! lists the old cluster's members. It neither trusts them nor requests their votes.
 
 use std::io;
 use std::sync::Arc;
@@ -33,6 +36,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use prost::Message;
 
 use crate::convert::decode::Malformed;
+use crate::convert::encode;
 use crate::node::Node;
 use crate::raft_metrics::MetricsReceiver;
 
@@ -66,6 +70,13 @@ impl Epoch {
     /// The log ID of the latest quorum recovery, if any.
     pub(crate) fn recovery(&self) -> Option<LogId> {
         self.recovery.load().as_deref().copied()
+    }
+
+    /// Whether a log that ends at `last` has nothing after the latest recovery, and so may still have
+    /// the old cluster's membership.
+    pub(crate) fn is_pending_at(&self, last: Option<LogId>) -> bool {
+        let order = |id: LogId| (id.term, id.index);
+        self.recovery().is_some_and(|recovery| last.map(order) <= Some(order(recovery)))
     }
 
     /// Advances to a newly applied epoch. A later recovery that is already known stays in effect.
@@ -126,10 +137,17 @@ impl<R: AsyncRuntime> RecoveryFilter<R> {
     /// sender is a member.
     pub(crate) fn check(&self, from: u64, recovery: Option<LogId>) -> Result<(), Rejection> {
         let own = self.epoch.recovery();
-        if own.is_none() || own == recovery || self.is_member(from) {
+        if own.is_none() || own == recovery || (self.has_new_members() && self.is_member(from)) {
             return Ok(());
         }
         Err(Rejection::OldCluster)
+    }
+
+    /// Whether the latest membership in the log is that of the recovered cluster.
+    pub(crate) fn has_new_members(&self) -> bool {
+        let metrics = self.metrics.borrow_watched();
+        let set_by = encode::log_id_option(metrics.membership_config.log_id().as_ref());
+        set_by.map(|id| id.term) >= self.epoch.recovery().map(|id| id.term)
     }
 
     /// Uses the latest membership in the log. Right after a recovery, the applied membership is

@@ -17,6 +17,7 @@ use conclave_store::state::StateHash;
 use futures::future::join_all;
 use openraft::AsyncRuntime;
 
+use crate::epoch::RecoveryFilter;
 use crate::handshake::{fenced, is_ahead};
 use crate::node::Node;
 use crate::{PeerError, Target};
@@ -31,6 +32,10 @@ pub(crate) async fn run<R: AsyncRuntime>(node: Arc<Node<R>>) {
         node.pause(EXCHANGE_INTERVAL).await;
         if node.flags.stopping() {
             return;
+        }
+        if !RecoveryFilter::of(&node).has_new_members() {
+            // The old cluster cannot judge this node.
+            continue;
         }
         let checkpoint = node.state.checkpoint().filter(|(index, _)| *index != compared);
         let reports = poll_peers(&node, checkpoint.map_or(0, |(index, _)| index)).await;

@@ -122,5 +122,5 @@ pub use convert::round_trip;
 pub use deprecated::*;
 pub use handshake::{Quarantined, StartupHandshake};
 pub use membership::was_removed;
-pub use start::{start, start_on};
+pub use start::{reconcile_storage, reconcile_storage_on, start, start_on};
 pub use transport::{PeerError, PeerTransport, SnapshotParts, Target};

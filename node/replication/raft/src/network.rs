@@ -315,6 +315,9 @@ impl<R: AsyncRuntime> Client<R> {
             leadership_transfer: rpc.leadership_transfer,
             recovery: self.network.epoch.recovery(),
         };
+        if self.network.epoch.is_pending_at(request.last_log_id) {
+            return Err(Unreachable::from_string("the voters are those of the old cluster").into());
+        }
         let reply =
             self.with_deadline(option, self.network.transport.vote(&self.target, request)).await?;
         let vote = reply.vote.as_ref().ok_or(decode::Malformed("no vote"));

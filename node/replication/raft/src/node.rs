@@ -58,6 +58,8 @@ pub(crate) struct Node<R: AsyncRuntime> {
     /// The index of the last applied entry.
     pub(crate) applied: Arc<Progress>,
     pub(crate) epoch: Arc<Epoch>,
+    /// Expires when openraft drops the state machine.
+    pub(crate) machine_alive: std::sync::Weak<()>,
     /// Incremented whenever `status` may have changed.
     pub(crate) changes: Arc<Progress>,
     pub(crate) proposals: ProposalQueue,
@@ -333,6 +335,10 @@ impl<R: AsyncRuntime> Consensus for Node<R> {
 
     fn shutdown(&self) -> BoxFuture<'_, ()> {
         self.stop().boxed()
+    }
+
+    fn is_applying(&self) -> bool {
+        self.machine_alive.strong_count() > 0
     }
 
     fn trigger_snapshot(&self) -> BoxFuture<'_, ()> {

@@ -53,6 +53,23 @@ pub fn start(
     start_on::<TokioRuntime>(config, parts).boxed()
 }
 
+/// Calls [`reconcile_storage_on`] with the tokio runtime.
+pub fn reconcile_storage(
+    config: RaftConfig,
+    parts: RaftParts,
+) -> BoxFuture<'static, std::io::Result<()>> {
+    reconcile_storage_on::<TokioRuntime>(config, parts)
+}
+
+/// The first step of [`start_on`]: makes the log continue from the state and the snapshots, which
+/// may be ahead of it after a power cut. **Raft must not be running.**
+pub fn reconcile_storage_on<R: AsyncRuntime>(
+    config: RaftConfig,
+    parts: RaftParts,
+) -> BoxFuture<'static, std::io::Result<()>> {
+    async move { reconcile::run::<R>(&config, &parts).await }.boxed()
+}
+
 /// Starts a Raft node on the async runtime `R`.
 ///
 /// The node starts as [`crate::Readiness::Sealed`]: it votes and replicates, but accepts commands
@@ -87,6 +104,7 @@ pub async fn start_on<R: AsyncRuntime>(
         alive: Arc::default(),
         runtime: PhantomData,
     };
+    let machine_alive = Arc::downgrade(&machine.alive);
     let retention = Arc::<LogRetention>::default();
     let notices = Arc::<CommitNotices>::default();
     let network =
@@ -118,6 +136,7 @@ pub async fn start_on<R: AsyncRuntime>(
         time,
         applied,
         epoch,
+        machine_alive,
         changes: Arc::new(Progress::default()),
         proposals,
         leadership,

@@ -198,6 +198,11 @@ impl TonicTransport {
         announced.retain(|node_id, _| members.contains(node_id));
     }
 
+    /// The connection for forwarded requests, for services other than `Peer`.
+    pub(crate) fn forward_channel(&self, target: &Target) -> Option<(Channel, Ports)> {
+        Some((self.channels(target)?.forward.clone(), self.origin.ports.clone()))
+    }
+
     /// Makes a unary call, and converts its failure to a [`PeerError`].
     fn request<Reply, Call, Outcome>(
         &self,

@@ -16,6 +16,7 @@ mod join;
 mod labels;
 mod listener;
 mod probe;
+mod promotion;
 mod proof;
 mod recorder;
 mod reused_stream;
@@ -120,6 +121,14 @@ pub trait PeerHandler: Send + Sync + 'static {
 
     /// Records where an announcement came from. It is called after [`Self::announce`].
     fn record_sighting(&self, _sighting: Sighting) {}
+
+    /// Serves a step of a forced promotion.
+    fn promotion_step(
+        &self,
+        _request: v1::PromotionRequest,
+    ) -> BoxFuture<'_, Result<v1::PromotionReply, Status>> {
+        Box::pin(async { Err(Status::unimplemented("this node takes no part in promotions")) })
+    }
 
     /// The seal record, which is not secret, for a node that joins by the seal challenge.
     ///

@@ -10,6 +10,7 @@ use std::time::Duration;
 use conclave_ports::{Ports, yield_once};
 use conclave_proto::v1::join_server::JoinServer;
 use conclave_proto::v1::peer_server::PeerServer as PeerGrpc;
+use conclave_proto::v1::promotion_server::PromotionServer;
 use conclave_tls::{NodeIdentity, TlsError, peer_server_config};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Either, select};
@@ -123,6 +124,7 @@ impl PeerServer {
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
+            .add_service(PromotionServer::new(peer.clone()))
             .add_service(
                 PeerGrpc::new(peer)
                     .max_decoding_message_size(MESSAGE_BYTES_MAX)

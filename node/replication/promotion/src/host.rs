@@ -1,0 +1,90 @@
+//! What the protocol needs from its node, and how it fails.
+
+use std::io;
+use std::time::Duration;
+
+use conclave_proto::v1;
+use conclave_raft::{PeerError, Raft, RaftConfig, RaftParts, Target};
+use futures::future::BoxFuture;
+
+/// The node that runs Raft: the server, or a simulated process.
+pub trait Host: Send + Sync {
+    /// Raft, while it is running.
+    fn raft(&self) -> Option<Raft>;
+
+    /// Stops Raft if it is running, and leaves the storage open. The node then starts Raft again
+    /// after [`Participant::handshake`](crate::Participant::handshake).
+    fn suspend(&self) -> BoxFuture<'_, ()>;
+
+    /// Runs [`conclave_raft::reconcile_storage_on`] on the node's async runtime.
+    fn reconcile(&self, config: RaftConfig, parts: RaftParts) -> BoxFuture<'_, io::Result<()>>;
+}
+
+/// Sends the protocol's messages.
+pub trait Transport: Send + Sync {
+    /// Sends one request, and waits at most `limit` for the reply.
+    fn send(
+        &self,
+        target: &Target,
+        request: v1::PromotionRequest,
+        limit: Duration,
+    ) -> BoxFuture<'static, Result<v1::PromotionReply, PeerError>>;
+}
+
+/// Why a promotion did not happen, or may not have.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum PromotionError {
+    /// The cluster needs no promotion.
+    #[error(
+        "a quorum of the voters still responds; to move them to another region, use `conclave \
+         operator region switch`"
+    )]
+    QuorumResponds,
+    /// The quorum may only be unreachable from this node.
+    #[error("a leader that this node cannot reach still replicates to {0}; check the network")]
+    LeaderHeard(String),
+    /// A live member would be left behind.
+    #[error("{0} responds but cannot take part in a promotion; upgrade or stop it, and try again")]
+    Unsupported(String),
+    /// This node is not among the survivors.
+    #[error("this node is not in the newest membership; use another node")]
+    NotMember,
+    /// A concurrent promotion won.
+    #[error("another promotion is in progress or has just finished; check the cluster's status")]
+    Overtaken,
+    /// The plan no longer holds.
+    #[error("the survivors' logs changed during the promotion; try again")]
+    Changed,
+    /// A survivor failed or refused.
+    #[error("{0}: {1}")]
+    Survivor(String, String),
+    /// The chosen node's reply was lost.
+    #[error("{0} did not respond, so the outcome is unknown; check the status, then try again")]
+    Unknown(String),
+    /// A peer's message is invalid.
+    #[error("the promotion request is malformed")]
+    Malformed,
+    /// This node's storage failed.
+    #[error("this node's data cannot be used: {0}")]
+    Storage(#[from] io::Error),
+}
+
+/// The address of a member.
+pub(crate) fn target(member: &v1::Member) -> Target {
+    Target { node_id: member.node_id, member: member.clone() }
+}
+
+/// The members of a membership field.
+pub(crate) fn members(membership: &Option<v1::Membership>) -> &[v1::Member] {
+    membership.as_ref().map_or(&[], |membership| &membership.members)
+}
+
+/// Whether a membership field lists this node.
+pub(crate) fn lists(membership: &Option<v1::Membership>, node_id: u64) -> bool {
+    members(membership).iter().any(|member| member.node_id == node_id)
+}
+
+/// A member that does not respond within this time counts as lost. It allows for a new TLS
+/// connection to another continent.
+pub(crate) const RESPONSE_WAIT_MAX: Duration = Duration::from_secs(2);

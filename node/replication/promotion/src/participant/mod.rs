@@ -1,0 +1,281 @@
+//! One member's part in promotions. This file has a survivor's steps, `survey.rs` those of the node
+//! that the operator contacts, and `decision.rs` those of the chosen node.
+
+mod decision;
+mod survey;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_proto::v1;
+use conclave_proto::v1::promotion_request::Step;
+use conclave_raft::{PeerError, Quarantined, RaftConfig, RaftParts, StartupHandshake};
+use conclave_store::identity::{IdentityError, IdentityStore, QuarantineReason};
+use futures::future::{BoxFuture, try_join};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
+use tokio::sync::{Mutex, watch};
+
+use crate::host::{Host, PromotionError, RESPONSE_WAIT_MAX, Transport, lists, members, target};
+use crate::lineage::Lineage;
+use crate::position::{index, read_position};
+
+/// Runs the protocol on a member's open storage, whether or not Raft is running.
+pub struct Participant {
+    config: RaftConfig,
+    parts: RaftParts,
+    identities: IdentityStore,
+    transport: Arc<dyn Transport>,
+    /// Equals the file on disk.
+    history: watch::Sender<v1::PromotionHistory>,
+    /// Held while `history` changes, and for the whole of a promotion that this node decides.
+    lock: Mutex<()>,
+}
+
+impl Participant {
+    /// Reads the promotions that this node knows.
+    ///
+    /// # Errors
+    /// Their file is damaged.
+    pub fn open(
+        config: RaftConfig,
+        parts: RaftParts,
+        identities: IdentityStore,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Self, IdentityError> {
+        let history = watch::Sender::new(identities.promotions()?);
+        Ok(Self { config, parts, identities, transport, history, lock: Mutex::new(()) })
+    }
+
+    /// Whether a promotion's outcome is unknown. **Raft must not start meanwhile.**
+    #[must_use]
+    pub fn is_pending(&self) -> bool {
+        !self.history.borrow().pending.is_empty()
+    }
+
+    /// The last promotion that this node survived.
+    #[must_use]
+    pub fn last_decided(&self) -> Option<v1::PromotionRecord> {
+        self.history.borrow().decided.last().cloned()
+    }
+
+    /// The configuration with which Raft rejects the cluster from before the last promotion.
+    #[must_use]
+    pub fn raft_config(&self) -> RaftConfig {
+        let promoted = self.last_decided().map(|record| decision::first_id(&record));
+        RaftConfig { recovery: promoted.or(self.config.recovery), ..self.config.clone() }
+    }
+
+    /// Waits until Raft may start: no promotion is pending, and the start-up handshake has passed.
+    ///
+    /// # Errors
+    /// As [`StartupHandshake::run`], or the cluster was promoted without this node.
+    pub async fn handshake(&self, handshake: &StartupHandshake) -> Result<(), Quarantined> {
+        let mut changes = self.history.subscribe();
+        loop {
+            // This cannot fail, because `self` owns the sender.
+            let _ = changes.wait_for(|history| history.pending.is_empty()).await;
+            let position = self.stored_position().unwrap_or_default();
+            if self.last_decided().is_some_and(|last| !decision::is_in(&last, &position)) {
+                // The disk still names the lost voters. Peers also detect a rollback while Raft runs.
+                return Ok(());
+            }
+            // The old voters would otherwise pass the handshake among themselves.
+            let v1::Membership { configs, mut members } = position.membership.unwrap_or_default();
+            members.retain(|it| !configs.iter().all(|set| set.node_ids.contains(&it.node_id)));
+            tokio::select! {
+                biased;
+                _ = changes.changed() => {}
+                passed = try_join(self.check_not_replaced(&members), handshake.run()) => {
+                    return passed.map(drop);
+                }
+            }
+        }
+    }
+
+    /// The history that this node belongs to.
+    #[must_use]
+    pub fn lineage(&self) -> Lineage {
+        let ids = [self.parts.log.state().last, self.config.recovery];
+        Lineage::new(self.config.node_id, ids, self.history.borrow().clone())
+    }
+
+    /// Polls `peers` for a promotion that excluded this node.
+    ///
+    /// # Errors
+    /// There is one. The caller must stop Raft and record the quarantine.
+    pub async fn check_not_replaced(&self, peers: &[v1::Member]) -> Result<(), Quarantined> {
+        let lineage = self.lineage();
+        let Some(successor) = lineage.find_successor(&*self.transport, peers).await else {
+            return Ok(());
+        };
+        let text = format!(
+            "this node is no longer a member: the cluster was promoted without it (epoch {}); use \
+             another node",
+            successor.epoch
+        );
+        Err(Quarantined { why: QuarantineReason::Fenced, text })
+    }
+
+    /// Serves a peer's request. **The transport must have authenticated the peer as
+    /// `request.from`, and the future must not be cancelled.**
+    ///
+    /// # Errors
+    /// The step was refused or failed.
+    pub async fn serve(
+        &self,
+        host: &dyn Host,
+        request: v1::PromotionRequest,
+    ) -> Result<v1::PromotionReply, PromotionError> {
+        let position = match request.step {
+            Some(Step::Poll(_)) => None,
+            Some(Step::Survey(_)) => Some(self.position(host)?),
+            Some(Step::Lead(proposal)) => self.lead(host, proposal).await.map(|()| None)?,
+            Some(Step::Prepare(record)) if record.chosen == request.from => {
+                // Two chosen nodes that prepare each other must not wait for each other.
+                let lock = self.parts.ports.within(RESPONSE_WAIT_MAX, self.lock.lock()).await;
+                let _lock = lock.map_err(|_| PromotionError::Overtaken)?;
+                Some(self.prepare(host, record).await?)
+            }
+            _ => return Err(PromotionError::Malformed),
+        };
+        let history = self.history.borrow().clone();
+        let applied_term = self.parts.state.applied_id().map_or(0, |id| id.term);
+        let established = history.decided.last().is_some_and(|last| last.term <= applied_term);
+        Ok(v1::PromotionReply { position, history: Some(history), established })
+    }
+
+    /// Tries to learn the outcome of the newest pending promotion. Call it periodically.
+    ///
+    /// # Errors
+    /// The disk failed. The promotion stays pending.
+    pub async fn resolve(&self) -> io::Result<()> {
+        let Some(record) = self.history.borrow().pending.last().cloned() else { return Ok(()) };
+        let is_own = record.chosen == self.config.node_id;
+        let outcome = if is_own { None } else { self.poll_outcome(&record).await };
+        let _lock = self.lock.lock().await;
+        if !self.history.borrow().pending.contains(&record) {
+            return Ok(());
+        }
+        match outcome {
+            Some(Outcome::Decided) => self.adopt(record).await,
+            Some(Outcome::Aborted) => self.abort(record.term),
+            None if is_own => self.finish_interrupted(record).await,
+            None => Ok(()),
+        }
+    }
+
+    /// This node's position, without what only a running Raft knows.
+    ///
+    /// # Errors
+    /// As [`read_position`].
+    pub fn stored_position(&self) -> io::Result<v1::ReplicaPosition> {
+        let snapshot = self.parts.snapshots.latest().ok().flatten();
+        let header = snapshot.map(|reader| reader.header().clone());
+        let mut position = read_position(&self.parts.log, &self.parts.state, header)?;
+        position.term = position.term.max(self.highest_term());
+        Ok(position)
+    }
+
+    fn position(&self, host: &dyn Host) -> io::Result<v1::ReplicaPosition> {
+        let mut position = self.stored_position()?;
+        let Some(raft) = host.raft() else { return Ok(position) };
+        let (status, now) = (raft.status(), self.parts.ports.clock.monotonic());
+        let silence = raft.last_append().map(|at| now.saturating_sub(at));
+        let silence = silence.filter(|_| !status.is_leader);
+        let is_led = silence.is_some_and(|time| time < self.config.election_timeout_max);
+        if is_led || (status.is_leader && status.has_quorum) {
+            position.leader = status.leader_id.unwrap_or(0);
+        }
+        position.last_contact_ms = silence.and_then(|time| time.as_millis().try_into().ok());
+        Ok(position)
+    }
+
+    /// Stores a promotion as pending, stops Raft, and returns the final position.
+    async fn prepare(
+        &self,
+        host: &dyn Host,
+        record: v1::PromotionRecord,
+    ) -> Result<v1::ReplicaPosition, PromotionError> {
+        let before = self.position(host)?;
+        let is_valid = lists(&record.membership, self.config.node_id)
+            && lists(&record.membership, record.chosen)
+            && record.term.max(index(record.fork).unwrap_or(0)) < NUMBER_MAX;
+        if !is_valid {
+            return Err(PromotionError::Malformed);
+        }
+        if record.term <= before.term {
+            return Err(PromotionError::Overtaken);
+        }
+        tracing::warn!(term = record.term, "Raft stops for a forced promotion");
+        self.store(|history| history.pending.push(record))?;
+        host.suspend().await;
+        Ok(v1::ReplicaPosition { leader: before.leader, ..self.stored_position()? })
+    }
+
+    /// Any survivor may know that a promotion was decided. Only the chosen one knows that it was not.
+    async fn poll_outcome(&self, record: &v1::PromotionRecord) -> Option<Outcome> {
+        let mut polls = FuturesUnordered::new();
+        for member in self.others(&record.membership) {
+            let is_chosen = member.node_id == record.chosen;
+            let poll = self.send(&member, Step::Poll(v1::Blank {}), RESPONSE_WAIT_MAX);
+            polls.push(poll.map(move |reply| (is_chosen, reply)));
+        }
+        while let Some((is_chosen, reply)) = polls.next().await {
+            let Some(history) = reply.ok().and_then(|reply| reply.history) else { continue };
+            if history.decided.contains(record) {
+                return Some(Outcome::Decided);
+            }
+            if is_chosen {
+                return (!history.pending.contains(record)).then_some(Outcome::Aborted);
+            }
+        }
+        None
+    }
+
+    fn abort(&self, term: u64) -> io::Result<()> {
+        tracing::warn!(term, "the forced promotion was aborted");
+        self.store(|history| history.pending.retain(|pending| pending.term != term))
+    }
+
+    /// Durably changes the history. The caller holds `lock`.
+    fn store(&self, change: impl FnOnce(&mut v1::PromotionHistory)) -> io::Result<()> {
+        let mut history = self.history.borrow().clone();
+        change(&mut history);
+        history.decided.drain(..history.decided.len().saturating_sub(DECIDED_MAX));
+        self.identities.save_promotions(&history)?;
+        self.history.send_replace(history);
+        Ok(())
+    }
+
+    fn highest_term(&self) -> u64 {
+        let history = self.history.borrow();
+        history.pending.iter().chain(&history.decided).map(|it| it.term).max().unwrap_or(0)
+    }
+
+    fn others(&self, membership: &Option<v1::Membership>) -> Vec<v1::Member> {
+        let all = members(membership).iter();
+        all.filter(|member| member.node_id != self.config.node_id).cloned().collect()
+    }
+
+    fn send(
+        &self,
+        member: &v1::Member,
+        step: Step,
+        limit: Duration,
+    ) -> BoxFuture<'static, Result<v1::PromotionReply, PeerError>> {
+        let request = v1::PromotionRequest { from: self.config.node_id, step: Some(step) };
+        self.transport.send(&target(member), request, limit)
+    }
+}
+
+enum Outcome {
+    Decided,
+    Aborted,
+}
+
+/// The decided promotions that a node remembers for the nodes that they excluded.
+const DECIDED_MAX: usize = 8;
+/// A peer's term or index at or above this is invalid.
+const NUMBER_MAX: u64 = 1 << 53;

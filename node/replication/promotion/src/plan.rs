@@ -1,0 +1,172 @@
+//! Decides from the members' positions whether to promote, and whose log to continue. It does no I/O.
+
+use std::cmp::Reverse;
+
+use conclave_proto::v1;
+
+use crate::host::{PromotionError, lists, members};
+use crate::position::{covers, order};
+
+/// A member that responded to a survey.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Survivor {
+    /// Its name and addresses.
+    pub member: v1::Member,
+    /// How far its data reaches.
+    pub position: v1::ReplicaPosition,
+}
+
+/// A promotion that could run now.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The survivor whose log the new cluster continues.
+    pub chosen: Survivor,
+    /// The new members, the most advanced first.
+    pub survivors: Vec<Survivor>,
+    /// The members that did not respond.
+    pub lost: Vec<v1::Member>,
+}
+
+impl Plan {
+    pub(crate) fn make(mut survivors: Vec<Survivor>) -> Result<Self, PromotionError> {
+        // Every node breaks a tie alike, so that concurrent promotions meet at one chosen node.
+        survivors.sort_by_key(|one| (Reverse(order(&one.position)), one.member.node_id));
+        let is_complete =
+            |one: &&Survivor| survivors.iter().all(|other| covers(&one.position, &other.position));
+        let chosen = survivors.iter().find(is_complete).ok_or(PromotionError::NotMember)?.clone();
+        let membership = &chosen.position.membership;
+        let responds = |id: u64| survivors.iter().any(|one| one.member.node_id == id);
+        let has_majority = |set: &v1::VoterSet| {
+            set.node_ids.iter().filter(|id| responds(**id)).count() * 2 > set.node_ids.len()
+        };
+        if membership.as_ref().is_some_and(|it| it.configs.iter().all(has_majority))
+            || survivors.iter().any(|one| one.position.leader == one.member.node_id)
+        {
+            return Err(PromotionError::QuorumResponds);
+        }
+        let hears_leader =
+            |one: &&Survivor| one.position.leader != 0 && !responds(one.position.leader);
+        if let Some(follower) = survivors.iter().find(hears_leader) {
+            return Err(PromotionError::LeaderHeard(follower.member.name.clone()));
+        }
+        let lost = members(membership).iter().filter(|member| !responds(member.node_id));
+        let lost = lost.cloned().collect();
+        survivors.retain(|one| lists(membership, one.member.node_id));
+        Ok(Self { chosen, survivors, lost })
+    }
+
+    /// The proposal for the chosen node. `coordinator` always votes, because it may be the only
+    /// unsealed node.
+    pub(crate) fn proposal(&self, coordinator: u64) -> v1::PromotionRecord {
+        let chosen = self.chosen.member.node_id;
+        let mut voters = Vec::from_iter(self.survivors.iter().map(|one| one.member.node_id));
+        voters.sort_by_key(|id| ![chosen, coordinator].contains(id));
+        voters.truncate(VOTERS_MAX);
+        voters.sort_unstable();
+        let old = members(&self.chosen.position.membership);
+        let members = old.iter().filter(|member| !self.lost.contains(member)).map(|member| {
+            v1::Member { voter_wanted: voters.contains(&member.node_id), ..member.clone() }
+        });
+        let members = members.collect();
+        let highest = self.survivors.iter().map(|one| one.position.term).max().unwrap_or(0);
+        let rank = old.iter().take_while(|member| member.node_id != chosen).count() as u64;
+        let round = (highest / TERMS_AHEAD + 2).saturating_mul(TERMS_AHEAD);
+        v1::PromotionRecord {
+            term: round.saturating_add(rank * TERMS_APART),
+            chosen,
+            membership: Some(v1::Membership {
+                configs: vec![v1::VoterSet { node_ids: voters }],
+                members,
+            }),
+            ..v1::PromotionRecord::default()
+        }
+    }
+}
+
+/// The most survivors that become voters. The others become read replicas.
+pub const VOTERS_MAX: usize = 5;
+/// The least distance to the survivors' terms. The old cluster may hold elections for as long as it
+/// is cut off, and must never reach a term of the new one.
+const TERMS_AHEAD: u64 = 100_000_000;
+/// Separates the terms of groups of survivors that promote without knowing of each other.
+const TERMS_APART: u64 = 100_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One of the members 1 to 10, with these voter sets. `ends` holds the term and index of its
+    /// committed entry, and then of its tail.
+    fn survivor(node_id: u64, configs: &[&[u64]], ends: &[(u64, u64)]) -> Survivor {
+        let member = |node_id| v1::Member { node_id, ..v1::Member::default() };
+        let mut ids = ends.iter().map(|&(term, index)| v1::LogId { term, leader_id: 0, index });
+        let configs = configs.iter().map(|ids| v1::VoterSet { node_ids: ids.to_vec() }).collect();
+        let position = v1::ReplicaPosition {
+            committed: ids.next(),
+            tail: ids.collect(),
+            membership: Some(v1::Membership { configs, members: (1..=10).map(member).collect() }),
+            ..v1::ReplicaPosition::default()
+        };
+        Survivor { member: member(node_id), position }
+    }
+
+    fn equals(ids: &[u64], configs: &[&[u64]]) -> Vec<Survivor> {
+        ids.iter().map(|id| survivor(*id, configs, &[(2, 9)])).collect()
+    }
+
+    const THREE: &[&[u64]] = &[&[1, 2, 3]];
+
+    #[test]
+    fn the_most_advanced_log_with_all_committed_entries_is_chosen() {
+        let chosen = |four: &[(u64, u64)], five: &[(u64, u64)]| {
+            let plan = Plan::make(vec![survivor(5, THREE, five), survivor(4, THREE, four)]);
+            plan.unwrap().chosen.member.node_id
+        };
+        assert_eq!(chosen(&[(2, 9)], &[(2, 9)]), 4, "a tie");
+        assert_eq!(chosen(&[(2, 9)], &[(2, 7), (2, 10)]), 5, "a longer log");
+        assert_eq!(chosen(&[(2, 7), (2, 20)], &[(2, 7), (3, 8)]), 5, "a later term");
+        assert_eq!(chosen(&[(2, 8)], &[(2, 7), (3, 8)]), 4, "entry 8 of term 2 was committed");
+    }
+
+    #[test]
+    fn a_quorum_of_every_voter_set_prevents_a_promotion() {
+        let joint: &[&[u64]] = &[&[1, 2, 3], &[4, 5, 6]];
+        assert!(Plan::make(equals(&[1, 4, 5], THREE)).is_ok());
+        assert!(Plan::make(equals(&[4, 5, 6], joint)).is_ok());
+        for survivors in [equals(&[1, 2], THREE), equals(&[1, 2, 4, 5], joint)] {
+            assert!(matches!(Plan::make(survivors), Err(PromotionError::QuorumResponds)));
+        }
+    }
+
+    #[test]
+    fn a_leader_prevents_a_promotion_unless_it_reports_no_quorum() {
+        let with_leaders = |leaders: [u64; 2]| {
+            let mut survivors = equals(&[1, 4], THREE);
+            survivors.iter_mut().zip(leaders).for_each(|(one, id)| one.position.leader = id);
+            Plan::make(survivors)
+        };
+        assert!(matches!(with_leaders([0, 2]), Err(PromotionError::LeaderHeard(_))));
+        assert!(matches!(with_leaders([1, 1]), Err(PromotionError::QuorumResponds)));
+        assert!(with_leaders([0, 1]).is_ok());
+    }
+
+    #[test]
+    fn five_survivors_vote_including_the_coordinator() {
+        let plan = Plan::make(equals(&[4, 5, 6, 7, 8, 9, 10], THREE)).unwrap();
+        let membership = plan.proposal(10).membership.unwrap();
+        assert_eq!(membership.configs[0].node_ids, [4, 5, 6, 7, 10]);
+        let wanted = Vec::from_iter(membership.members.iter().map(|member| member.voter_wanted));
+        assert_eq!(wanted, [true, true, true, true, false, false, true]);
+    }
+
+    #[test]
+    fn separate_groups_get_different_terms_and_a_later_promotion_a_higher_one() {
+        let term = |survivors| Plan::make(survivors).unwrap().proposal(0).term;
+        let [four, nine] = [4, 9].map(|id| term(equals(&[id], THREE)));
+        let mut later = equals(&[4], THREE);
+        later[0].position.term = nine;
+        assert!(four < nine && nine + TERMS_AHEAD <= term(later));
+    }
+}

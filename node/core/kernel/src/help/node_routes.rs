@@ -17,6 +17,9 @@ pub const NODE_ROUTES: &[Route] = &[
         .body::<InitBody>(),
     route("sys/unseal", &[Write], "Submit an unseal key share.").body::<UnsealBody>(),
     route("sys/storage/raft/join", &[Write], "Join this node to a cluster.").body::<JoinBody>(),
+    route("sys/storage/raft/region/promote", &[Read], "Preview a forced promotion."),
+    route("sys/storage/raft/region/promote", &[Write], "Submit a key share for a forced promotion.")
+        .body::<PromoteBody>(),
 ];
 
 const fn route(
@@ -55,6 +58,14 @@ struct UnsealBody {
     reset: Option<bool>,
     /// Approves the migration to the configured seal.
     migrate: Option<bool>,
+}
+
+#[derive(JsonSchema)]
+struct PromoteBody {
+    /// An unseal or recovery key share, in hex or base64.
+    key: Option<String>,
+    /// Discard the shares submitted so far.
+    reset: Option<bool>,
 }
 
 #[derive(JsonSchema)]

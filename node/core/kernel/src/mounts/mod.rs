@@ -158,7 +158,7 @@ pub struct MountCache {
 
 impl MountCache {
     /// Reads the table at the newest revision this node has.
-    pub(crate) fn open(barrier: &Arc<Barrier>, settings: Settings) -> Result<Self, Error> {
+    pub fn open(barrier: &Arc<Barrier>, settings: Settings) -> Result<Self, Error> {
         let mut tx = barrier.transaction(barrier.ledger().view());
         let table = Arc::new(MountTable::decode(read_row(&mut tx)?, &settings)?);
         Ok(Self { newest: RwLock::new(BTreeMap::from([(NamespaceId::ROOT, table)])), settings })

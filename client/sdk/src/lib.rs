@@ -34,6 +34,7 @@ mod operator;
 mod options;
 mod pages;
 mod paths;
+mod promotion;
 mod recovery;
 mod rest;
 mod retry;

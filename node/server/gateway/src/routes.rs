@@ -11,7 +11,7 @@ pub(crate) fn is_document(path: &str, is_help: bool) -> bool {
     is_help || path == "sys/internal/specs/openapi" || OidcEndpoint::at(path).is_some()
 }
 
-/// Whether the path is a step of root token generation or rekeying.
+/// Whether the path is a step of root token generation, rekeying or a forced promotion.
 pub(crate) fn is_key_ceremony(path: &str) -> bool {
     KEY_CEREMONY_ROUTES.contains(&path)
 }
@@ -66,7 +66,7 @@ pub(crate) const DIRECT_ROUTES: [&str; 7] = [
     "sys/metrics",
 ];
 
-const KEY_CEREMONY_ROUTES: [&str; 8] = [
+const KEY_CEREMONY_ROUTES: [&str; 9] = [
     "sys/generate-root/attempt",
     "sys/generate-root/update",
     "sys/rekey/init",
@@ -75,6 +75,7 @@ const KEY_CEREMONY_ROUTES: [&str; 8] = [
     "sys/rekey-recovery-key/init",
     "sys/rekey-recovery-key/update",
     "sys/rekey-recovery-key/verify",
+    "sys/storage/raft/region/promote",
 ];
 
 #[cfg(test)]

@@ -53,6 +53,11 @@ impl Contacts {
         self.links().0.iter().filter(|(_, link)| link.is_reached).map(|(id, _)| *id).collect()
     }
 
+    /// Whether a member refused this node's last announcement.
+    pub(crate) fn refuses(&self, node_id: u64) -> bool {
+        self.links().0.get(&node_id).is_some_and(|link| link.refuses)
+    }
+
     /// Whether `own` could form a quorum with the other `voters` if `leader` stopped: it has
     /// connected in both directions with every voter, except those that the leader cannot reach.
     pub(crate) fn is_connected(&self, own: u64, leader: u64, voters: &[u64]) -> bool {

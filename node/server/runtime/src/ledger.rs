@@ -32,7 +32,7 @@ impl RaftLedger {
 
 impl Ledger for RaftLedger {
     fn view(&self) -> Arc<dyn LedgerView> {
-        Arc::new(RaftView { view: critical(|| self.state.view()), state: self.state.clone() })
+        view_of(&self.state)
     }
 
     fn core_revision(&self) -> u64 {
@@ -66,6 +66,11 @@ impl Ledger for RaftLedger {
             Ok(from_outcome(proposed.revision, proposed.outcome))
         })
     }
+}
+
+/// A view of a state machine's newest revision, which needs no Raft.
+pub(crate) fn view_of(state: &State) -> Arc<dyn LedgerView> {
+    Arc::new(RaftView { view: critical(|| state.view()), state: state.clone() })
 }
 
 struct RaftView {

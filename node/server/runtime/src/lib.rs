@@ -19,6 +19,9 @@ mod reload;
 // Names from earlier releases.
 mod deprecated;
 
+// Forced promotion, which restarts Raft and joins again.
+mod promotion;
+
 // Services that observe the others.
 mod housekeeping;
 mod scaling;

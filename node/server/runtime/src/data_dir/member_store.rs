@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use conclave_ports::Ports;
+use conclave_promotion::Participant;
 use conclave_proto::v1;
-use conclave_raft::{PeerTransport, RaftConfig, RaftParts, StartupHandshake};
+use conclave_raft::{RaftConfig, RaftParts, StartupHandshake};
 use conclave_store::disk::{Disk, Open};
 use conclave_store::high_water::HighWaterStore;
 use conclave_store::identity::Identity;
@@ -19,6 +20,7 @@ use super::DataDir;
 use super::layout::REJOIN_ADVICE;
 use super::threads::{OnDamage, ThreadParts, Threads};
 use crate::config::{RaftTiming, Storage};
+use crate::peer::TonicTransport;
 use crate::tls::NodeIdentity;
 
 /// The arguments of [`MemberStore::open`].
@@ -27,7 +29,7 @@ pub(crate) struct StoreParts<'a> {
     pub(crate) identity: Identity,
     pub(crate) timing: RaftTiming,
     pub(crate) storage: &'a Storage,
-    pub(crate) transport: Arc<dyn PeerTransport>,
+    pub(crate) transport: Arc<TonicTransport>,
     pub(crate) ports: Ports,
     pub(crate) on_damage: OnDamage,
 }
@@ -40,7 +42,8 @@ pub(crate) struct MemberStore {
     /// Checks with the peers at start-up that this node has lost no data, and serves their checks.
     /// It works without Raft running.
     pub(crate) handshake: StartupHandshake,
-    config: RaftConfig,
+    /// Takes part in forced promotions, also without Raft running.
+    pub(crate) promotion: Participant,
     parts: RaftParts,
     threads: Threads,
     on_damage: OnDamage,
@@ -79,6 +82,7 @@ impl MemberStore {
         })?;
         let config = raft_config(&identity, timing, storage);
         let (node_id, joined) = (identity.node_id, identity.joined.unwrap_or_default());
+        let peers = transport.clone();
         let parts =
             RaftParts { log, state, snapshots, seen, boot_counter, joined, transport, ports };
         Ok(Arc::new(Self {
@@ -86,7 +90,7 @@ impl MemberStore {
             node_id,
             state: parts.state.clone(),
             handshake: StartupHandshake::new(&config, &parts),
-            config,
+            promotion: Participant::open(config, parts.clone(), identities.clone(), peers)?,
             parts,
             threads,
             on_damage,
@@ -95,17 +99,7 @@ impl MemberStore {
 
     /// The arguments of [`conclave_raft::start`].
     pub(crate) fn raft_arguments(&self) -> (RaftConfig, RaftParts) {
-        let parts = RaftParts {
-            log: self.parts.log.clone(),
-            state: self.parts.state.clone(),
-            snapshots: self.parts.snapshots.clone(),
-            seen: self.parts.seen.clone(),
-            boot_counter: self.parts.boot_counter,
-            joined: self.parts.joined.clone(),
-            transport: self.parts.transport.clone(),
-            ports: self.parts.ports.clone(),
-        };
-        (self.config.clone(), parts)
+        (self.promotion.raft_config(), self.parts.clone())
     }
 
     /// Refuses a certificate that was issued to another node, or not by the cluster's CA.

@@ -2,6 +2,7 @@
 
 pub(crate) mod layout;
 mod member_store;
+mod returning;
 mod space;
 mod threads;
 
@@ -16,6 +17,7 @@ use crate::tls::NodeIdentity;
 use layout::REJOIN_ADVICE;
 
 pub(crate) use member_store::{MemberStore, StoreParts, damage_marker, open_log, open_state};
+pub(crate) use returning::Returning;
 pub(crate) use space::Space;
 pub(crate) use threads::OnDamage;
 
@@ -36,6 +38,9 @@ impl DataDir {
     pub(crate) fn open(storage: &Storage, boot_id: [u8; 16]) -> anyhow::Result<Self> {
         let disk = Arc::new(RealDisk::open(&storage.path).context("this node cannot start")?);
         layout::discard_unfinished_first_start(&storage.path)?;
+        if let Some(returning) = Returning::load(&storage.path)? {
+            returning.move_data(&storage.path)?;
+        }
         let space = Space::new(disk.clone(), storage.space);
         space.start_monitor().context("starting the disk monitor thread")?;
         let identities =

@@ -71,6 +71,7 @@ impl Initializer {
     }
 
     async fn check_peers_are_new(&self) -> anyhow::Result<()> {
+        ensure!(self.replica.successor().is_none(), "this node is rejoining a promoted cluster");
         let mut addresses = self.base.retry_join_addresses();
         addresses.sort();
         for (index, address) in addresses.iter().enumerate() {

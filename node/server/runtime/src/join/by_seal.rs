@@ -44,11 +44,11 @@ impl Joiner {
             self.unsealer.reset_shares();
             return Ok(());
         }
-        let peers = self.base.retry_join_addresses();
+        let peers = self.peer_addresses();
         let has_peers = !peers.is_empty();
         if has_peers && self.join_secret.is_none() && self.pending_record().is_none() {
             // The cluster may have been initialized since this node last contacted it.
-            let _ = self.fetch_seal_record(peers, self.base.config.storage.join_as_non_voter).await;
+            let _ = self.fetch_seal_record(peers, self.joins_as_replica()).await;
         }
         let missing = if has_peers { not_joined_yet } else { not_initialized };
         let record = self.unsealer.unmask(self.pending_record().ok_or_else(missing)?).await?;
@@ -61,12 +61,11 @@ impl Joiner {
     /// Polls the `retry_join` peers for their seal record until this node has joined. Joins as soon
     /// as a configured seal decrypts the record.
     pub(super) async fn retry_by_seal(&self) {
-        let (clock, non_voter) =
-            (&self.base.ports.clock, self.base.config.storage.join_as_non_voter);
+        let (clock, non_voter) = (&self.base.ports.clock, self.joins_as_replica());
         let mut warning_due = clock.monotonic() + WARNING_INTERVAL;
         while self.replica.is_new() {
             let attempt = async {
-                self.fetch_seal_record(self.base.retry_join_addresses(), non_voter).await?;
+                self.fetch_seal_record(self.peer_addresses(), non_voter).await?;
                 let transition = self.base.lock_transition().await;
                 self.join_by_auto_seal(&transition).await
             };

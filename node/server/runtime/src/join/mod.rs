@@ -79,7 +79,7 @@ impl Joiner {
         let this = self.clone();
         let joining = async move {
             this.join_with_stored_token().await;
-            if this.base.config.storage.retry_join.is_empty() {
+            if this.peer_addresses().is_empty() {
                 return;
             }
             match this.join_secret {
@@ -104,12 +104,15 @@ impl Joiner {
     /// Fails if this node is waiting to join a cluster, or a `retry_join` peer already belongs to
     /// one. Initializing it would then create a second cluster.
     pub(crate) async fn check_no_cluster_to_join(&self) -> Result<(), Error> {
+        if self.replica.successor().is_some() {
+            return Err(Error::invalid("this node is rejoining its cluster after a promotion"));
+        }
         if let Some(name) = self.pending_record().map(|record| record.cluster_name) {
             return Err(Error::invalid(format!(
                 "this node is waiting to join the cluster {name}: unseal it with that cluster's shares, or restart it without retry_join to initialize a new cluster"
             )));
         }
-        let (addresses, ports) = (self.base.retry_join_addresses(), &self.base.ports);
+        let (addresses, ports) = (self.peer_addresses(), &self.base.ports);
         let checks = addresses.iter().map(|address| {
             ports.within(PEER_CHECK_MAX, peer_status(self.replica.tls(), ports, address))
         });
@@ -153,14 +156,13 @@ impl Joiner {
     }
 
     async fn retry_with_join_secret(&self) {
-        let (clock, non_voter) =
-            (&self.base.ports.clock, self.base.config.storage.join_as_non_voter);
+        let (clock, non_voter) = (&self.base.ports.clock, self.joins_as_replica());
         let mut warning_due = clock.monotonic() + WARNING_INTERVAL;
         while self.replica.is_new() {
             let request = JoinRequest { non_voter, ..JoinRequest::default() };
             let attempt = async {
                 // A join blocks `sys/init`, so it must not wait for peers that are not up yet.
-                self.first_seal_record(&self.base.retry_join_addresses()).await?;
+                self.first_seal_record(&self.peer_addresses()).await?;
                 self.join_cluster(request, Origin::Files).await
             };
             if let Err(error) = attempt.await {
@@ -237,8 +239,19 @@ impl Joiner {
         self.targets().addresses(Vec::from_iter(request.leader_cluster_addr.clone()))
     }
 
+    /// The `retry_join` peers, or the promoted cluster's members for a node that returns to it.
+    fn peer_addresses(&self) -> Vec<String> {
+        self.replica.successor().map_or_else(|| self.base.retry_join_addresses(), |it| it.addresses)
+    }
+
+    /// A region that has just failed does not get its votes back by itself.
+    fn joins_as_replica(&self) -> bool {
+        self.base.config.storage.join_as_non_voter
+            || (self.replica.successor().is_some() && !self.base.extensions.labels.tiebreaker)
+    }
+
     fn targets(&self) -> JoinTargets {
-        JoinTargets::new(self.base.retry_join_addresses())
+        JoinTargets::new(self.peer_addresses())
     }
 
     async fn send_join(

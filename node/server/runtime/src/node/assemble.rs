@@ -29,6 +29,7 @@ use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, read_join_secret};
 use crate::peer_unseal::PeerUnsealer;
 use crate::plugins::Plugins;
+use crate::promotion::{Promoter, Rejoiner};
 use crate::readiness::ReadinessReporter;
 use crate::replica::Replica;
 use crate::scaling::{Scaler, StatefulSets};
@@ -91,6 +92,8 @@ impl Node {
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
                 history: HistoryWriter::new(&base, &transport),
+                promoter: Promoter::new(&base, &unsealer, &housekeeper, &auditor),
+                rejoiner: Rejoiner::new(&base, &replica, &joiner, &unsealer, &contacts, &transport),
                 base,
                 metrics,
                 console: plugins.console,

@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::Node;
 use crate::audit::fields;
 use crate::phase::Phase;
+use crate::promotion::Promoter;
 
 impl Service for Node {
     fn call(&self, request: Request) -> BoxFuture<'_, Result<Response, Error>> {
@@ -27,6 +28,7 @@ impl Service for Node {
         hangup: Hangup,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         match self.base.check_not_initializing() {
+            Ok(()) if Promoter::serves(&request) => Box::pin(self.promoter.serve_client(request)),
             Ok(()) => self.forwarder.dispatch(request, hangup),
             Err(error) => Box::pin(async { Err(error) }),
         }

@@ -22,6 +22,9 @@
 //! `Unsealed` a core. Sealing drops the core, and with it the keys once the requests in progress
 //! have ended. No code checks a "sealed" flag before it uses a key.
 //!
+//! A forced promotion takes a survivor back to `Starting`, and a node that missed it from
+//! `Quarantined` to `Uninitialized`.
+//!
 //! # Services
 //!
 //! A service keeps its state in private fields. It holds the `Base` (configuration, ports and
@@ -29,6 +32,7 @@
 //!
 //! | Module | Job | State |
 //! |---|---|---|
+//! | `promotion` | Forced promotion; the return of the nodes that missed it | Submitted shares; the last survey |
 //! | `housekeeping` | Automatic phase changes; lease expiry | When the store was last reopened |
 //! | `scaling` | Follows the size of Kubernetes StatefulSets | Whether this node has left |
 //! | `status` | `sys/seal-status`, `sys/health` | When this node became leader |
@@ -96,6 +100,7 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
 use crate::plugins::{Console, Plugins};
+use crate::promotion::{Promoter, Rejoiner};
 use crate::replica::Replica;
 use crate::scaling::Scaler;
 use crate::seal_migration::SealMigrator;
@@ -112,6 +117,8 @@ pub struct Node {
     base: Arc<Base>,
     metrics: Metrics,
     console: Option<Console>,
+    promoter: Arc<Promoter>,
+    rejoiner: Arc<Rejoiner>,
     housekeeper: Arc<Housekeeper>,
     /// Only in a Kubernetes StatefulSet.
     scaler: Option<Arc<Scaler>>,
@@ -201,6 +208,8 @@ impl Node {
         self.schedules.spawn();
         self.initializer.spawn_first_start();
         self.housekeeper.spawn();
+        self.promoter.spawn();
+        self.rejoiner.spawn();
         self.health.spawn();
         self.history.spawn();
         self.local_reads.iter().for_each(LocalReads::spawn);

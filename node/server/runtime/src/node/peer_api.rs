@@ -82,6 +82,13 @@ impl PeerHandler for Node {
         self.announcer.on_sighting(&sighting);
     }
 
+    fn promotion_step(
+        &self,
+        request: v1::PromotionRequest,
+    ) -> BoxFuture<'_, Result<v1::PromotionReply, Status>> {
+        Box::pin(self.promoter.serve_peer(request))
+    }
+
     fn show_seal(&self) -> Result<SealRecord, JoinRefusal> {
         self.membership.seal_challenge()
     }

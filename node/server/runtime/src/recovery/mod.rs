@@ -47,15 +47,7 @@ impl Survivor {
         anyhow::ensure!(data_dir.is_dir(), "there is no data directory {}", data_dir.display());
         let disk = RealDisk::open(&data_dir).context("stop the node first")?;
         let disk: Arc<dyn Disk> = Arc::new(disk);
-        let files = SurvivorFiles::read(disk.clone(), || {
-            let (log, writer) = open_log(&disk, boot_id())?;
-            // Open the storage engine that is on disk, even if another is configured: after a power
-            // cut, the state may be the only copy of an entry.
-            let found = EngineKind::found_in(&data_dir.join("state"));
-            let state_engine = found.unwrap_or(config.storage.state_engine);
-            let storage = Storage { state_engine, ..config.storage.clone() };
-            Ok((log, writer, open_state(&storage, boot_id())?))
-        })?;
+        let files = read_files(&disk, &config.storage)?;
         Ok(Self { data_dir, disk, files })
     }
 
@@ -131,6 +123,19 @@ impl Survivor {
         written().with_context(|| format!("writing {}", path.display()))?;
         self.disk.sync_dir("node").context("writing the recovery history")
     }
+}
+
+/// Reads a data directory whose store is closed.
+pub(crate) fn read_files(disk: &Arc<dyn Disk>, storage: &Storage) -> anyhow::Result<SurvivorFiles> {
+    SurvivorFiles::read(disk.clone(), || {
+        let (log, writer) = open_log(disk, boot_id())?;
+        // Open the storage engine that is on disk, even if another is configured: after a power
+        // cut, the state may be the only copy of an entry.
+        let found = EngineKind::found_in(&storage.path.join("state"));
+        let state_engine = found.unwrap_or(storage.state_engine);
+        let storage = Storage { state_engine, ..storage.clone() };
+        Ok((log, writer, open_state(&storage, boot_id())?))
+    })
 }
 
 const HISTORY: &str = "node/recoveries";

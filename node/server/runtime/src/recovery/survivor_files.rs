@@ -2,10 +2,12 @@
 //! appends the entries that make it the only member. They start a new *epoch*, a counter that rises
 //! with each recovery or restore.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc;
 
 use anyhow::Context;
+use conclave_promotion::{Successor, last_id, read_position};
 use conclave_proto::v1;
 use conclave_proto::v1::cluster_change::Kind;
 use conclave_proto::v1::entry::Payload;
@@ -141,9 +143,35 @@ impl SurvivorFiles {
         ];
         self.write(vote, entries)?;
         self.clear_quarantine()?;
+        self.discard_pending_promotions()?;
         self.log.close();
         self.state.close().context("the state machine was not closed cleanly")?;
         Ok(recovery)
+    }
+
+    /// Applies every entry that the node has, because any of them may have been acknowledged. Returns
+    /// the state, and the index up to which `successor` shares its history.
+    pub(crate) fn replay(self, successor: &Successor) -> anyhow::Result<(State, u64)> {
+        let (state, last) = (&self.state, self.found.last.unwrap_or_default());
+        if index(self.found.snapshot) > index(self.found.applied)
+            && let Some(mut reader) = self.snapshots.latest()?
+        {
+            let mut import = state.import(reader.header().clone())?;
+            while let Some(chunk) = reader.next_chunk()? {
+                import.push(chunk)?;
+            }
+            import.finish()?;
+        }
+        let (from, mut outcome) = (state.applied_id().map_or(0, |id| id.index + 1), Ok(()));
+        if from <= last.index {
+            self.log.for_each_from(from, |entry| {
+                if outcome.is_ok() {
+                    outcome = state.apply(&entry).map(drop);
+                }
+            })?;
+        }
+        outcome?;
+        Ok((state.clone(), successor.shared_index(&self.log, last)?))
     }
 
     /// Durably writes the vote and the entries. If the state or a snapshot is ahead of the log,
@@ -202,6 +230,15 @@ impl SurvivorFiles {
         v1::Command { cluster, ..v1::Command::default() }.encode_to_vec()
     }
 
+    /// A forced promotion with an unknown outcome would keep Raft stopped.
+    fn discard_pending_promotions(&self) -> anyhow::Result<()> {
+        let identities = IdentityStore::open(self.disk.clone())?;
+        if identities.promotions().is_ok_and(|history| history.pending.is_empty()) {
+            return Ok(());
+        }
+        Ok(identities.save_promotions(&v1::PromotionHistory::default())?)
+    }
+
     /// Removes the quarantine marker, which applied only to the old epoch.
     fn clear_quarantine(&self) -> anyhow::Result<()> {
         if self.found.out.is_some() {
@@ -217,76 +254,22 @@ fn summarize(
     state: &State,
     snapshot: Option<v1::SnapshotHeader>,
 ) -> anyhow::Result<Found> {
-    let applied = state.applied();
-    let mut found = Found {
-        epoch: applied.epoch.max(1),
+    let snapshot_end = snapshot.as_ref().and_then(|header| header.last_log_id);
+    let position = read_position(log, state, snapshot)
+        .map_err(|error| anyhow::anyhow!("{error}: recover another survivor"))?;
+    let last = last_id(&position);
+    let v1::Membership { configs, members } = position.membership.unwrap_or_default();
+    let voters = BTreeSet::from_iter(configs.into_iter().flat_map(|set| set.node_ids));
+    Ok(Found {
+        epoch: position.epoch,
         vote: log.vote(),
-        applied: applied.log_id,
-        snapshot: snapshot.as_ref().and_then(|header| header.last_log_id),
+        last,
+        applied: state.applied_id(),
+        snapshot: snapshot_end,
+        members,
+        voters: voters.into_iter().collect(),
         ..Found::default()
-    };
-    found.take_membership(applied.membership.and_then(|stored| stored.membership));
-    let mut last = applied.log_id;
-    if let Some(header) = snapshot
-        && index(header.last_log_id) > index(last)
-    {
-        last = header.last_log_id;
-        found.epoch = found.epoch.max(header.epoch);
-        found.take_membership(header.membership.and_then(|stored| stored.membership));
-    }
-    let purged = log.state().purged;
-    anyhow::ensure!(
-        index(purged) <= index(last),
-        "the log begins after what state and snapshots hold: recover another survivor"
-    );
-    found.last = last;
-    // If the log conflicts with the applied state, its later entries were never committed.
-    if log_has(log, last)? {
-        found.read_log(log, last.map_or(0, |id| id.index + 1))?;
-        found.last = log.state().last;
-    }
-    Ok(found)
-}
-
-/// Whether the log has this entry, or was compacted past it. After a power cut, the log can end
-/// earlier or conflict: a node may apply a committed entry before it has synced that entry itself,
-/// or install a peer's snapshot.
-fn log_has(log: &Log, id: Option<v1::LogId>) -> anyhow::Result<bool> {
-    let Some(id) = id.filter(|id| index(log.state().purged) < Some(id.index)) else {
-        return Ok(true);
-    };
-    let stored = log.read(id.index..id.index + 1, 1).context("the log cannot be read")?;
-    Ok(stored.iter().any(|entry| entry.id.is_some_and(|stored| stored.term == id.term)))
-}
-
-impl Found {
-    fn take_membership(&mut self, membership: Option<v1::Membership>) {
-        let Some(membership) = membership else { return };
-        self.members = membership.members;
-        self.voters = membership.configs.into_iter().flat_map(|set| set.node_ids).collect();
-        self.voters.sort_unstable();
-        self.voters.dedup();
-    }
-
-    /// Updates the membership and the epoch from the log entries at index `from` and later.
-    fn read_log(&mut self, log: &Log, from: u64) -> anyhow::Result<()> {
-        let read = log.for_each_from(from, |entry| match entry.payload {
-            Some(Payload::Membership(membership)) => self.take_membership(Some(membership)),
-            Some(Payload::Command(bytes)) => self.take_epoch(&bytes),
-            Some(Payload::Blank(_)) | None => {}
-        });
-        read.context("the log cannot be read")
-    }
-
-    fn take_epoch(&mut self, bytes: &[u8]) {
-        let command = v1::Command::decode(bytes).unwrap_or_default();
-        match command.cluster.and_then(|change| change.kind) {
-            Some(Kind::Recovered(recovered)) => self.epoch = self.epoch.max(recovered.epoch),
-            // This restore may fail when it is applied. Skipping an epoch number is harmless.
-            Some(Kind::RestoreCommit(_)) => self.epoch += 1,
-            _ => {}
-        }
-    }
+    })
 }
 
 fn index(id: Option<v1::LogId>) -> Option<u64> {

@@ -3,12 +3,14 @@
 
 mod directory;
 mod quarantine;
+mod returning;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use conclave_core::{Core, Error};
+use conclave_promotion::Lineage;
 use conclave_proto::v1;
 use conclave_raft::{Quarantined, SnapshotParts};
 use conclave_store::identity::Identity;
@@ -32,6 +34,8 @@ pub(crate) struct Replica {
     /// The members listed in the join response. They are used until this node's own log lists it as
     /// a member.
     join_members: ArcSwap<Vec<v1::Member>>,
+    /// What a quarantined node knew of its cluster.
+    former: ArcSwapOption<(Lineage, Vec<v1::Member>)>,
 }
 
 impl Replica {
@@ -45,6 +49,7 @@ impl Replica {
             directory: directory.clone(),
             transport: transport.clone(),
             join_members: ArcSwap::default(),
+            former: ArcSwapOption::empty(),
         })
     }
 
@@ -100,8 +105,13 @@ impl Replica {
     /// node. Returns false if the node was not starting, or was closed meanwhile.
     pub(crate) async fn run_handshake(&self) -> bool {
         let Phase::Starting(store) = self.base.phase() else { return false };
-        let outcome = store.handshake.run().await;
-        let transition = self.base.lock_transition().await;
+        let (outcome, transition) = loop {
+            let outcome = store.promotion.handshake(&store.handshake).await;
+            let transition = self.base.lock_transition().await;
+            if !store.promotion.is_pending() {
+                break (outcome, transition);
+            }
+        };
         if !matches!(self.base.phase(), Phase::Starting(now) if Arc::ptr_eq(&now, &store)) {
             return false;
         }

@@ -1,7 +1,8 @@
 //! Quarantines a node that has diverged, lost data or been removed, so that it neither votes nor
 //! serves requests.
 //!
-//! The quarantine is stored on disk. Only an operator ends it, with `conclaved rejoin`.
+//! The quarantine is stored on disk. An operator ends it with `conclaved rejoin`. Only a node that
+//! missed a forced promotion rejoins by itself (`returning.rs`).
 
 use std::sync::Arc;
 
@@ -42,6 +43,7 @@ impl Replica {
         reason: QuarantineReason,
         message: &str,
     ) {
+        self.remember_cluster(store);
         let identities = &self.directory.identities;
         if let Err(error) = identities.set_quarantine(reason, message) {
             tracing::error!(%error, "failed to save this node's exclusion marker");

@@ -142,6 +142,17 @@ impl Unsealer {
         *self.retained_key() = root_key;
     }
 
+    /// Lets a node that is not unsealed use this key, unless an operator sealed it. Returns whether
+    /// the node is or will be unsealed.
+    pub(crate) async fn offer_root_key(&self, root_key: RootKey) -> bool {
+        let _transition = self.base.lock_transition().await;
+        let may_unseal = !self.identities.sealed_on_purpose();
+        if may_unseal && !self.base.phase().is_unsealed() {
+            self.retain_root_key(Some(root_key));
+        }
+        may_unseal
+    }
+
     /// Starts the core on an unsealed barrier, and discards the shares and keys that were held for
     /// unsealing.
     pub(crate) fn start_serving(

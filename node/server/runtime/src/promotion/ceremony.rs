@@ -1,0 +1,226 @@
+//! `sys/storage/raft/region/promote`: previews a promotion, and runs it on a threshold of shares.
+//!
+//! It takes no token, because a node without a quorum cannot tell whether a token is still valid.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use conclave_barrier::{RootKey, SealRecord};
+use conclave_core::{Error, ErrorCode, NODE_ROUTES, Operation, Request, Response};
+use conclave_mount::fields::Boolean;
+use conclave_mount::{RouteTable as _, format_time};
+use conclave_ports::Ports;
+use conclave_promotion::{Host as _, Plan, PromotionError, Survivor, last_id};
+use conclave_seal::{Ceremony, Share, share_recipient};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{INTERVAL, Promoter, stored_state};
+use crate::audit::fields;
+use crate::data_dir::MemberStore;
+use crate::errors::{from_seal, internal, not_initialized};
+use crate::key_ceremonies::unmasked_record;
+
+/// The shares that operators have submitted to this node. Times are monotonic.
+pub(super) struct Attempt {
+    shares: Ceremony,
+    last_share_at: Duration,
+    /// When the last survey ended, and its plan or the reason why there is none.
+    survey: Option<(Duration, Result<Plan, String>)>,
+}
+
+#[derive(Deserialize)]
+struct Body<'a> {
+    #[serde(default, borrow)]
+    key: Option<std::borrow::Cow<'a, str>>,
+    reset: Option<Boolean>,
+}
+
+impl Attempt {
+    pub(super) fn new(ports: &Ports) -> Self {
+        Self {
+            shares: Ceremony::new(ports.rng.clone()),
+            last_share_at: Duration::ZERO,
+            survey: None,
+        }
+    }
+
+    /// Discards old shares, so that they cannot count in a later outage.
+    pub(super) fn expire(&mut self, now: Duration) {
+        if now > self.last_share_at + SHARE_AGE_MAX {
+            self.shares.reset();
+        }
+    }
+}
+
+impl Promoter {
+    /// Whether a request is for this route, which the node serves without a core.
+    pub(crate) fn serves(request: &Request) -> bool {
+        request.path == PATH && !request.query.contains_key("help")
+    }
+
+    pub(crate) async fn serve_client(&self, request: Request) -> Result<Response, Error> {
+        if !matches!(request.operation, Operation::Read | Operation::Write) {
+            return Err(Error::new(ErrorCode::UnsupportedOperation, "unsupported operation"));
+        }
+        let is_root = matches!(request.namespace.trim_matches('/'), "" | "root");
+        if !is_root || request.wrap.is_some() {
+            return Err(Error::invalid("a promotion takes no namespace and no response wrapping"));
+        }
+        if self.base.extensions.labels.tiebreaker {
+            return Err(Error::invalid("a tiebreaker accepts no key shares; use another node"));
+        }
+        let Some(store) = self.base.phase().store().cloned() else {
+            return Err(self.base.core().err().unwrap_or_else(not_initialized));
+        };
+        if request.operation == Operation::Read {
+            let mut attempt = self.attempt.lock().await;
+            return Response::json(&self.status(&store, &mut attempt).await?);
+        }
+        let share = parse_share(&request.body)?;
+        let audit = self.auditor.begin(PATH, json!({"reset": share.is_none()})).await?;
+        let status = self.submit(&store, share).await;
+        audit.end(status.as_ref().map(|status| fields(status.clone()))).await;
+        let route = NODE_ROUTES.find_pattern(Operation::Write, PATH);
+        let warning = route.and_then(|route| route.warn_of_unknown_fields(&request.body));
+        Ok(Response { warnings: Vec::from_iter(warning), ..Response::json(&status?)? })
+    }
+
+    /// Adds a share, or discards all with `None`.
+    async fn submit(&self, store: &Arc<MemberStore>, share: Option<Share>) -> Result<Value, Error> {
+        let mut attempt = self.attempt.lock().await;
+        let Some(share) = share else {
+            attempt.shares.reset();
+            return self.status(store, &mut attempt).await;
+        };
+        let plan = self.plan(store, &mut attempt).await.map_err(Error::invalid)?;
+        let record = match self.base.core() {
+            Ok(core) => unmasked_record(&core)?,
+            Err(_) => self.unsealer.unmask(seal_record(store).await?).await?,
+        };
+        attempt.last_share_at = self.base.ports.clock.monotonic();
+        let root_key = attempt.shares.submit(&record, share).map_err(from_seal)?;
+        let mut status = self.render(&Ok(plan.clone()), &record, &attempt);
+        if let Some(root_key) = root_key {
+            attempt.survey = None;
+            status["epoch"] = self.promote(store, &plan, root_key).await?.into();
+            status["complete"] = true.into();
+            status["progress"] = status["t"].clone();
+        }
+        Ok(status)
+    }
+
+    /// Runs the plan, and waits until the new cluster serves. Returns its epoch.
+    async fn promote(&self, store: &MemberStore, plan: &Plan, key: RootKey) -> Result<u64, Error> {
+        let term = store.promotion.promote(self, plan).await.map_err(from_promotion)?;
+        let unseals = self.unsealer.offer_root_key(key).await;
+        let serving = async {
+            loop {
+                if let Some(raft) = self.raft().filter(|raft| raft.status().term > term)
+                    && raft.read_barrier().await.is_ok()
+                    && (self.base.phase().is_unsealed() || !unseals)
+                {
+                    return raft.status().epoch;
+                }
+                self.base.ports.clock.sleep(INTERVAL).await;
+            }
+        };
+        self.base.ports.within(SERVICE_WAIT_MAX, serving).await.map_err(|_| {
+            let message = "the survivors are promoted, but do not serve yet; see their logs";
+            Error::new(ErrorCode::OutcomeUnknown, message)
+        })
+    }
+
+    async fn status(
+        &self,
+        store: &Arc<MemberStore>,
+        attempt: &mut Attempt,
+    ) -> Result<Value, Error> {
+        let plan = self.plan(store, attempt).await;
+        Ok(self.render(&plan, &seal_record(store).await?, attempt))
+    }
+
+    /// Surveys the members, unless that has only just been done. A refusal discards the shares.
+    async fn plan(&self, store: &MemberStore, attempt: &mut Attempt) -> Result<Plan, String> {
+        let clock = &self.base.ports.clock;
+        if let Some((at, plan)) = &attempt.survey
+            && clock.monotonic() < *at + SURVEY_AGE_MAX
+        {
+            return plan.clone();
+        }
+        let plan = store.promotion.survey(self).await.map_err(|error| error.to_string());
+        if plan.is_err() {
+            attempt.shares.reset();
+        }
+        attempt.survey = Some((clock.monotonic(), plan.clone()));
+        plan
+    }
+
+    /// The response. It names no member while the cluster has a quorum.
+    fn render(&self, plan: &Result<Plan, String>, record: &SealRecord, attempt: &Attempt) -> Value {
+        let (reason, plan) = (plan.as_ref().err(), plan.as_ref().ok());
+        let now_ms = self.base.ports.clock.wall_ms();
+        json!({
+            "possible": plan.is_some(),
+            "reason": reason.map_or("", String::as_str),
+            "chosen": plan.map(|plan| &plan.chosen.member.name),
+            "state_age_ms": plan.map(|plan| now_ms.saturating_sub(plan.chosen.position.stamped_ms)),
+            "survivors": Vec::from_iter(plan.iter().flat_map(|plan| &plan.survivors).map(describe)),
+            "lost": Vec::from_iter(plan.iter().flat_map(|plan| &plan.lost).map(|lost| &lost.name)),
+            "t": share_recipient(record).map_or(1, |recipient| recipient.threshold),
+            "progress": attempt.shares.progress().given,
+            "complete": false,
+        })
+    }
+}
+
+fn describe(Survivor { member, position, .. }: &Survivor) -> Value {
+    let last = last_id(position).unwrap_or_default();
+    json!({
+        "name": member.name,
+        "node_id": member.node_id,
+        "last_index": last.index,
+        "last_term": last.term,
+        "last_write_time": format_time(position.stamped_ms),
+        "last_contact_ms": position.last_contact_ms,
+    })
+}
+
+/// The request's share, or `None` for a reset.
+fn parse_share(body: &[u8]) -> Result<Option<Share>, Error> {
+    let body: &[u8] = if body.is_empty() { b"{}" } else { body };
+    let Body { key, reset } = serde_json::from_slice(body).map_err(|e| Error::from_json(&e))?;
+    match (key.as_deref().unwrap_or_default().trim(), reset == Some(Boolean(true))) {
+        ("", true) => Ok(None),
+        ("", false) | (_, true) => Err(Error::invalid("specify either 'key' or 'reset'")),
+        (text, false) => match hex::decode(text).or_else(|_| BASE64.decode(text)) {
+            Ok(bytes) => Ok(Some(bytes.into())),
+            Err(_) => Err(Error::invalid("'key' must be a valid hex or base64 string")),
+        },
+    }
+}
+
+async fn seal_record(store: &Arc<MemberStore>) -> Result<SealRecord, Error> {
+    let (_, parts) = store.raft_arguments();
+    let found = tokio::task::spawn_blocking(move || stored_state::seal_record(&parts)).await;
+    found.map_err(internal)?.map_err(internal)?.ok_or_else(|| {
+        Error::invalid("this node never received the cluster's state; use another node")
+    })
+}
+
+fn from_promotion(error: PromotionError) -> Error {
+    match error {
+        PromotionError::Unknown(_) => Error::new(ErrorCode::OutcomeUnknown, error.to_string()),
+        PromotionError::Storage(_) => internal(error),
+        // Not retryable: the shares are used up.
+        _ => Error::invalid(error.to_string()),
+    }
+}
+
+const PATH: &str = "sys/storage/raft/region/promote";
+const SHARE_AGE_MAX: Duration = Duration::from_secs(30 * 60);
+/// Lets a script submit all its shares on one survey.
+const SURVEY_AGE_MAX: Duration = Duration::from_millis(500);
+const SERVICE_WAIT_MAX: Duration = Duration::from_secs(40);

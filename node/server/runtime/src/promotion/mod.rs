@@ -1,0 +1,128 @@
+//! Forced promotion on a node. [`conclave_promotion`] has the protocol.
+//!
+//! [`Promoter`] runs on the survivors, and `ceremony.rs` is its API. [`Rejoiner`] runs on the nodes
+//! that return later, and `lost_writes.rs` reports what only they had.
+
+mod ceremony;
+mod lost_writes;
+mod rejoiner;
+mod stored_state;
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_core::{Error, ErrorCode};
+use conclave_promotion::Host;
+use conclave_proto::v1;
+use conclave_proto::v1::promotion_request::Step;
+use conclave_raft::{Raft, RaftConfig, RaftParts};
+use futures::future::BoxFuture;
+use tokio::sync::{Mutex, oneshot};
+use tonic::Status;
+
+use crate::auditor::Auditor;
+use crate::base::Base;
+use crate::failure_streak::FailureStreak;
+use crate::housekeeping::Housekeeper;
+use crate::phase::Phase;
+use crate::unseal::Unsealer;
+use ceremony::Attempt;
+
+pub(crate) use rejoiner::Rejoiner;
+
+/// Collects the operators' shares, and stops and restarts Raft for the protocol.
+pub(crate) struct Promoter {
+    base: Arc<Base>,
+    unsealer: Arc<Unsealer>,
+    housekeeper: Arc<Housekeeper>,
+    auditor: Arc<Auditor>,
+    /// Held for a whole request, so that unauthenticated clients cause one survey at a time.
+    attempt: Mutex<Attempt>,
+}
+
+impl Promoter {
+    pub(crate) fn new(
+        base: &Arc<Base>,
+        unsealer: &Arc<Unsealer>,
+        housekeeper: &Arc<Housekeeper>,
+        auditor: &Arc<Auditor>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            base: base.clone(),
+            unsealer: unsealer.clone(),
+            housekeeper: housekeeper.clone(),
+            auditor: auditor.clone(),
+            attempt: Mutex::new(Attempt::new(&base.ports)),
+        })
+    }
+
+    pub(crate) fn spawn(self: &Arc<Self>) {
+        let failures = FailureStreak::default();
+        self.base.spawn_periodic("promotion", self, INTERVAL, failures, |this, failures| {
+            Box::pin(async move {
+                if let Ok(mut attempt) = this.attempt.try_lock() {
+                    attempt.expire(this.base.ports.clock.monotonic());
+                }
+                let Some(store) = this.base.phase().store().cloned() else { return };
+                let resolved = store.promotion.resolve().await;
+                failures.report("the forced promotion", &resolved.map_err(retried));
+            })
+        });
+    }
+
+    /// Serves an authenticated peer. The step runs in its own task, so that it outlives the call.
+    pub(crate) async fn serve_peer(
+        self: &Arc<Self>,
+        request: v1::PromotionRequest,
+    ) -> Result<v1::PromotionReply, Status> {
+        if let Some(Step::LostWrites(envelope)) = &request.step {
+            let stored = lost_writes::receive(&self.base, request.from, envelope).await;
+            stored.map_err(|error| Status::unavailable(error.message))?;
+            return Ok(v1::PromotionReply::default());
+        }
+        let store = self.base.phase().store().cloned();
+        let store = store.ok_or_else(|| Status::unavailable("it is not an active member"))?;
+        let (this, (sender, reply)) = (self.clone(), oneshot::channel());
+        let step = async move { drop(sender.send(store.promotion.serve(&*this, request).await)) };
+        self.base.ports.spawn.spawn("promotion step", Box::pin(step));
+        let reply = reply.await.map_err(|_| Status::aborted("this node is stopping"))?;
+        reply.map_err(|error| Status::failed_precondition(error.to_string()))
+    }
+}
+
+impl Host for Promoter {
+    fn raft(&self) -> Option<Raft> {
+        self.base.phase().running().map(|running| running.raft.clone())
+    }
+
+    /// An unsealed node keeps its root key, and unseals itself when Raft starts again.
+    fn suspend(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            let transition = self.base.lock_transition().await;
+            let Some(running) = self.base.phase().running().cloned() else { return };
+            if let Ok(core) = self.base.core() {
+                self.unsealer.retain_root_key(Some(core.barrier().root_key()));
+                self.unsealer.seal(&transition, running.clone(), "a forced promotion has begun");
+            }
+            self.base.set_phase(Phase::Starting(running.store.clone()));
+            running.raft.shutdown().await;
+            while running.raft.is_applying() {
+                self.base.ports.clock.sleep(STOP_POLL).await;
+            }
+            self.housekeeper.spawn_handshake();
+        })
+    }
+
+    fn reconcile(&self, config: RaftConfig, parts: RaftParts) -> BoxFuture<'_, io::Result<()>> {
+        conclave_raft::reconcile_storage(config, parts)
+    }
+}
+
+/// A failure of background work, whose cause the log shows.
+fn retried(error: impl std::fmt::Display) -> Error {
+    Error::new(ErrorCode::Unavailable, format!("{error:#}"))
+}
+
+const INTERVAL: Duration = Duration::from_millis(100);
+const STOP_POLL: Duration = Duration::from_millis(5);

@@ -1,0 +1,77 @@
+//! Fences a node that missed a forced promotion, and empties it so that it can join again.
+
+use std::sync::Arc;
+
+use conclave_promotion::{Lineage, Successor};
+use conclave_proto::v1;
+
+use super::Replica;
+use crate::data_dir::{MemberStore, Returning};
+use crate::phase::Phase;
+use crate::recovery::read_files;
+
+impl Replica {
+    /// Quarantines this node if one of `peers` was promoted without it.
+    pub(crate) async fn fence_if_replaced(&self, store: &Arc<MemberStore>, peers: &[v1::Member]) {
+        let Err(fenced) = store.promotion.check_not_replaced(peers).await else { return };
+        let transition = self.base.lock_transition().await;
+        let phase = self.base.phase();
+        if phase.store().is_some_and(|now| Arc::ptr_eq(now, store)) {
+            self.quarantine(&transition, store, fenced.why, &fenced.text);
+            match phase.running() {
+                Some(running) => running.stop().await,
+                None => store.close(),
+            }
+        }
+    }
+
+    /// Polls a fenced node's former peers. If they were promoted without it, moves its data aside,
+    /// enters [`Phase::Uninitialized`] and returns true.
+    pub(crate) async fn leave_if_replaced(self: &Arc<Self>) -> anyhow::Result<bool> {
+        if self.former.load().is_none() {
+            let this = self.clone();
+            tokio::task::spawn_blocking(move || this.read_cluster()).await??;
+        }
+        let Some(former) = self.former.load_full() else { return Ok(false) };
+        let successor = former.0.find_successor(&*self.transport, &former.1).await;
+        let Some(successor) = successor.filter(|it| it.was_member) else { return Ok(false) };
+        let _transition = self.base.lock_transition().await;
+        // After a failure here, the next start completes the move.
+        self.leave(successor).inspect_err(|error| self.base.fail(format!("{error:#}")))?;
+        Ok(true)
+    }
+
+    /// The promoted cluster that this node has yet to join. It must neither join nor create another.
+    pub(crate) fn successor(&self) -> Option<Successor> {
+        let returning = Returning::load(&self.base.config.storage.path).ok()??;
+        self.identity().is_none().then_some(returning.successor)
+    }
+
+    pub(super) fn remember_cluster(&self, store: &MemberStore) {
+        let membership = store.promotion.stored_position().ok().and_then(|it| it.membership);
+        let members = membership.map_or_else(|| store.applied_members(), |it| it.members);
+        self.former.store(Some(Arc::new((store.promotion.lineage(), members))));
+    }
+
+    /// [`Self::remember_cluster`] for a node that was already quarantined when it started.
+    fn read_cluster(&self) -> anyhow::Result<()> {
+        let found = read_files(&self.directory.disk, &self.base.config.storage)?.found().clone();
+        let ids = [found.last, self.identity().and_then(|identity| identity.recovery)];
+        let lineage = Lineage::new(found.node_id, ids, self.directory.identities.promotions()?);
+        self.former.store(Some(Arc::new((lineage, found.members))));
+        Ok(())
+    }
+
+    fn leave(&self, successor: Successor) -> anyhow::Result<()> {
+        let (epoch, identities) = (successor.epoch, &self.directory.identities);
+        let stays_sealed = identities.sealed_on_purpose();
+        Returning::begin(&self.base.config.storage.path, successor)?;
+        identities.reload()?;
+        identities.set_sealed_on_purpose(stays_sealed)?;
+        // The new cluster may give the old IDs to other nodes.
+        self.transport.retain(&[]);
+        self.base.set_phase(Phase::Uninitialized);
+        tracing::warn!(epoch, "this node has set its data aside, and joins the promoted cluster");
+        Ok(())
+    }
+}

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod local_reads;
+mod promotion;
 mod switchover;
 mod tiebreaker;
 mod writer;

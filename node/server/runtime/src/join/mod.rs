@@ -247,7 +247,7 @@ impl Joiner {
     /// A region that has just failed does not get its votes back by itself.
     fn joins_as_replica(&self) -> bool {
         self.base.config.storage.join_as_non_voter
-            || (self.replica.successor().is_some() && !self.base.extensions.labels.tiebreaker)
+            || (self.replica.successor().is_some() && !self.base.is_tiebreaker())
     }
 
     fn targets(&self) -> JoinTargets {

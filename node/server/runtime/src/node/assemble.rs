@@ -92,7 +92,7 @@ impl Node {
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             Self {
                 history: HistoryWriter::new(&base, &transport),
-                promoter: Promoter::new(&base, &unsealer, &housekeeper, &auditor),
+                promoter: Promoter::new(&base, &topology, &unsealer, &housekeeper, &auditor),
                 rejoiner: Rejoiner::new(&base, &replica, &joiner, &unsealer, &contacts, &transport),
                 base,
                 metrics,

@@ -69,9 +69,7 @@ impl Promoter {
         if !is_root || request.wrap.is_some() {
             return Err(Error::invalid("a promotion takes no namespace and no response wrapping"));
         }
-        if self.base.extensions.labels.tiebreaker {
-            return Err(Error::invalid("a tiebreaker accepts no key shares; use another node"));
-        }
+        self.base.check_may_hold_keys()?;
         let Some(store) = self.base.phase().store().cloned() else {
             return Err(self.base.core().err().unwrap_or_else(not_initialized));
         };

@@ -26,6 +26,7 @@ use crate::base::Base;
 use crate::failure_streak::FailureStreak;
 use crate::housekeeping::Housekeeper;
 use crate::phase::Phase;
+use crate::topology::Topology;
 use crate::unseal::Unsealer;
 use ceremony::Attempt;
 
@@ -34,6 +35,7 @@ pub(crate) use rejoiner::Rejoiner;
 /// Collects the operators' shares, and stops and restarts Raft for the protocol.
 pub(crate) struct Promoter {
     base: Arc<Base>,
+    topology: Arc<Topology>,
     unsealer: Arc<Unsealer>,
     housekeeper: Arc<Housekeeper>,
     auditor: Arc<Auditor>,
@@ -44,12 +46,14 @@ pub(crate) struct Promoter {
 impl Promoter {
     pub(crate) fn new(
         base: &Arc<Base>,
+        topology: &Arc<Topology>,
         unsealer: &Arc<Unsealer>,
         housekeeper: &Arc<Housekeeper>,
         auditor: &Arc<Auditor>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
+            topology: topology.clone(),
             unsealer: unsealer.clone(),
             housekeeper: housekeeper.clone(),
             auditor: auditor.clone(),
@@ -58,6 +62,12 @@ impl Promoter {
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
+        self.base.spawn_periodic("voter region", self, INTERVAL, None, |this, recorded| {
+            Box::pin(async move {
+                // The next round retries a failure.
+                drop(this.record_voter_region(recorded).await);
+            })
+        });
         let failures = FailureStreak::default();
         self.base.spawn_periodic("promotion", self, INTERVAL, failures, |this, failures| {
             Box::pin(async move {
@@ -88,6 +98,30 @@ impl Promoter {
         self.base.ports.spawn.spawn("promotion step", Box::pin(step));
         let reply = reply.await.map_err(|_| Status::aborted("this node is stopping"))?;
         reply.map_err(|error| Status::failed_precondition(error.to_string()))
+    }
+
+    /// As the first leader after a promotion, records where the voters are, as a switchover does.
+    /// `recorded` is the term of the last promotion for which that is done.
+    async fn record_voter_region(&self, recorded: &mut Option<u64>) -> Result<(), Error> {
+        let Phase::Unsealed(running, _) = self.base.phase() else { return Ok(()) };
+        let promotion = running.store.promotion.last_decided();
+        let Some(promotion) = promotion.filter(|last| Some(last.term) != *recorded) else {
+            return Ok(());
+        };
+        let membership = running.applied_membership();
+        if !running.raft.leads() || promotion.membership.as_ref() != Some(&membership) {
+            return Ok(());
+        }
+        let (record, region) = (self.topology.record()?, &self.topology.own().region);
+        let voters = membership.members.iter().filter(|member| member.voter_wanted);
+        let labels = Vec::from_iter(voters.map(|voter| self.topology.labels(voter.node_id)));
+        if record.voter_region != *region
+            && labels.iter().all(|labels| labels.tiebreaker || labels.region == *region)
+        {
+            self.topology.update(|record| record.set_voter_region(region)).await?;
+        }
+        *recorded = Some(promotion.term);
+        Ok(())
     }
 }
 

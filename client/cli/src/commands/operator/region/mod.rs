@@ -1,6 +1,8 @@
 //! `conclave operator region`.
 
+mod lost_writes;
 mod prefer;
+mod promote;
 mod status;
 mod switch;
 
@@ -16,11 +18,17 @@ pub(crate) enum Region {
     Prefer(prefer::Prefer),
     /// Move the voters to another region, without losing a write
     Switch(switch::Switch),
+    /// Make the surviving nodes the cluster, after the loss of the voters' region
+    Promote(promote::Promote),
+    /// List the writes that only the nodes lost in a promotion had
+    LostWrites(lost_writes::LostWrites),
 }
 
 impl Region {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         match self {
+            Self::Promote(promote) => promote.run(context).await,
+            Self::LostWrites(report) => report.run(context).await,
             Self::Status => status::run(context).await,
             Self::Prefer(prefer) => prefer.run(context).await,
             Self::Switch(switch) => switch.run(context).await,

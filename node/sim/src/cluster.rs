@@ -1,6 +1,7 @@
 //! The cluster under test: forming it, healing it and checking that it converges.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -49,8 +50,12 @@ pub(crate) struct Cluster {
     /// Held while changing the membership or destroying a member's disk. These faults must not
     /// overlap, or they could lose the quorum by themselves.
     pub(crate) membership_lock: tokio::sync::Mutex<()>,
+    /// How many clients have been started after the first healing.
+    pub(crate) late_clients: AtomicU64,
     /// The numbers of the machines that should be voters.
     desired: Mutex<BTreeSet<u64>>,
+    /// The machines whose history a forced promotion discards. Their state is not checked.
+    discarded: Mutex<BTreeSet<u64>>,
     keys: Arc<OnceLock<Keys>>,
     observer: Mutex<Observer>,
 }
@@ -70,7 +75,9 @@ impl Cluster {
             bug,
             machines,
             membership_lock: tokio::sync::Mutex::new(()),
+            late_clients: AtomicU64::default(),
             desired: Mutex::new((1..=MEMBERS).collect()),
+            discarded: Mutex::default(),
             keys,
             observer: Mutex::default(),
         }
@@ -121,6 +128,11 @@ impl Cluster {
     pub(crate) fn spares(&self) -> Vec<Arc<Machine>> {
         let desired = lock(&self.desired);
         self.machines.iter().filter(|machine| !desired.contains(&machine.number)).cloned().collect()
+    }
+
+    /// Replaces the machines whose history is discarded.
+    pub(crate) fn set_discarded(&self, machines: &[Arc<Machine>]) {
+        *lock(&self.discarded) = machines.iter().map(|machine| machine.number).collect();
     }
 
     /// The machine that claims leadership in the highest term.

@@ -2,12 +2,14 @@
 //! its own random stream. [`Cluster::heal`](crate::cluster::Cluster::heal) undoes their faults.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_ports::Clock;
 use futures::future::join_all;
 
 use crate::cluster::Cluster;
+use crate::invariants::{LIVENESS, Violation};
 use crate::node::{Machine, StopKind};
 use crate::workload::{CLIENTS, Client};
 use crate::world::Prng;
@@ -16,7 +18,9 @@ mod disks;
 mod links;
 mod members;
 mod power;
+mod promotion;
 mod recovery;
+mod regions;
 mod restore;
 
 pub(crate) use disks::{break_disks, roll_back_one_disk};
@@ -60,14 +64,46 @@ pub(crate) async fn start_new_epoch(cluster: &Arc<Cluster>, seed: u64) {
     cluster.heal().await;
 }
 
+/// Spreads a healed cluster over regions, and runs the faults of regions one after another.
+pub(crate) async fn break_regions(cluster: &Arc<Cluster>, seed: u64) {
+    let mut rng = Prng::new(seed, 10);
+    for machine in cluster.spares() {
+        machine.wipe();
+        cluster.set_desired(&machine, true);
+    }
+    cluster.heal().await;
+    regions::lose_one_of_three(cluster, seed, &mut rng).await;
+    let (east, west) = cluster.machines.split_at(cluster.machines.len() / 2);
+    for target in [west, east] {
+        regions::switch_over(cluster, seed, &mut rng, target).await;
+    }
+    if cluster.has_no_violation() {
+        promotion::promote_survivors(cluster, seed, &mut rng, (east, west)).await;
+    }
+    cluster.heal().await;
+}
+
 /// Runs a new set of clients for `duration`.
 async fn run_clients(cluster: &Arc<Cluster>, seed: u64, duration: Duration) {
     let deadline = cluster.world.clock.elapsed() + duration;
-    let clients = (0..CLIENTS).map(|number| {
-        let client = Client::new(cluster.clone(), seed, LATE_CLIENTS + number);
-        client.run(deadline)
-    });
-    join_all(clients).await;
+    join_all((0..CLIENTS).map(|_| late_client(cluster, seed).run(deadline))).await;
+}
+
+/// A client with a number, and so with write IDs, that no other has.
+fn late_client(cluster: &Arc<Cluster>, seed: u64) -> Client {
+    let number = LATE_CLIENTS + cluster.late_clients.fetch_add(1, Ordering::Relaxed);
+    Client::new(cluster.clone(), seed, number)
+}
+
+/// Reports a violation unless a write is acknowledged after `event`.
+async fn expect_service(cluster: &Arc<Cluster>, seed: u64, event: &str) {
+    if !cluster.has_no_violation() {
+        return;
+    }
+    match late_client(cluster, seed).put_until_acknowledged().await {
+        Some(()) => cluster.world.event(format_args!("the cluster serves after {event}")),
+        None => cluster.world.report(Violation::new(LIVENESS, format!("no write after {event}"))),
+    }
 }
 
 /// Sleeps for a random time within `us`, in microseconds. Returns false once `deadline` has passed

@@ -18,15 +18,17 @@ use futures::FutureExt;
 use crate::InjectedBug;
 use crate::invariants::{READ_BACK, Violation};
 use crate::world::{
-    BootTime, Damage, DiskActivity, DiskFaults, Endpoint, Network, Prng, Process, SimDisk, World,
-    copy_of, lock,
+    BootTime, Damage, DiskActivity, DiskFaults, Network, Prng, Process, SimDisk, World, copy_of,
+    lock,
 };
 
 mod bugs;
+mod host;
 mod recovery;
 mod running;
 mod startup;
 
+pub(crate) use host::NodeHost;
 pub(crate) use running::{RESERVE_BYTES, Running, SEALED};
 use startup::{OpenError, Opened, ProcessParts, StartError};
 
@@ -265,30 +267,15 @@ impl Machine {
                 return self.record_open_failure(&reason);
             }
         };
-        let running = Arc::new(OnceLock::new());
-        let instance = Instance {
-            process: process.clone(),
-            started_at: self.world.clock.elapsed(),
-            offset_ms_max: self.wall_offset_ms.load(Ordering::Relaxed),
-            writer: opened.writer(),
-            running: running.clone(),
-        };
-        let endpoint = Endpoint {
-            process: process.clone(),
-            node_id: opened.node_id(),
-            handshake: opened.handshake.clone(),
-            running,
-        };
-        self.network.attach(self.number, endpoint);
-        self.lock().instance = Some(instance);
-        let node = self.clone();
-        process.spawn("starting", async move { node.start_raft(opened).await }.boxed());
+        let host = NodeHost { machine: self.clone(), opened: Arc::new(opened) };
+        process.spawn("promotion", host.clone().resolve_promotions().boxed());
+        host.launch();
     }
 
-    async fn start_raft(self: Arc<Self>, opened: Opened) {
+    async fn start_raft(self: Arc<Self>, opened: Arc<Opened>) {
         let peer_mark = self.network.peer_high_water_mark(opened.node_id());
         match opened.start_raft().await {
-            Ok(running) => self.mark_running(running, peer_mark),
+            Ok((running, _transition)) => self.mark_running(running, peer_mark),
             Err(StartError::Failed(OpenError(reason))) => {
                 self.kill_process();
                 self.record_open_failure(&reason);

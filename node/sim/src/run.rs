@@ -18,6 +18,8 @@ use crate::world::{World, panic_message};
 
 /// How long faults and clients run, in virtual time.
 const FAULT_DURATION: Duration = Duration::from_secs(20);
+/// One in this many seeds ends with the faults of regions.
+const REGIONS: u64 = 3;
 /// The interval between checks of the nodes' invariants.
 const TICK: Duration = Duration::from_millis(20);
 
@@ -85,6 +87,9 @@ impl Run {
         }
         if cluster.has_no_violation() && !cluster.has_lost_quorum() && self.plant.is_none() {
             faults::start_new_epoch(&cluster, self.seed).await;
+        }
+        if cluster.has_no_violation() && self.plant.is_none() && self.seed.is_multiple_of(REGIONS) {
+            faults::break_regions(&cluster, self.seed).await;
         }
         if cluster.has_no_violation() && !cluster.has_lost_quorum() {
             verify(&cluster, self.seed).await;

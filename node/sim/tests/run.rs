@@ -23,10 +23,15 @@ fn different_seeds_give_different_runs() {
 
 #[test]
 fn a_run_without_a_bug_makes_progress_and_has_no_violation() {
-    let outcome = run(3, false);
+    let outcome = run(3, true);
     assert_eq!(outcome.violation, None);
     assert!(outcome.coverage.writes > 20, "{}", outcome.coverage);
     assert!(outcome.coverage.reads > 20, "{}", outcome.coverage);
+    for event in ["the loss of a region", "a switchover", "a promotion", "the old region's return"]
+    {
+        let expected = format!("the cluster serves after {event}");
+        assert!(outcome.lines.iter().any(|line| line.ends_with(&expected)), "{event}");
+    }
 }
 
 #[test]

@@ -10,6 +10,7 @@ use super::Cluster;
 use crate::InjectedBug;
 use crate::invariants::{ClusterTime, Memberships, READ_BACK, Replicas, Violation};
 use crate::node::{Machine, Running};
+use crate::world::lock;
 
 /// The read batch size when comparing logs.
 const COMPARE_BYTES_MAX: usize = 1 << 20;
@@ -40,6 +41,9 @@ impl Cluster {
     pub(crate) fn observe(&self) {
         let mut observer = self.observer();
         for (machine, running) in self.serving() {
+            if lock(&self.discarded).contains(&machine.number) {
+                continue;
+            }
             if let Err(violation) = self.observe_node(&mut observer, &machine, &running) {
                 drop(observer);
                 return self.world.report(violation);

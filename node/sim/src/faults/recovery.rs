@@ -6,11 +6,10 @@ use std::time::Duration;
 use conclave_ports::Clock;
 
 use super::disks::RECONCILE_TIMEOUT;
-use super::{LATE_CLIENTS, run_clients};
+use super::{expect_service, run_clients};
 use crate::cluster::{Cluster, HEAL_TIMEOUT};
-use crate::invariants::{LIVENESS, READ_BACK, Violation};
+use crate::invariants::{READ_BACK, Violation};
 use crate::node::{Machine, StopKind};
-use crate::workload::{CLIENTS, Client};
 use crate::world::Prng;
 
 const OLD_MAJORITY_FENCED: &str = "an old majority that comes back is refused";
@@ -40,11 +39,7 @@ pub(super) async fn recover_from_lost_quorum(cluster: &Arc<Cluster>, seed: u64, 
         return cluster.world.report(Violation::new(READ_BACK, detail));
     }
     survivor.start();
-    let mut client = Client::new(cluster.clone(), seed, LATE_CLIENTS + CLIENTS);
-    if client.put_until_acknowledged().await.is_none() && cluster.has_no_violation() {
-        let detail = format!("{} does not serve after its recovery", survivor.name());
-        return cluster.world.report(Violation::new(LIVENESS, detail));
-    }
+    expect_service(cluster, seed, "a recovery").await;
     expect_fenced(cluster, &old).await;
     for machine in &old {
         machine.wipe();
@@ -76,7 +71,7 @@ fn newest(cluster: &Cluster, members: &[Arc<Machine>]) -> Option<Arc<Machine>> {
     members.iter().find(|machine| machine.number == number).cloned()
 }
 
-async fn expect_fenced(cluster: &Cluster, old: &[Arc<Machine>]) {
+pub(super) async fn expect_fenced(cluster: &Cluster, old: &[Arc<Machine>]) {
     old.iter().for_each(Machine::start);
     let is_fenced = |machine: &Arc<Machine>| {
         let status = machine.running().map(|running| running.raft.status());

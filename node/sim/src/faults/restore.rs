@@ -10,11 +10,10 @@ use conclave_runtime::restore::restore;
 use conclave_store::disk::MemoryDisk;
 use conclave_store::snapshot::{SnapshotReader, SnapshotStore};
 
-use super::{LATE_CLIENTS, run_clients, transfer};
+use super::{late_client, run_clients, transfer};
 use crate::cluster::Cluster;
 use crate::invariants::{NO_INTERNAL_FAILURE, Violation};
 use crate::node::{CLUSTER_ID, Machine, Running, StopKind};
-use crate::workload::{CLIENTS, Client};
 use crate::world::Prng;
 
 const ALL_OR_NOTHING: &str = "a restore is atomic, and its response is accurate";
@@ -36,8 +35,7 @@ pub(super) async fn restore_backup(cluster: &Arc<Cluster>, seed: u64, rng: &mut 
     drop(running);
     run_clients(cluster, seed, rng.duration(200_000, 2_000_000)).await;
 
-    let (ended, mut client) =
-        (AtomicBool::new(false), Client::new(cluster.clone(), seed, LATE_CLIENTS + CLIENTS));
+    let (ended, mut client) = (AtomicBool::new(false), late_client(cluster, seed));
     let restoring = async {
         let outcome = restore_on_leader(cluster, backup, rng.next_u64()).await;
         ended.store(true, Ordering::Relaxed);

@@ -204,6 +204,7 @@ impl Running {
         loop {
             self.exit_on_fatal_error();
             match self.core() {
+                _ if !self.raft.is_applying() => {}
                 None if !self.identities.sealed_on_purpose() => self.try_unseal(),
                 None => {}
                 Some(core) => self.maintain(&core).await,

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use conclave_ports::{Ports, Spawn};
+use conclave_promotion::Participant;
 use conclave_proto::v1;
 use conclave_raft::{Quarantined, RaftConfig, RaftParts, StartupHandshake};
 use conclave_store::disk::Disk;
@@ -14,7 +15,7 @@ use conclave_store::log::{Log, LogConfig, LogError, LogState, LogWriter};
 use conclave_store::snapshot::SnapshotStore;
 use conclave_store::state::{MemoryEngine, State, StateConfig, StateEngine, StateError};
 use futures::FutureExt;
-use tokio::sync::Notify;
+use tokio::sync::{MutexGuard, Notify};
 
 use super::{CLUSTER_ID, Keys, Running};
 use crate::InjectedBug;
@@ -53,6 +54,7 @@ pub(crate) enum StartError {
 }
 
 /// The environment in which a process starts.
+#[derive(Clone)]
 pub(crate) struct ProcessParts {
     pub(crate) world: Arc<World>,
     pub(crate) network: Network,
@@ -74,6 +76,9 @@ pub(crate) struct Opened {
     pub(super) files: Files,
     pub(crate) handshake: StartupHandshake,
     raft_parts: RaftParts,
+    pub(super) promotion: Participant,
+    /// Held while Raft starts or stops.
+    pub(super) transition: tokio::sync::Mutex<()>,
 }
 
 impl Opened {
@@ -94,7 +99,11 @@ impl Opened {
             ports: parts.ports.clone(),
         };
         let handshake = StartupHandshake::new(&raft_config(&files), &raft_parts);
-        Ok(Self { parts, files, handshake, raft_parts })
+        let (identities, network) = (files.identities.clone(), Arc::new(parts.network.clone()));
+        let promotion =
+            Participant::open(raft_config(&files), raft_parts.clone(), identities, network)
+                .map_err(|error| open_error("the promotions", error))?;
+        Ok(Self { parts, files, handshake, raft_parts, promotion, transition: Default::default() })
     }
 
     pub(crate) fn node_id(&self) -> u64 {
@@ -106,23 +115,32 @@ impl Opened {
         self.files.writer.clone()
     }
 
-    /// Performs the start-up handshake and starts Raft.
-    pub(crate) async fn start_raft(self) -> Result<Arc<Running>, StartError> {
-        // This bug skips the handshake, which would notice that the ID had another disk before.
-        if self.parts.bug != Some(InjectedBug::ReusedId) {
-            self.handshake.run().await.map_err(StartError::Excluded)?;
-        }
-        let config = raft_config(&self.files);
+    /// Performs the start-up handshake and starts Raft. The caller publishes the node before it
+    /// releases the guard.
+    pub(crate) async fn start_raft(
+        &self,
+    ) -> Result<(Arc<Running>, MutexGuard<'_, ()>), StartError> {
+        let transition = loop {
+            // This bug skips the handshake, which would notice that the ID had another disk before.
+            if self.parts.bug != Some(InjectedBug::ReusedId) {
+                self.promotion.handshake(&self.handshake).await.map_err(StartError::Excluded)?;
+            }
+            let transition = self.transition.lock().await;
+            if !self.promotion.is_pending() {
+                break transition;
+            }
+        };
         self.parts.world.event(format_args!("node {} completed its handshake", self.files.node_id));
-        let Self { parts, files, raft_parts, .. } = self;
-        let raft = conclave_raft::start_on::<NodeRuntime>(config, raft_parts)
+        let config = self.promotion.raft_config();
+        let raft = conclave_raft::start_on::<NodeRuntime>(config, self.raft_parts.clone())
             .await
             .map_err(|error| StartError::Failed(open_error("consensus", error)))?;
-        Ok(Running::start(raft, parts, files))
+        Ok((Running::start(raft, self.parts.clone(), self.files.clone()), transition))
     }
 }
 
 /// The open files of a process.
+#[derive(Clone)]
 pub(super) struct Files {
     pub(super) node_id: u64,
     pub(super) boot_counter: u64,

@@ -22,7 +22,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use tokio::sync::mpsc;
 
-use crate::node::Running;
+use crate::node::{NodeHost, Running};
 use crate::request::{ClientError, ClientRequest, ClientResult};
 use crate::world::process::Process;
 use crate::world::{Prng, World, lock};
@@ -78,6 +78,7 @@ pub(crate) struct Endpoint {
     pub(crate) process: Process,
     pub(crate) node_id: u64,
     pub(crate) handshake: StartupHandshake,
+    pub(crate) host: NodeHost,
     /// Empty until the node has started Raft.
     pub(crate) running: Arc<OnceLock<Arc<Running>>>,
 }
@@ -188,7 +189,7 @@ impl Network {
     }
 
     /// The process of a node, if it is up.
-    fn endpoint(&self, node_id: u64) -> Result<Endpoint, PeerError> {
+    pub(crate) fn endpoint(&self, node_id: u64) -> Result<Endpoint, PeerError> {
         let inner = self.lock();
         let endpoint = inner.machines.get(&node_id).and_then(|at| inner.endpoints.get(at));
         let endpoint = endpoint.filter(|endpoint| endpoint.node_id == node_id).cloned();
@@ -347,6 +348,29 @@ impl Network {
             }
             Some((item, (network, items)))
         })
+    }
+}
+
+impl conclave_promotion::Transport for Network {
+    fn send(
+        &self,
+        target: &Target,
+        request: v1::PromotionRequest,
+        limit: Duration,
+    ) -> BoxFuture<'static, Result<v1::PromotionReply, PeerError>> {
+        let (network, to) = (self.clone(), target.node_id);
+        let timeout =
+            self.world.clock.sleep(limit).map(move |()| Err(unreachable(to, "timed out")));
+        let call = async move {
+            let route = network.route(request.from, to)?;
+            network.transmit(route.0, route.1).await?;
+            let Endpoint { process, host, .. } = network.endpoint(to)?;
+            let response = process.run(host.serve(request)).await;
+            let response = response.ok_or_else(|| unreachable(to, "it died"))?;
+            network.transmit(route.1, route.0).await?;
+            response.map_err(|error| rejection(to, &error.to_string()))
+        };
+        futures::future::select(call.boxed(), timeout).map(|first| first.factor_first().0).boxed()
     }
 }
 

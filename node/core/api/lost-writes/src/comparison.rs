@@ -187,7 +187,7 @@ impl Found {
 const SYSTEM: &str = "sys/";
 const TOKENS: &str = "auth/token/";
 /// Indexes and bookkeeping of the core, which no client wrote.
-const DERIVED: [&str; 8] = [
+const DERIVED: [&str; 10] = [
     "access-history",
     "authority",
     "cluster-secrets",
@@ -195,6 +195,8 @@ const DERIVED: [&str; 8] = [
     "lease-holders",
     "lease-wheel",
     "namespace-shards",
+    "policy-history",
+    "trash",
     "versions",
 ];
 const PAGE_NAMES: usize = 256;

@@ -67,6 +67,7 @@ impl Replica {
         let stays_sealed = identities.sealed_on_purpose();
         Returning::begin(&self.base.config.storage.path, successor)?;
         identities.reload()?;
+        self.check_role()?;
         identities.set_sealed_on_purpose(stays_sealed)?;
         // The new cluster may give the old IDs to other nodes.
         self.transport.retain(&[]);

@@ -168,6 +168,8 @@ impl Call<'_> {
 #[derive(Default)]
 pub struct Progress {
     under_way: AtomicBool,
+    /// Set once a full disk has refused to move data to the trash. It accepts only plain deletions.
+    pub(crate) skips_trash: AtomicBool,
 }
 
 impl Progress {

@@ -37,6 +37,8 @@ pub(crate) async fn serve(
     let request = call.engine_request(path, view);
     let mut host = MountHost::new(kernel, tx, mount, call.now_ms);
     host.is_read = follow_up.is_read;
+    let deleter = call.permit.caller.as_ref().filter(|_| !follow_up.skips_trash);
+    host.deleter = deleter.map(|caller| &*caller.record);
     host.release_connection = Some(|kernel, tx, mount, name| {
         Box::pin(leases::release_connection(kernel, tx, mount, name))
     });
@@ -45,6 +47,10 @@ pub(crate) async fn serve(
     let (details, issue) = (host.login, host.issue);
     follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());
+    follow_up.has_trashed = host.has_trashed;
+    if let (true, Ok(response)) = (follow_up.skips_trash, &mut response) {
+        response.warnings.push("the disk is full, so this deletion is permanent".into());
+    }
     follow_up.commits_error = host.commits_on_error && response.is_err();
     let keeps_writes = response.is_ok() || follow_up.commits_error;
     follow_up.has_written =
@@ -81,6 +87,10 @@ pub(crate) struct FollowUp {
     pub(crate) is_read: bool,
     /// What an auth method keeps with the token of its login.
     pub(crate) login_private: bytes::Bytes,
+    /// Whether the engine has put something into the trash.
+    pub(crate) has_trashed: bool,
+    /// Whether this attempt deletes permanently.
+    pub(crate) skips_trash: bool,
 }
 
 impl FollowUp {

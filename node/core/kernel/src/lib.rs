@@ -62,6 +62,7 @@ pub mod password_policy;
 pub mod pause;
 pub mod policy_store;
 pub mod tokens;
+pub mod trash;
 
 // Scheduling and locking.
 pub mod expiration;

@@ -127,9 +127,11 @@ pub async fn sweep_disabled_mounts(kernel: &Kernel, namespace: NamespaceId) -> R
     .await
 }
 
-/// The ID of a disabled mount whose rows are no longer needed for revocations.
+/// The ID of a disabled mount whose rows are needed neither for revocations nor by the trash.
 fn first(tx: &mut Transaction) -> Result<Option<[u8; 16]>, Error> {
-    for id in ids(tx)? {
+    let retained = tx.list(&rows::retained_mounts(), None, usize::MAX);
+    let retained = retained.map_err(errors::from_barrier)?.names;
+    for id in ids(tx)?.into_iter().filter(|id| retained.binary_search(&hex::encode(id)).is_err()) {
         if !leases::has_bulk_revocations(tx, &id)? && !leases::has_pending(tx, &id)? {
             return Ok(Some(id));
         }

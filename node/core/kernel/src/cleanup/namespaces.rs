@@ -4,7 +4,7 @@ use conclave_barrier::NamespaceId;
 
 use crate::tokens::tidy;
 use crate::transaction::{self, update};
-use crate::{Error, Kernel, errors, leases, rows};
+use crate::{Error, Kernel, errors, leases, rows, trash};
 
 /// Runs one step of removing a deleted namespace.
 pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
@@ -12,12 +12,17 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
     update(&kernel.barrier, |tx, _| {
         let table = kernel.namespaces.at(tx)?;
         let Some(namespace) = table.by_id(id).filter(|one| one.removed) else { return Ok(()) };
+        if trash::has_namespace(tx, &table, id)? {
+            return Ok(());
+        }
         let found = tx.erase(id, transaction::ROWS_MAX).map_err(errors::from_barrier)?;
         if found == transaction::ROWS_MAX {
             return Ok(());
         }
         kernel.enter(tx, namespace.parent()?)?;
         tx.delete(&rows::namespace_secret(id)).map_err(errors::from_barrier)?;
+        tx.delete(&rows::retained_namespace(&id.0)).map_err(errors::from_barrier)?;
+        tx.delete(&rows::restored_namespace(&id.0)).map_err(errors::from_barrier)?;
         tidy::request(tx)?;
         kernel.namespaces.forget(&kernel.barrier, id);
         table.remove(tx, id)
@@ -25,8 +30,8 @@ pub async fn sweep_namespaces(kernel: &Kernel) -> Result<(), Error> {
     .await
 }
 
-/// Finds a deleted namespace that has no children, leases or pending revocations. It cannot get new
-/// ones, so it stays safe to erase.
+/// Finds a deleted namespace outside the trash that has no children, leases or pending revocations.
+/// It cannot get new ones, so it stays safe to erase.
 fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
     let mut tx = kernel.transaction();
     let table = kernel.namespaces.at(&mut tx)?;
@@ -41,6 +46,7 @@ fn next_to_erase(kernel: &Kernel) -> Result<Option<NamespaceId>, Error> {
         let id = namespace.id()?;
         // The namespace's secret is stored in its parent, which may be sealed.
         if !needed.contains(&id)
+            && !trash::has_namespace(&mut tx, &table, id)?
             && !leases::any_in(&mut tx, id)?
             && kernel.enter(&mut tx, namespace.parent()?).is_ok()
         {

@@ -15,7 +15,7 @@ use prost::Message;
 use crate::tokens::tidy::{self, TidyRequest, load};
 use crate::tokens::{self, TokenRecord, is_valid};
 use crate::transaction::{self, update};
-use crate::{Error, Kernel, errors, mounts, rows};
+use crate::{Error, Kernel, errors, mounts, rows, trash};
 
 /// Tokens examined per log entry. Each can cause two deletions: its record and its accessor.
 const BATCH_NAMES: usize = 128;
@@ -215,7 +215,13 @@ fn has_namespace(
     record: &TokenRecord,
 ) -> Result<bool, Error> {
     let namespace = record.namespace()?;
-    Ok(namespace == NamespaceId::ROOT || kernel.namespaces.at(tx)?.path_of(namespace).is_some())
+    if namespace == NamespaceId::ROOT {
+        return Ok(true);
+    }
+    let table = kernel.namespaces.at(tx)?;
+    // The auth mounts of a restored namespace need their records for new logins.
+    Ok(table.path_of(namespace).is_some()
+        || (record.is_mount_parent() && trash::has_namespace(tx, &table, namespace)?))
 }
 
 fn execute(

@@ -42,7 +42,7 @@ impl JobRecord {
     }
 }
 
-pub(super) fn id_of(mount: &[u8; 16], name: &str) -> JobId {
+pub(super) fn id_of(mount: &[u8], name: &str) -> JobId {
     let hash = digest::digest(&digest::SHA256, &[mount, name.as_bytes()].concat());
     hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }

@@ -21,7 +21,7 @@ use crate::locks::shared;
 use crate::mounts::MountRecord;
 use crate::pause::{Pause, Trigger};
 use crate::transaction::{self, ATTEMPTS_MAX, ROWS_MAX, update};
-use crate::{Error, ErrorCode, Kernel, errors};
+use crate::{Error, ErrorCode, Kernel, errors, trash};
 
 /// The retry delay of a started job. It exceeds [`JOB_TIME_MAX`], so an old leader's run has ended.
 const CLAIM_MS: u64 = 20_000;
@@ -38,6 +38,9 @@ const NAMESPACE_RUNNING_MAX: usize = 1024;
 
 /// How long a job is postponed if its mount or namespace is at its concurrency limit.
 const DEFERRAL_MS: u64 = 10_000;
+
+/// How often a due job checks whether its mount has left the trash.
+const SUSPENSION_MS: u64 = 60_000;
 
 /// The expiry index slot for jobs that wait out a cluster pause. It is never due.
 const PARKED_SECOND: u64 = 1 << 50;
@@ -81,6 +84,8 @@ pub(crate) async fn start(kernel: &Arc<Kernel>, due: &[JobId]) -> Result<(), Err
             let Some(job) = load(tx, id)?.filter(|job| job.due_ms <= now_ms) else { continue };
             if is_held(kernel, tx, &job, Trigger::Background)? {
                 change(tx, id, parked)?;
+            } else if is_in_trash(kernel, tx, &job).unwrap_or(false) {
+                change(tx, id, |job| suspended(job, now_ms))?;
             } else if let Some(slots) = take_slots(kernel, &job) {
                 change(tx, id, |job| claim(job, now_ms))?;
                 claimed.push((*id, job, slots));
@@ -130,6 +135,21 @@ pub(crate) async fn release_parked(kernel: &Kernel) -> Result<bool, Error> {
 
 fn parked(job: JobRecord) -> JobRecord {
     JobRecord { due_ms: PARKED_SECOND * 1000, ..job }
+}
+
+fn suspended(job: JobRecord, now_ms: u64) -> JobRecord {
+    JobRecord { due_ms: now_ms + SUSPENSION_MS, claims: 0, ..job }
+}
+
+/// Whether the job's mount or namespace is deleted, but may be restored.
+fn is_in_trash(kernel: &Kernel, tx: &Transaction, job: &JobRecord) -> Result<bool, Error> {
+    let (tx, id) = (&mut kernel.barrier.transaction(tx.view().clone()), job.namespace()?);
+    let table = kernel.namespaces.at(tx)?;
+    if id != NamespaceId::ROOT && table.path_of(id).is_none() {
+        return trash::has_namespace(tx, &table, id);
+    }
+    kernel.enter(tx, id)?;
+    trash::has_mount(tx, &job.mount)
 }
 
 fn claim(mut job: JobRecord, now_ms: u64) -> JobRecord {
@@ -247,7 +267,9 @@ async fn execute(
     run: &mut Run,
 ) -> Result<Result<Option<JobId>, Error>, Error> {
     let Some(mount) = mount_of(kernel, tx, job)? else {
-        if !job.error.is_empty() {
+        if is_in_trash(kernel, tx, job)? {
+            put(tx, &id_of(&job.mount, &job.name), &suspended(job.clone(), now_ms))?;
+        } else if !job.error.is_empty() {
             tracing::warn!(job = job.name, error = job.error, "a failing job ended with its mount");
         }
         return Ok(Ok(None));

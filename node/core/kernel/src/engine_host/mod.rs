@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
+use conclave_mount::trash::Item;
 use conclave_mount::{
     Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
     Request, Storage, StorageError,
@@ -18,6 +19,8 @@ use zeroize::Zeroizing;
 use crate::expiration::index;
 use crate::mounts::{MountRecord, MountStorage};
 use crate::pause::{Pause, Trigger};
+use crate::tokens::TokenRecord;
+use crate::trash::{self, Actor};
 use crate::{Error, Kernel, events, identity, password_policy};
 
 pub(crate) use job_report::printable;
@@ -52,6 +55,10 @@ pub(crate) struct MountHost<'a> {
     pub(crate) is_read: bool,
     /// Whether the engine requested that this read be restarted as a write.
     pub(crate) wants_write: bool,
+    /// The request's token, if its deletions may go to the trash.
+    pub(crate) deleter: Option<&'a TokenRecord>,
+    /// Whether the engine has put something into the trash.
+    pub(crate) has_trashed: bool,
     /// A job's name for logs and metrics, if the engine has set one.
     job_label: Option<String>,
     /// Set for requests only. It is a callback because `leases` depends on this module.
@@ -78,6 +85,8 @@ impl<'a> MountHost<'a> {
             reply: None,
             is_read: false,
             wants_write: false,
+            deleter: None,
+            has_trashed: false,
             job_label: None,
             release_connection: None,
         }
@@ -153,6 +162,19 @@ impl Storage for MountHost<'_> {
 
     fn emit(&mut self, event: conclave_mount::Event<'_>) -> Result<(), StorageError> {
         events::emit(self.kernel, self.tx, &self.mount.path, event)
+    }
+
+    fn keep_deleted(&mut self, kind: &str, name: &str, record: Bytes) -> Result<bool, Error> {
+        let Some(token) = self.deleter else { return Ok(false) };
+        if trash::retention_ms(self.tx)? == 0 {
+            return Ok(false);
+        }
+        let mut entry =
+            trash::Entry::make(&self.kernel.ports, self.tx, Actor::of(token), self.now_ms);
+        (entry.kind, entry.name, entry.mount) = (kind.into(), name.into(), self.mount.id.clone());
+        self.put(&Item::new(kind, name, &entry.id).row(), record)?;
+        self.has_trashed = true;
+        entry.store(self.tx).map(|()| true)
     }
 
     fn list(

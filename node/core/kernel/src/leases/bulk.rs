@@ -81,9 +81,24 @@ fn any_below(tx: &mut Transaction, prefix: &str) -> Result<bool, Error> {
 
 /// Whether a bulk revocation is queued for this mount.
 pub(crate) fn has_bulk_revocations(tx: &mut Transaction, mount: &[u8; 16]) -> Result<bool, Error> {
+    Ok(first_of_mount(tx, mount)?.is_some())
+}
+
+/// Processes a mount's queued revocations until none of their leases is active.
+pub async fn finish_mount(kernel: &Kernel, mount: &[u8]) -> Result<(), Error> {
+    loop {
+        let mut tx = kernel.transaction();
+        let Some(name) = first_of_mount(&mut tx, mount)? else { return Ok(()) };
+        let Some(record) = rows::read(&mut tx, &rows::lease_ending(&name))? else { return Ok(()) };
+        drop(tx);
+        finish(kernel, &BulkRevocation { name, record }).await?;
+    }
+}
+
+fn first_of_mount(tx: &mut Transaction, mount: &[u8]) -> Result<Option<String>, Error> {
     let prefix = of_mount(mount);
     let page = tx.list(&rows::lease_endings(), Some(&prefix), 1).map_err(errors::from_barrier)?;
-    Ok(page.names.first().is_some_and(|name| name.starts_with(&prefix)))
+    Ok(page.names.into_iter().find(|name| name.starts_with(&prefix)))
 }
 
 fn of_mount(mount: &[u8]) -> String {

@@ -35,7 +35,7 @@ mod token_index;
 #[expect(deprecated, reason = "a released path")]
 pub use crate::deprecated::end;
 pub(crate) use bulk::has_bulk_revocations;
-pub use bulk::{BulkRevocation, any_in, finish, revoke_mount, revoke_now, schedule};
+pub use bulk::{BulkRevocation, any_in, finish, finish_mount, revoke_mount, revoke_now, schedule};
 pub(crate) use connection::release_connection;
 pub use expire::expire;
 pub(crate) use issue::{PendingLease, check_replay, issue};

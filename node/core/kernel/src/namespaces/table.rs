@@ -312,7 +312,7 @@ fn weight(namespace: &NamespaceRecord) -> usize {
 
 fn full() -> Error {
     Error::invalid(
-        "the namespace table is full; delete namespaces or shorten their custom_metadata",
+        "the namespace table is full; delete and purge namespaces, or shorten their custom_metadata",
     )
 }
 

@@ -55,7 +55,23 @@ pub(crate) fn check_address(cidrs: &[String], address: Option<IpAddr>) -> Result
 /// limit, because it may undo uses.
 pub fn is_valid(tx: &mut Transaction, record: &TokenRecord, now_ms: u64) -> Result<bool, Error> {
     let opens = record.lives(now_ms) && !record.is_miscounted(tx.view().epoch());
-    Ok(opens && depth(tx, record, now_ms)?.is_some())
+    let is_revoked =
+        !record.is_mount_parent() && predates_restore(tx, &record.namespace, record.created_ms)?;
+    Ok(opens && !is_revoked && depth(tx, record, now_ms)?.is_some())
+}
+
+/// Whether a credential is older than its namespace's return from the trash. The deletion revoked
+/// it, even if it has no record or the record is not swept yet.
+pub fn predates_restore(
+    tx: &mut Transaction,
+    namespace: &[u8],
+    created_ms: u64,
+) -> Result<bool, Error> {
+    if namespace.is_empty() {
+        return Ok(false);
+    }
+    let restored_ms: Option<u64> = rows::read(tx, &rows::restored_namespace(namespace))?;
+    Ok(restored_ms.is_some_and(|restored_ms| created_ms <= restored_ms))
 }
 
 /// The number of ancestors, or `None` if one is expired or revoked. A batch token cannot be

@@ -21,7 +21,7 @@ pub(crate) struct TokenCache(RwLock<BTreeMap<[u8; 32], Arc<CachedToken>>>);
 
 struct CachedToken {
     caller: Caller,
-    /// The rows of the token and its ancestors, with their revisions.
+    /// The rows of the token, its ancestors and its namespace's last restore, with their revisions.
     rows: Vec<(Path, u64)>,
     /// The earliest expiry of the token and its ancestors.
     end_ms: u64,
@@ -85,6 +85,11 @@ impl TokenCache {
             found.push((row, revision));
             end_ms = end_ms.min(end_of(&record));
             next = record.parent;
+        }
+        if !record.namespace.is_empty() {
+            let row = rows::restored_namespace(&record.namespace);
+            let revision = tx.revision_of(&row).map_err(errors::from_barrier)?;
+            found.push((row, revision));
         }
         let known = CachedToken { caller: caller.clone(), rows: found, end_ms };
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);

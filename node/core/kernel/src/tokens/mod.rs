@@ -32,7 +32,7 @@ pub use ancestors::creators;
 pub(crate) use authenticate::{
     Caller, authenticate, charge_use, check_address, mark_unwrapped, token_id,
 };
-pub use authenticate::{has_lost_parent, is_valid};
+pub use authenticate::{has_lost_parent, is_valid, predates_restore};
 pub(crate) use cache::TokenCache;
 pub use create::{
     NewToken, TtlLimits, create, create_root, derive_policies, explicit_end, tighter,

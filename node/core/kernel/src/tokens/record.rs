@@ -124,6 +124,11 @@ impl TokenRecord {
             && self.keeps_children_valid(now_ms)
     }
 
+    /// Whether it is the common parent of an auth mount's tokens, which no client has.
+    pub(crate) fn is_mount_parent(&self) -> bool {
+        self.created_ms == 0 && self.accessor.is_empty()
+    }
+
     /// Whether it is an unused wrapping token.
     pub fn wraps(&self) -> bool {
         self.wrapping() == Wrapping::Closed

@@ -1,0 +1,168 @@
+//! The index of what was deleted and can be restored. `conclave-sys-api` restores and erases it.
+//!
+//! ```text
+//! trash/entries/<a>/<b>/<id>   an entry; its ID starts with the time, and so do `a` and `b`
+//! ```
+//!
+//! An entry expires when the cluster's current retention has passed since the deletion, so the
+//! order of IDs is also the order of expiry.
+
+use conclave_barrier::{NamespaceId, Path, Transaction};
+use conclave_ports::Ports;
+use prost::Message;
+use zeroize::Zeroizing;
+
+use crate::namespaces::NamespaceTable;
+use crate::{Error, cluster_secrets, errors, rows};
+
+/// The feature level that introduced the trash and policy versions.
+pub const LEVEL: u32 = 4;
+
+/// The cluster secret with the retention. Without it, as after an upgrade, the trash is off.
+const RETENTION_RECORD: &str = "trash-retention";
+
+const RETENTION_MS_DEFAULT: u64 = 7 * 24 * 3_600_000;
+
+/// Longer display names are truncated.
+const NAME_BYTES_MAX: usize = 128;
+
+/// One deletion. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Entry {
+    /// Unique, and ordered by time.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// What was deleted, such as `policy` or `kv-v2`.
+    #[prost(string, tag = "2")]
+    pub kind: String,
+    /// The ID of the mount whose engine deleted it; empty for mounts, namespaces and policies.
+    #[prost(bytes = "vec", tag = "3")]
+    pub mount: Vec<u8>,
+    /// Its path in that mount, or else in the namespace.
+    #[prost(string, tag = "4")]
+    pub name: String,
+    /// The cluster time of the deletion.
+    #[prost(uint64, tag = "5")]
+    pub deleted_ms: u64,
+    /// Who deleted it.
+    #[prost(message, required, tag = "6")]
+    pub actor: Actor,
+    /// How many entries inside it a restore in progress has brought back.
+    #[prost(uint64, tag = "7")]
+    pub contents_restored: u64,
+}
+
+/// The token that made a change. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[non_exhaustive]
+pub struct Actor {
+    /// Its display name.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its entity, or empty.
+    #[prost(string, tag = "2")]
+    pub entity_id: String,
+    /// Its accessor; empty for a batch token.
+    #[prost(string, tag = "3")]
+    pub accessor: String,
+}
+
+impl Actor {
+    /// The actor of a request with this token.
+    pub fn of(token: &crate::tokens::TokenRecord) -> Self {
+        let name = &token.display_name[..token.display_name.floor_char_boundary(NAME_BYTES_MAX)];
+        let (entity_id, accessor) = (token.entity_id.clone(), token.accessor.clone());
+        Self { name: name.into(), entity_id, accessor }
+    }
+}
+
+impl Entry {
+    /// An entry with a new ID, in which the revision orders the deletions of one millisecond.
+    pub fn make(ports: &Ports, tx: &Transaction, actor: Actor, now_ms: u64) -> Self {
+        let (order, random) = (tx.view().revision() & 0xffff, hex::encode(ports.random::<5>()));
+        let id = format!("{}{order:04x}{random}", id_prefix(now_ms));
+        Self { id, deleted_ms: now_ms, actor, ..Self::default() }
+    }
+
+    /// Writes the entry.
+    pub fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
+        rows::write(tx, &entry_row(&self.id), self)
+    }
+}
+
+/// How the IDs of the deletions at this time begin.
+pub fn id_prefix(time_ms: u64) -> String {
+    format!("{time_ms:011x}")
+}
+
+/// An entry's row. Its directories span 4.7 hours and 66 seconds, which keeps listings short.
+pub fn entry_row(id: &str) -> Path {
+    rows::trash(&format!("entries/{id:.5}/{id:.7}/{id}"))
+}
+
+/// The cluster secret that gives a new cluster the default retention.
+pub fn default_retention() -> (String, Zeroizing<Vec<u8>>) {
+    (RETENTION_RECORD.into(), RETENTION_MS_DEFAULT.to_be_bytes().to_vec().into())
+}
+
+/// How long deleted data is kept; 0 if the trash is off.
+pub fn retention_ms(tx: &mut Transaction) -> Result<u64, Error> {
+    let Some(bytes) = cluster_secrets::get(tx, RETENTION_RECORD)? else { return Ok(0) };
+    let retention_ms = bytes.as_slice().try_into().map(u64::from_be_bytes);
+    retention_ms.map_err(|_| Error::internal("the trash retention is corrupt"))
+}
+
+/// Sets the retention. Turning the trash off stores nothing, so it works on a full disk.
+pub fn set_retention_ms(tx: &mut Transaction, retention_ms: u64) -> Result<(), Error> {
+    match retention_ms {
+        0 => tx.delete(&rows::cluster_secret(RETENTION_RECORD)).map_err(errors::from_barrier),
+        _ => cluster_secrets::put(tx, RETENTION_RECORD, &retention_ms.to_be_bytes()),
+    }
+}
+
+/// Whether a mount of the transaction's namespace is in the trash.
+pub fn has_mount(tx: &mut Transaction, id: &[u8]) -> Result<bool, Error> {
+    Ok(rows::read::<()>(tx, &rows::retained_mount(id))?.is_some())
+}
+
+/// Whether a namespace is in the trash. Purging a namespace also purges its deleted children.
+pub fn has_namespace(
+    tx: &mut Transaction,
+    table: &NamespaceTable,
+    mut id: NamespaceId,
+) -> Result<bool, Error> {
+    let mut is_deleted = false;
+    while let Some(namespace) = table.by_id(id).filter(|namespace| namespace.removed) {
+        if tx.revision_of(&rows::retained_namespace(&id.0)).map_err(errors::from_barrier)? == 0 {
+            return Ok(false);
+        }
+        (is_deleted, id) = (true, namespace.parent()?);
+    }
+    Ok(is_deleted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let entry = Entry {
+            id: "i".into(),
+            kind: "k".into(),
+            mount: vec![3],
+            name: "n".into(),
+            deleted_ms: 5,
+            actor: Actor { name: "a".into(), entity_id: "b".into(), accessor: "c".into() },
+            contents_restored: 7,
+        };
+        let encoded = hex::encode(entry.encode_to_vec());
+        assert_eq!(encoded, "0a016912016b1a010322016e280532090a01611201621a01633807");
+        assert_eq!(
+            entry_row("123456789").segments.join("/"),
+            "trash/entries/12345/1234567/123456789"
+        );
+        assert_eq!(hex::encode(&*default_retention().1), "00000000240c8400");
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use conclave_mount::trash::Trash;
 use conclave_mount::{Engine, EngineError, MountOptions, Router, Storage, Transactional};
 
 use crate::{v1, v2};
@@ -49,6 +50,10 @@ impl Engine for Kv {
             Version::One => Some(&v1::Kv1),
             Version::Two => Some(&v2::Kv2),
         }
+    }
+
+    fn trash(&self) -> Option<&'static dyn Trash> {
+        Some(&Self { _private: () })
     }
 
     fn upgrade(

@@ -17,6 +17,7 @@ mod v2;
 mod cubbyhole;
 
 mod listing;
+mod trash;
 mod unversioned;
 mod value_limit;
 

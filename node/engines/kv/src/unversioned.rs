@@ -27,6 +27,9 @@ pub(crate) trait Unversioned: 'static {
     /// Whether watchers are notified of changes.
     const EMITS_EVENTS: bool = false;
 
+    /// The kind of its secrets in the trash; `None` if deletion is always permanent.
+    const TRASH_KIND: Option<&'static str> = None;
+
     /// The storage path of the request's secret or directory.
     fn row(request: &Request) -> Result<String, EngineError>;
 
@@ -72,7 +75,13 @@ async fn write<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 async fn remove<E: Unversioned>(mut cx: Context<'_>) -> Result<(), EngineError> {
-    cx.delete(&secret_row::<E>(cx.request)?)?;
+    let (request, row) = (cx.request, secret_row::<E>(cx.request)?);
+    if let Some(kind) = E::TRASH_KIND
+        && let Some(stored) = cx.storage().get(&row)?
+    {
+        cx.storage().keep_deleted(kind, &request.path, stored.value)?;
+    }
+    cx.delete(&row)?;
     emit::<E>(cx, "kv-v1/delete")
 }
 

@@ -83,5 +83,6 @@ pub fn engine() -> Router {
             delete("reserved-keys/:name", "Allow generating a key of this name.", reserved::delete),
         ])
         .local_job("rotate/:name", keys::auto_rotate)
+        .with_trash(&key::trash::DeletedKeys)
         .with_undone_changes(key::store::undone)
 }

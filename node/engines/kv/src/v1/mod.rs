@@ -1,7 +1,8 @@
 //! KV version 1: one unversioned secret at each path.
 //!
 //! ```text
-//! secrets/<path>    the secret's JSON
+//! secrets/<path>       the secret's JSON
+//! trash/<path>/<id>    a deleted secret
 //! ```
 //!
 //! A secret's `ttl` or `lease` field becomes the response's `lease_duration`. It only tells clients
@@ -26,6 +27,7 @@ pub(crate) struct Kv1;
 
 impl unversioned::Unversioned for Kv1 {
     const EMITS_EVENTS: bool = true;
+    const TRASH_KIND: Option<&'static str> = Some("kv-v1");
 
     fn row(request: &Request) -> Result<String, EngineError> {
         Ok(format!("{SECRETS}/{}", request.path))

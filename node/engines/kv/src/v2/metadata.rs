@@ -3,6 +3,7 @@
 use conclave_mount::fields::parse_bool;
 use conclave_mount::{Context, EngineError, Operation, Page, Request, Response, Storage};
 
+use super::deleted;
 use super::events::EventType;
 use super::metadata_update::{PatchRequest, Update, WriteRequest};
 use super::record::{ConfigRecord, NAMES, SecretRecord};
@@ -134,7 +135,7 @@ fn update(
 pub(super) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("path");
     if let Some(record) = SecretRecord::load(cx.storage(), name)? {
-        record.remove(cx.storage(), name)?;
+        deleted::discard(cx.storage(), name, &record)?;
         EventType::MetadataDelete.emit(cx.storage(), name, 0)?;
     }
     Ok(())

@@ -2,7 +2,7 @@
 //!
 //! A write adds a version, optionally on the condition that the current one is as expected
 //! (check-and-set). Deleting a version only marks it, so it can be undeleted. Destroying it removes
-//! its data. Deleting a secret's metadata removes the secret with all its versions.
+//! its data. Deleting a secret's metadata moves it to the trash with all its versions.
 //!
 //! Each group of routes has a module with its handlers and request types. The handlers use only
 //! storage. The core commits their writes atomically, and runs them again after a conflict, so they
@@ -22,6 +22,7 @@ mod attribution;
 mod record;
 mod view;
 
+pub(crate) mod deleted;
 mod events;
 pub mod import;
 mod merge;

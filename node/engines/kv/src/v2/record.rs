@@ -4,6 +4,7 @@
 //! config                   ConfigRecord
 //! names/<path>             SecretRecord: metadata, the data of small versions, and an object ID
 //! objects/<id>/<number>    VersionRecord: the data of any other version
+//! trash/<path>/<id>        a deleted secret; see `deleted`
 //! ```
 //!
 //! Reading or writing a typical secret therefore touches one row. Versions are stored under an
@@ -259,6 +260,37 @@ impl SecretRecord {
         }
         self.versions.push(version.clone());
         Ok(version)
+    }
+
+    /// Gives versions the deletion time that a new version would get.
+    pub(super) fn undelete(&mut self, numbers: &[u64], config: &ConfigRecord, now_ms: u64) {
+        let deletion_ms = self.deletion_ms(config, now_ms);
+        for number in numbers {
+            if let Some(version) = self.version_mut(*number).filter(|version| !version.destroyed) {
+                version.deletion_ms = deletion_ms;
+                version.deleted_by = 0;
+            }
+        }
+    }
+
+    /// Removes the data of versions.
+    pub(super) fn destroy(
+        &mut self,
+        storage: &mut dyn Storage,
+        numbers: &[u64],
+        caller: &Caller,
+    ) -> Result<(), EngineError> {
+        let by = self.actor(caller);
+        for number in numbers {
+            if let Some(version) = self.version_mut(*number).filter(|version| !version.destroyed) {
+                let before = version.clone();
+                version.destroyed = true;
+                version.destroyed_by = by;
+                version.data = None;
+                self.remove_row(storage, &before)?;
+            }
+        }
+        Ok(())
     }
 
     pub(super) fn fits_inline(&self, data: &Bytes) -> bool {

@@ -5,6 +5,7 @@ use conclave_mount::{Context, EngineError, Request, Storage};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::deleted;
 use super::events::EventType;
 use super::record::{ConfigRecord, SecretRecord};
 
@@ -34,7 +35,8 @@ pub(super) async fn delete(cx: Context<'_>, body: VersionsRequest) -> Result<(),
 
 fn mark_deleted(cx: Context<'_>, numbers: Option<Vec<u64>>) -> Result<(), EngineError> {
     let event = if numbers.is_some() { EventType::Delete } else { EventType::DataDelete };
-    update(cx, event, |record, request, _| {
+    let name = cx.param("path");
+    update(cx, event, |record, request, storage| {
         let by = record.actor(&request.caller);
         for number in numbers.unwrap_or_else(|| vec![record.current_version]) {
             if let Some(version) = record.version_mut(number)
@@ -42,6 +44,9 @@ fn mark_deleted(cx: Context<'_>, numbers: Option<Vec<u64>>) -> Result<(), Engine
             {
                 version.deletion_ms = request.now_ms;
                 version.deleted_by = by;
+                if number == record.current_version {
+                    deleted::note_version(storage, name, record)?;
+                }
             }
         }
         Ok(())
@@ -52,32 +57,19 @@ fn mark_deleted(cx: Context<'_>, numbers: Option<Vec<u64>>) -> Result<(), Engine
 pub(super) async fn undelete(cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
     let numbers = body.numbers()?;
     update(cx, EventType::Undelete, |record, request, storage| {
-        let deletion_ms = record.deletion_ms(&ConfigRecord::load(storage)?, request.now_ms);
-        for number in numbers {
-            if let Some(version) = record.version_mut(number).filter(|version| !version.destroyed) {
-                version.deletion_ms = deletion_ms;
-                version.deleted_by = 0;
-            }
-        }
+        record.undelete(&numbers, &ConfigRecord::load(storage)?, request.now_ms);
         Ok(())
     })
 }
 
 /// Permanently removes the data of versions, and keeps their metadata.
-pub(super) async fn destroy(cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
-    let numbers = body.numbers()?;
+pub(super) async fn destroy(mut cx: Context<'_>, body: VersionsRequest) -> Result<(), EngineError> {
+    let (name, numbers) = (cx.param("path"), body.numbers()?);
+    if !SecretRecord::exists(cx.storage(), name)? {
+        return deleted::destroy(&mut cx, name, &numbers);
+    }
     update(cx, EventType::Destroy, |record, request, storage| {
-        let by = record.actor(&request.caller);
-        for number in numbers {
-            if let Some(version) = record.version_mut(number).filter(|version| !version.destroyed) {
-                let before = version.clone();
-                version.destroyed = true;
-                version.destroyed_by = by;
-                version.data = None;
-                record.remove_row(storage, &before)?;
-            }
-        }
-        Ok(())
+        record.destroy(storage, &numbers, &request.caller)
     })
 }
 

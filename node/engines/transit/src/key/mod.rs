@@ -3,6 +3,7 @@
 mod kind;
 mod record;
 pub(crate) mod store;
+pub(crate) mod trash;
 
 pub(crate) mod material;
 mod ring;

@@ -67,6 +67,9 @@ pub(crate) struct Settings {
     /// The convergent scheme that a key from Vault was created with: 1 or 2. Otherwise 0.
     #[prost(int32, tag = "17")]
     pub(crate) first_scheme: i32,
+    /// The directory of its pages below `archive/`. If empty, that is the key's name.
+    #[prost(string, tag = "18")]
+    pub(crate) archive: String,
 }
 
 /// When a key was last backed up or restored, and its latest version at that time.
@@ -114,6 +117,11 @@ pub(crate) struct ConfigRecord {
 }
 
 impl Settings {
+    /// The directory of the pages of the key `name`.
+    pub(crate) fn archive_of<'a>(&'a self, name: &'a str) -> &'a str {
+        if self.archive.is_empty() { name } else { &self.archive }
+    }
+
     /// The settings of a new key.
     pub(crate) fn new(kind: Kind, derived: bool, convergent: bool) -> Result<Self, EngineError> {
         let unsupported = if convergent && !derived {
@@ -228,6 +236,7 @@ mod tests {
             restored: Some(Event { time_ms: 3, version: 4 }),
             counter_derivation: false,
             first_scheme: 0,
+            archive: String::new(),
         };
         let latest = VersionRecord {
             number: 1,
@@ -243,6 +252,8 @@ mod tests {
         assert_eq!(hex::encode(page.encode_to_vec()), format!("0a12{version}"));
         let shared = "0a04686d616310011801200128013001380740084809500a58016001680d\
                       7204080110027a0408031004";
+        let moved = Settings { archive: "a".into(), ..Settings::default() };
+        assert_eq!(moved.encode_to_vec(), [0x92, 1, 1, b'a']);
         let old = Settings { counter_derivation: true, first_scheme: 2, ..settings.clone() };
         assert_eq!(hex::encode(old.encode_to_vec()), format!("{shared}800101880102"));
         let key = KeyRecord { settings, latest };

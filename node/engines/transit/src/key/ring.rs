@@ -41,7 +41,8 @@ impl Keyring {
             let Entry::Vacant(entry) = pages.entry(number) else { continue };
             // A page may depend on the settings: only a restore changes the type or derivation,
             // and it rewrites every page.
-            let page = cx.cached(&store::page_row(name, number), |page: PageRecord| {
+            let row = store::page_row(key.settings.archive_of(name), number);
+            let page = cx.cached(&row, |page: PageRecord| {
                 let versions = page.versions.into_iter();
                 let parsed = versions.map(|version| Version::new(&key.settings, version));
                 parsed.collect::<Result<_, _>>().map(Page)

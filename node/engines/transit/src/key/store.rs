@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
+use prost::Message;
 
 use super::record::PageRecord;
 use super::{KeyRecord, VersionRecord};
@@ -48,8 +49,10 @@ pub(crate) fn create(
         let feature = "a key with the hmac-sha256-counter derivation or convergent scheme 1";
         cx.require_feature_level(FEATURE_LEVEL, feature)?;
     }
+    let key = &mut key.clone();
+    assign_archive(cx, name, key)?;
     for (number, page) in paginate(older) {
-        cx.store(&page_row(name, number), &page)?;
+        cx.store(&page_row(key.settings.archive_of(name), number), &page)?;
     }
     release(cx, name)?;
     save(cx, name, key)
@@ -81,12 +84,38 @@ pub(crate) fn release(cx: &mut Context<'_>, name: &str) -> Result<(), EngineErro
     if is_reserved(cx, name)? { cx.delete(&reserved_row(name)) } else { Ok(()) }
 }
 
+/// Gives a new key a directory of its own, if a deleted or renamed key has that of its name.
+pub(crate) fn assign_archive(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &mut KeyRecord,
+) -> Result<(), EngineError> {
+    if cx.storage().contains(&claim_row(name))? {
+        key.settings.archive = format!("~{:x}", u128::from_be_bytes(cx.random()));
+    }
+    Ok(())
+}
+
+/// Moves a key to the trash, or erases it if the trash is off. Its pages may exceed a log entry, so
+/// they stay in place and the key claims their directory.
 pub(crate) fn delete(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), EngineError> {
-    for page in pages_from(key, key.settings.oldest()) {
-        cx.delete(&page_row(name, page))?;
+    let mut kept = key.clone();
+    key.settings.archive_of(name).clone_into(&mut kept.settings.archive);
+    if cx.storage().keep_deleted("transit-key", &key_row(name), kept.encode_to_vec().into())? {
+        cx.store(&claim_row(&kept.settings.archive), &())?;
+    } else {
+        erase_archive(cx, &kept)?;
     }
     cx.delete(&key_row(name))?;
     cx.cancel(&rotation_job(name))
+}
+
+/// Deletes the pages of a deleted key.
+pub(super) fn erase_archive(cx: &mut Context<'_>, key: &KeyRecord) -> Result<(), EngineError> {
+    for page in pages_from(key, key.settings.oldest()) {
+        cx.delete(&page_row(&key.settings.archive, page))?;
+    }
+    cx.delete(&claim_row(&key.settings.archive))
 }
 
 /// Makes `version` the latest one and saves the key.
@@ -102,7 +131,9 @@ pub(crate) fn add_version(
     }
     (version.number, version.created_ms) = (key.latest.number + 1, cx.wall_time_ms());
     let previous = std::mem::replace(&mut key.latest, version);
-    edit_page(cx, name, page_of(previous.number), |versions| versions.push(previous))?;
+    edit_page(cx, key.settings.archive_of(name), page_of(previous.number), |versions| {
+        versions.push(previous)
+    })?;
     save(cx, name, key)
 }
 
@@ -117,7 +148,7 @@ pub(crate) fn replace_version(
         key.latest = version;
         return save(cx, name, &key);
     }
-    edit_page(cx, name, page_of(version.number), |versions| {
+    edit_page(cx, key.settings.archive_of(name), page_of(version.number), |versions| {
         if let Some(stored) = versions.iter_mut().find(|stored| stored.number == version.number) {
             *stored = version;
         }
@@ -132,9 +163,9 @@ pub(crate) fn trim(
     oldest: u64,
 ) -> Result<(), EngineError> {
     for page in page_of(key.settings.oldest())..page_of(oldest) {
-        cx.delete(&page_row(name, page))?;
+        cx.delete(&page_row(key.settings.archive_of(name), page))?;
     }
-    edit_page(cx, name, page_of(oldest), |versions| {
+    edit_page(cx, key.settings.archive_of(name), page_of(oldest), |versions| {
         versions.retain(|version| version.number >= oldest);
     })?;
     key.settings.min_available_version = oldest;
@@ -151,7 +182,7 @@ pub(crate) fn versions(
     let mut versions = Vec::new();
     if first < key.latest.number {
         for page in pages_from(key, first) {
-            let page = load_page(cx, name, page)?.versions.into_iter();
+            let page = load_page(cx, key.settings.archive_of(name), page)?.versions.into_iter();
             versions.extend(page.filter(|version| version.number >= first));
         }
     }
@@ -168,7 +199,8 @@ pub(crate) fn version(
     if number == key.latest.number {
         return Ok(key.latest.clone());
     }
-    let mut page = load_page(cx, name, page_of(number))?.versions.into_iter();
+    let mut page =
+        load_page(cx, key.settings.archive_of(name), page_of(number))?.versions.into_iter();
     page.find(|version| version.number == number)
         .ok_or_else(|| EngineError::invalid("version does not exist or cannot be found"))
 }
@@ -184,15 +216,16 @@ pub(crate) fn undone(
         if key.latest.created_ms > backup_ms {
             changed.push((
                 name.to_owned(),
+                key.settings.archive_of(name).to_owned(),
                 pages_from(&key, key.settings.oldest()),
                 key.latest.number,
             ));
         }
     })?;
-    for (name, pages, latest) in changed {
+    for (name, archive, pages, latest) in changed {
         let mut add = |number| undone.add(Change::KeyVersions, &format!("keys/{name} v{number}"));
         for page in pages {
-            let page: PageRecord = storage.load(&page_row(&name, page))?.unwrap_or_default();
+            let page: PageRecord = storage.load(&page_row(&archive, page))?.unwrap_or_default();
             let newer = page.versions.iter().filter(|version| version.created_ms > backup_ms);
             newer.for_each(|version| add(version.number));
         }
@@ -240,8 +273,12 @@ pub(super) fn key_row(name: &str) -> String {
     ["keys/", name].concat()
 }
 
-pub(crate) fn page_row(name: &str, page: u64) -> String {
-    format!("archive/{name}/{page}")
+pub(crate) fn page_row(archive: &str, page: u64) -> String {
+    format!("archive/{archive}/{page}")
+}
+
+fn claim_row(archive: &str) -> String {
+    format!("archive/{archive}/claimed")
 }
 
 pub(super) fn page_of(version: u64) -> u64 {
@@ -252,19 +289,19 @@ fn pages_from(key: &KeyRecord, first: u64) -> RangeInclusive<u64> {
     page_of(first)..=page_of(key.latest.number - 1)
 }
 
-fn load_page(cx: &mut Context<'_>, name: &str, page: u64) -> Result<PageRecord, EngineError> {
-    Ok(cx.load(&page_row(name, page))?.unwrap_or_default())
+fn load_page(cx: &mut Context<'_>, archive: &str, page: u64) -> Result<PageRecord, EngineError> {
+    Ok(cx.load(&page_row(archive, page))?.unwrap_or_default())
 }
 
 fn edit_page(
     cx: &mut Context<'_>,
-    name: &str,
+    archive: &str,
     number: u64,
     edit: impl FnOnce(&mut Vec<VersionRecord>),
 ) -> Result<(), EngineError> {
-    let mut page = load_page(cx, name, number)?;
+    let mut page = load_page(cx, archive, number)?;
     edit(&mut page.versions);
-    let row = page_row(name, number);
+    let row = page_row(archive, number);
     if page.versions.is_empty() { cx.delete(&row) } else { cx.store(&row, &page) }
 }
 

@@ -145,7 +145,8 @@ pub(super) async fn generate(
     }
     let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
     (latest.number, latest.created_ms) = (1, cx.wall_time_ms());
-    let key = KeyRecord { settings, latest };
+    let mut key = KeyRecord { settings, latest };
+    store::assign_archive(cx, name, &mut key)?;
     store::save(cx, name, &key)?;
     Ok(key)
 }

@@ -1,0 +1,159 @@
+//! Versioned secrets in the trash.
+//!
+//! Deleting a secret's metadata moves its record there; the rows of its versions stay in place.
+//! Deleting its current version only adds a marker, because that version can be undeleted anyway.
+
+use bytes::Bytes;
+use conclave_mount::trash::{self, Item};
+use conclave_mount::{Caller, Context, EngineError, Storage};
+use prost::Message;
+
+use super::events::EventType;
+use super::record::{ConfigRecord, SecretRecord};
+use crate::unversioned;
+
+/// The kind of a secret with all its versions.
+pub(crate) const SECRET: &str = "kv-v2";
+
+/// The kind of a deleted current version.
+pub(crate) const VERSION: &str = "kv-v2-version";
+
+/// A row in the trash. Tag 1 is the data of a secret that was deleted before the mount's upgrade to
+/// version 2. Tags are never reused.
+#[derive(Clone, PartialEq, Eq, Message)]
+#[prost(skip_debug)]
+struct DeletedRecord {
+    /// Set for [`SECRET`]. The other fields identify the deletion of a [`VERSION`].
+    #[prost(message, optional, tag = "2")]
+    secret: Option<SecretRecord>,
+    #[prost(bytes = "bytes", tag = "3")]
+    object_id: Bytes,
+    #[prost(uint64, tag = "4")]
+    version: u64,
+    #[prost(uint64, tag = "5")]
+    deletion_ms: u64,
+}
+
+impl DeletedRecord {
+    fn of_secret(secret: SecretRecord) -> Bytes {
+        Self { secret: Some(secret), ..Self::default() }.encode_to_vec().into()
+    }
+
+    fn of_version(record: &SecretRecord) -> Option<Self> {
+        let current = record.version(0).filter(|version| !version.destroyed)?;
+        let (version, deletion_ms) = (current.number, current.deletion_ms);
+        Some(Self { secret: None, object_id: record.object_id.clone(), version, deletion_ms })
+    }
+}
+
+/// Moves a secret to the trash, or erases it if the trash is off.
+pub(super) fn discard(
+    storage: &mut dyn Storage,
+    name: &str,
+    record: &SecretRecord,
+) -> Result<(), EngineError> {
+    if !storage.keep_deleted(SECRET, name, DeletedRecord::of_secret(record.clone()))? {
+        return record.remove(storage, name);
+    }
+    SecretRecord::unlink(storage, name)
+}
+
+/// Lists the secret's current version, which was just deleted, in the trash.
+pub(super) fn note_version(
+    storage: &mut dyn Storage,
+    name: &str,
+    record: &SecretRecord,
+) -> Result<(), EngineError> {
+    let Some(marker) = DeletedRecord::of_version(record) else { return Ok(()) };
+    storage.keep_deleted(VERSION, name, marker.encode_to_vec().into()).map(drop)
+}
+
+/// Whether a marker's version is still current, and neither undeleted nor destroyed.
+pub(crate) fn is_still_deleted(
+    storage: &mut dyn Storage,
+    item: &Item<'_>,
+) -> Result<bool, EngineError> {
+    let marker: DeletedRecord = item.load(storage)?;
+    let record = SecretRecord::load(storage, item.name)?;
+    Ok(record.as_ref().and_then(DeletedRecord::of_version) == Some(marker))
+}
+
+pub(crate) fn restore(
+    cx: &mut Context<'_>,
+    item: &Item<'_>,
+    name: &str,
+) -> Result<(), EngineError> {
+    let (request, storage) = (cx.request, cx.storage());
+    let config = ConfigRecord::load(storage)?;
+    let (mut record, event) = match (item.kind, SecretRecord::load(storage, name)?) {
+        (VERSION, Some(mut record)) if name == item.name => {
+            record.undelete(&[record.current_version], &config, request.now_ms);
+            (record, EventType::Undelete)
+        }
+        (VERSION, _) => {
+            return Err(EngineError::invalid("a version cannot leave its secret; omit 'to'"));
+        }
+        (_, Some(_)) => return Err(name_in_use()),
+        (SECRET, None) => (secret_of(storage, item)?, EventType::DataWrite),
+        // The mount was upgraded after the deletion.
+        (_, None) => {
+            let data = unversioned::load(storage, &item.row())?;
+            let mut record = SecretRecord::new(&request.unique, request.now_ms);
+            record.add_version(storage, &config, data, &Caller::default(), request.now_ms)?;
+            (record, EventType::DataWrite)
+        }
+    };
+    record.store(storage, name)?;
+    Ok(event.emit(storage, name, record.current_version)?)
+}
+
+/// Deletes the rows of a secret's versions.
+pub(crate) fn erase(storage: &mut dyn Storage, item: &Item<'_>) -> Result<(), EngineError> {
+    let record = secret_of(storage, item)?;
+    record.versions.iter().try_for_each(|version| record.remove_row(storage, version))
+}
+
+/// Destroys a marker's version.
+pub(crate) fn purge_version(cx: &mut Context<'_>, item: &Item<'_>) -> Result<(), EngineError> {
+    let (request, storage) = (cx.request, cx.storage());
+    let Some(mut record) = SecretRecord::load(storage, item.name)? else { return Ok(()) };
+    record.destroy(storage, &[record.current_version], &request.caller)?;
+    record.store(storage, item.name)?;
+    Ok(EventType::Destroy.emit(storage, item.name, record.current_version)?)
+}
+
+/// Destroys versions of the secret that was last deleted at `name`, so that no restore returns them.
+pub(super) fn destroy(
+    cx: &mut Context<'_>,
+    name: &str,
+    numbers: &[u64],
+) -> Result<(), EngineError> {
+    let (request, storage) = (cx.request, cx.storage());
+    let ids = storage.list(&trash::directory(name), None, usize::MAX)?.names;
+    let Some(id) = ids.iter().rfind(|id| !id.ends_with('/')) else { return Ok(()) };
+    let item = Item::new(SECRET, name, id);
+    let Some(mut record) = item.load::<DeletedRecord>(storage)?.secret else { return Ok(()) };
+    record.destroy(storage, numbers, &request.caller)?;
+    Ok(storage.put(&item.row(), DeletedRecord::of_secret(record))?)
+}
+
+pub(crate) fn name_in_use() -> EngineError {
+    EngineError::invalid("a secret exists at this path; delete it, or set 'to' to another path")
+}
+
+fn secret_of(storage: &mut dyn Storage, item: &Item<'_>) -> Result<SecretRecord, EngineError> {
+    let secret = item.load::<DeletedRecord>(storage)?.secret;
+    secret.ok_or_else(|| EngineError::internal("a trash record has no secret"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let (secret, object_id) = (Some(SecretRecord::default()), Bytes::from_static(&[3]));
+        let record = DeletedRecord { secret, object_id, version: 4, deletion_ms: 5 };
+        assert_eq!(record.encode_to_vec(), [0x12, 0, 0x1a, 1, 3, 0x20, 4, 0x28, 5]);
+    }
+}

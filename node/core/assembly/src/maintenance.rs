@@ -42,6 +42,7 @@ impl Maintenance {
         id: NamespaceId,
         round: &mut Round,
     ) -> Result<(), Error> {
+        round.after(conclave_sys_api::sweep_trash(kernel, id).await)?;
         round.after(cleanup::sweep_disabled_mounts(kernel, id).await)?;
         round.after(conclave_identity_api::sweep(kernel, id).await)?;
         round.after(cleanup::sweep_engines(kernel, id).await)?;

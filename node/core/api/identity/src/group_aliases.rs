@@ -116,6 +116,16 @@ pub(crate) fn delete_by_id(cx: &mut Context<'_>) -> Result<Response, Error> {
     Ok(Response::empty())
 }
 
+/// Empties an alias's group. Later logins fill it again.
+pub(crate) fn empty_group(
+    tx: &mut Transaction,
+    alias: &AliasRecord,
+    now_ms: u64,
+) -> Result<(), Error> {
+    let Some(group) = GROUPS.load(tx, &alias.owner_id)? else { return Ok(()) };
+    set_alias(tx, &group, &group.alias_id, now_ms)
+}
+
 /// Deletes an alias and empties its group.
 pub(crate) fn remove(tx: &mut Transaction, alias: &AliasRecord, now_ms: u64) -> Result<(), Error> {
     if let Some(group) = GROUPS.load(tx, &alias.owner_id)? {

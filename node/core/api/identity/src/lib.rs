@@ -13,7 +13,7 @@ mod views;
 
 use conclave_kernel::endpoint::{Endpoint, delete, get, list, post};
 
-pub use cleanup::{note_disabled, sweep};
+pub use cleanup::{note_disabled, note_restored, note_suspended, sweep};
 pub use lists::count_entities;
 
 /// The routes of entities, groups and aliases.

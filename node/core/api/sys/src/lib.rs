@@ -28,6 +28,7 @@ mod password_policies;
 mod pause;
 mod plugins;
 mod policies;
+mod policy_versions;
 mod quotas;
 mod raft_configuration;
 mod regions;
@@ -36,6 +37,7 @@ mod rekey_backup;
 mod rotate;
 mod sessions;
 mod tools;
+mod trash;
 mod user_interface;
 mod version_history;
 mod wrapping;
@@ -50,6 +52,7 @@ pub use explain::operation_of;
 pub use namespaces::import;
 pub use policies::parse_policy;
 pub use rotate::rotate_if_due;
+pub use trash::sweep as sweep_trash;
 pub use version_history::{VERSION, record_first_version, record_version};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
@@ -77,6 +80,8 @@ pub fn routes() -> Vec<Endpoint> {
         client_routes(),
         mount_routes(),
         policy_routes(),
+        policy_versions::routes(),
+        trash::routes(),
         audit_routes(),
         key_routes::routes(),
         leases::routes(),

@@ -7,7 +7,7 @@ use conclave_barrier::{NameScope, NamespaceId, Path, PathKeyRotation, RotationSt
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::{self, disabled};
 use conclave_kernel::transaction::{self, update};
-use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, routing, rows};
+use conclave_kernel::{Error, ErrorCode, Kernel, Response, errors, routing, rows, trash};
 use conclave_mount::fields::present;
 use conclave_mount::format_time;
 use schemars::JsonSchema;
@@ -129,16 +129,20 @@ enum Remaining {
 fn move_batch(kernel: &Kernel, tx: &mut Transaction) -> Result<Remaining, Error> {
     let Some(rotation) = current(tx)? else { return Ok(Remaining::Waiting) };
     let table = kernel.namespaces.at(tx)?;
-    let (only, mut waits) = match rotation.scope {
-        NameScope::Cluster => (None, table.first_removed().is_some()),
-        NameScope::Namespace(id) | NameScope::Mount(id, _) => {
-            (Some(id), table.by_id(id).is_some_and(|namespace| namespace.removed))
-        }
+    let only = match rotation.scope {
+        NameScope::Cluster => None,
+        NameScope::Namespace(id) | NameScope::Mount(id, _) => Some(id),
     };
-    let below = table.all().map(|namespace| namespace.id());
+    let mut waits = false;
+    let below = table.all().chain(table.removed()).map(|namespace| namespace.id());
     for namespace in [Ok(NamespaceId::ROOT)].into_iter().chain(below) {
         let namespace = namespace?;
         if only.is_some_and(|only| only != namespace) {
+            continue;
+        }
+        let is_deleted = table.by_id(namespace).is_some_and(|namespace| namespace.removed);
+        if is_deleted && !trash::has_namespace(tx, &table, namespace)? {
+            waits = true;
             continue;
         }
         match kernel.enter(tx, namespace) {

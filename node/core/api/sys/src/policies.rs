@@ -14,6 +14,9 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::policy_versions::History;
+use crate::trash;
+
 /// The total size of the policies in one response.
 const DETAILS_BYTES_MAX: usize = 8 << 20;
 
@@ -123,6 +126,7 @@ fn change(
         expires_ms: body.expires_ms(cx.kernel.wall_time(now_ms))?.unwrap_or(base.expires_ms),
         covers_later_namespaces: true,
     };
+    History::record(cx, &name)?;
     policy_store::put(cx.tx, &name, record, &parsed)?;
     Ok(Response::empty())
 }
@@ -153,6 +157,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
     if name == DEFAULT_POLICY {
         return Err(Error::invalid("cannot delete \"default\" policy"));
     }
+    trash::policy::keep(cx, &name)?;
     policy_store::delete(cx.tx, &name)?;
     Ok(Response::empty())
 }

@@ -84,7 +84,7 @@ pub(crate) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
 }
 
 /// Stores both rows: nodes reload them when the table's revision changes.
-fn store(
+pub(crate) fn store(
     tx: &mut Transaction,
     table: &QuotaTable,
     mut options: QuotaOptions,

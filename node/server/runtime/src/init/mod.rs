@@ -124,6 +124,7 @@ impl Initializer {
         secrets.extend([
             (BACKUP_SEED.to_owned(), backup_seed),
             feature_level::record(conclave_core::FEATURE_LEVEL),
+            conclave_core::default_trash_retention(),
             (BACKUP_PUBLIC_KEY.to_owned(), backup_key.public().as_bytes().to_vec().into()),
         ]);
         // Issue the certificate first: after the commit, an error would lose the shares and root

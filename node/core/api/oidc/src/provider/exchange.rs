@@ -57,6 +57,7 @@ fn redeem(
         entity_id: identity.id().to_owned(),
         scopes: code.scopes.clone(),
         expires_ms: now_ms.saturating_add(client.access_token_ttl_ms),
+        issued_ms: now_ms,
     };
     let access_token = access_token.encrypt(&cx.kernel.barrier, &cx.kernel.ports)?;
     let wall_ms = cx.kernel.wall_ms();

@@ -75,6 +75,9 @@ pub(super) struct AccessToken {
     pub(super) scopes: Vec<String>,
     #[prost(uint64, tag = "5")]
     pub(super) expires_ms: u64,
+    /// 0 if an older version issued it.
+    #[prost(uint64, tag = "6")]
+    pub(super) issued_ms: u64,
 }
 
 impl Code {
@@ -173,7 +176,9 @@ mod tests {
             entity_id: "e".into(),
             scopes: vec!["s".into()],
             expires_ms: 5,
+            issued_ms: 0,
         };
         assert_eq!(hex::encode(token.encode_to_vec()), "0a01701201631a01652201732805");
+        assert!(AccessToken { issued_ms: 6, ..token }.encode_to_vec().ends_with(&[0x30, 6]));
     }
 }

@@ -1,6 +1,7 @@
 //! The userinfo endpoint (OpenID Connect Core §5.3).
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::tokens::predates_restore;
 use conclave_kernel::{Error, Response, identity};
 use serde_json::Value;
 
@@ -19,6 +20,9 @@ pub(super) fn userinfo(cx: &mut Context<'_>) -> Result<Response, Error> {
         .and_then(|token| AccessToken::decrypt(&cx.kernel.barrier, token.expose(), now_ms))
         .filter(|token| token.provider == cx.name())
         .ok_or_else(|| oauth_error(INVALID_TOKEN, "access token is missing, expired or invalid"))?;
+    if predates_restore(cx.tx, &cx.call.location.namespace.id, token.issued_ms)? {
+        return Err(oauth_error(INVALID_TOKEN, "access token is revoked"));
+    }
     let refuse = |description: &str| Err(oauth_error(ACCESS_DENIED, description));
     let Some(client) = clients::find(cx.tx, &token.client_id)? else {
         return refuse("client not found");

@@ -1,5 +1,5 @@
 //! Disables a mount. Its rows become unreachable at once, and are deleted after its leases are
-//! revoked. An auth mount's tokens are revoked.
+//! revoked and it has left the trash. An auth mount's tokens are revoked.
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::mounts::disabled;
@@ -8,12 +8,14 @@ use conclave_kernel::{Error, Response, leases, quotas};
 
 use super::extras::Extras;
 use super::path_to_change;
+use crate::trash;
 
 pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
     let table = cx.kernel.mounts.at(cx.tx)?;
     // Disabling is idempotent.
     if let Some(mount) = table.get(&path) {
+        let is_kept = trash::mount::keep(cx, mount)?;
         leases::revoke_mount(cx.tx, mount, &cx.call.unique, cx.call.now_ms)?;
         disabled::add(cx.tx, mount)?;
         Extras::default().store(cx.tx, &mount.accessor)?;
@@ -22,7 +24,10 @@ pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
         quotas::follow_mount(cx.tx, &cx.call.location.full_path(&path), None)?;
         if mount.is_auth() {
             auth_mount::revoke_all(cx.tx, mount)?;
-            conclave_identity_api::note_disabled(cx.tx, &mount.accessor)?;
+            match is_kept {
+                true => conclave_identity_api::note_suspended(cx.tx, &mount.accessor)?,
+                false => conclave_identity_api::note_disabled(cx.tx, &mount.accessor)?,
+            }
         }
     }
     Ok(Response::empty())

@@ -11,29 +11,29 @@ const LIST_BYTES_MAX: usize = 2048;
 
 /// One mount's settings. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct Extras {
+pub(crate) struct Extras {
     #[prost(bool, tag = "1")]
-    pub(super) external_entropy_access: bool,
+    pub(crate) external_entropy_access: bool,
     #[prost(string, repeated, tag = "2")]
-    pub(super) allowed_managed_keys: Vec<String>,
+    pub(crate) allowed_managed_keys: Vec<String>,
     #[prost(string, repeated, tag = "3")]
-    pub(super) delegated_auth_accessors: Vec<String>,
+    pub(crate) delegated_auth_accessors: Vec<String>,
     #[prost(bool, tag = "4")]
-    pub(super) trim_request_trailing_slashes: bool,
+    pub(crate) trim_request_trailing_slashes: bool,
     /// Stored by `conclave-oidc`, not in this row.
     #[prost(string, tag = "5")]
-    pub(super) identity_token_key: String,
+    pub(crate) identity_token_key: String,
 }
 
 /// The settings of a namespace's mounts, by accessor. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub(super) struct ExtrasTable {
+pub(crate) struct ExtrasTable {
     #[prost(btree_map = "string, message", tag = "1")]
     mounts: BTreeMap<String, Extras>,
 }
 
 impl ExtrasTable {
-    pub(super) fn load(tx: &mut Transaction) -> Result<Self, Error> {
+    pub(crate) fn load(tx: &mut Transaction) -> Result<Self, Error> {
         let mut table = Self::stored(tx)?;
         for (accessor, key) in conclave_oidc::mount_keys(tx)? {
             table.mounts.entry(accessor).or_default().identity_token_key = key;
@@ -41,7 +41,7 @@ impl ExtrasTable {
         Ok(table)
     }
 
-    pub(super) fn of(&self, accessor: &str) -> Extras {
+    pub(crate) fn of(&self, accessor: &str) -> Extras {
         self.mounts.get(accessor).cloned().unwrap_or_default()
     }
 
@@ -52,7 +52,7 @@ impl ExtrasTable {
 
 impl Extras {
     /// Replaces a mount's settings. Default settings are not stored.
-    pub(super) fn store(mut self, tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
+    pub(crate) fn store(mut self, tx: &mut Transaction, accessor: &str) -> Result<(), Error> {
         for (field, list) in [
             ("allowed_managed_keys", &self.allowed_managed_keys),
             ("delegated_auth_accessors", &self.delegated_auth_accessors),

@@ -2,7 +2,7 @@
 
 mod disable;
 mod enable;
-mod extras;
+pub(crate) mod extras;
 mod remount;
 mod tune;
 mod ui;
@@ -10,11 +10,12 @@ mod view;
 
 use std::collections::BTreeMap;
 
+use conclave_barrier::Transaction;
 use conclave_kernel::canonical::CanonicalPath;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::events::emit;
 use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, MountTable};
-use conclave_kernel::{Error, Operation, Response};
+use conclave_kernel::{Error, Kernel, Operation, Response};
 use conclave_mount::{Event, StorageError};
 
 use extras::ExtrasTable;
@@ -87,9 +88,17 @@ fn not_mounted(path: &str) -> Error {
 
 /// Rejects a path with a mount or namespace at, above or below it.
 fn check_free(cx: &mut Context<'_>, path: &str) -> Result<(), Error> {
-    let mounts = cx.kernel.mounts.at(cx.tx)?;
-    let here = &cx.call.location.namespace.path;
-    let namespaces = cx.kernel.namespaces.at(cx.tx)?;
+    check_free_in(cx.kernel, cx.tx, &cx.call.location.namespace.path, path)
+}
+
+/// [`check_free`] in the transaction's namespace, whose path is `here`.
+pub(crate) fn check_free_in(
+    kernel: &Kernel,
+    tx: &mut Transaction,
+    here: &str,
+    path: &str,
+) -> Result<(), Error> {
+    let (mounts, namespaces) = (kernel.mounts.at(tx)?, kernel.namespaces.at(tx)?);
     let mut below = namespaces.below(here).filter_map(|namespace| namespace.below(here));
     let mount = mounts.conflict(path).map(|mount| mount.path.as_str());
     let taken = mount.or_else(|| {
@@ -102,7 +111,7 @@ fn check_free(cx: &mut Context<'_>, path: &str) -> Result<(), Error> {
 }
 
 /// Checks that the path stays valid below the longest route that manages mounts.
-fn check_addressable(path: &str) -> Result<(), Error> {
+pub(crate) fn check_addressable(path: &str) -> Result<(), Error> {
     CanonicalPath::new(path, Operation::List)?;
     let longest = ["sys/internal/ui/mounts/", path.trim_end_matches('/')].concat();
     conclave_mount::path::check(&longest).map_err(|rule| {
@@ -111,7 +120,7 @@ fn check_addressable(path: &str) -> Result<(), Error> {
 }
 
 /// Rejects built-in paths.
-fn check_path(path: &str) -> Result<(), Error> {
+pub(crate) fn check_path(path: &str) -> Result<(), Error> {
     const PROTECTED: [&str; 6] =
         ["sys/", "cubbyhole/", "identity/", "audit/", "auth/token/", "auth/"];
     let is_protected = PROTECTED.iter().any(|protected| {

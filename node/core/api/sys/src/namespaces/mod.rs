@@ -24,6 +24,7 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::key_shares::PgpKeys;
+use crate::trash;
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
@@ -247,9 +248,10 @@ fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
             below.path
         )));
     }
+    let warnings = trash::namespace::keep(cx, namespace)?;
     mark_removed(cx, &table, namespace, false)?;
     let response = Response::json(&json!({"status": "in-progress"}))?;
-    Ok(Response { goes_on: true, ..response })
+    Ok(Response { goes_on: true, warnings, ..response })
 }
 
 fn mark_removed(

@@ -18,6 +18,7 @@ use zeroize::Zeroizing;
 use super::shares::{self, Submission};
 use super::{managed_path, mark_removed};
 use crate::key_shares::{decode_share, secret_json};
+use crate::trash;
 
 /// The response to a namespace's creation, which returns its shares once.
 pub(super) fn with_shares(
@@ -89,8 +90,9 @@ pub(super) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
             below.path
         )));
     }
+    let warnings = trash::namespace::keep(cx, &namespace)?;
     mark_removed(cx, &table, &namespace, true)?;
-    Ok(Response { goes_on: true, ..Response::empty() })
+    Ok(Response { goes_on: true, warnings, ..Response::empty() })
 }
 
 pub(super) fn sealable(cx: &mut Context<'_>) -> Result<(Arc<NamespaceRecord>, ShareRecord), Error> {

@@ -1,0 +1,40 @@
+//! `sys/config/trash`: the cluster's retention.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Response, trash};
+use conclave_mount::fields::DurationMs;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+const RETENTION_DAYS_MAX: u64 = 3650;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// How long deleted data is kept, including what is in the trash now. 0 turns the trash off.
+    #[schemars(with = "DurationMs")]
+    retention: Option<serde_json::Value>,
+}
+
+pub(super) fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
+    Response::json(&json!({"retention": trash::retention_ms(cx.tx)? / 1000}))
+}
+
+pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
+    // An empty duration is usually 0. Here, an unset shell variable would then empty the trash.
+    let retention = body.retention.filter(|value| value.as_str().map(str::trim) != Some(""));
+    let retention = retention.and_then(|value| serde_json::from_value(value).ok());
+    let is_valid = |DurationMs(ms): &DurationMs| {
+        ms.is_multiple_of(1000) && *ms <= RETENTION_DAYS_MAX * 86_400_000
+    };
+    let Some(DurationMs(retention_ms)) = retention.filter(is_valid) else {
+        return Err(Error::invalid(format!(
+            "'retention' must be a duration in whole seconds of up to {RETENTION_DAYS_MAX}d, or 0"
+        )));
+    };
+    if retention_ms > 0 {
+        cx.kernel.require_feature_level(trash::LEVEL, "the trash")?;
+    }
+    trash::set_retention_ms(cx.tx, retention_ms)?;
+    Ok(Response::empty())
+}

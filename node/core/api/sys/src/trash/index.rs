@@ -1,0 +1,103 @@
+//! Adds entries to a namespace's trash, and finds them by time.
+
+use std::ops::Range;
+
+use conclave_barrier::{Path, Transaction};
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::trash::{self, Actor, Entry};
+use conclave_kernel::{Error, errors, rows};
+use prost::Message;
+
+/// Sorts after every ID.
+pub(super) const END: &str = "~";
+
+/// The levels of directories above an entry.
+const DEPTH: usize = 2;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    OldestFirst,
+    NewestFirst,
+}
+
+/// Adds a mount, namespace or policy. Returns `false` if the trash is off.
+pub(super) fn add(
+    cx: &mut Context<'_>,
+    kind: &str,
+    path: &str,
+    record: &impl Message,
+) -> Result<bool, Error> {
+    if trash::retention_ms(cx.tx)? == 0 {
+        return Ok(false);
+    }
+    let actor = Actor::of(&cx.caller()?.record);
+    let mut entry = Entry::make(&cx.kernel.ports, cx.tx, actor, cx.call.now_ms);
+    (entry.kind, entry.name) = (kind.into(), path.trim_end_matches('/').into());
+    rows::write(cx.tx, &object_row(&entry), record)?;
+    entry.store(cx.tx).map(|()| true)
+}
+
+pub(super) fn load(tx: &mut Transaction, id: &str) -> Result<Option<Entry>, Error> {
+    rows::read(tx, &trash::entry_row(id))
+}
+
+/// The record that [`add`] stored.
+pub(super) fn object<M: Message + Default>(
+    tx: &mut Transaction,
+    entry: &Entry,
+) -> Result<M, Error> {
+    rows::read(tx, &object_row(entry))?.ok_or_else(|| Error::internal("a trash record is missing"))
+}
+
+pub(super) fn remove(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
+    if entry.mount.is_empty() {
+        tx.delete(&object_row(entry)).map_err(errors::from_barrier)?;
+    }
+    tx.delete(&trash::entry_row(&entry.id)).map_err(errors::from_barrier)
+}
+
+/// The bound below which all IDs have expired.
+pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
+    Ok(match trash::retention_ms(tx)? {
+        0 => END.into(),
+        retention_ms => trash::id_prefix((now_ms + 1).saturating_sub(retention_ms)),
+    })
+}
+
+/// Up to `limit` of the IDs in `range`.
+pub(super) fn ids(
+    tx: &mut Transaction,
+    range: Range<&str>,
+    order: Order,
+    limit: usize,
+) -> Result<Vec<String>, Error> {
+    let (mut found, mut pending) = (Vec::new(), vec![("entries".to_owned(), 0)]);
+    while let Some((directory, depth)) = pending.pop().filter(|_| found.len() < limit) {
+        let mut names = children(tx, &directory)?;
+        // A directory's name is a prefix of the IDs in it.
+        names.retain(|name| {
+            let prefix = name.trim_end_matches('/');
+            range.contains(&prefix) || (depth < DEPTH && range.start.starts_with(prefix))
+        });
+        if order == Order::NewestFirst {
+            names.reverse();
+        }
+        if depth == DEPTH {
+            found.extend(names);
+        } else {
+            let below = names.iter().rev().map(|name| name.trim_end_matches('/'));
+            pending.extend(below.map(|name| (format!("{directory}/{name}"), depth + 1)));
+        }
+    }
+    found.truncate(limit);
+    Ok(found)
+}
+
+/// The names in a directory below `trash/`.
+pub(super) fn children(tx: &mut Transaction, directory: &str) -> Result<Vec<String>, Error> {
+    Ok(tx.list(&rows::trash(directory), None, usize::MAX).map_err(errors::from_barrier)?.names)
+}
+
+fn object_row(entry: &Entry) -> Path {
+    rows::trash(&format!("objects/{}/{}", entry.name, entry.id))
+}

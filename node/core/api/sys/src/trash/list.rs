@@ -1,0 +1,85 @@
+//! `GET sys/trash`: the entries of a namespace, newest first.
+
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::{Error, Response, transaction, trash};
+use conclave_mount::fields::Integer;
+use conclave_mount::trash::Action;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::index::{self, Order};
+use super::purge::api_path;
+use super::scope::{EXAMINED_MAX, Found, Owner, Scope, item_of};
+
+const PAGE_ENTRIES_MAX: usize = 1000;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Query {
+    /// List only the paths that start with this text.
+    prefix: Option<String>,
+    /// List only entries of this kind, such as `mount`.
+    kind: Option<String>,
+    /// The `next` of the previous page.
+    after: Option<String>,
+    /// The most entries to return. The default and maximum is 1000.
+    limit: Option<Integer>,
+}
+
+pub(super) async fn list(cx: &mut Context<'_>, query: Query) -> Result<Response, Error> {
+    let scope = Scope::of(cx)?;
+    let [prefix, kind, after] =
+        [query.prefix, query.kind, query.after].map(Option::unwrap_or_default);
+    if !after.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(Error::invalid("'after' must be the 'next' of the previous page"));
+    }
+    let limit = query.limit.and_then(|Integer(limit)| usize::try_from(limit).ok());
+    let limit =
+        limit.filter(|limit| (1..PAGE_ENTRIES_MAX).contains(limit)).unwrap_or(PAGE_ENTRIES_MAX);
+    let range = scope.first_unexpired.as_str()..if after.is_empty() { index::END } else { &after };
+    let barrier = &cx.kernel.barrier;
+    let ids = index::ids(
+        &mut transaction::aside(barrier, cx.tx),
+        range,
+        Order::NewestFirst,
+        EXAMINED_MAX,
+    )?;
+    let (retention_ms, wall) = (trash::retention_ms(cx.tx)?, cx.kernel.wall_time(cx.call.now_ms));
+    let is_listed = |found: &Found| {
+        [&found.path, "/"].concat().starts_with(&prefix)
+            && (kind.is_empty() || kind == found.entry.kind)
+            && !is_denied(&scope, found)
+    };
+    let (mut entries, mut examined) = (Vec::new(), 0);
+    transaction::read_each(barrier, cx.tx, &ids, |tx, id| {
+        if entries.len() == limit {
+            return Ok(());
+        }
+        examined += 1;
+        if let Some(Found { entry, path, .. }) = scope.load(tx, id)?.filter(is_listed) {
+            entries.push(json!({
+                "id": entry.id,
+                "path": path,
+                "kind": entry.kind,
+                "deleted_at": wall.format(entry.deleted_ms),
+                "expires_at": wall.format(entry.deleted_ms + retention_ms),
+                "deleted_by": entry.actor.name,
+                "entity_id": entry.actor.entity_id,
+            }));
+        }
+        Ok(())
+    })
+    .await?;
+    let has_more = examined < ids.len() || examined == EXAMINED_MAX;
+    let next = if has_more { ids[examined - 1].as_str() } else { "" };
+    Response::json(&json!({"retention": retention_ms / 1000, "entries": entries, "next": next}))
+}
+
+/// Whether a `deny` rule covers the entry, which must then not be revealed here either.
+fn is_denied(scope: &Scope<'_>, Found { entry, owner, .. }: &Found) -> bool {
+    let Some(Owner { mount, hooks }) = owner else { return scope.acl.denies(&api_path(entry)) };
+    let uses = hooks.permissions(&mount.options, &item_of(entry), Action::Rename);
+    // Engines list the paths that show the item itself first.
+    let mut reads = uses.iter().take_while(|permission| permission.capability == "read");
+    reads.any(|read| scope.acl.denies(&[mount.path.as_str(), &read.path].concat()))
+}

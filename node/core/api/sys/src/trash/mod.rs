@@ -1,0 +1,46 @@
+//! `sys/trash`: lists, restores and purges deleted mounts, namespaces, policies, secrets and keys.
+//!
+//! ```text
+//! trash/entries/…             the index by time; see the kernel's `trash`
+//! trash/objects/<path>/<id>   the record of a mount, namespace or policy
+//! trash/<name>/<id>           in a mount: the record of a secret or key
+//! ```
+//!
+//! - Each namespace has its own trash, under its own keys. A namespace is in that of its parent.
+//! - The rows of a mount or namespace are not copied. A marker keeps the cleanup from erasing them.
+//! - A restore or purge also needs the permissions of the ordinary request with the same effect.
+
+// Routes and background work.
+mod config;
+mod contents;
+mod list;
+mod purge;
+mod restore;
+
+// The kinds of entries.
+mod item;
+pub(crate) mod mount;
+pub(crate) mod namespace;
+pub(crate) mod policy;
+
+mod index;
+mod quotas;
+mod scope;
+
+use conclave_kernel::endpoint::{Endpoint, get, post};
+
+pub use purge::sweep;
+
+pub(crate) fn routes() -> Vec<Endpoint> {
+    vec![
+        get("sys/trash", "List what was deleted and can be restored.", list::list),
+        post("sys/trash/restore/*path", "Restore what was deleted at a path.", restore::restore),
+        post(
+            "sys/trash/purge/*path",
+            "Permanently erase what was deleted at a path.",
+            purge::purge,
+        ),
+        get("sys/config/trash", "Read how long deleted data is kept.", config::read).sudo(),
+        post("sys/config/trash", "Set how long deleted data is kept.", config::write).sudo(),
+    ]
+}

@@ -1,0 +1,116 @@
+//! Secrets engines and auth methods in the trash.
+
+use conclave_barrier::Transaction;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::mounts::{AUTH_PREFIX, MountRecord, disabled};
+use conclave_kernel::tokens::auth_mount;
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, ErrorCode, errors, events, rows};
+use conclave_mount::Event;
+use conclave_policy::Capability;
+use prost::Message;
+
+use super::index;
+use super::quotas::SavedQuotas;
+use super::scope::Scope;
+use crate::mounts::extras::{Extras, ExtrasTable};
+use crate::mounts::{check_addressable, check_free_in, check_path};
+
+/// What disabling a mount removes besides its record. Tags are never reused.
+#[derive(Clone, PartialEq, Message)]
+struct DeletedMount {
+    #[prost(bytes = "vec", tag = "1")]
+    id: Vec<u8>,
+    #[prost(message, required, tag = "2")]
+    extras: Extras,
+    #[prost(message, required, tag = "3")]
+    quotas: SavedQuotas,
+}
+
+/// Keeps a mount that is being disabled. Returns `false` if the trash is off.
+pub(crate) fn keep(cx: &mut Context<'_>, mount: &MountRecord) -> Result<bool, Error> {
+    let deleted = DeletedMount {
+        id: mount.id.clone(),
+        extras: ExtrasTable::load(cx.tx)?.of(&mount.accessor),
+        quotas: SavedQuotas::below(cx.tx, &cx.call.location.full_path(&mount.path))?,
+    };
+    let is_kept =
+        index::add(cx, if mount.is_auth() { "auth" } else { "mount" }, &mount.path, &deleted)?;
+    if is_kept {
+        rows::write(cx.tx, &rows::retained_mount(&mount.id), &())?;
+    }
+    Ok(is_kept)
+}
+
+pub(super) fn record(tx: &mut Transaction, entry: &Entry) -> Result<MountRecord, Error> {
+    let DeletedMount { id, .. } = index::object(tx, entry)?;
+    disabled::load(tx, &id)?.ok_or_else(|| Error::internal("a mount in the trash has no record"))
+}
+
+/// Enables the mount again with its ID and accessor, and returns warnings.
+pub(super) fn restore(
+    scope: &Scope<'_>,
+    tx: &mut Transaction,
+    entry: &Entry,
+    to: &str,
+) -> Result<Vec<String>, Error> {
+    let (kernel, path) = (scope.kernel, format!("{to}/"));
+    let mut mount = record(tx, entry)?;
+    scope.require(Capability::Update, &api_path(&entry.name))?;
+    if path != mount.path {
+        scope.require(Capability::Update, "sys/remount")?;
+        check_path(&path)?;
+        check_addressable(&path)?;
+        if path.starts_with(AUTH_PREFIX) != mount.is_auth() {
+            return Err(Error::invalid("a mount cannot move into or out of 'auth/'"));
+        }
+    }
+    check_free_in(kernel, tx, &scope.namespace.path, &path)?;
+    let DeletedMount { extras, quotas, .. } = index::object(tx, entry)?;
+    let mut warnings = quotas.restore(tx, &[scope.namespace.path.as_str(), &path].concat())?;
+    match extras.clone().store(tx, &mount.accessor) {
+        Err(error) if error.code == ErrorCode::InvalidRequest => {
+            Extras { identity_token_key: String::new(), ..extras }.store(tx, &mount.accessor)?;
+            warnings.push(error.message);
+        }
+        stored => stored?,
+    }
+    mount.path = path;
+    if mount.is_auth() {
+        // The tokens of earlier logins have the old parent, so they stay revoked.
+        mount = auth_mount::create_parent(&kernel.ports, tx, mount)?;
+        conclave_identity_api::note_restored(tx, &mount.accessor)?;
+    } else {
+        let event = Event { event_type: "mount/restore", ..Event::default() };
+        events::emit(kernel, tx, &mount.path, event)?;
+    }
+    tx.delete(&rows::retained_mount(&mount.id)).map_err(errors::from_barrier)?;
+    tx.delete(&rows::removed_mount(&mount.id().0)).map_err(errors::from_barrier)?;
+    kernel.mounts.at(tx)?.rewrite(tx, |mounts| mounts.push(mount))?;
+    Ok(warnings)
+}
+
+/// Releases the mount's rows and aliases to the cleanup.
+pub(super) fn erase(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
+    let mount = record(tx, entry)?;
+    if mount.is_auth() {
+        conclave_identity_api::note_disabled(tx, &mount.accessor)?;
+    }
+    tx.delete(&rows::retained_mount(&mount.id)).map_err(errors::from_barrier)
+}
+
+/// The path that enables and disables a mount.
+pub(super) fn api_path(path: &str) -> String {
+    [if path.starts_with(AUTH_PREFIX) { "sys/" } else { "sys/mounts/" }, path].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_layout() {
+        let deleted = DeletedMount { id: vec![1], ..DeletedMount::default() };
+        assert_eq!(hex::encode(deleted.encode_to_vec()), "0a010112001a00");
+    }
+}

@@ -1,0 +1,105 @@
+//! Erases entries: at a caller's request, and when their retention ends.
+
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::pause::Pause;
+use conclave_kernel::transaction::{begin, update};
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, ErrorCode, Kernel, Response};
+use conclave_policy::Capability;
+use schemars::JsonSchema;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::index::{self, Order};
+use super::scope::{Found, Scope};
+use super::{item, mount, namespace, policy};
+
+/// The most entries that one log entry erases.
+const BATCH_ENTRIES: usize = 64;
+
+/// The most entries of a namespace that expire in one maintenance round.
+const ROUND_ENTRIES: usize = 1024;
+
+#[derive(Deserialize, JsonSchema)]
+pub(super) struct Body {
+    /// The entry to erase. The default is every deletion at the path.
+    id: Option<String>,
+}
+
+pub(super) fn purge(cx: &mut Context<'_>, Body { id }: Body) -> Result<Response, Error> {
+    let (scope, path) = (Scope::of(cx)?, cx.name());
+    let ids = scope.find(cx.tx, path, id.as_deref(), BATCH_ENTRIES + 1)?;
+    let mut purged = 0;
+    for id in ids.iter().take(BATCH_ENTRIES) {
+        let Some(Found { entry, owner, .. }) = scope.load(cx.tx, id)? else { continue };
+        if let Some(owner) = owner {
+            item::purge(&scope, cx.tx, &owner, &entry)?;
+        } else {
+            scope.require(Capability::Delete, &api_path(&entry))?;
+            erase(cx.kernel, cx.tx, &entry, cx.call.now_ms)?;
+        }
+        index::remove(cx.tx, &entry)?;
+        purged += 1;
+    }
+    Response::json(&json!({"purged": purged, "more": ids.len() > BATCH_ENTRIES}))
+}
+
+/// The path that creates and deletes a mount, namespace or policy.
+pub(super) fn api_path(entry: &Entry) -> String {
+    match entry.kind.as_str() {
+        policy::KIND => entry.name.clone(),
+        namespace::KIND => namespace::api_path(&entry.name),
+        _ => mount::api_path(&entry.name),
+    }
+}
+
+/// Erases a namespace's expired entries. A paused cluster keeps them, so that an operator who has
+/// restored an old backup can extend the retention first.
+pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error> {
+    let ids = expired(kernel, namespace).await?;
+    let mut pending: Vec<_> = ids.chunks(BATCH_ENTRIES).rev().collect();
+    while let Some(batch) = pending.pop() {
+        let step = |tx: &mut Transaction, now_ms| {
+            kernel.enter(tx, namespace)?;
+            let end = index::first_unexpired(tx, now_ms)?;
+            for id in batch.iter().filter(|id| **id < end) {
+                let Some(entry) = index::load(tx, id)? else { continue };
+                erase(kernel, tx, &entry, now_ms)?;
+                index::remove(tx, &entry)?;
+            }
+            Ok(())
+        };
+        match update(&kernel.barrier, step).await {
+            // One entry can have thousands of rows.
+            Err(Error { code: ErrorCode::TooLarge | ErrorCode::InvalidRequest, .. })
+                if batch.len() > 1 =>
+            {
+                pending.extend(batch.chunks(1))
+            }
+            done => done?,
+        }
+    }
+    Ok(())
+}
+
+async fn expired(kernel: &Kernel, namespace: NamespaceId) -> Result<Vec<String>, Error> {
+    let mut tx = kernel.transaction();
+    kernel.enter(&mut tx, namespace)?;
+    if index::children(&mut tx, "entries")?.is_empty() || Pause::at(&tx)?.is_paused() {
+        return Ok(Vec::new());
+    }
+    // On an idle cluster, only a read barrier has the current time.
+    let (_, now_ms) = begin(&kernel.barrier).await?;
+    let end = index::first_unexpired(&mut tx, now_ms)?;
+    index::ids(&mut tx, ""..end.as_str(), Order::OldestFirst, ROUND_ENTRIES)
+}
+
+fn erase(kernel: &Kernel, tx: &mut Transaction, entry: &Entry, now_ms: u64) -> Result<(), Error> {
+    match entry.kind.as_str() {
+        _ if !entry.mount.is_empty() => item::expire(kernel, tx, entry, now_ms),
+        policy::KIND => policy::erase(tx, entry),
+        namespace::KIND => namespace::erase(tx, entry),
+        _ => mount::erase(tx, entry),
+    }
+}

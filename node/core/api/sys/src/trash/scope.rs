@@ -1,0 +1,152 @@
+//! A caller's view of one namespace's trash: which entries it has, and what the caller may do.
+
+use std::sync::Arc;
+
+use conclave_barrier::Transaction;
+use conclave_kernel::call::Call;
+use conclave_kernel::endpoint::Context;
+use conclave_kernel::mounts::{MountRecord, MountStorage};
+use conclave_kernel::namespaces::NamespaceRecord;
+use conclave_kernel::trash::Entry;
+use conclave_kernel::{Error, ErrorCode, Kernel, authorization, transaction};
+use conclave_mount::Storage;
+use conclave_mount::trash::{Item, Trash, directory};
+use conclave_policy::{AccessRequest, Acl, Capability, Usage};
+
+use super::index;
+
+/// The most entries that one listing or look-up reads.
+pub(super) const EXAMINED_MAX: usize = 10_000;
+
+pub(super) struct Scope<'a> {
+    pub(super) kernel: &'a Kernel,
+    pub(super) call: &'a Call<'a>,
+    pub(super) namespace: NamespaceRecord,
+    pub(super) acl: Arc<Acl>,
+    /// A mount that is being restored. Its secrets and keys are visible already.
+    pub(super) pending_mount: Option<Arc<MountRecord>>,
+    pub(super) first_unexpired: String,
+    usage: Usage,
+}
+
+/// An entry that can be restored.
+pub(super) struct Found {
+    pub(super) entry: Entry,
+    /// Its path in the namespace. That of a secret or key follows its mount.
+    pub(super) path: String,
+    /// Set for a secret or key.
+    pub(super) owner: Option<Owner>,
+}
+
+/// The mount of a secret or key, and its engine's hooks.
+pub(super) struct Owner {
+    pub(super) mount: Arc<MountRecord>,
+    pub(super) hooks: &'static dyn Trash,
+}
+
+impl Owner {
+    pub(super) fn new(kernel: &Kernel, mount: Arc<MountRecord>) -> Option<Self> {
+        Some(Self { hooks: kernel.engines.of(&mount).ok()?.trash()?, mount })
+    }
+}
+
+pub(super) fn item_of(entry: &Entry) -> Item<'_> {
+    Item::new(&entry.kind, &entry.name, &entry.id)
+}
+
+impl<'a> Scope<'a> {
+    /// The trash of the request's namespace.
+    pub(super) fn of(cx: &mut Context<'a>) -> Result<Self, Error> {
+        let (kernel, call) = (cx.kernel, cx.call);
+        Ok(Self {
+            kernel,
+            call,
+            namespace: NamespaceRecord::clone(&call.location.namespace),
+            acl: cx.acl().clone(),
+            pending_mount: None,
+            first_unexpired: index::first_unexpired(cx.tx, call.now_ms)?,
+            usage: authorization::usage(kernel, call.request, &cx.caller()?.record, cx.tx)?,
+        })
+    }
+
+    /// Loads an entry, unless it has expired, its mount is disabled, or a later write superseded it.
+    pub(super) fn load(&self, tx: &mut Transaction, id: &str) -> Result<Option<Found>, Error> {
+        let entry = index::load(tx, id)?.filter(|entry| entry.id >= self.first_unexpired);
+        let Some(entry) = entry else { return Ok(None) };
+        if entry.mount.is_empty() {
+            return Ok(Some(Found { path: entry.name.clone(), entry, owner: None }));
+        }
+        let table = self.kernel.mounts.at(tx)?;
+        let pending = self.pending_mount.as_ref().filter(|mount| mount.id == entry.mount);
+        let mount = table.by_id(&entry.mount).or(pending).cloned();
+        let Some(owner) = mount.and_then(|mount| Owner::new(self.kernel, mount)) else {
+            return Ok(None);
+        };
+        if !owner.hooks.is_restorable(&mut MountStorage::new(tx, &owner.mount), &item_of(&entry))? {
+            return Ok(None);
+        }
+        let path = [owner.mount.path.as_str(), &entry.name].concat();
+        Ok(Some(Found { entry, path, owner: Some(owner) }))
+    }
+
+    /// The IDs of up to `limit` entries at `path`, newest first. Fails if there are none.
+    pub(super) fn find(
+        &self,
+        tx: &mut Transaction,
+        path: &str,
+        id: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<String>, Error> {
+        let tx = &mut transaction::aside(&self.kernel.barrier, tx);
+        let mut names = index::children(tx, &format!("objects/{path}"))?;
+        let table = self.kernel.mounts.at(tx)?;
+        if let Some(Owner { mount, .. }) =
+            table.find(path).and_then(|mount| Owner::new(self.kernel, mount.clone()))
+        {
+            let directory = directory(&path[mount.path.len()..]);
+            names.extend(MountStorage::new(tx, &mount).list(&directory, None, usize::MAX)?.names);
+        }
+        names.retain(|name| !name.ends_with('/') && id.is_none_or(|id| id == name));
+        names.sort_unstable();
+        let mut found = Vec::new();
+        for name in names.into_iter().rev().take(EXAMINED_MAX) {
+            if found.len() < limit && self.load(tx, &name)?.is_some() {
+                found.push(name);
+            }
+        }
+        if found.is_empty() { Err(not_in_trash()) } else { Ok(found) }
+    }
+
+    /// Checks that the caller could make this request itself, whatever its parameters: the trash
+    /// has none that a rule's constraints could be checked against.
+    pub(super) fn require(&self, capability: Capability, path: &str) -> Result<(), Error> {
+        let needs_sudo = path.starts_with("sys/auth/") || path == "sys/remount";
+        let usage = Some(&self.usage);
+        let access = AccessRequest { needs_sudo, usage, ..AccessRequest::new(path, capability) };
+        let decision = self.acl.decide(&access);
+        let is_constrained = capability != Capability::Delete
+            && decision.rule.is_some_and(|rule| self.acl.rule(rule).grant.reads_parameters());
+        if decision.allowed && !is_constrained {
+            return Ok(());
+        }
+        let sudo = if needs_sudo { " and sudo" } else { "" };
+        let route = match path.starts_with("sys/") {
+            true => format!("{path:?}"),
+            false => "the secret or key itself".to_owned(),
+        };
+        let constraints = if is_constrained { ", without parameter constraints" } else { "" };
+        let needed = format!("{}{sudo} on {route}{constraints}", capability.name());
+        Err(Error::new(
+            ErrorCode::PermissionDenied,
+            format!("permission denied: this also needs {needed}"),
+        ))
+    }
+}
+
+pub(super) fn not_in_trash() -> Error {
+    Error::new(
+        ErrorCode::NotFound,
+        "this namespace's trash has no such entry; see 'sys/trash', and restore a mount or \
+         namespace before anything in it",
+    )
+}

@@ -3,6 +3,7 @@
 use clap::Args;
 use conclave_sdk::Operation;
 
+use crate::commands::confirmation::Confirmation;
 use crate::{Context, Failure, Output, path, values};
 
 #[derive(Debug, Args)]
@@ -13,6 +14,8 @@ pub(crate) struct Delete {
     /// API path, without /v1/
     #[arg(value_name = "PATH")]
     path: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
     /// Query parameters as key=value
     #[arg(value_name = "DATA")]
     data: Vec<String>,
@@ -23,6 +26,12 @@ impl Delete {
         let format = context.format()?;
         let path = path::clean(&self.path)?;
         let query = path::query(&values::parse(&self.data, std::io::stdin())?);
+        if ["sys/mounts/", "sys/auth/", "sys/namespaces/"]
+            .iter()
+            .any(|table| path.starts_with(table))
+        {
+            self.confirmation.ask(context, &format!("Delete {path}"))?;
+        }
         let action = format!("deleting {path}");
         let api = context.wrapping_api().await?;
         let response = api.call(&action, Operation::Delete, &path, &query, None).await?;

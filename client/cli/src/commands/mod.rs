@@ -5,6 +5,7 @@ mod agent;
 mod audit;
 mod auth;
 pub(crate) mod completion;
+mod confirmation;
 mod debug;
 mod delete;
 mod injector;
@@ -32,6 +33,7 @@ mod ssh;
 mod status;
 mod token;
 mod transit;
+mod trash;
 mod txn;
 mod unwrap;
 pub(crate) mod version;
@@ -149,6 +151,10 @@ pub(crate) enum Command {
   conclave secrets list -namespace=team")]
     #[command(subcommand)]
     Namespace(namespace::Namespace),
+    /// List, restore and purge deleted mounts, namespaces, policies, secrets and keys
+    #[command(after_help = "Examples:\n  conclave trash list\n  conclave trash restore secret/app")]
+    #[command(subcommand)]
+    Trash(trash::Trash),
     /// Manage audit devices and verify audit logs
     #[command(after_help = "Example:
   conclave audit enable file file_path=/var/log/conclave/audit.log")]
@@ -228,6 +234,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Secrets(secrets) => secrets.run(context).await,
         Command::Auth(auth) => auth.run(context).await,
         Command::Namespace(namespace) => namespace.run(context).await,
+        Command::Trash(trash) => trash.run(context).await,
         Command::Audit(audit) => audit.run(context).await,
         Command::PathHelp(path_help) => path_help.run(context).await,
         Command::Operator(operator) => operator.run(context).await,

@@ -99,6 +99,12 @@ impl Context {
         flag || self.environment.get("DETAILED").is_some_and(is_true)
     }
 
+    /// Whether prompts are enabled and requests are really sent.
+    pub(crate) fn may_confirm(&self) -> bool {
+        let Global { non_interactive, output_curl_string, output_policy, .. } = self.global;
+        !(non_interactive || output_curl_string || output_policy)
+    }
+
     /// Prompts for a secret that the command line lacks.
     pub(crate) fn prompt(&self, prompt: &str) -> Result<String, Failure> {
         if self.global.non_interactive {

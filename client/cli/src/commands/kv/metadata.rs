@@ -19,7 +19,7 @@ pub(crate) enum Metadata {
     Put(Put),
     /// Update a secret's metadata, keeping other custom metadata
     Patch(Patch),
-    /// Permanently delete a secret with all versions and metadata
+    /// Delete a secret with all versions and metadata
     Delete(Delete),
 }
 

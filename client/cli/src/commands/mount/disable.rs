@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::kind::Kind;
+use crate::commands::confirmation::Confirmation;
 use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
@@ -10,6 +11,8 @@ pub(crate) struct Disable {
     /// Mount path
     #[arg(value_name = "PATH")]
     path: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Disable {
@@ -18,6 +21,8 @@ impl Disable {
         let mount = kind.mount(&self.path)?;
         let action = format!("disabling {} at {mount}/", kind.noun());
         let path = format!("{}/{mount}", kind.table());
+        let question = format!("Disable {} at {mount}/ and revoke all that it issued", kind.noun());
+        self.confirmation.ask(context, &question)?;
         context.api().await?.delete(&action, &path).await?;
         let noun = kind.noun();
         Ok(Output::message(

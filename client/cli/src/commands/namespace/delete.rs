@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::routes::route;
+use crate::commands::confirmation::Confirmation;
 use crate::{Context, Failure, Format, Output, Response};
 
 #[derive(Debug, Args)]
@@ -10,12 +11,16 @@ pub(crate) struct Delete {
     /// Path relative to the current namespace; it must have no child namespaces
     #[arg(value_name = "PATH")]
     path: String,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Delete {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let route = route(&self.path)?;
+        let question = format!("Delete namespace {} with all its secrets and tokens", self.path);
+        self.confirmation.ask(context, &question)?;
         let response = context.api().await?.delete("deleting namespace", &route).await?;
         Ok(self.render(format, &response))
     }
@@ -37,7 +42,7 @@ mod tests {
 
     #[test]
     fn deleting_a_missing_namespace_succeeds() {
-        let delete = Delete { path: "a/b".into() };
+        let delete = Delete { path: "a/b".into(), confirmation: Confirmation::default() };
         let begun = Response { data: json!({"status": "in-progress"}), ..Response::default() };
         let output = delete.render(Format::Table, &begun);
         assert_eq!(output.text, "Success! Namespace deletion scheduled: a/b/\n");

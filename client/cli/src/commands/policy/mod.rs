@@ -4,6 +4,7 @@ mod arguments;
 mod delete;
 mod explain;
 mod fmt;
+mod history;
 mod layout;
 mod lint;
 mod list;
@@ -27,6 +28,13 @@ pub(crate) enum Policy {
     Write(write::Write),
     /// Delete a policy
     Delete(delete::Delete),
+    /// List a policy's versions with their authors, or print one
+    #[command(
+        after_help = "Example:\n  conclave policy history -version=3 dev | conclave policy write dev -"
+    )]
+    History(history::History),
+    /// Show what changed between two versions of a policy
+    Diff(history::Diff),
     /// Format a policy file
     Fmt(fmt::Fmt),
     /// Check a policy file for mistakes; needs no server
@@ -44,6 +52,8 @@ impl Policy {
             Self::Read(read) => read.run(context).await,
             Self::Write(write) => write.run(context).await,
             Self::Delete(delete) => delete.run(context).await,
+            Self::History(history) => history.run(context).await,
+            Self::Diff(diff) => diff.run(context).await,
             Self::Fmt(fmt) => fmt.run(context),
             Self::Lint(lint) => lint.run(context).await,
             Self::Explain(explain) => explain.run(context).await,

@@ -1,0 +1,33 @@
+//! The question before a mount or namespace is deleted, or the trash is purged.
+
+use std::io::{IsTerminal, Write, stderr, stdin};
+
+use clap::Args;
+
+use crate::{Context, Failure};
+
+#[derive(Debug, Default, Args)]
+pub(crate) struct Confirmation {
+    /// Do not ask for confirmation on a terminal
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Confirmation {
+    /// Fails if a user at a terminal declines `action`. Without a terminal, nothing is asked.
+    pub(crate) fn ask(&self, context: &Context, action: &str) -> Result<(), Failure> {
+        if self.yes || !context.may_confirm() || !stdin().is_terminal() || !stderr().is_terminal() {
+            return Ok(());
+        }
+        let place = match context.namespace() {
+            "" => String::new(),
+            namespace => format!(" in namespace {namespace}"),
+        };
+        let _ = write!(stderr(), "{action}{place}? [y/N] ");
+        let answer = crate::input::line(stdin().lock()).unwrap_or_default();
+        match answer.trim().to_lowercase().as_str() {
+            "y" | "yes" => Ok(()),
+            _ => Err(Failure::local("not confirmed; nothing was changed".into())),
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! `conclave trash`.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::confirmation::Confirmation;
+use crate::{Context, Failure, Output, duration, output, path};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Trash {
+    /// List what can be restored in this namespace, newest first
+    List(List),
+    /// Restore what was last deleted at a path
+    #[command(after_help = "Examples:
+  conclave trash restore auth/userpass
+  conclave trash restore sys/policies/acl/dev
+  conclave trash restore -to=transit/keys/orders-old transit/keys/orders")]
+    Restore(Restore),
+    /// Permanently erase everything that was deleted at a path
+    Purge(Purge),
+    /// Show or set how long the cluster keeps deleted data
+    #[command(after_help = "Example:\n  conclave trash config -retention=30d")]
+    Config(Config),
+}
+
+impl Trash {
+    pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        match self {
+            Self::List(list) => list.run(context).await,
+            Self::Restore(restore) => restore.run(context).await,
+            Self::Purge(purge) => purge.run(context).await,
+            Self::Config(config) => config.run(context).await,
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct List {
+    /// List only entries of this kind
+    #[arg(long, value_name = "KIND", value_parser = KINDS)]
+    kind: Option<String>,
+    /// List only the paths that start with this text
+    #[arg(value_name = "PREFIX")]
+    prefix: Option<String>,
+}
+
+impl List {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, api) = (context.format()?, context.api().await?);
+        let prefix = self.prefix.as_deref().map(|prefix| prefix.trim_start_matches('/'));
+        let filters = [("kind", self.kind.as_deref()), ("prefix", prefix)].into_iter();
+        let mut query: BTreeMap<String, String> =
+            filters.filter_map(|(name, value)| Some((name.into(), value?.into()))).collect();
+        let mut entries = Vec::new();
+        let is_off = loop {
+            let page = api.read("sys/trash", &query).await?.ok_or_else(unsupported)?.data;
+            entries.extend(page["entries"].as_array().cloned().unwrap_or_default());
+            match page["next"].as_str().filter(|next| !next.is_empty()) {
+                Some(next) => query.insert("after".into(), next.into()),
+                None => break page["retention"] == 0,
+            };
+        };
+        let output = match entries.is_empty() {
+            _ if !format.is_table() => Output::document(format, &json!(entries)),
+            true => Output::message(format, "Nothing to restore."),
+            false => Output::new(table(&entries)),
+        };
+        Ok(output.with_notes(if is_off { OFF } else { "" }))
+    }
+}
+
+fn table(entries: &[Value]) -> String {
+    let row = |entry: &Value| {
+        let text = |field: &str| output::plain(&entry[field]);
+        let [deleted, expires] =
+            ["deleted_at", "expires_at"].map(|field| format!("{:.19}Z", text(field)));
+        vec![text("path"), text("kind"), deleted, text("deleted_by"), expires, text("id")]
+    };
+    let rows: Vec<_> = entries.iter().map(row).collect();
+    output::table(&["Path", "Kind", "Deleted", "By", "Expires", "ID"], &rows)
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Restore {
+    /// Restore this entry instead of the latest one
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+    /// Restore a mount to another path, or a secret or key to another path in its mount
+    #[arg(long, value_name = "PATH")]
+    to: Option<String>,
+    /// Leave out what the same token deleted in the mount or namespace during the hour before
+    #[arg(long)]
+    no_contents: bool,
+    /// Path as `trash list` shows it
+    #[arg(value_name = "PATH")]
+    path: String,
+}
+
+impl Restore {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, path) = (context.format()?, path::clean(&self.path)?);
+        let mut body = selecting(self.id.as_deref());
+        if let Some(to) = &self.to {
+            body["to"] = path::clean(to)?.into();
+        }
+        if self.no_contents {
+            body["contents"] = false.into();
+        }
+        let (action, route) = (format!("restoring {path}"), format!("sys/trash/restore/{path}"));
+        let response = context.api().await?.write(&action, &route, &body).await?;
+        let [kind, path] = ["kind", "path"].map(|field| output::plain(&response.data[field]));
+        let contents = match response.data["contents_restored"].as_u64().unwrap_or_default() {
+            0 => String::new(),
+            1 => ", and 1 entry that was deleted with it".into(),
+            count => format!(", and {count} entries that were deleted with it"),
+        };
+        let output = match format.is_table() {
+            true => Output::new(format!("Success! Restored {path} ({kind}){contents}\n")),
+            false => Output::document(format, &response.data),
+        };
+        Ok(output.with_notes(&response.warning_text()))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Purge {
+    /// Erase only this entry
+    #[arg(long, value_name = "ID")]
+    id: Option<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    /// Path as `trash list` shows it
+    #[arg(value_name = "PATH")]
+    path: String,
+}
+
+impl Purge {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, path) = (context.format()?, path::clean(&self.path)?);
+        self.confirmation.ask(context, &format!("Permanently erase what was deleted at {path}"))?;
+        let (action, route) = (format!("purging {path}"), format!("sys/trash/purge/{path}"));
+        let (api, body) = (context.api().await?, selecting(self.id.as_deref()));
+        let (mut purged, mut has_more) = (0, true);
+        while has_more {
+            let data = api.write(&action, &route, &body).await?.data;
+            purged += data["purged"].as_u64().unwrap_or_default();
+            has_more = data["more"] == true;
+        }
+        let noun = if purged == 1 { "entry" } else { "entries" };
+        Ok(match format.is_table() {
+            true => Output::new(format!("Success! Purged {purged} {noun} at: {path}\n")),
+            false => Output::document(format, &json!({"purged": purged})),
+        })
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Config {
+    /// New retention, which also applies to what is in the trash now; 0 turns the trash off
+    #[arg(long, value_name = "DURATION")]
+    retention: Option<String>,
+}
+
+impl Config {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, api) = (context.format()?, context.api().await?);
+        if let Some(retention) = &self.retention {
+            api.write("setting the retention", CONFIG, &json!({"retention": retention})).await?;
+            return Ok(Output::success(
+                format,
+                &format!("Success! Set the retention to {retention}"),
+            ));
+        }
+        let data = api.read(CONFIG, &BTreeMap::new()).await?.ok_or_else(unsupported)?.data;
+        let seconds = data["retention"].as_u64().unwrap_or_default();
+        let output = match format.is_table() {
+            true => Output::new(output::pairs([("retention", duration::format(seconds))])),
+            false => Output::document(format, &data),
+        };
+        Ok(output.with_notes(if seconds == 0 { OFF } else { "" }))
+    }
+}
+
+fn selecting(id: Option<&str>) -> Value {
+    id.map_or_else(|| json!({}), |id| json!({"id": id}))
+}
+
+fn unsupported() -> Failure {
+    Failure::Server(
+        "the server has no such path here; check the namespace, or upgrade the server".into(),
+    )
+}
+
+const CONFIG: &str = "sys/config/trash";
+
+const KINDS: [&str; 8] =
+    ["mount", "auth", "namespace", "policy", "kv-v1", "kv-v2", "kv-v2-version", "transit-key"];
+
+const OFF: &str = "The trash is off. Turn it on with: conclave trash config -retention=7d\n";

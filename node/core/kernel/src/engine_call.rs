@@ -48,9 +48,6 @@ pub(crate) async fn serve(
     follow_up.login_private = details.private.clone();
     follow_up.effect = host.effect.filter(|_| response.is_ok());
     follow_up.has_trashed = host.has_trashed;
-    if let (true, Ok(response)) = (follow_up.skips_trash, &mut response) {
-        response.warnings.push("the disk is full, so this deletion is permanent".into());
-    }
     follow_up.commits_error = host.commits_on_error && response.is_err();
     let keeps_writes = response.is_ok() || follow_up.commits_error;
     follow_up.has_written =

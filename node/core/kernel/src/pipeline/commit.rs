@@ -70,6 +70,7 @@ pub(super) async fn commit(
     progress.end();
     let outcome = match outcome.map_err(errors::from_barrier) {
         Err(error) if error.code == ErrorCode::DiskFull && has_trashed => {
+            tracing::warn!(request = %call.request.id, "the disk is full; a deletion skips the trash");
             progress.skips_trash.store(true, Ordering::Relaxed);
             return Err(Interrupt::Retry);
         }

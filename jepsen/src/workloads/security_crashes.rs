@@ -50,6 +50,7 @@ async fn delete_namespace_under_kill(
             .await?;
         let (full, _) = wait_for_records(cluster, 0, |_| true).await?;
         case.root().delete("sys/namespaces/deleted").await?.check(&[202], "the deletion")?;
+        case.root().post("sys/trash/purge/deleted", &json!({})).await?.check_ok("the purge")?;
         wait_for_records(cluster, 0, |count| count + DELETED_RECORDS_MIN <= full).await?;
         let leader = cluster.leader(client).await?;
         cluster.kill(leader).await?;

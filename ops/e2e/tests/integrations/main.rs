@@ -3,6 +3,7 @@
 mod automation;
 mod pipelines;
 mod signing;
+mod undo;
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,0 +1,92 @@
+//! Undoes `terraform destroy`, and answers the CLI's question on a terminal.
+
+use std::fs;
+
+use conclave_e2e::{Cluster, run};
+use conclave_testkit::{Api, program, tools_directory};
+use serde_json::{Value, json};
+
+#[test]
+fn mounts_that_terraform_destroyed_are_restored_whole_by_a_new_leader() {
+    let mut cluster = Cluster::start(3);
+    let (api, directory) = (cluster.api(), cluster.directory().to_owned());
+    let [program, _] = ["terraform", "terraform-provider-vault"].map(program);
+    let terraform = |cluster: &Cluster, arguments: &str| {
+        run(cluster
+            .command(&program)
+            .env("CHECKPOINT_DISABLE", "1")
+            .args(arguments.split(' '))
+            .arg("-no-color"));
+    };
+    let plugins = tools_directory().join("terraform-provider-vault/plugins");
+    std::os::unix::fs::symlink(plugins.canonicalize().unwrap(), directory.join("plugins")).unwrap();
+    fs::write(directory.join("main.tf"), include_str!("undo.tf")).unwrap();
+    terraform(&cluster, "init -plugin-dir=plugins");
+    terraform(&cluster, "apply -auto-approve");
+    let state = fs::read(directory.join("terraform.tfstate")).unwrap();
+    for version in 1..=2 {
+        api.post("shop/data/unmanaged", json!({"data": {"version": version}}));
+    }
+    let sealed = api.post("transit/encrypt/orders", json!({"plaintext": "aGk="}));
+    let paths = "sys/mounts sys/policies/acl/shop shop/data/db shop/metadata/db shop/data/api/key \
+                 shop/metadata/api/key shop/data/unmanaged?version=1 legacy/db transit/keys/orders";
+    let read_all = |api: &Api| -> Vec<Value> {
+        paths.split(' ').map(|path| api.retry("GET", path, Value::Null)["data"].clone()).collect()
+    };
+    let before = read_all(&api);
+
+    terraform(&cluster, "destroy -auto-approve");
+    api.expect(404, "GET", "shop/data/unmanaged", Value::Null);
+    cluster.kill_leader();
+    let api = cluster.api();
+    api.retry("POST", "secret/data/elected", json!({"data": {}}));
+    for (path, contents) in
+        [("shop", 2), ("legacy", 1), ("transit", 1), ("sys/policies/acl/shop", 0)]
+    {
+        let restored = run(&mut cluster.cli(&["trash", "restore", "-format=json", path]));
+        let restored: Value = serde_json::from_str(&restored).unwrap();
+        assert_eq!(restored["contents_restored"], contents, "{path}");
+    }
+
+    assert_eq!(read_all(&api), before);
+    let ciphertext = json!({"ciphertext": sealed["data"]["ciphertext"]});
+    assert_eq!(api.post("transit/decrypt/orders", ciphertext)["data"]["plaintext"], "aGk=");
+    assert_eq!(run(&mut cluster.cli(&["trash", "list", "-format=json"])).trim(), "[]");
+    // With its state from before, Terraform finds nothing to change.
+    fs::write(directory.join("terraform.tfstate"), state).unwrap();
+    terraform(&cluster, "plan -detailed-exitcode");
+}
+
+#[test]
+fn the_cli_asks_only_on_a_terminal() {
+    let cluster = Cluster::start(1);
+    let api = cluster.api();
+    api.post("sys/auth/userpass", json!({"type": "userpass"}));
+    api.post("sys/namespaces/team", json!({}));
+    let on_terminal = |command: &str, answer: &str| {
+        let script = format!("echo {answer} | script -qc 'conclave {command}' /dev/null || true");
+        run(cluster.command("sh").args(["-c", &script]))
+    };
+    let entries = || api.get("sys/trash")["data"]["entries"].as_array().unwrap().len();
+    for (command, path) in [
+        ("secrets disable secret", "secret"),
+        ("delete sys/mounts/secret", "secret"),
+        ("auth disable userpass", "auth/userpass"),
+        ("namespace delete team", "team"),
+    ] {
+        let restore = || api.post(&format!("sys/trash/restore/{path}"), json!({}));
+        assert!(on_terminal(command, "").contains("not confirmed"));
+        assert_eq!(entries(), 0);
+        assert!(on_terminal(command, "y").contains("[y/N]"));
+        restore();
+        assert!(!on_terminal(&format!("{command} --yes"), "n").contains("[y/N]"));
+        restore();
+        run(&mut cluster.cli(&Vec::from_iter(command.split(' '))));
+        restore();
+    }
+    api.ok("DELETE", "sys/mounts/secret", Value::Null);
+    for (answer, left) in [("n", 1), ("yes", 0)] {
+        on_terminal("trash purge secret", answer);
+        assert_eq!(entries(), left);
+    }
+}

@@ -58,6 +58,7 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/oidc-provider.md",
     "docs/point-in-time.md",
     "docs/transactions.md",
+    "docs/trash.md",
     "docs/policies.md",
     "docs/quotas.md",
     "docs/response-wrapping.md",

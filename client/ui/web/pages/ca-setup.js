@@ -140,7 +140,8 @@ async function signIntermediate(task, base, ca, signer, days) {
   const { certificate, ca_chain } = await task.write(`${signer}root/sign-intermediate`, {
     csr,
     common_name: `${ca.organization} Issuing CA`,
-    ttl: `${days}d`,
+    // Unlike a TTL, a date is not cut to the signing mount's maximum.
+    not_after: new Date(Date.now() + days * 86_400_000).toISOString().replace(/T.*/, "T00:00:00Z"),
     max_path_length: 0,
     issuer_ref: ca.issuer_id,
   });
@@ -161,7 +162,7 @@ function newRoot(used) {
         type: "pki",
         description: `Root CA of ${base}`,
       });
-      // The mount's maximum, 32 days by default, would cut both lifetimes short.
+      // The mount's maximum, 32 days by default, would cut the lifetime short.
       await task.write(`sys/mounts/${signer}tune`, { max_lease_ttl: ttl });
       await publish(task, signer, ca.address);
       const { issuer_id } = await task.write(`${signer}root/generate/internal`, {

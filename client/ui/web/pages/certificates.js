@@ -176,7 +176,7 @@ async function issuers(tab) {
       data,
       key_info[item].is_default && badge("signs by default", "good"),
       subject === issuer && badge("root: clients must trust it", "info"),
-      requires("update", `${base}issuer/${item}`, linkButton("Details", tab.link({ item }))),
+      requires("read", `${base}issuer/${item}`, linkButton("Details", tab.link({ item }))),
     );
   });
 }

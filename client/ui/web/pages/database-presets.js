@@ -67,6 +67,6 @@ GRANT ${writes ? WRITES : "SELECT"} ON ${identifier(database.replace(/[_%]/g, "\
     scope: { label: "Key pattern", initial: "*" },
     settings: ({ host, port, tls, ca }) => ({ host, port: +port, tls, ca_cert: ca }),
     statements: (writes, keys) =>
-      JSON.stringify([`~${keys}`, "+@read", ...(writes ? ["+@write"] : []), "-@dangerous"]),
+      JSON.stringify([`~${keys}`, "+@connection", "+@read", ...(writes ? ["+@write"] : []), "-@dangerous"]),
   },
 };

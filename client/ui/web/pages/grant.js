@@ -173,12 +173,7 @@ function newRole(login, methods) {
     element: div("stack", role.element, mount.element, config.element),
     async prepare(task, name) {
       if (!task.wrote(pathOf(name))) await checkUnused(pathOf(name));
-      // The mount's maximum TTL also caps secret IDs.
-      if (!enabled())
-        await task.write(`sys/auth/${mount.value()}`, {
-          type,
-          ...(type === "approle" && { config: { max_lease_ttl: "365d" } }),
-        });
+      if (!enabled()) await task.write(`sys/auth/${mount.value()}`, { type });
       const settings = config.current().value();
       if (settings) await task.write(`auth/${mount.value()}config`, settings);
     },

@@ -70,8 +70,8 @@ export const APPLICATION_LOGINS = {
         {
           secret_id_ttl: dropdown(
             "Secret IDs expire",
-            { "1d": "After a day", "90d": "After 90 days", "365d": "After a year", "0s": "Never" },
-            "90d",
+            { "1d": "After a day", "7d": "After a week", "30d": "After 30 days", "0s": "Never" },
+            "30d",
           ),
         },
         (role) => ({ ...role, token_ttl: "1h" }),

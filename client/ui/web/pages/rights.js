@@ -107,6 +107,8 @@ function translate(engines, typed, level) {
     );
   const { base, name, isUse } = found;
   const store = new KvStore(base, engines[base]);
+  if (store.versioned && name.startsWith("data/"))
+    throw new Error(`Omit data/ from ${typed}. For a folder of that name, use the policy editor.`);
   const names = !name ? ["*"] : name.endsWith("*") ? [name] : [name, `${name}/*`];
   /** @type {(prefix: string, capabilities: string[]) => Rules} */
   const rules = (prefix, capabilities) => names.map((one) => [store.path(prefix, one), capabilities]);

@@ -242,3 +242,25 @@ export function queryForm(label, content, run, filled) {
   });
   return div("stack", card(query), result);
 }
+
+/**
+ * Shows the list `key` of a response, and loads further pages by its `next` cursor on request.
+ * @type {(load: (after?: string) => Promise<Json>, key: string, view: (items: Json[], first: Json) => Content) => Promise<HTMLElement>}
+ */
+export async function paged(load, key, view) {
+  const [element, first] = [div("stack"), await load()];
+  /** @type {(earlier: Json[], response: Json) => void} */
+  function show(earlier, { data }) {
+    const items = earlier.concat(data[key]);
+    const more =
+      data.next &&
+      div(
+        "row",
+        button("Load more", async () => show(items, await load(data.next))),
+        muted(`The filter covers the first ${items.length.toLocaleString()}.`),
+      );
+    fill(element, warnings(first), view(items, first.data), more);
+  }
+  show([], first);
+  return element;
+}

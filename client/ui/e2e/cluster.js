@@ -2,6 +2,21 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { api, flow, servers } from "./support.js";
 
+flow("watch two regions, and lose the one that votes", async (tab) => {
+  const { west, token, east } = servers.regions;
+  await tab.open("cluster", west);
+  await tab.submit({ Token: token });
+  await tab
+    .row(/^east.*loses quorum/)
+    .first()
+    .waitFor();
+  await tab.row(/^west.*\d ms.*keeps serving/).waitFor();
+  await tab.audit("regions");
+  process.kill(east, "SIGKILL");
+  await tab.row(/^east-1.*unreachable/).waitFor();
+  await tab.audit("no-quorum");
+});
+
 flow("watch the cluster, download a backup, and save through a leader kill", async (tab) => {
   const leader = (await api("sys/leader")).leader_address;
   const survivor = Object.keys(servers.pids).find((address) => address !== leader);
@@ -23,7 +38,7 @@ flow("watch the cluster, download a backup, and save through a leader kill", asy
   assert.equal(await tab.value("key"), "kept");
   await tab.see("Version 1,");
   await tab.follow("Cluster");
-  await tab.see("Unreachable since");
+  await tab.page.locator(".node", { hasText: leader }).getByText("Unreachable since").waitFor();
   assert.doesNotMatch(await tab.page.locator(".node", { hasText: leader }).innerText(), /Unsealed|Lag/);
   await tab.press("Switch theme");
   await tab.audit("cluster-degraded");

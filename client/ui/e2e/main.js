@@ -8,4 +8,5 @@ import "./databases.js";
 import "./roles.js";
 import "./access.js";
 import "./onboarding.js";
+import "./review.js";
 import "./cluster.js";

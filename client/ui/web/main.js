@@ -6,6 +6,7 @@ import { div, fill, h } from "./lib/dom.js";
 import { permissionsChecked } from "./lib/permissions.js";
 import { currentRoute, go } from "./lib/route.js";
 import { empty, header } from "./lib/views.js";
+import { access } from "./pages/access.js";
 import { approvals, awaitApproval } from "./pages/approvals.js";
 import { authorize } from "./pages/authorize.js";
 import { ca } from "./pages/ca-setup.js";
@@ -22,6 +23,7 @@ import { shared } from "./pages/share.js";
 import { brand, sidebar } from "./pages/sidebar.js";
 import { oidcCallback, signInAgain, signInForm } from "./pages/sign-in.js";
 import { tokens } from "./pages/tokens.js";
+import { trash } from "./pages/trash.js";
 
 /** @import {Content} from "./lib/dom.js" */
 
@@ -29,6 +31,8 @@ const PAGES = new Map(
   Object.entries({
     home,
     grant,
+    access,
+    trash,
     ca,
     namespaces,
     secrets,

@@ -6,6 +6,7 @@ import { div, download, drawing, fill, h, icon } from "../lib/dom.js";
 import { requires } from "../lib/permissions.js";
 import { time, toSeconds } from "../lib/text.js";
 import { badge, card, header, muted, properties } from "../lib/views.js";
+import { lastView, regionsView } from "./regions.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Json} from "../lib/text.js" */
@@ -23,7 +24,7 @@ export async function cluster() {
   async function poll() {
     // With an explicit token, a poll never opens the sign-in dialog.
     const options = { namespace: "", once: true, token: session.get()?.token };
-    const state = read("sys/storage/raft/autopilot/state", options).then(members, problem);
+    const state = read("sys/storage/raft/autopilot/state", options).then(members, lastView);
     const metrics = request("GET", "sys/metrics", options).then((all) => plots(samples, all), problem);
     fill(nodes, await state);
     fill(traffic, await metrics);
@@ -55,7 +56,8 @@ async function backup() {
 export const isUnreachable = (node) => node.node_status !== "alive";
 
 /** @type {(state: Json) => Content} */
-function members({ healthy, failure_tolerance, servers }) {
+function members(state) {
+  const { healthy, failure_tolerance, servers } = state;
   const cards = Object.values(servers).map((node) =>
     div(
       `card node ${node.healthy && !isUnreachable(node) ? "" : "down"}`,
@@ -66,13 +68,23 @@ function members({ healthy, failure_tolerance, servers }) {
         badge(node.role, node.role === "leader" ? "info" : ""),
       ),
       muted(node.api_address),
+      muted([node.region, node.zone].filter(Boolean).join(" / ")),
       // Its last report says nothing about its state now.
       isUnreachable(node)
         ? notice("bad", `Unreachable since ${time(Date.now() - toSeconds(node.last_contact) * 1000)}`)
         : properties([
             ["Health", node.healthy ? badge("healthy", "good") : badge("unhealthy", "bad")],
-            ["Seal", typeof node.sealed === "boolean" ? (node.sealed ? "Sealed" : "Unsealed") : "Unknown"],
-            ["Lag", `${node.lag ?? "?"} entries`],
+            [
+              "Seal",
+              node.role === "tiebreaker"
+                ? "Holds no key"
+                : node.sealed
+                  ? "Sealed"
+                  : node.sealed === false
+                    ? "Unsealed"
+                    : "Unknown",
+            ],
+            ["Lag", `${node.lag ?? "?"} entries${node.lag_ms ? `, ${node.lag_ms.toLocaleString()} ms` : ""}`],
             [
               "Free disk",
               node.disk_free_bytes ? `${(node.disk_free_bytes / 2 ** 30).toFixed(1)} GiB` : "Unknown",
@@ -91,6 +103,7 @@ function members({ healthy, failure_tolerance, servers }) {
         `Can lose ${failure_tolerance} more ${failure_tolerance === 1 ? "voter" : "voters"} and keep serving.`,
       ),
     ),
+    regionsView(state),
     div("grid", cards),
   ];
 }

@@ -11,6 +11,7 @@ import { go } from "../lib/route.js";
 import { schemaFields } from "../lib/schema-form.js";
 import { outcome, record } from "../lib/schema-view.js";
 import { card, empty, entry, filtered, saved, subheader } from "../lib/views.js";
+import { subjectReview } from "./access.js";
 import { tasks } from "./operation.js";
 
 /** @import {Content} from "../lib/dom.js" */
@@ -106,6 +107,7 @@ async function item(objects, tab) {
       await (design.records?.[objects.path]?.(data) ?? record(endpoints.base, asWritten(data), fields)),
     ),
     div("stack slot", await design.sections?.[objects.path]?.(tab, data)),
+    "token_policies" in fields && subjectReview("role", path),
   ];
 }
 

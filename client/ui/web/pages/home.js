@@ -8,6 +8,7 @@ import { href, namespace } from "../lib/route.js";
 import { count, time } from "../lib/text.js";
 import { deferred, header, properties } from "../lib/views.js";
 import { isUnreachable } from "./cluster.js";
+import { HYGIENE, hygieneSummary } from "./hygiene.js";
 import { grantedSecrets } from "./mounts.js";
 
 /** @import {Content} from "../lib/dom.js" */
@@ -21,6 +22,7 @@ const CHECKS = [
   ["Cluster", "read", "sys/storage/raft/autopilot/state", health],
   ["Approvals", "list", "sys/control-group/pending/", waiting],
   ["Revocations", "sudo", "sys/leases/failing", revocations],
+  ["Hygiene", "update", HYGIENE, hygieneSummary],
 ];
 
 /** @type {Page} */

@@ -5,6 +5,7 @@ import { ENTITIES, GROUPS, POLICIES } from "../lib/names.js";
 import { href } from "../lib/route.js";
 import { references } from "../lib/schema-view.js";
 import { badge, details, entry } from "../lib/views.js";
+import { subjectReview } from "./access.js";
 import { engine } from "./engine.js";
 
 /** @import {Content} from "../lib/dom.js" */
@@ -56,6 +57,7 @@ const entity = async (data) => [
     created: data.creation_time,
     id: data.id,
   }),
+  subjectReview("entity", data.id),
 ];
 
 /** @type {(data: Json) => Promise<Content>} */
@@ -70,6 +72,7 @@ const group = async (data) => [
     metadata: data.metadata,
     id: data.id,
   }),
+  subjectReview("group", data.id),
 ];
 
 /** @type {(owners: string, data: Json) => Promise<Content>} */

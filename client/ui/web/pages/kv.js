@@ -22,6 +22,7 @@ import {
   secretFields,
   tabs,
 } from "../lib/views.js";
+import { pathReview } from "./access.js";
 import { editor } from "./kv-editor.js";
 import { compareFolders, findKey } from "./kv-folder.js";
 import { restoreFolder } from "./kv-restore.js";
@@ -218,6 +219,7 @@ async function secret(store, name, wanted) {
     data ? secretFields(data) : missing,
     metadataBadges(metadata),
     data && created && muted(`Version ${version}, written ${time(created)}`),
+    store.base !== "cubbyhole/" && pathReview(store.base + name),
   ];
 }
 

@@ -16,6 +16,7 @@ import { KvStore, isKv } from "./kv-store.js";
 import { kv } from "./kv.js";
 import { APPLICATION_LOGINS } from "./logins.js";
 import { roleDesign } from "./roles.js";
+import { TRANSIT } from "./transit.js";
 
 /** @import {Route} from "../lib/route.js" */
 /** @import {Design} from "./engine.js" */
@@ -35,7 +36,7 @@ const AUTH = {
 };
 
 /** @type {Record<string, Design>} */
-const ENGINE_DESIGNS = { pki: PKI, database: DATABASE };
+const ENGINE_DESIGNS = { pki: PKI, database: DATABASE, transit: TRANSIT };
 
 /** @type {Page} */
 export async function secrets(route) {

@@ -15,6 +15,7 @@ import {
 import {
   button,
   destructive,
+  dialog,
   field,
   form,
   input,
@@ -32,8 +33,10 @@ import { namesAt } from "../lib/names.js";
 import { can, requires } from "../lib/permissions.js";
 import { go, href } from "../lib/route.js";
 import { trimSlashes } from "../lib/text.js";
-import { card, entry, filtered, header, muted } from "../lib/views.js";
+import { card, deferred, entry, filtered, header, muted, tabs } from "../lib/views.js";
 import { POLICY_TEMPLATES } from "./policy-templates.js";
+import { policyVersions } from "./policy-versions.js";
+import { dryRun } from "./who-can.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
@@ -64,17 +67,27 @@ export async function policies({ path: name, query }) {
   const deletion = destructive("Delete", `Tokens with the policy ${name} lose its permissions at once.`, () =>
     remove(POLICIES + name).then(() => go(href("policies"))),
   );
-  return [
+  const history = `sys/policies/versions/${name}`;
+  const sections = [
+    ["Rules", href("policies", name)],
+    ["Versions", href("policies", name, { view: "versions" })],
+  ];
+  const top = [
     header(
       name || "New policy",
       [["Policies", href("policies")]],
       stored && name !== "default" && requires("delete", POLICIES + name, deletion),
     ),
-    div(
-      "split",
-      !stored || (await can(POLICIES + name, "update")) ? editor(stored) : card(highlighted(stored.policy)),
-      card(h("h2", {}, "Why is this denied?"), await explainer({ policies: name })),
-    ),
+    stored && requires("read", history, tabs(sections, query.view === "versions" ? "Versions" : "Rules")),
+  ];
+  if (query.view === "versions") return [top, await policyVersions(name)];
+  if (query.version) stored.policy = (await read(history, { query: { version: query.version } })).policy;
+  const rules =
+    !stored || (await can(POLICIES + name, "update")) ? editor(stored) : card(highlighted(stored.policy));
+  return [
+    top,
+    query.version && notice("info", `These are the rules of version ${query.version}. Save to restore them.`),
+    div("split", rules, card(h("h2", {}, "Why is this denied?"), await explainer({ policies: name }))),
   ];
 }
 
@@ -123,10 +136,23 @@ function editor(stored) {
         toast("Policy saved");
         go(href("policies", name.value.trim().toLowerCase()));
       },
-      { cancel: href("policies") },
+      { cancel: href("policies"), beside: previewButton(name, source) },
     ),
   );
 }
+
+/** @type {(name: HTMLInputElement, source: HTMLTextAreaElement) => HTMLElement} */
+const previewButton = (name, source) =>
+  requires(
+    "update",
+    "sys/access/dry-run",
+    button(
+      "Preview impact",
+      () =>
+        source.form?.reportValidity() &&
+        dialog("If you save this policy", () => deferred(dryRun(name.value.trim(), source.value))),
+    ),
+  );
 
 /** @type {(source: HTMLTextAreaElement) => HTMLElement} */
 function templates(source) {

@@ -20,6 +20,8 @@ const MENU = /** @type {const} */ ([
   ["tokens", "Tokens", "token", []],
   ["leases", "Leases", "clock", ["sys/leases/lookup/"]],
   ["approvals", "Approvals", "check", ["sys/control-group/authorize"]],
+  ["access", "Access review", "search", ["sys/access/"]],
+  ["trash", "Trash", "trash", ["sys/trash"]],
   ["namespaces", "Namespaces", "layers", ["sys/namespaces"]],
   ["cluster", "Cluster", "server", ["sys/storage/", "sys/metrics"]],
 ]);

@@ -11,6 +11,7 @@ import { schemaFields } from "../lib/schema-form.js";
 import { references } from "../lib/schema-view.js";
 import { time } from "../lib/text.js";
 import { details, entry, filtered, header, muted, queryForm, warnings } from "../lib/views.js";
+import { subjectReview } from "./access.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Json} from "../lib/text.js" */
@@ -44,6 +45,7 @@ export async function tokens({ path: accessor, query }) {
         entity_id: undefined,
         entity: token.entity_id && (await references(ENTITIES, [token.entity_id])),
       }),
+      subjectReview("accessor", accessor),
     ];
   }
   const home = { namespace: session.get()?.namespace };

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use conclave_e2e::{Cluster, Node, built, repository};
 use conclave_fakes::{Azure, Google};
-use conclave_testkit::{Moto, Postgres, Slapd, has_node_modules, install_node_modules, program};
+use conclave_testkit::{
+    Moto, Postgres, Regions, Slapd, has_node_modules, install_node_modules, program,
+};
 use serde_json::{Value, json};
 
 #[test]
@@ -24,6 +26,9 @@ fn every_flow_works_in_chromium() {
     let (postgres, moto) = (Postgres::start(), Moto::start(cluster.directory()));
     let uninitialized = uninitialized_node(&cluster);
     let slapd = Slapd::start(cluster.directory());
+    let regions = Regions::builder().voters("east", 1).replicas("west", 1).zone("east", "a");
+    let regions = regions.configure("", json!({"ui": true})).start();
+    let west = regions.api("west");
     let pids: BTreeMap<_, _> =
         cluster.nodes.iter().map(|node| (&node.api.address, node.pid)).collect();
     let servers = json!({
@@ -32,6 +37,7 @@ fn every_flow_works_in_chromium() {
         "token": Cluster::TOKEN,
         "pids": pids,
         "uninitialized": uninitialized.api.address,
+        "regions": {"west": west.address, "token": west.token(), "east": regions.nodes[0].pid},
         "aws": {
             "access_key": moto.access_key, "secret_key": moto.secret_key,
             "iam_endpoint": moto.endpoint, "sts_endpoint": moto.endpoint,

@@ -63,7 +63,7 @@ pub fn variables() -> impl Iterator<Item = (String, &'static str)> {
 }
 
 /// Keys below `environment.` have no equivalent in a file.
-const VARIABLES: [(&str, &str); 15] = [
+const VARIABLES: [(&str, &str); 16] = [
     ("ADVERTISE_ADDR", "api_addr"),
     ("REDIRECT_ADDR", "api_addr"),
     ("API_ADDR", "api_addr"),
@@ -75,6 +75,7 @@ const VARIABLES: [(&str, &str); 15] = [
     ("RAFT_NODE_ID", "storage.node_id"),
     ("RAFT_REGION", "storage.region"),
     ("RAFT_ZONE", "storage.zone"),
+    ("RAFT_ZONE", "storage.autopilot_redundancy_zone"),
     ("RAFT_RETRY_JOIN_AS_NON_VOTER", "storage.retry_join_as_non_voter"),
     ("DISABLE_USER_LOCKOUT", "environment.disable_user_lockout"),
     ("SEAL_TYPE", "environment.seal_type"),

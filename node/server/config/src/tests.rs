@@ -9,6 +9,7 @@ use super::*;
 mod errors;
 mod files;
 mod forms;
+mod labels;
 mod reference;
 mod vault;
 

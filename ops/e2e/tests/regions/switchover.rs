@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_testkit::{Regions, RegionsBuilder, run, wait_until};
+use conclave_testkit::{Node, Regions, RegionsBuilder, run, wait_until};
 use serde_json::{Value, json};
 
 use crate::writer::Writer;
@@ -101,10 +101,12 @@ fn a_region_that_is_cut_off_shows_its_lag_and_its_last_view() {
 #[ignore = "measures the pauses in docs/regions.md"]
 fn measure_switchovers() {
     let cluster = two_regions().round_trip(Duration::from_millis(80)).start();
-    for (region, prefix) in [("west", "first"), ("east", "second"), ("west", "third")] {
-        let writer = Writer::start(cluster.api("west-2"), prefix);
+    for (round, region) in ["west", "east", "west", "east"].into_iter().enumerate() {
+        let start =
+            |node: &Node| Writer::start(node.api.clone(), &format!("{round}/{}", node.name));
+        let writers = Vec::from_iter(cluster.nodes.iter().map(start));
         println!("{}", run(&mut cluster.cli("", &["operator", "region", "switch", region])));
-        writer.verify(&cluster.api(region));
+        writers.into_iter().for_each(|writer| writer.verify(&cluster.api(region)));
     }
 }
 

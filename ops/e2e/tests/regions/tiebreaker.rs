@@ -76,14 +76,19 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
 
     let demoted = json!({"seal": null, "storage": {"raft": {"tiebreaker": false}}});
     for (patch, refusal) in [
-        (json!({"peer_unseal": peers}), "a tiebreaker never has a key"),
-        (json!({"seal": seal}), "a tiebreaker never has a key"),
+        (json!({"seal": seal, "peer_unseal": peers}), "a tiebreaker never has a key"),
         (demoted, "`tiebreaker` cannot change"),
     ] {
         cluster.nodes[2].configure(&patch).unwrap();
         cluster.restart("third");
         cluster.nodes[2].wait_for_log(refusal);
     }
+
+    cluster.kill("third");
+    let mut recover = Command::new(&cluster.nodes[2].program);
+    recover.args(["recover", "--confirm", "--config"]).arg(&cluster.nodes[2].config_file);
+    let refusal = String::from_utf8(recover.output().unwrap().stderr).unwrap();
+    assert!(refusal.contains("a tiebreaker cannot be unsealed"), "{refusal}");
 
     // The leader refuses too, if the node no longer knows its role.
     let data = cluster.nodes[2].directory().join("data");

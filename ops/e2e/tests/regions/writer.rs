@@ -9,16 +9,16 @@ use serde_json::{Value, json};
 
 /// Writes numbered secrets until it is dropped. It does not repeat a failed write.
 pub(crate) struct Writer {
-    prefix: &'static str,
+    prefix: String,
     /// The number of each acknowledged write, and when it was acknowledged.
     writes: Arc<Mutex<Vec<(usize, Instant)>>>,
 }
 
 impl Writer {
     #[expect(clippy::disallowed_methods, reason = "tests with real processes run in real time")]
-    pub(crate) fn start(api: Api, prefix: &'static str) -> Self {
-        let writer = Self { prefix, writes: Arc::default() };
-        let writes = Arc::downgrade(&writer.writes);
+    pub(crate) fn start(api: Api, prefix: &str) -> Self {
+        let writer = Self { prefix: prefix.to_owned(), writes: Arc::default() };
+        let (prefix, writes) = (prefix.to_owned(), Arc::downgrade(&writer.writes));
         thread::spawn(move || {
             for number in 0.. {
                 let path = format!("secret/data/{prefix}/{number}");

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use super::{check_owner, config_flags};
 use crate::config::Config;
+use crate::data_dir::layout::TIEBREAKER_MARKER;
 use crate::recovery::{Found, Survivor};
 
 /// `conclaved recover`
@@ -37,6 +38,11 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         );
         return Ok(());
     }
+    anyhow::ensure!(
+        !config.storage.path.join(TIEBREAKER_MARKER).try_exists()?,
+        "a tiebreaker cannot be unsealed: move its data to a machine that may hold keys, delete \
+         {TIEBREAKER_MARKER} there, and recover with the cluster's seal in the configuration"
+    );
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let recovery = runtime.block_on(survivor.take_over_logged(&config))?;
     println!(

@@ -55,7 +55,7 @@ pub(crate) fn check_role(
     is_member: bool,
     is_tiebreaker: bool,
 ) -> anyhow::Result<()> {
-    let marker = data_dir.join("node/tiebreaker");
+    let marker = data_dir.join(TIEBREAKER_MARKER);
     if marker.try_exists()? == is_tiebreaker {
         return Ok(());
     }
@@ -135,6 +135,8 @@ const PARTS: [&str; 9] = [
     "tls/ca.crt",
     "node",
 ];
+/// Exists on a node that joined as a tiebreaker.
+pub(crate) const TIEBREAKER_MARKER: &str = "node/tiebreaker";
 
 #[cfg(test)]
 mod tests {

@@ -139,6 +139,12 @@ fn every_command_has_its_expected_output() {
 }
 
 #[test]
+fn reviews_cover_the_roles_of_every_auth_method() {
+    let steps = include_str!("commands/reviews.txt").split("\n$ ").skip(1);
+    Dev::start("").expect(&steps.collect::<Vec<_>>());
+}
+
+#[test]
 fn a_node_with_tls_writes_its_ca_to_the_given_directory() {
     let dev = Dev::start("-dev-tls -dev-tls-cert-dir=tls -dev-kv-v1");
     for step in [

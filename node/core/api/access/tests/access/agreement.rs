@@ -8,17 +8,20 @@ use conclave_kernel::{ErrorCode, Operation};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{select, subsequence};
-use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner, contextualize_config};
 use serde_json::{Value, json};
 
 use crate::{bench, items, review, role, rule, subject};
 
+/// `PROPTEST_CASES` sets the number of cases.
 #[test]
 fn reviews_agree_with_real_requests() {
     let config =
         Config { cases: 24, failure_persistence: None, max_shrink_iters: 32, ..Config::default() };
-    let mut runner =
-        TestRunner::new_with_rng(config, TestRng::deterministic_rng(RngAlgorithm::ChaCha));
+    let mut runner = TestRunner::new_with_rng(
+        contextualize_config(config),
+        TestRng::deterministic_rng(RngAlgorithm::ChaCha),
+    );
     let (allowed, changed) = (Cell::new(0), Cell::new(0));
     let inputs =
         (vec(policy(), POLICIES.len()), policy(), vec(subsequence(&POLICIES[..], 0..3), 7));
@@ -68,7 +71,6 @@ fn populate(texts: &[String], assigned: &[Vec<&str>]) -> (LoginBench, Vec<Caller
     for path in ["sys/mounts/kv", "team/sys/mounts/kv"] {
         bench.write(path, &json!({"type": "kv"})).unwrap();
     }
-    POLICIES.iter().zip(texts).for_each(|(name, text)| bench.write_policy(name, text));
     bench.write_policy("creator", &rule("auth/token/create", "update"));
 
     let (mut callers, mut tokens) = (Vec::new(), Vec::new());
@@ -106,6 +108,8 @@ fn populate(texts: &[String], assigned: &[Vec<&str>]) -> (LoginBench, Vec<Caller
         bench.write("auth/approle/role/web/secret-id", &json!({})).unwrap()["secret_id"].take();
     let auth = parsed(bench.post("auth/approle/login", &login).unwrap().auth);
     callers.push(("auth/approle/role/web".into(), client_token(&auth)));
+    // Written last, because they may deny the requests above.
+    POLICIES.iter().zip(texts).for_each(|(name, text)| bench.write_policy(name, text));
     (bench, callers)
 }
 

@@ -60,6 +60,8 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/transactions.md",
     "docs/trash.md",
     "docs/policies.md",
+    "docs/access-review.md",
+    "docs/hygiene.md",
     "docs/quotas.md",
     "docs/response-wrapping.md",
     "docs/run.md",

@@ -73,3 +73,20 @@ fn fingerprint(barrier: &Barrier, json: &str) -> u32 {
     let [a, b, c, d, ..] = barrier.keyed_hash(HashPurpose::Fingerprint, text.as_bytes());
     u32::from_le_bytes([a, b, c, d])
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_static_roles_schedule_and_username_are_not_its_secret() {
+        for (data, secret) in [
+            (r#"{"dn": "d", "password": "p", "last_password": "o", "ttl": 1}"#, "password"),
+            (r#"{"access_key": "a", "secret_key": "s"}"#, "secret_key"),
+            (r#"{"username": "u", "api_key": "k", "rotation_period": 5, "ttl": 1}"#, "api_key"),
+        ] {
+            let (_, fields) = parse(Format::Rotated, data.as_bytes()).unwrap();
+            assert_eq!(Vec::from_iter(fields.into_keys()), [secret]);
+        }
+    }
+}

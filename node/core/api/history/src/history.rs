@@ -137,11 +137,15 @@ impl History {
     /// As a write.
     pub async fn append(&self, node: &str, batch: Bytes) -> Result<(), Error> {
         let kernel = self.kernel()?;
-        kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
         let batch = Batch::decode(batch).map_err(|_| malformed())?;
         let _guard = self.commits.lock().await;
         update(&kernel.barrier, |tx, now_ms| {
-            if !Runs::load(tx)?.accept(tx, node, &batch, now_ms)? {
+            let runs = Runs::load(tx)?;
+            // Only before the first batch: a node that is sealing no longer knows the level.
+            if runs.since_ms == 0 {
+                kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
+            }
+            if !runs.accept(tx, node, &batch, now_ms)? {
                 return Ok(());
             }
             for part in &batch.parts {

@@ -114,7 +114,10 @@ impl Report {
                 let status = match fields.len() {
                     same if same == all => "unchanged",
                     _ if reads.is_partial => "unknown",
-                    0 => return self.secrets_changed += 1,
+                    0 => {
+                        self.secrets_changed += 1;
+                        return;
+                    }
                     _ => "partly_changed",
                 };
                 (status, fields.into_iter().take(FIELDS_MAX).map(|(name, _)| name).collect())

@@ -92,7 +92,10 @@ impl Subject {
             "accessor" => live.extend(tokens::find_by_accessor(barrier, tx, text)?),
             "secret_id" => subject.digest = Some(secret_id_digest(barrier, text)),
             "entity" => {
-                subject.find_entity(tx, text)?;
+                subject.find_entity(tx, text).map_err(|error| Error {
+                    message: format!("'entity': {}", error.message),
+                    ..error
+                })?;
                 tokens::visit_all(barrier, tx, cx.call.now_ms, |_, hash, token| {
                     live.extend(
                         subject.entity_ids.contains(&token.entity_id).then_some((*hash, token)),

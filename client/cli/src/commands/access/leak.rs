@@ -1,0 +1,158 @@
+//! `conclave access leak`.
+
+use std::io::{IsTerminal, Write, stderr, stdin};
+
+use clap::{Args, Subcommand};
+use serde_json::{Value, json};
+
+use super::history::{show, table};
+use crate::commands::confirmation::Confirmation;
+use crate::output::Format;
+use crate::{Context, Failure, Output, exit, terminal};
+
+const REPORT: &str = "sys/access/leak/report";
+const REVOKE: &str = "sys/access/leak/revoke";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Leak {
+    /// Show what a token, secret ID or entity read and created
+    #[command(after_help = "Example:\n  conclave access leak report -since=24h -entity=anna")]
+    Report(Query),
+    /// Revoke it with all that it created; repeat the command to resume
+    #[command(after_help = "Example:\n  conclave access leak revoke -since=24h -entity=anna")]
+    Revoke(Revoke),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Query {
+    #[command(flatten)]
+    subject: Subject,
+    /// The role of a secret ID that is not in the history, such as auth/approle/role/ci
+    #[arg(long, value_name = "PATH")]
+    role: Option<String>,
+    /// When the leak began: RFC 3339, a date, or a duration ago such as 24h
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
+    /// The most entries to show in each list
+    #[arg(long, default_value_t = 1000)]
+    limit: u64,
+}
+
+#[derive(Debug, Args)]
+#[group(required = true, multiple = false)]
+struct Subject {
+    /// The leaked token; `-` reads it from standard input
+    #[arg(value_name = "TOKEN")]
+    leaked_token: Option<String>,
+    /// The accessor of the leaked token
+    #[arg(long)]
+    accessor: Option<String>,
+    /// The leaked AppRole secret ID; `-` reads it from standard input
+    #[arg(long)]
+    secret_id: Option<String>,
+    /// The accessor of the leaked secret ID
+    #[arg(long, value_name = "ACCESSOR")]
+    secret_id_accessor: Option<String>,
+    /// The name or ID of the compromised entity
+    #[arg(long)]
+    entity: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct Revoke {
+    #[command(flatten)]
+    query: Query,
+    /// Revoke without showing the report and asking first
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Leak {
+    pub(super) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        context.allow_long_requests();
+        let query = match self {
+            Self::Report(query) => query,
+            Self::Revoke(revoke) => return revoke.run(context).await,
+        };
+        let (format, body) = (context.format()?, query.body()?);
+        let response = context.api().await?.write("tracing the leak", REPORT, &body).await?;
+        Ok(show(format, &response, sections(&response.data)))
+    }
+}
+
+impl Revoke {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let can_ask = context.may_confirm() && stdin().is_terminal() && stderr().is_terminal();
+        if !self.yes && !can_ask {
+            let message = "a revocation is final; check `access leak report`, then add -yes";
+            return Err(Failure::local(message.into()));
+        }
+        let (format, mut body, api) = (context.format()?, self.query.body()?, context.api().await?);
+        if !self.yes {
+            let report = api.write("tracing the leak", REPORT, &body).await?;
+            let shown = show(Format::Table, &report, sections(&report.data));
+            let _ = writeln!(stderr(), "{}{}", shown.text, shown.notes);
+            let action = format!("Revoke the active credentials ({})", report.data["remaining"]);
+            Confirmation::default().ask(context, &action)?;
+            // A duration would mean a later time in each request.
+            body["since"] = report.data["since"].clone();
+        }
+        let mut total = 0;
+        loop {
+            let action = "revoking (repeat the command to resume)";
+            let mut response = api.write(action, REVOKE, &body).await?;
+            let [revoked, remaining] =
+                ["revoked", "remaining"].map(|name| response.data[name].as_u64().unwrap_or(0));
+            total += revoked;
+            if revoked == 0 || remaining == 0 {
+                response.data["revoked"] = total.into();
+                let summary = format!("\nRevoked: {total}. Still active: {remaining}.");
+                let code = if remaining == 0 { exit::SUCCESS } else { exit::SERVER_ERROR };
+                return Ok(
+                    show(format, &response, sections(&response.data) + &summary).with_code(code)
+                );
+            }
+            body["since"] = response.data["since"].clone();
+        }
+    }
+}
+
+impl Query {
+    fn body(&self) -> Result<Value, Failure> {
+        let secret = |text: &Option<String>, prompt: &str| match text.as_deref() {
+            Some("-") => terminal::read_secret(prompt).map(Some),
+            _ => Ok(text.clone()),
+        };
+        let fields = [
+            ("token", secret(&self.subject.leaked_token, "Leaked token (will be hidden): ")?),
+            ("secret_id", secret(&self.subject.secret_id, "Leaked secret ID (will be hidden): ")?),
+            ("accessor", self.subject.accessor.clone()),
+            ("secret_id_accessor", self.subject.secret_id_accessor.clone()),
+            ("entity", self.subject.entity.clone()),
+            ("role", self.role.clone()),
+            ("since", self.since.clone()),
+        ];
+        let given = fields.into_iter().filter_map(|(name, value)| Some((name, json!(value?))));
+        Ok(given.chain([("limit", json!(self.limit))]).collect())
+    }
+}
+
+fn sections(data: &Value) -> String {
+    let section = |title: &str, field: &str, columns: &[(&str, &str)]| {
+        format!("{title}:\n{}", table("None.", &data[field], columns))
+    };
+    let (path, status, last) = (("Path", "path"), ("Status", "status"), ("Last", "last_time"));
+    let (action, created) = (("Action", "action"), ("Created", "created_time"));
+    let secrets = [path, ("Version", "version"), status, ("Keys", "keys"), last];
+    [
+        section("Secrets that still have the value that was read", "secrets", &secrets),
+        section(
+            "Credentials",
+            "credentials",
+            &[("Type", "type"), path, status, ("ID", "id"), created],
+        ),
+        section("Other activity", "activity", &[path, action, ("Count", "count"), last]),
+        section("To do by hand", "manual", &[path, action]),
+    ]
+    .join("\n")
+}

@@ -53,6 +53,8 @@ pub(crate) const PAGES: &[&str] = &[
     "docs/http-api.md",
     "docs/identity.md",
     "docs/integrations/README.md",
+    "docs/access-history.md",
+    "docs/leaks.md",
     "docs/mfa.md",
     "docs/namespaces.md",
     "docs/oidc-provider.md",

@@ -53,9 +53,9 @@ impl Contacts {
         self.links().0.iter().filter(|(_, link)| link.is_reached).map(|(id, _)| *id).collect()
     }
 
-    /// Whether a member refused this node's last announcement.
-    pub(crate) fn refuses(&self, node_id: u64) -> bool {
-        self.links().0.get(&node_id).is_some_and(|link| link.refuses)
+    /// Whether this node's last announcement to a member was refused or lost.
+    pub(crate) fn has_failed(&self, node_id: u64) -> bool {
+        self.links().0.get(&node_id).is_some_and(|link| link.refuses || !link.is_reached)
     }
 
     /// Whether `own` could form a quorum with the other `voters` if `leader` stopped: it has

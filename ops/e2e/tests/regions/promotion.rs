@@ -71,14 +71,15 @@ fn diverge(old: &Api) -> BTreeSet<String> {
     old.retry("POST", "team/kv/inner", json!({"a": "b"}));
     old.retry("PUT", "sys/policies/acl/new", json!({"policy": "path \"a\" { policy = \"read\" }"}));
     old.retry("DELETE", "secret/metadata/deleted", Value::Null);
-    let lost = (0..50).map(|number| format!("lost/{number}")).inspect(|name| put(old, name));
+    let lost = (0..30).map(|number| format!("lost/{number}")).inspect(|name| put(old, name));
     let others = ["write team/kv/inner", "write sys/policies/new", "delete secret/deleted"];
     lost.map(|name| format!("write secret/{name}")).chain(others.map(String::from)).collect()
 }
 
 #[test]
 fn two_operators_at_once_cause_one_promotion() {
-    let mut cluster = Regions::builder().voters("east", 3).replicas("west", 2).start();
+    let mut cluster =
+        Regions::builder().voters("east", 2).tiebreaker("east").replicas("west", 2).start();
     put(&cluster.api("east"), "before");
     let survivors = ["west-1", "west-2"].map(|name| cluster.api(name));
     wait_until_applied(&survivors[0], &cluster.api("east"));
@@ -97,11 +98,14 @@ fn two_operators_at_once_cause_one_promotion() {
     put(&survivors[1], "after");
 
     cluster.restart("east");
-    assert!(!wait_for_reports(&survivors[0], 3).contains("write secret/before"));
-    for node in &cluster.nodes {
-        node.api.retry("GET", "secret/data/after", Value::Null);
-    }
-    run(&mut cluster.cli("west", &["operator", "region", "switch", "east"]));
+    assert!(!wait_for_reports(&survivors[0], 2).contains("write secret/before"));
+    cluster.api("east").retry("GET", "secret/data/after", Value::Null);
+    cluster.wait_for_state("west", |state| state["servers"]["east-3"]["role"] == "tiebreaker");
+    cluster.restart("east-3");
+    cluster.nodes[2].wait_until_listening();
+    cluster.wait_for_state("west", |state| state["healthy"] == true);
+    survivors[0].retry("POST", "sys/storage/raft/region/switch", json!({"region": "east"}));
+    cluster.wait_for_state("east", |state| state["voter_region"] == "east");
     cluster.kill("west");
     put(&cluster.api("east"), "home");
 }

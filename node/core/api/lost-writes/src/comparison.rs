@@ -154,7 +154,7 @@ fn display_key(tx: &mut Transaction, kind: &str, row: &Path) -> Result<Option<St
             rows::read::<TokenRecord>(tx, row)?.map(|token| format!("accessors/{}", token.accessor))
         }
         ("kv" | "generic", Some(("names" | "secrets", name))) => Some(name.to_owned()),
-        ("kv" | "generic", Some(("objects", _))) => None,
+        ("kv" | "generic", Some(("objects", _))) | (_, Some(("trash", _))) => None,
         _ => Some(key),
     })
 }

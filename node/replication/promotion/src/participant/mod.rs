@@ -87,7 +87,7 @@ impl Participant {
             tokio::select! {
                 biased;
                 _ = changes.changed() => {}
-                passed = try_join(self.check_not_replaced(&members), handshake.run()) => {
+                passed = try_join(self.check_not_replaced(members), handshake.run()) => {
                     return passed.map(drop);
                 }
             }
@@ -101,21 +101,26 @@ impl Participant {
         Lineage::new(self.config.node_id, ids, self.history.borrow().clone())
     }
 
-    /// Polls `peers` for a promotion that excluded this node.
+    /// Polls `peers` for a promotion that excluded this node. The future keeps no file open.
     ///
     /// # Errors
     /// There is one. The caller must stop Raft and record the quarantine.
-    pub async fn check_not_replaced(&self, peers: &[v1::Member]) -> Result<(), Quarantined> {
-        let lineage = self.lineage();
-        let Some(successor) = lineage.find_successor(&*self.transport, peers).await else {
-            return Ok(());
-        };
-        let text = format!(
-            "this node is no longer a member: the cluster was promoted without it (epoch {}); use \
-             another node",
-            successor.epoch
-        );
-        Err(Quarantined { why: QuarantineReason::Fenced, text })
+    pub fn check_not_replaced(
+        &self,
+        peers: Vec<v1::Member>,
+    ) -> BoxFuture<'static, Result<(), Quarantined>> {
+        let (lineage, transport) = (self.lineage(), self.transport.clone());
+        Box::pin(async move {
+            let Some(successor) = lineage.find_successor(&*transport, &peers).await else {
+                return Ok(());
+            };
+            let text = format!(
+                "this node is no longer a member: the cluster was promoted without it (epoch {}); \
+                 use another node",
+                successor.epoch
+            );
+            Err(Quarantined { why: QuarantineReason::Fenced, text })
+        })
     }
 
     /// Serves a peer's request. **The transport must have authenticated the peer as

@@ -8,7 +8,7 @@ use conclave_core::Error;
 use conclave_lost_writes::Report;
 use conclave_store::identity::QuarantineReason;
 
-use super::{INTERVAL, lost_writes, retried};
+use super::{lost_writes, retried};
 use crate::base::Base;
 use crate::contacts::Contacts;
 use crate::data_dir::Returning;
@@ -56,7 +56,8 @@ impl Rejoiner {
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
-        self.base.spawn_periodic("fencing", self, INTERVAL, (), |this, ()| Box::pin(this.fence()));
+        self.base
+            .spawn_periodic("fencing", self, POLL_INTERVAL, (), |this, ()| Box::pin(this.fence()));
         let progress = Progress::default();
         self.base.spawn_periodic("rejoin", self, RETRY_INTERVAL, progress, |this, progress| {
             Box::pin(async move {
@@ -66,19 +67,18 @@ impl Rejoiner {
         });
     }
 
-    /// Polls the members that refuse this node, as every member of a promoted cluster does.
+    /// Polls the members that refuse this node, as every member of a promoted cluster does. It also
+    /// polls the unreachable ones, so that a poll is among the first messages when a link returns.
     async fn fence(&self) {
         let Some(store) = self.base.phase().store().cloned() else { return };
         let mut peers = store.applied_members();
-        peers.retain(|peer| self.contacts.refuses(peer.node_id));
+        peers.retain(|peer| self.contacts.has_failed(peer.node_id));
         if store.promotion.is_pending() {
             let membership = store.promotion.stored_position().ok().and_then(|it| it.membership);
             peers = membership.unwrap_or_default().members;
         }
         if !peers.is_empty() {
-            self.replica.fence_if_replaced(&store, &peers).await;
-            drop(store);
-            self.base.ports.clock.sleep(RETRY_INTERVAL).await;
+            self.replica.fence_if_replaced(store, peers).await;
         }
     }
 
@@ -121,4 +121,5 @@ impl Rejoiner {
     }
 }
 
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

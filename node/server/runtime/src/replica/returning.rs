@@ -12,11 +12,13 @@ use crate::recovery::read_files;
 
 impl Replica {
     /// Quarantines this node if one of `peers` was promoted without it.
-    pub(crate) async fn fence_if_replaced(&self, store: &Arc<MemberStore>, peers: &[v1::Member]) {
-        let Err(fenced) = store.promotion.check_not_replaced(peers).await else { return };
+    pub(crate) async fn fence_if_replaced(&self, store: Arc<MemberStore>, peers: Vec<v1::Member>) {
+        let (node_id, check) = (store.node_id, store.promotion.check_not_replaced(peers));
+        drop(store);
+        let Err(fenced) = check.await else { return };
         let transition = self.base.lock_transition().await;
         let phase = self.base.phase();
-        if phase.store().is_some_and(|now| Arc::ptr_eq(now, store)) {
+        if let Some(store) = phase.store().filter(|store| store.node_id == node_id) {
             self.quarantine(&transition, store, fenced.why, &fenced.text);
             match phase.running() {
                 Some(running) => running.stop().await,

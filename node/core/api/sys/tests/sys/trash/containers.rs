@@ -124,7 +124,8 @@ fn a_namespace_returns_without_its_tokens_and_leases() {
                 })
         };
         let can_read = |token: &String| bench.get_as(token, "team/kv/a").is_ok();
-        let (old, lease) = (tokens(), json!({"lease_id": bench.issue_lease("team/db/keys/600")}));
+        let (old, lease) =
+            (tokens(), json!({"lease_id": bench.get("team/db/keys/600").unwrap().lease_id}));
         assert!(old.iter().all(can_read));
         bench.write("team/sys/leases/lookup", &lease).unwrap();
 

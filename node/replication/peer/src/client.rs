@@ -132,6 +132,17 @@ impl TonicTransport {
         )
     }
 
+    /// Tries to open the connections for replication and forwarding before their first use.
+    pub fn connect(&self, target: &Target, from: u64) -> BoxFuture<'static, ()> {
+        let picks: [fn(&Channels) -> &Channel; 2] = [|all| &all.replication, |all| &all.forward];
+        let requests = picks.map(|pick| {
+            self.request(target, CONTROL_TIMEOUT, pick, move |mut client| async move {
+                client.status(v1::StatusRequest { from, ..Default::default() }).await
+            })
+        });
+        futures::future::join_all(requests).map(drop).boxed()
+    }
+
     /// Sends this node's addresses to a member.
     pub fn announce(
         &self,

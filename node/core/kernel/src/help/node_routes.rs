@@ -18,8 +18,12 @@ pub const NODE_ROUTES: &[Route] = &[
     route("sys/unseal", &[Write], "Submit an unseal key share.").body::<UnsealBody>(),
     route("sys/storage/raft/join", &[Write], "Join this node to a cluster.").body::<JoinBody>(),
     route("sys/storage/raft/region/promote", &[Read], "Preview a forced promotion."),
-    route("sys/storage/raft/region/promote", &[Write], "Submit a key share for a forced promotion.")
-        .body::<PromoteBody>(),
+    route(
+        "sys/storage/raft/region/promote",
+        &[Write],
+        "Submit a key share for a forced promotion.",
+    )
+    .body::<PromoteBody>(),
 ];
 
 const fn route(

@@ -38,6 +38,14 @@ pub(crate) struct Autopilot {
     gauges: RegionGauges,
 }
 
+/// When the next round runs.
+#[derive(Default)]
+struct Schedule {
+    due: Duration,
+    was_leading: bool,
+    failures: FailureStreak,
+}
+
 impl Autopilot {
     pub(crate) fn new(
         base: &Arc<Base>,
@@ -62,9 +70,9 @@ impl Autopilot {
         self.base.spawn_periodic("commit times", self, SAMPLE_INTERVAL, (), |this, ()| {
             Box::pin(async move { this.sample_commit() })
         });
-        let failures = FailureStreak::default();
-        self.base.spawn_periodic("autopilot", self, CHECK_INTERVAL, failures, |this, failures| {
-            Box::pin(async move { failures.report("autopilot", &this.run_round().await) })
+        let schedule = Schedule::default();
+        self.base.spawn_periodic("autopilot", self, SAMPLE_INTERVAL, schedule, |this, schedule| {
+            Box::pin(this.run_if_due(schedule))
         });
     }
 
@@ -113,6 +121,18 @@ impl Autopilot {
         }
     }
 
+    /// A new leader continues a switchover at once, because its quorum is still in the old region.
+    async fn run_if_due(&self, schedule: &mut Schedule) {
+        let clock = &self.base.ports.clock;
+        let leads = self.base.phase().running().is_some_and(|one| one.raft.write_point().is_some());
+        let is_new_leader = !std::mem::replace(&mut schedule.was_leading, leads) && leads;
+        let is_switching = || self.topology.record().is_ok_and(|one| one.switchover.is_some());
+        if clock.monotonic() >= schedule.due || (is_new_leader && is_switching()) {
+            schedule.failures.report("autopilot", &self.run_round().await);
+            schedule.due = clock.monotonic() + CHECK_INTERVAL;
+        }
+    }
+
     async fn run_round(&self) -> Result<(), Error> {
         let Phase::Unsealed(running, _) = self.base.phase() else {
             *self.health() = ClusterHealth::default();
@@ -129,8 +149,10 @@ impl Autopilot {
             return Ok(());
         }
         let config = self.settings()?;
-        // This loads the labels of the members that do not respond.
-        self.topology.record()?;
+        // This also loads the labels of the members that do not respond.
+        if let Some(switchover) = self.topology.record()?.switchover {
+            self.membership.connect_ahead(&running, &switchover.voters);
+        }
         let status = self.check_members(&running, &config).await;
         if !status.is_leader || !is_settled_at(&running, status.membership_index) {
             return Ok(());

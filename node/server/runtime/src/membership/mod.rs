@@ -131,6 +131,19 @@ impl Membership {
         Some(reply)
     }
 
+    /// Opens the connections that this node needs once one of `leaders` is elected. Their handshakes
+    /// would otherwise add several round trips to the pause.
+    pub(crate) fn connect_ahead(&self, running: &Running, leaders: &[u64]) {
+        let own = running.node_id;
+        for member in running.raft.status().members.into_iter().map(|view| view.member) {
+            let node_id = member.node_id;
+            if node_id != own && (leaders.contains(&own) || leaders.contains(&node_id)) {
+                let connecting = self.transport.connect(&Target { node_id, member }, own);
+                self.base.ports.spawn.spawn_contained("connect ahead", connecting);
+            }
+        }
+    }
+
     async fn health_of(&self, running: &Running, member: &v1::Member) -> Option<MemberHealth> {
         if member.node_id == running.node_id {
             let applied = running.state.applied();

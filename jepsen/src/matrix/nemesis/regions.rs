@@ -16,13 +16,17 @@ use crate::time;
 /// Restarts the nodes in their regions, behind delayed links.
 pub(super) async fn install(nemesis: Nemesis, testbed: &mut Testbed) -> anyhow::Result<Links> {
     let (cluster, last) = (&mut testbed.cluster, testbed.nodes.len());
-    let label = |node| json!({"storage": {"raft": {"region": region_of(node)}}});
+    // The tiebreaker knows the join secret, so that secret must not be enough to get the root key.
+    let label =
+        |node| json!({"peer_unseal": null, "storage": {"raft": {"region": region_of(node)}}});
     (0..last).try_for_each(|node| cluster.node(node).configure(&label(node)))?;
     let mut links = crate::links::interpose(cluster, &testbed.admin).await?;
 
     let has_tiebreaker = nemesis == Nemesis::RegionLoss;
-    let tiebreaker =
-        json!({"seal": null, "storage": {"raft": {"region": "third", "tiebreaker": true}}});
+    let tiebreaker = json!({
+        "seal": null,
+        "storage": {"raft": {"region": "third", "tiebreaker": true}},
+    });
     cluster.prepare_member(&node_name(last))?;
     cluster.node(last).configure(&if has_tiebreaker { tiebreaker } else { label(last) })?;
     cluster.move_behind(&mut links, last)?;
@@ -36,7 +40,8 @@ pub(super) async fn install(nemesis: Nemesis, testbed: &mut Testbed) -> anyhow::
         let surplus = json!({"server_id": node_name(last - 1)});
         configure(&testbed.nodes[0], "sys/storage/raft/demote", surplus).await?;
     } else {
-        configure(&testbed.nodes[0], SWITCH, json!({"region": region_of(0)})).await?;
+        let east = json!({"region": region_of(0), "force": true});
+        configure(&testbed.nodes[0], SWITCH, east).await?;
     }
     Ok(links)
 }

@@ -37,7 +37,8 @@ flow("connect a database, get credentials and find a failing revocation", async 
   await tab.see(username);
   await tab.audit("failing");
   await tab.press("Retry");
-  await tab.page.getByText("Retrying", { exact: true }).waitFor();
+  await tab.see("Retry failed");
+  await tab.press("Close");
   await tab.confirm("Give up");
   await tab.see("No revocation is failing");
   await tab.follow("Connections", "shop");

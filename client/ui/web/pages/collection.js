@@ -10,7 +10,7 @@ import { requires } from "../lib/permissions.js";
 import { go } from "../lib/route.js";
 import { schemaFields } from "../lib/schema-form.js";
 import { outcome, record } from "../lib/schema-view.js";
-import { card, empty, entry, filtered, saved, subheader } from "../lib/views.js";
+import { RESTORABLE, card, empty, entry, filtered, saved, subheader } from "../lib/views.js";
 import { subjectReview } from "./access.js";
 import { tasks } from "./operation.js";
 
@@ -94,7 +94,11 @@ async function item(objects, tab) {
       deletion &&
         offer(
           deletion,
-          destructive("Delete", `${name} is deleted.`, () => remove(path).then(() => go(link()))),
+          destructive(
+            "Delete",
+            `${name} is deleted${endpoints.find("POST", "encrypt/*") ? `. ${RESTORABLE}` : " permanently."}`,
+            () => remove(path).then(() => go(link())),
+          ),
         ),
       editing &&
         offer(

@@ -63,7 +63,7 @@ export async function hygiene({ query }) {
         (after) => request("POST", HYGIENE, { body: { ...body, after } }),
         "findings",
         (findings, report) => [
-          coverage(report),
+          report.window && coverage(report),
           findings.length
             ? filtered(findings, ["Finding", "Name", "Detail", "Time"], row, [], text)
             : empty("No findings", "Nothing of this kind needs attention."),

@@ -118,8 +118,11 @@ export async function failingLeases(base) {
   function row({ lease_id, credential, mount, connection, mount_accessor, end_time, error }) {
     const [retry, force] = ["retry", "force"].map((verb) => `sys/leases/${verb}/${mount_accessor}`);
     /** @type {(path: string, message: string) => Promise<void>} */
-    const run = async (path, message) =>
-      saved(await request("POST", path, { body: { lease_id } }), location.hash, message);
+    async function run(path, message) {
+      const response = await request("POST", path, { body: { lease_id } });
+      if (response.data.remaining) throw new Error(response.data.error || "The revocation is still pending.");
+      await saved(response, location.hash, message);
+    }
     return [
       [credential || lease_id, muted(`${mount}${connection}, ended ${time(end_time)}`)],
       error || "Waiting for the first attempt",
@@ -128,7 +131,7 @@ export async function failingLeases(base) {
         requires(
           "update",
           retry,
-          button("Retry", () => run(retry, "Retrying")),
+          button("Retry", () => run(retry, "Revoked")),
         ),
         requires(
           "sudo",

@@ -64,9 +64,13 @@ function row({ id, path, kind, deleted_at, deleted_by, expires_at }) {
       requires(
         "update",
         purge,
-        destructive("Purge", `${path} is removed permanently.`, async () =>
-          saved(await write(purge, { id }), location.hash, "Purged"),
-        ),
+        destructive("Purge", `${path} is removed permanently.`, async () => {
+          // One request purges one batch.
+          let response;
+          do response = await write(purge, { id });
+          while (response.data.more);
+          await saved(response, location.hash, "Purged");
+        }),
       ),
     ),
   ];

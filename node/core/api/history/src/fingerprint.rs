@@ -52,7 +52,7 @@ fn parse(format: Format, data: &[u8]) -> serde_json::Result<(u64, Fields<'_>)> {
     let mut fields: Fields<'_> = serde_json::from_slice(data)?;
     if let Format::Rotated = format {
         match ["password", "secret_key"].into_iter().find(|name| fields.contains_key(*name)) {
-            Some(secret) => fields.retain(|name, _| name == secret),
+            Some(only) => fields.retain(|name, _| name == only),
             None => fields.retain(|name, _| {
                 name != "ttl" && name != "username" && !name.contains("rotation")
             }),

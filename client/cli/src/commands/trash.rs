@@ -101,6 +101,7 @@ pub(crate) struct Restore {
 impl Restore {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (format, path) = (context.format()?, path::clean(&self.path)?);
+        context.allow_long_requests();
         let mut body = selecting(self.id.as_deref());
         if let Some(to) = &self.to {
             body["to"] = path::clean(to)?.into();
@@ -168,10 +169,7 @@ impl Config {
         let (format, api) = (context.format()?, context.api().await?);
         if let Some(retention) = &self.retention {
             api.write("setting the retention", CONFIG, &json!({"retention": retention})).await?;
-            return Ok(Output::success(
-                format,
-                &format!("Success! Set the retention to {retention}"),
-            ));
+            return Ok(Output::success(format, &format!("Set the retention to {retention}")));
         }
         let data = api.read(CONFIG, &BTreeMap::new()).await?.ok_or_else(unsupported)?.data;
         let seconds = data["retention"].as_u64().unwrap_or_default();

@@ -1,11 +1,14 @@
 //! `sys/config/trash`: the cluster's retention.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Response, trash};
 use conclave_mount::fields::DurationMs;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
+
+use super::index;
 
 const RETENTION_DAYS_MAX: u64 = 3650;
 
@@ -34,6 +37,9 @@ pub(super) fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error>
     };
     if retention_ms > 0 {
         cx.kernel.require_feature_level(trash::LEVEL, "the trash")?;
+        if !Pause::at(cx.tx)?.is_paused() {
+            index::settle_expiry(cx.tx, cx.call.now_ms)?;
+        }
     }
     trash::set_retention_ms(cx.tx, retention_ms)?;
     Ok(Response::empty())

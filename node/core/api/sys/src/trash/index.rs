@@ -5,11 +5,14 @@ use std::ops::Range;
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::trash::{self, Actor, Entry};
-use conclave_kernel::{Error, errors, rows};
+use conclave_kernel::{Error, cluster_secrets, errors, rows};
 use prost::Message;
 
 /// Sorts after every ID.
 pub(super) const END: &str = "~";
+
+/// The cluster secret with the time before which deletions expired under an earlier retention.
+const EXPIRED_RECORD: &str = "trash-expired";
 
 /// The levels of directories above an entry.
 const DEPTH: usize = 2;
@@ -60,8 +63,21 @@ pub(super) fn remove(tx: &mut Transaction, entry: &Entry) -> Result<(), Error> {
 pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
     Ok(match trash::retention_ms(tx)? {
         0 => END.into(),
-        retention_ms => trash::id_prefix((now_ms + 1).saturating_sub(retention_ms)),
+        retention_ms => {
+            trash::id_prefix((now_ms + 1).saturating_sub(retention_ms).max(expired_ms(tx)?))
+        }
     })
+}
+
+/// Keeps a longer retention from reviving the entries that have expired but are not erased yet.
+pub(super) fn settle_expiry(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
+    let time_ms = now_ms.saturating_sub(trash::retention_ms(tx)?).max(expired_ms(tx)?);
+    cluster_secrets::put(tx, EXPIRED_RECORD, &time_ms.to_be_bytes())
+}
+
+fn expired_ms(tx: &mut Transaction) -> Result<u64, Error> {
+    let bytes = cluster_secrets::get(tx, EXPIRED_RECORD)?;
+    Ok(bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes))
 }
 
 /// Up to `limit` of the IDs in `range`.

@@ -80,6 +80,7 @@ pub(super) fn restore(
         // The tokens of earlier logins have the old parent, so they stay revoked.
         mount = auth_mount::create_parent(&kernel.ports, tx, mount)?;
         conclave_identity_api::note_restored(tx, &mount.accessor)?;
+        warnings.push("its login credentials work again; revoke any that have leaked".into());
     } else {
         let event = Event { event_type: "mount/restore", ..Event::default() };
         events::emit(kernel, tx, &mount.path, event)?;

@@ -102,6 +102,19 @@ fn the_trash_is_off_until_an_upgraded_cluster_turns_it_on() {
 }
 
 #[test]
+fn a_longer_retention_revives_nothing() {
+    let bench = bench();
+    bench.delete("sys/mounts/old").unwrap();
+    bench.advance_clock_s(1);
+    for retention in ["0", "7d", "30d"] {
+        post(&bench, "sys/config/trash", json!({"retention": retention}));
+        assert_eq!(code(restore(&bench, "old")), ErrorCode::NotFound);
+    }
+    let stored = bench.core.cluster_secret("trash-expired").unwrap().unwrap();
+    assert_eq!(*stored, bench.now_ms().to_be_bytes(), "the stored format");
+}
+
+#[test]
 fn expiry_leaves_as_few_rows_as_deleting_without_a_trash() {
     let (bench, without) = (bench(), bench());
     post(&without, "sys/config/trash", json!({"retention": 0}));

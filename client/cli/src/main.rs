@@ -95,7 +95,7 @@ fn execute(cli: Cli, environment: Environment, style: Style) -> Result<Output, F
     let (result, age) = runtime.block_on(conclave_sdk::with_state_age(command));
     context.save_last_write();
     if let Some(age_s) = age.map(|age| age.as_secs()).filter(|age_s| *age_s >= WARNING_AGE_S) {
-        let warning = format!("WARNING! A replica served this from state that is {age_s}s old.\n");
+        let warning = format!("WARNING! A replica responded from state that was {age_s}s old.\n");
         let _ = std::io::stderr().write_all(warning.as_bytes());
     }
     result.or_else(|failure| show_held(failure, &context))

@@ -64,6 +64,9 @@ struct Watch {
     /// What precedes a secret's name after the mount.
     infix: &'static str,
     status: watch::Receiver<Status>,
+    /// Whether the last request found the watch down. Requests then stop waiting for it to start,
+    /// because a replica that is cut off serves reads, but no watch.
+    was_down: bool,
     _task: Task,
 }
 
@@ -190,12 +193,18 @@ impl StaticCache {
             Some(scope) => scope,
             None => self.discover(&auth, namespace, &path).await?,
         };
-        let (mut status, infix) =
-            self.lock().mounts.get(&scope)?.as_ref().map(|it| (it.status.clone(), it.infix))?;
-        time::within(START_TIME_MAX, status.wait_for(|status| *status != Status::Starting)).await;
+        let (mut status, was_down) =
+            self.lock().mounts.get(&scope)?.as_ref().map(|it| (it.status.clone(), it.was_down))?;
+        if !was_down {
+            time::within(START_TIME_MAX, status.wait_for(|it| *it != Status::Starting)).await;
+        }
+        let status = *status.borrow();
+        let mut state = self.lock();
+        let watch = state.mounts.get_mut(&scope)?.as_mut()?;
+        watch.was_down = matches!(status, Status::Starting | Status::Unavailable);
         let is_watched =
-            *status.borrow() == Status::Live && path[scope.mount.len()..].starts_with(infix);
-        let generation = self.lock().generation;
+            status == Status::Live && path[scope.mount.len()..].starts_with(watch.infix);
+        let generation = state.generation;
         is_watched.then_some(Vacancy { cache: self, auth, scope, path, generation })
     }
 
@@ -213,6 +222,7 @@ impl StaticCache {
             Some(Watch {
                 infix,
                 status,
+                was_down: false,
                 _task: Task::spawn(self.clone().watch(scope.clone(), sender)),
             })
         });

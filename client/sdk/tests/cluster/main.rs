@@ -242,9 +242,9 @@ async fn the_error_of_the_last_reachable_node_is_reported() {
     config.discover = false;
     config.addresses = nodes.lock().addresses.clone();
     config.retry.attempts_max = 6;
-    let client = Client::connect(config).await.expect("valid");
     nodes.stop(1).await;
     nodes.stop(2).await;
+    let client = Client::connect(config).await.expect("valid");
     let code = ErrorCode::Unavailable;
     nodes.lock().node_faults.insert(0, Fault::Error(code));
     let expected = Error::Refused { code, message: format!("{code:?}"), data: None };

@@ -57,6 +57,7 @@ pub struct Recovery {
 /// The open files of a stopped node.
 pub struct SurvivorFiles {
     disk: Arc<dyn Disk>,
+    identities: IdentityStore,
     identity: Identity,
     log: Log,
     writer: LogWriter,
@@ -95,7 +96,7 @@ impl SurvivorFiles {
         found.name = identity.node_name.clone();
         found.cluster_id = hex::encode(&identity.cluster_id);
         found.out = identities.quarantine().map(|(_, text)| text);
-        Ok(Self { disk, identity, log, writer, snapshots, state, found })
+        Ok(Self { disk, identities, identity, log, writer, snapshots, state, found })
     }
 
     /// A summary of the node's data.
@@ -232,11 +233,10 @@ impl SurvivorFiles {
 
     /// A forced promotion with an unknown outcome would keep Raft stopped.
     fn discard_pending_promotions(&self) -> anyhow::Result<()> {
-        let identities = IdentityStore::open(self.disk.clone())?;
-        if identities.promotions().is_ok_and(|history| history.pending.is_empty()) {
+        if self.identities.promotions().is_ok_and(|history| history.pending.is_empty()) {
             return Ok(());
         }
-        Ok(identities.save_promotions(&v1::PromotionHistory::default())?)
+        Ok(self.identities.save_promotions(&v1::PromotionHistory::default())?)
     }
 
     /// Removes the quarantine marker, which applied only to the old epoch.

@@ -40,6 +40,8 @@ flow("watch the cluster, download a backup, and save through a leader kill", asy
   await tab.follow("Cluster");
   await tab.page.locator(".node", { hasText: leader }).getByText("Unreachable since").waitFor();
   assert.doesNotMatch(await tab.page.locator(".node", { hasText: leader }).innerText(), /Unsealed|Lag/);
+  await tab.see("Can lose 0 more voters");
+  await tab.see(/\d per second/);
   await tab.press("Switch theme");
   await tab.audit("cluster-degraded");
   await tab.follow("Home");

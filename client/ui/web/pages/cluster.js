@@ -4,7 +4,7 @@ import { read, request, send, session } from "../lib/api.js";
 import { button, notice, problem } from "../lib/controls.js";
 import { div, download, drawing, fill, h, icon } from "../lib/dom.js";
 import { requires } from "../lib/permissions.js";
-import { time, toSeconds } from "../lib/text.js";
+import { count, time, toSeconds } from "../lib/text.js";
 import { badge, card, header, muted, properties } from "../lib/views.js";
 import { lastView, regionsView } from "./regions.js";
 
@@ -57,7 +57,12 @@ export const isUnreachable = (node) => node.node_status !== "alive";
 
 /** @type {(state: Json) => Content} */
 function members(state) {
-  const { healthy, failure_tolerance, servers } = state;
+  const { healthy, failure_tolerance, servers, voters } = state;
+  // Autopilot counts a silent voter as healthy until its contact threshold has passed.
+  const silent = Object.values(servers).filter(
+    (node) => node.healthy && isUnreachable(node) && voters.includes(node.name),
+  );
+  const tolerance = Math.max(0, failure_tolerance - silent.length);
   const cards = Object.values(servers).map((node) =>
     div(
       `card node ${node.healthy && !isUnreachable(node) ? "" : "down"}`,
@@ -99,9 +104,7 @@ function members(state) {
       healthy && !Object.values(servers).some(isUnreachable)
         ? badge("All nodes healthy", "good")
         : badge("Degraded", "bad"),
-      muted(
-        `Can lose ${failure_tolerance} more ${failure_tolerance === 1 ? "voter" : "voters"} and keep serving.`,
-      ),
+      muted(`Can lose ${count(tolerance, "more voter")} and keep serving.`),
     ),
     regionsView(state),
     div("grid", cards),

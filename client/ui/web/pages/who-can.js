@@ -95,6 +95,9 @@ function subjectView({ kind, name, id, namespace: home }, people) {
   );
 }
 
+/** Nearly every token has these rules, so they are listed last. @type {(grant: {sources: Json[]}) => boolean} */
+const isDefault = ({ sources }) => sources.every(({ policy }) => policy === "default");
+
 /** @type {(grant: Json) => HTMLElement} */
 const grantView = ({ path, capabilities, sources, conditions }) =>
   div(
@@ -169,7 +172,13 @@ export async function whatCan({ query }) {
           div("row", "Policies:", deferred(references(POLICIES, policies))),
           escalationsView(escalations),
           grants.length
-            ? filtered(grants, ["Access"], (one) => [grantView(one)], [], text)
+            ? filtered(
+                grants.toSorted((a, b) => +isDefault(a) - +isDefault(b)),
+                ["Access"],
+                (one) => [grantView(one)],
+                [],
+                text,
+              )
             : empty("No access", "No policy grants it anything."),
         ],
       );

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_conclave");
 const SESSION: &str = include_str!("commands.txt");
+const REVIEWS: &str = include_str!("commands/reviews.txt");
 /// Uses a free port, and a root token that `commands.txt` knows.
 const SERVER: &str = "exec vault server -dev -dev-listen-address=127.0.0.1:0 \
                       -dev-root-token-id=root -dev-no-store-token";
@@ -140,7 +141,7 @@ fn every_command_has_its_expected_output() {
 
 #[test]
 fn reviews_cover_the_roles_of_every_auth_method() {
-    let steps = include_str!("commands/reviews.txt").split("\n$ ").skip(1);
+    let steps = REVIEWS.split("\n$ ").skip(1);
     Dev::start("").expect(&steps.collect::<Vec<_>>());
 }
 
@@ -247,6 +248,9 @@ fn the_session_leaves_no_command_out() {
             ["conclave", "vault"].iter().any(|name| line.contains(&format!("{name} {words} ")))
         };
         let has_subcommands = help.contains("\nCommands:\n");
-        assert!(has_subcommands || SESSION.lines().chain([SERVER]).any(is_typed), "{words}");
+        assert!(
+            has_subcommands || SESSION.lines().chain(REVIEWS.lines()).chain([SERVER]).any(is_typed),
+            "{words}"
+        );
     }
 }

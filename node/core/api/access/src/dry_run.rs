@@ -162,8 +162,6 @@ impl Comparison {
         after: &Acl,
     ) -> Result<Vec<Change>, Error> {
         let (changed, all) = self.patterns(before, after);
-        // Without `+`, no rule tells the depths of a path apart.
-        let depth = if all.iter().any(|one| one.contains('+')) { pattern::DEPTH_MAX } else { 1 };
         let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
         for own in &changed {
             let mut parts = vec![own.clone()];
@@ -172,6 +170,10 @@ impl Comparison {
                     .filter(|other| *other != own)
                     .flat_map(|other| pattern::overlaps(own, other)),
             );
+            // Only a rule with `+` tells the depths of a path apart.
+            let has_segments =
+                parts.iter().any(|part| part.contains('+') || part.contains(pattern::OTHER_NAME));
+            let depth = if has_segments { pattern::DEPTH_MAX } else { 1 };
             for part in parts {
                 reader.step().await?;
                 for path in pattern::examples(&part, depth) {

@@ -1,7 +1,6 @@
 //! Privilege escalation: the writes with which a subject could obtain access that it lacks.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::sync::Arc;
 
 use conclave_kernel::Error;
@@ -61,7 +60,7 @@ enum Names {
     Any,
     /// Those of the subject's own policies or entity.
     Own,
-    /// Those of the roles that were passed to [`AdminPaths::add_role`].
+    /// Those of the roles that were passed to [`AdminPaths::add_roles`].
     Roles,
 }
 
@@ -70,8 +69,9 @@ pub(crate) struct AdminPaths {
     pub(crate) namespace: Arc<NamespaceRecord>,
     mounts: Arc<MountTable>,
     patterns: Vec<(String, Method, Names)>,
-    /// The paths that issue the credentials of roles, by their lower-case form.
-    credentials: BTreeMap<String, String>,
+    /// The paths that issue the credentials of roles, by their lower-case form. Roles that are
+    /// closer to access are in earlier maps, so that examples name them.
+    credentials: Vec<BTreeMap<String, String>>,
 }
 
 impl AdminPaths {
@@ -100,19 +100,31 @@ impl AdminPaths {
                 }
             }
         }
-        Ok(Self { namespace, mounts, patterns, credentials: BTreeMap::new() })
+        Ok(Self { namespace, mounts, patterns, credentials: Vec::new() })
     }
 
     pub(crate) fn patterns(&self) -> impl Iterator<Item = &str> {
         self.patterns.iter().map(|(pattern, ..)| pattern.as_str())
     }
 
-    /// Records that the credentials of this role lead to access.
-    pub(crate) fn add_role(
+    /// Records that the credentials of these roles lead to access.
+    pub(crate) async fn add_roles(
         &mut self,
         reader: &mut Reader<'_>,
-        role: &Subject,
+        roles: &[Subject],
     ) -> Result<(), Error> {
+        let mut credentials = BTreeMap::new();
+        for role in roles {
+            reader.step().await?;
+            let paths = self.credential_paths(reader, role);
+            reader.charge(conclave_policy::weight::of_strings(&paths))?;
+            credentials.extend(paths.into_iter().map(|path| (path.to_lowercase(), path)));
+        }
+        self.credentials.push(credentials);
+        Ok(())
+    }
+
+    fn credential_paths(&self, reader: &Reader<'_>, role: &Subject) -> Vec<String> {
         let mut paths = Vec::from_iter(
             role.id.strip_prefix(TOKEN_ROLES).map(|name| format!("auth/token/create/{name}")),
         );
@@ -122,9 +134,7 @@ impl AdminPaths {
                 roles::serves(reader, mount, Operation::Write, &path[mount.path.len()..])
             });
         }
-        reader.charge(conclave_policy::weight::of_strings(&paths))?;
-        self.credentials.extend(paths.into_iter().map(|path| (path.to_lowercase(), path)));
-        Ok(())
+        paths
     }
 
     /// Adds the methods that `acl` allows here. `base` is the path of this namespace from the
@@ -174,10 +184,12 @@ impl AdminPaths {
 
     fn credentials_like(&self, pattern: &str) -> impl Iterator<Item = String> + Send + use<'_> {
         let prefix = pattern::prefix(&pattern.replace(OTHER_NAME, "*")).to_lowercase();
-        let following = self.credentials.range((Bound::Included(prefix.clone()), Bound::Unbounded));
-        following
-            .take_while(move |(path, _)| path.starts_with(&prefix))
-            .map(|(_, path)| path.clone())
+        self.credentials.iter().flat_map(move |paths| {
+            let (following, prefix) = (paths.range(prefix.clone()..), prefix.clone());
+            following
+                .take_while(move |(path, _)| path.starts_with(&prefix))
+                .map(|(_, path)| path.clone())
+        })
     }
 
     /// The grant that allows the request of `method` on `path`.

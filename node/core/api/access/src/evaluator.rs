@@ -26,9 +26,19 @@ pub(crate) struct Evaluator {
     policies: BTreeMap<String, Arc<Reduced>>,
     /// The name and text of a policy that is evaluated as if it were stored.
     draft: Option<(String, String)>,
+    focus: Option<Focus>,
     acls: BTreeMap<Vec<String>, Compiled>,
     acl_bytes: usize,
     compilations: u64,
+}
+
+/// See [`Evaluator::focus`].
+#[derive(Clone)]
+struct Focus {
+    /// Concatenated, in lower case.
+    paths: String,
+    /// The policies that it does not apply to.
+    exceptions: BTreeSet<String>,
 }
 
 struct Reduced {
@@ -65,7 +75,7 @@ impl Evaluator {
     ) -> Result<Self, Error> {
         let (policies, acls) = (BTreeMap::new(), BTreeMap::new());
         let mut evaluator =
-            Self { home, policies, draft: None, acls, acl_bytes: 0, compilations: 0 };
+            Self { home, policies, draft: None, focus: None, acls, acl_bytes: 0, compilations: 0 };
         for name in names {
             reader.step().await?;
             if let Some(policy) = policy_store::load_parsed(&mut reader.tx, &name)? {
@@ -122,6 +132,33 @@ impl Evaluator {
         }
         self.policies.insert(name, Arc::new(reduced));
         Ok(())
+    }
+
+    /// Declares that only `paths` are evaluated for callers that are granted nothing in `elsewhere`.
+    /// Those whose identity values do not occur in the paths then share an ACL.
+    pub(crate) async fn focus(
+        &mut self,
+        reader: &mut Reader<'_>,
+        paths: &[String],
+        elsewhere: &Area,
+    ) -> Result<(), Error> {
+        let mut exceptions = BTreeSet::new();
+        for (name, reduced) in &self.policies {
+            reader.step().await?;
+            let is_exception = reduced.policy.rules().any(|rule| {
+                template::may_overflow(&rule)
+                    || (rule.grant.capabilities.grants_any() && elsewhere.is_affected_by(&rule))
+            });
+            exceptions.extend(is_exception.then(|| name.clone()));
+        }
+        self.focus = Some(Focus { paths: paths.concat().to_lowercase(), exceptions });
+        Ok(())
+    }
+
+    pub(crate) fn is_focused(&self, caller: &Caller) -> bool {
+        self.focus.as_ref().is_some_and(|focus| {
+            !caller.policies.iter().any(|name| focus.exceptions.contains(name))
+        })
     }
 
     /// The policies that have a rule in the area.
@@ -210,11 +247,13 @@ impl Evaluator {
         let mut key = vec![String::new(), namespace.path.clone()];
         key.extend(self.among(&caller.policies).map(|(name, _)| name.clone()));
         key.push(String::new());
-        key.extend(
-            selectors
-                .iter()
-                .map(|one| view.and_then(|view| view.value(one)).unwrap_or_default().to_owned()),
-        );
+        let focus = self.focus.as_ref().filter(|_| self.is_focused(caller));
+        for selector in selectors {
+            let value = view.and_then(|view| view.value(selector)).unwrap_or_default();
+            let is_unrelated =
+                focus.is_some_and(|focus| template::cannot_match(value, &focus.paths));
+            key.push(if is_unrelated { String::new() } else { ["=", value].concat() });
+        }
         self.cached(key, |this| Ok(this.compile(caller, view, namespace, reader.now_ms)))
     }
 

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use conclave_policy::IdentityView;
+use conclave_mount::path::PATH_BYTES_MAX;
+use conclave_policy::{IdentityView, RuleView};
 
 /// Assumed identity values, by selector.
 pub(crate) type Assumed = BTreeMap<String, String>;
@@ -75,6 +76,23 @@ pub(crate) fn group_of(selector: &str) -> Option<&str> {
 pub(crate) fn needs_resolving(selector: &str) -> bool {
     selector.starts_with("identity.entity.aliases.") || group_of(selector).is_some()
 }
+
+/// Whether a template certainly renders with this value, and then matches no part of `paths`, which
+/// are in lower case. This holds unless the template [`may_overflow`].
+pub(crate) fn cannot_match(value: &str, paths: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte);
+    value.len() <= PLAIN_BYTES_MAX
+        && !value.starts_with('.')
+        && value.bytes().all(is_plain)
+        && !paths.contains(&value.to_ascii_lowercase())
+}
+
+/// Whether short values could make the rule's path too long. Case folding may lengthen it too.
+pub(crate) fn may_overflow(rule: &RuleView<'_>) -> bool {
+    2 * rule.path.len() + rule.selectors.len() * PLAIN_BYTES_MAX > PATH_BYTES_MAX
+}
+
+const PLAIN_BYTES_MAX: usize = 128;
 
 /// Marks a value's position. No path contains it.
 const VALUE: &str = "\0";

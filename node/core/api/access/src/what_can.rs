@@ -42,15 +42,11 @@ pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, 
     let reader = &mut Reader::for_request(cx).await;
     let home = cx.call.location.namespace.clone();
     let mut directory = Directory::load(reader, &BTreeSet::new()).await?;
-    let roles = roles::load(reader, None).await?;
+    let mut roles = roles::load(reader, None).await?;
     let mut subject = find(cx, reader, &mut directory, &roles, &body)?;
     let mut admin = AdminPaths::load(reader, home.clone())?;
-    for role in &roles {
-        reader.step().await?;
-        if role.assigns_entities || !role.policies.is_subset(&subject.policies) {
-            admin.add_role(reader, role)?;
-        }
-    }
+    roles.retain(|role| role.assigns_entities || !role.policies.is_subset(&subject.policies));
+    admin.add_roles(reader, &roles).await?;
     if subject.kind == Kind::Entity {
         page.warnings.push(
             "an entity's tokens also have the policies of the role or user that it logs in with"

@@ -1,6 +1,6 @@
 //! `sys/access/who-can`: the subjects that can use a path, or could give themselves access.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use conclave_kernel::endpoint::Context;
@@ -25,6 +25,7 @@ use crate::roles;
 use crate::subject::{KINDS, Subject};
 
 pub(crate) const ROUTE: &str = "sys/access/who-can";
+const KNOWN_MAX: usize = 32;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct Body {
@@ -135,13 +136,14 @@ impl Query {
         paths
     }
 
-    fn area(&self, home: &NamespaceRecord) -> Area {
-        let mut patterns = self.paths(home);
+    /// The patterns of the paths that control access, relative to `home`.
+    fn admin_patterns(&self, home: &NamespaceRecord) -> Vec<String> {
+        let mut patterns = Vec::new();
         for admin in &self.admin_paths {
             let base = admin.namespace.below(&home.path).unwrap_or_default();
             patterns.extend(admin.patterns().map(|pattern| [base, pattern].concat()));
         }
-        Area::new(patterns)
+        patterns
     }
 
     /// Adds the subjects of `home` to the page.
@@ -154,10 +156,13 @@ impl Query {
         reader.kernel.enter(&mut reader.tx, home.id()?)?;
         self.admin_paths.insert(0, AdminPaths::load(reader, home.clone())?);
         let names = policy_store::names(&mut reader.tx)?;
-        let evaluator = Evaluator::load(reader, home.clone(), names, &self.area(&home)).await?;
+        let (paths, admin_patterns) = (self.paths(&home), self.admin_patterns(&home));
+        let area = Area::new([&paths[..], &admin_patterns[..]].concat());
+        let mut evaluator = Evaluator::load(reader, home.clone(), names, &area).await?;
+        evaluator.focus(reader, &paths, &Area::new(admin_patterns)).await?;
         let directory = Directory::load(reader, &evaluator.relevant()).await?;
         let (granting, groups) = (evaluator.granting(), &directory.groups);
-        let mut search = Search { paths: self.paths(&home), query: self, evaluator, groups };
+        let mut search = Search { paths, query: self, evaluator, groups, known: BTreeMap::new() };
 
         let mut roles = roles::load(reader, None).await?;
         roles.retain(|role| role.assigns_entities || !role.policies.is_disjoint(&granting));
@@ -167,8 +172,9 @@ impl Query {
         let mut holders = Holders::new(&directory, granting, roles);
         while let Some(mut subject) = holders.next(reader).await? {
             if page.wants(subject.kind.name())
-                && let Some((grants, escalations)) = search.assess(reader, &mut subject).await?
+                && let Some(access) = search.assess(reader, &mut subject).await?
             {
+                let Access { grants, escalations } = &*access;
                 page.add(subject.kind.name(), &[&home.path, &subject.name, &subject.id], || {
                     let view =
                         |grant: &Grant| grant.view(&subject, &search.evaluator, groups, wall);
@@ -192,6 +198,13 @@ struct Search<'a> {
     paths: Vec<String>,
     evaluator: Evaluator,
     groups: &'a Groups,
+    /// Recent results that depend only on the ACL, by its ID.
+    known: BTreeMap<u64, Option<Arc<Access>>>,
+}
+
+struct Access {
+    grants: Vec<Grant>,
+    escalations: Escalations,
 }
 
 impl Search<'_> {
@@ -202,16 +215,17 @@ impl Search<'_> {
         mut roles: Vec<Subject>,
     ) -> Result<(), Error> {
         loop {
-            let count = roles.len();
+            let mut reached = Vec::new();
             for mut role in std::mem::take(&mut roles) {
                 match role.assigns_entities || self.assess(reader, &mut role).await?.is_some() {
-                    true => self.query.admin_paths[0].add_role(reader, &role)?,
+                    true => reached.push(role),
                     false => roles.push(role),
                 }
             }
-            if roles.len() == count {
+            if reached.is_empty() {
                 return Ok(());
             }
+            self.query.admin_paths[0].add_roles(reader, &reached).await?;
         }
     }
 
@@ -220,12 +234,38 @@ impl Search<'_> {
         &mut self,
         reader: &mut Reader<'_>,
         subject: &mut Subject,
-    ) -> Result<Option<(Vec<Grant>, Escalations)>, Error> {
+    ) -> Result<Option<Arc<Access>>, Error> {
+        reader.step().await?;
+        let callers = self.evaluator.callers(subject, &self.paths);
+        if callers.len() != 1 || !self.evaluator.is_focused(&callers[0]) {
+            return self.evaluate(reader, subject, callers).await;
+        }
+        let id = self
+            .evaluator
+            .acl(reader, self.groups, subject, &callers[0], &self.query.namespace)?
+            .id;
+        if let Some(known) = self.known.get(&id) {
+            return Ok(known.clone());
+        }
+        let access = self.evaluate(reader, subject, callers).await?;
+        if self.known.len() >= KNOWN_MAX {
+            self.known.clear();
+        }
+        self.known.insert(id, access.clone());
+        Ok(access)
+    }
+
+    async fn evaluate(
+        &mut self,
+        reader: &mut Reader<'_>,
+        subject: &mut Subject,
+        callers: Vec<Caller>,
+    ) -> Result<Option<Arc<Access>>, Error> {
         let (query, groups) = (&*self.query, self.groups);
         let (base, namespace) = (self.evaluator.base(&query.namespace), query.namespace.id()?);
         let (mut grants, mut escalations) = (Vec::new(), Escalations::new());
         let mut denied: Vec<&Probe> = query.probes.iter().collect();
-        for caller in self.evaluator.callers(subject, &self.paths) {
+        for caller in callers {
             reader.step().await?;
             let acl = self.evaluator.acl(reader, groups, subject, &caller, &query.namespace)?.acl;
             for probe in std::mem::take(&mut denied) {
@@ -242,6 +282,8 @@ impl Search<'_> {
             }
             if denied.is_empty() {
                 break;
+            } else if self.evaluator.is_focused(&caller) {
+                continue;
             }
             for admin in &query.admin_paths {
                 let acl =
@@ -256,7 +298,8 @@ impl Search<'_> {
                 escalations.extend(grant.map(|grant| (Method::DeletePolicy, grant)));
             }
         }
-        Ok((!grants.is_empty() || !escalations.is_empty()).then_some((grants, escalations)))
+        Ok((!grants.is_empty() || !escalations.is_empty())
+            .then(|| Arc::new(Access { grants, escalations })))
     }
 }
 

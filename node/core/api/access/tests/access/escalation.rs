@@ -58,6 +58,12 @@ fn escalation_follows_a_chain_of_roles_until_a_rule_denies_it() {
     let reverse = review(&bench, "what-can", &json!({"role": "auth/approle/role/D"}));
     assert_eq!(reverse["escalations"], last()["escalations"]);
 
+    // Of all the roles that it may use, the example is the one that has access.
+    bench.write_policy("any", &rule("auth/approle/role/+/secret-id", "update"));
+    role(&bench, "any", "any");
+    let any = subject(&readers(&bench, "secret/app"), "auth/approle/role/any");
+    assert_eq!(column(&any["escalations"], "path"), ["auth/approle/role/b/secret-id"]);
+
     bench.write_policy("stop", &rule("auth/approle/role/b/secret-id", "deny"));
     role(&bench, "c", "c,stop");
     assert!(last().is_null());

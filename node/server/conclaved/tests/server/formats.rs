@@ -32,6 +32,11 @@ fn an_imported_vault_of_format_3_remains_readable() -> anyhow::Result<()> {
     check_fixture("3-imported")
 }
 
+#[test]
+fn format_4_remains_readable() -> anyhow::Result<()> {
+    check_fixture("4")
+}
+
 fn check_fixture(format: &str) -> anyhow::Result<()> {
     let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/server/formats").join(format);
     let expected: Expected =
@@ -84,12 +89,15 @@ struct Recorded {
 impl Expected {
     fn check(&self, node: &Node, stage: &str) {
         assert!(!self.requests.is_empty(), "the fixture expects nothing");
+        let root = node.api.with_token(&self.root_token);
         // Some migrations wait for the feature level.
-        node.api
-            .with_token(&self.root_token)
-            .wait_for("sys/storage/raft/autopilot/state", |state| {
-                state["data"]["feature_level"] == FEATURE_LEVEL
-            });
+        root.wait_for("sys/storage/raft/autopilot/state", |state| {
+            state["data"]["feature_level"] == FEATURE_LEVEL
+        });
+        // What is in the trash can be read only after a restore.
+        for entry in root.get("sys/trash")["data"]["entries"].as_array().unwrap() {
+            root.post(&format!("sys/trash/restore/{}", entry["path"].as_str().unwrap()), json!({}));
+        }
         for Recorded { method, path, token, body, expect } in &self.requests {
             let api = node.api.with_token(token.as_ref().unwrap_or(&self.root_token));
             let body = body.as_ref().map(Value::to_string).unwrap_or_default();

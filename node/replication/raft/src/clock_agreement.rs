@@ -78,7 +78,7 @@ async fn establish<R: AsyncRuntime>(
 async fn read_clock<R: AsyncRuntime>(node: &Node<R>, target: Target) -> Option<Reading> {
     let request = v1::StatusRequest { from: node.config.node_id, ..Default::default() };
     let response = node.transport.status(&target, request);
-    match node.ports.within(node.config.heartbeat, response).await {
+    match node.ports.within(node.config.round_trip_max(), response).await {
         Ok(Ok(status)) => Some(Reading {
             node_id: target.node_id,
             wall_ms: status.wall_ms,

@@ -29,7 +29,7 @@ pub struct RaftConfig {
     pub cluster_id: Vec<u8>,
     /// The log ID of the cluster's latest quorum recovery at the time this node joined, if any.
     pub recovery: Option<v1::LogId>,
-    /// The leader's heartbeat interval. A ReadIndex round may take two intervals.
+    /// The leader's heartbeat interval.
     pub heartbeat: Duration,
     /// The minimum time without a leader before a follower starts an election.
     pub election_timeout_min: Duration,
@@ -43,6 +43,14 @@ pub struct RaftConfig {
     pub keep_entries: u64,
     /// The maximum number of pending proposals. More fail with [`ProposeError::Busy`].
     pub waiting_commands_max: usize,
+}
+
+impl RaftConfig {
+    /// How long to wait for a peer's response: 300 ms with the default timeouts. It is about the
+    /// longest heartbeat timeout that openraft accepts for the election timeout.
+    pub(crate) fn round_trip_max(&self) -> Duration {
+        (self.election_timeout_min.saturating_sub(self.heartbeat / 4) * 4 / 5).max(self.heartbeat)
+    }
 }
 
 /// The storage, network and environment that a node runs on.

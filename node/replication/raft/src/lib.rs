@@ -73,6 +73,7 @@ mod addresses;
 mod disk_watch;
 mod election_priority;
 mod failover;
+mod heartbeat;
 mod leader_transfer;
 mod membership;
 mod voters;

@@ -32,7 +32,7 @@ use crate::types::RaftOf;
 use crate::{MembershipError, Raft, RaftConfig, RaftParts};
 use crate::{
     clock_agreement, clock_skew, compaction, disk_watch, election_priority, failover,
-    hash_exchange, high_water_marks, reconcile,
+    hash_exchange, heartbeat, high_water_marks, reconcile,
 };
 
 /// The capacity of openraft's queue to the state machine. With a short queue, slow applies delay
@@ -162,6 +162,7 @@ fn spawn_background_tasks<R: AsyncRuntime>(node: &Arc<Node<R>>) {
     spawn(ports, "raft clock agreement", clock_agreement::run(node.clone()));
     spawn(ports, "raft clock skew", clock_skew::run(node.clone()));
     spawn(ports, "raft election priority", election_priority::run(node.clone()));
+    spawn(ports, "raft heartbeat", heartbeat::run(node.clone()));
     spawn(ports, "raft failover", failover::run(node.clone()));
     spawn(ports, "raft members", election_priority::run_membership_changes(node.clone()));
     spawn(ports, "raft compaction", compaction::run(node.clone()));
@@ -218,14 +219,15 @@ fn leadership<R: AsyncRuntime>(
         time: time.clone(),
         transport: parts.transport.clone(),
         ports: parts.ports.clone(),
-        response_timeout: config.heartbeat,
+        response_timeout: config.round_trip_max(),
         unconfirmed: Mutex::default(),
     })
 }
 
-/// The timeout of one ReadIndex round.
+/// The timeout of one ReadIndex round. A follower's round includes one on the leader, and may wait
+/// for another.
 fn round_timeout(config: &RaftConfig) -> Duration {
-    config.heartbeat * 2
+    config.election_timeout_max.min(config.round_trip_max() * 3)
 }
 
 fn spawn_rounds<R: AsyncRuntime>(
@@ -264,7 +266,9 @@ fn reader_rounds<R: AsyncRuntime>(
 fn openraft_config(config: &RaftConfig) -> Result<Arc<Config>, MembershipError> {
     let openraft_config = Config {
         cluster_name: "conclave".to_owned(),
-        heartbeat_interval: millis(config.heartbeat),
+        // The `heartbeat` task sends the heartbeats, so this is only their timeout.
+        heartbeat_interval: millis(config.round_trip_max()),
+        enable_heartbeat: false,
         // Skip the heartbeat to a peer that has just acknowledged an append. Keep this short: the
         // next heartbeat is a full interval later, and a leader no longer assumes that it has a
         // quorum after two intervals without a response.

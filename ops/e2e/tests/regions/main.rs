@@ -5,6 +5,7 @@
 mod history;
 mod local_reads;
 mod promotion;
+mod slow_links;
 mod switchover;
 mod tiebreaker;
 mod writer;

@@ -2,14 +2,10 @@
 
 use std::time::Duration;
 
-use conclave_testkit::{Node, Regions, RegionsBuilder, run, wait_until};
+use conclave_testkit::{Regions, run, wait_until};
 use serde_json::{Value, json};
 
 use crate::writer::Writer;
-
-fn two_regions() -> RegionsBuilder {
-    Regions::builder().voters("east", 3).replicas("west", 3)
-}
 
 fn wait_for_voters_in(cluster: &Regions, region: &str) {
     let state = cluster.wait_for_state(region, |state| {
@@ -21,7 +17,11 @@ fn wait_for_voters_in(cluster: &Regions, region: &str) {
 
 #[test]
 fn a_switchover_loses_no_write_and_outlives_a_crash_of_every_node() {
-    let mut cluster = two_regions().round_trip(Duration::from_millis(20)).start();
+    let mut cluster = Regions::builder()
+        .voters("east", 3)
+        .replicas("west", 3)
+        .round_trip(Duration::from_millis(20))
+        .start();
     let writer = Writer::start(cluster.api("west-2"), "crash");
     for (body, cause) in [(json!({}), "is required"), (json!({"region": "north"}), "no healthy")] {
         cluster
@@ -95,19 +95,6 @@ fn a_region_that_is_cut_off_shows_its_lag_and_its_last_view() {
     assert!(table.contains("Lag") && table.contains(" west "), "{table}");
     let table = run(&mut cluster.cli("east", &["operator", "region", "status"]));
     assert!(table.lines().any(|line| line.starts_with("east") && line.ends_with("loses quorum")));
-}
-
-#[test]
-#[ignore = "measures the pauses in docs/regions.md"]
-fn measure_switchovers() {
-    let cluster = two_regions().round_trip(Duration::from_millis(80)).start();
-    for (round, region) in ["west", "east", "west", "east"].into_iter().enumerate() {
-        let start =
-            |node: &Node| Writer::start(node.api.clone(), &format!("{round}/{}", node.name));
-        let writers = Vec::from_iter(cluster.nodes.iter().map(start));
-        println!("{}", run(&mut cluster.cli("", &["operator", "region", "switch", region])));
-        writers.into_iter().for_each(|writer| writer.verify(&cluster.api(region)));
-    }
 }
 
 const SWITCH: &str = "sys/storage/raft/region/switch";

@@ -7,7 +7,7 @@ use std::{fs, thread};
 use conclave_sdk::{
     Client, Config, ConnectOptions, ErrorCode, LastWrite, ReadLevel, with_state_age,
 };
-use conclave_testkit::run;
+use conclave_testkit::{Service, free_port, run};
 use tokio::runtime::Runtime;
 
 use super::*;
@@ -90,6 +90,26 @@ fn the_cli_and_the_agent_use_the_nearest_node_that_can_serve_them() {
     assert_eq!(cli(&cluster, &get), "own");
     cluster.kill("west");
     assert_eq!(cli(&cluster, &get), "own");
+}
+
+#[test]
+fn the_proxy_reads_nearby_but_never_misses_a_write_that_it_forwarded() {
+    let cluster = start("1s", "1h");
+    let (east, west) = (cluster.api("east"), cluster.api("west"));
+    cut_off(&cluster);
+    write(&east);
+
+    let (port, config) = (free_port(), cluster.directory().join("proxy.json"));
+    let listener = json!({"tcp": {"address": format!("127.0.0.1:{port}"), "tls_disable": true}});
+    let settings = json!({"vault": {"discover": false}, "api_proxy": {}, "listener": listener});
+    fs::write(&config, settings.to_string()).unwrap();
+    let mut command = cluster.cli("west", &["proxy", "-config", config.to_str().unwrap()]);
+    command.env("CONCLAVE_ADDR", format!("{},{}", distant(&east), west.address));
+    let _proxy = Service::start(&mut command, port, &cluster.directory().join("proxy.log"));
+
+    let proxy = Api::new(&format!("http://127.0.0.1:{port}"), west.token(), None);
+    wait_until("near reads", || (0..4).all(|_| age(&read(&proxy)).is_some()));
+    assert_eq!(write(&proxy).0, version(&read(&proxy)));
 }
 
 /// The URL of a proxy that delays a node's traffic.

@@ -162,14 +162,11 @@ impl Comparison {
         after: &Acl,
     ) -> Result<Vec<Change>, Error> {
         let (changed, all) = self.patterns(before, after);
-        let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
-        for own in &changed {
-            let mut parts = vec![own.clone()];
-            parts.extend(
-                all.iter()
-                    .filter(|other| *other != own)
-                    .flat_map(|other| pattern::overlaps(own, other)),
-            );
+        // With inherited restrictions, a rule of each layer takes part in a decision.
+        let rounds = layers(before).count() + layers(after).count() - 1;
+        let mut found = Differences::default();
+        for own in changed {
+            let parts = subdivide(reader, own, &all, rounds).await?;
             // Only a rule with `+` tells the depths of a path apart.
             let has_segments =
                 parts.iter().any(|part| part.contains('+') || part.contains(pattern::OTHER_NAME));
@@ -177,29 +174,22 @@ impl Comparison {
             for part in parts {
                 reader.step().await?;
                 for path in pattern::examples(&part, depth) {
-                    // Report each combination of deciding rules once.
-                    if let Some(change) = difference(before, after, &path)
-                        && seen.insert((
-                            deciding(before, &path),
-                            deciding(after, &path),
-                            change.clone(),
-                        ))
-                    {
-                        let path = narrowed(&part, [before, after], &path);
-                        changes.push(Change { path, ..change });
-                    }
+                    probe::grantable().for_each(|capability| {
+                        found.check([before, after], &part, &path, capability)
+                    });
                 }
-                if changes.len() > CHANGES_MAX {
-                    return Ok(changes);
+                if found.changes.len() > CHANGES_MAX {
+                    return Ok(found.changes.into_values().collect());
                 }
             }
         }
-        Ok(changes)
+        Ok(found.changes.into_values().collect())
     }
 
     /// The patterns of the changed rules, and of all rules, as they are rendered for one caller.
     fn patterns(&self, before: &Acl, after: &Acl) -> (BTreeSet<String>, BTreeSet<String>) {
-        let (mut changed, mut all) = (&withheld(before) ^ &withheld(after), BTreeSet::new());
+        let (mut changed, mut all) =
+            (&withheld(before) ^ &withheld(after), &withheld(before) | &withheld(after));
         for (acl, positions) in [(before, &self.removed), (after, &self.added)] {
             let is_changed = |source: &Source| {
                 *source.policy == *self.name && positions.contains_key(&source.position)
@@ -213,37 +203,76 @@ impl Comparison {
     }
 }
 
-fn difference(before: &Acl, after: &Acl, path: &str) -> Option<Change> {
-    let mut change = Change::default();
-    for capability in probe::grantable() {
-        let list = match [before, after].map(|acl| probe::on_example(acl, path, capability)) {
-            [None, Some(_)] => &mut change.gains,
-            [Some(_), None] => &mut change.loses,
-            [Some(old), Some(new)] if old.constraints != new.constraints => {
-                &mut change.conditions_change
+/// A pattern, followed by its overlaps with up to `rounds` of the others at a time.
+async fn subdivide(
+    reader: &mut Reader<'_>,
+    own: String,
+    others: &BTreeSet<String>,
+    rounds: usize,
+) -> Result<Vec<String>, Error> {
+    let (mut seen, mut parts, mut start) = (BTreeSet::from([own.clone()]), vec![own], 0);
+    for _ in 0..rounds {
+        let end = parts.len();
+        for index in start..end {
+            reader.step().await?;
+            let mut new: Vec<_> =
+                others.iter().flat_map(|other| pattern::overlaps(&parts[index], other)).collect();
+            new.retain(|part| seen.insert(part.clone()));
+            parts.extend(new);
+            if parts.len() > PARTS_MAX {
+                return Err(Error::invalid(format!(
+                    "a changed rule has more than {PARTS_MAX} overlaps with other rules; narrow it"
+                )));
             }
-            _ => continue,
-        };
-        list.push(capability.name());
+        }
+        start = end;
     }
-    (change != Change::default()).then_some(change)
+    Ok(parts)
 }
 
-/// The patterns of the rules that decide `path`, in the ACL and in those that restrict it.
-fn deciding(acl: &Acl, path: &str) -> Vec<String> {
-    // With `list`, a path that ends in a slash is also looked up without it.
-    layers(acl)
-        .filter_map(|acl| acl.deciding_rule(path, Capability::List))
-        .map(|rule| rule.pattern.text())
-        .collect()
+/// The changes between two ACLs.
+#[derive(Default)]
+struct Differences {
+    changes: BTreeMap<String, Change>,
+    /// The reported patterns, by capability and deciding rules.
+    reported: BTreeMap<(Capability, Vec<Option<String>>), Vec<String>>,
 }
 
-/// The part of `pattern` that has the same deciding rules as its example `path`.
-fn narrowed(pattern: &str, acls: [&Acl; 2], path: &str) -> String {
-    let rules = acls.into_iter().flat_map(|acl| deciding(acl, path));
-    rules.fold(pattern.to_owned(), |part, rule| pattern::intersect(&part, &rule).unwrap_or(part))
+impl Differences {
+    /// Compares the ACLs on `path`, which is an example of `part`.
+    fn check(&mut self, acls: [&Acl; 2], part: &str, path: &str, capability: Capability) {
+        let [old, new] =
+            acls.map(|acl| probe::on_example(acl, path, capability).map(|one| one.constraints));
+        let Some(path) = probe::request_path(path, capability).filter(|_| old != new) else {
+            return;
+        };
+        let deciding =
+            |acl: &Acl| acl.deciding_rule(&path, capability).map(|rule| rule.pattern.text());
+        let rules: Vec<_> = acls.into_iter().flat_map(layers).map(deciding).collect();
+        // The example stands only for the paths that the same rules decide.
+        let part = rules
+            .iter()
+            .flatten()
+            .fold(part.to_owned(), |part, rule| pattern::intersect(&part, rule).unwrap_or(part));
+        let reported = self.reported.entry((capability, rules)).or_default();
+        if reported.iter().any(|wider| pattern::overlaps(wider, &part).contains(&part)) {
+            return;
+        }
+        reported.push(part.clone());
+        let change =
+            self.changes.entry(part.clone()).or_insert(Change { path: part, ..Change::default() });
+        let list = match (old, new) {
+            (None, _) => &mut change.gains,
+            (_, None) => &mut change.loses,
+            _ => &mut change.conditions_change,
+        };
+        if !list.contains(&capability.name()) {
+            list.push(capability.name());
+        }
+    }
 }
 
+const PARTS_MAX: usize = 50_000;
 /// The most changes that are listed for one subject.
 const CHANGES_MAX: usize = 500;
 const KNOWN_MAX: usize = 32;

@@ -142,7 +142,7 @@ pub(crate) fn on_example<'a>(
 }
 
 /// The path as a request has it: only that of a LIST or SCAN ends in a slash.
-fn request_path(path: &str, capability: Capability) -> Option<Cow<'_, str>> {
+pub(crate) fn request_path(path: &str, capability: Capability) -> Option<Cow<'_, str>> {
     match (capability.lists(), path.ends_with('/')) {
         (true, false) => Some([path, "/"].concat().into()),
         (false, true) => None,

@@ -92,6 +92,9 @@ impl AdminPaths {
             for path in ["config", "config/client", "config/certificate/+"] {
                 add(path, Method::ConfigureAuth, Names::Any);
             }
+            if mount.kind == "userpass" {
+                add("users/+", Method::AssumeRole, Names::Roles);
+            }
             for directory in roles::DIRECTORIES {
                 add(&format!("{directory}+"), Method::WriteRole, Names::Any);
                 add(&format!("{directory}+/policies"), Method::WriteRole, Names::Any);
@@ -130,6 +133,7 @@ impl AdminPaths {
         );
         if let Some(mount) = self.mounts.find(&role.id).filter(|_| role.kind == Kind::Role) {
             paths.extend(CREDENTIALS.map(|suffix| format!("{}/{suffix}", role.id)));
+            paths.extend((mount.kind == "userpass").then(|| role.id.clone()));
             paths.retain(|path| {
                 roles::serves(reader, mount, Operation::Write, &path[mount.path.len()..])
             });
@@ -171,6 +175,9 @@ impl AdminPaths {
                 };
                 for path in paths {
                     reader.step().await?;
+                    if method == Method::AssumeRole && base.is_empty() && is_own(subject, &path) {
+                        continue;
+                    }
                     if let Some(mut grant) = self.check(reader, caller, acl, &path, method)? {
                         grant.path = [base, &path.replace(OTHER_NAME, "*")].concat();
                         found.insert(method, grant);
@@ -211,12 +218,25 @@ impl AdminPaths {
             probe.needs_sudo |= method == Method::CreateToken;
             if probe.route().is_some()
                 && let Some(permission) = probe.check(reader, self.namespace.id()?, acl)?
+                && !(method == Method::WriteRole
+                    && permission.constraints.iter().any(allows_only_password))
             {
                 return Ok(Some(Grant::new(path.into(), capability, permission, caller)));
             }
         }
         Ok(None)
     }
+}
+
+/// Whether the subject is the role whose credentials `path` issues.
+fn is_own(subject: &Subject, path: &str) -> bool {
+    path.strip_prefix(&subject.id).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Whether a constraint limits the write of a user to its password.
+fn allows_only_password(constraint: &Value) -> bool {
+    let allowed = constraint["allowed_parameters"].as_object();
+    allowed.is_some_and(|allowed| allowed.keys().all(|name| name == "password"))
 }
 
 /// The paths of `pattern` that name the subject's own policies or entity.

@@ -200,7 +200,10 @@ impl Evaluator {
             let mut all = BTreeSet::from([Assumed::new()]);
             for (_, reduced) in self.among(&policies).filter(|_| subject.is_collective()) {
                 for text in &reduced.templates {
-                    all.extend(paths.iter().filter_map(|path| template::solve(text, path)));
+                    for mut assumed in paths.iter().filter_map(|path| template::solve(text, path)) {
+                        assumed.retain(|selector, _| !subject.known.contains_key(selector));
+                        all.insert(assumed);
+                    }
                 }
                 let of_groups = reduced
                     .selectors
@@ -341,8 +344,8 @@ fn assume(
     let mut view = IdentityView { groups: groups.views(&direct), ..IdentityView::default() };
     for &selector in selectors {
         if let Some(field) = template::field(&mut view, selector) {
-            *field =
-                assumed.get(selector).cloned().unwrap_or_else(|| template::placeholder(selector));
+            let value = subject.known.get(selector).or_else(|| assumed.get(selector));
+            *field = value.cloned().unwrap_or_else(|| template::placeholder(selector));
         }
     }
     view

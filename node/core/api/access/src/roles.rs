@@ -62,10 +62,13 @@ async fn of_mount(reader: &mut Reader<'_>, mount: &MountRecord) -> Result<Vec<Su
             let path = [directory, &name].concat();
             let data = reader.get(mount, &path, &[]).await?;
             let id = [mount.path.as_str(), &path].concat();
-            let role = match has_mappings {
+            let mut role = match has_mappings {
                 true => login_role(id, &config, mapped_policies(reader, mount, &data).await?),
                 false => login_role(id, &data, Vec::new()),
             };
+            if mount.kind == "userpass" {
+                role.known.insert(format!("identity.entity.aliases.{}.name", mount.accessor), name);
+            }
             roles.push(charged(reader, role)?);
         }
     }

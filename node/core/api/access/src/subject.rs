@@ -8,6 +8,8 @@ use conclave_kernel::{Error, identity};
 use conclave_policy::IdentityView;
 use serde_json::{Value, json};
 
+use crate::template::Assumed;
+
 /// The names of the kinds in requests and responses.
 pub(crate) const KINDS: [&str; 4] = ["entity", "group", "role", "token"];
 
@@ -52,6 +54,8 @@ pub(crate) struct Subject {
     pub(crate) bound_cidrs: Vec<String>,
     /// Whether it is a token role whose tokens can be given an entity.
     pub(crate) assigns_entities: bool,
+    /// The identity values that every login with this role has.
+    pub(crate) known: Assumed,
     is_resolved: bool,
 }
 
@@ -68,6 +72,7 @@ impl Subject {
             inheriting: None,
             bound_cidrs: Vec::new(),
             assigns_entities: false,
+            known: Assumed::new(),
             is_resolved: false,
         }
     }

@@ -89,3 +89,27 @@ fn deleting_a_deny_policy_is_an_escalation_that_works() {
         .unwrap();
     assert!(bench.can_read(&fenced, "app"));
 }
+
+#[test]
+fn self_service_rules_give_a_user_nothing_of_another() {
+    let bench = bench();
+    let mounts = bench.read("sys/auth").unwrap();
+    let accessor = mounts["userpass/"]["accessor"].as_str().unwrap();
+    let name = format!("{{{{identity.entity.aliases.{accessor}.name}}}}");
+    let password = |user: &str| {
+        rule(&format!("auth/userpass/users/{user}"), "update")
+            .replace("] }", "]\nallowed_parameters = { password = [] }\n}")
+    };
+    bench.write_policy("own", &(rule(&format!("secret/data/{name}/*"), "read") + &password(&name)));
+    bench.write_policy("reset", &password("*"));
+    for (user, policies) in [("ann", "own"), ("bob", "own"), ("support", "reset")] {
+        let body = json!({"password": "correct-horse", "token_policies": policies});
+        bench.write(&format!("auth/userpass/users/{user}"), &body).unwrap();
+    }
+    let report = review(&bench, "who-can", &json!({"path": "secret/ann/key"}));
+    let user = |name: &str| subject(&report, &format!("auth/userpass/users/{name}"));
+    assert_eq!(user("ann")["grants"][0]["conditions"], json!([]));
+    assert_eq!(user("ann")["escalations"], json!([]));
+    assert!(user("bob").is_null());
+    assert_eq!(column(&user("support")["escalations"], "method"), ["assume_role"]);
+}

@@ -93,8 +93,10 @@ pub(crate) async fn list(cx: &mut Context<'_>, query: LastUseQuery) -> Result<Re
     let mut found = Vec::from_iter(mounted.map(|(object, &ms)| (ms, mounts.path(object))));
     found.retain(|(_, path)| selection.contains(path));
     found.sort();
+    let warnings = Vec::from_iter(found.is_empty().then(|| query::hint(&mounts, path)).flatten());
     let (truncated, wall) =
         (query::truncate(&mut found, limit), cx.kernel.wall_time(cx.call.now_ms));
     let view = |(ms, path)| json!({"path": path, "last_time": wall.format(ms)});
-    Response::json(&Page { window, truncated, entries: found.into_iter().map(view).collect() })
+    let page = Page { window, truncated, entries: found.into_iter().map(view).collect() };
+    Ok(Response { warnings, ..Response::json(&page)? })
 }

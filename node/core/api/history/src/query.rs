@@ -37,6 +37,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     kernel.require_feature_level(FEATURE_LEVEL, FEATURE)?;
     let (since_ms, limit) = (since_ms(cx, query.since.as_deref())?, limit(query.limit)?);
     let path = check_path(cx, &query.path)?;
+    let ancestors = visible_ancestors(cx)?;
     let reader = Reader::open(kernel).await?;
     let snapshot = reader.load(namespace).await?;
     let (selection, home) =
@@ -44,7 +45,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     let mut found = BTreeMap::<_, Span>::new();
     let visit = snapshot.segments.visit(|segment| {
         for activity in segment.activities {
-            let actor = Arc::new(visible(activity.actor, &home));
+            let actor = Arc::new(visible(activity.actor, &home, &ancestors));
             for Entry { access, span } in activity.entries {
                 let path = snapshot.mounts.path(&access.object);
                 if selection.contains(&path) {
@@ -55,6 +56,7 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
         }
     });
     visit.await?;
+    let warnings = Vec::from_iter(found.is_empty().then(|| hint(&snapshot.mounts, path)).flatten());
     let mut found = Vec::from_iter(found);
     found.retain(|(_, span)| span.last_ms >= since_ms.max(snapshot.expired_ms));
     found.sort_by_key(|(_, span)| Reverse(span.last_ms));
@@ -81,13 +83,41 @@ pub(crate) async fn history(cx: &mut Context<'_>, query: HistoryQuery) -> Result
     .await?;
     let evicted = snapshot.head.evicted;
     let window = snapshot.window(since_ms, evicted.uses_ms.max(evicted.changes_ms));
-    Response::json(&Page { window, truncated, entries })
+    Ok(Response { warnings, ..Response::json(&Page { window, truncated, entries })? })
 }
 
-/// Hides the identity of another namespace's token.
-fn visible(actor: Actor, home: &[u8]) -> Actor {
+/// Why a path may have selected nothing, so that a mistake does not pass for an unread secret.
+pub(crate) fn hint(mounts: &Mounts, path: &str) -> Option<String> {
+    let hint = match mounts.split(&format!("{path}/")) {
+        _ if matches!(path, "" | "auth/") => return None,
+        None => "'path' is not in any mount; check its spelling and the namespace",
+        Some((_, rest)) if rest.is_empty() || path.ends_with('/') => return None,
+        Some(_) => "'path' was matched exactly, without wildcards; end a folder with a slash",
+    };
+    Some(hint.to_owned())
+}
+
+/// The stored IDs of the ancestors in which the caller may also read the history.
+fn visible_ancestors(cx: &mut Context<'_>) -> Result<Vec<Vec<u8>>, Error> {
+    let (table, top) = (cx.kernel.namespaces.at(cx.tx)?, cx.caller()?.record.namespace()?);
+    let (mut namespace, mut visible) = (cx.call.location.namespace.clone(), Vec::new());
+    while !namespace.is_root() && namespace.id()? != top {
+        namespace = table.by_id(namespace.parent()?).cloned().unwrap_or_default();
+        if cx.call.is_allowed_in(cx.kernel, &namespace.path) {
+            visible.push(namespaces::stored_id(namespace.id()?));
+        }
+    }
+    Ok(visible)
+}
+
+/// Hides the identity of a token whose namespace is neither `home` nor one of `ancestors`.
+fn visible(actor: Actor, home: &[u8], ancestors: &[Vec<u8>]) -> Actor {
     let name = match () {
         () if actor.digest.iter().all(|&byte| byte == 0) => "(no token)",
+        () if ancestors.contains(&actor.namespace) => {
+            let display_name = format!("{} (parent namespace)", actor.display_name);
+            return Actor { display_name, ..actor };
+        }
         () if actor.namespace != home => "(parent namespace)",
         () => return actor,
     };

@@ -69,7 +69,12 @@ struct Reads {
 }
 
 impl Report {
-    async fn add(&mut self, Part { scope, credentials, accesses }: Part<'_>) {
+    async fn add(&mut self, Part { scope, credentials, accesses, logins }: Part<'_>) {
+        for (role, entity) in logins {
+            let action =
+                format!("Run a report for entity {entity}: it logged in after the change.");
+            self.by_hand(&scope.path(&role), &action);
+        }
         let (mut secrets, mut others) = (BTreeMap::<_, Reads>::new(), BTreeMap::<_, Span>::new());
         for (access, span) in accesses {
             let path = scope.path(&access.object);

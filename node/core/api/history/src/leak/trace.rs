@@ -10,7 +10,7 @@ use super::scope::Scope;
 use super::subject::Subject;
 use crate::coverage::Window;
 use crate::journal::{Segments, yield_now};
-use crate::record::{Access, Actor, Credential, Entry, Kind, Span};
+use crate::record::{Access, Action, Activity, Actor, Credential, Entry, Kind, Object, Span};
 use crate::snapshot::Reader;
 
 pub(super) struct Trace<'a> {
@@ -28,6 +28,8 @@ pub(super) struct Part<'a> {
     /// In the order of their revocation.
     pub(super) credentials: Vec<Found>,
     pub(super) accesses: BTreeMap<Access, Span>,
+    /// The roles and users that the leak changed, with each entity that has logged in since.
+    pub(super) logins: BTreeSet<(Object, String)>,
 }
 
 impl<'a> Trace<'a> {
@@ -89,7 +91,8 @@ impl<'a> Tracer<'a, '_> {
         let (accesses, evicted) = (self.accesses(history).await?, snapshot.head.evicted);
         let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
         let window = snapshot.window(self.subject.needed_ms(), evicted_ms);
-        Ok((Part { scope, credentials, accesses }, window))
+        let logins = self.logins(history, &accesses).await?;
+        Ok((Part { scope, credentials, accesses, logins }, window))
     }
 
     async fn credentials(
@@ -154,6 +157,54 @@ impl<'a> Tracer<'a, '_> {
         visit.await?;
         accesses.retain(|_, span| span.last_ms >= self.subject.since_ms);
         Ok(accesses)
+    }
+
+    /// These logins may be the intruder's or the owner's, so they are reported and not followed.
+    async fn logins(
+        &self,
+        history: &Segments,
+        accesses: &BTreeMap<Access, Span>,
+    ) -> Result<BTreeSet<(Object, String)>, Error> {
+        // A setting such as `users/ada/password` belongs to its user.
+        let role = |object: &Object| {
+            let segments = if object.path.starts_with("map/") { 3 } else { 2 };
+            let path = Vec::from_iter(object.path.split('/').take(segments)).join("/");
+            (object.mount.clone(), path.to_lowercase())
+        };
+        let (mut changed, mut logins) = (BTreeMap::new(), BTreeSet::new());
+        for (access, span) in accesses {
+            if access.action() == Action::Write && access.object.mount_path.starts_with("auth/") {
+                let first_ms = changed.entry(role(&access.object)).or_insert(span.first_ms);
+                *first_ms = span.first_ms.min(*first_ms);
+            }
+        }
+        if changed.is_empty() {
+            return Ok(logins);
+        }
+        let visit = history.visit(|segment| {
+            for Activity { actor, entries } in segment.activities {
+                // A login is recorded with an entity and without an accessor.
+                if actor.entity_id.is_empty()
+                    || !actor.accessor.is_empty()
+                    || self.is_compromised(&actor)
+                {
+                    continue;
+                }
+                for Entry { access, span } in entries {
+                    let key = role(&access.object);
+                    if access.action() == Action::Use
+                        && changed.get(&key).is_some_and(|ms| span.last_ms >= *ms)
+                    {
+                        logins.insert((
+                            Object { path: key.1, ..access.object },
+                            actor.entity_id.clone(),
+                        ));
+                    }
+                }
+            }
+        });
+        visit.await?;
+        Ok(logins)
     }
 
     fn is_compromised(&self, actor: &Actor) -> bool {

@@ -197,3 +197,21 @@ fn a_caller_needs_sudo_on_each_path_and_cannot_revoke_itself() {
     bench.get_as(&responder, "sys/access/last-use").unwrap_err();
     assert!(bench.is_valid_token(&leaked));
 }
+
+#[test]
+fn a_login_with_a_password_that_the_intruder_set_is_reported() {
+    let bench = bench();
+    let (leaked, body) = (token(&bench), json!({"password": "correct-horse"}));
+    bench.write("sys/auth/userpass", &json!({"type": "userpass"})).unwrap();
+    bench.write("auth/userpass/users/ada", &body).unwrap();
+    let login = parsed(bench.post("auth/userpass/login/ada", &body).unwrap().auth);
+    let is_reported = || {
+        let report = bench.write(REPORT, &json!({"token": leaked})).unwrap();
+        report["manual"].to_string().contains(login["entity_id"].as_str().unwrap())
+    };
+    bench.wait_ms(1000);
+    bench.post_as(&leaked, "auth/userpass/users/Ada/password", &body).unwrap();
+    assert!(!is_reported());
+    bench.post("auth/userpass/login/ada", &body).unwrap();
+    assert!(is_reported());
+}

@@ -19,7 +19,22 @@ fn a_namespace_sees_neither_the_paths_nor_the_tokens_of_another() {
     bench.get_as(&token, "secret/data/a").unwrap();
     let found = query(&bench, "team/sys/access/history", &[("path", "/")]).unwrap();
     assert_eq!(rows(&found["entries"], "path"), ["kv/plan", "kv/plan", "sys/mounts/kv"]);
-    assert_eq!(rows(&found["entries"], "display_name accessor"), ["(parent namespace) "; 3]);
+    assert!(
+        rows(&found["entries"], "display_name").contains(&"token-build (parent namespace)".into())
+    );
+
+    bench.write("team/sys/policies/acl/all", &json!({"policy": ALL})).unwrap();
+    let tenant = bench.post("team/auth/token/create", &json!({"policies": ["all"]})).unwrap();
+    bench.write_policy("below", r#"path "team/*" { capabilities = ["read"] }"#);
+    for caller in
+        [client_token(&parsed(tenant.auth)), bench.create_token(&json!({"policies": ["below"]}))]
+    {
+        let mut request =
+            bench.query_request(Operation::Read, "team/sys/access/history", &[("path", "kv/")]);
+        request.token = Some(conclave_kernel::Token::new(caller));
+        let found = parsed(bench.send(&request).unwrap().data);
+        assert_eq!(rows(&found["entries"], "display_name accessor"), ["(parent namespace) "; 2]);
+    }
     assert_eq!(last_uses(&bench), ["secret/a"]);
     query(&bench, "sys/access/history", &[("path", "team/kv/plan")]).unwrap_err();
     bench.write(&format!("team/{REVOKE}"), &json!({"token": token})).unwrap_err();

@@ -130,3 +130,19 @@ fn bad_input_is_refused_with_the_name_of_its_field() {
         check(bench.write(CONFIG, &json!({field: 1})), field);
     }
 }
+
+#[test]
+fn a_path_that_may_be_a_mistake_gets_a_warning() {
+    let bench = bench();
+    put(&bench, "ci/db", json!({"password": "x"}));
+    bench.read("secret/data/ci/db").unwrap();
+    for route in ["sys/access/history", "sys/access/last-use"] {
+        for (path, warnings) in
+            [("secret/ci", 1), ("secret/*", 1), ("missing/", 1), ("secret/ci/db", 0), ("kv", 0)]
+        {
+            let response =
+                bench.send(&bench.query_request(Operation::Read, route, &[("path", path)]));
+            assert_eq!(response.unwrap().warnings.len(), warnings, "{route} {path}");
+        }
+    }
+}

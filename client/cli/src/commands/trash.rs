@@ -193,7 +193,18 @@ fn unsupported() -> Failure {
 
 const CONFIG: &str = "sys/config/trash";
 
-const KINDS: [&str; 8] =
-    ["mount", "auth", "namespace", "policy", "kv-v1", "kv-v2", "kv-v2-version", "transit-key"];
+const KINDS: [&str; 11] = [
+    "mount",
+    "auth",
+    "namespace",
+    "policy",
+    "kv-v1",
+    "kv-v2",
+    "kv-v2-version",
+    "transit-key",
+    "ca",
+    "connection",
+    "role",
+];
 
 const OFF: &str = "The trash is off. Turn it on with: conclave trash config -retention=7d\n";

@@ -12,7 +12,7 @@ use crate::fields::{ScheduleFields, Statements, update};
 use crate::pool::Pool;
 use crate::records::{Connection, connection_row};
 use crate::warnings::Warnings;
-use crate::{plugin, root_rotation};
+use crate::{plugin, root_rotation, trash};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct WriteRequest {
@@ -176,7 +176,7 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     if cx.storage().contains(&connection_row(name))? {
         cx.release_connection(name).await?;
     }
-    cx.delete(&connection_row(name))?;
+    trash::delete(&mut cx, &connection_row(name))?;
     cx.cancel(&root_rotation::job(name))
 }
 

@@ -22,6 +22,7 @@ pub mod import;
 mod roles;
 mod root_rotation;
 mod static_roles;
+mod trash;
 mod undone;
 
 mod account;
@@ -77,6 +78,7 @@ pub fn engine() -> Router {
         .job("rotate-root/:name", root_rotation::run)
         .job("rotate-role/:name", static_roles::run)
         .with_undone_changes(undone::rotations)
+        .with_trash(&trash::Deleted)
         .on_renew(credentials::renew)
         .on_revoke(credentials::revoke)
         .with_credential(credentials::describe)

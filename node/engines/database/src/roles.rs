@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::driver::Action;
 use crate::fields::{self, CredentialFields, Statements, update};
 use crate::records::{Connection, Role, connection_row, role_row, static_role_row};
+use crate::trash;
 use crate::warnings::Warnings;
 
 #[derive(Deserialize, JsonSchema)]
@@ -97,5 +98,6 @@ pub(crate) async fn write(
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
-    cx.delete(&role_row(cx.param("name")))
+    let row = role_row(cx.param("name"));
+    trash::delete(&mut cx, &row)
 }

@@ -13,6 +13,7 @@ use crate::driver::{Action, FailureKind};
 use crate::fields::{self, CredentialFields, ScheduleFields, Statements, update};
 use crate::pool::Pool;
 use crate::records::{Account, Connection, StaticRole, connection_row, role_row, static_role_row};
+use crate::trash;
 use crate::warnings::Warnings;
 
 #[derive(Deserialize, JsonSchema)]
@@ -146,7 +147,7 @@ pub(crate) async fn write(
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("name");
-    cx.delete(&static_role_row(name))?;
+    trash::delete(&mut cx, &static_role_row(name))?;
     cx.cancel(&job(name))
 }
 

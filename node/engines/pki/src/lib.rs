@@ -24,6 +24,7 @@ mod acme;
 mod crl;
 mod gauges;
 mod tidy;
+mod trash;
 
 mod error;
 mod fields;
@@ -50,6 +51,7 @@ pub fn engine() -> Router {
         .serving(routes::config::routes())
         .serving(routes::tidy::routes())
         .serving(acme::routes())
+        .with_trash(&trash::Deleted)
         .on_local_revoke(routes::revoke::lease)
         .with_credential(|lease| Some(routes::revoke::serial_of(lease)))
         .with_undone_changes(store::revocations::undone)

@@ -10,8 +10,8 @@ use serde_json::json;
 use ssh_key::PublicKey;
 use zeroize::Zeroize;
 
-use crate::issuers;
 use crate::keys::{self, internal};
+use crate::{issuers, trash};
 
 pub(crate) const ROW: &str = "config/ca";
 
@@ -83,7 +83,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: CaRequest) -> Result<Respon
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
-    cx.delete(ROW)
+    trash::delete(&mut cx, trash::CA, ROW)
 }
 
 impl CaRequest {

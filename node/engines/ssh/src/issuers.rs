@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use crate::ca::{self, Authority, CaRecord, CaRequest};
+use crate::trash;
 
 /// The level that introduced issuers and the roles' `issuer_ref`.
 pub(crate) const FEATURE_LEVEL: u32 = 3;
@@ -95,7 +96,7 @@ pub(crate) async fn rename(
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let reference = cx.param("issuer_ref");
-    find(&mut cx, reference)?.map_or(Ok(()), |(row, _)| cx.delete(&row))
+    find(&mut cx, reference)?.map_or(Ok(()), |(row, _)| trash::delete(&mut cx, trash::CA, &row))
 }
 
 pub(crate) async fn read_config(mut cx: Context<'_>) -> Result<Json<IssuersConfig>, EngineError> {
@@ -178,7 +179,7 @@ fn load_record(cx: &mut Context<'_>, reference: &str) -> Result<(String, CaRecor
     Ok((row, record))
 }
 
-fn check_name(cx: &mut Context<'_>, name: &str) -> Result<(), EngineError> {
+pub(crate) fn check_name(cx: &mut Context<'_>, name: &str) -> Result<(), EngineError> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     let problem = if name.is_empty() {
         return Ok(());

@@ -6,6 +6,7 @@
 mod ca;
 mod issuers;
 mod roles;
+mod trash;
 
 pub mod import;
 mod otp;
@@ -59,6 +60,7 @@ pub fn engine() -> Router {
             get("config/issuers", "Read the default issuer's ID.", issuers::read_config),
             post("config/issuers", "Set the default issuer.", issuers::write_config),
         ])
+        .with_trash(&trash::Deleted)
         .on_local_revoke(otp::revoke)
 }
 

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
+use crate::trash;
 use crate::{entries, fields, issuers, options, otp, whole_seconds};
 
 /// The constraints on certificates or one-time passwords. Durations are in seconds.
@@ -212,7 +213,7 @@ pub(crate) async fn write(mut cx: Context<'_>, mut role: Role) -> Result<Respons
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
     let name = cx.param("role");
     otp::forget_role(&mut cx, name)?;
-    cx.delete(&row(name))
+    trash::delete(&mut cx, trash::ROLE, &row(name))
 }
 
 /// This engine never had the dynamic mode, so there are no such keys.

@@ -4,6 +4,7 @@
 //! and issuing checks one revision to know that its parsed copy is current.
 
 pub(crate) mod chain;
+pub(crate) mod deleted;
 mod issuer;
 mod path;
 mod record;

@@ -57,7 +57,7 @@ pub(crate) struct KeyRecord {
     #[prost(string, tag = "2")]
     pub(crate) name: String,
     #[prost(bytes = "vec", tag = "3")]
-    public_key: Vec<u8>,
+    pub(super) public_key: Vec<u8>,
 }
 
 #[derive(Message, ZeroizeOnDrop)]
@@ -183,12 +183,12 @@ impl CatalogRecord {
         Ok(record)
     }
 
-    pub(crate) fn remove_key(&mut self, cx: &mut Context<'_>, id: &str) -> Result<()> {
+    /// Leaves the private key to [`deleted::save`](super::deleted::save).
+    pub(crate) fn remove_key(&mut self, id: &str) {
         self.keys.retain(|key| key.id != id);
         if self.default_key == id {
             self.default_key.clear();
         }
-        cx.delete(&key_row(id))
     }
 
     pub(crate) fn add_issuer(

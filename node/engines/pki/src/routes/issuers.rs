@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::catalog::chain::CHAIN_MAX;
 use crate::catalog::{CRL_SIGNING, ISSUING, OCSP_SIGNING, READ_ONLY};
-use crate::catalog::{Catalog, Issuer, IssuerRecord, IssuerSettings, IssuerUpdate};
+use crate::catalog::{Catalog, Issuer, IssuerRecord, IssuerSettings, IssuerUpdate, deleted};
 use crate::error::{Result, ensure, gone, invalid};
 use crate::fields::{listing, warning};
 use crate::store::revocations;
@@ -148,7 +148,7 @@ async fn remove(mut cx: Context<'_>) -> Result<Response> {
     let Ok(issuer) = catalog.issuer(cx.param("issuer_ref")) else { return Ok(Response::empty()) };
     let mut record = catalog.record.clone();
     record.remove_issuer(&issuer.record.id);
-    Catalog::save(&mut cx, &record)?;
+    deleted::save(&mut cx, &record)?;
     if issuer.record.id == catalog.record.default_issuer {
         return Ok(warning("the default issuer was deleted; set another in config/issuers"));
     }
@@ -159,9 +159,8 @@ async fn remove_all(mut cx: Context<'_>) -> Result<Response> {
     let mut catalog = Catalog::edit(&mut cx)?;
     catalog.issuers.clear();
     catalog.default_issuer.clear();
-    for key in catalog.keys.clone() {
-        catalog.remove_key(&mut cx, &key.id)?;
-    }
-    Catalog::save(&mut cx, &catalog)?;
+    catalog.keys.clear();
+    catalog.default_key.clear();
+    deleted::save(&mut cx, &catalog)?;
     Ok(warning("all issuers and keys of the mount were deleted"))
 }

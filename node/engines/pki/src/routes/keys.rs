@@ -153,6 +153,6 @@ async fn remove(mut cx: Context<'_>) -> Result<()> {
         return Err(invalid!("the key is in use by issuer {}", issuer.record.id));
     }
     let mut record = catalog.record.clone();
-    record.remove_key(&mut cx, &key.id)?;
-    Catalog::save(&mut cx, &record)
+    record.remove_key(&key.id);
+    catalog::deleted::save(&mut cx, &record)
 }

@@ -54,5 +54,9 @@ async fn write(mut cx: Context<'_>, body: RoleUpdate) -> Result<Reply<Role>> {
 }
 
 async fn remove(mut cx: Context<'_>) -> Result<()> {
-    cx.delete(&Role::row(cx.param("name")))
+    let row = Role::row(cx.param("name"));
+    if let Some(role) = cx.storage().get(&row)? {
+        cx.storage().keep_deleted("role", &row, role.value)?;
+    }
+    cx.delete(&row)
 }

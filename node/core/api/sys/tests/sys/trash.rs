@@ -1,6 +1,7 @@
 //! The trash: retention, listing and authorization.
 
 mod containers;
+mod engines;
 mod items;
 
 use std::sync::Arc;

@@ -1,0 +1,83 @@
+//! The CAs, connections and roles that Terraform deletes before their mount.
+
+use super::*;
+
+fn mounted(engine: conclave_mount::Router, kind: &str) -> Bench {
+    let bench = Bench::new().with_engine(Arc::new(engine));
+    post(&bench, "sys/config/trash", json!({"retention": "7d"}));
+    post(&bench, "sys/mounts/m", json!({"type": kind}));
+    bench
+}
+
+/// Deletes the objects and then their mount, restores it, and compares them.
+fn destroy_and_restore(bench: &Bench, objects: &[&str]) {
+    let read = || Vec::from_iter(objects.iter().map(|path| bench.read(path).unwrap()));
+    let before = read();
+    for path in objects.iter().chain(&["sys/mounts/m"]) {
+        bench.delete(path).unwrap();
+    }
+    assert_eq!(restore(bench, "m").unwrap()["contents_restored"], objects.len());
+    assert_eq!(read(), before);
+}
+
+fn generate_root(bench: &Bench) -> Value {
+    let body = json!({"common_name": "root", "key_type": "ec", "ttl": "24h"});
+    post(bench, "m/root/generate/internal", body)
+}
+
+#[test]
+fn a_restored_pki_mount_issues_from_the_same_ca() {
+    let bench = mounted(conclave_pki::engine(), "pki");
+    let root = generate_root(&bench);
+    post(&bench, "m/roles/web", json!({"allow_any_name": true, "key_type": "ec", "ttl": "1h"}));
+    destroy_and_restore(&bench, &["m/roles/web", "m/issuer/default", "m/key/default"]);
+    let issued = post(&bench, "m/issue/web", json!({"common_name": "example.com"}));
+    assert_eq!(issued["issuing_ca"], root["certificate"]);
+}
+
+#[test]
+fn a_restored_ca_leaves_a_newer_default_and_its_purge_needs_sudo() {
+    let bench = mounted(conclave_pki::engine(), "pki");
+    generate_root(&bench);
+    bench.delete("m/root").unwrap();
+    let newer = generate_root(&bench);
+    restore(&bench, "m/root").unwrap();
+    assert_eq!(bench.keys("m/issuers/").len(), 2);
+    assert_eq!(bench.read("m/config/issuers").unwrap()["default"], newer["issuer_id"]);
+
+    bench.delete("m/root").unwrap();
+    for (capabilities, is_allowed) in [("delete", false), ("delete sudo", true)] {
+        let token = token_with(&bench, &[("sys/trash/*", "update"), ("m/root", capabilities)]);
+        bench.post_as(&token, "sys/trash/restore/m/root", &json!({})).unwrap_err();
+        assert_eq!(bench.post_as(&token, "sys/trash/purge/m/root", &json!({})).is_ok(), is_allowed);
+    }
+    restore(&bench, "m/root").unwrap_err();
+}
+
+#[test]
+fn a_restored_ssh_mount_has_its_keys_and_overwrites_none() {
+    let bench = mounted(conclave_ssh::engine(), "ssh");
+    for path in ["m/config/ca", "m/issuers/import/next"] {
+        post(&bench, path, json!({"key_type": "ed25519"}));
+    }
+    post(&bench, "m/roles/ops", json!({"key_type": "ca", "allow_user_certificates": true}));
+    destroy_and_restore(&bench, &["m/roles/ops", "m/issuer/next", "m/config/ca"]);
+    bench.delete("m/config/ca").unwrap();
+    post(&bench, "m/config/ca", json!({"key_type": "ed25519"}));
+    assert_eq!(restore(&bench, "m/config/ca").unwrap_err().code, ErrorCode::InvalidRequest);
+}
+
+#[test]
+fn a_restored_database_mount_has_its_passwords() {
+    let bench = mounted(conclave_database::engine(), "database");
+    let connection = json!({"plugin_name": "postgresql-database-plugin", "allowed_roles": "*",
+        "connection_url": "postgres://{{username}}:{{password}}@db.invalid/app",
+        "username": "admin", "password": "secret", "verify_connection": false});
+    post(&bench, "m/config/pg", connection);
+    post(&bench, "m/roles/web", json!({"db_name": "pg", "creation_statements": "SELECT 1"}));
+    let role = json!({"db_name": "pg", "username": "app", "rotation_period": "24h",
+        "skip_import_rotation": true, "password": "kept"});
+    post(&bench, "m/static-roles/app", role);
+    destroy_and_restore(&bench, &["m/static-roles/app", "m/roles/web", "m/config/pg"]);
+    assert_eq!(bench.read("m/static-creds/app").unwrap()["password"], "kept");
+}

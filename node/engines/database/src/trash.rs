@@ -1,0 +1,65 @@
+//! Deleted connections and roles, which may have the only copy of a rotated password. An item's
+//! name is both its row and its API path.
+
+use conclave_mount::trash::{Action, Item, Permission, Trash};
+use conclave_mount::{Context, EngineError, MountOptions};
+
+use crate::fields::check_name_is_free;
+use crate::records::{Connection, Role, StaticRole, role_row, static_role_row};
+use crate::{root_rotation, static_roles};
+
+/// Moves a row to the trash, or erases it if the trash is off.
+pub(crate) fn delete(cx: &mut Context<'_>, row: &str) -> Result<(), EngineError> {
+    let kind = if row.starts_with("config/") { "connection" } else { "role" };
+    if let Some(entry) = cx.storage().get(row)? {
+        cx.storage().keep_deleted(kind, row, entry.value)?;
+    }
+    cx.delete(row)
+}
+
+pub(crate) struct Deleted;
+
+impl Trash for Deleted {
+    fn permissions(&self, _: &MountOptions, item: &Item<'_>, action: Action) -> Vec<Permission> {
+        let capability = match action {
+            Action::Restore => "create",
+            Action::Rename => "read",
+            _ => "delete",
+        };
+        vec![Permission::new(capability, "", item.name)]
+    }
+
+    fn restore(&self, cx: &mut Context<'_>, item: &Item<'_>, row: &str) -> Result<(), EngineError> {
+        let kind = item.kind;
+        if row != item.name {
+            return Err(EngineError::invalid(format!("a {kind} cannot be renamed; omit 'to'")));
+        }
+        if cx.storage().contains(row)? {
+            return Err(EngineError::invalid(format!(
+                "a {kind} exists at this path; delete it first"
+            )));
+        }
+        match row.split_once('/').unwrap_or_default() {
+            ("config", name) => {
+                let connection: Connection = item.load(cx.storage())?;
+                connection.account.plan(cx, &root_rotation::job(name))?;
+                cx.store(row, &connection)
+            }
+            ("static-roles", name) => {
+                check_name_is_free(cx, &role_row(name))?;
+                let role: StaticRole = item.load(cx.storage())?;
+                role.account.plan(cx, &static_roles::job(name))?;
+                cx.store(row, &role)
+            }
+            (_, name) => {
+                check_name_is_free(cx, &static_role_row(name))?;
+                let role: Role = item.load(cx.storage())?;
+                cx.store(row, &role)
+            }
+        }
+    }
+
+    fn expire(&self, _: &mut Context<'_>, _: &Item<'_>) -> Result<(), EngineError> {
+        Ok(())
+    }
+}

@@ -77,6 +77,22 @@ fn diverge(old: &Api) -> BTreeSet<String> {
 }
 
 #[test]
+fn a_replica_with_local_reads_is_promoted() {
+    let local = json!({"local_reads": {"max_staleness": "2s", "outage_allowance": "1h"}});
+    let mut cluster =
+        Regions::builder().voters("east", 1).replicas("west", 1).configure("west", local).start();
+    let west = cluster.api("west");
+    put(&west, "before");
+    wait_until_applied(&west, &cluster.api("east"));
+    cluster.kill("east");
+    wait_for_plan(&west, 1);
+    let (one, two) = (&cluster.shares[0], &cluster.shares[1]);
+    run(&mut cluster.cli("west", &["operator", "region", "promote", one, two]));
+    put(&west, "after");
+    west.retry("GET", "secret/data/before", Value::Null);
+}
+
+#[test]
 fn two_operators_at_once_cause_one_promotion() {
     let mut cluster =
         Regions::builder().voters("east", 2).tiebreaker("east").replicas("west", 2).start();

@@ -44,7 +44,7 @@ impl Service for Node {
         hangup: Hangup,
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<Response, Error>> {
-        match &self.local_reads {
+        match self.local_reads.as_ref().filter(|_| !Promoter::serves(&request)) {
             Some(local) if self.base.check_not_initializing().is_ok() => {
                 Box::pin(self.forwarder.dispatch_with(local, request, hangup, consistency))
             }

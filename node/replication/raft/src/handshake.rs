@@ -327,7 +327,8 @@ pub(crate) fn fenced(node_id: u64, epoch: u64) -> Quarantined {
         text: format!(
             "node {node_id} reports that this node is no longer a member (epoch {epoch}): it was \
              removed, or the cluster was recovered without it. Run `conclaved rejoin --config \
-             FILE` to move its data aside and join again"
+             FILE` to move its data aside and join again; after a forced promotion, it does so by \
+             itself"
         ),
     }
 }

@@ -53,6 +53,7 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
     let health = third.wait_for_status("sys/health?standbyok=true", 472);
     assert!(health["sealed"] == true && health["tiebreaker"] == true);
     third.wait_for_status("sys/health?tiebreakercode=200", 200);
+    assert!(third.wait_for_status("secret/data/app", 503).to_string().contains("tiebreaker"));
     let key = cluster.shares[0].clone();
     for (path, body) in [
         ("sys/unseal", json!({"key": key})),

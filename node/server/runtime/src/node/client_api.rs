@@ -3,7 +3,9 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use conclave_core::{Access, Error, Pause, RateLimitStatus, Request, Response, Token, WatchStream};
+use conclave_core::{
+    Access, Error, ErrorCode, Pause, RateLimitStatus, Request, Response, Token, WatchStream,
+};
 use conclave_gateway::{
     Consistency, Hangup, InitRequest, InitResponse, JoinRequest, NodeStatus, Service, SnapshotBytes,
 };
@@ -14,6 +16,7 @@ use zeroize::Zeroizing;
 
 use super::Node;
 use crate::audit::fields;
+use crate::errors::{sealed, tiebreaker};
 use crate::phase::Phase;
 use crate::promotion::Promoter;
 
@@ -27,7 +30,7 @@ impl Service for Node {
         request: Request,
         hangup: Hangup,
     ) -> BoxFuture<'_, Result<Response, Error>> {
-        match self.base.check_not_initializing() {
+        match self.check_may_serve(&request) {
             Ok(()) if Promoter::serves(&request) => Box::pin(self.promoter.serve_client(request)),
             Ok(()) => self.forwarder.dispatch(request, hangup),
             Err(error) => Box::pin(async { Err(error) }),
@@ -45,7 +48,7 @@ impl Service for Node {
         consistency: Consistency,
     ) -> BoxFuture<'_, Result<Response, Error>> {
         match self.local_reads.as_ref().filter(|_| !Promoter::serves(&request)) {
-            Some(local) if self.base.check_not_initializing().is_ok() => {
+            Some(local) if self.check_may_serve(&request).is_ok() => {
                 Box::pin(self.forwarder.dispatch_with(local, request, hangup, consistency))
             }
             _ => self.call_detached(request, hangup),
@@ -188,6 +191,20 @@ impl Service for Node {
 }
 
 impl Node {
+    /// Refuses a request for a reason that the phase alone would misreport.
+    fn check_may_serve(&self, request: &Request) -> Result<(), Error> {
+        self.base.check_not_initializing()?;
+        match self.base.phase() {
+            // It has found its cluster and waits for key shares, so it must not be initialized.
+            Phase::Uninitialized if self.joiner.pending_record().is_some() => Err(sealed()),
+            // The code makes clients try another node.
+            Phase::Sealed(_) if self.base.is_tiebreaker() && !Promoter::serves(request) => {
+                Err(Error::new(ErrorCode::Sealed, tiebreaker().message))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Serves and audits `sys/unseal`. An uninitialized node uses the share to join a cluster, and
     /// any other node to unseal.
     async fn submit_share(

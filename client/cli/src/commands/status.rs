@@ -4,6 +4,7 @@ use clap::Args;
 use conclave_sdk::{Error, NodeStatus, Paused};
 use serde_json::{Value, json};
 
+use super::operator::last_view::warn_without_quorum;
 use crate::{Context, Failure, Format, Output, exit, output, response};
 
 #[derive(Debug, Args)]
@@ -32,7 +33,15 @@ impl Status {
         })?;
         status.version = context.style.version_of_node(status.version);
         let paused = paused.as_ref();
-        let Some(field) = &self.field else { return Ok(render_with(&status, paused, format)) };
+        let Some(field) = &self.field else {
+            let shown = render_with(&status, paused, format);
+            let shows_leader = format.is_table() && status.leader_id != 0;
+            return Ok(if shows_leader {
+                warn_without_quorum(context, shown).await
+            } else {
+                shown
+            });
+        };
         let mut document = document(&status, paused);
         document["paused"] = paused.is_some().into();
         let shown = response::one_field(format, document.get(field).cloned(), field)?;

@@ -86,6 +86,12 @@ fn a_replica_with_local_reads_is_promoted() {
     wait_until_applied(&west, &cluster.api("east"));
     cluster.kill("east");
     wait_for_plan(&west, 1);
+    for command in [&["status"][..], &["operator", "members"], &["operator", "region", "status"]] {
+        wait_until("the command reports the lost quorum", || {
+            let output = cluster.cli("west", command).output().unwrap();
+            String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).contains("No quorum")
+        });
+    }
     let (one, two) = (&cluster.shares[0], &cluster.shares[1]);
     run(&mut cluster.cli("west", &["operator", "region", "promote", one, two]));
     put(&west, "after");
@@ -206,6 +212,8 @@ fn unseal_shares_promote_a_node_that_lost_power_and_readmit_the_old_voter() {
     old.wait_for_log("joins the promoted cluster");
     old.start().unwrap();
     old.wait_until_listening();
+    old.api.wait_for("sys/seal-status", |status| status["t"] == 1);
+    old.api.wait_for_status("secret/data/before", 503);
     old.api.expect(400, "PUT", "sys/init", json!({"secret_shares": 1, "secret_threshold": 1}));
     old.unseal(&[rekeyed["keys"][0].as_str().unwrap().to_owned()]);
     assert_eq!(Vec::from_iter(wait_for_reports(&api, 1)), ["write secret/lost"]);

@@ -79,10 +79,10 @@ fn a_region_that_is_cut_off_shows_its_lag_and_its_last_view() {
     east.expect(400, "POST", SWITCH, json!({"region": "west", "force": true}));
 
     // A node that restarts without a quorum is still sealed.
-    for _ in ["unsealed", "starting"] {
+    for command in [&members[..], &members, &["operator", "region", "status"]] {
         wait_until("the last view", || {
             let output =
-                cluster.cli("west", &members).env("VAULT_MAX_RETRIES", "0").output().unwrap();
+                cluster.cli("west", command).env("VAULT_MAX_RETRIES", "0").output().unwrap();
             let text = String::from_utf8(output.stdout).unwrap();
             assert_eq!(output.status.code(), Some(2), "{text}");
             text.contains("last view of west-1") && text.contains("Voters reachable: 0 of 1")

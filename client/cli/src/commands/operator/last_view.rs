@@ -1,4 +1,4 @@
-//! What `conclave operator members` shows without a quorum: one node's last view of the members.
+//! What the status commands show without a quorum: one node's last view of the members.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,6 +8,24 @@ use serde_json::{Value, json};
 use super::autopilot::label;
 use crate::commands::monitor::sleep;
 use crate::{Context, Format, Output, exit, output};
+
+/// Adds a warning if the first configured node reaches too few voters, because it still names its
+/// last leader.
+pub(crate) async fn warn_without_quorum(context: &Context, output: Output) -> Output {
+    let members = tokio::select! {
+        members = fetch(context) => members.unwrap_or_default(),
+        () = sleep(WARNING_WAIT_MAX) => return output,
+    };
+    let (reachable, voters) = count_voters(&members);
+    if members.is_empty() || reachable > voters / 2 {
+        return output;
+    }
+    output.with_notes(&format!(
+        "WARNING! No quorum: {} reaches {reachable} of {voters} voters, so its view may be out of \
+         date.\n",
+        own_name(&members),
+    ))
+}
 
 /// Completes once the node has no quorum, so that the command need not use up its retries.
 pub(super) async fn wait(context: &Context, format: Format) -> Output {
@@ -22,14 +40,18 @@ pub(super) async fn wait(context: &Context, format: Format) -> Output {
 /// The view of the first configured node, if that has no quorum. The exit code is that of an error,
 /// so that no script takes the view for the current membership.
 pub(super) async fn read(context: &Context, format: Format) -> Option<Output> {
-    let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
-    let leader = api.read("sys/leader", &BTreeMap::new()).await.ok()??;
-    let members = leader.data["last_view"].as_array()?;
+    let members = fetch(context).await?;
     let output = match format {
-        Format::Table => Output::new(table(members)),
+        Format::Table => Output::new(table(&members)),
         format => Output::document(format, &json!({"stale": true, "members": members})),
     };
     Some(output.with_code(exit::SERVER_ERROR))
+}
+
+async fn fetch(context: &Context) -> Option<Vec<Value>> {
+    let api = context.plain_api().await.ok()?.with_client(context.http_client().await.ok()?);
+    let leader = api.read("sys/leader", &BTreeMap::new()).await.ok()??;
+    leader.data["last_view"].as_array().cloned()
 }
 
 fn table(members: &[Value]) -> String {
@@ -44,18 +66,28 @@ fn table(members: &[Value]) -> String {
         ]
     };
     let header = ["ID", "Name", "Role", "Health", "API Address", "Region"];
-    let own = members.iter().find(|member| member["is_self"] == true);
-    let voters = Vec::from_iter(members.iter().filter(|member| member["voter"] == true));
+    let (reachable, voters) = count_voters(members);
     format!(
         "No quorum. This is the last view of {}, and may be out of date.\n\n{}\n\
-         Voters reachable: {} of {}. A quorum needs {}.\n",
-        own.and_then(|member| member["name"].as_str()).unwrap_or("this node"),
+         Voters reachable: {reachable} of {voters}. A quorum needs {}.\n",
+        own_name(members),
         output::table(&header, &Vec::from_iter(members.iter().map(row))),
-        voters.iter().filter(|member| member["reachable"] == true).count(),
-        voters.len(),
-        voters.len() / 2 + 1,
+        voters / 2 + 1,
     )
 }
 
+fn own_name(members: &[Value]) -> &str {
+    let own = members.iter().find(|member| member["is_self"] == true);
+    own.and_then(|member| member["name"].as_str()).unwrap_or("this node")
+}
+
+/// The numbers of reachable voters and of all voters.
+fn count_voters(members: &[Value]) -> (usize, usize) {
+    let voters = members.iter().filter(|member| member["voter"] == true);
+    (voters.clone().filter(|member| member["reachable"] == true).count(), voters.count())
+}
+
+/// The first node may be down although another has served the command.
+const WARNING_WAIT_MAX: Duration = Duration::from_secs(1);
 /// Long enough for an election, or for the request to reach another node.
 const INTERVAL: Duration = Duration::from_secs(4);

@@ -63,7 +63,7 @@ impl List {
         };
         // A token that may not read this can still list the members.
         let state = autopilot::read_state(&context.plain_api().await?).await.unwrap_or_default();
-        Ok(render(&membership, &state, format))
+        Ok(last_view::warn_without_quorum(context, render(&membership, &state, format)).await)
     }
 }
 

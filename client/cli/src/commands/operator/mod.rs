@@ -6,7 +6,7 @@ mod generate_root;
 mod init;
 mod join_token;
 mod key_status;
-mod last_view;
+pub(super) mod last_view;
 mod member;
 mod members;
 mod pause;

@@ -1,14 +1,25 @@
 //! `conclave operator region status`.
 
+use conclave_sdk::ErrorCode;
 use serde_json::Value;
 
 use crate::commands::operator::autopilot::{lag, names, read_state};
+use crate::commands::operator::last_view;
 use crate::{Context, Failure, Output, output};
 
 pub(super) async fn run(context: &Context) -> Result<Output, Failure> {
-    let (format, state) = (context.format()?, read_state(&context.api().await?).await?);
+    let (format, api) = (context.format()?, context.api().await?);
+    let state = tokio::select! {
+        state = read_state(&api) => state,
+        view = last_view::wait(context, format) => return Ok(view),
+    };
+    let state = match state {
+        Ok(state) => state,
+        Err(failure) if failure.code() == Some(ErrorCode::PermissionDenied) => return Err(failure),
+        Err(failure) => return last_view::read(context, format).await.ok_or(failure),
+    };
     if format.is_table() {
-        return Ok(Output::new(render(&state)));
+        return Ok(last_view::warn_without_quorum(context, Output::new(render(&state))).await);
     }
     let fields = FIELDS.into_iter().map(|field| (field, state[field].clone()));
     Ok(Output::document(format, &fields.collect()))

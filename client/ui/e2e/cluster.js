@@ -4,8 +4,11 @@ import { api, flow, servers } from "./support.js";
 
 flow("watch two regions, and lose the one that votes", async (tab) => {
   const { west, token, east } = servers.regions;
-  await tab.open("cluster", west);
+  await tab.open("secrets/secret/?view=new", west);
   await tab.submit({ Token: token });
+  await tab.submit({ Path: "outage", Key: "key", Value: "readable" }, "Save");
+  await tab.see("Version 1,");
+  await tab.follow("Cluster");
   await tab
     .row(/^east.*loses quorum/)
     .first()
@@ -15,6 +18,15 @@ flow("watch two regions, and lose the one that votes", async (tab) => {
   process.kill(east, "SIGKILL");
   await tab.row(/^east-1.*unreachable/).waitFor();
   await tab.audit("no-quorum");
+
+  await tab.follow("Secrets", "secret/", "outage");
+  assert.equal(await tab.value("key"), "readable");
+  await tab.see(/own copy, which was .+ old/);
+  await tab.follow("Edit");
+  await tab.press("Save");
+  await tab.see("you may overwrite");
+  await tab.press("Cancel");
+  await tab.see("Not sent");
 });
 
 flow("watch the cluster, download a backup, and save through a leader kill", async (tab) => {

@@ -1,10 +1,11 @@
 // The console's entry point: chooses a page for the URL and frames it.
 
-import { grantedPaths, pageCache, prompts, request, session } from "./lib/api.js";
+import { grantedPaths, pageCache, perPage, prompts, request, session, staleness } from "./lib/api.js";
 import { button, confirmed, markSaved, notice, problem, toasts } from "./lib/controls.js";
 import { div, fill, h } from "./lib/dom.js";
 import { permissionsChecked } from "./lib/permissions.js";
 import { currentRoute, go } from "./lib/route.js";
+import { duration } from "./lib/text.js";
 import { empty, header } from "./lib/views.js";
 import { access } from "./pages/access.js";
 import { approvals, awaitApproval } from "./pages/approvals.js";
@@ -47,6 +48,7 @@ const PAGES = new Map(
   }),
 );
 const root = div("app");
+const staleNotice = div("slot");
 let renders = 0;
 
 /** @type {(content: Content) => Content} */
@@ -80,7 +82,10 @@ async function screen() {
   const paused = status.paused
     ? notice("warning", "This cluster is paused. Revocations, rotations and scheduled backups are waiting.")
     : [];
-  return [sidebar(route.page, granted), h("main", { class: "stack" }, paused, content ?? missing)];
+  return [
+    sidebar(route.page, granted),
+    h("main", { class: "stack" }, paused, staleNotice, content ?? missing),
+  ];
 }
 
 /** @type {() => Promise<void>} */
@@ -91,6 +96,8 @@ async function render() {
   root.querySelector("main")?.setAttribute("inert", "");
   markSaved();
   pageCache.clear();
+  staleness.ageMs = undefined;
+  fill(staleNotice);
   const content = await screen().catch((error) => standalone(failure(error)));
   await permissionsChecked();
   if (turn !== renders) return;
@@ -104,6 +111,25 @@ async function render() {
 /** @type {() => boolean} */
 const hasUnsaved = () => Boolean(root.querySelector("[data-unsaved]"));
 
+/** Asks once for all writes of the page. @type {() => Promise<void>} */
+async function staleWrite() {
+  const risk =
+    "This page was read without a leader. If the data has changed since, you may overwrite that change.";
+  if (await perPage("stale write", () => confirmed("Continue anyway", risk))) return;
+  pageCache.delete("stale write");
+  throw new Error("Not sent. Reload the page once the node reaches a leader.");
+}
+
+addEventListener("stale", () => {
+  const age = duration(Math.ceil((staleness.ageMs || 1) / 1000));
+  fill(
+    staleNotice,
+    notice(
+      "warning",
+      `This node could not reach a leader. The page shows its own copy, which was ${age} old when read. Changes need a leader.`,
+    ),
+  );
+});
 addEventListener("render", render);
 addEventListener("hashchange", async ({ oldURL, newURL }) => {
   if (hasUnsaved()) {
@@ -121,7 +147,7 @@ addEventListener("keydown", (event) => {
   filter.focus();
 });
 
-Object.assign(prompts, { signIn: signInAgain, approval: awaitApproval });
+Object.assign(prompts, { signIn: signInAgain, approval: awaitApproval, staleWrite });
 document.documentElement.dataset.theme = localStorage.getItem("theme") ?? "";
 fill(document.body, root, toasts);
 render();

@@ -13,6 +13,7 @@ import { encodePath, parseExact, randomId } from "./text.js";
  * @property {string} [wrap] TTL of a wrapping token.
  * @property {string} [idempotencyKey] Makes it safe to retry a write.
  * @property {boolean} [once] Do not retry.
+ * @property {boolean} [stale] Accept the state of a node with local reads.
  * @property {boolean} [exact] Keep the digits of numbers.
  */
 /** @typedef {{token: string, name: string, namespace: string, issued: boolean}} Session */
@@ -65,18 +66,37 @@ export const session = {
 
 /**
  * The dialogs that a request may need.
- * @type {{signIn?: () => Promise<unknown>, approval?: (wrapped: Json) => Promise<Json>}}
+ * @type {{signIn?: () => Promise<unknown>, approval?: (wrapped: Json) => Promise<Json>, staleWrite?: () => Promise<void>}}
  */
 export const prompts = {};
+
+/** The age of the oldest state that the page has read. Undefined while every read is linearizable. */
+export const staleness = {
+  ageMs: /** @type {number | undefined} */ (undefined),
+  /** @type {(response?: Response) => void} */
+  record(response) {
+    const age = response?.headers.get("X-Conclave-State-Age-Ms");
+    if (!age) return;
+    staleness.ageMs = Math.max(staleness.ageMs ?? 0, Number(age));
+    dispatchEvent(new Event("stale"));
+  },
+};
+
+/** @type {() => boolean} */
+const isStale = () => staleness.ageMs !== undefined;
 
 /** Returns a successful response. @type {(method: string, path: string, options?: Options) => Promise<Response>} */
 export async function send(method, path, options = {}) {
   // The browser would resolve them, and so address another endpoint.
   if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new Error('A path cannot contain "." or ".." segments.');
-  const fixed = { namespace: namespace(), ...options };
-  const repeatable = !options.once && (["GET", "LIST", "SCAN"].includes(method) || options.idempotencyKey);
+  const isRead = !options.once && ["GET", "LIST", "SCAN"].includes(method);
+  const fixed = { namespace: namespace(), stale: isRead && isStale(), ...options };
+  const repeatable = isRead || (!options.once && options.idempotencyKey);
+  // A form that was filled from a stale read would write the old values back.
+  if (options.idempotencyKey && isStale()) await prompts.staleWrite?.();
   for (let attempt = 0; ; attempt++) {
     const response = await fetch(build(method, path, fixed)).catch(() => undefined);
+    staleness.record(response);
     if (response?.ok) return response;
     const status = response?.status ?? 0;
     const body = (await response?.json().catch(() => ({}))) ?? {
@@ -87,6 +107,7 @@ export async function send(method, path, options = {}) {
     const error = new ApiError(status, body, method, path, Number(response?.headers.get("X-Conclave-Error")));
     const temporary = [0, 429, 502, 503, 504].includes(status) && error.code !== SEALED;
     if (!repeatable || !temporary || attempt >= RETRIES_MAX) throw error;
+    fixed.stale ||= isRead && status === 503;
     await new Promise((resolve) => setTimeout(resolve, 200 * 2 ** attempt));
   }
 }
@@ -100,8 +121,7 @@ function build(method, path, options) {
     "Content-Type": method === "PATCH" ? "application/merge-patch+json" : "application/json",
     "Idempotency-Key": options.idempotencyKey ?? "",
     "X-Conclave-Client": "console",
-    // A form that was filled from a stale read would write the old values back.
-    "X-Conclave-Consistency": "linearizable",
+    "X-Conclave-Consistency": options.stale ? "stale" : "linearizable",
     "X-Vault-Namespace": options.namespace ?? "",
     "X-Vault-Request": "true",
     "X-Vault-Token": options.token ?? session.get()?.token ?? "",
@@ -135,7 +155,7 @@ export async function request(method, path, options = {}) {
 export const read = async (path, options) => (await request("GET", path, options)).data;
 
 /** A POST that changes nothing. @type {(path: string, body: Json) => Promise<Json>} */
-export const lookup = async (path, body) => (await request("POST", path, { body })).data;
+export const lookup = async (path, body) => (await request("POST", path, { body, stale: isStale() })).data;
 
 /** A change that is applied once, even if it is retried. @type {(path: string, body?: Json, method?: string) => Promise<Json>} */
 export const write = (path, body, method = "POST") =>

@@ -42,10 +42,15 @@ export function signInForm(done, initialNamespace = namespace()) {
     const path = `auth/${mount.value.trim().replace(/^auth\/|\/$/g, "") || method.value}`;
     if (method.value === "token") return { auth: { client_token: token.value.trim() } };
     if (method.value === "oidc") return oidcLogin(path, role.value.trim(), options);
-    return request("POST", `${path}/login/${username.value.trim()}`, {
-      ...options,
-      body: { password: password.value },
-    });
+    /** @type {(stale: boolean) => Promise<Json>} */
+    const attempt = (stale) =>
+      request("POST", `${path}/login/${username.value.trim()}`, {
+        ...options,
+        stale,
+        body: { password: password.value },
+      });
+    // A node with local reads can issue a batch token without a leader.
+    return (await attempt(false).catch(ignore(503))) ?? attempt(true);
   }
   method.onchange = showFields;
   showFields();

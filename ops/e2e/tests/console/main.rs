@@ -27,7 +27,8 @@ fn every_flow_works_in_chromium() {
     let uninitialized = uninitialized_node(&cluster);
     let slapd = Slapd::start(cluster.directory());
     let regions = Regions::builder().voters("east", 1).replicas("west", 1).zone("east", "a");
-    let regions = regions.configure("", json!({"ui": true})).start();
+    let local_reads = json!({"max_staleness": "2s", "outage_allowance": "1h"});
+    let regions = regions.configure("", json!({"ui": true, "local_reads": local_reads})).start();
     let west = regions.api("west");
     let pids: BTreeMap<_, _> =
         cluster.nodes.iter().map(|node| (&node.api.address, node.pid)).collect();
